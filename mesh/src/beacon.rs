@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use protocol::canonical;
 use protocol::identity::{NodeKey, NodeSecret};
+use protocol::io::Clock;
 use protocol::record::MeshId;
-use protocol::seam::Clock;
 use protocol::signed::SignedStatement;
 use serde::{Deserialize, Serialize};
 use socket2::{Domain, Protocol, Socket, Type};
@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 
 use crate::endpoint::{PeerAddress, socket};
 use crate::guard::{Guard, Guards};
-use crate::pace::{Bucket, RateLimit};
+use crate::rate_limit::{Bucket, RateLimit};
 
 /// The multicast address for beacons: a locally scoped group (RFC 2365), and the port next to the endpoint's.
 pub const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(239, 255, 74, 20), 7421);
@@ -173,11 +173,12 @@ fn hear(bytes: &[u8], mesh: &MeshId, guards: Guards) -> Option<NearbySite> {
 
 #[cfg(test)]
 mod tests {
+
     use proptest::prelude::*;
 
     use super::*;
-    use crate::stage::{Hand, MeshOf, secret, soon};
     use crate::tasks::Tasks;
+    use crate::test_support::{ManualClock, MeshOf, secret, soon};
 
     fn place(port: u16) -> Place {
         Place { mesh: MeshOf::root(1).id(), at: SocketAddr::from(([10, 0, 0, 7], port)) }
@@ -215,7 +216,7 @@ mod tests {
     async fn two_sites_of_one_lan_hear_each_other() {
         // Use a free port, so that beacons of other test runs are not received.
         let port = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let (clock, tasks) = (Hand::new(), Tasks::default());
+        let (clock, tasks) = (ManualClock::new(), Tasks::default());
         let begin = |node: u8| {
             let (tell, told) = mpsc::channel::<NearbySite>(8);
             let beacon = Beacon {
@@ -235,7 +236,7 @@ mod tests {
         let mut heard = [begin(2), begin(3)];
         let passing = async {
             loop {
-                crate::stage::settled().await;
+                crate::test_support::settled().await;
                 clock.advance(EVERY);
             }
         };

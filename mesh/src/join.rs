@@ -243,17 +243,18 @@ impl Reply {
 
 #[cfg(test)]
 mod tests {
+
     use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
     use super::*;
     use crate::link::memory::Wire;
     use crate::link::{Lane, LinkLimits};
-    use crate::stage::{Hand, MeshOf, secret, soon};
+    use crate::test_support::{ManualClock, MeshOf, secret, soon};
 
     fn joined(
         answer: impl FnOnce(InvitationSecret) -> Result<(Admission, FallbackSites), JoinRefusal>,
     ) -> impl Future<Output = Result<(Vec<StoredRecord>, FallbackSites), MeshJoinError>> {
-        let wire = Wire::new(Hand::new().seam());
+        let wire = Wire::new(ManualClock::new().seam());
         let (ours, theirs) = wire.link(secret(2).key(), secret(1).key(), Lane::Join, LinkLimits::default());
         let root = MeshOf::root(9);
         let newcomer = async move {
@@ -326,7 +327,7 @@ mod tests {
         for (stated, expected) in
             [(None, JoinRefusal::NotNow), (Some(2_u32), JoinRefusal::TooOld(required)), (Some(3), JoinRefusal::Waits)]
         {
-            let wire = Wire::new(Hand::new().seam());
+            let wire = Wire::new(ManualClock::new().seam());
             let (ours, theirs) = wire.link(secret(2).key(), secret(1).key(), Lane::Join, LinkLimits::default());
             let newcomer = async {
                 let (mut send, mut recv) = ours.open(HEAD).await.unwrap();

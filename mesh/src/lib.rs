@@ -23,12 +23,12 @@ pub mod hello;
 pub mod join;
 pub mod link;
 pub mod member;
-mod pace;
 pub mod ports;
+mod rate_limit;
 pub mod renew;
-#[cfg(test)]
-mod stage;
 mod tasks;
+#[cfg(test)]
+mod test_support;
 
 pub use endpoint::socket::tcp_controller;
-pub use pace::RateLimit;
+pub use rate_limit::RateLimit;

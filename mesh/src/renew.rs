@@ -63,15 +63,16 @@ pub async fn answer(exchange: Exchange, admission: Option<Admission>) -> Result<
 
 #[cfg(test)]
 mod tests {
+
     use protocol::broadcast::EncodedRecord;
 
     use super::*;
     use crate::link::memory::Wire;
     use crate::link::{Lane, LinkLimits};
-    use crate::stage::{Hand, MeshOf, secret, soon};
+    use crate::test_support::{ManualClock, MeshOf, secret, soon};
 
     async fn renewed(admission: Option<Admission>) -> Result<Vec<StoredRecord>, RenewalError> {
-        let wire = Wire::new(Hand::new().seam());
+        let wire = Wire::new(ManualClock::new().seam());
         let (ours, theirs) = wire.link(secret(2).key(), secret(1).key(), Lane::Control, LinkLimits::default());
         let site = ask(&ours, MeshOf::root(9).key(), secret(2).key(), RecordId([4; 32]));
         let authority = async {

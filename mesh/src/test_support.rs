@@ -4,25 +4,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::identity::{NodeKey, NodeSecret};
+use protocol::io::{Clock, Entropy, Sleep};
 use protocol::record::{
     HybridTime, Incarnation, MeshId, Position, RecordDraft, RecordKey, RecordKind, ScopeId, StoredRecord,
 };
-use protocol::seam::{Clock, Entropy, Sleep};
 use protocol::trust::{Grant, Handshake, MeshTrust};
 use protocol::{Timestamp, canonical};
 use tokio::sync::watch;
 
-use crate::hello::{Door, HelloVerdict};
+use crate::hello::{Admission, HandshakeResult};
 use crate::ports::PortFuture;
 
-/// The initial wall-clock time of [`Hand`].
+/// The initial wall-clock time of [`ManualClock`].
 pub(crate) const NOW: Timestamp = Timestamp(1_795_000_000_000);
 
 /// A clock that only advances manually.
 #[derive(Clone, Debug)]
-pub(crate) struct Hand(Arc<watch::Sender<Duration>>);
+pub(crate) struct ManualClock(Arc<watch::Sender<Duration>>);
 
-impl Hand {
+impl ManualClock {
     pub(crate) fn new() -> Self {
         Self(Arc::new(watch::Sender::new(Duration::from_secs(1))))
     }
@@ -36,7 +36,7 @@ impl Hand {
     }
 }
 
-impl Clock for Hand {
+impl Clock for ManualClock {
     fn now(&self) -> Timestamp {
         NOW.plus(*self.0.borrow())
     }
@@ -154,17 +154,17 @@ fn grant(node: u8, padding: usize) -> Grant {
 
 /// An admission policy that knows only the root and the presented chain.
 #[derive(Clone, Debug)]
-pub(crate) struct Town {
+pub(crate) struct TestAdmission {
     root: NodeKey,
     me: NodeKey,
     pub(crate) mine: Vec<StoredRecord>,
-    pub(crate) clock: Hand,
+    pub(crate) clock: ManualClock,
     /// A node that is always rejected.
     pub(crate) closed_to: Option<NodeKey>,
 }
 
-impl Town {
-    pub(crate) fn new(mesh: &MeshOf, node: u8, clock: &Hand) -> Self {
+impl TestAdmission {
+    pub(crate) fn new(mesh: &MeshOf, node: u8, clock: &ManualClock) -> Self {
         let (root, me) = (mesh.0.key(), secret(node).key());
         Self { root, me, mine: mesh.chain(node), clock: clock.clone(), closed_to: None }
     }
@@ -174,7 +174,7 @@ impl Town {
     }
 }
 
-impl Door for Town {
+impl Admission for TestAdmission {
     fn mesh(&self) -> MeshId {
         MeshId::of(&self.root)
     }
@@ -183,13 +183,13 @@ impl Door for Town {
         self.mine.clone()
     }
 
-    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HelloVerdict> {
+    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
         let trust = MeshTrust::evaluate(self.root, &chain);
         let verdict = match trust.handshake(&peer, self.clock.now(), false) {
-            _ if self.closed_to == Some(peer) => HelloVerdict::Refused("revoked"),
-            Handshake::Full(grant) => HelloVerdict::Full(grant),
-            Handshake::RenewOnly => HelloVerdict::RenewOnly,
-            Handshake::Refused => HelloVerdict::Refused("no grant that counts"),
+            _ if self.closed_to == Some(peer) => HandshakeResult::Refused("revoked"),
+            Handshake::Full(grant) => HandshakeResult::Full(grant),
+            Handshake::RenewOnly => HandshakeResult::RenewOnly,
+            Handshake::Refused => HandshakeResult::Refused("no grant that counts"),
         };
         Box::pin(async move { Ok(verdict) })
     }

@@ -1,23 +1,23 @@
-//! Lists the built files of the web console (`ui/dist`), which `http::console` embeds. Node is not needed for that.
+//! Lists the built files of the web console (`node/ui/dist`), which `console` embeds. Node is not needed for that.
 
 use std::error::Error;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::{env, fs};
 
-const DIST: &str = "ui/dist";
+const DIST: &str = "../ui/dist";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={DIST}");
     let mut names = vec!["index.html.gz".to_owned()];
     let assets = format!("{DIST}/assets");
-    for entry in fs::read_dir(&assets).map_err(|error| format!("node/{assets}: {error}"))? {
+    for entry in fs::read_dir(&assets).map_err(|error| format!("node/rest/{assets}: {error}"))? {
         names.push(format!("assets/{}", entry?.file_name().to_string_lossy()));
     }
     names.sort();
     let mut list = String::new();
     for name in names {
-        let refused = || format!("node/{DIST}/{name} is not a compressed HTML, JavaScript, CSS or SVG file");
+        let refused = || format!("node/rest/{DIST}/{name} is not a compressed HTML, JavaScript, CSS or SVG file");
         let served = name.strip_suffix(".gz").ok_or_else(refused)?;
         let media_type = media_type(served).ok_or_else(refused)?;
         let file = format!("/{DIST}/{name}");

@@ -4,12 +4,12 @@
 //! Shutdown: report not ready, accept no new connections, let running requests finish or time out, stop the workers,
 //! flush events to the audit log, close storage. A second signal aborts without waiting.
 
-mod earlier;
-mod ground;
-mod home;
-mod numbers;
-mod part;
+mod data_directory;
+mod mesh_runtime;
+mod metrics;
+mod opened_storage;
 mod ports;
+mod pre_join;
 mod recovery;
 mod seeds;
 mod sites;
@@ -19,55 +19,57 @@ mod workers;
 use std::future::Future;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use part::{Means, Part};
-use protocol::identity::NodeSecret;
-use protocol::record::MeshId;
-use protocol::seam::{Access, Clock, DirEntry, Entropy, EntryKind, File, FileSystem};
-use tokio::sync::mpsc;
-
-use crate::auth::{AuthError, AuthRules, Authenticator, ClientSecret, OpenAuth};
-use crate::config::{self, Config};
-use crate::directory::{Directory, DirectoryError};
-use crate::fetch::{Fetch, OpenFetch};
-use crate::http::{self, AppState, BoundAddresses, HttpParts, Server};
-use crate::https::acme::{self, AcmeClient};
-use crate::mesh::accounts::Accounts;
-use crate::mesh::certificates::Certificates;
-use crate::mesh::records::SiteRecords;
-use crate::mesh::services::Exchanges;
-use crate::mesh::{OpenSite, Site};
-use crate::policy::Gate;
-use crate::registry::maintenance::{Upkeep, UpkeepParts};
-use crate::registry::migration::{Migration, OpenMigration};
-use crate::registry::mirror::{LocalUpstreamSettings, Mirror, OpenMirror};
-use crate::registry::scanning::AdapterAccess;
-use crate::registry::twins::TwinProjects;
-use crate::registry::{OpenRegistry, Registry, RegistryRules};
-use crate::telemetry;
-use crate::workers::TaskScope;
-use crate::world::{CorrectedClock, NoSync, RealClock, RealDisk, RealEntropy, RealNetwork};
+use admin::{Migration, OpenMigration};
+use audit::AuditTrail;
+use auth::{AuthError, AuthRules, Authenticator, ClientSecret, OpenAuth};
+use base::config::{self, Config};
+use base::cost::Mutex;
+use base::os::{CorrectedClock, NoSync, RealClock, RealDisk, RealEntropy, RealNetwork};
+use base::telemetry;
+use base::telemetry::Metrics;
+use base::workers::TaskScope;
+use cache::{LocalUpstreamSettings, OpenProxyCache, ProxyCache};
 use cli::CommandHost;
 use cli::welcome::{self, AdminPassword, WelcomeAddress};
+use features::{FeatureParts, Services};
+use jobs::Jobs;
+use model::{Model, ModelError};
+use protocol::identity::NodeSecret;
+use protocol::io::{Access, Clock, DirEntry, Entropy, EntryKind, File, FileSystem};
+use protocol::record::MeshId;
+use resources::Resources;
+use rest::RestApi;
+use scanning::AdapterAccess;
+use server::{AppState, BoundAddresses, Server};
+use site::certificates::Certificates;
+use site::records::SiteRecords;
+use site::services::PeerProtocols;
+use site::{OpenSite, Site};
 use storage::Health;
 use storage::audit::{Audit, AuditError, AuditLog, AuditParts};
 use storage::blobs::files::FileBlobs;
+use storage::disk_space::{DiskLimits, DiskSpace};
 use storage::identity::{self, IdentityError, IdentityFiles};
 use storage::layout::{LOCK, METADATA, SERIES};
-use storage::meta::redb::{OpenRedb, MetaStore};
+use storage::meta::redb::OpenMetaStore;
 use storage::meta::{MetaError, MetaStore};
-use storage::note::Note;
 use storage::rebuild::Rebuild;
-use storage::room::{Room, RoomLimits};
 use storage::snapshots::Snapshots;
-use storage::store::{Engines, Leases, SparedBlobs, Store, StoreError};
+use storage::state_file::StateFile;
+use storage::store::{Backends, Leases, SparedBlobs, Store, StoreError};
 use storage::uploads::{OpenUploads, UploadLimits, Uploads};
+use tls::acme::{self, AcmeClient};
+use tokio::sync::mpsc;
+use transfer::{OpenTransfers, Transfers};
+use wiring::{Handles, Registrations};
 
-use workers::{Drain, drain_audit, note_pulls};
+use mesh_runtime::{MeshRuntime, MeshRuntimeConfig};
+use workers::{Drain, drain_audit};
 
-pub use ground::Ground;
+pub use opened_storage::OpenedStorage;
 pub use recovery::rebuild_index;
 pub use sites::{MeshStart, join_mesh};
 
@@ -82,7 +84,7 @@ const WORKERS_END: Duration = Duration::from_secs(20);
 
 /// A node's environment: file system, clock and randomness.
 #[derive(Clone, Debug)]
-pub struct World {
+pub struct Environment {
     /// The disk.
     pub fs: Arc<dyn FileSystem>,
     /// Time.
@@ -91,7 +93,7 @@ pub struct World {
     pub entropy: Arc<dyn Entropy>,
 }
 
-impl World {
+impl Environment {
     /// The real environment.
     #[must_use]
     pub fn real() -> Self {
@@ -140,13 +142,13 @@ pub enum ServeError {
     Auth(#[from] AuthError),
     /// The directory of governed state.
     #[error("accounts, projects and settings can't be read: {0}")]
-    Directory(#[from] DirectoryError),
+    Directory(#[from] ModelError),
     /// The store.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// A listener, or its certificate.
     #[error(transparent)]
-    Listen(#[from] http::BindError),
+    Listen(#[from] server::BindError),
     /// A file that `[http.acme]` names.
     #[error(transparent)]
     Acme(#[from] acme::AcmeSettingsError),
@@ -163,7 +165,7 @@ pub enum ServeError {
 
 /// Returns the services that the commands need from the program, in this environment.
 #[must_use]
-pub fn host(world: World) -> CommandHost {
+pub fn host(world: Environment) -> CommandHost {
     let (for_serve, for_rebuild, for_join) = (world.clone(), world.clone(), world.clone());
     CommandHost {
         clock: world.clock,
@@ -182,7 +184,7 @@ fn runtime() -> Result<tokio::runtime::Runtime, ServeError> {
 }
 
 /// Runs a node until it is signalled to stop.
-pub fn serve(config: &Config, world: &World) -> Result<(), ServeError> {
+pub fn serve(config: &Config, world: &Environment) -> Result<(), ServeError> {
     telemetry::logs::init(&config.log)?;
     let world = world_for(config, world);
     let runtime = runtime()?;
@@ -192,19 +194,19 @@ pub fn serve(config: &Config, world: &World) -> Result<(), ServeError> {
     outcome
 }
 
-fn world_for(config: &Config, world: &World) -> World {
+fn world_for(config: &Config, world: &Environment) -> Environment {
     match config.storage.sync {
         config::Sync::On => world.clone(),
         config::Sync::Off => {
             tracing::warn!("storage.sync is off: a power cut loses acknowledged pushes");
-            World { fs: Arc::new(NoSync::<dyn FileSystem>::new(Arc::clone(&world.fs))), ..world.clone() }
+            Environment { fs: Arc::new(NoSync::<dyn FileSystem>::new(Arc::clone(&world.fs))), ..world.clone() }
         }
     }
 }
 
 /// Serves. On failure, prints a generated administrator's password that was not yet shown, because no later start knows
 /// it.
-async fn run(config: &Config, world: &World) -> Result<(), ServeError> {
+async fn run(config: &Config, world: &Environment) -> Result<(), ServeError> {
     let mut untold = None;
     let outcome = live(config, world, &mut untold).await;
     if let (Err(_), Some(password)) = (&outcome, &untold) {
@@ -213,7 +215,7 @@ async fn run(config: &Config, world: &World) -> Result<(), ServeError> {
     outcome
 }
 
-async fn live(config: &Config, world: &World, untold: &mut Option<String>) -> Result<(), ServeError> {
+async fn live(config: &Config, world: &Environment, untold: &mut Option<String>) -> Result<(), ServeError> {
     let mut signals = Signals::listen().map_err(ServeError::Process)?;
     tokio::select! {
         // This may have to wait for a user.
@@ -234,23 +236,24 @@ async fn live(config: &Config, world: &World, untold: &mut Option<String>) -> Re
     let acme = acme.map(open).transpose()?;
     match &acme {
         Some(acme) => certificates.are(Arc::<AcmeClient>::clone(acme)),
-        None => certificates.are(Arc::<Certificates>::clone(node.site.certificates())),
+        None => certificates.are(Arc::<Certificates>::clone(node.services.site.certificates())),
     }
     if let Some(source) = server.certificate() {
-        node.site.serves_https(source);
+        node.services.site.serves_https(source);
     }
-    sites::warn_of_another_mesh(config, node.store.meta().membership().root);
+    sites::warn_of_another_mesh(config, node.handles.store.meta().membership().root);
     let world = &node.world;
     let server = server.with_socket(&config.storage.data.join(cli::SOCKET))?;
     let bound = server.bound().clone();
-    node.upkeep.listens_on(addresses(&bound));
-    node.start_workers(config).await;
-    let _exchanges = node.serve_sites();
-    let part = Part::take(node.means(config)).await?;
+    node.services.admin.listens_on(addresses(&bound));
+    node.start_workers().await;
+    let part = MeshRuntime::take(node.means(config)).await?;
     let server = if config.mesh.https.is_some() { server.with_peers(part.peers()) } else { server };
     server.serve(&node.app, &node.requests)?;
     if let Some(acme) = acme {
-        node.until_stopped("certificate by ACME", acme.keep_renewed());
+        let mut registrations = node.registrations.lock();
+        registrations.worker("certificate by ACME", &acme, AcmeClient::keep_renewed);
+        registrations.workers.start();
     }
     node.app.readiness().ready();
     node.announce(config, world, &bound);
@@ -274,7 +277,7 @@ fn addresses(bound: &BoundAddresses) -> Vec<String> {
 }
 
 /// Accepts the configured invitation at the first start.
-async fn take_up_invitation(config: &Config, world: &World) -> Result<(), ServeError> {
+async fn take_up_invitation(config: &Config, world: &Environment) -> Result<(), ServeError> {
     let Some(token) = config.mesh.join.as_deref().filter(|token| !token.is_empty()) else { return Ok(()) };
     let data = &config.storage.data;
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
@@ -292,18 +295,15 @@ async fn take_up_invitation(config: &Config, world: &World) -> Result<(), ServeE
 /// A node, opened and not yet listening.
 struct Node {
     app: Arc<AppState>,
-    upkeep: Arc<Upkeep>,
-    store: Arc<Store>,
-    registry: Registry,
-    audit: Arc<Audit>,
-    /// This node in its mesh.
-    site: Arc<Site>,
-    fetch: Fetch,
-    migration: Option<Arc<Migration>>,
-    twins: Arc<TwinProjects>,
+    handles: Handles,
+    services: Services,
+    /// The workers and peer protocols that have not been started.
+    registrations: Mutex<Registrations>,
+    /// Peers are served for as long as this is held.
+    protocols: OnceLock<Arc<PeerProtocols>>,
     secret: NodeSecret,
     /// The environment it was opened in, with the corrected clock.
-    world: World,
+    world: Environment,
     /// Requests and the tasks they start.
     requests: TaskScope,
     /// Periodic tasks.
@@ -317,17 +317,17 @@ struct Node {
 
 impl Node {
     /// Opens a node. A generated password is put into `made` at once, so it survives any later failure.
-    async fn open(config: &Config, world: &World, made: &mut Option<String>) -> Result<Self, ServeError> {
+    async fn open(config: &Config, world: &Environment, made: &mut Option<String>) -> Result<Self, ServeError> {
         let requests = TaskScope::new();
         let time = Arc::new(CorrectedClock::new(Arc::clone(&world.clock)));
-        let world = &World { clock: Arc::<CorrectedClock>::clone(&time), ..world.clone() };
+        let world = &Environment { clock: Arc::<CorrectedClock>::clone(&time), ..world.clone() };
         let first_start = world.fs.file_len(&config.storage.data.join(METADATA)).ok().flatten().is_none();
         let data = &config.storage.data;
-        home::make(&*world.fs, data)?;
-        let ground = Ground::open(config, world, &requests)?;
-        home::warn_if_open(data);
-        let Ground { store, room, snapshots, health, audit, engines, secret, _lock } = ground;
-        let directory = Directory::open(Arc::clone(&store), requests.clone()).await?;
+        data_directory::make(&*world.fs, data)?;
+        let ground = OpenedStorage::open(config, world, &requests)?;
+        data_directory::warn_if_open(data);
+        let OpenedStorage { store, room, snapshots, health, audit, engines, secret, _lock } = ground;
+        let directory = Model::open(Arc::clone(&store), requests.clone()).await?;
         let is_founder = store.meta().membership().is_founder();
         if is_founder {
             directory.make_library(&*world.entropy).await?;
@@ -342,7 +342,7 @@ impl Node {
             papers: papers(config, world),
             time,
             entropy: Arc::clone(&world.entropy),
-            advertised: part::advertised(config),
+            advertised: mesh_runtime::advertised(config),
         });
         site.open_catch_up(first_start && !is_founder).await?;
         let audit = Audit::new(AuditParts {
@@ -354,17 +354,7 @@ impl Node {
             clock: Arc::clone(&world.clock),
             scope: requests.clone(),
         });
-        let upkeep = Upkeep::new(UpkeepParts {
-            store: Arc::clone(&store),
-            audit: Arc::clone(&audit),
-            room,
-            snapshots,
-            scrub_rate: config.scrub.rate.0,
-            clock: Arc::clone(&world.clock),
-            scope: requests.clone(),
-            data: config.storage.data.display().to_string(),
-        });
-        let fetch = Fetch::new(OpenFetch {
+        let fetch = Transfers::new(OpenTransfers {
             store: Arc::clone(&store),
             directory: Arc::clone(&directory),
             site: Arc::clone(&site),
@@ -372,7 +362,7 @@ impl Node {
             clock: Arc::clone(&world.clock),
         });
         let mirror = open_mirror(config, world, (&store, &directory, &fetch), &requests).await?;
-        let migration = earlier::open(config, world, &engines).transpose().map(|earlier| {
+        let migration = pre_join::open(config, world, &engines).transpose().map(|earlier| {
             // The mesh has the current data, and serving that is better than not starting.
             let earlier = earlier.map(|earlier| earlier).map_err(|error| {
                 tracing::error!(%error, "this node's data from before it joined can't be read");
@@ -384,7 +374,7 @@ impl Node {
             let (fs, data) = (Arc::clone(&world.fs), data.clone());
             Migration::new(OpenMigration {
                 earlier,
-                forget: Box::new(move || earlier::forget(&*fs, &data)),
+                forget: Box::new(move || pre_join::forget(&*fs, &data)),
                 store: Arc::clone(&store),
                 directory: Arc::clone(&directory),
                 site: Arc::clone(&site),
@@ -394,56 +384,50 @@ impl Node {
                 scope: requests.clone(),
             })
         });
-        let twins = TwinProjects::new(
+        let (clock, entropy) = (Arc::clone(&world.clock), Arc::clone(&world.entropy));
+        let audit = AuditTrail::new(audit, Arc::clone(&directory), Arc::clone(&clock), &*entropy);
+        let resources = Resources::new(
             Arc::clone(&store),
             Arc::clone(&directory),
             Arc::clone(&site),
-            secret.clone(),
-            Arc::clone(&world.clock),
+            Arc::clone(&audit),
+            Arc::clone(&clock),
+            Arc::clone(&entropy),
         );
-        let rules = RegistryRules { create: config.projects.create, page: config.limits.page as usize };
-        let registry = Registry::new(OpenRegistry {
-            store: Arc::clone(&store),
-            directory: Arc::clone(&directory),
+        let authenticator = Arc::new(authenticator.reaching(Arc::clone(&site), Arc::new(RealNetwork)));
+        let handles = Handles {
+            config: Arc::new(config.clone()),
+            jobs: Jobs::new(Arc::clone(&store), Arc::clone(&clock), requests.clone()),
+            metrics: Arc::new(Metrics::new()),
             scope: requests.clone(),
-            clock: Arc::clone(&world.clock),
-            entropy: Arc::clone(&world.entropy),
-            rules,
-            upkeep: Arc::clone(&upkeep),
-            mesh: Arc::clone(&site),
-            fetch: fetch.clone(),
-            mirror,
-            migration: migration.clone(),
-            twins: Arc::clone(&twins),
-        });
-        registry.obey_configuration();
-        registry.open_series(Note::at(Arc::clone(&world.fs), data, SERIES)).await;
+            store,
+            disk: room,
+            model: directory,
+            site,
+            transfers: fetch,
+            cache: mirror,
+            audit,
+            resources,
+            clock,
+            entropy,
+        };
         let workers = TaskScope::new();
-        let scopes = [requests.clone(), workers.clone(), engines.clone()];
-        let metrics = numbers::watched(&upkeep, &fetch, registry.mirror(), scopes);
-        let app = AppState::new(HttpParts {
-            registry: registry.clone(),
-            gate: Gate::new(directory),
-            authenticator: Arc::new(authenticator.reaching(Arc::clone(&site), Arc::new(RealNetwork))),
-            health,
-            scope: requests.clone(),
-            metrics,
-            clock: Arc::clone(&world.clock),
-            entropy: Arc::clone(&world.entropy),
-            settings: http::HttpSettings::new(config),
-        });
-        registry.open_jobs(config, Arc::clone(app.metrics())).await?;
+        let mut registrations = Registrations::new(workers.clone(), Arc::clone(&world.clock));
+        let parts = FeatureParts { authenticator: &authenticator, snapshots, migration, secret: secret.clone() };
+        let services = Services::new(&handles, parts, &mut registrations);
+        metrics::watch(&handles, &services.admin, [requests.clone(), workers.clone(), engines.clone()]);
+        services.admin.obey_configuration();
+        services.admin.open_series(StateFile::at(Arc::clone(&world.fs), data, SERIES)).await;
+        services.scanning.open_scanning(config).await;
+        services.admin.open_jobs(std::mem::take(&mut registrations.jobs), config).await?;
+        let app = AppState::new(RestApi::new(services.clone()).http_parts(&handles, authenticator, health));
         let password = password.map_or(AdminPassword::Given, |made| AdminPassword::Made(made.reveal().into()));
         Ok(Self {
+            registrations: Mutex::new(registrations),
+            protocols: OnceLock::new(),
             app,
-            upkeep,
-            store,
-            registry,
-            audit,
-            site,
-            fetch,
-            migration,
-            twins,
+            handles,
+            services,
             secret,
             world: world.clone(),
             requests,
@@ -457,34 +441,32 @@ impl Node {
     }
 
     /// Returns the configuration of the mesh runtime.
-    fn means(&self, config: &Config) -> Means {
-        Means {
+    fn means(&self, config: &Config) -> MeshRuntimeConfig {
+        MeshRuntimeConfig {
             config: Arc::new(config.clone()),
             world: self.world.clone(),
-            site: Arc::clone(&self.site),
+            site: Arc::clone(&self.handles.site),
             secret: self.secret.clone(),
-            upkeep: Arc::clone(&self.upkeep),
-            store: Arc::clone(&self.store),
-            directory: Arc::clone(self.registry.directory()),
+            admin: Arc::clone(&self.services.admin),
+            store: Arc::clone(&self.handles.store),
+            directory: Arc::clone(&self.handles.model),
             scope: self.requests.clone(),
         }
     }
 
     /// Writes the address file for programs, and prints the address for users. A full disk does not prevent the start:
     /// pulls still work, and deletes free space.
-    fn announce(&self, config: &Config, world: &World, bound: &BoundAddresses) {
+    fn announce(&self, config: &Config, world: &Environment, bound: &BoundAddresses) {
         let address = WelcomeAddress::of(config, bound.main, &host_name());
-        if address.is_guess {
-            self.registry.note_guessed_host(&address.registry);
-        }
+        self.services.webhooks.listens_at(address.url.clone(), address.is_guess.then(|| address.registry.clone()));
         let mut own = config.clone();
         own.http.public_url = None;
-        self.registry.open_to_adapters(AdapterAccess {
+        self.services.scanning.open_to_adapters(AdapterAccess {
             public_url: address.url.clone(),
             internal_url: WelcomeAddress::of(&own, bound.main, &host_name()).url,
             passes: self.app.scanner_passes(),
         });
-        self.store.make_room();
+        self.handles.store.make_room();
         let main = format!("{}://{}", if bound.tls { "https" } else { "http" }, bound.main);
         let mirror = bound.mirror.map(|mirror| format!("http://{mirror}"));
         for (name, url) in [(cli::ADDRESS, Some(main)), (cli::MIRROR_ADDRESS, mirror)] {
@@ -503,46 +485,20 @@ impl Node {
         cli::terminal::say(&text);
     }
 
-    /// Starts this node's services for other sites beyond records, and requests the passwords that it needs from them.
-    /// They run for as long as the returned value is held.
-    fn serve_sites(&self) -> Arc<Exchanges> {
-        let (site, directory) = (Arc::clone(&self.site), Arc::clone(self.registry.directory()));
-        let accounts = Arc::new(Accounts::new(site, directory, Arc::clone(&self.world.clock)));
-        let following = Arc::clone(&accounts);
-        self.until_stopped("log-ins of other sites", async move { following.follow().await });
-        let administration = Arc::new(http::forwarded::ForwardedApi(Arc::clone(&self.app)));
-        let home = Arc::new(self.registry.clone());
-        let pulls = Arc::new(self.registry.clone());
-        let keeper = Arc::new(self.registry.clone());
-        let exchanges = Arc::new(Exchanges {
-            accounts,
-            logins: self.app.authenticator(),
-            pulls,
-            placement: Arc::new(self.registry.clone()),
-            provider_logins: Arc::new(self.registry.clone()),
-            administration,
-            keeper,
-            home,
-            downloads: Arc::new(self.registry.clone()),
-        });
-        self.site.does(&exchanges);
-        exchanges
-    }
-
-    async fn stop(&self, config: &Config, part: &Part) -> Result<(), ServeError> {
+    async fn stop(&self, config: &Config, part: &MeshRuntime) -> Result<(), ServeError> {
         self.app.readiness().draining();
         part.leave().await;
         // The server closes remaining connections after its own timeout; the rest is for work that outlives its
         // request.
         let mut left = self.requests.stop(config.http.drain.0 + WORKERS_END).await;
         left += self.workers.stop(WORKERS_END).await;
-        note_pulls(self.registry.clone()).await;
-        self.registry.mirror().look_after(true).await;
-        self.registry.sample_series(self.app.metrics()).await;
-        let registry = self.registry.clone();
-        let _ = TaskScope::new().run_blocking("write the series", move || registry.save_series()).await;
-        self.audit.end_counting();
-        drain_audit(TaskScope::new(), Arc::clone(&self.audit), Drain::IfAnyWaits).await;
+        self.services.placement.save_pull_counts().await;
+        self.handles.cache.look_after(true).await;
+        self.services.admin.sample_series(self.app.metrics()).await;
+        let admin = Arc::clone(&self.services.admin);
+        let _ = TaskScope::new().run_blocking("write the series", move || admin.save_series()).await;
+        self.handles.audit.log().end_counting();
+        drain_audit(TaskScope::new(), Arc::clone(self.handles.audit.log()), Drain::IfAnyWaits).await;
         left += self.engines.stop(WORKERS_END).await;
         tracing::info!(left, "stopped");
         if left == 0 { Ok(()) } else { Err(ServeError::Aborted) }
@@ -550,13 +506,13 @@ impl Node {
 }
 
 /// The files that hold this node's identity.
-fn papers(config: &Config, world: &World) -> IdentityFiles {
+fn papers(config: &Config, world: &Environment) -> IdentityFiles {
     let (fs, entropy) = (Arc::clone(&world.fs), Arc::clone(&world.entropy));
     IdentityFiles { fs, data: config.storage.data.clone(), entropy }
 }
 
 /// Opens the certificates that are presented to clients when the mesh's own CA vouches for this site.
-fn open_certificates(config: &Config, world: &World, store: &Store) -> Result<Arc<Certificates>, ServeError> {
+fn open_certificates(config: &Config, world: &Environment, store: &Store) -> Result<Arc<Certificates>, ServeError> {
     let membership = store.meta().membership();
     let begins = membership.is_founder().then(|| MeshId::of(&membership.root));
     let (clock, entropy) = (Arc::clone(&world.clock), Arc::clone(&world.entropy));
@@ -567,8 +523,8 @@ fn open_certificates(config: &Config, world: &World, store: &Store) -> Result<Ar
 
 async fn open_auth(
     config: &Config,
-    world: &World,
-    (store, directory): (&Arc<Store>, &Arc<Directory>),
+    world: &Environment,
+    (store, directory): (&Arc<Store>, &Arc<Model>),
     tasks: &TaskScope,
 ) -> Result<(Authenticator, Option<ClientSecret>), ServeError> {
     // A Kubernetes Secret made from a file ends with a line break.
@@ -592,13 +548,13 @@ async fn open_auth(
 /// Opens the proxy cache, with this node's local settings for upstreams.
 async fn open_mirror(
     config: &Config,
-    world: &World,
-    (store, directory, fetch): (&Arc<Store>, &Arc<Directory>, &Fetch),
+    world: &Environment,
+    (store, directory, fetch): (&Arc<Store>, &Arc<Model>, &Transfers),
     scope: &TaskScope,
-) -> Result<Mirror, ServeError> {
+) -> Result<ProxyCache, ServeError> {
     let invalid = |error: String| ServeError::Process(io::Error::new(io::ErrorKind::InvalidInput, error));
     let through = config.proxy.outbound().map_err(|error| invalid(format!("proxy.through {error}")))?;
-    let parts = OpenMirror {
+    let parts = OpenProxyCache {
         store: Arc::clone(store),
         directory: Arc::clone(directory),
         fetch: fetch.clone(),
@@ -609,9 +565,9 @@ async fn open_mirror(
         scope: scope.clone(),
         own: LocalUpstreamSettings { credentials: config.proxy.credentials.clone(), through },
         most: Some(config.proxy.cache.0).filter(|most| *most > 0),
-        note: Note::at(Arc::clone(&world.fs), &config.storage.data, "caches"),
+        note: StateFile::at(Arc::clone(&world.fs), &config.storage.data, "caches"),
     };
-    let opened = scope.run_blocking("read what the caches hold", move || Mirror::open(parts)).await;
+    let opened = scope.run_blocking("read what the caches hold", move || ProxyCache::open(parts)).await;
     opened.map_err(|lost| invalid(lost.to_string()))
 }
 

@@ -9,5 +9,5 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    cli::main(&node::app::host(node::app::World::real()))
+    cli::main(&node::app::host(node::app::Environment::real()))
 }

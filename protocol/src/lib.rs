@@ -2,10 +2,9 @@
 //!
 //! This crate holds the terms of the OCI distribution specification as validated types, and the pure state machines of
 //! the mesh. It performs no I/O, reads no clock and draws no randomness: time, entropy, the disk and the network are
-//! inputs, described as traits in [`seam`] and implemented elsewhere. A test on this crate's dependency tree and the
+//! inputs, described as traits in [`io`] and implemented elsewhere. A test on this crate's dependency tree and the
 //! lints in `protocol/.clippy.toml` enforce this.
 
-pub mod allowance;
 pub mod broadcast;
 pub mod byte_range;
 pub mod canonical;
@@ -13,10 +12,9 @@ pub mod delete_hold;
 pub mod descriptor;
 pub mod digest;
 pub mod doublestar;
-pub mod draw;
-pub mod hearsay;
 pub mod holdings;
 pub mod identity;
+pub mod io;
 pub mod json;
 #[cfg(any(test, feature = "testing"))]
 pub mod ledger;
@@ -25,15 +23,17 @@ pub mod media_type;
 pub mod name;
 pub mod overlay;
 pub mod pattern;
+pub mod peer_time;
 pub mod placement;
 pub mod presence;
 pub mod pull_gate;
 pub mod reconcile;
 pub mod record;
+pub mod record_rate;
 pub mod reference;
 pub mod retention;
+pub mod rng;
 pub mod roster;
-pub mod seam;
 pub mod selection;
 pub mod signed;
 pub mod site;

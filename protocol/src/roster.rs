@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use crate::allowance::RecordAllowance;
 use crate::identity::NodeKey;
 use crate::record::{RecordId, ScopeId, StoredRecord};
+use crate::record_rate::RecordAllowance;
 
 /// A site's placement, from the labels and rights of its grant. An authority signed them, so a site cannot choose its
 /// own.

@@ -1,12 +1,12 @@
 //! Parsed selectors for the repositories and tags of retention and immutability rules.
 
-use crate::reference::Tag;
 use std::collections::BTreeSet;
 
 use crate::Digest;
 use crate::doublestar::Doublestar;
 use crate::placement::{VersionRange, resembles_release};
 use crate::record::governed::TagSelection;
+use crate::reference::Tag;
 
 /// The suffixes of the tags by which cosign attaches something to an image. The list of referrers has none.
 pub const ATTACHMENT_SUFFIXES: [&str; 4] = [".sig", ".att", ".sbom", ""];
@@ -96,16 +96,18 @@ impl TagSelector {
     }
 }
 
-pub(super) const SUFFIXES: [&str; 3] = [SIGNATURE, ".att", ".sbom"];
+/// The endings of cosign's tags: signature, attestation, SBOM.
+pub const SUFFIXES: [&str; 3] = [SIGNATURE, ".att", ".sbom"];
 
-const SIGNATURE: &str = ".sig";
+/// The ending of a signature's tag.
+pub const SIGNATURE: &str = ".sig";
 
-const PREFIX: &str = "sha256-";
+/// The beginning of an attachment's tag.
+pub const PREFIX: &str = "sha256-";
 
 /// Returns the subject digest encoded in an attachment tag.
-pub(super) fn subject_of(tag: &Tag) -> Option<Digest> {
+pub fn subject_of(tag: &Tag) -> Option<Digest> {
     let rest = tag.as_str().strip_prefix(PREFIX)?;
     let hex = SUFFIXES.iter().find_map(|suffix| rest.strip_suffix(suffix))?;
     format!("sha256:{hex}").parse().ok()
 }
-

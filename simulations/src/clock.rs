@@ -14,7 +14,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use protocol::Timestamp;
-use protocol::seam::{Clock, Sleep};
+use protocol::io::{Clock, Sleep};
 
 /// Wall time at monotonic zero without skew: 2026-01-01T00:00:00Z.
 pub const EPOCH: Timestamp = Timestamp(1_767_225_600_000);

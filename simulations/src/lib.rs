@@ -7,18 +7,18 @@
 pub mod clock;
 pub mod disk;
 pub mod event_log;
+pub mod fault_injection;
 pub mod faults;
 pub mod fleet;
 pub mod invariants;
 pub mod machine;
-pub mod mishaps;
 pub mod network;
 pub mod placement;
 pub mod report;
 pub mod rng;
 pub mod scenario;
 #[cfg(test)]
-mod stories;
+mod scenarios;
 pub mod swarm;
 pub mod workload;
 pub mod world;

@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 
 /// A seeded generator (xoshiro256**, keyed by BLAKE3). Not for secrets.
 #[derive(Clone)]

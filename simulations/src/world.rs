@@ -5,7 +5,7 @@
 //! determine a run completely. The invariants are checked after every event, and the first violation ends the run.
 
 #[cfg(test)]
-mod befalling;
+mod fault_injection;
 #[cfg(test)]
 mod tests;
 
@@ -13,12 +13,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use protocol::seam::Clock;
+use protocol::io::Clock;
 
 use crate::clock::SimClock;
 use crate::disk::{Injection, SimDisk};
 use crate::event_log::{Event, EventLog};
-use crate::faults::{self, Mishap};
+use crate::faults;
+use crate::faults::Mishap;
 use crate::invariants::{Invariants, Violation};
 use crate::machine::{Effect, Machine};
 use crate::network::{Arrival, Link, Loss, NodeId, Passage, SimNetwork};

@@ -5,16 +5,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::os::{RealDisk, RealEntropy};
+use base::workers::TaskScope;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use node::storage::Health;
-use node::storage::identity;
-use node::storage::meta::Act;
-use node::storage::meta::redb::{Fill, OpenRedb, MetaStore};
-use node::workers::TaskScope;
-use node::world::{RealDisk, RealEntropy};
 use protocol::Timestamp;
-use protocol::seam::{Entropy, FileSystem};
+use protocol::io::{Entropy, FileSystem};
+use storage::meta::AuditContext;
+use storage::meta::redb::{Fill, MetaStore, OpenMetaStore};
+use storage::{Health, identity};
 
 use crate::contest::Spread;
 use crate::http::Connection;
@@ -113,7 +112,7 @@ pub(crate) fn write(data: &std::path::Path, fill: Fill) -> io::Result<()> {
         let (fs, scope): (Arc<dyn FileSystem>, _) = (Arc::new(RealDisk), TaskScope::new());
         let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
         let author = identity::open(&*fs, data, &entropy, Timestamp(1), false).map_err(io::Error::other)?;
-        let meta = MetaStore::open(OpenRedb {
+        let meta = MetaStore::open(OpenMetaStore {
             fs,
             path: data.join("meta.redb"),
             cache: CACHE,
@@ -124,7 +123,7 @@ pub(crate) fn write(data: &std::path::Path, fill: Fill) -> io::Result<()> {
         });
         let meta = meta.map_err(io::Error::other)?;
         let at = Timestamp(1_795_000_000_000);
-        let act = Act { actor: "bench".into(), at, request: "bench".into(), via: Default::default() };
+        let act = AuditContext { actor: "bench".into(), at, request: "bench".into(), via: Default::default() };
         meta.fill(fill, &act).await.map_err(io::Error::other)?;
         drop(meta);
         scope.stop(Duration::from_secs(60)).await;

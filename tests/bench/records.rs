@@ -9,15 +9,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use base::os::{RealDisk, RealEntropy};
+use base::workers::TaskScope;
 use bytes::Bytes;
-use node::storage::Health;
-use node::storage::identity;
-use node::storage::meta::redb::{OpenRedb, MetaStore};
-use node::storage::meta::{Act, MetaError, MetaStore, PublishManifest, RecordAt, StoredProject};
-use node::workers::TaskScope;
-use node::world::{RealDisk, RealEntropy};
-use protocol::seam::{Entropy, FileSystem};
+use protocol::io::{Entropy, FileSystem};
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
+use storage::meta::redb::OpenMetaStore;
+use storage::meta::{AuditContext, MetaError, MetaStore, PublishManifest, RecordAt, StoredProject};
+use storage::{Health, identity};
 
 use crate::contest::Spread;
 use crate::load::now;
@@ -122,8 +121,13 @@ fn failed(error: impl std::fmt::Display) -> io::Error {
     io::Error::other(error.to_string())
 }
 
-fn act() -> Act {
-    Act { actor: "bench".into(), at: Timestamp(1_795_000_000_000), request: "bench".into(), via: Default::default() }
+fn act() -> AuditContext {
+    AuditContext {
+        actor: "bench".into(),
+        at: Timestamp(1_795_000_000_000),
+        request: "bench".into(),
+        via: Default::default(),
+    }
 }
 
 fn repository(intent: usize, count: usize) -> io::Result<RepositoryName> {
@@ -143,7 +147,7 @@ impl Engine {
         let path = dir.join("meta.redb");
         let author = identity::open(&*fs, dir, &entropy, Timestamp(1), path.exists()).map_err(failed)?;
         let (health, scope) = (Health::new(), TaskScope::new());
-        let options = OpenRedb { fs, path, cache: CACHE, sync: true, health, author, scope: scope.clone() };
+        let options = OpenMetaStore { fs, path, cache: CACHE, sync: true, health, author, scope: scope.clone() };
         let meta = MetaStore::open(options).map_err(failed)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         Ok(Self { meta, scope, runtime })

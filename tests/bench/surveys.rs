@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use node::storage::meta::redb::Fill;
 use serde_json::json;
+use storage::meta::redb::Fill;
 
 use crate::client::Client;
 use crate::contest::Spread;

@@ -13,10 +13,10 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::app::{Ground, World};
-use node::config::{ByteSize, Config, Period};
-use node::workers::TaskScope;
-use protocol::seam::FileSystem;
+use base::config::{ByteSize, Config, Period};
+use base::workers::TaskScope;
+use node::app::{Environment, OpenedStorage};
+use protocol::io::FileSystem;
 use simulations::disk::{CrashState, Fault, Injection, OpKind, Outcome};
 use simulations::{Rng, SimClock, SimDisk, SimEntropy};
 
@@ -55,7 +55,7 @@ fn config() -> Config {
 
 /// A simulated process: the storage, and the scope that stops its tasks.
 struct Process {
-    ground: Ground,
+    ground: OpenedStorage,
     scope: TaskScope,
     clock: SimClock,
 }
@@ -67,8 +67,9 @@ impl Process {
         // key.
         let start = STARTS.with(|starts| starts.replace(starts.get() + 1));
         let entropy = Arc::new(SimEntropy::new(Rng::from_seed(SEED + start)));
-        let world = World { fs, clock: Arc::new(clock.clone()), entropy };
-        let ground = Ground::open(&config(), &world, &scope).map_err(|error| format!("it does not start: {error}"))?;
+        let world = Environment { fs, clock: Arc::new(clock.clone()), entropy };
+        let ground =
+            OpenedStorage::open(&config(), &world, &scope).map_err(|error| format!("it does not start: {error}"))?;
         Ok(Self { ground, scope, clock })
     }
 

@@ -6,12 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::proxy::{
+use base::os::{RealClock, RealDisk, RealEntropy, RealNetwork};
+use base::workers::TaskScope;
+use client::{
     AddressBlock, Login, ManifestAnswer, RemoteName, UpstreamClient, UpstreamCredentials, UpstreamSeams,
     UpstreamSecret, UpstreamTerms,
 };
-use node::workers::TaskScope;
-use node::world::{RealClock, RealDisk, RealEntropy, RealNetwork};
 use protocol::{Digest, Reference, Tag};
 use tempfile::TempDir;
 use tests::node::{ADMIN, PASSWORD, TestNode};

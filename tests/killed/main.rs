@@ -14,16 +14,16 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use node::app::World;
-use protocol::seam::{Access, DirEntry, File, FileSystem, Space};
+use node::app::Environment;
+use protocol::io::{Access, DirEntry, File, FileSystem, Space};
 
 fn main() -> ExitCode {
-    let world = World::real();
+    let world = Environment::real();
     let world = match std::env::var("PORTOLAN_KILL_AT") {
-        Ok(at) => World { fs: Arc::new(KillingDisk::new(Arc::clone(&world.fs), &at)), ..world },
+        Ok(at) => Environment { fs: Arc::new(KillingDisk::new(Arc::clone(&world.fs), &at)), ..world },
         Err(_) => world,
     };
-    node::cli::main(&node::app::host(world))
+    cli::main(&node::app::host(world))
 }
 
 /// The change at which to kill the process.

@@ -11,11 +11,12 @@ mod tests;
 mod tls;
 
 use protocol::identity::{NodeKey, NodeSecret, Signature, verify};
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 use rustls::crypto::ring;
 use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer, SignatureVerificationAlgorithm};
 
 use der::Reader;
+
 pub(crate) use tls::proven;
 pub use tls::{ExpectedPeer, PeerTls};
 

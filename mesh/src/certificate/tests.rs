@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use protocol::identity::{NodeKey, NodeSecret};
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 use rustls::client::ResolvesClientCert;
 use rustls::server::ServerConnection;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};

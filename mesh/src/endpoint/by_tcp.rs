@@ -15,7 +15,7 @@ use super::tests::Site;
 use super::*;
 use crate::hello::PeerReception;
 use crate::link::{LinkEnd, LinkTransport};
-use crate::stage::{Fixed, secret, settled, soon, until};
+use crate::test_support::{Fixed, secret, settled, soon, until};
 
 const EVIL: u8 = 3;
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::guard::{Guard, Guards};
-use crate::pace::{Bucket, RateLimit};
+use crate::rate_limit::{Bucket, RateLimit};
 
 /// The connection limits of an endpoint. Outgoing dials count only towards [`Caps::links_per_peer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

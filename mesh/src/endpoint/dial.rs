@@ -1,17 +1,16 @@
 //! Dialling a peer: races its addresses, UDP first, and keeps the first connection that proves the peer's key. Owns the
 //! attempts and closes the losers.
 
-use std::fmt;
 use std::future::poll_fn;
-use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
+use std::{fmt, io};
 
-use protocol::seam::Sleep;
+use protocol::io::Sleep;
 use quinn::ConnectionError;
 use rustls_pki_types::ServerName;
 use serde::{Deserialize, Serialize};

@@ -11,7 +11,7 @@ use super::tests::Site;
 use super::*;
 use crate::hello;
 use crate::link::{STALL_TIME, StreamError};
-use crate::stage::{Fixed, Hand, MeshOf, Town, secret, settled, soon, until};
+use crate::test_support::{Fixed, ManualClock, MeshOf, TestAdmission, secret, settled, soon, until};
 
 const EVIL: u8 = 3;
 
@@ -62,7 +62,7 @@ fn hello(to: &Site) -> Vec<u8> {
 }
 
 fn said_to(to: NodeKey) -> Vec<u8> {
-    let door = Arc::new(Town::new(&MeshOf::root(1), EVIL, &Hand::new()));
+    let door = Arc::new(TestAdmission::new(&MeshOf::root(1), EVIL, &ManualClock::new()));
     let (limits, guards) = (LinkLimits::default(), Guards::default());
     hello::spoken(&HelloContext { me: secret(EVIL).key(), versions: Versions::OURS, limits, door, guards }, to)
 }

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use protocol::seam::Sleep;
+use protocol::io::Sleep;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{Accept, StartHandshake, TlsAcceptor, TlsStream};
 

@@ -23,25 +23,25 @@ pub(crate) mod tests;
 mod tunnel;
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
+use std::{fmt, io};
 
 use protocol::identity::{NodeKey, NodeSecret};
-use protocol::seam::{Clock, Entropy, Sleep};
+use protocol::io::{Clock, Entropy, Sleep};
 use quinn::{Incoming, TokioRuntime, VarInt};
 use rustls::ServerConfig;
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::certificate::{Certificate, ExpectedPeer, PeerTls};
 use crate::guard::{Guard, Guards};
-use crate::hello::{AdmittedPeer, Door, HELLO_TIME, HelloContext, HelloError, Versions};
+use crate::hello::{Admission, AdmittedPeer, HELLO_TIME, HelloContext, HelloError, Versions};
 use crate::link::{CloseCode, Lane, Link, LinkContext, LinkLimits, LinkTransport, WeakLink, quic};
 use crate::tasks::Tasks;
-pub use caps::Caps;
 use caps::{Pass, Place, Places};
+
+pub use caps::Caps;
 pub use dial::{MAX_TRIED, PeerAddress, PeerAddressError, STAGGER, TCP_AFTER};
 pub use listener::Begun;
 pub use routes::LOOK_EVERY;
@@ -150,7 +150,7 @@ impl Endpoint {
     pub fn open(
         config: EndpointConfig,
         secret: &NodeSecret,
-        door: Arc<dyn Door>,
+        door: Arc<dyn Admission>,
         clock: Arc<dyn Clock>,
         entropy: &dyn Entropy,
     ) -> Result<Self, EndpointError> {
@@ -160,7 +160,7 @@ impl Endpoint {
     fn open_with(
         config: EndpointConfig,
         secret: &NodeSecret,
-        door: Arc<dyn Door>,
+        door: Arc<dyn Admission>,
         clock: Arc<dyn Clock>,
         entropy: &dyn Entropy,
         guards: Guards,

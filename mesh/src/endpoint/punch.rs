@@ -13,7 +13,7 @@ use quinn::{AsyncUdpSocket, Runtime, UdpPoller};
 
 use super::tests::Site;
 use super::*;
-use crate::stage::{soon, until};
+use crate::test_support::{soon, until};
 
 #[derive(Debug)]
 struct Filter {

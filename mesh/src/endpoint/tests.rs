@@ -7,12 +7,12 @@ use bytes::Bytes;
 use super::*;
 use crate::hello::PeerReception;
 use crate::link::LinkEnd;
-use crate::stage::{Fixed, Hand, MeshOf, Town, secret, soon, until};
+use crate::test_support::{Fixed, ManualClock, MeshOf, TestAdmission, secret, soon, until};
 
 /// A test site with an endpoint.
 pub(crate) struct Site {
     pub(crate) endpoint: Endpoint,
-    pub(crate) clock: Hand,
+    pub(crate) clock: ManualClock,
     pub(crate) key: NodeKey,
 }
 
@@ -22,10 +22,10 @@ impl Site {
     }
 
     pub(crate) fn with(node: u8, change: impl FnOnce(&mut EndpointConfig), guards: Guards) -> Self {
-        let clock = Hand::new();
+        let clock = ManualClock::new();
         let mut config = EndpointConfig::new(SocketAddr::from(([127, 0, 0, 1], 0)));
         change(&mut config);
-        let door = Arc::new(Town::new(&MeshOf::root(1), node, &clock));
+        let door = Arc::new(TestAdmission::new(&MeshOf::root(1), node, &clock));
         let endpoint = Endpoint::open_with(config, &secret(node), door, clock.seam(), &Fixed(node), guards).unwrap();
         Self { endpoint, clock, key: secret(node).key() }
     }

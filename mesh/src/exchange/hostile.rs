@@ -19,7 +19,7 @@ use crate::guard::{Guard, Guards};
 use crate::link::memory::Wire;
 use crate::link::{CloseCode, Lane, Link, LinkEnd, LinkLimits, StreamError};
 use crate::ports::{BlobInfo, BlobRights, BlobSource, PortFuture};
-use crate::stage::{Hand, secret, settled, soon, until};
+use crate::test_support::{ManualClock, secret, settled, soon, until};
 
 const G: usize = GROUP;
 const SCOPE: ScopeId = ScopeId([7; 32]);
@@ -91,7 +91,7 @@ impl BlobRights for Shelf {
     }
 }
 
-fn links(clock: &Hand, guards: [Guards; 2]) -> (Link, Link) {
+fn links(clock: &ManualClock, guards: [Guards; 2]) -> (Link, Link) {
     let limits = LinkLimits { streams: 200, ..LinkLimits::default() };
     let wire = Wire::new(clock.seam());
     let (near, far) = wire.strangers(secret(ASKS).key(), secret(GIVES).key(), Lane::Blob, limits, guards);
@@ -173,7 +173,7 @@ fn blobs() -> Vec<Bytes> {
 
 #[tokio::test]
 async fn every_range_of_a_blob_comes_and_is_what_it_is() {
-    let (near, far) = links(&Hand::new(), [Guards::default(); 2]);
+    let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
     while_served(far, &Shelf::of(&blobs()), every_range_comes(&near, &blobs())).await;
 }
 
@@ -187,7 +187,7 @@ async fn and_over_quic() {
 
 #[tokio::test]
 async fn a_batch_is_answered_digest_by_digest() {
-    let (near, far) = links(&Hand::new(), [Guards::default(); 2]);
+    let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
     let held = blobs();
     let shelf = Shelf::of(&held);
     let asked: Vec<Digest> = (0..MAX_ASKED)
@@ -212,7 +212,7 @@ async fn without_the_right_what_is_here_looks_like_what_is_not() {
         [PeerBlobRequest { scope: OTHER, ..wanted(&bytes) }, PeerBlobRequest { scope: OTHER, ..wanted(b"absent") }];
     let mut work = Vec::new();
     for probe in &probes {
-        let (near, far) = links(&Hand::new(), [Guards::default(); 2]);
+        let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
         let shelf = Shelf::of(std::slice::from_ref(&bytes));
         assert_eq!(while_served(far, &shelf, fetched(&near, probe)).await, Ok(None));
         assert_eq!(shelf.reads.load(Ordering::SeqCst), 0);
@@ -220,7 +220,7 @@ async fn without_the_right_what_is_here_looks_like_what_is_not() {
     }
     assert_eq!(work[0], work[1], "the same work, so about the same time");
     // A wrong root does not reveal the blob's existence either.
-    let (near, far) = links(&Hand::new(), [Guards::default(); 2]);
+    let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
     let shelf = Shelf::of(std::slice::from_ref(&bytes));
     let other_root = PeerBlobRequest { root: Some(tree(b"x").0), ..probes[0].clone() };
     while_served(far, &shelf, async {
@@ -229,14 +229,14 @@ async fn without_the_right_what_is_here_looks_like_what_is_not() {
         assert!(matches!(ask(&near, &allowed).await, Ok(PeerBlobAnswer::OtherRoot)));
     })
     .await;
-    let (near, far) = links(&Hand::new(), [Guards::default(), Guards::without(&[Guard::Right])]);
+    let (near, far) = links(&ManualClock::new(), [Guards::default(), Guards::without(&[Guard::Right])]);
     let got = while_served(far, &Shelf::of(std::slice::from_ref(&bytes)), fetched(&near, &probes[0])).await;
     assert_eq!(got, Ok(Some(bytes.to_vec())), "the guard left out");
 }
 
 /// Returns how the link ends when a peer opens an exchange with this head; `None` if it was answered.
 async fn opened_with(head: Vec<u8>, guards: Guards) -> Option<LinkEnd> {
-    let (near, far) = links(&Hand::new(), [Guards::default(), guards]);
+    let (near, far) = links(&ManualClock::new(), [Guards::default(), guards]);
     let shelf = Shelf::of(&[content(3 * G)]);
     let giver = Arc::new(BlobServer::new(Arc::clone(&shelf) as Arc<_>, Arc::clone(&shelf) as Arc<_>));
     tokio::select! {
@@ -263,7 +263,7 @@ async fn a_request_beyond_its_bounds_ends_the_link() {
     assert_eq!(opened_with(head(WANT, &want(0, 1)), Guards::default()).await, None);
     assert_eq!(opened_with(b"give me everything".to_vec(), Guards::default()).await, refused);
     assert_eq!(opened_with([head(WANT, &want(0, 1)), vec![0]].concat(), Guards::default()).await, refused);
-    let (near, far) = links(&Hand::new(), [Guards::default(); 2]);
+    let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
     let shelf = Shelf::of(&[]);
     let giver = Arc::new(BlobServer::new(Arc::clone(&shelf) as Arc<_>, Arc::clone(&shelf) as Arc<_>));
     let asking = async {
@@ -279,7 +279,7 @@ async fn a_request_beyond_its_bounds_ends_the_link() {
 
 /// Returns how many of 40 requests start reading while reads are blocked.
 async fn read_at_once(guards: Guards) -> usize {
-    let (near, far) = links(&Hand::new(), [Guards::default(), guards]);
+    let (near, far) = links(&ManualClock::new(), [Guards::default(), guards]);
     let many: Vec<Bytes> = (0..40).map(|n| content(G + n)).collect();
     let shelf = Shelf::of(&many);
     shelf.open.send_replace(false);
@@ -304,7 +304,7 @@ async fn of_one_peer_so_many_requests_are_answered_at_once() {
 
 /// Returns how many of 60 queries are answered while the clock is stopped.
 async fn answered_in_no_time(guards: Guards) -> usize {
-    let (near, far) = links(&Hand::new(), [Guards::default(), guards]);
+    let (near, far) = links(&ManualClock::new(), [Guards::default(), guards]);
     let mut answered = 0;
     let digest = [Digest::sha256(b"x")];
     while_served(far, &Shelf::of(&[]), async {
@@ -326,7 +326,7 @@ async fn probing_has_a_pace() {
 #[tokio::test]
 async fn readers_of_the_same_piece_share_one_read() {
     let bytes = content(G);
-    let (near, far) = links(&Hand::new(), [Guards::default(); 2]);
+    let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
     let shelf = Shelf::of(std::slice::from_ref(&bytes));
     shelf.open.send_replace(false);
     while_served(far, &shelf, async {
@@ -363,7 +363,7 @@ enum Evil {
 
 /// Fetches a five-group blob from a hostile sender. `None` means the fetch hangs.
 async fn from_evil(evil: Evil, guards: Guards) -> Option<Result<Vec<u8>, PeerBlobError>> {
-    let clock = Hand::new();
+    let clock = ManualClock::new();
     let (near, far) = links(&clock, [guards, Guards::default()]);
     let bytes = content(5 * G);
     let (root, outboard) = tree(&bytes);
@@ -477,7 +477,7 @@ async fn each_guard_is_what_stops_them() {
 
 /// Whether a request still holds its slot after its peer has read nothing for a while.
 async fn held_up(guards: Guards) -> bool {
-    let clock = Hand::new();
+    let clock = ManualClock::new();
     let (near, far) = links(&clock, [Guards::default(), guards]);
     let bytes = content(40 * G);
     let shelf = Shelf::of(std::slice::from_ref(&bytes));
@@ -508,7 +508,7 @@ async fn a_peer_that_takes_nothing_is_given_up() {
 
 #[tokio::test]
 async fn serving_ends_with_the_link() {
-    let (near, far) = links(&Hand::new(), [Guards::default(); 2]);
+    let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
     let shelf = Shelf::of(&[content(G)]);
     let giver = Arc::new(BlobServer::new(Arc::clone(&shelf) as Arc<_>, Arc::clone(&shelf) as Arc<_>));
     near.close(CloseCode::DONE);

@@ -24,8 +24,8 @@ use super::uploads::Uploads;
 use super::{PeerBlobRequest, SWARM_VERSION};
 use crate::guard::Guard;
 use crate::link::{CloseCode, Exchange, Link, LinkEnd, Send, StreamError};
-use crate::pace::{Bucket, RateLimit};
 use crate::ports::{ArrivingBlob, BlobArrival, BlobInfo, BlobRights, BlobSource};
+use crate::rate_limit::{Bucket, RateLimit};
 use crate::tasks::Tasks;
 
 /// The maximum number of concurrent store reads per link and class; further exchanges wait.

@@ -6,12 +6,12 @@ use proptest::prelude::*;
 use super::*;
 use crate::link::BadFrame;
 use crate::link::memory::Wire;
-use crate::stage::{Hand, MeshOf, Town, secret, settled, soon};
+use crate::test_support::{ManualClock, MeshOf, TestAdmission, secret, settled, soon};
 
 const SITE: u8 = 2;
 const PEER: u8 = 3;
 
-fn host(town: Town, versions: Versions, guards: Guards) -> HelloContext {
+fn host(town: TestAdmission, versions: Versions, guards: Guards) -> HelloContext {
     let me = town.me();
     HelloContext { me, versions, limits: LinkLimits::default(), door: Arc::new(town), guards }
 }
@@ -22,11 +22,11 @@ fn late() -> Sleep {
 }
 
 fn site(guards: Guards) -> HelloContext {
-    host(Town::new(&MeshOf::root(1), SITE, &Hand::new()), Versions::OURS, guards)
+    host(TestAdmission::new(&MeshOf::root(1), SITE, &ManualClock::new()), Versions::OURS, guards)
 }
 
 fn links(near: u8, far: u8, guards: [Guards; 2]) -> (Link, Link) {
-    Wire::new(Hand::new().seam()).strangers(
+    Wire::new(ManualClock::new().seam()).strangers(
         secret(near).key(),
         secret(far).key(),
         Lane::Control,
@@ -79,10 +79,10 @@ async fn refused(message: Message, guard: &'static [Guard], why: HelloError) {
 
 #[tokio::test]
 async fn sites_of_a_mesh_meet() {
-    let (mesh, clock) = (MeshOf::root(1), Hand::new());
+    let (mesh, clock) = (MeshOf::root(1), ManualClock::new());
     for under in [None, Some(9)] {
         let (near, far) = links(PEER, SITE, [Guards::default(); 2]);
-        let mut town = Town::new(&mesh, PEER, &clock);
+        let mut town = TestAdmission::new(&mesh, PEER, &clock);
         if let Some(authority) = under {
             town.mine = mesh.chain_under(authority, PEER);
         }
@@ -129,7 +129,7 @@ async fn a_peer_whose_grant_was_revoked_is_refused_though_its_chain_holds() {
     for (guards, expected) in
         [(Guards::default(), Err(HelloError::NotAdmitted("revoked"))), (Guards::without(&[Guard::Grant]), Ok(()))]
     {
-        let mut town = Town::new(&mesh, SITE, &Hand::new());
+        let mut town = TestAdmission::new(&mesh, SITE, &ManualClock::new());
         town.closed_to = Some(secret(PEER).key());
         let (near, far) = links(PEER, SITE, [Guards::default(), guards]);
         let (mut send, _recv) = soon(near.open(HEAD)).await.unwrap();
@@ -188,7 +188,7 @@ async fn answered(version: u16, versions: Versions, guards: Guards) -> Result<u1
     let mesh = MeshOf::root(1);
     // Here the site dials, and the peer answers.
     let (near, far) = links(SITE, PEER, [guards, Guards::default()]);
-    let dialler = host(Town::new(&mesh, SITE, &Hand::new()), Versions { oldest: 1, newest: 3 }, guards);
+    let dialler = host(TestAdmission::new(&mesh, SITE, &ManualClock::new()), Versions { oldest: 1, newest: 3 }, guards);
     let late = late();
     let answering = async {
         let mut exchange = far.accept().await.unwrap();
@@ -285,8 +285,8 @@ async fn silent(guards: Guards) -> Option<Result<(), HelloError>> {
     let (near, far) = links(PEER, SITE, [Guards::default(), guards]);
     let (mut send, _recv) = soon(near.open(HEAD)).await.unwrap();
     send.send(Bytes::from_static(&[0])).await.unwrap();
-    let clock = Hand::new();
-    let host = host(Town::new(&MeshOf::root(1), SITE, &clock), Versions::OURS, guards);
+    let clock = ManualClock::new();
+    let host = host(TestAdmission::new(&MeshOf::root(1), SITE, &clock), Versions::OURS, guards);
     let late = clock.seam().sleep(HELLO_TIME);
     let passing = async {
         settled().await;
@@ -307,7 +307,7 @@ async fn a_hello_that_does_not_come_is_not_waited_for() {
 
 #[tokio::test]
 async fn a_lapsed_site_is_received_to_renew_and_gets_little() {
-    let (mesh, clock) = (MeshOf::root(1), Hand::new());
+    let (mesh, clock) = (MeshOf::root(1), ManualClock::new());
     clock.advance(Duration::from_secs(200 * 24 * 60 * 60));
     let only_renews = Err(HelloError::NotAdmitted("the peer may only renew its grant"));
     let cases = [
@@ -320,8 +320,8 @@ async fn a_lapsed_site_is_received_to_renew_and_gets_little() {
         let wire = Wire::new(clock.seam());
         let keys = (secret(PEER).key(), secret(SITE).key());
         let (near, far) = wire.strangers(keys.0, keys.1, lane, LinkLimits::default(), [Guards::default(), guards]);
-        let ours = host(Town::new(&mesh, PEER, &clock), Versions::OURS, Guards::without(&[Guard::Lapse]));
-        let theirs = host(Town::new(&mesh, SITE, &clock), Versions::OURS, guards);
+        let ours = host(TestAdmission::new(&mesh, PEER, &clock), Versions::OURS, Guards::without(&[Guard::Lapse]));
+        let theirs = host(TestAdmission::new(&mesh, SITE, &clock), Versions::OURS, guards);
         let (ours, met) = tokio::join!(soon(ours.greet(near, late())), soon(theirs.receive(far, late())));
         assert_eq!(met.map(|met| met.grant), as_what, "{lane:?} {guards:?}");
         assert_eq!(ours.map(|met| met.received), told, "{lane:?} {guards:?}");

@@ -3,7 +3,7 @@
 //! The dialler sends its versions, mesh, node key, the key it expects, and its grant chain. The responder validates
 //! these and replies with its own and the chosen version, or closes with a [`CloseCode`] and nothing else. The dialler
 //! then validates the reply. Neither side reads any other exchange before it has decided. `protocol` decodes and
-//! [`Door`] decides; no state is kept between hellos.
+//! [`Admission`] decides; no state is kept between hellos.
 
 mod chain;
 #[cfg(test)]
@@ -16,14 +16,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::canonical;
 use protocol::identity::NodeKey;
+use protocol::io::Sleep;
 use protocol::record::{MeshId, RecordId, StoredRecord};
-use protocol::seam::Sleep;
 use serde::{Deserialize, Serialize};
 
 use crate::guard::{Guard, Guards};
 use crate::link::{CloseCode, Lane, Link, LinkEnd, LinkLimits, Recv, Send, StreamError};
 use crate::ports::PortFuture;
 use chain::Shown;
+
 pub use chain::{BadChain, MAX_CHAIN};
 
 /// The head of the first stream.
@@ -84,7 +85,7 @@ pub enum PeerReception {
 
 /// This site's admission decision on a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HelloVerdict {
+pub enum HandshakeResult {
     /// Admitted as a peer under this grant.
     Full(RecordId),
     /// Admitted only to renew its grant and upload its own records.
@@ -94,7 +95,7 @@ pub enum HelloVerdict {
 }
 
 /// The node's admission policy.
-pub trait Door: Debug + std::marker::Send + Sync + 'static {
+pub trait Admission: Debug + std::marker::Send + Sync + 'static {
     /// The mesh of this site.
     fn mesh(&self) -> MeshId;
 
@@ -107,7 +108,7 @@ pub trait Door: Debug + std::marker::Send + Sync + 'static {
     ///
     /// # Errors
     /// The site could not decide; the peer is rejected.
-    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HelloVerdict>;
+    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult>;
 }
 
 /// A peer after mutual admission.
@@ -227,7 +228,7 @@ pub(crate) struct HelloContext {
     pub(crate) me: NodeKey,
     pub(crate) versions: Versions,
     pub(crate) limits: LinkLimits,
-    pub(crate) door: Arc<dyn Door>,
+    pub(crate) door: Arc<dyn Admission>,
     pub(crate) guards: Guards,
 }
 
@@ -326,12 +327,12 @@ impl HelloContext {
         }
         let chain = chain::checked(by.chain, &by.mesh, &by.from).map_err(HelloError::Chain)?;
         let verdict = self.door.judge(peer, chain.clone()).await;
-        match verdict.unwrap_or(HelloVerdict::Refused("this site can't check the peer's grant")) {
-            HelloVerdict::Full(grant) => Ok((Some(grant), chain, version)),
-            HelloVerdict::RenewOnly if !self.guards.has(Guard::Lapse) => Ok((Some(RecordId::NONE), chain, version)),
-            HelloVerdict::RenewOnly if link.lane() == Lane::Control => Ok((None, chain, version)),
-            HelloVerdict::RenewOnly => Err(HelloError::NotAdmitted("the peer may only renew its grant")),
-            HelloVerdict::Refused(why) => Err(HelloError::NotAdmitted(why)),
+        match verdict.unwrap_or(HandshakeResult::Refused("this site can't check the peer's grant")) {
+            HandshakeResult::Full(grant) => Ok((Some(grant), chain, version)),
+            HandshakeResult::RenewOnly if !self.guards.has(Guard::Lapse) => Ok((Some(RecordId::NONE), chain, version)),
+            HandshakeResult::RenewOnly if link.lane() == Lane::Control => Ok((None, chain, version)),
+            HandshakeResult::RenewOnly => Err(HelloError::NotAdmitted("the peer may only renew its grant")),
+            HandshakeResult::Refused(why) => Err(HelloError::NotAdmitted(why)),
         }
     }
 

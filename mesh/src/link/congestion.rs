@@ -259,9 +259,10 @@ impl Controller for DelayWindow {
 
 #[cfg(test)]
 mod tests {
+
     use std::collections::VecDeque;
 
-    use protocol::draw::SeededRandom;
+    use protocol::rng::SeededRandom;
 
     use super::*;
 

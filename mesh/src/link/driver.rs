@@ -5,13 +5,13 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use tokio::sync::{mpsc, watch};
 
 use super::meter::Meter;
 use super::{Exchange, HEAD_TIME, Lane, LinkEnd, LinkLimits, MAX_HEAD, Recv, Send, memory, quic, stream, tcp};
 use crate::guard::{Guard, Guards};
-use crate::pace::Bucket;
+use crate::rate_limit::Bucket;
 use crate::tasks::Tasks;
 
 /// The limits and state shared by a link and all its streams.

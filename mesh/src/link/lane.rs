@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::pace::RateLimit;
+use crate::rate_limit::RateLimit;
 
 /// The purpose of a link. Each lane has its own connection, so that bulk data never blocks records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -25,19 +25,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::identity::NodeKey;
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use tokio::sync::{Mutex, mpsc};
+
+use crate::guard::Guards;
+use driver::{Source, Terms};
 
 pub use congestion::QUIC_CONTROLLER;
 pub(crate) use driver::LinkContext;
-use driver::{Source, Terms};
 pub use end::{CloseCode, LinkEnd, StreamError};
 pub use frame::BadFrame;
 pub use lane::{Lane, LinkLimits, LinkTransport};
 pub use meter::LinkFigures;
 pub use stream::{Recv, STALL_TIME, Send};
-
-use crate::guard::Guards;
 
 /// The maximum size of a head in bytes.
 pub const MAX_HEAD: usize = 4 * 1024;

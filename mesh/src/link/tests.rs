@@ -7,10 +7,10 @@ use bytes::Bytes;
 use super::memory::Wire;
 use super::*;
 use crate::guard::{Guard, Guards};
-use crate::pace::RateLimit;
-use crate::stage::{Hand, secret, settled, soon};
+use crate::rate_limit::RateLimit;
+use crate::test_support::{ManualClock, secret, settled, soon};
 
-fn pair(clock: &Hand, limits: LinkLimits, guards: Guards) -> (Link, Link) {
+fn pair(clock: &ManualClock, limits: LinkLimits, guards: Guards) -> (Link, Link) {
     let wire = Wire::new(clock.seam());
     let (near, far) =
         wire.strangers(secret(1).key(), secret(2).key(), Lane::Control, limits, [Guards::default(), guards]);
@@ -21,7 +21,7 @@ fn pair(clock: &Hand, limits: LinkLimits, guards: Guards) -> (Link, Link) {
 
 #[tokio::test]
 async fn an_exchange_goes_both_ways_and_ends() {
-    let clock = Hand::new();
+    let clock = ManualClock::new();
     let (near, far) = pair(&clock, LinkLimits::default(), Guards::default());
     let (mut send, mut recv) = soon(near.open(b"question")).await.unwrap();
     send.send(Bytes::from(vec![7; 200_000])).await.unwrap();
@@ -42,7 +42,7 @@ async fn an_exchange_goes_both_ways_and_ends() {
 
 #[tokio::test]
 async fn a_wire_holds_back_and_delays_and_loses_nothing() {
-    let clock = Hand::new();
+    let clock = ManualClock::new();
     let wire = Wire::new(clock.seam());
     let (near, far) = wire.link(secret(1).key(), secret(2).key(), Lane::Control, LinkLimits::default());
     wire.delay(Duration::from_millis(50));
@@ -64,7 +64,7 @@ async fn a_wire_holds_back_and_delays_and_loses_nothing() {
 
 /// Returns how many frames of a flood are read while the clock is stopped.
 async fn read_of_a_flood(guards: Guards) -> usize {
-    let clock = Hand::new();
+    let clock = ManualClock::new();
     let limits = LinkLimits { frame_pace: RateLimit { per_second: 100, burst: 20 }, ..LinkLimits::default() };
     let (near, far) = pair(&clock, limits, guards);
     let (mut send, _recv) = soon(near.open(b"flood")).await.unwrap();
@@ -99,7 +99,7 @@ async fn a_flood_of_frames_is_read_at_a_pace() {
 
 /// Returns how many streams are accepted from a peer that opens and drops them while the clock is stopped.
 async fn taken_of_many(guards: Guards) -> usize {
-    let clock = Hand::new();
+    let clock = ManualClock::new();
     let limits = LinkLimits { stream_pace: RateLimit { per_second: 10, burst: 30 }, ..LinkLimits::default() };
     let (near, far) = pair(&clock, limits, guards);
     let mut taken = 0;
@@ -134,7 +134,7 @@ async fn streams_opened_over_and_over_are_taken_at_a_pace() {
 /// Returns how many streams a peer can hold open.
 async fn held_open(guards: Guards) -> usize {
     let limits = LinkLimits { streams: 8, ..LinkLimits::default() };
-    let (near, far) = pair(&Hand::new(), limits, guards);
+    let (near, far) = pair(&ManualClock::new(), limits, guards);
     let (mut open, mut taken) = (Vec::new(), Vec::new());
     let opening = async {
         for _ in 0..100 {
@@ -163,7 +163,7 @@ async fn no_more_streams_are_open_than_allowed() {
 
 /// Returns how often a peer can send 100 kB to a reader with a budget of 1 MB.
 async fn endless(guards: Guards) -> (usize, Result<(), StreamError>) {
-    let (near, far) = pair(&Hand::new(), LinkLimits::default(), guards);
+    let (near, far) = pair(&ManualClock::new(), LinkLimits::default(), guards);
     let (mut send, _recv) = soon(near.open(b"endless")).await.unwrap();
     let mut exchange = soon(far.accept()).await.unwrap();
     exchange.recv.allow(1_000_000);
@@ -194,7 +194,7 @@ async fn a_stream_without_end_is_read_up_to_what_was_allowed() {
 
 /// Returns the number of frames sent, and the eventual error, when the peer reads nothing.
 async fn unread(guards: Guards) -> (usize, Option<StreamError>) {
-    let clock = Hand::new();
+    let clock = ManualClock::new();
     let (near, far) = pair(&clock, LinkLimits::default(), guards);
     // The far side is under test: it responds, and the near side does not read.
     let (_send, _recv) = soon(near.open(b"give me everything")).await.unwrap();
@@ -230,7 +230,7 @@ async fn a_peer_that_reads_nothing_holds_little_and_not_for_ever() {
 
 #[tokio::test]
 async fn a_head_that_is_too_long_or_never_comes_reaches_nobody() {
-    let clock = Hand::new();
+    let clock = ManualClock::new();
     let (near, far) = pair(&clock, LinkLimits { streams: 1, ..LinkLimits::default() }, Guards::default());
     assert_eq!(near.open(&[0; MAX_HEAD + 1]).await.map(drop), Err(StreamError::Unsendable));
     let Carrier::Memory(carrier) = &near.0.carrier else { panic!("memory") };

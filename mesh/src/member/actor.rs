@@ -9,25 +9,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::broadcast::RecordArrival;
-use protocol::draw::SeededRandom;
 use protocol::holdings::HoldingState;
 use protocol::identity::NodeKey;
 use protocol::overlay::RememberedPeer;
 use protocol::presence;
 use protocol::record::{RecordId, ScopeId};
+use protocol::rng::SeededRandom;
 use protocol::roster::Roster;
 use protocol::site::{ReconcileId, SiteInput, SiteMachine, SitePlan, WaitingRecords};
 use tokio::sync::{mpsc, watch};
 
 use super::absence::Absences;
-use super::book::Book;
+use super::address_book::AddressBook;
 use super::conn::{Carrier, Conn, Out};
-use super::keeper::{self, Keeper};
-use super::mirror::Mirror;
-use super::shelf::Shelf;
+use super::observed_addresses::ObservedAddresses;
+use super::record_index::IndexedRecords;
+use super::record_ingest::RecordIngest;
 use super::swaps::Swaps;
 use super::usage::{AuthorUsage, Limited};
-use super::{Command, Event, MemberParts, MeshSnapshot, Network, SitePresence};
+use super::{Command, Event, MemberParts, MeshSnapshot, Network, SitePresence, record_ingest};
 use crate::beacon::NearbySite;
 use crate::endpoint::{Arrival, PeerAddress};
 use crate::guard::{Guard, Guards};
@@ -67,7 +67,7 @@ pub(super) struct Actor {
     pub(super) network: Arc<dyn Network>,
     pub(super) roster: Shared,
     pub(super) site: SiteMachine,
-    pub(super) shelf: Shelf,
+    pub(super) shelf: IndexedRecords,
     pub(super) usage: AuthorUsage,
     /// As of the last tick.
     pub(super) limited: Limited,
@@ -85,7 +85,7 @@ pub(super) struct Actor {
     agreeing: Option<(Duration, BTreeSet<RecordId>)>,
     pub(super) passive: Vec<RememberedPeer>,
     /// This site's addresses as observed by peers.
-    pub(super) mirror: Mirror,
+    pub(super) mirror: ObservedAddresses,
     /// Peers that may be two machines.
     pub(super) swaps: Swaps,
     pub(super) absences: Absences,
@@ -102,7 +102,7 @@ pub(super) struct Actor {
     born: Duration,
     pub(super) serial: u64,
     pub(super) dialling: BTreeMap<NodeKey, u64>,
-    pub(super) book: Book,
+    pub(super) book: AddressBook,
     next_remember: Duration,
     remember: bool,
     /// The cursor into the store's records.
@@ -130,7 +130,7 @@ impl Actor {
         let changes = store.changes();
         let roster = store.roster();
         let usage = AuthorUsage::new(ScopeId::trust(&mesh));
-        let (mut shelf, mut place) = (Shelf::new(ScopeId::trust(&mesh)), 0);
+        let (mut shelf, mut place) = (IndexedRecords::new(ScopeId::trust(&mesh)), 0);
         loop {
             let (some, last) = store.kept(place, PAGE).await?;
             for stored in &some {
@@ -148,12 +148,12 @@ impl Actor {
         let mut plan = SitePlan::new(ScopeId::trust(&mesh), roster.place(&me).is_some_and(|place| place.is_metered));
         plan.checks_rights = guards.has(Guard::Rights);
         let site = SiteMachine::new(secret, plan, memory.passive.clone(), now, clock.now(), seed());
-        let mut book = Book::new(memory.addresses);
+        let mut book = AddressBook::new(memory.addresses);
         for (peer, addresses) in seeds {
             book.told(peer, &addresses, now);
         }
-        let (keeper, jobs) = mpsc::channel(keeper::QUEUE);
-        let keeping = Keeper {
+        let (keeper, jobs) = mpsc::channel(record_ingest::QUEUE);
+        let keeping = RecordIngest {
             store: Arc::clone(&store),
             clock: Arc::clone(&clock),
             guards,
@@ -182,7 +182,7 @@ impl Actor {
             agreed: None,
             agreeing: None,
             passive: memory.passive,
-            mirror: Mirror::new(guards),
+            mirror: ObservedAddresses::new(guards),
             swaps: Swaps::default(),
             absences: Absences::default(),
             figures: Arc::default(),
@@ -520,8 +520,8 @@ impl Actor {
         }
     }
 
-    fn kept(&mut self, outcome: keeper::Outcome, now: Duration) {
-        let keeper::Outcome { from, came, kept, refused, wrong, waiting, failed, is_ahead } = outcome;
+    fn kept(&mut self, outcome: record_ingest::Outcome, now: Duration) {
+        let record_ingest::Outcome { from, came, kept, refused, wrong, waiting, failed, is_ahead } = outcome;
         if let Some(conn) = self.conns.get_mut(&from) {
             conn.declines.is_ahead |= is_ahead;
         }

@@ -27,12 +27,12 @@ struct Entry {
 
 /// The known addresses of each peer.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Book {
+pub(super) struct AddressBook {
     entries: BTreeMap<NodeKey, Entry>,
     changed: bool,
 }
 
-impl Book {
+impl AddressBook {
     /// Creates the book from stored addresses.
     pub(super) fn new(kept: Vec<(NodeKey, Vec<PeerAddress>)>) -> Self {
         let mut book = Self::default();
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn what_worked_comes_first_and_all_is_bounded() {
-        let (peer, mut book) = (NodeKey([1; 32]), Book::default());
+        let (peer, mut book) = (NodeKey([1; 32]), AddressBook::default());
         book.told(peer, &[at(1), at(2)], Duration::ZERO);
         book.worked(peer, at(3), Duration::ZERO);
         book.worked(peer, at(2), Duration::ZERO);
@@ -134,12 +134,12 @@ mod tests {
         }
         assert_eq!(book.all().len(), MAX_PEERS);
         assert!(book.of(&peer).is_empty(), "the one that was of use longest ago went");
-        assert_eq!(Book::new(book.all()).all(), book.all());
+        assert_eq!(AddressBook::new(book.all()).all(), book.all());
     }
 
     #[test]
     fn on_the_same_lan_a_peer_is_tried_there_first() {
-        let (peer, mut book) = (NodeKey([1; 32]), Book::default());
+        let (peer, mut book) = (NodeKey([1; 32]), AddressBook::default());
         book.worked(peer, at(1), Duration::ZERO);
         book.near(peer, at(2), Duration::ZERO);
         assert_eq!(book.of(&peer), [at(2), at(1)]);

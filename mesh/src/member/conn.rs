@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::broadcast::{EncodedRecord, MAX_REPORTED, RecordArrival};
+use protocol::io::Clock;
 use protocol::reconcile::{ExchangeInitiator, Item};
 use protocol::record::{ScopeId, UnverifiedRecord};
-use protocol::seam::Clock;
 use protocol::site::{ReconcileFrame, ReconcileId};
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use super::decline::{self, Declines};
-use super::keeper::{self, Job};
+use super::decline::Declines;
 use super::nat::{Nat, NatRequest, NatServer};
 use super::reach::{ASK_TIME, Introductions, QUIC_AFTER, Question};
-use super::{Event, Stream, Which, wire};
+use super::record_ingest::Job;
+use super::{Event, Stream, Which, decline, record_ingest, wire};
 use crate::exchange::{BlobServer, LinkBlobServer, is_about_blobs};
 use crate::guard::{Guard, Guards};
 use crate::link::{CloseCode, Exchange, Link, LinkTransport, Recv, Send};
@@ -104,7 +104,8 @@ impl Carrier {
         ] {
             self.tasks.spawn(name, write(link.clone(), head, queue));
         }
-        let [pushed, reconciled] = [keeper::PUSHED, keeper::RECONCILED].map(|places| Arc::new(Semaphore::new(places)));
+        let [pushed, reconciled] =
+            [record_ingest::PUSHED, record_ingest::RECONCILED].map(|places| Arc::new(Semaphore::new(places)));
         let accept = self.clone().accept(id, link.clone(), pause.subscribe(), Arc::clone(&reconciled));
         self.tasks.spawn("streams of a peer", accept);
         let introductions = Introductions::new(since);

@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use protocol::allowance::LIMIT_LABEL;
 use protocol::identity::NodeKey;
 use protocol::reconcile::{ExchangeInitiator, Item};
 use protocol::record::{HybridTime, ScopeId, TOLERATED_AHEAD};
+use protocol::record_rate::LIMIT_LABEL;
 use protocol::site::{AuthorAccount, OmittedRecords};
 use protocol::{Timestamp, canonical};
 use serde::{Deserialize, Serialize};

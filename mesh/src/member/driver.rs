@@ -16,8 +16,8 @@ use protocol::site::{OmittedRecords, ReconcileId, RecordIndex, ScopeSnapshot, Si
 
 use super::actor::Actor;
 use super::conn::{Conn, Out};
-use super::keeper::Job;
-use super::shelf::Shelf;
+use super::record_index::IndexedRecords;
+use super::record_ingest::Job;
 use super::usage::Limited;
 use super::{CandidateGround, Event, Stream, Which, wire};
 use crate::link::CloseCode;
@@ -30,7 +30,7 @@ const CONGESTION_PAUSE: Duration = Duration::from_secs(1);
 
 /// The actor's records, as the machine reads them.
 struct Records<'a> {
-    shelf: &'a mut Shelf,
+    shelf: &'a mut IndexedRecords,
     roster: &'a dyn Roster,
     waiting: &'a WaitingRecords,
     conns: &'a BTreeMap<NodeKey, Conn>,

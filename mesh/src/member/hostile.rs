@@ -1,5 +1,5 @@
 //! Tests with neighbours that replay or reorder messages, or make other sites dial. They use the fixture of
-//! [`super::stories`], which has the tests of records and rights.
+//! [`super::scenario_tests`], which has the tests of records and rights.
 
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt as _;
@@ -14,13 +14,13 @@ use protocol::record::ScopeId;
 use protocol::site::ReconcileFrame;
 use serde::{Deserialize, Serialize};
 
-use super::stories::{Scene, alone, give, key, open};
+use super::scenario_tests::{Scene, alone, give, key, open};
 use super::wire;
 use crate::endpoint::PeerAddress;
 use crate::guard::{Guard, Guards};
 use crate::link::Link;
 use crate::link::memory::seen_at;
-use crate::stage::{settled, soon};
+use crate::test_support::{settled, soon};
 
 #[tokio::test]
 async fn two_sites_behind_nats_meet_when_a_neighbour_introduces_them() {

@@ -1,20 +1,21 @@
 //! Tests of the limits on an author's records, and that declined records are not resent. They use the fixture of
-//! [`super::stories`].
+//! [`super::scenario_tests`].
 
 use std::time::Duration;
 
-use protocol::allowance::{DEFAULT_LIMIT, RECORD_WEIGHT, RecordAllowance};
 use protocol::broadcast::EncodedRecord;
 use protocol::record::{RecordId, ScopeId};
+use protocol::record_rate::{DEFAULT_LIMIT, RECORD_WEIGHT, RecordAllowance};
 use protocol::site::{AuthorAccount, OmittedRecords};
 
-use super::RecordLimitState::{self, Full, Near, ScopesFull, Slowed, TrustFull};
-use super::shelf::Shelf;
-use super::stories::{Scene, alone, give, key, open};
+use super::RecordLimitState;
+use super::RecordLimitState::{Full, Near, ScopesFull, Slowed, TrustFull};
+use super::record_index::IndexedRecords;
+use super::scenario_tests::{Scene, alone, give, key, open};
 use super::usage::AuthorUsage;
 use crate::guard::Guards;
 use crate::ports::{RecordInfo, RecordStore as _};
-use crate::stage::settled;
+use crate::test_support::settled;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -196,7 +197,7 @@ async fn omitted_records_leave_the_roots_as_if_they_were_not_there() {
     let (trust, roster) = (ScopeId::trust(&scene.mesh), scene.stores[0].roster());
     let after = Some(scene.record(1, open(), b"", 5 * HOUR).record.time());
     let omitted = OmittedRecords { after, accounts: [AuthorAccount { author: key(2), bears_on_trust: false }].into() };
-    let (mut all, mut rest) = (Shelf::new(trust), Shelf::new(trust));
+    let (mut all, mut rest) = (IndexedRecords::new(trust), IndexedRecords::new(trust));
     for (author, scope, hours, stays) in [
         (2, open(), 3, false),
         (1, open(), 6, false),

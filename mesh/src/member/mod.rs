@@ -7,23 +7,23 @@
 
 mod absence;
 mod actor;
-mod book;
+mod address_book;
 mod conn;
 mod decline;
 mod driver;
 #[cfg(test)]
 mod hostile;
-mod keeper;
 #[cfg(test)]
 mod limit_tests;
 mod links;
-mod mirror;
 mod nat;
+mod observed_addresses;
 mod peers;
 mod reach;
-mod shelf;
+mod record_index;
+mod record_ingest;
 #[cfg(test)]
-mod stories;
+mod scenario_tests;
 mod swaps;
 mod traffic;
 mod usage;
@@ -38,8 +38,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::identity::{NodeKey, NodeSecret};
+use protocol::io::{Clock, Entropy};
 use protocol::record::{MeshId, RecordId, ScopeId, StoredRecord};
-use protocol::seam::{Clock, Entropy};
 use protocol::site::{ReconcileFrame, ReconcileId};
 use protocol::{Digest, presence};
 use tokio::sync::{mpsc, oneshot};
@@ -52,13 +52,14 @@ use crate::hello::{AdmittedPeer, HelloError};
 use crate::link::{Lane, Link, LinkFigures, LinkTransport};
 use crate::ports::{IntakeOutcome, RecordInfo, RecordStore, Services};
 use crate::tasks::Tasks;
-pub use absence::{FailedDial, PeerAbsence};
 use actor::Actor;
 use conn::{ConnId, Out};
 use links::{Dialling, LinkCache};
 use nat::Nat;
-pub use nat::{PortMapping, Reachability};
 use reach::{Guide, Way};
+
+pub use absence::{FailedDial, PeerAbsence};
+pub use nat::{PortMapping, Reachability};
 pub use usage::RecordLimitState;
 
 /// The time [`MeshMember::stop`] waits for tasks to notice the shutdown.
@@ -166,7 +167,7 @@ enum Event {
     MeetRecords(Which, Vec<RecordId>),
     MeetGone(Which),
     LaneSent(Which, u8),
-    Kept(keeper::Outcome),
+    Kept(record_ingest::Outcome),
     /// The node has committed records up to that cursor, including these.
     Written(Vec<RecordInfo>, u64),
     Answer {
@@ -201,8 +202,8 @@ enum Event {
     Command(Command),
 }
 
-impl From<keeper::Outcome> for Event {
-    fn from(outcome: keeper::Outcome) -> Self {
+impl From<record_ingest::Outcome> for Event {
+    fn from(outcome: record_ingest::Outcome) -> Self {
         Self::Kept(outcome)
     }
 }

@@ -19,12 +19,12 @@ const MAX_SEEN: usize = 2;
 
 /// The address that each connected peer reports.
 #[derive(Debug, Default)]
-pub(super) struct Mirror {
+pub(super) struct ObservedAddresses {
     said: BTreeMap<NodeKey, SocketAddr>,
     guards: Guards,
 }
 
-impl Mirror {
+impl ObservedAddresses {
     pub(super) fn new(guards: Guards) -> Self {
         Self { said: BTreeMap::new(), guards }
     }
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn one_liar_is_not_believed_and_several_are_as_long_as_they_are_there() {
-        let mut mirror = Mirror::default();
+        let mut mirror = ObservedAddresses::default();
         mirror.heard(peer(1), at(666));
         assert!(mirror.seen().is_empty());
         for n in 2..5 {
@@ -75,21 +75,21 @@ mod tests {
         assert_eq!(mirror.seen(), [PeerAddress::Quic(at(7420))]);
         (2..4).for_each(|n| mirror.forget(&peer(n)));
         assert!(mirror.seen().is_empty());
-        let mut without = Mirror::new(Guards::without(&[Guard::Several]));
+        let mut without = ObservedAddresses::new(Guards::without(&[Guard::Several]));
         without.heard(peer(1), at(666));
         assert_eq!(without.seen(), [PeerAddress::Quic(at(666))]);
     }
 
     #[test]
     fn behind_a_nat_with_a_port_for_each_peer_there_is_no_address() {
-        let mut mirror = Mirror::default();
+        let mut mirror = ObservedAddresses::default();
         (1..50).for_each(|n| mirror.heard(peer(n), at(u16::from(n))));
         assert!(mirror.seen().is_empty());
     }
 
     #[test]
     fn few_are_told_and_what_most_say_comes_first() {
-        let mut mirror = Mirror::default();
+        let mut mirror = ObservedAddresses::default();
         for (n, port) in [(1, 1), (2, 1), (3, 2), (4, 2), (5, 2), (6, 3), (7, 3), (8, 0), (9, 0)] {
             mirror.heard(peer(n), at(port));
         }

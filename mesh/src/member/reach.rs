@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::canonical;
 use protocol::identity::NodeKey;
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use tokio::sync::{mpsc, oneshot};
 
 use super::actor::Actor;
@@ -23,7 +23,7 @@ use crate::endpoint::{MAX_TRIED, PeerAddress};
 use crate::guard::{Guard, Guards};
 use crate::hello::{AdmittedPeer, HelloError};
 use crate::link::{Exchange, Lane, Link, LinkTransport};
-use crate::pace::{Bucket, RateLimit};
+use crate::rate_limit::{Bucket, RateLimit};
 use crate::tasks::Tasks;
 
 /// The timeout for a connectivity request.

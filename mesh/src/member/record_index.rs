@@ -1,6 +1,6 @@
 //! The in-memory index of this site's records for the state machines: times and IDs, about 120 bytes per record.
 //!
-//! The actor owns the [`Shelf`]. Every indexed record is durable in the node's store, from which the index is loaded at
+//! The actor owns the [`IndexedRecords`]. Every indexed record is durable in the node's store, from which the index is loaded at
 //! startup.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +49,7 @@ struct Reduced {
 
 /// The view of the index for one reconciliation.
 pub(super) struct Offered<'a> {
-    shelf: &'a mut Shelf,
+    shelf: &'a mut IndexedRecords,
     omitted: &'a OmittedRecords,
     roster: &'a dyn Roster,
 }
@@ -66,7 +66,7 @@ struct Place {
 
 /// The index of all records stored at this site.
 #[derive(Debug)]
-pub(super) struct Shelf {
+pub(super) struct IndexedRecords {
     trust_scope: ScopeId,
     newest: HybridTime,
     accounts: Vec<AuthorAccount>,
@@ -100,17 +100,17 @@ impl Rack {
 }
 
 impl Offered<'_> {
-    /// As [`Shelf::roots`].
+    /// As [`IndexedRecords::roots`].
     pub(super) fn roots(&mut self, may: impl Fn(&ScopeId) -> bool) -> Roots {
         let scopes: Vec<ScopeId> = self.shelf.scopes.iter().copied().filter(may).collect();
         let copies = scopes.into_iter().map(|scope| (scope, self.copy(&scope)));
         copies.filter(|(_, copy)| !copy.items.is_empty()).map(|(scope, copy)| (scope, copy.root)).collect()
     }
 
-    /// As [`Shelf::copy`].
+    /// As [`IndexedRecords::copy`].
     pub(super) fn copy(&mut self, scope: &ScopeId) -> ScopeSnapshot {
         let whole = self.shelf.copy(scope);
-        let Shelf { racks, accounts, account_numbers, .. } = &mut *self.shelf;
+        let IndexedRecords { racks, accounts, account_numbers, .. } = &mut *self.shelf;
         let Some(rack) = racks.get_mut(scope) else { return whole };
         let end = whole.items.partition_point(|(time, _)| self.omitted.after.is_none_or(|after| *time <= after));
         let numbers = self.omitted.accounts.iter().filter_map(|account| account_numbers.get(account).copied());
@@ -134,7 +134,7 @@ impl Offered<'_> {
     }
 }
 
-impl Shelf {
+impl IndexedRecords {
     pub(super) const fn new(trust_scope: ScopeId) -> Self {
         Self {
             trust_scope,
@@ -242,7 +242,7 @@ impl Shelf {
     }
 }
 
-impl NoticeLookup for Shelf {
+impl NoticeLookup for IndexedRecords {
     fn find(&self, short: &ShortRecordId) -> Option<Notice> {
         let Place { rest, scope, bytes, urgent, .. } = *self.places.get(short)?;
         let scope = *self.scopes.get(scope as usize)?;
@@ -260,8 +260,8 @@ mod tests {
 
     use super::*;
 
-    fn empty() -> Shelf {
-        Shelf::new(ScopeId([255; 32]))
+    fn empty() -> IndexedRecords {
+        IndexedRecords::new(ScopeId([255; 32]))
     }
 
     fn stored(scope: u8, time: u64, n: u64) -> RecordInfo {

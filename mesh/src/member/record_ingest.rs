@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use protocol::broadcast::RecordArrival;
 use protocol::identity::NodeKey;
+use protocol::io::Clock;
 use protocol::reconcile::Item;
 use protocol::record::{self, Record, RecordId, ScopeId, StoredRecord, Timeliness, UnverifiedRecord};
 use protocol::roster::Roster;
-use protocol::seam::Clock;
 use protocol::site::WaitingRecords;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
@@ -102,7 +102,7 @@ struct Taking {
 }
 
 impl Taking {
-    fn new(keeper: &Keeper) -> Self {
+    fn new(keeper: &RecordIngest) -> Self {
         let (roster, usage, began) = (keeper.store.roster(), keeper.usage.clone(), keeper.clock.monotonic());
         Self { roster, usage, began, outcomes: Vec::new(), good: Vec::new(), doubtful: Vec::new() }
     }
@@ -162,7 +162,7 @@ impl Taking {
 }
 
 /// The task that validates and stores incoming records.
-pub(super) struct Keeper {
+pub(super) struct RecordIngest {
     pub(super) store: Arc<dyn RecordStore>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) guards: Guards,
@@ -178,7 +178,7 @@ pub(super) struct Early {
     record: StoredRecord,
 }
 
-impl Keeper {
+impl RecordIngest {
     /// Runs until its job queue or its outcome channel is closed.
     pub(super) async fn run<E: From<Outcome>>(mut self, tell: mpsc::Sender<E>) {
         loop {

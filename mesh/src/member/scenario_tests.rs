@@ -5,30 +5,30 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::allowance::RecordAllowance;
 use protocol::broadcast::EncodedRecord;
-use protocol::canonical;
 use protocol::identity::{NodeKey, NodeSecret};
+use protocol::io::Clock;
 use protocol::record::{
     HybridTime, Incarnation, MeshId, Position, RecordDraft, RecordId, RecordKey, RecordKind, ScopeId, StoredRecord,
 };
+use protocol::record_rate::RecordAllowance;
 use protocol::roster::{Audience, Roster, SitePlacement};
-use protocol::seam::Clock;
 use protocol::site::{GossipTopic, ReconcileFrame};
-use protocol::{Digest, presence};
+use protocol::{Digest, canonical, presence};
 use tokio::sync::{mpsc, watch};
 
 use super::{Dial, MemberParts, MeshMember, Network, wire};
 use crate::endpoint::{Arrival, PeerAddress};
-use crate::exchange::{self, BlobServer};
+use crate::exchange::BlobServer;
 use crate::guard::{Guard, Guards};
 use crate::hello::{AdmittedPeer, HelloError, PeerReception};
 use crate::link::memory::{Wire, seen_at};
 use crate::link::{Exchange, Lane, Link, LinkLimits};
 use crate::ports::{
-    self, BlobRights, BlobSource, IntakeOutcome, PeerTerms, PortFuture, RecordInfo, RecordStore, SavedPeers, Services,
+    BlobRights, BlobSource, IntakeOutcome, PeerTerms, PortFuture, RecordInfo, RecordStore, SavedPeers, Services,
 };
-use crate::stage::{Fixed, Hand, secret, settled};
+use crate::test_support::{Fixed, ManualClock, secret, settled};
+use crate::{exchange, ports};
 
 /// The scopes that each site may hold. All may hold the trust scope and [`open`].
 #[derive(Clone, Debug, Default)]
@@ -381,7 +381,7 @@ impl Network for Gate {
 
 /// The test fixture: some members and their network.
 pub(super) struct Scene {
-    pub(super) clock: Hand,
+    pub(super) clock: ManualClock,
     wires: Arc<Wires>,
     rights: Rights,
     pub(super) mesh: MeshId,
@@ -416,7 +416,7 @@ impl Scene {
 
     /// Like `new`, with NATs between these pairs from the start.
     pub(super) async fn with_nats(count: usize, strangers: usize, hidden: &[(usize, usize)]) -> Self {
-        let clock = Hand::new();
+        let clock = ManualClock::new();
         let rights = Rights {
             sites: (0..count + strangers).map(key).collect(),
             narrow: [(narrow(), [key(0), key(1)].into())].into(),

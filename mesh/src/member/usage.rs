@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use protocol::allowance::{RECORD_WEIGHT, RecordAllowance};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
+use protocol::record_rate::{RECORD_WEIGHT, RecordAllowance};
 use protocol::roster::Roster;
 use protocol::site::AuthorAccount;
 

@@ -29,7 +29,6 @@ pub mod mesh;
 pub mod node;
 pub mod oidc;
 pub mod overview;
-pub mod people;
 pub mod placement;
 pub mod preheat;
 pub mod project;
@@ -45,6 +44,7 @@ pub mod settings;
 pub mod sites;
 pub mod system;
 pub mod traffic;
+pub mod users;
 pub mod webhooks;
 pub mod workloads;
 
@@ -212,7 +212,7 @@ mod tests {
     #[test]
     fn a_new_account_is_no_administrator_whatever_was_sent() {
         let sent = json!({ "username": "eve", "password": "Passw0rd", "sysadmin_flag": true, "user_id": 1 });
-        let read: people::UserCreationReq = serde_json::from_value(sent).unwrap();
+        let read: users::UserCreationReq = serde_json::from_value(sent).unwrap();
         assert_eq!(read.sysadmin_flag, Some(Ignored));
         assert_eq!(read.password.as_ref().map(Hidden::reveal), Some("Passw0rd"));
         assert!(!format!("{read:?}").contains("Passw0rd"));
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn an_unknown_field_is_named() {
         let sent = json!({ "username": "eve", "is_admin": true });
-        let error = serde_json::from_value::<people::UserCreationReq>(sent).unwrap_err().to_string();
+        let error = serde_json::from_value::<users::UserCreationReq>(sent).unwrap_err().to_string();
         assert!(error.contains("is_admin"), "{error}");
     }
 

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::people::PermissionPair;
+use super::users::PermissionPair;
 use super::{Ignored, Time};
 
 /// A role of the installation's own, or one that is built in.

@@ -3,22 +3,22 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use api_types::Received;
+use api_types::node::AuditVerification;
+use api_types::system::AuditLogExt;
 use clap::{Args, Subcommand};
 use protocol::{ProjectName, Timestamp};
 use serde_json::json;
+use storage::audit::verify::verify_now;
+use storage::audit::{AuditError, EventType, export};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-use wire::Received;
-use wire::node::AuditVerification;
-use wire::system::AuditLogExt;
 
 use super::Session;
 use super::connection::{Connection, LONG, SHORT};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::words::{count, table};
-use storage::audit::verify::verify_now;
-use storage::audit::{AuditError, EventType, export};
+use super::format::{count, table};
 
 /// The maximum number of entries in one response.
 const PAGE: usize = 100;

@@ -7,19 +7,19 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api_types::Received;
+use api_types::node::SnapshotReport;
+use base::config::origin::ConfigOrigin;
 use clap::Args;
-use wire::Received;
-use wire::node::SnapshotReport;
+use storage::backup::{self, BackupError, BackupReport, BackupSource};
+use storage::layout::OF_THE_DISK;
 
 use super::Session;
 use super::connection::{Connection, LONG, unreadable};
+use super::discovery::Place;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::nearby::Place;
-use super::words::{bytes, count, moment};
-use ground::config::origin::ConfigOrigin;
-use storage::backup::{self, BackupError, BackupReport, BackupSource};
-use storage::layout::OF_THE_DISK;
+use super::format::{bytes, count, moment};
 
 /// Time between two lines of progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);

@@ -6,21 +6,21 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api_types::bundle::{BundleCounts, BundleReport};
 use bytes::Bytes;
 use clap::{ArgGroup, Args, Subcommand};
+use placement::{BundleCheck, BundleRefusal};
 use serde_json::json;
-use services::registry::bundle::{BundleCheck, BundleRefusal};
 use tokio::sync::mpsc;
-use wire::bundle::{BundleCounts, BundleReport};
 
 use super::Session;
 use super::backup::replace_file;
 use super::connection::{Connection, LONG, decode, unreadable};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
+use super::format::{bytes, count};
 use super::plain::line;
 use super::transport::API;
-use super::words::{bytes, count};
 
 /// Bytes that are read from a file at once.
 const PIECE: u64 = 512 << 10;

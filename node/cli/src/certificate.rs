@@ -1,10 +1,10 @@
 //! The check of the node's HTTPS certificate, shared by `status` and `doctor`.
 
+use api_types::https::CertificateStatus;
 use protocol::Timestamp;
 
 use super::doctor::checks::Check;
-use super::words::{moment, period};
-use wire::https::CertificateStatus;
+use super::format::{moment, period};
 
 /// The name of the check.
 const NAME: &str = "https";
@@ -25,14 +25,16 @@ pub(super) fn check(status: &CertificateStatus, now: Timestamp) -> Check {
     if let Some(problem) = &status.problem {
         cause = format!("{cause}: {}", problem.cause);
     }
-    Check::judged(NAME, cause, wire::overview::rules::certificate(status, now))
+    Check::judged(NAME, cause, api_types::overview::rules::certificate(status, now))
 }
 
 #[cfg(test)]
 mod tests {
+
+    use api_types::https::{CertificateProblem, CertificateValidity};
+
     use super::super::doctor::checks::State;
     use super::*;
-    use wire::https::{CertificateProblem, CertificateValidity};
 
     #[test]
     fn a_certificate_is_judged_by_its_dates_and_its_last_renewal() {

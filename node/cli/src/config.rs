@@ -1,14 +1,14 @@
 //! `portolan config`.
 
+use base::config::keys;
+use base::config::load::LoadedConfig;
 use clap::Subcommand;
 use serde_json::json;
 
 use super::Session;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::words::table;
-use ground::config::keys;
-use ground::config::load::LoadedConfig;
+use super::format::table;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Configuration {
@@ -44,7 +44,7 @@ impl Configuration {
 
 fn show(session: &mut Session<'_>, origin: bool) -> Result<(), Failure> {
     let mut loaded = session.configuration(Vec::new())?;
-    loaded.config.proxy.through = loaded.config.proxy.through.as_deref().map(ground::egress::without_login);
+    loaded.config.proxy.through = loaded.config.proxy.through.as_deref().map(base::egress::without_login);
     let text = if origin { origins(&loaded)? } else { toml::to_string(&loaded.config).map_err(unwritable)? };
     let data = if origin {
         json!({ "config": loaded.config, "origins": loaded.origins })
@@ -71,8 +71,10 @@ fn unwritable(error: impl std::fmt::Display) -> Failure {
 
 #[cfg(test)]
 mod tests {
+
+    use base::config::load::parse_text;
+
     use super::*;
-    use ground::config::load::parse_text;
 
     #[test]
     fn each_value_is_shown_with_its_origin() {

@@ -5,26 +5,26 @@ use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 use std::time::Duration;
 
+use api_types::Received;
+use api_types::errors::ErrorBody;
+use api_types::users::RobotsLeft;
+use base::config::text;
+use base::egress::{OutboundProxy, ProxyFailure};
+use base::os::outbound::{Destination, HttpClient, OutboundError, OutboundHttp, OutboundLimits, TrustedRoots};
 use base64::Engine;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::mpsc;
-use wire::Received;
-use wire::errors::ErrorBody;
-use wire::people::RobotsLeft;
 
 use super::Global;
+use super::discovery::{keeps_data, waiting};
 use super::failure::{Code, Failure, chain};
 use super::login::{ADMIN, Login, Logins};
-use super::nearby::{keeps_data, waiting};
 use super::warnings::NodeWarnings;
-use ground::config::text;
-use ground::egress::{OutboundProxy, ProxyFailure};
-use ground::world::outbound::{Destination, HttpClient, OutboundError, OutboundHttp, OutboundLimits, TrustedRoots};
 
 /// The socket in the data directory through which the machine's operator talks to the node.
 pub const SOCKET: &str = "portolan.sock";

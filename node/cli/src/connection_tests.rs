@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use base::os::outbound::Answered;
 
 use super::*;
 use crate::exit::Exit;
-use ground::world::outbound::Answered;
 
 /// A client that returns canned responses and records the requests.
 #[derive(Clone, Debug, Default)]

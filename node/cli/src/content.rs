@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use api_types::content::{Artifact as ArtifactInfo, Repository as RepositoryInfo, RepositoryReq, Tag, TagReq};
+use api_types::project::Project;
+use api_types::system::{SearchRepository, SearchResult, Statistic};
+use api_types::{Received, request_body};
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use wire::content::{Artifact as ArtifactInfo, Repository as RepositoryInfo, RepositoryReq, Tag, TagReq};
-use wire::project::Project;
-use wire::system::{SearchRepository, SearchResult, Statistic};
-use wire::{Received, request_body};
 
 use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
+use super::format::bytes;
 use super::governed::Collection;
 use super::transport::{API, artifact, image, number, project, raw, repository, segment};
 use super::typed::{Field, listing, or_empty, when};
-use super::words::bytes;
 
 /// The page size for tag names.
 const NAMES: usize = 1000;

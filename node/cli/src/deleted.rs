@@ -1,17 +1,17 @@
 //! `portolan deleted`: deleted projects, and the deleted images that a site holds.
 
+use api_types::Received;
+use api_types::deleted::{ChangeOrigin, DeletedContent, DeletedProject, HoldTotals, ImageOnHold};
+use api_types::node::GcReport;
 use clap::Subcommand;
 use protocol::ProjectName;
-use wire::Received;
-use wire::deleted::{ChangeOrigin, DeletedContent, DeletedProject, HoldTotals, ImageOnHold};
-use wire::node::GcReport;
 
 use super::Session;
 use super::connection::LONG;
 use super::exit::Exit;
 use super::failure::Failure;
+use super::format::{bytes, count, moment, table};
 use super::maintenance::coming_text;
-use super::words::{bytes, count, moment, table};
 
 const PATH: &str = "/api/v2.0/mesh/node/deleted";
 

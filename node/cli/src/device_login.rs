@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use api_types::access_keys::AccessKeyCreated;
+use api_types::oidc::{DeviceLogin, DevicePoll, LoginProvider};
 use http::{Method, StatusCode};
 use serde_json::json;
-use wire::access_keys::AccessKeyCreated;
-use wire::oidc::{DeviceLogin, DevicePoll, LoginProvider};
 
 use crate::Session;
 use crate::connection::{Connection, decode};

@@ -103,13 +103,14 @@ pub(super) fn waiting(place: &Path) -> Option<Failure> {
 
 #[cfg(test)]
 mod tests {
+
     use std::os::unix::net::UnixListener;
 
-    use protocol::seam::FileSystem;
+    use base::os::RealDisk;
+    use base::os::scratch::Scratch;
+    use protocol::io::FileSystem;
 
     use super::*;
-    use ground::world::RealDisk;
-    use ground::world::scratch::Scratch;
 
     #[test]
     fn the_nearest_node_is_meant_and_then_the_one_remembered() {

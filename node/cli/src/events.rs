@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use api_types::webhooks::{RegistryEvent, RegistryEventPage, RegistryEventType};
 use clap::Args;
 use serde_json::Value;
-use wire::webhooks::{RegistryEvent, RegistryEventPage, RegistryEventType};
 
 use crate::Session;
 use crate::exit::Exit;

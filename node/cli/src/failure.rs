@@ -1,9 +1,9 @@
 //! The error report of a failed command: a stable code, a one-line cause, and a suggested next step.
 
+use base::config::origin::ConfigError;
 use serde::Serialize;
 
 use super::exit::Exit;
-use ground::config::origin::ConfigError;
 
 /// The kind of failure, with a stable number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,15 +1,15 @@
 //! `portolan find`: repositories and artifacts by names, descriptions, tags, labels and annotations.
 
+use api_types::search::{FoundArtifact, FoundRepository, SavedSearch, SearchMatches};
 use clap::Args;
 use serde_json::json;
-use wire::search::{FoundArtifact, FoundRepository, SavedSearch, SearchMatches};
 
 use super::Session;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
+use super::format::{count, table};
 use super::plain::line;
 use super::transport::{API, segment};
-use super::words::{count, table};
 
 /// Search repositories and artifacts by names, descriptions, tags, labels and annotations.
 ///

@@ -1,19 +1,19 @@
 //! `portolan findings`: the vulnerabilities of an image, of a project, or of all images.
 
+use api_types::Received;
+use api_types::content::{Artifact, NativeReportSummary};
+use api_types::findings::{SecuritySummary, VulnerabilityItem};
 use clap::Args;
 use protocol::record::governed::Severity;
-use wire::Received;
-use wire::content::{Artifact, NativeReportSummary};
-use wire::findings::{SecuritySummary, VulnerabilityItem};
 
 use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
+use super::format::count;
 use super::plain::line;
 use super::transport::{API, artifact, image, segment};
 use super::typed::Field;
-use super::words::count;
 
 /// The page size for findings.
 const PAGE: usize = 100;

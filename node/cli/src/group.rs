@@ -1,10 +1,10 @@
 //! `portolan group`.
 
+use api_types::mesh::GroupMembers;
+use api_types::users::{UserGroup, UserGroupReq};
+use api_types::{Received, request_body};
 use clap::Subcommand;
 use serde_json::{Value, json};
-use wire::mesh::GroupMembers;
-use wire::people::{UserGroup, UserGroupReq};
-use wire::{Received, request_body};
 
 use super::Session;
 use super::connection::Connection;
@@ -17,7 +17,7 @@ const COLUMNS: [Field<UserGroup>; 5] = [
     ("NAME", |group| group.group_name.clone()),
     ("TYPE", |group| group.group_type.to_string()),
     ("ID", |group| group.id.to_string()),
-    ("SOURCE", |group| group.source.clone().unwrap_or_else(|| services::directory::LOCAL_SOURCE.into())),
+    ("SOURCE", |group| group.source.clone().unwrap_or_else(|| model::LOCAL_SOURCE.into())),
     ("NAME AT THE SOURCE", |group| group.source_group.clone().unwrap_or_default()),
 ];
 

@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
+use api_types::jobs::{JobInfo, JobLog, JobParameters, JobRequest, JobSchedule, JobScheduleRequest, JobState};
 use clap::{Args, Subcommand};
 use protocol::Timestamp;
 use serde_json::{Value, json};
-use wire::jobs::{JobInfo, JobLog, JobParameters, JobRequest, JobSchedule, JobScheduleRequest, JobState};
 
 use super::Session;
 use super::connection::{Connection, SHORT};
 use super::exit::Exit;
 use super::failure::Failure;
+use super::format::{columns, moment, table};
 use super::maintenance::untagged_question;
 use super::plain::line;
 use super::transport::segment;
-use super::words::{columns, moment, table};
 
 pub(super) const JOBS: &str = "/api/v2.0/mesh/jobs";
 pub(crate) const SCHEDULES: &str = "/api/v2.0/mesh/job-schedules";

@@ -1,8 +1,8 @@
 //! `portolan key`: access keys, which replace a user's password.
 
+use api_types::access_keys::{AccessKeyCreated, AccessKeyReq};
 use clap::Subcommand;
 use serde_json::{Value, json};
-use wire::access_keys::{AccessKeyCreated, AccessKeyReq};
 
 use crate::Session;
 use crate::connection::{Connection, SHORT};

@@ -4,6 +4,7 @@
 //! (clock, disk, serving) come in a [`CommandHost`]; this crate starts nothing itself. All output goes through
 //! [`terminal`].
 
+mod aliases;
 mod apply;
 mod audit;
 mod backup;
@@ -15,15 +16,16 @@ mod connection;
 mod content;
 mod deleted;
 mod device_login;
+mod discovery;
 pub mod doctor;
 mod events;
 pub mod exit;
 pub mod failure;
 mod find;
 mod findings;
+pub mod format;
 mod governed;
 mod group;
-mod habits;
 mod identity;
 mod import;
 mod job;
@@ -33,7 +35,6 @@ mod maintenance;
 mod member;
 mod mesh;
 mod mirror;
-mod nearby;
 pub mod plain;
 mod policy;
 mod policy_status;
@@ -62,7 +63,6 @@ mod warnings;
 mod webhook;
 pub mod welcome;
 mod why;
-pub mod words;
 mod workload;
 
 use std::ffi::OsString;
@@ -70,22 +70,23 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use base::config::Config;
+use base::config::load::{Flag, LoadedConfig};
+use base::config::origin::ConfigOrigin;
+use base::config::read::{ConfigRequest, read};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use protocol::seam::{Clock, Entropy, FileSystem};
+use protocol::io::{Clock, Entropy, FileSystem};
 
 use connection::Connection;
-pub use connection::SOCKET;
+use discovery::Place;
 use exit::Exit;
 use failure::{Code, Failure};
-use ground::config::Config;
-use ground::config::load::{Flag, LoadedConfig};
-use ground::config::origin::ConfigOrigin;
-use ground::config::read::{ConfigRequest, read};
-pub use mirror::{ADDRESS, MIRROR_ADDRESS};
-use nearby::Place;
-pub use nearby::WAITING;
 use terminal::{Format, Terminal};
 use warnings::NodeWarnings;
+
+pub use connection::SOCKET;
+pub use discovery::WAITING;
+pub use mirror::{ADDRESS, MIRROR_ADDRESS};
 
 /// The program's services for commands. Created by `app`.
 #[derive(Clone)]
@@ -173,10 +174,10 @@ pub struct Global {
 impl Cli {
     /// Parses a command line, including the hidden aliases.
     fn read(line: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<Self, clap::Error> {
-        let mut known = habits::known(Self::command());
+        let mut known = aliases::known(Self::command());
         let said = known.try_get_matches_from_mut(line)?;
         let mut cli = Self::from_arg_matches(&said).map_err(|error| error.format(&mut known))?;
-        cli.global.yes |= habits::is_forced(&said);
+        cli.global.yes |= aliases::is_forced(&said);
         Ok(cli)
     }
 }
@@ -352,7 +353,7 @@ impl Session<'_> {
         let loaded = self.configuration_of(DATA_KEYS)?;
         let data = loaded.config.storage.data;
         match loaded.origins.get("storage.data") {
-            None | Some(ConfigOrigin::Default) => nearby::find(&data),
+            None | Some(ConfigOrigin::Default) => discovery::find(&data),
             Some(ConfigOrigin::File(_) | ConfigOrigin::DropIn(_) | ConfigOrigin::Env(_) | ConfigOrigin::Flag(_)) => {
                 Ok(Place::Here(data))
             }
@@ -478,4 +479,4 @@ fn version(session: &mut Session<'_>) -> Result<Exit, Failure> {
 mod shown_tests;
 #[cfg(test)]
 #[path = "lib_tests.rs"]
-pub(crate) mod tests;
+mod tests;

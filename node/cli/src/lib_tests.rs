@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::CommandFactory;
 use protocol::Timestamp;
-use protocol::seam::Sleep;
+use protocol::io::Sleep;
 
 use super::doctor::probe::tests::Names;
 use super::terminal::tests::{Written, captured};
@@ -32,7 +32,7 @@ fn host() -> CommandHost {
         serve: Arc::new(|config| if config.http.listen == "127.0.0.1:1" { Err("taken".into()) } else { Ok(()) }),
         rebuild_index: Arc::new(|config| Ok(format!("rebuilt {}", config.storage.data.display()))),
         join: Arc::new(|_, token, _, _| Ok(token)),
-        entropy: Arc::new(ground::world::RealEntropy),
+        entropy: Arc::new(base::os::RealEntropy),
     }
 }
 
@@ -56,7 +56,7 @@ fn refused(line: &str) -> i32 {
 #[test]
 fn the_definition_holds_together() {
     Cli::command().debug_assert();
-    habits::known(Cli::command()).debug_assert();
+    aliases::known(Cli::command()).debug_assert();
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn words_of_other_tools_are_understood_and_shown_nowhere() {
     ] {
         assert_eq!(read(theirs).unwrap(), read(ours).unwrap(), "{theirs}");
     }
-    assert!(!habits::known(Cli::command()).render_long_help().to_string().contains("repo,"));
+    assert!(!aliases::known(Cli::command()).render_long_help().to_string().contains("repo,"));
 }
 
 #[test]

@@ -2,19 +2,20 @@
 
 use std::fmt::Display;
 
+use base::config::Period;
 use clap::Args;
 use protocol::{ProjectName, Timestamp};
 use serde::Deserialize;
 use serde_json::json;
+use storage::scrub::ScrubReport;
+use storage::store::{Coming, GcReport};
 
 use super::Session;
 use super::connection::{Connection, LONG, SHORT};
 use super::deleted::held_text;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::words::{bytes, count, moment};
-use ground::config::Period;
-use services::registry::maintenance::{Coming, GcReport, ScrubReport};
+use super::format::{bytes, count, moment};
 
 /// Collect garbage now.
 #[derive(Debug, Args)]

@@ -1,10 +1,10 @@
 //! `portolan project member` and `project grant`: permissions within a project.
 
+use api_types::mesh::{Grant, GrantReq, Role};
+use api_types::project::{MemberGroup, MemberUser, ProjectMember, ProjectMemberEntity, RoleRequest};
+use api_types::request_body;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use wire::mesh::{Grant, GrantReq, Role};
-use wire::project::{MemberGroup, MemberUser, ProjectMember, ProjectMemberEntity, RoleRequest};
-use wire::request_body;
 
 use super::Session;
 use super::connection::Connection;

@@ -3,9 +3,8 @@
 
 use std::borrow::Cow;
 
+use model::is_hidden;
 use unicode_width::UnicodeWidthChar;
-
-use services::directory::is_hidden;
 
 /// The marker at the end of a truncated text.
 const CUT: char = '…';

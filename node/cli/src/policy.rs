@@ -2,22 +2,22 @@
 
 use std::time::Duration;
 
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use serde_json::{Value, json};
-use wire::Received;
-use wire::placement::{
+use api_types::Received;
+use api_types::placement::{
     HeldState, PlannedImage, PlannedSite, PolicyFieldChange, PolicyPlan, PolicyVersion, WhyHeld, WhyHeldAt,
 };
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use serde_json::{Value, json};
 
 use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::format::{bytes, count};
 use crate::governed::Collection;
 use crate::plain::line;
 use crate::transport::{API, segment};
 use crate::typed::{Field, listing, when};
-use crate::words::{bytes, count};
 
 const NAME: &str = "name";
 const DRY_RUN: &str = "dry-run";

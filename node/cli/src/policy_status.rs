@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use api_types::Received;
+use api_types::replication_status::{PolicyAtSite, PolicyStatus, ReplicationState as State, ReplicationStatus};
+use base::config::Period;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use ground::config::Period;
 use http::{Method, StatusCode};
-use wire::Received;
-use wire::replication_status::{PolicyAtSite, PolicyStatus, ReplicationState as State, ReplicationStatus};
 
 use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::format::{bytes, count, moment, period, table};
 use crate::plain::line;
 use crate::transport::{API, segment};
-use crate::words::{bytes, count, moment, period, table};
 
 const STATUS: &str = "status";
 const RUN: &str = "run";

@@ -1,16 +1,15 @@
 //! `portolan prefetch`: images of other registries, fetched before anybody needs them.
 
+use api_types::images::PrefetchReport;
 use clap::Args;
 use serde::Serialize;
-use wire::images::PrefetchReport;
 
-use super::Session;
 use super::connection::{Connection, LONG};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::plain;
+use super::format::bytes;
 use super::transport::{API, segment};
-use super::words::{self, bytes};
+use super::{Session, format, plain};
 
 /// Download images from upstreams or other sites ahead of the first pull.
 ///
@@ -47,8 +46,9 @@ impl Prefetch {
             all.push(fetch(&node, image)?);
         }
         let line = |FetchedImage { image, report }: &FetchedImage| {
-            let (came, here) = (words::count(report.blobs, "blob", "blobs"), words::count(report.here, "was", "were"));
-            let missing = words::count(report.missing_platforms, "platform", "platforms");
+            let (came, here) =
+                (format::count(report.blobs, "blob", "blobs"), format::count(report.here, "was", "were"));
+            let missing = format::count(report.missing_platforms, "platform", "platforms");
             let warning = format!("warning: the index has no image for {missing} of proxy_cache_platforms\n");
             let warning = if report.missing_platforms > 0 { warning.as_str() } else { "" };
             format!("{}: {came} came ({}), {here} here\n{warning}", plain::line(image), bytes(report.bytes))

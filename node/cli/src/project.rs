@@ -2,27 +2,27 @@
 
 use std::collections::BTreeMap;
 
+use api_types::Received;
+use api_types::content::Repository;
+use api_types::mesh::Undeleted;
+use api_types::project::{Project as ProjectInfo, ProjectMetadata};
+use api_types::system::Quota;
 use clap::Subcommand;
 use protocol::ProjectName;
 use serde_json::{Value, json};
-use wire::Received;
-use wire::content::Repository;
-use wire::mesh::Undeleted;
-use wire::project::{Project as ProjectInfo, ProjectMetadata};
-use wire::system::Quota;
 
-use super::Session;
 use super::connection::{Connection, LONG};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
+use super::format::count;
 use super::governed::ProjectCommand;
 use super::member::{Grants, Members};
-use super::quota::{self, OfProject};
+use super::quota::OfProject;
 use super::settings::key_value;
 use super::terminal::Format;
 use super::transport::{API, project as path, repository, segment};
 use super::typed::{Field, listing, or_empty, when, yes_no};
-use super::words::count;
+use super::{Session, quota};
 
 /// A project, and the bytes it uses if the caller may see quotas.
 struct Row {

@@ -7,9 +7,10 @@ use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
+use super::format::{bytes, table};
 use super::transport::{API, number, project, word};
-use super::words::{bytes, table};
-pub(super) use services::registry::governed::read_size as size;
+
+pub(super) use resources::read_size as size;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Quotas {

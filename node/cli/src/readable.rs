@@ -7,9 +7,9 @@ use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use super::format::{count, moment};
 use super::quota;
 use super::transport::raw;
-use super::words::{count, moment};
 
 /// Fields that hold a number of bytes; a negative value means no limit.
 const SIZES: [&str; 6] = [

@@ -1,18 +1,18 @@
 //! `portolan tag history`, `conflicts` and `undelete`: reading a tag's records, and resolving them.
 
+use api_types::Received;
+use api_types::history::{ChosenManifest, ChosenRecord, HistoryEntry, OpenConflict, VersionReq};
 use clap::{Args, Subcommand};
 use protocol::{Digest, RepositoryName, Tag};
 use serde_json::json;
-use wire::Received;
-use wire::history::{ChosenManifest, ChosenRecord, HistoryEntry, OpenConflict, VersionReq};
 
 use super::Session;
 use super::connection::{Connection, SHORT};
 use super::content::{add_tag, delete_tag, list_tags};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
+use super::format::{moment, table};
 use super::transport::segment;
-use super::words::{moment, table};
 
 /// A repository and tag, as users write them.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -60,8 +60,10 @@ fn write_command(out: &mut String, command: &mut clap::Command, name: &str, root
 
 #[cfg(test)]
 mod tests {
+
+    use base::config::reference::assert_written;
+
     use super::*;
-    use ground::config::reference::assert_written;
 
     #[test]
     fn the_reference_is_what_the_code_says() {

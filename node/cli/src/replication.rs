@@ -2,20 +2,21 @@
 
 use std::time::Duration;
 
+use api_types::replication::{ReplicationExecution, ReplicationStatus, ReplicationTask};
 use clap::{ArgMatches, Command, FromArgMatches, Subcommand};
 use http::Method;
+use replication::ReplicationRuleKind;
+use resources::GovernedResource;
 use serde_json::{Value, json};
-use services::registry::governed::{GovernedResource, ReplicationRuleKind};
-use wire::replication::{ReplicationExecution, ReplicationStatus, ReplicationTask};
 
 use crate::Session;
 use crate::connection::{Connection, SHORT};
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::format::{bytes, moment, table};
 use crate::governed::Collection;
 use crate::plain::line;
 use crate::transport::{API, number, raw};
-use crate::words::{bytes, moment, table};
 
 const POLL: Duration = Duration::from_millis(250);
 

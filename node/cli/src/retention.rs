@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
+use api_types::Received;
+use api_types::jobs::JobSchedule;
+use api_types::retention::{RetentionExecution, RetentionPreview, RetentionTask, RetentionTotals};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-use wire::Received;
-use wire::jobs::JobSchedule;
-use wire::retention::{RetentionExecution, RetentionPreview, RetentionTask, RetentionTotals};
 
-use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::format::{count, moment, table};
 use crate::job::SCHEDULES;
 use crate::plain::{line, page};
-use crate::transport::{self, API, raw, segment};
-use crate::words::{count, moment, table};
+use crate::transport::{API, raw, segment};
+use crate::{Session, transport};
 
 const DRY_RUN: &str = "dry-run";
 const RUN: &str = "run";
@@ -95,7 +95,7 @@ fn warn(session: &mut Session<'_>, totals: &RetentionTotals) {
     totals.warnings.iter().for_each(|warning| session.terminal.warn(&line(warning)));
 }
 
-fn when(time: wire::Time) -> String {
+fn when(time: api_types::Time) -> String {
     time.timestamp().map(moment).unwrap_or_default()
 }
 

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clap::{Args, Subcommand};
-use serde_json::{Value, json};
-use services::policy::roles::{PROJECT_VOCABULARY, ROLES, role_name, role_permissions};
-use wire::people::{
+use api_types::project::Project;
+use api_types::users::{
     Access, Robot as RobotAccount, RobotCreate, RobotCreated, RobotPermission, RobotReq, RobotSec, RobotSecReq,
 };
-use wire::project::Project;
-use wire::{Received, read_answer, request_body};
+use api_types::{Received, read_answer, request_body};
+use auth::policy::roles::{PROJECT_VOCABULARY, ROLES, role_name, role_permissions};
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
 
 use super::Session;
 use super::connection::{Connection, SHORT};
@@ -381,10 +381,7 @@ mod tests {
     fn a_change_sends_the_whole_robot_back() {
         let (node, client) = canned(&[(200, "")]);
         change(&node, &json!({ "id": 7, "name": "robot$ci", "disable": false }), &json!({ "disable": true })).unwrap();
-        assert_eq!(
-            client.asked.lock()[0],
-            r#"PUT /api/v2.0/robots/7 {"disable":true,"id":7,"name":"robot$ci"}"#
-        );
+        assert_eq!(client.asked.lock()[0], r#"PUT /api/v2.0/robots/7 {"disable":true,"id":7,"name":"robot$ci"}"#);
     }
 
     #[test]

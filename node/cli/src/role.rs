@@ -1,13 +1,14 @@
 //! Roles by name, and permissions as users write them.
 
+use accounts::RoleKind;
+use auth::policy::{Resource, Verb};
+use resources::GovernedResource;
 use serde_json::{Value, json};
 
 use super::connection::Connection;
 use super::failure::{Code, Failure};
 use super::governed::Collection;
 use super::transport::raw;
-use services::policy::{Resource, Verb};
-use services::registry::governed::{GovernedResource, RoleKind};
 
 /// Looks up a role's ID by name.
 ///

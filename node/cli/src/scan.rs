@@ -2,26 +2,26 @@
 
 use std::time::Duration;
 
+use api_types::jobs::{JobInfo, JobRequest};
+use api_types::node::NodeStatus;
+use api_types::scanning::{ImageScan, ScanPhase, ScanRequest, ScanType, VerdictKey};
+use base::config::Period;
 use clap::{ArgGroup, Args};
-use ground::config::Period;
 use http::{Method, StatusCode};
 use protocol::Timestamp;
 use protocol::record::governed::Severity;
 use serde_json::json;
-use wire::jobs::{JobInfo, JobRequest};
-use wire::node::NodeStatus;
-use wire::scanning::{ImageScan, ScanPhase, ScanRequest, ScanType, VerdictKey};
 
 use super::Session;
 use super::connection::{Connection, SHORT};
 use super::doctor::checks::Check;
 use super::exit::Exit;
 use super::failure::Failure;
+use super::format::{ago, count, table};
 use super::job::{JOBS, started};
 use super::plain::{line, page};
 use super::transport::{API, artifact, segment};
 use super::typed::when;
-use super::words::{ago, count, table};
 
 /// The polling interval.
 const AGAIN: Duration = Duration::from_millis(250);

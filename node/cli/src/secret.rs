@@ -5,13 +5,13 @@
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::path::Path;
 
+use base::config::text;
 use rustix::termios::{LocalModes, OptionalActions, QueueSelector, tcflush, tcgetattr, tcsetattr};
 
 use super::Global;
 use super::connection::{password, unreadable};
 use super::failure::{Code, Failure};
 use super::login::Secret;
-use ground::config::text;
 
 /// The most bytes of a secret in a file or a pipe. Keys and tokens of cloud registries have a few thousand.
 const MAX_SECRET: u64 = 64 * 1024;

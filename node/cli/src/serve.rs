@@ -1,12 +1,13 @@
 //! `portolan serve`.
 
+use base::config::load::Flag;
 use clap::Args;
 
 use super::Session;
-use super::doctor::port::{self, Port};
+use super::doctor::port;
+use super::doctor::port::Port;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use ground::config::load::Flag;
 
 /// Run a node.
 #[derive(Debug, Args)]

@@ -1,16 +1,15 @@
 //! `portolan settings`: installation-wide settings. For the node's own file, see `portolan config`.
 
+use api_types::settings::{FIXED_IN_0_2, InternalConfig, Item};
 use clap::Subcommand;
 use serde_json::{Value, json};
-use wire::settings::{FIXED_IN_0_2, InternalConfig, Item};
 
-use super::Session;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::quota;
+use super::format::{count, table};
 use super::transport::{API, word};
 use super::typed::yes_no;
-use super::words::{count, table};
+use super::{Session, quota};
 
 /// The API path of the settings.
 pub(super) const PATH: &str = "/configurations";

@@ -5,14 +5,14 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::Arc;
 
+use base::cost::Mutex;
+use base::os::scratch::Scratch;
 use clap::CommandFactory;
-use ground::cost::Mutex;
+use model::is_hidden;
 use serde_json::{Value, json};
 
 use super::tests::parsed;
 use super::{Cli, SOCKET};
-use ground::world::scratch::Scratch;
-use services::directory::is_hidden;
 
 /// A malicious text with terminal escapes and forged lines.
 const EVIL: &str = "x\ntry: FORGED\nFORGED \u{1b}]0;title\u{7}\u{1b}[31m\u{9b}2J\u{202e}\u{2028}y";

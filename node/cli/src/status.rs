@@ -1,22 +1,21 @@
 //! `portolan status`: one screen.
 
+use api_types::Received;
+use api_types::images::{IncompleteImage, OutageStatus};
+use api_types::node::{LastRun, NodeStatus};
 use protocol::Timestamp;
 use serde_json::json;
-use wire::Received;
-use wire::images::{IncompleteImage, OutageStatus};
-use wire::node::{LastRun, NodeStatus};
 
-use super::Session;
-use super::certificate;
 use super::connection::Connection;
 use super::deleted::held_text;
 use super::doctor::checks::{Check, State};
 use super::exit::Exit;
 use super::failure::Failure;
+use super::format::{ago, bytes, columns, count, period};
 use super::maintenance::{coming_text, gc_text, scrub_text};
 use super::mesh::overview;
 use super::terminal::{Terminal, Tone};
-use super::words::{ago, bytes, columns, count, period};
+use super::{Session, certificate};
 
 /// Fetches the node's status.
 pub(super) fn ask(connection: &Connection) -> Result<Received<NodeStatus>, Failure> {
@@ -156,11 +155,13 @@ fn last<T>(run: Option<&LastRun<T>>, now: Timestamp, text: impl Fn(&T) -> String
 
 #[cfg(test)]
 mod tests {
+
+    use admin::testing::healthy;
+
     use super::super::connection::tests::canned;
     use super::super::terminal::Format;
     use super::super::terminal::tests::captured;
     use super::*;
-    use services::registry::testing::healthy;
 
     #[test]
     fn the_node_is_asked_and_its_answer_read() {

@@ -7,9 +7,9 @@ use serde_json::Value;
 use super::Session;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
+use super::format::{columns, table};
 use super::plain::line;
 use super::readable::{lines, readable};
-use super::words::{columns, table};
 
 /// The base path of the administration API.
 pub(super) const API: &str = "/api/v2.0";
@@ -108,7 +108,7 @@ pub(super) fn number(object: &Value, pointer: &str) -> Result<i64, Failure> {
 /// [`Code::NotFound`].
 pub(super) fn meant<'a, T>(all: &'a [T], name_of: fn(&T) -> &str, name: &str, what: &str) -> Result<&'a T, Failure> {
     let exact = all.iter().find(|object| name_of(object) == name);
-    exact.or_else(|| services::directory::only_alike(name, all.iter(), name_of)).ok_or_else(|| absent(what, name))
+    exact.or_else(|| model::only_alike(name, all.iter(), name_of)).ok_or_else(|| absent(what, name))
 }
 
 /// The failure for a name that no user, group or role has.

@@ -4,16 +4,16 @@
 
 use std::time::Duration;
 
+use api_types::{Received, Time, request_body};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use wire::{Received, Time, request_body};
 
 use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::Failure;
+use super::format::{columns, moment, table};
 use super::plain::line;
-use super::words::{columns, moment, table};
 
 /// A heading, and the text of an item under it.
 pub(super) type Field<T> = (&'static str, fn(&T) -> String);
@@ -83,5 +83,5 @@ impl Session<'_> {
 /// A typed answer from the JSON of a test.
 #[cfg(test)]
 pub(super) fn answer_of<T: DeserializeOwned>(json: &serde_json::Value) -> T {
-    wire::read_answer(json).unwrap()
+    api_types::read_answer(json).unwrap()
 }

@@ -1,22 +1,21 @@
 //! `portolan user`.
 
+use api_types::identity::UserIdentity;
+use api_types::users::{PasswordReq, UserCreationReq, UserDisabledFlag, UserProfile, UserResp, UserSysAdminFlag};
+use api_types::{Received, request_body};
+use base::os::RealEntropy;
 use clap::{Args, Subcommand, ValueEnum};
-use protocol::seam::Entropy as _;
+use model::LOCAL_SOURCE;
+use protocol::io::Entropy as _;
 use serde_json::{Value, json};
-use services::directory::LOCAL_SOURCE;
-use wire::identity::UserIdentity;
-use wire::people::{PasswordReq, UserCreationReq, UserDisabledFlag, UserProfile, UserResp, UserSysAdminFlag};
-use wire::{Received, request_body};
 
-use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::Failure;
 use super::login::Secret;
-use super::secret;
 use super::transport::{API, absent, meant, segment};
 use super::typed::{Field, when, yes_no};
-use ground::world::RealEntropy;
+use super::{Session, secret};
 
 const COLUMNS: [Field<UserResp>; 8] = [
     ("NAME", |user| user.username.clone()),
@@ -371,7 +370,7 @@ mod tests {
     #[test]
     fn a_made_password_fulfils_the_rules() {
         let made = generated();
-        assert!(services::auth::check_rules(&services::auth::ClientSecret::new(made.reveal())).is_ok());
+        assert!(auth::check_rules(&auth::ClientSecret::new(made.reveal())).is_ok());
         assert_ne!(made, generated());
     }
 

@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
+use api_types::Received;
+use api_types::images::ImageHolders;
+use base::config::Period;
 use clap::Args;
 use http::StatusCode;
-use wire::Received;
-use wire::images::ImageHolders;
 
 use super::Session;
 use super::connection::SHORT;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
+use super::format::count;
 use super::plain::line;
 use super::transport::artifact_sites;
-use super::words::count;
-use ground::config::Period;
 
 /// The polling interval.
 const AGAIN: Duration = Duration::from_secs(1);

@@ -1,8 +1,8 @@
 //! The `Warning` headers of a node's responses, which report what a successful request left undone.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 use http::HeaderMap;
 use http::header::WARNING;
 

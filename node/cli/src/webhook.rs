@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use api_types::webhooks::WebhookTestResult;
 use clap::{Arg, Command};
 use serde_json::json;
-use wire::webhooks::WebhookTestResult;
 
 use crate::Session;
 use crate::connection::Connection;

@@ -5,7 +5,7 @@
 use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 
-use ground::config::{Config, HostPattern};
+use base::config::{Config, HostPattern};
 
 /// The origin of the administrator's password.
 #[derive(Clone, PartialEq, Eq)]
@@ -128,8 +128,10 @@ fn insecure(address: &WelcomeAddress) -> String {
 
 #[cfg(test)]
 mod tests {
+
+    use base::config::TlsConfig;
+
     use super::*;
-    use ground::config::TlsConfig;
 
     fn address(listen: &str, change: impl FnOnce(&mut Config)) -> WelcomeAddress {
         let mut config = Config::default();

@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
+use api_types::images::PullExplanation;
+use api_types::mesh::{Why as Explanation, WhyStep};
+use api_types::traffic::{DownloadSource, ImageDownloads, TrafficClass, TrafficLink};
 use clap::{Subcommand, ValueEnum};
-use wire::images::PullExplanation;
-use wire::mesh::{Why as Explanation, WhyStep};
-use wire::traffic::{DownloadSource, ImageDownloads, TrafficClass, TrafficLink};
 
-use super::Session;
 use super::exit::Exit;
 use super::failure::Failure;
+use super::format::{bytes, moment, period};
 use super::plain::line;
-use super::prefetch;
 use super::transport::{API, segment};
 use super::typed::{Field, listing, or_empty};
-use super::words::{bytes, moment, period};
+use super::{Session, prefetch};
 
 const STEPS: [Field<WhyStep>; 2] = [("RULE", |step| step.rule.clone()), ("OUTCOME", |step| step.outcome.clone())];
 

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use api_types::workloads::WorkloadTest;
 use clap::{Arg, ArgMatches, Args, Command, value_parser};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use wire::workloads::WorkloadTest;
 
 use crate::Session;
 use crate::connection::{Connection, SHORT, file_or_stdin};

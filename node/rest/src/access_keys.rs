@@ -1,19 +1,19 @@
 //! The routes of users' access keys.
 
+use api_types::access_keys::{AccessKeyCreated, AccessKeyInfo, AccessKeyReq};
+use api_types::users::CliSecretReq;
+use auth::ClientSecret;
+use auth::policy::{AccessDenial, KeyPermit};
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, StatusCode};
-use wire::access_keys::{AccessKeyCreated, AccessKeyInfo, AccessKeyReq};
-use wire::people::CliSecretReq;
+use server::Response;
 
-use super::ask::{Ask, refused_by_system};
-use super::people::{id, person};
-use super::route::Need::Handler;
-use super::route::{NO_PROJECT, PREFIX, Route, delete, get, of, post, routes};
-use super::{elsewhere, error};
-use crate::auth::ClientSecret;
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::{AccessDenial, KeyPermit};
+use crate::error::Error;
+use crate::request::{ApiRequest, refused_by_system};
+use crate::route::Need::Handler;
+use crate::route::{NO_PROJECT, PREFIX, Route, delete, get, of, post, routes};
+use crate::users::{id, person};
+use crate::{error, forwarding};
 
 // A key names projects, but the handlers leave out those that a forwarding site does not hold. Keys are read locally.
 pub(super) const ROUTES: &[Route] = routes! { |ask|
@@ -28,7 +28,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .of_all_sites();
 };
 
-fn permit(ask: &Ask<'_>) -> Result<KeyPermit, Error> {
+fn permit(ask: &ApiRequest<'_>) -> Result<KeyPermit, Error> {
     ask.call.gate().permit_keys(ask.principal(), id(ask, "user_id")?).map_err(|denied| match denied {
         AccessDenial::Forbidden => error::denied(
             "people create only their own keys, and not with another key: use the console or `portolan login`, without --site",
@@ -37,38 +37,38 @@ fn permit(ask: &Ask<'_>) -> Result<KeyPermit, Error> {
     })
 }
 
-fn list(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ask::json(&ask.call.registry().access_keys(&person(ask, None)?, &elsewhere::tells(ask.call))?)
+fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&ask.call.services().accounts.access_keys(&person(ask, None)?, &forwarding::tells(ask.call))?)
 }
 
-async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let permit = permit(ask)?;
     let asked: AccessKeyReq = ask.read().await?;
-    let may_name = elsewhere::tells(ask.call);
-    let created = ask.call.registry().create_access_key(&permit, &asked, &may_name, &ask.call.id).await?;
+    let may_name = forwarding::tells(ask.call);
+    let created = ask.call.services().accounts.create_access_key(&permit, &asked, &may_name, &ask.call.id).await?;
     let location = format!("{PREFIX}/mesh/users/{}/keys/{}", id(ask, "user_id")?, created.id);
-    let mut response = Ask::json(&created)?;
+    let mut response = ApiRequest::json(&created)?;
     *response.status_mut() = StatusCode::CREATED;
     response.headers_mut().extend(ask.created(&location).headers().clone());
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
 }
 
-async fn remove(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn remove(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let permit = person(ask, None)?;
-    ask.call.registry().delete_access_key(&permit, id(ask, "key_id")?, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().accounts.delete_access_key(&permit, id(ask, "key_id")?, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-pub(super) async fn set_cli_secret(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn set_cli_secret(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let account = person(ask, None)?;
     let asked: CliSecretReq = ask.read().await?;
-    if !ask.call.registry().has_cli_secret(&account) {
+    if !ask.call.services().accounts.has_cli_secret(&account) {
         return Err(error::precondition(
             "only people of an OIDC provider have a CLI secret: use the password, or an access key",
         ));
     }
     let secret = ClientSecret::new(asked.secret.unwrap_or_default().reveal());
-    ask.call.registry().set_cli_secret(&permit(ask)?, secret, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().accounts.set_cli_secret(&permit(ask)?, secret, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }

@@ -1,67 +1,68 @@
 //! Handlers for the audit log and its retention.
 
-pub(super) mod purge;
+pub(crate) mod purge;
 
-use super::ask::Ask;
-use super::error;
-use super::model::system::{AuditLog, AuditLogEventType, AuditLogExt};
-use super::model::time as shown;
-use super::paged::Paged;
-use super::q::{Field, Filter, ListQuery, Pattern, time};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::{Permission, Resource, Verb};
-use crate::registry::AuditQuery;
+use api_types::system::{AuditLog, AuditLogEventType, AuditLogExt};
+use api_types::time as shown;
+use audit::AuditQuery;
+use auth::policy::{Permission, Resource, Verb};
 use protocol::Timestamp;
+use server::Response;
 use storage::audit::{
     AuditEntry, AuditError, AuditFilter, AuditOrder, AuditOutcome, AuditPage, AuditResource, EventType, TextMatch,
 };
 use storage::meta::Operation;
 
-pub(super) async fn get_logs(ask: &Ask<'_>) -> Result<Response, Error> {
+use crate::error;
+use crate::error::Error;
+use crate::paged::Paged;
+use crate::q::{Field, Filter, ListQuery, Pattern, time};
+use crate::request::ApiRequest;
+
+pub(super) async fn get_logs(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     in_project(ask, old).await
 }
 
-pub(super) async fn get_log_exts(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn get_log_exts(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     in_project(ask, new).await
 }
 
-pub(super) async fn list_audit_logs(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn list_audit_logs(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     everywhere(ask, old).await
 }
 
-pub(super) async fn list_audit_log_exts(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn list_audit_log_exts(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     everywhere(ask, new).await
 }
 
 pub(super) fn list_audit_log_event_types() -> Result<Response, Error> {
     let types = EventType::all().map(|of| AuditLogEventType { event_type: of.name() });
-    Ask::json(&types.collect::<Vec<_>>())
+    ApiRequest::json(&types.collect::<Vec<_>>())
 }
 
 /// Entries of the project of the path.
-async fn in_project<T: serde::Serialize>(ask: &Ask<'_>, show: fn(&AuditEntry) -> T) -> Result<Response, Error> {
+async fn in_project<T: serde::Serialize>(ask: &ApiRequest<'_>, show: fn(&AuditEntry) -> T) -> Result<Response, Error> {
     let list = ask.list()?;
-    let found = ask.call.registry().acts_in(ask.project()?, asked(&list)?).await.map_err(failed)?;
+    let found = ask.call.services().audit.acts_in(ask.project()?, asked(&list)?).await.map_err(failed)?;
     respond(ask, &list, &found, show)
 }
 
 /// Lists all entries for callers who may read the system's log, or else those of the projects whose log the caller may
 /// read.
-async fn everywhere<T: serde::Serialize>(ask: &Ask<'_>, show: fn(&AuditEntry) -> T) -> Result<Response, Error> {
+async fn everywhere<T: serde::Serialize>(ask: &ApiRequest<'_>, show: fn(&AuditEntry) -> T) -> Result<Response, Error> {
     const LIST: Permission = Permission::new(Resource::AuditLog, Verb::List);
     let list = ask.list()?;
     ask.logged_in()?;
-    let registry = ask.call.registry();
+    let services = ask.call.services();
     let found = match ask.permit_system(LIST) {
-        Ok(permit) => registry.acts(&permit, asked(&list)?).await,
-        Err(_) => registry.acts_seen(&ask.sight(), asked(&list)?).await,
+        Ok(permit) => services.audit.acts(&permit, asked(&list)?).await,
+        Err(_) => services.audit.acts_seen(&ask.sight(), asked(&list)?).await,
     };
     respond(ask, &list, &found.map_err(failed)?, show)
 }
 
 fn respond<T: serde::Serialize>(
-    ask: &Ask<'_>,
+    ask: &ApiRequest<'_>,
     list: &ListQuery,
     found: &AuditPage,
     show: fn(&AuditEntry) -> T,

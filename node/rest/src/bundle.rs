@@ -3,21 +3,21 @@
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use api_types::bundle::{BundleExportReq, BundleReport, BundleWrittenReq};
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
 use http_body::{Frame, SizeHint};
+use placement::{BundleError, BundleRefusal};
+use server::Response;
+use server::body::Body;
 use tokio::sync::mpsc;
-use wire::bundle::{BundleExportReq, BundleReport, BundleWrittenReq};
 
-use super::ask::{Ask, refused_by_system};
-use super::error;
-use super::route::Need::Administrator;
-use super::route::{NO_PROJECT, Param, Route, of, post, routes};
-use crate::http::Response;
-use crate::http::body::Body;
-use crate::http::error::Error;
-use crate::registry::bundle::{BundleError, BundleRefusal};
+use crate::error;
+use crate::error::Error;
+use crate::request::{ApiRequest, refused_by_system};
+use crate::route::Need::Administrator;
+use crate::route::{NO_PROJECT, Param, Route, of, post, routes};
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |ask|
@@ -36,29 +36,29 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
 };
 
 /// Rejects forwarded requests, because sites exchange only small, complete responses.
-fn check_direct(ask: &Ask<'_>) -> Result<(), Error> {
+fn check_direct(ask: &ApiRequest<'_>) -> Result<(), Error> {
     match ask.call.through() {
         Some(_) => Err(error::bad_request("bundles can't pass through another site: connect to this site directly")),
         None => Ok(()),
     }
 }
 
-async fn plan(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn plan(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     check_direct(ask)?;
     let request = ask.read().await?;
-    Ask::json(&ask.call.registry().plan_bundle(ask.administrator()?, request).await?)
+    ApiRequest::json(&ask.call.services().placement.plan_bundle(ask.administrator()?, request).await?)
 }
 
-async fn confirm(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn confirm(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     check_direct(ask)?;
     let BundleWrittenReq { id } = ask.read().await?;
-    Ask::json(&ask.call.registry().confirm_bundle(ask.administrator()?, &id).await?)
+    ApiRequest::json(&ask.call.services().placement.confirm_bundle(ask.administrator()?, &id).await?)
 }
 
-async fn export(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn export(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     check_direct(ask)?;
     let (request, call) = (ask.read().await?, ask.call);
-    let mut stream = call.registry().export_bundle(ask.administrator()?, request, &call.id).await?;
+    let mut stream = call.services().placement.export_bundle(ask.administrator()?, request, &call.id).await?;
     let ((sender, pieces), left, scope) = (mpsc::channel(2), stream.length(), call.app.parts.scope.clone());
     call.app.parts.scope.spawn("export of a bundle", async move {
         let send = async {
@@ -79,19 +79,19 @@ async fn export(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(response)
 }
 
-async fn import(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn import(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     check_direct(ask)?;
     let call = ask.call;
-    let is_dry_run = call.query()?.one("dry_run")?.map_or(Some(false), super::q::flag);
+    let is_dry_run = call.query()?.one("dry_run")?.map_or(Some(false), crate::q::flag);
     let is_dry_run = is_dry_run.ok_or_else(|| error::unprocessable("dry_run must be true or false"))?;
-    let mut import = call.registry().import_bundle(ask.administrator()?, is_dry_run, &call.id);
+    let mut import = call.services().placement.import_bundle(ask.administrator()?, is_dry_run, &call.id);
     while let Some(piece) = ask.body.next().await? {
         import.feed(piece).await?;
     }
     // The caller may have lost its rights during the upload.
     let permit =
         call.gate().permit_administration(&call.principal).map_err(|denied| refused_by_system(call, denied))?;
-    Ask::json(&import.finish(&permit).await?)
+    ApiRequest::json(&import.finish(&permit).await?)
 }
 
 /// The streamed body of a bundle. An error closes the connection, so no client mistakes a truncated file for a whole

@@ -3,15 +3,16 @@
 //! Changes of the directory are committed one at a time, so one account must not queue thousands of them in front of an
 //! administrator.
 
-use super::ask::Ask;
-use super::error::{self, MAX_BODY};
-use super::route::{Matched, Route};
-use crate::http::body::{Receiving, Source};
-use crate::http::call::Call;
-use crate::http::challenge::Challenge;
-use crate::http::error::Error;
-use crate::http::{Response, surveys};
-use crate::workers::places::{Party, WorkLimits, WorkQueueFull, WorkSlots};
+use base::workers::slots::{Tenant, WorkLimits, WorkQueueFull, WorkSlots};
+use server::body::{Receiving, Source};
+use server::challenge::Challenge;
+use server::{Response, list_queries};
+
+use crate::context::ApiContext;
+use crate::error;
+use crate::error::{Error, MAX_BODY};
+use crate::request::ApiRequest;
+use crate::route::{Matched, Route};
 
 /// A party waits only for its own changes.
 const TURNS: WorkLimits = WorkLimits { places: usize::MAX, places_each: 8, waiting: 2048, waiting_each: 512 };
@@ -20,20 +21,20 @@ const TURNS: WorkLimits = WorkLimits { places: usize::MAX, places_each: 8, waiti
 const ARTIFACTS: WorkLimits = WorkLimits { places: 16, places_each: 4, waiting: 2048, waiting_each: 512 };
 
 #[derive(Debug)]
-pub(in crate::http) struct ChangeShares {
-    pub(in crate::http) turns: WorkSlots,
-    pub(in crate::http) artifacts: WorkSlots,
+pub(crate) struct ChangeShares {
+    pub(crate) turns: WorkSlots,
+    pub(crate) artifacts: WorkSlots,
 }
 
 impl ChangeShares {
-    pub(in crate::http) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { turns: WorkSlots::new(TURNS), artifacts: WorkSlots::new(ARTIFACTS) }
     }
 }
 
 /// Runs the handler of a change in its party's turn.
-pub(super) async fn answer(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
-    let (route, shares, party) = (matched.route, &call.api.changes, surveys::party(call));
+pub(super) async fn answer(call: &ApiContext, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
+    let (route, shares, party) = (matched.route, &call.api.changes, list_queries::party(call));
     if matches!(route.tag, "artifact" | "scan") {
         return run_on_own_thread(call, matched, body).await;
     }
@@ -43,15 +44,15 @@ pub(super) async fn answer(call: &Call, matched: Matched, body: &mut Receiving) 
     }
     let _turn = shares.turns.take(party).await.map_err(busy)?;
     // Anybody may register, and a new name is compared with all others.
-    if route.operation == "createUser" && !matches!(party, Party::Robot(_)) {
+    if route.operation == "createUser" && !matches!(party, Tenant::Robot(_)) {
         return run_on_own_thread(call, matched, body).await;
     }
     run(call, matched, body).await
 }
 
-async fn run_on_own_thread(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
+async fn run_on_own_thread(call: &ApiContext, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
     let bytes = body.collect_short(MAX_BODY, "a request").await?;
-    let (turn, own) = (call.api.changes.artifacts.take(surveys::party(call)).await.map_err(busy)?, call.clone());
+    let (turn, own) = (call.api.changes.artifacts.take(list_queries::party(call)).await.map_err(busy)?, call.clone());
     let work = move || async move {
         let _turn = turn;
         run(&own, matched, &mut Receiving::new(Source::Memory(bytes), own.app.parts.settings.idle)).await
@@ -60,20 +61,20 @@ async fn run_on_own_thread(call: &Call, matched: Matched, body: &mut Receiving) 
 }
 
 /// The permit is obtained again, since credentials and rights may have changed during the wait.
-async fn run(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
+async fn run(call: &ApiContext, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
     // This may wait for a body, so it comes before the permit.
     check_places(call, matched.route, body).await?;
     call.confirm_caller(Challenge::administration)?;
     let handler = matched.route.handler;
-    let mut ask = Ask::open(call, matched, body)?;
+    let mut ask = ApiRequest::open(call, matched, body)?;
     let response = handler(&mut ask).await?;
-    super::live::announce(&ask);
+    crate::live::announce(&ask);
     Ok(response)
 }
 
 /// Rejects a value sent where the route does not read it. It may be meant to narrow the change, which would then do
 /// more.
-async fn check_places(call: &Call, route: &Route, body: &mut Receiving) -> Result<(), Error> {
+async fn check_places(call: &ApiContext, route: &Route, body: &mut Receiving) -> Result<(), Error> {
     let mut params = route.params.iter().chain(&route.last_param);
     if call.query()?.all("dry_run").next().is_some() && !params.any(|param| param.name == "dry_run") {
         return Err(error::bad_request("this request takes no dry_run in its query, and would really make the change"));

@@ -18,15 +18,15 @@ use http::header::{
 };
 use http::{HeaderValue, StatusCode};
 use protocol::Digest;
+use server::Response;
+use server::body::Body;
 
-use super::Response;
-use super::body::Body;
-use super::call::Call;
-use super::error::Error;
-use super::router::{CurrentRequest, RoutedResponse};
+use crate::context::ApiContext;
+use crate::error::Error;
+use crate::router::{CurrentRequest, RoutedResponse};
 
 /// The path below `/ui/`, the media type and the compressed bytes of each file, as `build.rs` found them.
-pub(super) const BUILT: &[(&str, &str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/console_files.rs"));
+pub(crate) const BUILT: &[(&str, &str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/console_files.rs"));
 
 const PAGE: &str = "index.html";
 
@@ -72,7 +72,7 @@ pub(super) fn router() -> Router {
 }
 
 /// Sends browsers to the console, and tells programs what this is.
-fn front_door(call: &Call) -> RoutedResponse {
+fn front_door(call: &ApiContext) -> RoutedResponse {
     let vary = [(VARY, "Accept")];
     if call.app.parts.settings.config.http.console && call.accepts(ACCEPT, "text/html") {
         (vary, Redirect::temporary("/ui/")).into_response()
@@ -81,7 +81,7 @@ fn front_door(call: &Call) -> RoutedResponse {
     }
 }
 
-fn file(call: &Call) -> Result<Response, Error> {
+fn file(call: &ApiContext) -> Result<Response, Error> {
     if !call.app.parts.settings.config.http.console {
         return Err(Error::absent("UNSUPPORTED", "the web console is switched off at this node (http.console)"));
     }

@@ -1,34 +1,34 @@
 //! Repositories, artifacts and tags.
 
-pub(super) mod artifacts;
+pub(crate) mod artifacts;
 mod lists;
-pub(super) mod mirrored;
-pub(super) mod repositories;
-pub(super) mod search;
+pub(crate) mod mirrored;
+pub(crate) mod repositories;
+pub(crate) mod search;
 mod show;
-pub(super) mod tags;
+pub(crate) mod tags;
 
 use protocol::{Reference, RepositoryName};
 
-use super::ask::Ask;
-use super::{error, q};
-use crate::http::error::Error;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::{error, q};
 
 /// The repository of the path. An invalid name is treated as not found.
-pub(super) fn repository(ask: &Ask<'_>) -> Result<RepositoryName, Error> {
+pub(super) fn repository(ask: &ApiRequest<'_>) -> Result<RepositoryName, Error> {
     let project = ask.project()?.name();
     let path = ask.matched.param("repository_name").unwrap_or_default();
     format!("{project}/{path}").parse().map_err(|_| error::not_found("repository"))
 }
 
 /// The tag or digest of the path.
-pub(super) fn reference(ask: &Ask<'_>) -> Result<Reference, Error> {
+pub(super) fn reference(ask: &ApiRequest<'_>) -> Result<Reference, Error> {
     let text = ask.matched.param("reference").unwrap_or_default();
     text.parse().map_err(|_| error::not_found("artifact"))
 }
 
 /// Reads a boolean query parameter.
-pub(super) fn flag(ask: &Ask<'_>, name: &'static str, default: bool) -> Result<bool, Error> {
+pub(super) fn flag(ask: &ApiRequest<'_>, name: &'static str, default: bool) -> Result<bool, Error> {
     match ask.call.query()?.one(name)? {
         None | Some("") => Ok(default),
         Some(text) => {

@@ -1,28 +1,29 @@
 //! Deletes of tags, manifests and repositories that this site may not make: an authority makes them, after it has
 //! checked the caller's own password.
 
+use auth::ClientCredentials;
 use http::StatusCode;
 use protocol::{Reference, RepositoryName};
+use server::v2::route::Route;
+use server::{Response, refusals};
+use site::forward::{ForwardError, ForwardedIdentity, ForwardedResponse};
 
-use super::elsewhere::{self, CHANGE};
-use super::route::{Matched, ProjectKey};
-use crate::auth::ClientCredentials;
-use crate::http::call::Call;
-use crate::http::error::Error;
-use crate::http::forwarded::repeated;
-use crate::http::v2::route::Route;
-use crate::http::{Response, refusals};
-use crate::mesh::forward::{ForwardError, ForwardedIdentity, ForwardedResponse};
+use crate::context::ApiContext;
+use crate::error::Error;
+use crate::forwarded_api::repeated;
+use crate::forwarding;
+use crate::forwarding::CHANGE;
+use crate::route::{Matched, ProjectKey};
 
 /// Whether a request is a delete of a tag or manifest by `/v2`, the only one there that sites forward.
-pub(in crate::http) fn is_of_client(method: &str, target: &str) -> bool {
+pub(crate) fn is_of_client(method: &str, target: &str) -> bool {
     let path = target.split_once('?').map_or(target, |(path, _)| path);
     method == "DELETE" && matches!(Route::parse(path), Ok(Route::Manifest { .. }))
 }
 
 /// Answers a delete by `/v2`, at the site of the client and at the authority. `here` tries it at this site.
-pub(in crate::http) async fn of_client(
-    call: &Call,
+pub(crate) async fn of_client(
+    call: &ApiContext,
     name: &RepositoryName,
     reference: &Reference,
     here: impl Future<Output = Result<Response, Error>>,
@@ -33,10 +34,10 @@ pub(in crate::http) async fn of_client(
             answer => answer,
         };
     };
-    let _place = elsewhere::incoming_place(call).await?;
+    let _place = forwarding::incoming_place(call).await?;
     let project = ProjectKey::Name(name.project_str().to_owned());
-    let is_its_project = call.registry().site_covers_project(&through.caller.node, &project);
-    let answer = if is_its_project { here.await } else { Err(super::error::not_found("project")) };
+    let is_its_project = call.services().projects.site_covers_project(&through.caller.node, &project);
+    let answer = if is_its_project { here.await } else { Err(crate::error::not_found("project")) };
     let status = answer.as_ref().map_or_else(Error::status, Response::status);
     refusals::note_over(call, &through.caller.site, status.as_u16());
     answer
@@ -56,7 +57,7 @@ pub(super) fn target(matched: &Matched) -> Option<(RepositoryName, Option<Refere
 
 /// Forwards a delete that the caller is allowed and this site is not.
 pub(super) async fn by_authority(
-    call: &Call,
+    call: &ApiContext,
     name: &RepositoryName,
     reference: Option<&Reference>,
     refusal: &Error,
@@ -65,17 +66,17 @@ pub(super) async fn by_authority(
     let shown = if let Ok(ClientCredentials::Bearer(token)) = call.credentials() {
         call.authenticator().carried(&token)
     } else {
-        elsewhere::password(call)?
+        forwarding::password(call)?
     };
     let Some(shown) = shown else {
-        return Err(super::error::denied(format!(
+        return Err(crate::error::denied(format!(
             "{why}: log in with a user name and password (--user NAME), which an authority checks, or delete it at an \
              authority"
         )));
     };
-    let asked = elsewhere::request(call, ForwardedIdentity::Shown(shown), &[], false)?;
-    let place = elsewhere::place(call, None).await?;
-    let answered = match call.registry().site().ask_authority(&asked, CHANGE).await {
+    let asked = forwarding::request(call, ForwardedIdentity::Shown(shown), &[], false)?;
+    let place = forwarding::place(call, None).await?;
+    let answered = match call.services().site.ask_authority(&asked, CHANGE).await {
         Err(ForwardError::Unreachable(_)) => {
             return Err(Error::unavailable(10, format!("{why}, and no authority can be reached: try again later")));
         }
@@ -84,12 +85,12 @@ pub(super) async fn by_authority(
     drop(place);
     refusals::note_elsewhere(call, "an authority", answered.status);
     if is_unsupported(&answered) {
-        return Err(super::error::denied(format!(
+        return Err(crate::error::denied(format!(
             "{why}, and the authority is too old for this request: delete it there"
         )));
     }
     if (200..300).contains(&answered.status) {
-        call.registry().await_deleted(name, reference).await;
+        call.services().projects.await_deleted(name, reference).await;
     }
     Ok(repeated(answered))
 }

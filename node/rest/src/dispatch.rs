@@ -1,33 +1,32 @@
 //! The layers between a request and its handler: routing and authentication, CSRF protection, forwarding to another
 //! site, and authorization.
 
-use crate::registry::governed::GOVERNED_KINDS;
-use storage::audit::AuditResource;
-use storage::meta::GovernedKind;
+use auth::ClientCredentials;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::routing::any;
 use axum::{Extension, Router};
+use features::GOVERNED_KINDS;
 use http::header::ORIGIN;
 use http::{HeaderName, HeaderValue, StatusCode};
+use server::body::Receiving;
+use server::challenge::Challenge;
+use server::{Response, read_only, refusals};
+use storage::audit::AuditResource;
+use storage::meta::GovernedKind;
 
-use super::ask::{Ask, changes};
-use super::route::{Matched, Need, ProjectKey};
-use super::{deletes, elsewhere, paths};
-use crate::auth::ClientCredentials;
-use crate::http::Response;
-use crate::http::body::Receiving;
-use crate::http::call::Call;
-use crate::http::challenge::Challenge;
-use crate::http::error::Error;
-use crate::http::router::{CurrentRequest, RoutedResponse};
-use crate::http::{read_only, refusals, surveys};
+use crate::context::{ApiContext, list_query};
+use crate::error::Error;
+use crate::request::{ApiRequest, changes};
+use crate::route::{Matched, Need, ProjectKey};
+use crate::router::{CurrentRequest, RoutedResponse};
+use crate::{deletes, forwarding, paths};
 
 /// The header with the CSRF token that a browser sends beside its cookie, named as Harbor's clients expect.
-pub(in crate::http) const CSRF: HeaderName = HeaderName::from_static("x-harbor-csrf-token");
+pub(crate) const CSRF: HeaderName = HeaderName::from_static("x-harbor-csrf-token");
 
 /// Everything below `/api/v2.0/`. The last layer runs first.
-pub(in crate::http) fn router() -> Router {
+pub(crate) fn router() -> Router {
     paths::mount(&any(answer).layer(from_fn(protect_browsers)).layer(from_fn(admit)))
 }
 
@@ -42,7 +41,7 @@ async fn admit(
     call.audit_resource = Some(audit_resource(matched.route.tag));
     if let Some(error) = read_only::refusal(call, Some(matched.route.operation)) {
         current.label = "read-only";
-        return Err(error);
+        return Err(error.into());
     }
     match call.identify(Challenge::administration).await {
         // An open route also answers callers with wrong credentials.
@@ -64,25 +63,25 @@ async fn protect_browsers(current: CurrentRequest, request: Request, next: Next)
 
 async fn answer(Extension(matched): Extension<Matched>, mut current: CurrentRequest) -> Result<Response, Error> {
     let (call, body) = current.parts();
-    let _place = elsewhere::incoming_place(call).await?;
-    elsewhere::check_suspension(call, &matched)?;
-    elsewhere::check(call, &matched, body).await?;
-    super::residency::check(call, &matched)?;
-    match elsewhere::by_name(call, &matched, body).await? {
+    let _place = forwarding::incoming_place(call).await?;
+    forwarding::check_suspension(call, &matched)?;
+    forwarding::check(call, &matched, body).await?;
+    crate::residency::check(call, &matched)?;
+    match forwarding::by_name(call, &matched, body).await? {
         Some(response) => Ok(response),
         None => here(call, matched, body).await,
     }
 }
 
 /// Obtains the permit and calls the handler. A change that this site may not make goes to an authority.
-async fn here(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
+async fn here(call: &ApiContext, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
     let handler = matched.route.handler;
     let surveys = matched.route.surveys;
     let deleted = deletes::target(&matched).map(|target| (target, matched.clone()));
-    let answered = match Ask::open(call, matched, body) {
-        Ok(Ask { matched, .. }) if surveys => crate::context::list_query(call, |call| survey(call, matched)).await,
-        Ok(Ask { matched, .. }) if changes(call.method()) => super::changes::answer(call, matched, body).await,
-        Ok(Ask { matched, .. }) => read(call, matched).await,
+    let answered = match ApiRequest::open(call, matched, body) {
+        Ok(ApiRequest { matched, .. }) if surveys => list_query(call, |call| survey(call, matched)).await,
+        Ok(ApiRequest { matched, .. }) if changes(call.method()) => crate::changes::answer(call, matched, body).await,
+        Ok(ApiRequest { matched, .. }) => read(call, matched).await,
         Err(error) => Err(error),
     };
     match (answered, call.through()) {
@@ -91,14 +90,14 @@ async fn here(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Res
                 let answer = deletes::by_authority(call, &name, reference.as_ref(), &error).await?;
                 if reference.is_none()
                     && answer.status().is_success()
-                    && let Ok(mut ask) = Ask::open(call, matched, body)
+                    && let Ok(mut ask) = ApiRequest::open(call, matched, body)
                 {
                     // The entry of an emptied repository is local to each site. If it stays, the content is gone all the same.
                     let _ = handler(&mut ask).await;
                 }
                 Ok(answer)
             }
-            None => elsewhere::by_authority(call, body).await,
+            None => forwarding::by_authority(call, body).await,
         },
         (answered, Some(through)) => {
             let status = answered.as_ref().map_or_else(Error::status, Response::status);
@@ -110,31 +109,31 @@ async fn here(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Res
 }
 
 /// Answers a long read. The permit is obtained again: rights may have changed during the wait for a turn.
-async fn survey(call: Call, matched: Matched) -> Result<Response, Error> {
+async fn survey(call: ApiContext, matched: Matched) -> Result<Response, Error> {
     call.confirm_caller(Challenge::administration)?;
     read(&call, matched).await
 }
 
 /// Answers a read, unless the name of its project passes to another project meanwhile.
-async fn read(call: &Call, matched: Matched) -> Result<Response, Error> {
+async fn read(call: &ApiContext, matched: Matched) -> Result<Response, Error> {
     let (handler, mut nothing) = (matched.route.handler, Receiving::nothing());
     let key = matched.project(call.headers()).ok().flatten();
     let project = call.gate().visible(&call.principal, |seen| match key? {
         ProjectKey::Name(name) => seen.project(&name.parse().ok()?).cloned(),
         ProjectKey::Id(id) => seen.project_by_id(u32::try_from(id).ok()?).cloned(),
     });
-    let answer = handler(&mut Ask::open(call, matched, &mut nothing)?).await;
+    let answer = handler(&mut ApiRequest::open(call, matched, &mut nothing)?).await;
     if let Some(project) = project
-        && !call.registry().keeps_name(project.scope, &project.name).await?
+        && !call.services().projects.keeps_name(project.scope, &project.name).await?
     {
-        return Err(super::error::not_found("project"));
+        return Err(crate::error::not_found("project"));
     }
     answer
 }
 
 /// Protects a logged-in browser against cross-site changes: it must present a second token, and any `Origin` must be
 /// this node. Returns that token, for the response to a browser.
-pub(in crate::http) fn guard(call: &Call) -> Result<Option<HeaderValue>, Error> {
+pub(crate) fn guard(call: &ApiContext) -> Result<Option<HeaderValue>, Error> {
     let changes = changes(call.method());
     if changes {
         same_origin(call)?;
@@ -153,7 +152,7 @@ pub(in crate::http) fn guard(call: &Call) -> Result<Option<HeaderValue>, Error> 
 }
 
 /// Checks that a request's `Origin`, if it has one, is this node.
-pub(in crate::http) fn same_origin(call: &Call) -> Result<(), Error> {
+pub(crate) fn same_origin(call: &ApiContext) -> Result<(), Error> {
     let Some(origin) = call.headers().get(ORIGIN) else { return Ok(()) };
     let origin = origin.to_str().ok().and_then(|text| text.split_once("://")).map(|(_, host)| host);
     let base = call.base();
@@ -183,5 +182,3 @@ fn audit_resource(tag: &str) -> AuditResource {
         }
     }
 }
-
-

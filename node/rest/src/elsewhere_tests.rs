@@ -5,9 +5,9 @@ use http::{HeaderMap, Method};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::http::api::paths::find as route_of;
-use crate::http::api::route::{PREFIX, Route};
-use crate::http::api::table;
+use crate::paths::find as route_of;
+use crate::route::{PREFIX, Route};
+use crate::table;
 
 /// The site's project and its id.
 const OURS: (&str, i64) = ("shop", 1);
@@ -161,7 +161,7 @@ fn an_image_of_one_part_is_in_the_project_that_such_images_have() {
 
 #[test]
 fn a_site_may_forward_every_operation_on_what_its_projects_own() {
-    let of_projects = crate::registry::governed::GOVERNED_KINDS.iter().filter(|spec| spec.access.lives(true));
+    let of_projects = features::GOVERNED_KINDS.iter().filter(|spec| spec.access.lives(true));
     for spec in of_projects {
         let is_its = |route: &&Route| route.path == spec.routes.collection() || route.path == spec.routes.path;
         for route in table::all().iter().filter(is_its) {

@@ -1,15 +1,95 @@
-//! Errors of the administration API, with the codes that Harbor's clients expect, and strict parsing of bodies.
-//!
-//! The shape of the body is [`crate::http::error`]'s, the same for every part of the node.
+//! Errors of the REST API, with the codes that Harbor's clients expect, and strict parsing of bodies.
 
-use crate::registry::{PeopleError, RecordsError};
-use crate::http::challenge::Challenge;
+use std::borrow::Cow;
+use std::fmt::Display;
+
+use accounts::UserError;
+use artifacts::RecordsError;
+use auth::AuthError;
+use auth::policy::Permission;
 use http::header::ALLOW;
-use http::{HeaderValue, StatusCode};
+use http::{HeaderName, HeaderValue, StatusCode};
+use registry::CopyError;
 use serde::de::DeserializeOwned;
+use server::challenge::Challenge;
+use server::error::Error as HttpError;
 
-use crate::http::error::Error;
-use crate::policy::Permission;
+/// An error response. It wraps the server's, so that this crate can convert the errors of the features.
+#[derive(Clone, Debug)]
+pub(crate) struct Error(pub(crate) HttpError);
+
+impl std::ops::Deref for Error {
+    type Target = HttpError;
+
+    fn deref(&self) -> &HttpError {
+        &self.0
+    }
+}
+
+/// Forwards constructors to the server's error.
+macro_rules! constructors {
+    ($($name:ident($($argument:ident: $type:ty),*);)+) => {
+        $(pub(crate) fn $name($($argument: $type),*) -> Self {
+            Self(HttpError::$name($($argument),*))
+        })+
+    };
+}
+
+impl Error {
+    constructors! {
+        new(status: StatusCode, code: &'static str, message: impl Into<Cow<'static, str>>);
+        bad(code: &'static str, message: impl Into<Cow<'static, str>>);
+        absent(code: &'static str, message: impl Into<Cow<'static, str>>);
+        no_route();
+        method(allow: &'static str);
+        unauthorized(challenge: Challenge, message: impl Into<Cow<'static, str>>);
+        authentication(error: AuthError, challenge: Challenge);
+        internal(cause: impl Display);
+        unavailable(after: u32, message: impl Into<Cow<'static, str>>);
+        too_many(after: u32, message: impl Into<Cow<'static, str>>);
+    }
+
+    pub(crate) fn header(self, name: HeaderName, value: HeaderValue) -> Self {
+        Self(self.0.header(name, value))
+    }
+
+    pub(crate) fn cause(self, cause: impl Display) -> Self {
+        Self(self.0.cause(cause))
+    }
+
+    pub(crate) const fn status(&self) -> StatusCode {
+        self.0.status()
+    }
+}
+
+/// Takes over the server's conversions.
+macro_rules! conversions {
+    ($($error:ty,)+) => {
+        $(impl From<$error> for Error {
+            fn from(error: $error) -> Self {
+                Self(HttpError::from(error))
+            }
+        })+
+    };
+}
+
+impl From<HttpError> for Error {
+    fn from(error: HttpError) -> Self {
+        Self(error)
+    }
+}
+
+conversions! {
+    model::ModelError,
+    registry::ArtifactError,
+    registry::BlobError,
+    registry::ManifestError,
+    server::query::QueryError,
+    site::MeshError,
+    storage::error::InternalError,
+    storage::meta::MetaError,
+    transfer::FetchError,
+}
 
 /// Longest body of a request, in bytes.
 pub(crate) const MAX_BODY: usize = 64 * 1024;
@@ -83,7 +163,6 @@ pub(crate) fn body<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     serde_json::from_slice(bytes).map_err(|error| bad_request(error.to_string()))
 }
 
-
 impl From<RecordsError> for Error {
     fn from(error: RecordsError) -> Self {
         match error {
@@ -100,24 +179,33 @@ impl From<RecordsError> for Error {
     }
 }
 
-
-
-impl From<PeopleError> for Error {
-    fn from(error: PeopleError) -> Self {
+impl From<UserError> for Error {
+    fn from(error: UserError) -> Self {
         match error {
-            PeopleError::Directory(error) => error.into(),
-            PeopleError::Weak(_) | PeopleError::Same => Self::bad("BAD_REQUEST", error.to_string()),
-            PeopleError::WrongPassword => Self::new(StatusCode::FORBIDDEN, "FORBIDDEN", error.to_string()),
-            PeopleError::Auth(error) => Self::authentication(error, Challenge::administration()),
+            UserError::Directory(error) => error.into(),
+            UserError::Weak(_) | UserError::Same => Self::bad("BAD_REQUEST", error.to_string()),
+            UserError::WrongPassword => Self::new(StatusCode::FORBIDDEN, "FORBIDDEN", error.to_string()),
+            UserError::Auth(error) => Self::authentication(error, Challenge::administration()),
         }
     }
 }
 
+impl<E: Into<Self> + Display> From<CopyError<E>> for Error {
+    fn from(error: CopyError<E>) -> Self {
+        match error {
+            CopyError::Refused(cause) => cause.into(),
+            CopyError::HomeAway(_) => Self::unavailable(10, error.to_string()),
+            CopyError::Partly(cause, left) => Self(cause.into().0.remark(left)),
+        }
+    }
+}
 
 #[cfg(test)]
 mod tests {
+
+    use api_types::project::ProjectReq;
+
     use super::*;
-    use crate::http::api::model::project::ProjectReq;
 
     #[test]
     fn errors_have_the_shape_and_the_codes_clients_know() {

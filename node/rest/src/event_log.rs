@@ -4,21 +4,23 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use api_types::webhooks::{RegistryEvent, RegistryEventPage, RegistryEventType};
+use auth::CheckedCaller;
+use auth::policy::Visibility;
+use base::workers::slots::Tenant;
 use bytes::Bytes;
+use server::{AppState, Response, list_queries};
 use tokio::sync::mpsc;
-use wire::webhooks::{RegistryEvent, RegistryEventPage, RegistryEventType};
+use webhooks::{EventError, EventQuery};
 
-use super::ask::Ask;
-use super::error;
-use super::live::events::{self, HEARTBEAT, RETRY, TICK, every};
-use super::route::Need::LoggedIn;
-use super::route::{Names, Param, Route, get, of, routes};
-use crate::auth::CheckedCaller;
-use crate::http::error::Error;
-use crate::http::{AppState, Response, surveys};
-use crate::policy::Sight;
-use crate::registry::events::{EventError, EventQuery};
-use crate::workers::places::Party;
+use crate::context::list_query_for;
+use crate::error::Error;
+use crate::live::events;
+use crate::live::events::{HEARTBEAT, RETRY, TICK, every};
+use crate::request::ApiRequest;
+use crate::route::Need::LoggedIn;
+use crate::route::{Names, Param, Route, get, of, routes};
+use crate::{RestApi, error};
 
 const FILTERS: &[Param] = &[
     Param::text("since", Names::Nothing),
@@ -35,7 +37,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .with(FILTERS).streams(of::<RegistryEvent>);
 };
 
-fn query_of(ask: &Ask<'_>, default_since: &str) -> Result<EventQuery, Error> {
+fn query_of(ask: &ApiRequest<'_>, default_since: &str) -> Result<EventQuery, Error> {
     let (query, is_set) = (ask.call.query()?, |text: &&str| !text.is_empty());
     let since = ask.call.deciding_header("last-event-id")?.filter(is_set).or(query.one("since")?.filter(is_set));
     Ok(EventQuery {
@@ -46,10 +48,15 @@ fn query_of(ask: &Ask<'_>, default_since: &str) -> Result<EventQuery, Error> {
 }
 
 /// Reads a page as a survey: a cursor far back makes it long work.
-async fn page(app: &Arc<AppState>, party: Party, sight: Sight, query: EventQuery) -> Result<RegistryEventPage, Error> {
-    let own = Arc::clone(app);
-    crate::context::list_query_for(app, party, move || async move {
-        Box::pin(own.parts.registry.events(&sight, &query)).await.map_err(|why| match why {
+async fn page(
+    (app, api): (&AppState, &Arc<RestApi>),
+    party: Tenant,
+    sight: Visibility,
+    query: EventQuery,
+) -> Result<RegistryEventPage, Error> {
+    let own = Arc::clone(api);
+    list_query_for(app, party, move || async move {
+        Box::pin(own.services.webhooks.events(&sight, &query)).await.map_err(|why| match why {
             EventError::Cursor => error::bad_request(why.to_string()),
             EventError::Meta(_) => Error::internal(why),
         })
@@ -57,17 +64,20 @@ async fn page(app: &Arc<AppState>, party: Party, sight: Sight, query: EventQuery
     .await
 }
 
-async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ask::json(&page(&ask.call.app, surveys::party(ask.call), ask.sight(), query_of(ask, "start")?).await?)
+async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(
+        &page((&ask.call.app, &ask.call.api), list_queries::party(ask.call), ask.sight(), query_of(ask, "start")?)
+            .await?,
+    )
 }
 
-async fn stream(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn stream(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, sight, query) = (ask.call, ask.sight(), query_of(ask, "now")?);
-    let (place, party) = (events::take_place(call, sight).await?, surveys::party(call));
-    let first = page(&call.app, party, sight, query.clone()).await?;
+    let (place, party) = (events::take_place(call, sight).await?, list_queries::party(call));
+    let first = page((&call.app, &call.api), party, sight, query.clone()).await?;
     let caller = CheckedCaller::new(&call.principal, call.credentials().ok().as_ref());
     let (sender, receiver) = mpsc::channel(1);
-    let stream = LogStream { app: Arc::clone(&call.app), caller, party, sight, sender };
+    let stream = LogStream { app: Arc::clone(&call.app), api: Arc::clone(&call.api), caller, party, sight, sender };
     call.app.parts.scope.spawn("event log", async move {
         let _place = place;
         tokio::select! {
@@ -81,9 +91,10 @@ async fn stream(ask: &Ask<'_>) -> Result<Response, Error> {
 
 struct LogStream {
     app: Arc<AppState>,
+    api: Arc<RestApi>,
     caller: CheckedCaller,
-    party: Party,
-    sight: Sight,
+    party: Tenant,
+    sight: Visibility,
     sender: mpsc::Sender<Bytes>,
 }
 
@@ -113,10 +124,10 @@ impl LogStream {
                     _ = ticks.tick() => {}
                 }
             }
-            let mark = Some(parts.registry.event_mark());
+            let mark = Some(self.api.services.webhooks.event_mark());
             if has_more || mark != answered {
                 // On a busy node the next tick tries again.
-                next = page(&self.app, self.party, self.sight, query.clone()).await.ok();
+                next = page((&self.app, &self.api), self.party, self.sight, query.clone()).await.ok();
                 answered = mark.filter(|_| next.is_some());
             }
         }

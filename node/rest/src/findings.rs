@@ -4,24 +4,24 @@ mod allowlist;
 mod export;
 mod query;
 
-use wire::findings::{
+use api_types::findings::{
     ScanDataExportExecution, ScanDataExportExecutionList, ScanDataExportJob, ScanDataExportRequest, SecuritySummary,
     VulnerabilityItem,
 };
-use wire::project::CveAllowlist;
+use api_types::project::CveAllowlist;
+use auth::policy::Verb::{List, Read, Update};
+use auth::policy::{Permission, Resource};
+use scanning::{FindingScope, READ_FINDINGS, SummaryParts};
+use server::Response;
 
-use super::ask::Ask;
-use super::content::flag;
-use super::error;
-use super::paged::Paged;
-use super::q::Filter;
-use super::route::Need::{Handler, LoggedIn};
-use super::route::{NO_PROJECT, Names, Param, Route, get, of, on_system, post, put, routes};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::Verb::{List, Read, Update};
-use crate::policy::{Permission, Resource};
-use crate::registry::findings::{FindingScope, READ_FINDINGS, SummaryParts};
+use crate::content::flag;
+use crate::error;
+use crate::error::Error;
+use crate::paged::Paged;
+use crate::q::Filter;
+use crate::request::ApiRequest;
+use crate::route::Need::{Handler, LoggedIn};
+use crate::route::{NO_PROJECT, Names, Param, Route, get, of, on_system, post, put, routes};
 
 const SUMMARY: [Param; 3] =
     [Param::flag("with_dangerous_cve"), Param::flag("with_dangerous_artifact"), Param::text("q", Names::Nothing)];
@@ -60,35 +60,35 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .takes(of::<CveAllowlist>, NO_PROJECT);
 };
 
-fn everything(ask: &Ask<'_>) -> Result<FindingScope, Error> {
-    Ok(ask.call.registry().all_findings(ask.system()?))
+fn everything(ask: &ApiRequest<'_>) -> Result<FindingScope, Error> {
+    Ok(ask.call.services().scanning.all_findings(ask.system()?))
 }
 
-fn of_project(ask: &Ask<'_>) -> Result<FindingScope, Error> {
+fn of_project(ask: &ApiRequest<'_>) -> Result<FindingScope, Error> {
     const SEE_PROJECT: Permission = Permission::new(Resource::Project, Read);
     let key = ask.matched.project(ask.call.headers())?.ok_or_else(|| error::not_found("project"))?;
     let permit = ask.permit_project(SEE_PROJECT, &key).or_else(|_| ask.permit_project(READ_FINDINGS, &key))?;
-    let scope = ask.call.registry().project_findings(&permit, &ask.sight());
+    let scope = ask.call.services().scanning.project_findings(&permit, &ask.sight());
     if scope.is_nothing() {
         ask.permit_project(READ_FINDINGS, &key)?;
     }
     Ok(scope)
 }
 
-async fn summary(ask: &Ask<'_>, scope: FindingScope) -> Result<Response, Error> {
+async fn summary(ask: &ApiRequest<'_>, scope: FindingScope) -> Result<Response, Error> {
     let filter = Filter::parse(ask.call.query()?.one("q")?.unwrap_or_default())?;
     let parts = SummaryParts {
         cves: flag(ask, "with_dangerous_cve", false)?,
         artifacts: flag(ask, "with_dangerous_artifact", false)?,
     };
-    Ask::json(&ask.call.registry().security_summary(&scope, &query::images(&filter)?, parts).await?)
+    ApiRequest::json(&ask.call.services().scanning.security_summary(&scope, &query::images(&filter)?, parts).await?)
 }
 
-async fn search(ask: &Ask<'_>, scope: FindingScope) -> Result<Response, Error> {
+async fn search(ask: &ApiRequest<'_>, scope: FindingScope) -> Result<Response, Error> {
     let (list, with_tags) = (ask.list()?, flag(ask, "with_tag", false)?);
     // The count is exact in any case.
     flag(ask, "tune_count", false)?;
     let part = [list.page.before(), list.page.size].map(|count| usize::try_from(count).unwrap_or(usize::MAX));
-    let found = ask.call.registry().findings(&scope, &query::findings(&list)?, part.into(), with_tags).await?;
+    let found = ask.call.services().scanning.findings(&scope, &query::findings(&list)?, part.into(), with_tags).await?;
     Paged { items: found.items, total: found.total, page: list.page }.respond(&ask.call.head.uri)
 }

@@ -1,12 +1,10 @@
 //! Limits on the requests that wait for other sites. A site that stalls delays only the requests for that site.
 
 use std::collections::HashMap;
-use std::sync::PoisonError;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use base::workers::slots::{Tenant, WorkLimits, WorkQueueFull, WorkSlot, WorkSlots};
 use protocol::identity::NodeKey;
-
-use crate::workers::places::{Party, WorkLimits, WorkQueueFull, WorkSlot, WorkSlots};
 
 /// For one destination.
 const EACH_SITE: WorkLimits = WorkLimits { places: 16, places_each: 4, waiting: 512, waiting_each: 128 };
@@ -50,7 +48,7 @@ impl ForwardLimits {
     /// Waits until `party` may send one more request to `site`, or to any authority.
     pub(super) async fn take(
         &self,
-        party: Party,
+        party: Tenant,
         site: Option<NodeKey>,
         over_authority: bool,
     ) -> Result<Vec<WorkSlot>, WorkQueueFull> {
@@ -77,11 +75,11 @@ mod tests {
         let (limits, mut running) = (ForwardLimits::new(), Vec::new());
         let places = |site| limits.incoming(NodeKey([site; 32]));
         for _ in 0..100 {
-            running.extend(places(1).take(Party::User(1)).await.ok());
+            running.extend(places(1).take(Tenant::User(1)).await.ok());
         }
         assert_eq!(running.len(), FROM_SITE.places_each);
-        assert!(places(1).take(Party::User(2)).await.is_ok());
-        assert!(places(2).take(Party::User(1)).await.is_ok());
+        assert!(places(1).take(Tenant::User(2)).await.is_ok());
+        assert!(places(2).take(Tenant::User(1)).await.is_ok());
     }
 
     #[test]
@@ -89,7 +87,7 @@ mod tests {
         for over_authority in [false, true] {
             let limits = ForwardLimits::new();
             let take = |user, site| {
-                let taking = std::pin::pin!(limits.take(Party::User(user), Some(NodeKey([site; 32])), over_authority));
+                let taking = std::pin::pin!(limits.take(Tenant::User(user), Some(NodeKey([site; 32])), over_authority));
                 if let Poll::Ready(taken) = taking.poll(&mut Context::from_waker(Waker::noop())) {
                     taken.ok()
                 } else {

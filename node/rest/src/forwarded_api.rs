@@ -1,24 +1,23 @@
 //! Requests that another site forwards. They are handled like any other, but reach only the administration API and
 //! deletes of manifests.
 
-use crate::http::through::Through;
-use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
+use auth::ClientCredentials;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_SECURITY_POLICY};
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-
-use super::api::route::PREFIX;
-use super::body::Source;
-use super::error::Error;
-use super::traffic::Traffic;
-use super::{AppState, Origin, Surface, respond};
-use crate::auth::ClientCredentials;
-use crate::mesh::forward::{
+use server::body::Source;
+use server::through::Through;
+use server::traffic::Traffic;
+use server::{AppState, Origin, Surface, respond};
+use site::forward::{
     Administration, Caller, ForwardFuture, ForwardedIdentity, ForwardedRequest, ForwardedResponse, MAX_ANSWER,
 };
+
+use crate::error::Error;
+use crate::route::PREFIX;
 
 /// The request's id, the same at both sites.
 const X_REQUEST_ID: &str = "x-request-id";
@@ -42,10 +41,6 @@ pub(super) const TOLD: [&str; 8] = [
 const REPEATED: [&str; 8] =
     ["content-type", "content-disposition", "warning", "location", "link", "x-total-count", "retry-after", "allow"];
 
-
-
-
-
 /// The administration interface of this node, for other sites.
 #[derive(Debug)]
 pub struct ForwardedApi(pub Arc<AppState>);
@@ -68,7 +63,7 @@ impl ForwardedApi {
         let ForwardedRequest { request, asker, method, target, headers, body } = asked;
         let malformed = |error: http::Error| Error::bad("BAD_REQUEST", error.to_string());
         let is_api = target.strip_prefix(PREFIX).is_some_and(|rest| rest.starts_with('/'));
-        if !is_api && !super::api::deletes::is_of_client(&method, &target) {
+        if !is_api && !crate::deletes::is_of_client(&method, &target) {
             return Err(Error::no_route());
         }
         let mut made = Request::builder().method(&*method).uri(target).header(X_REQUEST_ID, request);
@@ -103,7 +98,7 @@ impl ForwardedApi {
     }
 }
 
-async fn answered(response: super::Response, request: &str) -> ForwardedResponse {
+async fn answered(response: server::Response, request: &str) -> ForwardedResponse {
     let (head, body) = response.into_parts();
     let text = |name: &str| Some((name.to_owned(), head.headers.get(name)?.to_str().ok()?.to_owned()));
     let headers = REPEATED.iter().filter_map(|name| text(name)).collect();
@@ -134,8 +129,8 @@ fn leads_away(name: &str, value: &str) -> bool {
 }
 
 /// Converts another site's response into this site's.
-pub(super) fn repeated(answered: ForwardedResponse) -> super::Response {
-    let mut response = super::Response::new(super::body::Body::full(answered.body));
+pub(super) fn repeated(answered: ForwardedResponse) -> server::Response {
+    let mut response = server::Response::new(server::body::Body::full(answered.body));
     // The API never redirects. A client would follow with its credentials and body to a place that the other site chose.
     let status = StatusCode::from_u16(answered.status).ok();
     let status = status.filter(|status| !status.is_redirection() && !status.is_informational());

@@ -6,6 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::ClientCredentials;
+use auth::policy::Verb;
+use base::workers::slots::WorkSlot;
 use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, StatusCode};
@@ -13,24 +16,21 @@ use protocol::RepositoryName;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
+use resources::KindSpec;
 use serde_json::Value;
+use server::body::Receiving;
+use server::challenge::Challenge;
+use server::query::Query;
+use server::through::Through;
+use server::{Response, list_queries, refusals};
+use site::forward::{ForwardError, ForwardedIdentity, ForwardedRequest};
+use site::roster::SiteRoster;
 
-use super::error;
-use super::route::{Answer, Holds, Matched, Names, Param, ProjectKey, Reach};
-use crate::auth::ClientCredentials;
-use crate::http::Response;
-use crate::http::body::Receiving;
-use crate::http::call::Call;
-use crate::http::challenge::Challenge;
-use crate::http::error::Error;
-use crate::http::forwarded::{PORTOLAN_SITE, TOLD, Through, repeated};
-use crate::http::query::Query;
-use crate::http::{refusals, surveys};
-use crate::mesh::forward::{ForwardError, ForwardedIdentity, ForwardedRequest};
-use crate::mesh::roster::SiteRoster;
-use crate::policy::Verb;
-use crate::registry::governed::KindSpec;
-use crate::workers::places::WorkSlot;
+use crate::context::ApiContext;
+use crate::error;
+use crate::error::Error;
+use crate::forwarded_api::{PORTOLAN_SITE, TOLD, repeated};
+use crate::route::{Answer, Holds, Matched, Names, Param, ProjectKey, Reach};
 
 /// The timeout for a request's wait for a forwarding slot.
 const TURN: Duration = Duration::from_secs(20);
@@ -74,10 +74,10 @@ const MEMBERSHIP: [&str; 10] = [
 ];
 
 /// Refuses a membership decision that a suspended authority forwards: this site would sign it in its place.
-pub(super) fn check_suspension(call: &Call, matched: &Matched) -> Result<(), Error> {
+pub(super) fn check_suspension(call: &ApiContext, matched: &Matched) -> Result<(), Error> {
     if let Some(through) = call.through()
         && MEMBERSHIP.contains(&matched.route.operation)
-        && call.registry().site().records().trust().is_suspended(&through.caller.node)
+        && call.services().site.records().trust().is_suspended(&through.caller.node)
     {
         return Err(error::denied("the forwarding site is suspended: connect to this site directly"));
     }
@@ -85,9 +85,13 @@ pub(super) fn check_suspension(call: &Call, matched: &Matched) -> Result<(), Err
 }
 
 /// Forwards a request that names another site; `None`: it is for this one.
-pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving) -> Result<Option<Response>, Error> {
+pub(super) async fn by_name(
+    call: &ApiContext,
+    matched: &Matched,
+    body: &mut Receiving,
+) -> Result<Option<Response>, Error> {
     let Some(name) = call.deciding_header(PORTOLAN_SITE)? else { return Ok(None) };
-    let here = call.registry().site();
+    let here = call.site();
     if name == here.name() {
         return Ok(None);
     }
@@ -95,7 +99,7 @@ pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving
         return Err(Error::unauthorized(Challenge::administration(), "log in first: this request needs an account"));
     }
     if matches!(matched.route.answer, Answer::Events(_)) {
-        return Err(super::live::events::not_forwarded());
+        return Err(crate::live::events::not_forwarded());
     }
     let node = here.node_let_in(name).ok_or_else(|| Error::from(ForwardError::NoSite(name.to_owned())))?;
     let collected = call.short_body(body, error::MAX_BODY).await?;
@@ -125,9 +129,9 @@ pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving
 
 /// Keeps passwords and the names of other projects from a site that is not an authority. It would refuse these requests too,
 /// but only after reading them.
-fn may_reach(call: &Call, matched: &Matched, site: &NodeKey, body: &[u8]) -> Result<(), Error> {
+fn may_reach(call: &ApiContext, matched: &Matched, site: &NodeKey, body: &[u8]) -> Result<(), Error> {
     let is_of_account = matches!(matched.route.tag, "user" | "robot") || matched.route.operation == "linkUser";
-    if super::ask::changes(call.method()) && is_of_account {
+    if crate::request::changes(call.method()) && is_of_account {
         return Err(error::denied("only an authority changes accounts: repeat the request without naming a site"));
     }
     if matched.route.is_of_namesakes() {
@@ -143,7 +147,11 @@ fn may_reach(call: &Call, matched: &Matched, site: &NodeKey, body: &[u8]) -> Res
         ProjectKey::Name(name) => name.parse().is_ok_and(|name| seen.project(&name).is_some()),
         ProjectKey::Id(id) => u32::try_from(*id).is_ok_and(|id| seen.project_by_id(id).is_some()),
     });
-    if is_known && !call.registry().site_covers_project(site, &key) { Err(error::not_found("project")) } else { Ok(()) }
+    if is_known && !call.services().projects.site_covers_project(site, &key) {
+        Err(error::not_found("project"))
+    } else {
+        Ok(())
+    }
 }
 
 /// Refuses a body that has a secret of the authorities, or that can't be searched for one.
@@ -165,16 +173,16 @@ fn check_for_secrets(body: &[u8]) -> Result<(), Error> {
 }
 
 /// Forwards a change that this site may not make to an authority.
-pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
+pub(super) async fn by_authority(call: &ApiContext, body: &mut Receiving) -> Result<Response, Error> {
     let collected = call.short_body(body, error::MAX_BODY).await?;
     let asked = asked(call, collected, false)?;
     let _place = place(call, None).await?;
-    let before = call.registry().directory_version();
-    let answered = call.registry().site().ask_authority(&asked, CHANGE).await.map_err(Error::from)?;
+    let before = call.services().projects.directory_version();
+    let answered = call.services().site.ask_authority(&asked, CHANGE).await.map_err(Error::from)?;
     refusals::note_elsewhere(call, "an authority", answered.status);
     if (200..300).contains(&answered.status) {
         let heard = async {
-            while call.registry().directory_version() == before {
+            while call.services().projects.directory_version() == before {
                 call.app.clock().sleep(Duration::from_millis(20)).await;
             }
         };
@@ -187,22 +195,22 @@ pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Re
 }
 
 /// Waits until the caller may have one more request in flight to another site.
-pub(super) async fn place(call: &Call, site: Option<NodeKey>) -> Result<Vec<WorkSlot>, Error> {
-    let over_authority = !call.registry().site().administers();
-    in_time(call.api.forwards.take(surveys::party(call), site, over_authority)).await
+pub(super) async fn place(call: &ApiContext, site: Option<NodeKey>) -> Result<Vec<WorkSlot>, Error> {
+    let over_authority = !call.services().site.administers();
+    in_time(call.api.forwards.take(list_queries::party(call), site, over_authority)).await
 }
 
 /// Takes the caller's slot for a request that another site has forwarded; `None` for a direct request.
-pub(super) async fn incoming_place(call: &Call) -> Result<Option<WorkSlot>, Error> {
+pub(super) async fn incoming_place(call: &ApiContext) -> Result<Option<WorkSlot>, Error> {
     let Some(through) = call.through() else { return Ok(None) };
     let places = call.api.forwards.incoming(through.caller.node);
-    let place = places.take(surveys::party(call)).await;
+    let place = places.take(list_queries::party(call)).await;
     place.map(Some).map_err(|_| Error::too_many(5, "too many forwarded requests are still running: try again"))
 }
 
 /// Waits until the caller may ask all sites about an image.
-pub(super) async fn turn_to_ask_all(call: &Call) -> Result<WorkSlot, Error> {
-    in_time(call.api.forwards.all_sites.take(surveys::party(call))).await
+pub(super) async fn turn_to_ask_all(call: &ApiContext) -> Result<WorkSlot, Error> {
+    in_time(call.api.forwards.all_sites.take(list_queries::party(call))).await
 }
 
 async fn in_time<T, E>(turn: impl Future<Output = Result<T, E>>) -> Result<T, Error> {
@@ -214,8 +222,8 @@ async fn in_time<T, E>(turn: impl Future<Output = Result<T, E>>) -> Result<T, Er
 }
 
 /// Builds the request to forward; `further`: it names the site that is to answer.
-fn asked(call: &Call, body: Bytes, further: bool) -> Result<ForwardedRequest, Error> {
-    let asker = if call.registry().site().administers() {
+fn asked(call: &ApiContext, body: Bytes, further: bool) -> Result<ForwardedRequest, Error> {
+    let asker = if call.services().site.administers() {
         call.authenticator().named(&call.principal).map(ForwardedIdentity::Said)
     } else {
         password(call)?.map(ForwardedIdentity::Shown)
@@ -236,7 +244,7 @@ fn asked(call: &Call, body: Bytes, further: bool) -> Result<ForwardedRequest, Er
 ///
 /// # Errors
 /// 401 for a session that carries none, because it began while this site needed no authority.
-pub(super) fn password(call: &Call) -> Result<Option<String>, Error> {
+pub(super) fn password(call: &ApiContext) -> Result<Option<String>, Error> {
     if let Ok(ClientCredentials::Session(cookie)) = call.credentials() {
         let carried = call.authenticator().carried(&cookie).filter(|_| !call.principal.is_anonymous());
         let why = "an authority has to check your password for this: log in again";
@@ -251,7 +259,7 @@ pub(super) fn password(call: &Call) -> Result<Option<String>, Error> {
 /// # Errors
 /// 400 for too many header lines: without some of them the request could mean something else.
 pub(super) fn request(
-    call: &Call,
+    call: &ApiContext,
     asker: ForwardedIdentity,
     body: &[u8],
     further: bool,
@@ -280,16 +288,16 @@ pub(super) fn request(
 }
 
 /// The forwarding site, if it does not hold all projects.
-fn partial(call: &Call) -> Option<(NodeKey, Arc<SiteRoster>)> {
+fn partial(call: &ApiContext) -> Option<(NodeKey, Arc<SiteRoster>)> {
     let Through { caller, .. } = call.through()?;
-    let roster = call.registry().site().records().present();
+    let roster = call.services().site.records().present();
     (!caller.administers && !roster.holds_all(&caller.node)).then_some((caller.node, roster))
 }
 
 /// Returns a filter for the scopes that the forwarding site may learn about, since an account may see more than the
 /// site. Data outside any project is only for sites that hold all projects. An ordinary site can't know for whom an
 /// authority relays a request, so [`check`], which runs before the relay, decides whether a request is allowed at all.
-pub(super) fn tells(call: &Call) -> impl Fn(Option<&ScopeId>) -> bool {
+pub(super) fn tells(call: &ApiContext) -> impl Fn(Option<&ScopeId>) -> bool {
     let partial = partial(call);
     move |scope| match &partial {
         None => true,
@@ -303,17 +311,17 @@ fn beyond_site() -> Error {
 }
 
 /// Rejects a request from which a forwarding site without all projects would learn that other projects exist.
-pub(super) async fn check(call: &Call, matched: &Matched, body: &mut Receiving) -> Result<(), Error> {
+pub(super) async fn check(call: &ApiContext, matched: &Matched, body: &mut Receiving) -> Result<(), Error> {
     let Some((node, _)) = partial(call) else { return Ok(()) };
-    let covers = |key: &ProjectKey| call.registry().site_covers_project_for(&call.principal, &node, key);
+    let covers = |key: &ProjectKey| call.services().projects.site_covers_project_for(&call.principal, &node, key);
     let knows_robot = |id: u32| {
         let may = |verb| call.gate().permit_robot(&call.principal, verb, id).is_ok();
         [Verb::Read, Verb::Update, Verb::Delete].into_iter().any(may)
     };
     let covers_robot =
-        |id: &str| id.parse().is_ok_and(|id| knows_robot(id) && call.registry().site_covers_robot(&node, id));
+        |id: &str| id.parse().is_ok_and(|id| knows_robot(id) && call.services().projects.site_covers_robot(&node, id));
     let covers_item = |kind: &KindSpec, id: u32| {
-        let project = call.registry().project_of_item(kind, id).flatten();
+        let project = call.services().resources.project_of_item(kind, id).flatten();
         project.is_some_and(|project| tells(call)(Some(&project.scope)))
     };
     let prefix = call.gate().visible(&call.principal, |directory| directory.robot_prefix());

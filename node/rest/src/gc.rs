@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use api_types::jobs::{JobInfo, JobLog, JobParameters, JobState, JobTrigger};
+use api_types::system::{ExecHistory, ScheduleReq, ScheduleTime, ScheduleTimeReq};
+use api_types::{Time, time};
+use auth::policy::Resource::GarbageCollection as Gc;
+use auth::policy::Verb::{Create, List, Read, Stop, Update};
+use jobs::JobTiming;
+use lifecycle::GcOptions;
 use protocol::Timestamp;
 use serde_json::{Value, json};
-use services::jobs::JobTiming;
-use wire::jobs::{JobInfo, JobLog, JobParameters, JobState, JobTrigger};
-use wire::system::{ExecHistory, ScheduleReq, ScheduleTime, ScheduleTimeReq};
-use wire::{Time, time};
+use server::Response;
 
-use super::ask::Ask;
-use super::audit::purge;
-use super::q::Field;
-use super::route::{NO_PROJECT, Route, get, of, on_system, post, put, routes};
-use super::{error, sorted};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::Resource::GarbageCollection as Gc;
-use crate::policy::Verb::{Create, List, Read, Stop, Update};
-use crate::registry::GcOptions;
+use crate::audit::purge;
+use crate::error::Error;
+use crate::q::Field;
+use crate::request::ApiRequest;
+use crate::route::{NO_PROJECT, Route, get, of, on_system, post, put, routes};
+use crate::{error, sorted};
 
 /// Harbor's name for this job type.
 const JOB: &str = "GARBAGE_COLLECTION";
@@ -39,31 +39,31 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "updateGCSchedule" => order(ask, false).await,
         put("/system/gc/schedule", "gc", on_system(Gc, Update), "Changes the schedule of garbage collection.")
             .takes(of::<ScheduleReq>, NO_PROJECT);
-    "getGC" => Ask::json(&shown(&run(ask)?.0)),
+    "getGC" => ApiRequest::json(&shown(&run(ask)?.0)),
         get("/system/gc/{gc_id}", "gc", on_system(Gc, Read), "One garbage collection.")
             .gives(of::<ExecHistory>);
-    "stopGC" => { ask.call.registry().stop_gc(ask.system()?, number(ask)?, &ask.call.id).await?; Ok(Ask::done()) },
+    "stopGC" => { ask.call.services().admin.stop_gc(ask.system()?, number(ask)?, &ask.call.id).await?; Ok(ApiRequest::done()) },
         put("/system/gc/{gc_id}", "gc", on_system(Gc, Stop), "Stops a garbage collection.");
-    "getGCLog" => Ok(super::job_service::log_text(&run(ask)?.1)),
+    "getGCLog" => Ok(crate::job_service::log_text(&run(ask)?.1)),
         get("/system/gc/{gc_id}/log", "gc", on_system(Gc, Read), "The log of one garbage collection.")
             .text();
 };
 
-fn number(ask: &Ask<'_>) -> Result<u64, Error> {
+fn number(ask: &ApiRequest<'_>) -> Result<u64, Error> {
     u64::try_from(ask.matched.id("gc_id")?).map_err(Error::internal)
 }
 
-fn run(ask: &Ask<'_>) -> Result<(JobInfo, JobLog), Error> {
-    Ok(ask.call.registry().gc_run(ask.system()?, number(ask)?)?)
+fn run(ask: &ApiRequest<'_>) -> Result<(JobInfo, JobLog), Error> {
+    Ok(ask.call.services().lifecycle.gc_run(ask.system()?, number(ask)?)?)
 }
 
-fn history(ask: &Ask<'_>) -> Result<Response, Error> {
-    let runs = ask.call.registry().gc_runs(ask.system()?);
+fn history(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let runs = ask.call.services().lifecycle.gc_runs(ask.system()?);
     list_runs(ask, runs.iter().map(shown))
 }
 
 /// Answers with the page of runs that the request asks for.
-pub(super) fn list_runs(ask: &Ask<'_>, runs: impl Iterator<Item = ExecHistory>) -> Result<Response, Error> {
+pub(super) fn list_runs(ask: &ApiRequest<'_>, runs: impl Iterator<Item = ExecHistory>) -> Result<Response, Error> {
     let page = sorted::page(&ask.list()?, runs, |run, key| match key {
         "id" => Some(Field::Number(run.id)),
         "status" | "job_status" => Some(Field::Text(&run.job_status)),
@@ -104,7 +104,7 @@ fn shown(run: &JobInfo) -> ExecHistory {
         JobState::Failed => "Error",
     };
     ExecHistory {
-        id: wire::number(run.number),
+        id: api_types::number(run.number),
         job_name: JOB.into(),
         job_kind: kind.to_uppercase(),
         job_parameters: job_parameters(&run.parameters, run.result.as_ref()),
@@ -116,10 +116,12 @@ fn shown(run: &JobInfo) -> ExecHistory {
     }
 }
 
-fn schedule(ask: &Ask<'_>) -> Result<Response, Error> {
-    let Some((schedule, next)) = ask.call.registry().gc_schedule(ask.system()?) else { return Ask::json(&json!({})) };
+fn schedule(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let Some((schedule, next)) = ask.call.services().lifecycle.gc_schedule(ask.system()?) else {
+        return ApiRequest::json(&json!({}));
+    };
     let (kind, cron) = schedule.as_harbor();
-    Ask::json(&ExecHistory {
+    ApiRequest::json(&ExecHistory {
         job_name: JOB.into(),
         job_kind: cron.clone(),
         job_parameters: job_parameters(&schedule.parameters.unwrap_or_default(), None),
@@ -159,20 +161,20 @@ fn timing(schedule: Option<ScheduleTimeReq>) -> Result<(String, Option<JobTiming
     }
 }
 
-async fn order(ask: &mut Ask<'_>, creates: bool) -> Result<Response, Error> {
+async fn order(ask: &mut ApiRequest<'_>, creates: bool) -> Result<Response, Error> {
     let asked: ScheduleReq = ask.read().await?;
-    let (registry, permit, request) = (ask.call.registry(), ask.system()?, &ask.call.id);
+    let (services, permit, request) = (ask.call.services(), ask.system()?, &ask.call.id);
     let options = options(&asked.parameters.unwrap_or_default())?;
     let (place, kept) = match timing(asked.schedule)? {
         (_, None) => {
-            let kept = registry.gc_delay(permit).await;
-            (registry.begin_gc(permit, options, request).await?.number.to_string(), kept)
+            let kept = services.lifecycle.gc_delay(permit).await;
+            (services.lifecycle.begin_gc(permit, options, request).await?.number.to_string(), kept)
         }
         (label, Some(when)) => {
-            registry.set_gc_schedule(permit, (label, when), options, request).await?;
+            services.lifecycle.set_gc_schedule(permit, (label, when), options, request).await?;
             ("schedule".to_owned(), None)
         }
     };
-    let response = if creates { ask.created(&format!("/api/v2.0/system/gc/{place}")) } else { Ask::done() };
-    Ok(Ask::ignoring(Ask::warning(response, kept.as_deref()), &[(options.workers > Some(1), ONE_WORKER)]))
+    let response = if creates { ask.created(&format!("/api/v2.0/system/gc/{place}")) } else { ApiRequest::done() };
+    Ok(ApiRequest::ignoring(ApiRequest::warning(response, kept.as_deref()), &[(options.workers > Some(1), ONE_WORKER)]))
 }

@@ -1,19 +1,18 @@
 //! The routes and handlers of all governed kinds, built from their descriptions.
 
+use auth::policy::Verb;
+use features::{KindVisitor, ListedKind, visit_kinds};
 use http::StatusCode;
+use resources::{GovernedError, GovernedPermit, GovernedResource, ItemProperty, KindAccess, KindSpec, ListFilters};
+use scanning::ScannerKind;
+use server::Response;
 
-use super::ask::{Ask, refused_by_system};
-use super::paged::{Page, Paged};
-use super::q::{self, Field, Filter, ListQuery};
-use super::route::{self, Listing, NO_PROJECT, Names, Need, PREFIX, Param, Places, ProjectKey, Route, RouteSpec, of};
-use super::{error, sorted};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::Verb;
-use crate::registry::governed::{
-    GovernedError, GovernedPermit, GovernedResource, ItemProperty, KindAccess, KindSpec, KindVisitor, ListFilters,
-    ScannerKind, visit_kinds,
-};
+use crate::error::Error;
+use crate::paged::{Page, Paged};
+use crate::q::{Field, Filter, ListQuery};
+use crate::request::{ApiRequest, refused_by_system};
+use crate::route::{Listing, NO_PROJECT, Names, Need, PREFIX, Param, Places, ProjectKey, Route, RouteSpec, of};
+use crate::{error, q, route, sorted};
 
 /// The routes of all kinds. Called once, for the table of routes.
 pub(super) fn routes() -> Vec<Route> {
@@ -25,7 +24,7 @@ pub(super) fn routes() -> Vec<Route> {
 struct KindTable(Vec<Route>);
 
 impl KindVisitor for KindTable {
-    fn visit<K: GovernedResource>(&mut self) {
+    fn visit<K: ListedKind>(&mut self) {
         let KindSpec { access, routes, .. } = K::SPEC;
         let (collection, item, tag) = (routes.collection(), routes.path, routes.tag);
         let need = |verb| need(*access, verb);
@@ -75,7 +74,12 @@ const fn chooses_scope(spec: &KindSpec) -> bool {
 }
 
 /// The permit for an operation in a project, or in the system.
-fn permit(ask: &Ask<'_>, spec: &KindSpec, verb: Verb, project: Option<&ProjectKey>) -> Result<GovernedPermit, Error> {
+fn permit(
+    ask: &ApiRequest<'_>,
+    spec: &KindSpec,
+    verb: Verb,
+    project: Option<&ProjectKey>,
+) -> Result<GovernedPermit, Error> {
     match (spec.access, project) {
         (access, None) if access.is_open_to_accounts(verb) => Ok(GovernedPermit::Account(ask.logged_in()?.actor())),
         (KindAccess::Administrator, None) => {
@@ -94,7 +98,7 @@ fn permit(ask: &Ask<'_>, spec: &KindSpec, verb: Verb, project: Option<&ProjectKe
 
 /// The permit for the place that a request names: by its path, or by `scope` and `project_id`.
 fn place_permit(
-    ask: &Ask<'_>,
+    ask: &ApiRequest<'_>,
     spec: &KindSpec,
     verb: Verb,
     scope: (Option<&str>, Option<i64>),
@@ -110,17 +114,17 @@ fn place_permit(
 }
 
 /// The id in the path, and the permit for that item. An item that the caller may not see is answered like an absent one.
-pub(super) fn item_permit(ask: &Ask<'_>, spec: &KindSpec, verb: Verb) -> Result<(u32, GovernedPermit), Error> {
+pub(super) fn item_permit(ask: &ApiRequest<'_>, spec: &KindSpec, verb: Verb) -> Result<(u32, GovernedPermit), Error> {
     let absent = || error::not_found(spec.noun);
     let variable = spec.routes.id_variable();
     let id = match ask.matched.param(variable).filter(|_| spec == ScannerKind::SPEC) {
-        Some(uuid) => super::scanners::id_of(uuid)?,
+        Some(uuid) => crate::scanners::id_of(uuid)?,
         None => u32::try_from(ask.matched.id(variable)?).map_err(|_| absent())?,
     };
     if !chooses_scope(spec) {
         return Ok((id, place_permit(ask, spec, verb, (None, None))?));
     }
-    let Some(project) = ask.call.registry().project_of_item(spec, id) else {
+    let Some(project) = ask.call.services().resources.project_of_item(spec, id) else {
         return ask.logged_in().and_then(|_| Err(absent()));
     };
     let project = project.map(|project| ProjectKey::Id(project.settings.id.into()));
@@ -137,7 +141,7 @@ fn project_id(permit: &GovernedPermit) -> Option<u32> {
     permit.project().map(|project| project.settings.id)
 }
 
-fn field<'a, K: GovernedResource>(item: &'a K::Item, key: &str) -> Option<Field<'a>> {
+fn field<'a, K: ListedKind>(item: &'a K::Item, key: &str) -> Option<Field<'a>> {
     Some(match K::property(item, key)? {
         ItemProperty::Text(text) => Field::Text(text),
         ItemProperty::Number(number) => Field::Number(number),
@@ -146,8 +150,8 @@ fn field<'a, K: GovernedResource>(item: &'a K::Item, key: &str) -> Option<Field<
     })
 }
 
-async fn list<K: GovernedResource>(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (query, registry) = (ask.call.query()?, ask.call.registry());
+async fn list<K: ListedKind>(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (query, services) = (ask.call.query()?, ask.call.services());
     let mut filters = ListFilters::new();
     for Param { name, .. } in ask.matched.route.params {
         filters.extend(query.one(name)?.filter(|value| !value.is_empty()).map(|value| (*name, value)));
@@ -161,16 +165,16 @@ async fn list<K: GovernedResource>(ask: &Ask<'_>) -> Result<Response, Error> {
     let project = filters.get("project_id").map(|id| id.parse::<i64>()).transpose();
     let project = project.map_err(|_| error::unprocessable("project_id in query must be a number"))?;
     let permit = place_permit(ask, K::SPEC, Verb::List, (filters.get("scope").copied(), project))?;
-    let items = registry.items::<K>(&permit, &filters).await?;
+    let items = services.resources.items::<K>(K::service(services), &permit, &filters).await?;
     let Paged { items, total, page } = sorted::page(&asked, items.into_iter(), |item, key| field::<K>(item, key));
     let mut shown = Vec::with_capacity(items.len());
     for item in items {
-        shown.push(K::show(registry, &item, project_id(&permit)).await?);
+        shown.push(K::show(K::service(services), &item, project_id(&permit)).await?);
     }
     Paged { items: shown, total, page }.respond(&ask.call.head.uri)
 }
 
-async fn create<K: GovernedResource>(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn create<K: ListedKind>(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     ask.logged_in()?;
     let change: K::Change = ask.read::<K::Create>().await?.into();
     let permit = place_permit(ask, K::SPEC, Verb::Create, K::requested_scope(&change))?;
@@ -179,19 +183,24 @@ async fn create<K: GovernedResource>(ask: &mut Ask<'_>) -> Result<Response, Erro
     if is_mixed && K::SPEC.record != protocol::record::RecordKind::LABEL {
         return Err(error::bad_request("scope g is the whole mesh: leave project_id out, or use the scope p"));
     }
-    let id = ask.call.registry().save_item::<K>(&permit, None, change, &ask.call.id).await?;
+    let id = ask
+        .call
+        .services()
+        .resources
+        .save_item::<K>(K::service(ask.call.services()), &permit, None, change, &ask.call.id)
+        .await?;
     let collection = K::SPEC.routes.collection_in(&project_id(&permit).unwrap_or_default().to_string());
     let created = warned::<K>(ask, &permit, id, ask.created(&format!("{PREFIX}{collection}/{id}"))).await;
-    Ok(Ask::ignoring(created, &[(is_mixed, "project_id is ignored with the scope g")]))
+    Ok(ApiRequest::ignoring(created, &[(is_mixed, "project_id is ignored with the scope g")]))
 }
 
-async fn get<K: GovernedResource>(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn get<K: ListedKind>(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (id, permit) = item_permit(ask, K::SPEC, Verb::Read)?;
-    let item = ask.call.registry().item::<K>(&permit, id)?;
-    Ask::json(&K::show(ask.call.registry(), &item, project_id(&permit)).await?)
+    let item = ask.call.services().resources.item::<K>(&permit, id)?;
+    ApiRequest::json(&K::show(K::service(ask.call.services()), &item, project_id(&permit)).await?)
 }
 
-async fn update<K: GovernedResource>(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn update<K: ListedKind>(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     // Checked before the body is read, and again after it: rights may change while it is uploaded.
     item_permit(ask, K::SPEC, Verb::Update)?;
     let change: K::Change = ask.read::<K::Update>().await?.into();
@@ -199,24 +208,33 @@ async fn update<K: GovernedResource>(ask: &mut Ask<'_>) -> Result<Response, Erro
     let ((scope, project), own) = (K::requested_scope(&change), project_id(&permit));
     let moves = scope.is_some_and(|scope| scope == if own.is_some() { "g" } else { "p" })
         || project.is_some_and(|project| project != 0 && Some(project) != own.map(i64::from));
-    ask.call.registry().save_item::<K>(&permit, Some(id), change, &ask.call.id).await?;
-    let done = warned::<K>(ask, &permit, id, Ask::done()).await;
-    Ok(Ask::ignoring(done, &[(moves, "scope and project_id are ignored: create a new item there instead")]))
+    ask.call
+        .services()
+        .resources
+        .save_item::<K>(K::service(ask.call.services()), &permit, Some(id), change, &ask.call.id)
+        .await?;
+    let done = warned::<K>(ask, &permit, id, ApiRequest::done()).await;
+    Ok(ApiRequest::ignoring(done, &[(moves, "scope and project_id are ignored: create a new item there instead")]))
 }
 
 /// Adds the kind's warning about an item that was saved.
-async fn warned<K: GovernedResource>(ask: &Ask<'_>, permit: &GovernedPermit, id: u32, response: Response) -> Response {
-    let warning = K::warning(ask.call.registry(), permit.project().map(|project| project.scope), id).await;
-    Ask::warning(response, warning.as_deref())
+async fn warned<K: ListedKind>(ask: &ApiRequest<'_>, permit: &GovernedPermit, id: u32, response: Response) -> Response {
+    let warning = K::warning(K::service(ask.call.services()), permit.project().map(|project| project.scope), id).await;
+    ApiRequest::warning(response, warning.as_deref())
 }
 
-async fn delete<K: GovernedResource>(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn delete<K: ListedKind>(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (id, permit) = item_permit(ask, K::SPEC, Verb::Delete)?;
-    let item = ask.call.registry().delete_item::<K>(&permit, id, &ask.call.id).await?;
+    let item = ask
+        .call
+        .services()
+        .resources
+        .delete_item::<K>(K::service(ask.call.services()), &permit, id, &ask.call.id)
+        .await?;
     if K::ANSWERS_DELETE {
-        return Ask::json(&K::show(ask.call.registry(), &item, project_id(&permit)).await?);
+        return ApiRequest::json(&K::show(K::service(ask.call.services()), &item, project_id(&permit)).await?);
     }
-    Ok(Ask::done())
+    Ok(ApiRequest::done())
 }
 
 impl From<GovernedError> for Error {

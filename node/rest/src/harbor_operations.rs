@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::table;
-use crate::config::reference::assert_written;
+use base::config::reference::assert_written;
 
-const OPERATIONS: &str = include_str!("../../../../tests/harbor/operations.tsv");
-const DIFFERENCES: &str = include_str!("../../../../tests/harbor/differences.txt");
+use crate::table;
+
+const OPERATIONS: &str = include_str!("../../../tests/harbor/operations.tsv");
+const DIFFERENCES: &str = include_str!("../../../tests/harbor/differences.txt");
 
 const PREFACE: &str = "# Harbor's operations
 

@@ -2,16 +2,16 @@
 
 use std::sync::LazyLock;
 
+use api_types::search::ArtifactIcon;
 use base64::Engine as _;
 use protocol::Digest;
-use wire::search::ArtifactIcon;
+use server::Response;
 
-use super::ask::Ask;
-use super::error;
-use super::route::Need::Nothing;
-use super::route::{Route, get, of, routes};
-use crate::http::Response;
-use crate::http::error::Error;
+use crate::error;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::route::Need::Nothing;
+use crate::route::{Route, get, of, routes};
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |ask|
@@ -51,9 +51,9 @@ pub(super) fn digest_of(kind: &str) -> String {
     found.map(|(_, (digest, _))| digest.clone()).unwrap_or_default()
 }
 
-fn icon(ask: &Ask<'_>) -> Result<Response, Error> {
+fn icon(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let found = PICTURES.iter().find(|(digest, _)| Some(digest.as_str()) == ask.matched.param("digest"));
     let (_, svg) = found.ok_or_else(|| error::not_found("icon"))?;
     let content = base64::engine::general_purpose::STANDARD.encode(svg);
-    Ask::json(&ArtifactIcon { content_type: "image/svg+xml".into(), content })
+    ApiRequest::json(&ArtifactIcon { content_type: "image/svg+xml".into(), content })
 }

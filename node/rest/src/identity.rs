@@ -1,22 +1,22 @@
 //! The routes about identity sources that a governed kind does not have by itself, and Harbor's `/ldap`.
 
-use http::StatusCode;
-use wire::identity::{
+use accounts::SourceRequestError;
+use api_types::identity::{
     DirectoryRefreshResp, GroupLinkReq, IdentitySourceResp, IdentityTest, IdentityTestReq, LdapConf, LdapImportUsers,
     LdapPingResult, LdapUser, UserLinkReq,
 };
-use wire::people::UserGroup;
+use api_types::users::UserGroup;
+use auth::policy::Resource as R;
+use auth::policy::Verb::{Create, List, Update};
+use http::StatusCode;
+use server::Response;
 
-use super::ask::Ask;
-use super::error;
-use super::people::{asker, id};
-use super::route::Need::Administrator;
-use super::route::{NO_PROJECT, Names, Param, Route, get, of, on_system, post, put, routes};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::Resource as R;
-use crate::policy::Verb::{Create, List, Update};
-use crate::registry::identity::SourceRequestError;
+use crate::error;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::route::Need::Administrator;
+use crate::route::{NO_PROJECT, Names, Param, Route, get, of, on_system, post, put, routes};
+use crate::users::{asker, id};
 
 pub(super) const ROUTES: &[Route] = routes! { |ask|
     "listIdentitySources" => Box::pin(sources(ask)).await,
@@ -57,59 +57,68 @@ impl From<SourceRequestError> for Error {
     }
 }
 
-async fn sources(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ask::json(&ask.call.registry().identity_sources(ask.administrator()?, ask.call.authenticator()).await)
+async fn sources(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(
+        &ask.call.services().accounts.identity_sources(ask.administrator()?, ask.call.authenticator()).await,
+    )
 }
 
-async fn test(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn test(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let wanted = ask.read().await?;
-    Ask::json(&ask.call.registry().test_identity(ask.administrator()?, ask.call.authenticator(), &wanted).await?)
+    ApiRequest::json(
+        &ask.call.services().accounts.test_identity(ask.administrator()?, ask.call.authenticator(), &wanted).await?,
+    )
 }
 
-async fn refresh(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn refresh(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (permit, id) = (ask.administrator()?, id(ask, "directory_id")?);
-    Ask::json(&ask.call.registry().refresh_directory(permit, ask.call.authenticator(), id).await?)
+    ApiRequest::json(&ask.call.services().accounts.refresh_directory(permit, ask.call.authenticator(), id).await?)
 }
 
-async fn link_user(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn link_user(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let wanted = ask.read().await?;
-    ask.call.registry().link_user(ask.administrator()?, id(ask, "user_id")?, &wanted, asker(ask)).await?;
-    Ok(Ask::done())
+    ask.call.services().accounts.link_user(ask.administrator()?, id(ask, "user_id")?, &wanted, asker(ask)).await?;
+    Ok(ApiRequest::done())
 }
 
-async fn link_group(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn link_group(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let wanted = ask.read().await?;
     let (permit, id) = (ask.administrator()?, id(ask, "group_id")?);
-    ask.call.registry().link_group(permit, ask.call.authenticator(), (id, &wanted), &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().accounts.link_group(permit, ask.call.authenticator(), (id, &wanted), &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-async fn ping(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn ping(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let settings = ask.read().await?;
-    Ask::json(&ask.call.registry().ping_directory(ask.system()?, ask.call.authenticator(), &settings).await?)
+    ApiRequest::json(
+        &ask.call.services().accounts.ping_directory(ask.system()?, ask.call.authenticator(), &settings).await?,
+    )
 }
 
-async fn search_people(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn search_people(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let part = query.one("username")?.unwrap_or_default();
-    Ask::json(&ask.call.registry().search_directory_people(ask.system()?, ask.call.authenticator(), part).await?)
+    ApiRequest::json(
+        &ask.call.services().accounts.search_directory_people(ask.system()?, ask.call.authenticator(), part).await?,
+    )
 }
 
-async fn search_groups(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn search_groups(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let wanted = (query.one("groupname")?.unwrap_or_default(), query.one("groupdn")?.unwrap_or_default());
-    let groups = ask.call.registry().search_directory_groups(ask.system()?, ask.call.authenticator(), wanted).await?;
-    if groups.is_empty() { Err(error::not_found("group")) } else { Ask::json(&groups) }
+    let groups =
+        ask.call.services().accounts.search_directory_groups(ask.system()?, ask.call.authenticator(), wanted).await?;
+    if groups.is_empty() { Err(error::not_found("group")) } else { ApiRequest::json(&groups) }
 }
 
-async fn import(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn import(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let LdapImportUsers { ldap_uid_list } = ask.read().await?;
-    let (registry, auth) = (ask.call.registry(), ask.call.authenticator());
-    let failed = registry.import_people(ask.system()?, auth, &ldap_uid_list, &ask.call.id).await?;
+    let (services, auth) = (ask.call.services(), ask.call.authenticator());
+    let failed = services.accounts.import_people(ask.system()?, auth, &ldap_uid_list, &ask.call.id).await?;
     if failed.is_empty() {
-        return Ok(Ask::done());
+        return Ok(ApiRequest::done());
     }
-    let mut response = Ask::json(&failed)?;
+    let mut response = ApiRequest::json(&failed)?;
     *response.status_mut() = StatusCode::NOT_FOUND;
     Ok(response)
 }

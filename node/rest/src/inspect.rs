@@ -1,28 +1,29 @@
 //! Handlers for an image's contents and the origin of its bytes, and for the usage of upstreams and projects.
 
+use api_types::history::HistoryEntry;
+use api_types::inspect::{DiskUsage, ImageContents, RepositoryTag, TransferList, UpstreamUsage};
+use api_types::traffic::SiteTraffic;
+use artifacts::{InspectedImage, MAX_DOCUMENT, TransferFilter};
+use auth::policy::Verb::{List, Pull};
+use auth::policy::{Permit, PullRight, Resource};
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use protocol::Digest;
-use wire::history::HistoryEntry;
-use wire::inspect::{DiskUsage, ImageContents, RepositoryTag, TransferList, UpstreamUsage};
-use wire::traffic::SiteTraffic;
+use registry::ArtifactError;
+use server::body::Body;
+use server::budget::MemoryShare;
+use server::{Response, list_queries};
+use transfer::MAX_TRANSFERS;
 
-use super::ask::Ask;
-use super::content::{reference, repository, tags};
-use super::error;
-use super::node::count;
-use super::paged::Paged;
-use super::route::Need::Administrator;
-use super::route::{Names, Param, Route, get, of, on_project, on_system, routes};
-use crate::fetch::MAX_TRANSFERS;
-use crate::http::body::Body;
-use crate::http::budget::MemoryShare;
-use crate::http::error::Error;
-use crate::http::{Response, surveys};
-use crate::policy::Verb::{List, Pull};
-use crate::policy::{Permit, PullRight, Resource};
-use crate::registry::ShelfError;
-use crate::registry::inspect::{InspectedImage, MAX_DOCUMENT, TransferFilter};
+use crate::content::{reference, repository, tags};
+use crate::context::list_query;
+use crate::error;
+use crate::error::Error;
+use crate::node::count;
+use crate::paged::Paged;
+use crate::request::ApiRequest;
+use crate::route::Need::Administrator;
+use crate::route::{Names, Param, Route, get, of, on_project, on_system, routes};
 
 const LIMIT: Param = Param::number("limit", Names::Nothing);
 
@@ -42,47 +43,48 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "listTransfers" => transfers(ask).await,
         get("/mesh/node/transfers", "mesh", Administrator, "This node's recent downloads, and why each came from where it did.")
             .with(&[Param::text("repository", Names::Image), Param::text("digest", Names::Nothing), LIMIT]).gives(of::<TransferList>).surveys();
-    "getTraffic" => Ask::json(&ask.call.registry().traffic(ask.administrator()?)),
+    "getTraffic" => ApiRequest::json(&ask.call.services().artifacts.traffic(ask.administrator()?)),
         get("/mesh/node/traffic", "mesh", Administrator, "The bytes that this node has received and sent, by peer, link and class.")
             .gives(of::<SiteTraffic>);
-    "listUpstreamUsage" => Ask::json(&ask.call.registry().upstream_usage(ask.system()?, &ask.sight())),
+    "listUpstreamUsage" => ApiRequest::json(&ask.call.services().artifacts.upstream_usage(ask.system()?, &ask.sight())),
         get("/mesh/upstreams", "mesh", on_system(Resource::Registry, List), "The health and use of each upstream at this node.")
             .gives(of::<Vec<UpstreamUsage>>).surveys();
-    "getDiskUsage" => Ask::json(&ask.call.registry().disk_usage(ask.administrator()?).await?),
+    "getDiskUsage" => ApiRequest::json(&ask.call.services().artifacts.disk_usage(ask.administrator()?).await?),
         get("/mesh/node/usage", "mesh", Administrator, "What takes room on this node's disk, by project and by kind.")
             .gives(of::<DiskUsage>).surveys();
 };
 
 /// The manifest of the path, and the caller's share of memory for it.
-async fn inspect(ask: &Ask<'_>) -> Result<(Permit<PullRight>, InspectedImage, MemoryShare), Error> {
-    let (registry, permit) = (ask.call.registry(), ask.call.permit::<PullRight>(&repository(ask)?)?);
-    let stored = registry.manifest_to_inspect(&permit, &reference(ask)?).await.map_err(ShelfError::from)?;
+async fn inspect(ask: &ApiRequest<'_>) -> Result<(Permit<PullRight>, InspectedImage, MemoryShare), Error> {
+    let (services, permit) = (ask.call.services(), ask.call.permit::<PullRight>(&repository(ask)?)?);
+    let stored =
+        services.artifacts.manifest_to_inspect(&permit, &reference(ask)?).await.map_err(ArtifactError::from)?;
     // As bytes, and parsed: short annotations take several times their text.
     let share = reserve(ask, 8 * stored.bytes.len() as u64)?;
-    let image = registry.inspect(&permit, stored).await.map_err(ShelfError::from)?;
+    let image = services.artifacts.inspect(&permit, stored).await.map_err(ArtifactError::from)?;
     Ok((permit, image, share))
 }
 
 /// Reserves memory for building a response. The finished response takes its own share.
-fn reserve(ask: &Ask<'_>, bytes: u64) -> Result<MemoryShare, Error> {
-    let share = ask.call.app.unread.take(surveys::party(ask.call), bytes);
+fn reserve(ask: &ApiRequest<'_>, bytes: u64) -> Result<MemoryShare, Error> {
+    let share = ask.call.app.unread.take(list_queries::party(ask.call), bytes);
     share.ok_or_else(|| Error::too_many(1, "too many large answers are under way: read them, then ask again"))
 }
 
-async fn contents(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn contents(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let ((permit, image, share), sight) = (inspect(ask).await?, ask.sight());
-    ask.call.registry().fetch_config(&permit, &image).await;
+    ask.call.services().artifacts.fetch_config(&permit, &image).await;
     // A forwarding site that holds only some projects reads the answer, also if an authority relays it to here.
-    let may_be_relayed = ask.call.through().is_some() && !ask.call.registry().site().administers();
-    let alone = may_be_relayed || !super::elsewhere::tells(ask.call)(None);
-    crate::context::list_query(ask.call, move |call| async move {
+    let may_be_relayed = ask.call.through().is_some() && !ask.call.services().site.administers();
+    let alone = may_be_relayed || !crate::forwarding::tells(ask.call)(None);
+    list_query(ask.call, move |call| async move {
         let _share = share;
-        Ask::json(&call.registry().contents(&permit, (&sight, alone), &image).await?)
+        ApiRequest::json(&call.services().artifacts.contents(&permit, (&sight, alone), &image).await?)
     })
     .await
 }
 
-async fn document(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn document(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let digest: Option<Digest> = ask.matched.param("layer_digest").and_then(|text| text.parse().ok());
     // The share stays while the layer is fetched: its descriptor can be nearly as large as the manifest.
     let (permit, image, _share) = inspect(ask).await?;
@@ -93,13 +95,13 @@ async fn document(ask: &Ask<'_>) -> Result<Response, Error> {
         let most = MAX_DOCUMENT >> 20;
         error::bad_request(format!("this layer is not a JSON document of at most {most} MiB: pull it with a client"))
     };
-    if !ask.call.registry().fetch_document(&permit, &layer).await? {
+    if !ask.call.services().artifacts.fetch_document(&permit, &layer).await? {
         return Err(no_document());
     }
     let share = reserve(ask, layer.size)?;
-    let text = crate::context::list_query(ask.call, move |call| async move {
+    let text = list_query(ask.call, move |call| async move {
         let _share = share;
-        Ok(call.registry().document(&permit, &layer).await?)
+        Ok(call.services().artifacts.document(&permit, &layer).await?)
     });
     let mut response = Response::new(Body::full(text.await?.ok_or_else(no_document)?));
     // Whoever may push wrote these bytes, so a browser must neither show nor run them.
@@ -113,19 +115,22 @@ async fn document(ask: &Ask<'_>) -> Result<Response, Error> {
     Ok(response)
 }
 
-async fn list_tags(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (list, permit, name, registry) = (ask.list()?, ask.project()?, repository(ask)?, ask.call.registry());
-    let Paged { items, total, page } = tags::page_of(&list, registry.repository_tags(permit, &name).await?);
-    Paged { items: registry.tag_details(permit, &name, items).await?, total, page }.respond(&ask.call.head.uri)
+async fn list_tags(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (list, permit, name, services) = (ask.list()?, ask.project()?, repository(ask)?, ask.call.services());
+    let Paged { items, total, page } = tags::page_of(&list, services.artifacts.repository_tags(permit, &name).await?);
+    Paged { items: services.artifacts.tag_details(permit, &name, items).await?, total, page }
+        .respond(&ask.call.head.uri)
 }
 
-async fn tag_history(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn tag_history(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let tag = ask.matched.param("tag_name").unwrap_or_default().parse().map_err(|_| error::not_found("tag"))?;
     let (name, limit) = (repository(ask)?, count(&ask.call.query()?, "limit", 100, 1000)?);
-    Ask::json(&ask.call.registry().visible_tag_history((ask.project()?, &ask.sight()), &name, &tag, limit).await?)
+    ApiRequest::json(
+        &ask.call.services().artifacts.visible_tag_history((ask.project()?, &ask.sight()), &name, &tag, limit).await?,
+    )
 }
 
-async fn transfers(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn transfers(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let given = |name| Ok::<_, Error>(query.one(name)?.filter(|text| !text.is_empty()));
     let repository = given("repository")?.map(str::parse).transpose();
@@ -135,5 +140,5 @@ async fn transfers(ask: &Ask<'_>) -> Result<Response, Error> {
         digest: digest.map_err(|error| error::bad_request(format!("digest: {error}")))?,
         limit: count(&query, "limit", 200, MAX_TRANSFERS)?,
     };
-    Ask::json(&ask.call.registry().transfers(ask.administrator()?, &filter).await?)
+    ApiRequest::json(&ask.call.services().artifacts.transfers(ask.administrator()?, &filter).await?)
 }

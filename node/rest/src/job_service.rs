@@ -1,71 +1,73 @@
 //! Harbor's routes of the job service and of schedules: views on the jobs of this site.
 
+use api_types::job_service::{
+    JobQueue, JobWorker, QueueAction, QueueActionReq, ScheduleTask, SchedulerStatus, WorkerPool,
+};
+use api_types::jobs::JobLog;
+use auth::policy::Resource::JobserviceMonitor as Monitor;
+use auth::policy::Verb::{List, Stop};
 use protocol::Timestamp;
-use wire::job_service::{JobQueue, JobWorker, QueueAction, QueueActionReq, ScheduleTask, SchedulerStatus, WorkerPool};
-use wire::jobs::JobLog;
+use server::Response;
 
-use super::ask::Ask;
-use super::error;
-use super::route::Need::Administrator;
-use super::route::{NO_PROJECT, Route, get, of, on_system, put, routes};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::Resource::JobserviceMonitor as Monitor;
-use crate::policy::Verb::{List, Stop};
+use crate::error;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::route::Need::Administrator;
+use crate::route::{NO_PROJECT, Route, get, of, on_system, put, routes};
 
 const NO_QUEUES: &str = "scans of single images and webhook deliveries go on, because they have no job queue; the \
     setting notification_enable switches webhooks off";
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "getWorkerPools" => Ask::json(&[ask.call.registry().worker_pool(ask.system()?)]),
+    "getWorkerPools" => ApiRequest::json(&[ask.call.services().admin.worker_pool(ask.system()?)]),
         get("/jobservice/pools", "jobservice", on_system(Monitor, List), "This site, as the one pool of workers.")
             .gives(of::<Vec<WorkerPool>>);
     "getWorkers" => workers(ask),
         get("/jobservice/pools/{pool_id}/workers", "jobservice", on_system(Monitor, List), "The running jobs. The pool is the name of this site, or `all`.")
             .gives(of::<Vec<JobWorker>>);
-    "stopRunningJob" => { ask.call.registry().stop_running(ask.system()?, named(ask, "job_id"), &ask.call.id).await?; Ok(Ask::done()) },
+    "stopRunningJob" => { ask.call.services().admin.stop_running(ask.system()?, named(ask, "job_id"), &ask.call.id).await?; Ok(ApiRequest::done()) },
         put("/jobservice/jobs/{job_id}", "jobservice", on_system(Monitor, Stop), "Stops a job, or with `all` every running one.");
-    "actionGetJobLog" => Ok(log_text(&ask.call.registry().jobs(ask.administrator()?).log(named(ask, "job_id"))?)),
+    "actionGetJobLog" => Ok(log_text(&ask.call.services().admin.jobs(ask.administrator()?).log(named(ask, "job_id"))?)),
         get("/jobservice/jobs/{job_id}/log", "jobservice", Administrator, "The log of a job.")
             .text();
-    "listJobQueues" => Ask::json(&ask.call.registry().job_queues(ask.system()?)),
+    "listJobQueues" => ApiRequest::json(&ask.call.services().admin.job_queues(ask.system()?)),
         get("/jobservice/queues", "jobservice", on_system(Monitor, List), "The waiting jobs of each kind.")
             .gives(of::<Vec<JobQueue>>);
     "actionPendingJobs" => steer(ask).await,
         put("/jobservice/queues/{job_type}", "jobservice", on_system(Monitor, Stop), "Stops the waiting jobs of a kind, or pauses or resumes it. The type can also be `all` or `SCHEDULER`.")
             .takes(of::<QueueActionReq>, NO_PROJECT);
-    "listSchedules" => ask.list()?.page.of(ask.call.registry().schedule_tasks(ask.system()?)).respond(&ask.call.head.uri),
+    "listSchedules" => ask.list()?.page.of(ask.call.services().admin.schedule_tasks(ask.system()?)).respond(&ask.call.head.uri),
         get("/schedules", "schedule", on_system(Monitor, List), "The schedules of this site that are on.")
             .pages(of::<ScheduleTask>);
-    "getSchedulePaused" => Ask::json(&SchedulerStatus { paused: ask.call.registry().is_schedule_paused(ask.system()?, named(ask, "job_type"))? }),
+    "getSchedulePaused" => ApiRequest::json(&SchedulerStatus { paused: ask.call.services().admin.is_schedule_paused(ask.system()?, named(ask, "job_type"))? }),
         get("/schedules/{job_type}/paused", "schedule", on_system(Monitor, List), "Whether the schedule of a kind is paused, or with `all` every one.")
             .gives(of::<SchedulerStatus>);
 };
 
-fn named<'a>(ask: &'a Ask<'_>, variable: &str) -> &'a str {
+fn named<'a>(ask: &'a ApiRequest<'_>, variable: &str) -> &'a str {
     ask.matched.param(variable).unwrap_or_default()
 }
 
 /// A log as Harbor's clients get it.
 pub(super) fn log_text(log: &JobLog) -> Response {
     let dropped = (log.dropped > 0).then(|| format!("({} earlier lines were dropped)\n", log.dropped));
-    let lines = log.lines.iter().map(|line| format!("{} {}\n", wire::time(Timestamp(line.at)), line.text));
-    Ask::text(dropped.into_iter().chain(lines).collect::<String>())
+    let lines = log.lines.iter().map(|line| format!("{} {}\n", api_types::time(Timestamp(line.at)), line.text));
+    ApiRequest::text(dropped.into_iter().chain(lines).collect::<String>())
 }
 
-fn workers(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (registry, permit, pool) = (ask.call.registry(), ask.system()?, named(ask, "pool_id"));
-    if pool != "all" && pool != registry.worker_pool(permit).worker_pool_id {
+fn workers(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (services, permit, pool) = (ask.call.services(), ask.system()?, named(ask, "pool_id"));
+    if pool != "all" && pool != services.admin.worker_pool(permit).worker_pool_id {
         return Err(error::not_found("pool"));
     }
-    Ask::json(&registry.job_workers(permit))
+    ApiRequest::json(&services.admin.job_workers(permit))
 }
 
-async fn steer(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn steer(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let QueueActionReq { action } = ask.read().await?;
     let queue = named(ask, "job_type");
-    ask.call.registry().steer_queue(ask.system()?, queue, action, &ask.call.id).await?;
+    ask.call.services().admin.steer_queue(ask.system()?, queue, action, &ask.call.id).await?;
     let is_partial = queue.eq_ignore_ascii_case("all") && action != QueueAction::Resume;
-    Ok(Ask::warning(Ask::done(), is_partial.then_some(NO_QUEUES)))
+    Ok(ApiRequest::warning(ApiRequest::done(), is_partial.then_some(NO_QUEUES)))
 }

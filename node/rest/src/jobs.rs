@@ -1,15 +1,14 @@
 //! The routes of jobs and their schedules. All are for administrators: parameters and logs name private things.
 
-use wire::jobs::{JobInfo, JobLog, JobReport, JobRequest, JobSchedule, JobScheduleRequest};
+use api_types::jobs::{JobInfo, JobLog, JobReport, JobRequest, JobSchedule, JobScheduleRequest};
+use jobs::{JobError, JobWaitError, Jobs};
+use server::Response;
 
-use super::ask::Ask;
-use super::error;
-use super::route::Need::Administrator;
-use super::route::{NO_PROJECT, Names, Param, Route, delete, get, of, post, put, routes};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::registry::Registry;
-use services::jobs::{JobError, JobWaitError, Jobs};
+use crate::error;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::route::Need::Administrator;
+use crate::route::{NO_PROJECT, Names, Param, Route, delete, get, of, post, put, routes};
 
 pub(super) const ROUTES: &[Route] = routes! { |ask|
     "listNodeJobs" => list(ask),
@@ -18,25 +17,25 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "startNodeJob" => start(ask).await,
         post("/mesh/jobs", "mesh", Administrator, "Starts a job without waiting for it.")
             .takes(of::<JobRequest>, NO_PROJECT).gives(of::<JobInfo>);
-    "getNodeJob" => Ask::json(&jobs(ask)?.get(id(ask))?),
+    "getNodeJob" => ApiRequest::json(&jobs(ask)?.get(id(ask))?),
         get("/mesh/jobs/{job}", "mesh", Administrator, "The state, progress and result of a job.")
             .gives(of::<JobInfo>);
-    "getNodeJobLog" => Ask::json(&jobs(ask)?.log(id(ask))?),
+    "getNodeJobLog" => ApiRequest::json(&jobs(ask)?.log(id(ask))?),
         get("/mesh/jobs/{job}/log", "mesh", Administrator, "The newest lines of a job's log.")
             .gives(of::<JobLog>);
-    "stopNodeJob" => Ask::json(&ask.call.registry().stop_job(ask.administrator()?, id(ask), &ask.call.id).await?),
+    "stopNodeJob" => ApiRequest::json(&ask.call.services().admin.stop_job(ask.administrator()?, id(ask), &ask.call.id).await?),
         post("/mesh/jobs/{job}/stop", "mesh", Administrator, "Asks a job to stop.")
             .gives(of::<JobInfo>);
-    "retryNodeJob" => Ask::json(&ask.call.registry().retry_job(ask.administrator()?, id(ask), &ask.call.id).await?),
+    "retryNodeJob" => ApiRequest::json(&ask.call.services().admin.retry_job(ask.administrator()?, id(ask), &ask.call.id).await?),
         post("/mesh/jobs/{job}/retry", "mesh", Administrator, "Starts a new job like one that failed or was stopped.")
             .gives(of::<JobInfo>);
     "reportNodeJob" => report(ask).await,
         post("/mesh/jobs/{job}/report", "mesh", Administrator, "Reports on a job whose work the client does, such as an import.")
             .takes(of::<JobReport>, NO_PROJECT).gives(of::<JobInfo>);
-    "listJobSchedules" => Ask::json(&jobs(ask)?.schedules()),
+    "listJobSchedules" => ApiRequest::json(&jobs(ask)?.schedules()),
         get("/mesh/job-schedules", "mesh", Administrator, "The kinds of jobs and their schedules at this site.")
             .gives(of::<Vec<JobSchedule>>);
-    "getJobSchedule" => Ask::json(&jobs(ask)?.schedule(kind(ask))?),
+    "getJobSchedule" => ApiRequest::json(&jobs(ask)?.schedule(kind(ask))?),
         get("/mesh/job-schedules/{job_kind}", "mesh", Administrator, "The schedule of a kind of job.")
             .gives(of::<JobSchedule>);
     "setJobSchedule" => { let wanted = ask.read().await?; schedule(ask, Some(wanted)).await },
@@ -47,35 +46,37 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .gives(of::<JobSchedule>);
 };
 
-fn jobs<'a>(ask: &'a Ask<'_>) -> Result<&'a Jobs<Registry>, Error> {
-    Ok(ask.call.registry().jobs(ask.administrator()?))
+fn jobs<'a>(ask: &'a ApiRequest<'_>) -> Result<&'a Jobs, Error> {
+    Ok(ask.call.services().admin.jobs(ask.administrator()?))
 }
 
-fn id<'a>(ask: &'a Ask<'_>) -> &'a str {
+fn id<'a>(ask: &'a ApiRequest<'_>) -> &'a str {
     ask.matched.param("job").unwrap_or_default()
 }
 
-fn kind<'a>(ask: &'a Ask<'_>) -> &'a str {
+fn kind<'a>(ask: &'a ApiRequest<'_>) -> &'a str {
     ask.matched.param("job_kind").unwrap_or_default()
 }
 
-fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let found = jobs(ask)?.list(ask.call.query()?.one("kind")?)?;
     ask.list()?.page.of(found).respond(&ask.call.head.uri)
 }
 
-async fn start(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn start(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let request = ask.read().await?;
-    Ask::json(&ask.call.registry().start_job(ask.administrator()?, request, &ask.call.id).await?)
+    ApiRequest::json(&ask.call.services().admin.start_job(ask.administrator()?, request, &ask.call.id).await?)
 }
 
-async fn report(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn report(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let report = ask.read().await?;
-    Ask::json(&jobs(ask)?.report(id(ask), report).await?)
+    ApiRequest::json(&jobs(ask)?.report(id(ask), report).await?)
 }
 
-async fn schedule(ask: &Ask<'_>, wanted: Option<JobScheduleRequest>) -> Result<Response, Error> {
-    Ask::json(&ask.call.registry().schedule_job(ask.administrator()?, kind(ask), wanted, &ask.call.id).await?)
+async fn schedule(ask: &ApiRequest<'_>, wanted: Option<JobScheduleRequest>) -> Result<Response, Error> {
+    ApiRequest::json(
+        &ask.call.services().admin.schedule_job(ask.administrator()?, kind(ask), wanted, &ask.call.id).await?,
+    )
 }
 
 impl From<JobError> for Error {

@@ -1,21 +1,23 @@
-//! The framework of the administration API (`/api/v2.0`): routes and their authorization, list queries, body formats,
-//! and the OpenAPI document.
+//! The REST API (`/api/v2.0`), browser sessions and the console.
 //!
-//! [`dispatch`] authenticates the caller and obtains the permit that the route table requires, then calls the handler
-//! with that permit. Nothing here keeps state.
+//! `table` lists the routes with the permit that each needs. `dispatch` authenticates the caller, obtains that permit, and
+//! calls the handler with it. The OpenAPI document and the reference pages are made from the table.
 
 mod access_keys;
-pub(super) mod ask;
 mod audit;
 mod bundle;
-pub(in crate::http) mod changes;
+mod changes;
+mod console;
 mod content;
-pub(in crate::http) mod deletes;
-pub(in crate::http) mod dispatch;
-mod elsewhere;
-pub(crate) mod error;
+mod context;
+mod deletes;
+mod dispatch;
+mod error;
 mod event_log;
 mod findings;
+mod forward_limits;
+pub mod forwarded_api;
+mod forwarding;
 mod gc;
 mod governed;
 #[cfg(test)]
@@ -25,37 +27,44 @@ mod identity;
 mod inspect;
 mod job_service;
 mod jobs;
-pub(in crate::http) mod live;
+mod live;
 mod mesh;
-mod oidc;
-mod overview;
-use wire as model;
 mod node;
-pub(crate) mod openapi;
-pub(crate) mod paged;
-pub(crate) mod paths;
-mod people;
+mod oidc;
+mod oidc_login;
+mod openapi;
+mod overview;
+mod paged;
+mod paths;
 mod placement;
 mod preheat;
 mod projects;
-pub(crate) mod q;
+mod q;
 mod registries;
 mod replication;
 mod replication_status;
+mod request;
 mod residency;
 mod retention;
 #[cfg(test)]
 mod rights;
 mod robots;
-pub(crate) mod route;
+mod route;
+mod router;
 mod scanners;
 mod scanning;
 mod searches;
 mod security;
+mod session;
 mod sorted;
 mod system;
-pub(crate) mod table;
+mod table;
+#[cfg(test)]
+mod tests;
+mod users;
 mod webhooks;
+
+pub use context::RestApi;
 
 /// Resolves a path below `/api/v2.0` to its template and the decoded value of each variable segment; `None` if no route
 /// matches. For fuzzing the path parser: handlers get this, and a route's permit, from `dispatch`.

@@ -1,22 +1,24 @@
 //! Handlers for live changes, metric history, the effective configuration, and the caller's session.
 
-pub(in crate::http) mod events;
+pub(crate) mod events;
 
 use std::sync::Arc;
 
-use wire::live::{
+use admin::SeriesRange;
+use api_types::live::{
     CallerSession, ChangeHints, ChangeTopic, ConfigurationKey, NodeConfiguration, NodeSeries, SeriesPoints,
 };
+use audit::HintsSince;
+use auth::policy::Visibility;
+use base::workers::slots::Tenant;
+use server::{AppState, Response, list_queries};
 
-use super::ask::Ask;
-use super::error;
-use super::route::Need::{Administrator, Handler, Nothing};
-use super::route::{Names, Param, Route, get, of, routes};
-use crate::http::error::Error;
-use crate::http::{AppState, Response, surveys};
-use crate::policy::Sight;
-use crate::registry::live::{HintsSince, SeriesRange};
-use crate::workers::places::Party;
+use crate::context::list_query_for;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::route::Need::{Administrator, Handler, Nothing};
+use crate::route::{Names, Param, Route, get, of, routes};
+use crate::{RestApi, error};
 
 const AFTER: &[Param] = &[Param::text("after", Names::Nothing)];
 
@@ -38,50 +40,48 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .gives(of::<NodeConfiguration>);
 };
 
-async fn session(ask: &Ask<'_>) -> Result<Response, Error> {
-    let site = ask.call.registry().site_for_session(&ask.sight()).await;
+async fn session(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let site = ask.call.services().admin.site_for_session(&ask.sight()).await;
     let may_create_project = ask.call.gate().permit_create_project(ask.principal()).is_ok();
-    Ask::json(&CallerSession { user: ask.visible(|seen| seen.session_user()), may_create_project, ..site })
+    ApiRequest::json(&CallerSession { user: ask.visible(|seen| seen.session_user()), may_create_project, ..site })
 }
 
-async fn changes(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (registry, sight, query) = (ask.call.registry(), ask.sight(), ask.call.query()?);
+async fn changes(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (services, sight, query) = (ask.call.services(), ask.sight(), ask.call.query()?);
     let after = query.one("after")?.filter(|id| !id.is_empty());
-    registry.look_for_changes(&sight).await?;
-    Ask::json(&hints_since(&ask.call.app, surveys::party(ask.call), sight, after).await?.hints)
+    services.admin.look_for_changes(&sight).await?;
+    ApiRequest::json(
+        &hints_since((&ask.call.app, &ask.call.api), list_queries::party(ask.call), sight, after).await?.hints,
+    )
 }
 
 /// Finds the caller's hints as a survey: a project's administrator can make its rights costly to apply.
 async fn hints_since(
-    app: &Arc<AppState>,
-    party: Party,
-    sight: Sight,
+    (app, api): (&AppState, &Arc<RestApi>),
+    party: Tenant,
+    sight: Visibility,
     after: Option<&str>,
 ) -> Result<HintsSince, Error> {
-    let (own, after) = (Arc::clone(app), after.map(str::to_owned));
-    crate::context::list_query_for(
-        app,
-        party,
-        move || async move { Ok(own.parts.registry.changes_since(&sight, after.as_deref())) },
-    )
-    .await
+    let (own, after) = (Arc::clone(api), after.map(str::to_owned));
+    list_query_for(app, party, move || async move { Ok(own.services.audit.changes_since(&sight, after.as_deref())) })
+        .await
 }
 
-fn series(ask: &Ask<'_>) -> Result<Response, Error> {
+fn series(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let range = match ask.call.query()?.one("range")? {
         None | Some("hour") => SeriesRange::Hour,
         Some("day") => SeriesRange::Day,
         Some("month") => SeriesRange::Month,
         Some(_) => return Err(error::bad_request("range must be hour, day or month")),
     };
-    let mut history = ask.call.registry().series(ask.administrator()?, range);
-    if super::node::flag(&ask.call.query()?, "only_totals")? {
+    let mut history = ask.call.services().admin.series(ask.administrator()?, range);
+    if crate::node::flag(&ask.call.query()?, "only_totals")? {
         history.series = SeriesPoints::default();
     }
-    Ask::json(&history)
+    ApiRequest::json(&history)
 }
 
-fn configuration(ask: &Ask<'_>) -> Result<Response, Error> {
+fn configuration(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     ask.administrator()?;
     let keys = ask.call.app.parts.settings.config.in_force().into_iter().map(|(key, value, origin)| ConfigurationKey {
         key: key.path.clone(),
@@ -89,17 +89,17 @@ fn configuration(ask: &Ask<'_>) -> Result<Response, Error> {
         origin: origin.to_string(),
         description: key.doc.clone(),
     });
-    Ask::json(&NodeConfiguration { keys: keys.collect() })
+    ApiRequest::json(&NodeConfiguration { keys: keys.collect() })
 }
 
 /// Announces a successful change whose effect may be local to this site: descriptions, cached content, schedules, holds,
 /// and the log-ins of upstreams. Changes that write records are found by those.
-pub(super) fn announce(ask: &Ask<'_>) {
-    let (registry, path) = (ask.call.registry(), ask.matched.route.path);
+pub(super) fn announce(ask: &ApiRequest<'_>) {
+    let (services, path) = (ask.call.services(), ask.matched.route.path);
     if let (Ok(permit), Some(repository)) = (ask.project(), ask.matched.param("repository_name"))
         && let Ok(repository) = format!("{}/{repository}", permit.project().name).parse()
     {
-        registry.announce_repository(permit, repository);
+        services.audit.announce_repository(permit, repository);
     }
     let local = [
         ("/mesh/job-schedules", ChangeTopic::Jobs),
@@ -107,5 +107,8 @@ pub(super) fn announce(ask: &Ask<'_>) {
         ("/mesh/node/", ChangeTopic::Node),
         ("/registries/{", ChangeTopic::Access),
     ];
-    local.into_iter().filter(|(below, _)| path.starts_with(below)).for_each(|(_, topic)| registry.announce(topic));
+    local
+        .into_iter()
+        .filter(|(below, _)| path.starts_with(below))
+        .for_each(|(_, topic)| services.audit.announce(topic));
 }

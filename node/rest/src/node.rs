@@ -4,26 +4,26 @@
 
 use std::time::Duration;
 
+use api_types::history::{ChosenManifest, ChosenRecord, ConflictResolution, VersionReq};
+use api_types::node::{AuditVerification, NodeStatus, OutboundProxyStatus, SnapshotReport};
+use auth::policy::AdminPermit;
+use base::config::Period;
+use lifecycle::UntaggedFilter;
 use protocol::record::RecordId;
 use protocol::{ProjectName, Reference, RepositoryName, Tag};
-use wire::history::{ChosenManifest, ChosenRecord, ConflictResolution, VersionReq};
-use wire::node::{AuditVerification, NodeStatus, OutboundProxyStatus, SnapshotReport};
-
-use super::ask::Ask;
-use super::error;
-use crate::config::Period;
-use crate::http::Response;
-use crate::http::call::Call;
-use crate::http::error::Error;
-use crate::http::query::Query;
-use crate::policy::AdminPermit;
-use crate::registry::maintenance::GcMode;
-use crate::registry::untagged::UntaggedFilter;
+use server::Response;
+use server::query::Query;
 use storage::meta::Choice;
+use storage::store::GcMode;
 
-pub(super) async fn get_node_status(ask: &Ask<'_>) -> Result<Response, Error> {
+use crate::context::ApiContext;
+use crate::error;
+use crate::error::Error;
+use crate::request::ApiRequest;
+
+pub(super) async fn get_node_status(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
-    let status = call.registry().status(permit).await?;
+    let status = call.services().admin.status(permit).await?;
     let proxy = call.app.parts.settings.config.proxy.outbound().unwrap_or_default();
     let outbound_proxy = proxy.map(|proxy| OutboundProxyStatus {
         https: proxy.https.map(|server| server.to_string()),
@@ -31,60 +31,61 @@ pub(super) async fn get_node_status(ask: &Ask<'_>) -> Result<Response, Error> {
         direct: proxy.direct,
         ignored: proxy.ignored,
     });
-    Ask::json(&NodeStatus { silent_proxy: call.app.silent_proxy(), outbound_proxy, ..status })
+    ApiRequest::json(&NodeStatus { silent_proxy: call.app.silent_proxy(), outbound_proxy, ..status })
 }
 
-pub(super) async fn collect_garbage(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn collect_garbage(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
     let (haste, untagged) = garbage(&call.query()?)?;
-    Ask::json(&Box::pin(call.registry().collect_garbage(permit, haste, untagged, &call.id)).await?)
+    ApiRequest::json(&Box::pin(call.services().lifecycle.collect_garbage(permit, haste, untagged, &call.id)).await?)
 }
 
-pub(super) async fn scrub_node(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn scrub_node(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
-    Ask::json(&Box::pin(call.registry().scrub(permit)).await?)
+    ApiRequest::json(&Box::pin(call.services().lifecycle.scrub(permit)).await?)
 }
 
-pub(super) async fn snapshot_node(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn snapshot_node(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
-    let at = Box::pin(call.registry().snapshot(permit)).await?;
-    Ask::json(&SnapshotReport { snapshot: at })
+    let at = Box::pin(call.services().lifecycle.snapshot(permit)).await?;
+    ApiRequest::json(&SnapshotReport { snapshot: at })
 }
 
-pub(super) async fn verify_audit(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn verify_audit(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
-    let found = Box::pin(call.registry().verify_audit(permit)).await.map_err(Error::internal)?;
-    Ask::json(&AuditVerification::from(found))
+    let found = Box::pin(call.services().audit.verify_audit(permit)).await.map_err(Error::internal)?;
+    ApiRequest::json(&AuditVerification::from(found))
 }
 
-pub(super) async fn get_tag_history(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn get_tag_history(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
     history(call, permit).await
 }
 
-pub(super) async fn list_conflicts(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn list_conflicts(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
-    Ask::json(&call.registry().conflicts(permit).await?)
+    ApiRequest::json(&call.services().admin.conflicts(permit).await?)
 }
 
-pub(super) async fn decide_conflict(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn decide_conflict(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: VersionReq = ask.read().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
     match asked {
         VersionReq { repository: Some(repository), tag: Some(tag), digest: Some(digest), record: None } => {
-            let digest = call.registry().decide_tag(permit, repository, tag, Choice::Head(digest), &call.id).await?;
-            Ask::json(&ConflictResolution::Manifest(ChosenManifest { digest, not_here: None }))
+            let digest =
+                call.services().artifacts.decide_tag(permit, repository, tag, Choice::Head(digest), &call.id).await?;
+            ApiRequest::json(&ConflictResolution::Manifest(ChosenManifest { digest, not_here: None }))
         }
         VersionReq { repository: None, tag: None, digest: None, record: Some(record) } => {
             let record: RecordId = record.parse().map_err(|error| error::bad_request(format!("record: {error}")))?;
-            call.registry().choose_head(permit, record, &call.id).await?;
-            Ask::json(&ConflictResolution::Record(ChosenRecord { record: record.to_string() }))
+            call.services().artifacts.choose_head(permit, record, &call.id).await?;
+            ApiRequest::json(&ConflictResolution::Record(ChosenRecord { record: record.to_string() }))
         }
         VersionReq { .. } => Err(error::bad_request("set either repository, tag and digest, or only record")),
     }
 }
 
-pub(super) async fn undelete(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn undelete(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: VersionReq = ask.read().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
     let (repository, reference) = match asked {
@@ -96,35 +97,36 @@ pub(super) async fn undelete(ask: &mut Ask<'_>) -> Result<Response, Error> {
         }
         VersionReq { .. } => return Err(error::bad_request("set repository, and either tag or digest")),
     };
-    let (registry, from) = (call.registry(), call.query()?.one("deleted_project")?.map(str::to_owned));
+    let (services, from) = (call.services(), call.query()?.one("deleted_project")?.map(str::to_owned));
     let digest = match (from, reference) {
         (Some(id), reference) => {
-            Box::pin(registry.undelete_from(permit, (&repository, reference), &id, &call.id)).await?
+            Box::pin(services.lifecycle.undelete_from(permit, (&repository, reference), &id, &call.id)).await?
         }
         (None, Reference::Tag(tag)) => {
-            registry.decide_tag(permit, repository.clone(), tag, Choice::Last, &call.id).await?
+            services.artifacts.decide_tag(permit, repository.clone(), tag, Choice::Last, &call.id).await?
         }
         (None, Reference::Digest(digest)) => {
-            Box::pin(registry.undelete_manifest(permit, &repository, &digest, &call.id)).await?;
+            Box::pin(services.artifacts.undelete_manifest(permit, &repository, &digest, &call.id)).await?;
             digest
         }
     };
     // The restore has happened, whether or not its parts can be counted.
-    let not_here = Box::pin(registry.parts_not_here(permit, &repository, digest)).await.ok().filter(|count| *count > 0);
-    Ask::json(&ChosenManifest { digest, not_here })
+    let not_here =
+        Box::pin(services.placement.parts_not_here(permit, &repository, digest)).await.ok().filter(|count| *count > 0);
+    ApiRequest::json(&ChosenManifest { digest, not_here })
 }
 
-pub(super) async fn list_deleted(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn list_deleted(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
     let query = call.query()?;
     let (project, limit) = (project_in(&query)?, count(&query, "limit", 100, 10_000)?);
-    Ask::json(&Box::pin(call.registry().deleted_content(permit, project.as_ref(), limit)).await?)
+    ApiRequest::json(&Box::pin(call.services().lifecycle.deleted_content(permit, project.as_ref(), limit)).await?)
 }
 
-pub(super) async fn release_deleted(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn release_deleted(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
     let project = project_in(&call.query()?)?;
-    Ask::json(&Box::pin(call.registry().release_holds(permit, project.as_ref(), &call.id)).await?)
+    ApiRequest::json(&Box::pin(call.services().lifecycle.release_holds(permit, project.as_ref(), &call.id)).await?)
 }
 
 fn project_in(query: &Query<'_>) -> Result<Option<ProjectName>, Error> {
@@ -152,14 +154,14 @@ fn garbage(query: &Query<'_>) -> Result<(GcMode, Option<UntaggedFilter>), Error>
     Ok((haste, Some(UntaggedFilter { older_than: older_than.map_or(Duration::ZERO, |period| period.0), project })))
 }
 
-async fn history(call: &Call, permit: &AdminPermit) -> Result<Response, Error> {
+async fn history(call: &ApiContext, permit: &AdminPermit) -> Result<Response, Error> {
     let query = call.query()?;
     let named = |name| query.one(name)?.ok_or_else(|| error::bad_request(format!("{name} is missing")));
     let repository: RepositoryName =
         named("repository")?.parse().map_err(|error| error::bad_request(format!("repository: {error}")))?;
     let tag: Tag = named("tag")?.parse().map_err(|error| error::bad_request(format!("tag: {error}")))?;
     let limit = count(&query, "limit", 100, 1000)?;
-    Ask::json(&call.registry().tag_history(permit, &repository, &tag, limit).await?)
+    ApiRequest::json(&call.services().artifacts.tag_history(permit, &repository, &tag, limit).await?)
 }
 
 fn truth(what: &str, text: Option<&str>) -> Result<bool, Error> {

@@ -1,17 +1,17 @@
 //! The routes about providers and workloads that their governed kinds do not have.
 
-use wire::oidc::{LoginProvider, OidcPingReq};
-use wire::workloads::{WorkloadTest, WorkloadTestReq};
+use api_types::oidc::{LoginProvider, OidcPingReq};
+use api_types::workloads::{WorkloadTest, WorkloadTestReq};
+use server::Response;
 
-use super::ask::Ask;
-use super::error;
-use super::route::Need::{Administrator, Nothing};
-use super::route::{NO_PROJECT, Route, get, of, post, routes};
-use crate::http::Response;
-use crate::http::error::Error;
+use crate::error;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::route::Need::{Administrator, Nothing};
+use crate::route::{NO_PROJECT, Route, get, of, post, routes};
 
 pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "listLoginProviders" => Ask::json(&ask.call.registry().login_providers()),
+    "listLoginProviders" => ApiRequest::json(&ask.call.services().accounts.login_providers()),
         get("/identity/login-providers", "identity", Nothing, "The providers that a log-in page offers. To log out there too, send the browser to `/c/oidc/logout`.")
             .gives(of::<Vec<LoginProvider>>);
     "testWorkloadToken" => test_token(ask).await,
@@ -22,13 +22,13 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .takes(of::<OidcPingReq>, NO_PROJECT);
 };
 
-async fn test_token(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn test_token(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: WorkloadTestReq = ask.read().await?;
-    Ask::json(&ask.call.registry().test_workload(ask.administrator()?, asked.token.reveal())?)
+    ApiRequest::json(&ask.call.services().accounts.test_workload(ask.administrator()?, asked.token.reveal())?)
 }
 
-async fn ping(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn ping(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: OidcPingReq = ask.read().await?;
-    ask.call.registry().ping_issuer(ask.administrator()?, &asked).await.map_err(error::bad_request)?;
-    Ok(Ask::done())
+    ask.call.services().accounts.ping_issuer(ask.administrator()?, &asked).await.map_err(error::bad_request)?;
+    Ok(ApiRequest::done())
 }

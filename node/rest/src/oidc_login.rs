@@ -1,6 +1,9 @@
 //! Log-ins at `OpenID` Connect providers: the code flow of browsers, the device flow of the command line, and the log-out.
 //! No state: a begun log-in is a cookie in its browser.
 
+use accounts::{BrowserLogin, CALLBACK_PATH, OidcError, ProviderAnswer, ProviderLogin};
+use api_types::oidc::{DeviceLoginReq, DevicePollReq};
+use auth::{ClientSecret, Principal};
 use axum::Router;
 use axum::routing::{get, post};
 use base64::Engine as _;
@@ -10,17 +13,15 @@ use http::header::{
 };
 use http::{HeaderValue, StatusCode};
 use serde::de::DeserializeOwned;
-use wire::oidc::{DeviceLoginReq, DevicePollReq};
+use server::body::{Body, Receiving};
+use server::{Response, list_queries, read_only};
 
-use super::api::ask::Ask;
-use super::api::dispatch::same_origin;
-use super::body::{Body, Receiving};
-use super::call::Call;
-use super::error::Error;
-use super::router::CurrentRequest;
-use super::{Response, read_only, session, surveys};
-use crate::auth::{ClientSecret, Principal};
-use crate::registry::oidc::{BrowserLogin, CALLBACK_PATH, OidcError, ProviderAnswer, ProviderLogin};
+use crate::context::ApiContext;
+use crate::dispatch::same_origin;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::router::CurrentRequest;
+use crate::session;
 
 /// The default page to return to.
 const HOME: &str = "/ui/";
@@ -68,7 +69,7 @@ fn cookie_name(state: &str) -> String {
     format!("oidc-{}", state.chars().filter(char::is_ascii_alphanumeric).take(12).collect::<String>())
 }
 
-fn login_cookie(call: &Call, state: &str, value: &str, seconds: u32) -> Result<HeaderValue, Error> {
+fn login_cookie(call: &ApiContext, state: &str, value: &str, seconds: u32) -> Result<HeaderValue, Error> {
     let (name, secure) = (cookie_name(state), session::secure_flag(call));
     let text = format!("{name}={value}; Path={CALLBACK_PATH}; HttpOnly; SameSite=Lax; Max-Age={seconds}{secure}");
     let mut value = HeaderValue::try_from(text).map_err(Error::internal)?;
@@ -77,7 +78,7 @@ fn login_cookie(call: &Call, state: &str, value: &str, seconds: u32) -> Result<H
 }
 
 /// The log-in that this browser began with this state, and the page to return to.
-fn begun(call: &Call, state: &str) -> Option<(BrowserLogin, String)> {
+fn begun(call: &ApiContext, state: &str) -> Option<(BrowserLogin, String)> {
     let cookies = call.headers().get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut pairs = cookies.flat_map(|text| text.split(';')).filter_map(|pair| pair.trim().split_once('='));
     let mut parts = pairs.find(|(name, _)| *name == cookie_name(state))?.1.split('.');
@@ -119,27 +120,32 @@ fn page(mut response: Response, title: &str, message: &str, (label, link): (&str
 fn failure_page(error: OidcError) -> Response {
     let message = error.to_string();
     tracing::info!(why = message, "a log-in at a provider failed");
-    page(Ask::status(Error::from(error).status()), "You are not logged in", &message, ("Back to Portolan", HOME))
+    page(ApiRequest::status(Error::from(error).status()), "You are not logged in", &message, ("Back to Portolan", HOME))
 }
 
-fn note_refusal(call: &Call, error: &OidcError) {
+fn note_refusal(call: &ApiContext, error: &OidcError) {
     if matches!(error, OidcError::Refused(_)) {
         let nobody = Principal::anonymous().from(call.client.address);
-        call.registry().note_failed_login("(at a provider)", &nobody.actor(), &call.id);
+        call.services().audit.note_failed_login("(at a provider)", &nobody.actor(), &call.id);
     }
 }
 
 async fn begin(current: CurrentRequest) -> Result<Response, Error> {
     let (call, query) = (&current.call, current.call.query()?);
     let (provider, base) = (query.one("provider")?.unwrap_or_default(), call.base());
-    let (login, url) = match Box::pin(call.registry().begin_browser_login(provider, &base, surveys::party(call))).await
+    let (login, url) = match Box::pin(call.services().accounts.begin_browser_login(
+        provider,
+        &base,
+        list_queries::party(call),
+    ))
+    .await
     {
         Ok(begun) => begun,
         Err(error) => return Ok(failure_page(error)),
     };
     let back_to = URL_SAFE_NO_PAD.encode(target(query.one("redirect_url")?));
     let value = format!("{}.{}.{back_to}", login.provider, login.seed.reveal());
-    let mut response = redirect(Ask::done(), &url)?;
+    let mut response = redirect(ApiRequest::done(), &url)?;
     response.headers_mut().append(SET_COOKIE, login_cookie(call, &login.state(), &value, LOGIN_SECONDS)?);
     Ok(response)
 }
@@ -157,9 +163,14 @@ async fn callback(current: CurrentRequest) -> Result<Response, Error> {
     let outcome = match query.one("code")? {
         Some(code) => {
             let answer = ProviderAnswer { path: call.path(), state, code, issuer: query.one("iss")? };
-            let (registry, base) = (call.registry(), call.base());
-            Box::pin(registry.finish_browser_login(call.authenticator(), (&login, answer), &base, surveys::party(call)))
-                .await
+            let (services, base) = (call.services(), call.base());
+            Box::pin(services.accounts.finish_browser_login(
+                call.authenticator(),
+                (&login, answer),
+                &base,
+                list_queries::party(call),
+            ))
+            .await
         }
         None => {
             let said = query.one("error_description")?.or(query.one("error")?).unwrap_or("no reason was given");
@@ -178,7 +189,7 @@ async fn callback(current: CurrentRequest) -> Result<Response, Error> {
 }
 
 fn welcome(
-    call: &Call,
+    call: &ApiContext,
     ProviderLogin { principal, key, warning }: ProviderLogin,
     back_to: &str,
 ) -> Result<Response, Error> {
@@ -194,36 +205,40 @@ async fn log_out(mut current: CurrentRequest) -> Result<Response, Error> {
     let call = &mut current.call;
     let response = session::end(call).await?;
     let home = format!("{}{HOME}", call.base());
-    let url = Box::pin(call.registry().provider_logout_url(&call.principal, &home, surveys::party(call))).await;
+    let url =
+        Box::pin(call.services().accounts.provider_logout_url(&call.principal, &home, list_queries::party(call))).await;
     redirect(response, url.as_deref().unwrap_or(HOME))
 }
 
 /// The body of a request of the command line. Its log-in creates a key, which a read-only mesh refuses.
-async fn device_request<T: DeserializeOwned>(call: &Call, body: &mut Receiving) -> Result<T, Error> {
+async fn device_request<T: DeserializeOwned>(call: &ApiContext, body: &mut Receiving) -> Result<T, Error> {
     same_origin(call)?;
     if let Some(error) = read_only::refusal(call, None) {
-        return Err(error);
+        return Err(error.into());
     }
-    super::api::error::body(&body.collect_short(MAX_BODY, "a request").await?)
+    crate::error::body(&body.collect_short(MAX_BODY, "a request").await?)
 }
 
 async fn begin_device(mut current: CurrentRequest) -> Result<Response, Error> {
     let (call, body) = current.parts();
     let asked: DeviceLoginReq = device_request(call, body).await?;
-    let login = Box::pin(call.registry().begin_device_login(&asked.provider, surveys::party(call))).await?;
-    Ask::json(&login).map(unstored)
+    let login =
+        Box::pin(call.services().accounts.begin_device_login(&asked.provider, list_queries::party(call))).await?;
+    ApiRequest::json(&login).map(unstored)
 }
 
 async fn poll_device(mut current: CurrentRequest) -> Result<Response, Error> {
     let (call, body) = current.parts();
     let call = &*call;
     let asked: DevicePollReq = device_request(call, body).await?;
-    let polled = Box::pin(call.registry().poll_device_login(call.authenticator(), asked, surveys::party(call))).await;
+    let polled =
+        Box::pin(call.services().accounts.poll_device_login(call.authenticator(), asked, list_queries::party(call)))
+            .await;
     let (poll, principal) = polled.inspect_err(|error| note_refusal(call, error))?;
     if let Some(principal) = principal {
-        call.registry().note_login(&principal.from(call.client.address).actor(), &call.id);
+        call.services().audit.note_login(&principal.from(call.client.address).actor(), &call.id);
     }
-    Ask::json(&poll).map(unstored)
+    ApiRequest::json(&poll).map(unstored)
 }
 
 #[cfg(test)]

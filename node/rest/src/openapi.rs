@@ -1,13 +1,13 @@
 //! The OpenAPI document of the administration interface, made from the table of routes.
 
+use api_types::errors::ErrorBody;
 use schemars::Schema;
 use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::transform::RecursiveTransform;
 use serde_json::{Map, Value, json};
-use wire::errors::ErrorBody;
 
-use super::route::{Answer, Holds, Listing, Need, PREFIX, Param, Route, of, status};
-use super::table;
+use crate::route::{Answer, Holds, Listing, Need, PREFIX, Param, Route, of, status};
+use crate::table;
 
 /// An error response that operations share by reference.
 struct SharedError {
@@ -174,7 +174,7 @@ fn list_parameters(listing: Listing) -> Vec<Value> {
     }
     if listing != Listing::No {
         let page = json!({ "type": "integer", "default": 1 });
-        let size = json!({ "type": "integer", "default": super::q::PAGE_SIZE, "maximum": super::q::MAX_PAGE_SIZE });
+        let size = json!({ "type": "integer", "default": crate::q::PAGE_SIZE, "maximum": crate::q::MAX_PAGE_SIZE });
         parameters.push(json!({ "name": "page", "in": "query", "schema": page }));
         parameters.push(json!({ "name": "page_size", "in": "query", "schema": size }));
     }
@@ -234,10 +234,12 @@ fn security(need: Need) -> Value {
 
 #[cfg(test)]
 mod tests {
+
     use std::collections::BTreeSet;
 
+    use base::config::reference::assert_written;
+
     use super::*;
-    use crate::config::reference::assert_written;
 
     fn references(value: &Value, into: &mut BTreeSet<String>) {
         match value {

@@ -1,13 +1,14 @@
 //! The state of the mesh: problems, links, and what a site lacks.
 
-use wire::overview::{MeshLinks, MeshProblems, MissingImages, SiteProjects};
+use api_types::overview::{MeshLinks, MeshProblems, MissingImages, SiteProjects};
+use server::Response;
 
-use super::ask::Ask;
-use super::elsewhere;
-use super::route::Need::Administrator;
-use super::route::{Names, Param, Route, get, of, routes};
-use crate::http::error::Error;
-use crate::http::{Response, surveys};
+use crate::context::list_query;
+use crate::error::Error;
+use crate::forwarding;
+use crate::request::ApiRequest;
+use crate::route::Need::Administrator;
+use crate::route::{Names, Param, Route, get, of, routes};
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |ask|
@@ -25,25 +26,25 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .with(&[Param::text("site", Names::Nothing)]).gives(of::<SiteProjects>);
 };
 
-fn list_site_projects(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (registry, permit) = (ask.call.registry(), ask.administrator()?);
-    let site = registry.site_named(permit, ask.call.query()?.one("site")?)?;
-    Ask::json(&registry.projects_at(permit, &site))
+fn list_site_projects(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (services, permit) = (ask.call.services(), ask.administrator()?);
+    let site = services.admin.site_named(permit, ask.call.query()?.one("site")?)?;
+    ApiRequest::json(&services.admin.projects_at(permit, &site))
 }
 
-async fn list_problems(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ask::json(&Box::pin(ask.call.registry().problems(ask.administrator()?)).await?)
+async fn list_problems(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&Box::pin(ask.call.services().admin.problems(ask.administrator()?)).await?)
 }
 
-async fn list_links(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ask::json(&Box::pin(ask.call.registry().links(ask.administrator()?)).await)
+async fn list_links(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&Box::pin(ask.call.services().admin.links(ask.administrator()?)).await)
 }
 
-async fn list_missing(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (registry, permit) = (ask.call.registry(), ask.administrator()?);
-    let site = registry.site_named(permit, ask.call.query()?.one("site")?)?;
-    let newest = registry.newest_images(permit);
-    let newest = crate::context::list_query(ask.call, |_| async { Ok(newest.await?) }).await?;
-    let _turn = elsewhere::turn_to_ask_all(ask.call).await?;
-    Ask::json(&Box::pin(registry.missing_at(site, &newest)).await?)
+async fn list_missing(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (services, permit) = (ask.call.services(), ask.administrator()?);
+    let site = services.admin.site_named(permit, ask.call.query()?.one("site")?)?;
+    let newest = services.admin.newest_images(permit);
+    let newest = list_query(ask.call, |_| async { Ok(newest.await?) }).await?;
+    let _turn = forwarding::turn_to_ask_all(ask.call).await?;
+    ApiRequest::json(&Box::pin(services.admin.missing_at(site, &newest)).await?)
 }

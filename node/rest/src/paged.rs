@@ -5,13 +5,13 @@ use std::cmp::Ordering;
 use http::header::{CONTENT_TYPE, LINK};
 use http::{HeaderName, HeaderValue, Uri};
 use serde::Serialize;
+use server::Response;
+use server::body::Body;
+use server::query::{self, Query};
 
-use super::error;
-use super::q::{MAX_PAGE_SIZE, PAGE_SIZE};
-use crate::http::Response;
-use crate::http::body::Body;
-use crate::http::error::Error;
-use crate::http::query::{self, Query};
+use crate::error;
+use crate::error::Error;
+use crate::q::{MAX_PAGE_SIZE, PAGE_SIZE};
 
 const X_TOTAL_COUNT: HeaderName = HeaderName::from_static("x-total-count");
 

@@ -14,9 +14,9 @@ use axum::{Extension, Router};
 use http::{Method, request};
 use tower::ServiceExt as _;
 
-use super::route::{Matched, PREFIX, Route, variable};
-use super::{error, table};
-use crate::http::error::Error;
+use crate::error::Error;
+use crate::route::{Matched, PREFIX, Route, variable};
+use crate::{error, table};
 
 /// Longest accepted path, in bytes: a repository name encoded twice fits.
 const MAX_PATH: usize = 4096;
@@ -74,7 +74,7 @@ pub(crate) fn find(method: &Method, path: &str) -> Result<Matched, Error> {
     let Poll::Ready(Ok(response)) = answer.poll(&mut Context::from_waker(Waker::noop())) else {
         return Err(Error::internal("matching a path had to wait"));
     };
-    crate::http::router::outcome(response)?.extensions_mut().remove().ok_or_else(error::no_route)
+    crate::router::outcome(response)?.extensions_mut().remove().ok_or_else(error::no_route)
 }
 
 fn segment(text: &str) -> Option<String> {

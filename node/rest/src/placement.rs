@@ -3,16 +3,17 @@
 
 use std::str::FromStr;
 
-use wire::placement::{PlacementMatrix, PolicyPlan, PolicyPlanReq, PolicyVersion, WhyHeld};
+use api_types::placement::{PlacementMatrix, PolicyPlan, PolicyPlanReq, PolicyVersion, WhyHeld};
+use placement::MatrixQuery;
+use server::Response;
 
-use super::ask::Ask;
-use super::paged::Page;
-use super::route::Need::Administrator;
-use super::route::{NO_PROJECT, Names, Param, Route, get, of, post, routes};
-use super::{content, error};
-use crate::http::error::Error;
-use crate::http::{Response, surveys};
-use crate::registry::placement::MatrixQuery;
+use crate::context::list_query;
+use crate::error::Error;
+use crate::paged::Page;
+use crate::request::ApiRequest;
+use crate::route::Need::Administrator;
+use crate::route::{NO_PROJECT, Names, Param, Route, get, of, post, routes};
+use crate::{content, error};
 
 pub(super) const ROUTES: &[Route] = routes! { |ask|
     "planPolicies" => Box::pin(plan(ask)).await,
@@ -30,17 +31,17 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .with(&[Param::needed("policy_name", Names::Nothing), Param::text("project", Names::Project)]).pages(of::<PolicyVersion>);
 };
 
-async fn plan(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn plan(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let request: PolicyPlanReq = ask.read().await?;
-    let plan = Box::pin(ask.call.registry().plan_policies(ask.administrator()?, &request)?);
-    Ask::json(&crate::context::list_query(ask.call, |_| async { Ok(plan.await?) }).await?)
+    let plan = Box::pin(ask.call.services().placement.plan_policies(ask.administrator()?, &request)?);
+    ApiRequest::json(&list_query(ask.call, |_| async { Ok(plan.await?) }).await?)
 }
 
 fn number<T: FromStr>(name: &str, text: Option<&str>) -> Result<Option<T>, Error> {
     text.map(str::parse).transpose().map_err(|_| error::unprocessable(format!("{name} in query must be a number")))
 }
 
-async fn matrix(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn matrix(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let given = |name| Ok::<_, Error>(query.one(name)?.filter(|text| !text.is_empty()));
     let query = MatrixQuery {
@@ -52,18 +53,19 @@ async fn matrix(ask: &Ask<'_>) -> Result<Response, Error> {
         after: given("after")?,
         limit: number("limit", given("limit")?)?,
     };
-    Ask::json(&ask.call.registry().placement_matrix(ask.administrator()?, query).await?)
+    ApiRequest::json(&ask.call.services().placement.placement_matrix(ask.administrator()?, query).await?)
 }
 
-async fn why_held(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn why_held(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (query, (name, reference)) = (ask.call.query()?, content::mirrored::image_in_query(ask)?);
     let site = query.one("site")?.filter(|site| !site.is_empty());
-    Ask::json(&ask.call.registry().why_held(ask.administrator()?, (&name, &reference), site).await?)
+    ApiRequest::json(&ask.call.services().placement.why_held(ask.administrator()?, (&name, &reference), site).await?)
 }
 
-async fn history(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn history(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let (project, name) = (query.one("project")?.filter(|name| !name.is_empty()), query.one("policy_name")?);
-    let versions = ask.call.registry().policy_history(ask.administrator()?, project, name.unwrap_or_default()).await?;
+    let versions =
+        ask.call.services().placement.policy_history(ask.administrator()?, project, name.unwrap_or_default()).await?;
     Page::read(&query)?.of(versions).respond(&ask.call.head.uri)
 }

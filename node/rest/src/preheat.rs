@@ -3,22 +3,23 @@
 mod executions;
 mod translate;
 
-use protocol::record::governed::PlacementPolicy;
-use wire::preheat::{
+use api_types::preheat::{
     PreheatExecution, PreheatInstance, PreheatInstanceReq, PreheatPolicy, PreheatPolicyReq, PreheatProvider,
     PreheatTask, ProviderUnderProject,
 };
+use auth::policy::Resource::{self, PreheatInstance as Instance, PreheatPolicy as Policy};
+use auth::policy::Verb::{self, Create, Delete, List, Read, Update};
+use placement::{PolicyChange, PolicyKind};
+use protocol::record::governed::PlacementPolicy;
+use resources::{GovernedPermit, KindAccess, ListFilters};
+use server::Response;
 
-use super::ask::Ask;
-use super::q::Field;
-use super::route::Need::Administrator;
-use super::route::{NO_PROJECT, PREFIX, Route, delete, get, of, on_project, on_system, patch, post, put, routes};
-use super::{error, sorted};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::Resource::{self, PreheatInstance as Instance, PreheatPolicy as Policy};
-use crate::policy::Verb::{self, Create, Delete, List, Read, Update};
-use crate::registry::governed::{GovernedPermit, KindAccess, ListFilters, PolicyChange, PolicyKind};
+use crate::error::Error;
+use crate::q::Field;
+use crate::request::ApiRequest;
+use crate::route::Need::Administrator;
+use crate::route::{NO_PROJECT, PREFIX, Route, delete, get, of, on_project, on_system, patch, post, put, routes};
+use crate::{error, sorted};
 
 /// The id, name and vendor of the one instance.
 const MESH_ID: i64 = 1;
@@ -27,7 +28,7 @@ const VENDOR: &str = "portolan";
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "ListProviders" => Ask::json(&[PreheatProvider { id: VENDOR.into(), name: "Portolan".into(), version: env!("CARGO_PKG_VERSION").into() }]),
+    "ListProviders" => ApiRequest::json(&[PreheatProvider { id: VENDOR.into(), name: "Portolan".into(), version: env!("CARGO_PKG_VERSION").into() }]),
         get("/p2p/preheat/providers", "preheat", on_system(Instance, List), "The one kind of provider: the mesh.")
             .gives(of::<Vec<PreheatProvider>>);
     "PingInstances" => ping(ask).await,
@@ -39,7 +40,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "CreateInstance" => Err(no_other_provider()),
         post("/p2p/preheat/instances", "preheat", on_system(Instance, Create), "Always refused: the mesh is the only instance.")
             .takes(of::<PreheatInstanceReq>, NO_PROJECT).creates();
-    "GetInstance" => Ask::json(&named_instance(ask)?),
+    "GetInstance" => ApiRequest::json(&named_instance(ask)?),
         get("/p2p/preheat/instances/{preheat_instance_name}", "preheat", on_system(Instance, Read), "The instance `mesh`.")
             .gives(of::<PreheatInstance>);
     "UpdateInstance" => named_instance(ask).and_then(|_| Err(built_in())),
@@ -47,7 +48,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .takes(of::<PreheatInstanceReq>, NO_PROJECT);
     "DeleteInstance" => named_instance(ask).and_then(|_| Err(built_in())),
         delete("/p2p/preheat/instances/{preheat_instance_name}", "preheat", on_system(Instance, Delete), "Always refused: the instance `mesh` is built in.");
-    "ListProvidersUnderProject" => Ask::json(&[ProviderUnderProject { id: MESH_ID, provider: format!("{VENDOR} {MESH}"), enabled: true, default: true }]),
+    "ListProvidersUnderProject" => ApiRequest::json(&[ProviderUnderProject { id: MESH_ID, provider: format!("{VENDOR} {MESH}"), enabled: true, default: true }]),
         get("/projects/{project_name}/preheat/providers", "preheat", on_project(Policy, List), "The one instance that a project can use.")
             .gives(of::<Vec<ProviderUnderProject>>);
     "ListPolicies" => list(ask).await,
@@ -56,7 +57,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "CreatePolicy" => Box::pin(save(ask, Create)).await,
         post("/projects/{project_name}/preheat/policies", "preheat", Administrator, "Creates a replication policy in a project.")
             .takes(of::<PreheatPolicyReq>, NO_PROJECT).creates();
-    "GetPolicy" => Ask::json(&translate::shown(&named_policy(ask).await?, ask.project()?.project().settings.id)),
+    "GetPolicy" => ApiRequest::json(&translate::shown(&named_policy(ask).await?, ask.project()?.project().settings.id)),
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", on_project(Policy, Read), "A replication policy of a project.")
             .gives(of::<PreheatPolicy>);
     "UpdatePolicy" => Box::pin(save(ask, Update)).await,
@@ -96,7 +97,7 @@ fn built_in() -> Error {
     ))
 }
 
-fn instance(ask: &Ask<'_>) -> PreheatInstance {
+fn instance(ask: &ApiRequest<'_>) -> PreheatInstance {
     PreheatInstance {
         id: MESH_ID,
         name: MESH.into(),
@@ -111,12 +112,12 @@ fn instance(ask: &Ask<'_>) -> PreheatInstance {
     }
 }
 
-fn named_instance(ask: &Ask<'_>) -> Result<PreheatInstance, Error> {
+fn named_instance(ask: &ApiRequest<'_>) -> Result<PreheatInstance, Error> {
     let is_mesh = ask.matched.param("preheat_instance_name") == Some(MESH);
     is_mesh.then(|| instance(ask)).ok_or_else(|| error::not_found("instance"))
 }
 
-fn instances(ask: &Ask<'_>) -> Result<Response, Error> {
+fn instances(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let page = sorted::page(&ask.list()?, [instance(ask)].into_iter(), |instance, key| match key {
         "id" => Some(Field::Number(instance.id)),
         "name" => Some(Field::Text(&instance.name)),
@@ -126,22 +127,31 @@ fn instances(ask: &Ask<'_>) -> Result<Response, Error> {
     page.respond(&ask.call.head.uri)
 }
 
-async fn ping(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn ping(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let PreheatInstanceReq { id, name, vendor, .. } = ask.read().await?;
     let is_mesh = id == Some(MESH_ID) || name.as_deref() == Some(MESH);
-    if is_mesh && vendor.is_none_or(|vendor| vendor == VENDOR) { Ok(Ask::done()) } else { Err(no_other_provider()) }
+    if is_mesh && vendor.is_none_or(|vendor| vendor == VENDOR) {
+        Ok(ApiRequest::done())
+    } else {
+        Err(no_other_provider())
+    }
 }
 
 /// The permit that replication policies need, beside that of the route.
-fn permit(ask: &Ask<'_>, verb: Verb) -> Result<GovernedPermit, Error> {
+fn permit(ask: &ApiRequest<'_>, verb: Verb) -> Result<GovernedPermit, Error> {
     ask.permit_of_path(KindAccess::permission(Resource::Metadata, verb)).map(GovernedPermit::Project)
 }
 
-async fn policies(ask: &Ask<'_>) -> Result<Vec<PlacementPolicy>, Error> {
-    Ok(ask.call.registry().items::<PolicyKind>(&permit(ask, List)?, &ListFilters::new()).await?)
+async fn policies(ask: &ApiRequest<'_>) -> Result<Vec<PlacementPolicy>, Error> {
+    Ok(ask
+        .call
+        .services()
+        .resources
+        .items::<PolicyKind>(&ask.call.services().placement, &permit(ask, List)?, &ListFilters::new())
+        .await?)
 }
 
-async fn named_policy(ask: &Ask<'_>) -> Result<PlacementPolicy, Error> {
+async fn named_policy(ask: &ApiRequest<'_>) -> Result<PlacementPolicy, Error> {
     let name = ask.matched.param("preheat_policy_name");
     policies(ask)
         .await?
@@ -150,7 +160,7 @@ async fn named_policy(ask: &Ask<'_>) -> Result<PlacementPolicy, Error> {
         .ok_or_else(|| error::not_found("policy"))
 }
 
-async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (project, policies) = (ask.project()?.project().settings.id, policies(ask).await?);
     let shown = policies.iter().map(|policy| translate::shown(policy, project));
     let page = sorted::page(&ask.list()?, shown, |policy, key| match key {
@@ -164,7 +174,7 @@ async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     page.respond(&ask.call.head.uri)
 }
 
-async fn save(ask: &mut Ask<'_>, verb: Verb) -> Result<Response, Error> {
+async fn save(ask: &mut ApiRequest<'_>, verb: Verb) -> Result<Response, Error> {
     let asked: PreheatPolicyReq = ask.read().await?;
     if asked.provider_id.is_some_and(|id| id != 0 && id != MESH_ID) {
         return Err(no_other_provider());
@@ -173,17 +183,31 @@ async fn save(ask: &mut Ask<'_>, verb: Verb) -> Result<Response, Error> {
     let change = translate::change(asked, old.as_ref()).map_err(error::bad_request)?;
     let (permit, name) = (permit(ask, verb)?, change.name.clone().unwrap_or_default());
     let change = PolicyChange { request: change, creates_preheat: old.is_none() };
-    ask.call.registry().save_item::<PolicyKind>(&permit, old.as_ref().map(|old| old.id), change, &ask.call.id).await?;
+    ask.call
+        .services()
+        .resources
+        .save_item::<PolicyKind>(
+            &ask.call.services().placement,
+            &permit,
+            old.as_ref().map(|old| old.id),
+            change,
+            &ask.call.id,
+        )
+        .await?;
     let project = ask.matched.param("project_name").unwrap_or_default();
     Ok(if old.is_some() {
-        Ask::done()
+        ApiRequest::done()
     } else {
         ask.created(&format!("{PREFIX}/projects/{project}/preheat/policies/{name}"))
     })
 }
 
-async fn remove(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn remove(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (id, permit) = (named_policy(ask).await?.id, permit(ask, Delete)?);
-    ask.call.registry().delete_item::<PolicyKind>(&permit, id, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call
+        .services()
+        .resources
+        .delete_item::<PolicyKind>(&ask.call.services().placement, &permit, id, &ask.call.id)
+        .await?;
+    Ok(ApiRequest::done())
 }

@@ -5,12 +5,12 @@
 //! Handlers define the keys by supplying each item's [`Field`]s.
 
 use protocol::Timestamp;
+use server::query;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::error;
-use crate::http::error::Error;
-use crate::http::query;
+use crate::error;
+use crate::error::Error;
 
 /// Longest `q` and longest `sort`, in bytes.
 const MAX_LENGTH: usize = 4096;
@@ -255,7 +255,7 @@ pub(crate) struct ListQuery {
     /// The order; empty: the list's default.
     pub(crate) sort: Vec<SortKey>,
     /// The page.
-    pub(crate) page: super::paged::Page,
+    pub(crate) page: crate::paged::Page,
 }
 
 impl ListQuery {
@@ -267,7 +267,7 @@ impl ListQuery {
         Ok(Self {
             filter: Filter::parse(query.one("q")?.unwrap_or_default())?,
             sort: sort(query.one("sort")?.unwrap_or_default())?,
-            page: super::paged::Page::read(query)?,
+            page: crate::paged::Page::read(query)?,
         })
     }
 }

@@ -1,43 +1,47 @@
 //! The routes about upstream registries that a governed kind does not have by itself: ping, info and types.
 
-use super::ask::Ask;
-use super::error;
-use super::governed::item_permit;
-use super::model::registry::{
+use api_types::registry::{
     FilterStyle, RegistryEndpoint, RegistryInfo, RegistryPing, RegistryPingResp, RegistryProviderEndpointPattern,
     RegistryProviderInfo, RegistryProviderInfos,
 };
-use crate::directory::{KINDS, PRESETS};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::Verb;
-use crate::registry::governed::{GovernedResource, UpstreamKind};
+use auth::policy::Verb;
+use cache::UpstreamKind;
+use model::{KINDS, PRESETS};
+use resources::GovernedResource;
+use server::Response;
+
+use crate::error;
+use crate::error::Error;
+use crate::governed::item_permit;
+use crate::request::ApiRequest;
 
 pub(super) fn list_registry_provider_types() -> Result<Response, Error> {
-    Ask::json(&KINDS.map(|(kind, _)| kind))
+    ApiRequest::json(&KINDS.map(|(kind, _)| kind))
 }
 
 pub(super) fn list_registry_provider_infos() -> Result<Response, Error> {
-    Ask::json(&providers())
+    ApiRequest::json(&providers())
 }
 
-pub(super) async fn ping(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn ping(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: RegistryPing = ask.read().await?;
     let known = asked.id.map(|id| u32::try_from(id).map_err(|_| error::not_found("registry"))).transpose()?;
     let permit = ask.permit_system(ask.system()?.permission())?;
-    let proxy = Box::pin(ask.call.registry().ping_upstream(permit, known, asked.into())).await?;
-    Ask::json(&RegistryPingResp { proxy })
+    let proxy =
+        Box::pin(ask.call.services().cache.ping_upstream(&ask.call.services().resources, permit, known, asked.into()))
+            .await?;
+    ApiRequest::json(&RegistryPingResp { proxy })
 }
 
 /// Returns the options of a rule that pulls from the registry. The id 0 is this registry, as the source of a push rule.
-pub(super) fn info(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) fn info(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     if ask.matched.param("id") == Some("0") {
-        return Ask::json(&source_info("harbor", "This registry", &["manual", "scheduled", "event_based"]));
+        return ApiRequest::json(&source_info("harbor", "This registry", &["manual", "scheduled", "event_based"]));
     }
     let (id, permit) = item_permit(ask, UpstreamKind::SPEC, Verb::Read)?;
-    let registry = ask.call.registry().item::<UpstreamKind>(&permit, id)?;
-    let about = KINDS.iter().find(|(kind, _)| *kind == registry.kind).map_or("", |(_, about)| about);
-    Ask::json(&source_info(&registry.kind, about, &["manual", "scheduled"]))
+    let services = ask.call.services().resources.item::<UpstreamKind>(&permit, id)?;
+    let about = KINDS.iter().find(|(kind, _)| *kind == services.kind).map_or("", |(_, about)| about);
+    ApiRequest::json(&source_info(&services.kind, about, &["manual", "scheduled"]))
 }
 
 fn source_info(kind: &str, about: &str, triggers: &[&str]) -> RegistryInfo {

@@ -1,19 +1,18 @@
 //! The routes of the executions of replication rules. The rules themselves are a governed kind.
 
+use api_types::replication::{ReplicationExecution, ReplicationTask, StartReplicationExecution};
+use auth::policy::Resource::Replication;
+use auth::policy::Verb::{Create, List, Read};
 use http::StatusCode;
 use http::header::LOCATION;
-use wire::replication::{ReplicationExecution, ReplicationTask, StartReplicationExecution};
+use replication::ExecutionError;
+use server::Response;
 
-use super::ask::Ask;
-use super::q::{Field, ListQuery};
-use super::route::{NO_PROJECT, Names, PREFIX, Param, Route, get, of, on_system as system, post, put, routes};
-use super::{error, sorted};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::Resource::Replication;
-use crate::policy::Verb::{Create, List, Read};
-use crate::registry::outside::{ChangeCameBack, ExecutionError};
-use services::proxy::REPLICATED_FROM;
+use crate::error::Error;
+use crate::q::{Field, ListQuery};
+use crate::request::ApiRequest;
+use crate::route::{NO_PROJECT, Names, PREFIX, Param, Route, get, of, on_system as system, post, put, routes};
+use crate::{error, sorted};
 
 const fn text(name: &'static str) -> Param {
     Param::text(name, Names::Nothing)
@@ -26,7 +25,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "startReplication" => start(ask).await,
         post("/replication/executions", "replication", system(Replication, Create), "Starts an execution of a rule that runs at this site.")
             .takes(of::<StartReplicationExecution>, NO_PROJECT).gives(of::<ReplicationExecution>).creates();
-    "getReplicationExecution" => Ask::json(&ask.call.registry().execution(ask.system()?, number(ask, "execution_id")?).await?),
+    "getReplicationExecution" => ApiRequest::json(&ask.call.services().replication.execution(ask.system()?, number(ask, "execution_id")?).await?),
         get("/replication/executions/{execution_id}", "replication", system(Replication, Read), "The state of an execution.")
             .gives(of::<ReplicationExecution>);
     "stopReplication" => stop(ask).await,
@@ -39,19 +38,24 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .text();
 };
 
-fn number(ask: &Ask<'_>, name: &str) -> Result<u64, Error> {
+fn number(ask: &ApiRequest<'_>, name: &str) -> Result<u64, Error> {
     Ok(ask.matched.id(name)?.unsigned_abs())
 }
 
 /// The order and the page that a request asks for.
-fn order(ask: &Ask<'_>) -> Result<ListQuery, Error> {
+fn order(ask: &ApiRequest<'_>) -> Result<ListQuery, Error> {
     let query = ask.call.query()?;
-    let sort = super::q::sort(query.one("sort")?.unwrap_or_default())?;
-    Ok(ListQuery { filter: super::q::Filter::parse("")?, sort, page: super::paged::Page::read(&query)? })
+    let sort = crate::q::sort(query.one("sort")?.unwrap_or_default())?;
+    Ok(ListQuery { filter: crate::q::Filter::parse("")?, sort, page: crate::paged::Page::read(&query)? })
 }
 
 /// Keeps the items that have the value of a parameter, if it is given. Harbor's clients say `Succeeded` too.
-fn narrow<T>(ask: &Ask<'_>, name: &'static str, items: &mut Vec<T>, of: impl Fn(&T) -> String) -> Result<(), Error> {
+fn narrow<T>(
+    ask: &ApiRequest<'_>,
+    name: &'static str,
+    items: &mut Vec<T>,
+    of: impl Fn(&T) -> String,
+) -> Result<(), Error> {
     if let Some(wanted) = ask.call.query()?.one(name)?.filter(|wanted| !wanted.is_empty()) {
         let wanted = if wanted.eq_ignore_ascii_case("succeeded") { "succeed" } else { wanted };
         items.retain(|item| of(item).eq_ignore_ascii_case(wanted));
@@ -59,8 +63,8 @@ fn narrow<T>(ask: &Ask<'_>, name: &'static str, items: &mut Vec<T>, of: impl Fn(
     Ok(())
 }
 
-fn sort_field(key: &str, id: u64, status: &'static str, times: [Option<wire::Time>; 2]) -> Option<Field<'static>> {
-    let at = |time: Option<wire::Time>| Field::at(time.and_then(wire::Time::timestamp).unwrap_or_default());
+fn sort_field(key: &str, id: u64, status: &'static str, times: [Option<api_types::Time>; 2]) -> Option<Field<'static>> {
+    let at = |time: Option<api_types::Time>| Field::at(time.and_then(api_types::Time::timestamp).unwrap_or_default());
     Some(match key {
         "id" | "ID" => Field::Number(i64::try_from(id).ok()?),
         "status" | "Status" => Field::Text(status),
@@ -70,8 +74,8 @@ fn sort_field(key: &str, id: u64, status: &'static str, times: [Option<wire::Tim
     })
 }
 
-async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
-    let mut all = ask.call.registry().executions(ask.system()?).await?;
+async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let mut all = ask.call.services().replication.executions(ask.system()?).await?;
     narrow(ask, "policy_id", &mut all, |one| one.policy_id.to_string())?;
     narrow(ask, "status", &mut all, |one| one.status.as_str().to_owned())?;
     narrow(ask, "trigger", &mut all, |one| one.trigger.clone())?;
@@ -81,24 +85,24 @@ async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     page.respond(&ask.call.head.uri)
 }
 
-async fn start(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn start(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked = ask.read().await?;
-    let (registry, permit) = (ask.call.registry(), ask.permit_system(ask.system()?.permission())?);
-    let id = registry.start_execution(&permit, asked, &ask.call.id).await?;
-    let mut response = Ask::json(&registry.execution(&permit, id).await?)?;
+    let (services, permit) = (ask.call.services(), ask.permit_system(ask.system()?.permission())?);
+    let id = services.replication.start_execution(&permit, asked, &ask.call.id).await?;
+    let mut response = ApiRequest::json(&services.replication.execution(&permit, id).await?)?;
     *response.status_mut() = StatusCode::CREATED;
     let created = ask.created(&format!("{PREFIX}/replication/executions/{id}"));
     response.headers_mut().extend(created.headers().get(LOCATION).map(|place| (LOCATION, place.clone())));
     Ok(response)
 }
 
-async fn stop(ask: &Ask<'_>) -> Result<Response, Error> {
-    ask.call.registry().stop_execution(ask.system()?, number(ask, "execution_id")?, &ask.call.id).await?;
-    Ok(Ask::done())
+async fn stop(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ask.call.services().replication.stop_execution(ask.system()?, number(ask, "execution_id")?, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-async fn tasks(ask: &Ask<'_>) -> Result<Response, Error> {
-    let mut all = ask.call.registry().execution_tasks(ask.system()?, number(ask, "execution_id")?).await?;
+async fn tasks(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let mut all = ask.call.services().replication.execution_tasks(ask.system()?, number(ask, "execution_id")?).await?;
     narrow(ask, "status", &mut all, |one| one.status.as_str().to_owned())?;
     narrow(ask, "resource_type", &mut all, |one| one.resource_type.clone())?;
     let page = sorted::page(&order(ask)?, all.into_iter(), |one, key| {
@@ -107,9 +111,13 @@ async fn tasks(ask: &Ask<'_>) -> Result<Response, Error> {
     page.respond(&ask.call.head.uri)
 }
 
-async fn log(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ok(Ask::text(
-        ask.call.registry().task_log(ask.system()?, number(ask, "execution_id")?, number(ask, "task_id")?).await?,
+async fn log(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    Ok(ApiRequest::text(
+        ask.call
+            .services()
+            .replication
+            .task_log(ask.system()?, number(ask, "execution_id")?, number(ask, "task_id")?)
+            .await?,
     ))
 }
 
@@ -124,4 +132,3 @@ impl From<ExecutionError> for Error {
         }
     }
 }
-

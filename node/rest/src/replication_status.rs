@@ -1,14 +1,14 @@
 //! The sites' progress with replication policies, and manual starts.
 
-use wire::replication_status::ReplicationStatus;
+use api_types::replication_status::ReplicationStatus;
+use placement::StatusQuery;
+use server::Response;
 
-use super::ask::Ask;
-use super::route::Need::Administrator;
-use super::route::{Names, Param, Route, get, of, post, routes};
-use super::{elsewhere, error};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::registry::bringing::StatusQuery;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::route::Need::Administrator;
+use crate::route::{Names, Param, Route, get, of, post, routes};
+use crate::{error, forwarding};
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |ask|
@@ -24,21 +24,21 @@ fn unknown() -> Error {
     Error::absent("NOT_FOUND", "there is no such policy")
 }
 
-async fn status(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (registry, permit, query) = (ask.call.registry(), ask.administrator()?, ask.call.query()?);
+async fn status(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (services, permit, query) = (ask.call.services(), ask.administrator()?, ask.call.query()?);
     let query = StatusQuery {
         policy: query.one("policy")?,
         project: query.one("project")?,
-        metered: super::node::flag(&query, "metered")?,
+        metered: crate::node::flag(&query, "metered")?,
     };
-    let turn = elsewhere::turn_to_ask_all(ask.call).await?;
-    Ask::json(&registry.replication_status(permit, query, turn).await.ok_or_else(unknown)?)
+    let turn = forwarding::turn_to_ask_all(ask.call).await?;
+    ApiRequest::json(&services.placement.replication_status(permit, query, turn).await.ok_or_else(unknown)?)
 }
 
-async fn run(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (registry, permit, query) = (ask.call.registry(), ask.administrator()?, ask.call.query()?);
+async fn run(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (services, permit, query) = (ask.call.services(), ask.administrator()?, ask.call.query()?);
     let policy = query.one("policy")?.ok_or_else(|| error::bad_request("the parameter policy is required"))?;
     let named = (policy, query.one("project")?);
-    let turn = elsewhere::turn_to_ask_all(ask.call).await?;
-    Ask::json(&registry.run_policy(permit, named, &ask.call.id, turn).await.ok_or_else(unknown)?)
+    let turn = forwarding::turn_to_ask_all(ask.call).await?;
+    ApiRequest::json(&services.placement.run_policy(permit, named, &ask.call.id, turn).await.ok_or_else(unknown)?)
 }

@@ -1,22 +1,22 @@
 //! An administration API request as a handler sees it: the path parameters, the permit, the body, and response
 //! builders.
 
+use auth::Principal;
+use auth::policy::{AdminPermit, Permission, ProjectPermit, SystemPermit, Visibility, VisibleModel};
 use http::header::{CONTENT_TYPE, LOCATION, WARNING};
 use http::{HeaderValue, Method, StatusCode};
 use protocol::RepositoryName;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use server::Response;
+use server::body::{Body, Receiving};
+use server::challenge::Challenge;
 
-use super::error;
-use super::q::ListQuery;
-use super::route::{Matched, Need, ProjectKey};
-use crate::auth::Principal;
-use crate::http::Response;
-use crate::http::body::{Body, Receiving};
-use crate::http::call::Call;
-use crate::http::challenge::Challenge;
-use crate::http::error::Error;
-use crate::policy::{AdminPermit, Permission, ProjectPermit, Sight, SystemPermit, VisibleDirectory};
+use crate::context::ApiContext;
+use crate::error;
+use crate::error::Error;
+use crate::q::ListQuery;
+use crate::route::{Matched, Need, ProjectKey};
 
 /// The authorization obtained before the handler is called, as the route requires it.
 #[derive(Debug)]
@@ -35,25 +35,25 @@ pub(crate) enum Access {
 
 /// An authenticated and authorized API request.
 #[derive(Debug)]
-pub(crate) struct Ask<'a> {
-    pub(in crate::http) call: &'a Call,
+pub(crate) struct ApiRequest<'a> {
+    pub(crate) call: &'a ApiContext,
     pub(crate) matched: Matched,
-    pub(in crate::http) body: &'a mut Receiving,
+    pub(crate) body: &'a mut Receiving,
     access: Access,
 }
 
-impl<'a> Ask<'a> {
+impl<'a> ApiRequest<'a> {
     /// Authorizes a request for its route.
     ///
     /// # Errors
     /// 401 for an unauthenticated caller, 404 for an absent or hidden resource, 403 for a forbidden operation on a
     /// visible one.
-    pub(in crate::http) fn open(call: &'a Call, matched: Matched, body: &'a mut Receiving) -> Result<Self, Error> {
+    pub(crate) fn open(call: &'a ApiContext, matched: Matched, body: &'a mut Receiving) -> Result<Self, Error> {
         Ok(Self { call, access: Self::access(call, &matched)?, matched, body })
     }
 
-    /// Obtains the access that the route requires, with the errors of [`Ask::open`].
-    pub(super) fn access(call: &Call, matched: &Matched) -> Result<Access, Error> {
+    /// Obtains the access that the route requires, with the errors of [`ApiRequest::open`].
+    pub(super) fn access(call: &ApiContext, matched: &Matched) -> Result<Access, Error> {
         let gate = call.gate();
         Ok(match matched.route.need {
             Need::Nothing | Need::Handler => Access::Open,
@@ -72,17 +72,17 @@ impl<'a> Ask<'a> {
     }
 
     /// The caller.
-    pub(crate) const fn principal(&self) -> &Principal {
+    pub(crate) fn principal(&self) -> &Principal {
         &self.call.principal
     }
 
     /// The caller's visibility.
-    pub(crate) fn sight(&self) -> Sight {
+    pub(crate) fn sight(&self) -> Visibility {
         self.call.gate().sight(&self.call.principal)
     }
 
     /// Looks something up in the part of the directory that the caller may see.
-    pub(crate) fn visible<T>(&self, read: impl FnOnce(VisibleDirectory<'_>) -> T) -> T {
+    pub(crate) fn visible<T>(&self, read: impl FnOnce(VisibleModel<'_>) -> T) -> T {
         self.call.gate().visible(&self.call.principal, read)
     }
 
@@ -118,7 +118,7 @@ impl<'a> Ask<'a> {
     /// Obtains a permit in a project, for handlers that authorize requests themselves.
     ///
     /// # Errors
-    /// As [`Ask::open`].
+    /// As [`ApiRequest::open`].
     pub(crate) fn permit_project(&self, permission: Permission, key: &ProjectKey) -> Result<ProjectPermit, Error> {
         let permit = self.call.gate().permit_project(&self.call.principal, permission, key);
         permit.map_err(|denied| lacks(self.call, denied, permission))
@@ -127,7 +127,7 @@ impl<'a> Ask<'a> {
     /// Obtains a permit for the resource in the path, for handlers that choose the permission themselves.
     ///
     /// # Errors
-    /// As [`Ask::open`].
+    /// As [`ApiRequest::open`].
     pub(crate) fn permit_of_path(&self, permission: Permission) -> Result<ProjectPermit, Error> {
         project(self.call, &self.matched, permission)
     }
@@ -135,7 +135,7 @@ impl<'a> Ask<'a> {
     /// A permit for something in a repository the path does not name.
     ///
     /// # Errors
-    /// As [`Ask::open`].
+    /// As [`ApiRequest::open`].
     pub(crate) fn permit_repository(
         &self,
         permission: Permission,
@@ -148,7 +148,7 @@ impl<'a> Ask<'a> {
     /// Obtains a system permit, for handlers that authorize requests themselves.
     ///
     /// # Errors
-    /// As [`Ask::open`].
+    /// As [`ApiRequest::open`].
     pub(crate) fn permit_system(&self, permission: Permission) -> Result<SystemPermit, Error> {
         let permit = self.call.gate().permit_system(&self.call.principal, permission);
         permit.map_err(|denied| refused_by_system(self.call, denied))
@@ -177,7 +177,7 @@ impl<'a> Ask<'a> {
     /// The change itself rechecks a project permit.
     ///
     /// # Errors
-    /// 400, 413; as [`Ask::open`].
+    /// 400, 413; as [`ApiRequest::open`].
     pub(crate) async fn read<T: DeserializeOwned>(&mut self) -> Result<T, Error> {
         self.read_within(error::MAX_BODY).await
     }
@@ -185,7 +185,7 @@ impl<'a> Ask<'a> {
     /// Parses the body with a custom size limit.
     ///
     /// # Errors
-    /// As [`Ask::read`].
+    /// As [`ApiRequest::read`].
     pub(crate) async fn read_within<T: DeserializeOwned>(&mut self, most: usize) -> Result<T, Error> {
         let body = self.call.short_body(self.body, most).await?;
         let (gate, principal) = (self.call.gate(), &self.call.principal);
@@ -263,7 +263,7 @@ impl<'a> Ask<'a> {
 }
 
 /// The permit of a route with a project, and perhaps a repository, in its path.
-fn project(call: &Call, matched: &Matched, permission: Permission) -> Result<ProjectPermit, Error> {
+fn project(call: &ApiContext, matched: &Matched, permission: Permission) -> Result<ProjectPermit, Error> {
     let key = matched.project(call.headers())?.ok_or_else(|| Error::internal("a route without a project"))?;
     let in_repository = || {
         let (ProjectKey::Name(project), path) = (&key, matched.param("repository_name")?) else { return None };
@@ -276,7 +276,7 @@ fn project(call: &Call, matched: &Matched, permission: Permission) -> Result<Pro
     permit.map_err(|denied| lacks(call, denied, permission))
 }
 
-fn unauthorized(call: &Call) -> Error {
+fn unauthorized(call: &ApiContext) -> Error {
     let why = match call.principal.key_access() {
         Some(_) => "this access key is for registry clients: the API needs a key with the access `api`",
         None => "log in first: this request needs an account",
@@ -284,8 +284,8 @@ fn unauthorized(call: &Call) -> Error {
     Error::unauthorized(Challenge::administration(), why)
 }
 
-pub(in crate::http) fn refused(call: &Call, denied: crate::policy::AccessDenial) -> Error {
-    use crate::policy::AccessDenial;
+pub(crate) fn refused(call: &ApiContext, denied: auth::policy::AccessDenial) -> Error {
+    use auth::policy::AccessDenial;
     match denied {
         AccessDenial::Challenge => unauthorized(call),
         AccessDenial::Forbidden if call.principal.is_anonymous() => unauthorized(call),
@@ -295,7 +295,7 @@ pub(in crate::http) fn refused(call: &Call, denied: crate::policy::AccessDenial)
 }
 
 /// As [`refused`], with the name of the permission that is missing.
-fn lacks(call: &Call, denied: crate::policy::AccessDenial, permission: Permission) -> Error {
+fn lacks(call: &ApiContext, denied: auth::policy::AccessDenial, permission: Permission) -> Error {
     match refused(call, denied) {
         error if error.status() == StatusCode::FORBIDDEN => error::forbidden_without(permission),
         error => error,
@@ -303,7 +303,7 @@ fn lacks(call: &Call, denied: crate::policy::AccessDenial, permission: Permissio
 }
 
 /// As [`refused`], for operations that are up to system administrators.
-pub(in crate::http) fn refused_by_system(call: &Call, denied: crate::policy::AccessDenial) -> Error {
+pub(crate) fn refused_by_system(call: &ApiContext, denied: auth::policy::AccessDenial) -> Error {
     match refused(call, denied) {
         error if error.status() == StatusCode::FORBIDDEN => error::forbidden_by_system(),
         error => error,
@@ -311,6 +311,6 @@ pub(in crate::http) fn refused_by_system(call: &Call, denied: crate::policy::Acc
 }
 
 /// Whether a request of this method changes something.
-pub(in crate::http) fn changes(method: &Method) -> bool {
+pub(crate) fn changes(method: &Method) -> bool {
     !matches!(*method, Method::GET | Method::HEAD)
 }

@@ -1,15 +1,15 @@
 //! Keeps the content of manifests and blobs out of answers that travel through a site outside its regions.
 
+use artifacts::SearchTerms;
 use protocol::RepositoryName;
 use protocol::identity::NodeKey;
+use transfer::FetchError;
 
-use super::ask::Ask;
-use super::error;
-use super::route::{Matched, ProjectKey};
-use crate::fetch::FetchError;
-use crate::http::call::Call;
-use crate::http::error::Error;
-use crate::registry::search::SearchTerms;
+use crate::context::ApiContext;
+use crate::error;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::route::{Matched, ProjectKey};
 
 /// The operations on a repository whose answers come from records alone. Any other read may quote manifests or blobs.
 const FROM_RECORDS: [&str; 4] = ["getRepository", "listTags", "getRepositoryTagHistory", "getHolders"];
@@ -23,24 +23,24 @@ const OF_ANY_PROJECT: [&str; 3] = ["ListVulnerabilities", "getSecuritySummary", 
 const SEARCH: &str = "searchContent";
 
 /// Refuses a read that a site outside the regions has forwarded. Each site on the route checks the one before it.
-pub(super) fn check(call: &Call, matched: &Matched) -> Result<(), Error> {
+pub(super) fn check(call: &ApiContext, matched: &Matched) -> Result<(), Error> {
     // A caller without the route's permission learns nothing about policies.
-    check_regions(call, matched).map_err(|confined| Ask::access(call, matched).err().unwrap_or(confined))
+    check_regions(call, matched).map_err(|confined| ApiRequest::access(call, matched).err().unwrap_or(confined))
 }
 
-fn check_regions(call: &Call, matched: &Matched) -> Result<(), Error> {
+fn check_regions(call: &ApiContext, matched: &Matched) -> Result<(), Error> {
     let Some(through) = call.through() else { return Ok(()) };
     let (path, operation) = (matched.param("repository_name"), matched.route.operation);
     if operation == SEARCH {
         return check_search(call, &through.caller.node);
     }
     // These cover projects that the caller may not see otherwise, so every project counts.
-    if OF_ANY_PROJECT.contains(&operation) && call.registry().confines_anything(&through.caller.node) {
+    if OF_ANY_PROJECT.contains(&operation) && call.services().artifacts.confines_anything(&through.caller.node) {
         return Err(error::denied(
             "a replication policy keeps some content out of the forwarding site's region: connect to this site directly",
         ));
     }
-    let quotes_content = !super::ask::changes(call.method()) && !FROM_RECORDS.contains(&operation);
+    let quotes_content = !crate::request::changes(call.method()) && !FROM_RECORDS.contains(&operation);
     if !quotes_content || (path.is_none() && !OF_PROJECT.contains(&operation)) {
         return Ok(());
     }
@@ -53,9 +53,9 @@ fn check_regions(call: &Call, matched: &Matched) -> Result<(), Error> {
     let (Some(project), site) = (project, &through.caller.node) else { return Ok(()) };
     match path.map(|path| format!("{}/{path}", project.name).parse::<RepositoryName>()) {
         Some(Ok(repository)) if call.gate().visible(&call.principal, |seen| seen.has_rights_in(&repository)) => {
-            Ok(call.registry().check_region_of(site, &repository).map_err(FetchError::from)?)
+            Ok(call.services().projects.check_region_of(site, &repository).map_err(FetchError::from)?)
         }
-        None if call.registry().confines_any(site, &project) => Err(error::denied(
+        None if call.services().projects.confines_any(site, &project) => Err(error::denied(
             "a replication policy keeps content of this project out of the forwarding site's region: connect to this \
              site directly",
         )),
@@ -64,9 +64,9 @@ fn check_regions(call: &Call, matched: &Matched) -> Result<(), Error> {
 }
 
 /// A search quotes annotations, and the labels in configurations.
-fn check_search(call: &Call, site: &NodeKey) -> Result<(), Error> {
+fn check_search(call: &ApiContext, site: &NodeKey) -> Result<(), Error> {
     let terms = SearchTerms::parse(call.query()?.one("q")?.unwrap_or_default()).map_err(error::bad_request)?;
-    if call.registry().search_is_confined(&call.gate().sight(&call.principal), &terms, site) {
+    if call.services().artifacts.search_is_confined(&call.gate().sight(&call.principal), &terms, site) {
         return Err(error::denied(
             "a replication policy keeps content of a searched project out of the forwarding site's region: name \
              another project with project:NAME, or connect to this site directly",
@@ -77,9 +77,10 @@ fn check_search(call: &Call, site: &NodeKey) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
-    use crate::http::api::route::{Answer, Route};
-    use crate::http::api::table;
+    use crate::route::{Answer, Route};
+    use crate::table;
 
     /// Whether the answer of a route has a field that is filled from manifests, configurations or scan reports.
     fn quotes_content(route: &Route) -> bool {

@@ -1,27 +1,28 @@
 //! Harbor's routes for retention and immutable tags, and the dry run. The rules themselves are governed kinds.
 
-use http::StatusCode;
-use storage::meta::ListingRange;
-use wire::retention::{
+use api_types::retention::{
     HarborTagRule, RetentionExecution, RetentionPolicy, RetentionPreview, RetentionRunReq, RetentionStopReq,
     RetentionTask, RetentionTemplates,
 };
+use auth::policy::Resource::{ImmutableTag, TagRetention};
+use auth::policy::Verb::{self, Create, Delete, List, Read, Update};
+use auth::policy::{Permission, ProjectPermit};
+use http::StatusCode;
+use lifecycle::{PreviewQuery, RetentionError, retention_templates};
+use projects::ImmutableRuleKind;
+use resources::GovernedResource as _;
+use server::Response;
+use storage::meta::ListingRange;
 
-use super::ask::Ask;
-use super::governed::item_permit;
-use super::q::{Field, flag};
-use super::route::Need::{Handler, LoggedIn};
-use super::route::{
+use crate::error::Error;
+use crate::governed::item_permit;
+use crate::q::{Field, flag};
+use crate::request::ApiRequest;
+use crate::route::Need::{Handler, LoggedIn};
+use crate::route::{
     NO_PROJECT, Names, PREFIX, Param, ProjectKey, Route, delete, get, of, on_project, patch, post, put, routes,
 };
-use super::{error, sorted};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::Resource::{ImmutableTag, TagRetention};
-use crate::policy::Verb::{Create, Delete, List, Read, Update};
-use crate::policy::{Permission, ProjectPermit, Verb};
-use crate::registry::governed::{GovernedResource as _, ImmutableRuleKind};
-use crate::registry::retention::{PreviewQuery, RetentionError, retention_templates};
+use crate::{error, sorted};
 
 /// The default and the maximum number of images that a dry run lists.
 const LISTED: (u64, u64) = (1000, 20_000);
@@ -34,13 +35,13 @@ const PREVIEW: &[Param] = &[
 ];
 
 pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "getRentenitionMetadata" => Ask::json(&retention_templates()),
+    "getRentenitionMetadata" => ApiRequest::json(&retention_templates()),
         get("/retentions/metadatas", "Retention", LoggedIn, "The templates and selectors of retention rules.")
             .gives(of::<RetentionTemplates>).of_all_sites();
     "createRetention" => create(ask).await,
         post("/retentions", "Retention", Handler, "Creates the retention policy of a project.")
             .takes(of::<RetentionPolicy>, &["scope/ref"]).of_named().creates();
-    "getRetention" => Ask::json(&ask.call.registry().retention_policy(&permit(ask, Read)?)?),
+    "getRetention" => ApiRequest::json(&ask.call.services().lifecycle.retention_policy(&permit(ask, Read)?)?),
         get("/retentions/{retention_id}", "Retention", Handler, "The retention rules of a project, and their schedule.")
             .gives(of::<RetentionPolicy>).of_named();
     "updateRetention" => update(ask).await,
@@ -81,76 +82,82 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
 };
 
 /// The permit for the policy in the path. The policy of a hidden project is answered like an absent one.
-fn permit(ask: &Ask<'_>, verb: Verb) -> Result<ProjectPermit, Error> {
+fn permit(ask: &ApiRequest<'_>, verb: Verb) -> Result<ProjectPermit, Error> {
     ask.logged_in()?;
     let project = ProjectKey::Id(ask.matched.id("retention_id")?);
     match ask.permit_project(Permission::new(TagRetention, verb), &project) {
         Err(error) if error.status() != StatusCode::NOT_FOUND => Err(error),
-        Ok(permit) if ask.call.registry().has_retention_policy(&permit) => Ok(permit),
+        Ok(permit) if ask.call.services().lifecycle.has_retention_policy(&permit) => Ok(permit),
         Ok(_) | Err(_) => Err(error::not_found("retention policy")),
     }
 }
 
-fn number(ask: &Ask<'_>, variable: &str) -> Result<u64, Error> {
+fn number(ask: &ApiRequest<'_>, variable: &str) -> Result<u64, Error> {
     ask.matched.id(variable).map(i64::unsigned_abs)
 }
 
-async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     ask.logged_in()?;
     let sent: RetentionPolicy = ask.read().await?;
     let project = sent.scope.as_ref().and_then(|scope| scope.project).filter(|id| *id > 0);
     let project = project.ok_or_else(|| error::bad_request("scope.ref must be the id of a project"))?;
     let permit = ask.permit_project(Permission::new(TagRetention, Create), &ProjectKey::Id(project))?;
-    ask.call.registry().save_retention_policy(&permit, Create, Some(&sent), &ask.call.id).await?;
+    ask.call.services().lifecycle.save_retention_policy(&permit, Create, Some(&sent), &ask.call.id).await?;
     Ok(ask.created(&format!("{PREFIX}/retentions/{project}")))
 }
 
-async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn update(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     // Checked before the body is read, and again after it: rights may change while it is uploaded.
     permit(ask, Update)?;
     let sent: RetentionPolicy = ask.read().await?;
-    ask.call.registry().save_retention_policy(&permit(ask, Update)?, Update, Some(&sent), &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call
+        .services()
+        .lifecycle
+        .save_retention_policy(&permit(ask, Update)?, Update, Some(&sent), &ask.call.id)
+        .await?;
+    Ok(ApiRequest::done())
 }
 
-async fn remove(ask: &Ask<'_>) -> Result<Response, Error> {
-    ask.call.registry().save_retention_policy(&permit(ask, Delete)?, Delete, None, &ask.call.id).await?;
-    Ok(Ask::done())
+async fn remove(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ask.call.services().lifecycle.save_retention_policy(&permit(ask, Delete)?, Delete, None, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-async fn start(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn start(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     permit(ask, Update)?;
     let RetentionRunReq { dry_run } = ask.read().await?;
     let permit = permit(ask, Update)?;
-    let run = ask.call.registry().start_retention(&permit, dry_run == Some(true), &ask.call.id).await?;
+    let run = ask.call.services().lifecycle.start_retention(&permit, dry_run == Some(true), &ask.call.id).await?;
     Ok(ask.created(&format!("{PREFIX}/retentions/{}/executions/{run}", permit.project().settings.id)))
 }
 
-async fn stop(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn stop(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     permit(ask, Update)?;
     if ask.read::<RetentionStopReq>().await?.action != "stop" {
         return Err(error::bad_request("action must be stop"));
     }
-    ask.call.registry().stop_retention(&permit(ask, Update)?, number(ask, "eid")?, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().lifecycle.stop_retention(&permit(ask, Update)?, number(ask, "eid")?, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-fn executions(ask: &Ask<'_>) -> Result<Response, Error> {
-    let found = ask.call.registry().retention_executions(&permit(ask, List)?)?;
+fn executions(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let found = ask.call.services().lifecycle.retention_executions(&permit(ask, List)?)?;
     ask.list()?.page.of(found).respond(&ask.call.head.uri)
 }
 
-async fn tasks(ask: &Ask<'_>) -> Result<Response, Error> {
-    let found = ask.call.registry().retention_tasks(&permit(ask, List)?, number(ask, "eid")?).await?;
+async fn tasks(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let found = ask.call.services().lifecycle.retention_tasks(&permit(ask, List)?, number(ask, "eid")?).await?;
     ask.list()?.page.of(found).respond(&ask.call.head.uri)
 }
 
-async fn log(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn log(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let permit = permit(ask, Read)?;
-    Ok(Ask::text(ask.call.registry().retention_log(&permit, number(ask, "eid")?, number(ask, "tid")?).await?))
+    Ok(ApiRequest::text(
+        ask.call.services().lifecycle.retention_log(&permit, number(ask, "eid")?, number(ask, "tid")?).await?,
+    ))
 }
 
-async fn preview(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn preview(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let count = |name: &'static str| -> Result<Option<u64>, Error> {
         let read = query.one(name)?.map(str::parse).transpose();
@@ -163,7 +170,7 @@ async fn preview(ask: &Ask<'_>) -> Result<Response, Error> {
         only_deleted: only_deleted.ok_or_else(|| error::unprocessable("only_deleted must be true or false"))?,
         slice: ListingRange { offset: count("offset")?.unwrap_or_default(), limit },
     };
-    Ask::json(&Box::pin(ask.call.registry().preview_retention(ask.project()?, asked)).await?)
+    ApiRequest::json(&Box::pin(ask.call.services().lifecycle.preview_retention(ask.project()?, asked)).await?)
 }
 
 fn immutable_field<'a>(rule: &'a HarborTagRule, key: &str) -> Option<Field<'a>> {
@@ -174,25 +181,30 @@ fn immutable_field<'a>(rule: &'a HarborTagRule, key: &str) -> Option<Field<'a>> 
     }
 }
 
-fn immutable_rules(ask: &Ask<'_>) -> Result<Response, Error> {
-    let rules = ask.call.registry().harbor_immutable_rules(ask.project()?)?;
+fn immutable_rules(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let rules = ask.call.services().lifecycle.harbor_immutable_rules(ask.project()?)?;
     sorted::page(&ask.list()?, rules.into_iter(), immutable_field).respond(&ask.call.head.uri)
 }
 
-async fn save_immutable(ask: &mut Ask<'_>, id: Option<u32>) -> Result<Response, Error> {
+async fn save_immutable(ask: &mut ApiRequest<'_>, id: Option<u32>) -> Result<Response, Error> {
     let sent: HarborTagRule = ask.read().await?;
-    let saved = ask.call.registry().save_harbor_immutable_rule(ask.project()?, id, &sent, &ask.call.id).await?;
+    let saved =
+        ask.call.services().lifecycle.save_harbor_immutable_rule(ask.project()?, id, &sent, &ask.call.id).await?;
     let project = ask.project()?.project().settings.id;
     Ok(id.map_or_else(
         || ask.created(&format!("{PREFIX}/projects/{project}/immutabletagrules/{saved}")),
-        |_| Ask::done(),
+        |_| ApiRequest::done(),
     ))
 }
 
-async fn remove_immutable(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn remove_immutable(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (id, permit) = item_permit(ask, ImmutableRuleKind::SPEC, Delete)?;
-    ask.call.registry().delete_item::<ImmutableRuleKind>(&permit, id, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call
+        .services()
+        .resources
+        .delete_item::<ImmutableRuleKind>(&ask.call.services().projects, &permit, id, &ask.call.id)
+        .await?;
+    Ok(ApiRequest::done())
 }
 
 impl From<RetentionError> for Error {

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use super::openapi::need;
-use super::route::{Need, PREFIX};
-use super::table;
-use crate::auth::RepositoryAction::{Delete, Pull, Push};
-use crate::policy::roles::{PROJECT_VOCABULARY, PUBLIC_PROJECT, ROLES, SYSTEM_VOCABULARY, role_name, role_permissions};
-use crate::policy::{Permission, permission_of};
+use auth::RepositoryAction::{Delete, Pull, Push};
+use auth::policy::roles::{PROJECT_VOCABULARY, PUBLIC_PROJECT, ROLES, SYSTEM_VOCABULARY, role_name, role_permissions};
+use auth::policy::{Permission, permission_of};
+
+use crate::openapi::need;
+use crate::route::{Need, PREFIX};
+use crate::table;
 
 const PREFACE: &str = "# Who may do what
 
@@ -66,8 +67,10 @@ fn cells(right: Permission) -> String {
 
 #[cfg(test)]
 mod tests {
+
+    use base::config::reference::assert_written;
+
     use super::*;
-    use crate::config::reference::assert_written;
 
     #[test]
     fn the_reference_is_what_the_code_says() {

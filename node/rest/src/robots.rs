@@ -1,64 +1,62 @@
 //! Handlers for robots and their permissions.
 
-pub(super) mod why;
+pub(crate) mod why;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use http::StatusCode;
-
-use super::ask::{self, Ask};
-use super::model::people::{
+use accounts::{NewRobot, RequestedPermission, RobotUpdate, UserError, creator, gifts_of};
+use api_types::time;
+use api_types::users::{
     Access, OwnedRobot, PermissionPair, Permissions, Robot, RobotCreate, RobotCreated, RobotPermission, RobotReq,
     RobotSec, RobotSecReq, RobotsLeft,
 };
-use super::model::time;
-use super::people::id;
-use super::q::{Field, ListQuery, Pattern};
-use super::route::ProjectKey;
-use super::sorted;
-use super::{elsewhere, error};
-use crate::auth::{ClientSecret, PrincipalKind, may_be_robot_secret};
-use crate::directory::RobotEntry;
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::VisibleDirectory;
-use crate::policy::rights::{EVERYWHERE, SYSTEM};
-use crate::policy::roles::{PROJECT_VOCABULARY, SYSTEM_VOCABULARY};
-use crate::policy::{AccessDenial, Permission, RobotPermit, Verb};
-use crate::registry::{NewRobot, PeopleError, RequestedPermission, RobotWish, creator, gifts_of};
+use auth::policy::rights::{EVERYWHERE, SYSTEM};
+use auth::policy::roles::{PROJECT_VOCABULARY, SYSTEM_VOCABULARY};
+use auth::policy::{AccessDenial, Permission, RobotPermit, Verb, VisibleModel};
+use auth::{ClientSecret, PrincipalKind, may_be_robot_secret};
+use http::StatusCode;
+use model::RobotEntry;
+use server::Response;
 
-pub(super) fn get_robot(ask: &Ask<'_>) -> Result<Response, Error> {
+use crate::error::Error;
+use crate::q::{Field, ListQuery, Pattern};
+use crate::request::ApiRequest;
+use crate::route::ProjectKey;
+use crate::users::id;
+use crate::{error, forwarding, request, sorted};
+
+pub(super) fn get_robot(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (_, robot) = existing(ask, Verb::Read)?;
-    Ask::json(&ask.visible(|directory| shown(directory, &robot)))
+    ApiRequest::json(&ask.visible(|directory| shown(directory, &robot)))
 }
 
-pub(super) async fn delete_robot(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn delete_robot(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (permit, robot) = existing(ask, Verb::Delete)?;
-    let robots = ask.call.registry().robots_made_by(
+    let robots = ask.call.services().accounts.robots_made_by(
         &ask.sight(),
         PrincipalKind::Robot(robot.is.is.id),
-        elsewhere::tells(ask.call),
+        forwarding::tells(ask.call),
     );
-    ask.call.registry().delete_robot(&permit, robot.is.is.id, &ask.call.id).await?;
-    Ask::json(&RobotsLeft { robots })
+    ask.call.services().accounts.delete_robot(&permit, robot.is.is.id, &ask.call.id).await?;
+    ApiRequest::json(&RobotsLeft { robots })
 }
 
 /// A permit over the robots of a project, or of the system.
-fn permit(ask: &Ask<'_>, action: Verb, project: Option<&ProjectKey>) -> Result<RobotPermit, Error> {
+fn permit(ask: &ApiRequest<'_>, action: Verb, project: Option<&ProjectKey>) -> Result<RobotPermit, Error> {
     let permit = ask.call.gate().permit_robots(ask.principal(), action, project);
     permit.map_err(|denied| match project {
-        Some(_) => ask::refused(ask.call, denied),
-        None => ask::refused_by_system(ask.call, denied),
+        Some(_) => request::refused(ask.call, denied),
+        None => request::refused_by_system(ask.call, denied),
     })
 }
 
 /// The robot in the path, if the caller may perform this action on it; otherwise it is not found.
-fn existing(ask: &Ask<'_>, action: Verb) -> Result<(RobotPermit, RobotEntry), Error> {
+fn existing(ask: &ApiRequest<'_>, action: Verb) -> Result<(RobotPermit, RobotEntry), Error> {
     ask.logged_in()?;
     ask.call.gate().permit_robot(ask.principal(), action, id(ask, "robot_id")?).map_err(|denied| match denied {
         AccessDenial::Absent => error::not_found("robot"),
-        AccessDenial::Challenge | AccessDenial::Forbidden => ask::refused(ask.call, denied),
+        AccessDenial::Challenge | AccessDenial::Forbidden => request::refused(ask.call, denied),
     })
 }
 
@@ -70,7 +68,7 @@ fn level(robot: &RobotEntry) -> &'static str {
     if robot.scope.is_some() { "project" } else { "system" }
 }
 
-fn shown(directory: VisibleDirectory<'_>, robot: &RobotEntry) -> Robot {
+fn shown(directory: VisibleModel<'_>, robot: &RobotEntry) -> Robot {
     let mut places: BTreeMap<String, Vec<Access>> = BTreeMap::new();
     for RequestedPermission { namespace, permission } in gifts_of(robot) {
         let word = |text: &str| Some(text.to_owned());
@@ -128,7 +126,7 @@ struct Row {
     stored: String,
 }
 
-pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     ask.logged_in()?;
     let asked = ask.list()?;
     let permit = permit(ask, Verb::List, asked_project(&asked)?.as_ref())?;
@@ -160,7 +158,7 @@ struct OwnedRow {
     project: Option<String>,
 }
 
-pub(super) fn list_all(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) fn list_all(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (asked, permit) = (ask.list()?, ask.administrator()?);
     let page = ask.visible(|directory| {
         let rows = directory.all_robots(permit).map(|(robot, project)| OwnedRow {
@@ -255,14 +253,14 @@ fn only_project(permissions: &[RobotPermission]) -> Result<ProjectKey, Error> {
 }
 
 /// Maps the refusal to delegate a missing permission to Harbor's error code.
-fn given(error: crate::directory::DirectoryError) -> Error {
-    if let crate::directory::DirectoryError::Refused(why) = error {
+fn given(error: model::ModelError) -> Error {
+    if let model::ModelError::Refused(why) = error {
         return error::denied(why);
     }
     error.into()
 }
 
-pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     ask.logged_in()?;
     let asked: RobotCreate = ask.read().await?;
     let days = days(asked.duration.unwrap_or_default())?;
@@ -278,8 +276,8 @@ pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let (description, disabled) = (asked.description.unwrap_or_default(), asked.disable.unwrap_or_default());
     let new =
         NewRobot { name, gifts, days, description, disabled, ignore_pulls: asked.ignore_pulls.unwrap_or_default() };
-    let registry = ask.call.registry();
-    let made = registry.create_robot(&permit, ask.call.authenticator(), new, &ask.call.id).await;
+    let services = ask.call.services();
+    let made = services.accounts.create_robot(&permit, ask.call.authenticator(), new, &ask.call.id).await;
     let (id, secret) = made.map_err(given)?;
     let made = ask.visible(|directory| {
         let robot = directory.robot(&permit, id)?;
@@ -291,10 +289,10 @@ pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
             expires_at: expires_at(robot),
         })
     });
-    let mut response = Ask::json(&made.ok_or_else(|| error::not_found("robot"))?)?;
+    let mut response = ApiRequest::json(&made.ok_or_else(|| error::not_found("robot"))?)?;
     *response.status_mut() = StatusCode::CREATED;
     response.headers_mut().extend(std::mem::take(ask.created(&format!("/api/v2.0/robots/{id}")).headers_mut()));
-    Ok(Ask::ignoring(
+    Ok(ApiRequest::ignoring(
         response,
         &[(
             asked.secret.is_some_and(|secret| !secret.reveal().is_empty()),
@@ -303,7 +301,7 @@ pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     ))
 }
 
-pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn update(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     existing(ask, Verb::Update)?;
     let asked: RobotReq = ask.read().await?;
     let (permit, robot) = existing(ask, Verb::Update)?;
@@ -311,25 +309,25 @@ pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     if asked.name.is_some_and(|name| name != full) || asked.level.is_some_and(|said| said != level(&robot)) {
         return Err(error::bad_request("a robot's name and level can't be changed"));
     }
-    let wish = RobotWish {
+    let wish = RobotUpdate {
         gifts: asked.permissions.as_deref().map(gifts).transpose()?,
         days: asked.duration.map(days).transpose()?,
         description: asked.description,
         disabled: asked.disable,
         ignore_pulls: asked.ignore_pulls,
     };
-    let change = ask.call.registry().change_robot(&permit, robot.is.is.id, &wish, &ask.call.id);
+    let change = ask.call.services().accounts.change_robot(&permit, robot.is.is.id, &wish, &ask.call.id);
     change.await.map_err(given)?;
-    Ok(Ask::done())
+    Ok(ApiRequest::done())
 }
 
-pub(super) async fn refresh(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn refresh(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     existing(ask, Verb::Update)?;
     let asked: RobotSecReq = ask.read().await?;
-    let (registry, auth) = (ask.call.registry(), ask.call.authenticator());
+    let (services, auth) = (ask.call.services(), ask.call.authenticator());
     let chosen = match asked.secret.map(|secret| ClientSecret::new(secret.reveal())) {
         Some(secret) if may_be_robot_secret(&secret) => {
-            Some(auth.keep_robot_secret(&secret, ask.call.party()).await.map_err(PeopleError::from)?)
+            Some(auth.keep_robot_secret(&secret, ask.call.party()).await.map_err(UserError::from)?)
         }
         Some(secret) if !secret.reveal().is_empty() => {
             return Err(error::bad_request(
@@ -340,20 +338,21 @@ pub(super) async fn refresh(ask: &mut Ask<'_>) -> Result<Response, Error> {
         Some(_) | None => None,
     };
     let (permit, robot) = existing(ask, Verb::Update)?;
-    let made = registry.refresh_robot(&permit, auth, (robot.is.is.id, chosen), &ask.call.id).await.map_err(given)?;
-    Ask::json(&RobotSec { secret: made.map_or_else(String::new, |secret| secret.reveal().to_owned()) })
+    let made =
+        services.accounts.refresh_robot(&permit, auth, (robot.is.is.id, chosen), &ask.call.id).await.map_err(given)?;
+    ApiRequest::json(&RobotSec { secret: made.map_or_else(String::new, |secret| secret.reveal().to_owned()) })
 }
 
 /// The permissions that robots can have: the full list for callers who may create system robots, and only project
 /// permissions for callers who may create project robots.
-pub(super) fn vocabulary(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) fn vocabulary(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (of_system, of_any) = ask.call.gate().makes_robots(ask.logged_in()?);
     if !of_any {
         return Err(error::forbidden());
     }
     let pairs = |known: &[Permission]| known.iter().map(pair).collect();
     let system = if of_system { pairs(SYSTEM_VOCABULARY) } else { Vec::new() };
-    Ask::json(&Permissions { system, project: pairs(PROJECT_VOCABULARY) })
+    ApiRequest::json(&Permissions { system, project: pairs(PROJECT_VOCABULARY) })
 }
 
 fn pair(permission: &Permission) -> PermissionPair {

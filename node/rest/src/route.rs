@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::pin::Pin;
 
+use auth::policy::{Permission, Resource, Verb};
 use http::{HeaderMap, StatusCode};
+use resources::KindSpec;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
+use server::Response;
 
-use super::ask::Ask;
-use super::error;
-use super::q::flag;
-use crate::http::Response;
-use crate::http::error::Error;
-pub(crate) use crate::policy::ProjectKey;
-use crate::policy::{Permission, Resource, Verb};
-use crate::registry::governed::KindSpec;
+use crate::error;
+use crate::error::Error;
+use crate::q::flag;
+use crate::request::ApiRequest;
+
+pub(crate) use auth::policy::ProjectKey;
 
 /// The prefix of all paths.
 pub(crate) const PREFIX: &str = "/api/v2.0";
@@ -166,7 +167,7 @@ pub(crate) enum Answer {
 
 /// Answers a request whose permit has been obtained.
 pub(crate) type RouteHandler =
-    for<'a> fn(&'a mut Ask<'_>) -> Pin<Box<dyn Future<Output = Result<Response, Error>> + Send + 'a>>;
+    for<'a> fn(&'a mut ApiRequest<'_>) -> Pin<Box<dyn Future<Output = Result<Response, Error>> + Send + 'a>>;
 
 /// One operation on one resource, with its handler.
 #[derive(Clone, Copy, Debug)]
@@ -213,7 +214,7 @@ pub(crate) struct RouteSpec {
     pub(crate) params: &'static [Param],
     pub(crate) last_param: Option<Param>,
     pub(crate) listing: Listing,
-    /// Whether the response may need a long scan: see [`crate::http::surveys`].
+    /// Whether the response may need a long scan: see `server::list_queries`.
     pub(crate) surveys: bool,
     pub(crate) body: Option<SchemaOf>,
     /// The paths at which the body names projects.

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use auth::policy::roles::{PROJECT_ADMIN, PROJECT_VOCABULARY, SYSTEM_VOCABULARY, role_permissions};
+use http::Method;
 use proptest::prelude::*;
 
-use http::Method;
-
 use super::*;
-use crate::http::api::paths::find;
-use crate::http::api::table;
-use crate::policy::roles::{PROJECT_ADMIN, PROJECT_VOCABULARY, SYSTEM_VOCABULARY, role_permissions};
+use crate::paths::find;
+use crate::table;
 
 fn get(path: &str) -> Result<Matched, u16> {
     find(&Method::GET, &format!("{PREFIX}{path}")).map_err(|error| error.status().as_u16())

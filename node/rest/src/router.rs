@@ -13,13 +13,14 @@ use axum::response::{IntoResponse, Redirect};
 use axum::routing::{any, get};
 use http::header::CONTENT_TYPE;
 use http::request;
+use server::body::{Body, Receiving};
+use server::{Response, token};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tower::ServiceExt as _;
 
-use super::body::{Body, Receiving};
-use super::call::Call;
-use super::error::Error;
-use super::{Response, api, console, oidc, session, token};
+use crate::context::ApiContext;
+use crate::error::Error;
+use crate::{RestApi, console, oidc_login, session};
 
 /// An answer inside the router.
 pub(super) type RoutedResponse = axum::response::Response;
@@ -30,9 +31,9 @@ static ROUTER: LazyLock<Router> = LazyLock::new(|| {
         // Harbor asks for this before it replicates, and takes a registry without it for an old one.
         .route("/api/version", get(([(CONTENT_TYPE, "application/json")], "{\"version\":\"v2.0\"}\n")))
         .method_not_allowed_fallback(async || Error::method("GET, HEAD"));
-    let all = api::dispatch::router()
+    let all = crate::dispatch::router()
         .merge(session::router())
-        .merge(oidc::router())
+        .merge(oidc_login::router())
         .merge(console::router())
         .merge(signposts);
     all.route("/service/token", any(issue_token)).fallback(async || Error::no_route()).with_state(())
@@ -58,7 +59,7 @@ fn label(path: &str) -> &'static str {
 /// A request's head, caller and body.
 #[derive(Debug)]
 pub(super) struct RequestState {
-    pub(super) call: Call,
+    pub(super) call: ApiContext,
     body: Receiving,
     /// Its label in the metrics.
     pub(super) label: &'static str,
@@ -69,7 +70,7 @@ pub(super) struct RequestState {
 pub(super) struct CurrentRequest(OwnedMutexGuard<RequestState>);
 
 impl CurrentRequest {
-    pub(super) fn parts(&mut self) -> (&mut Call, &mut Receiving) {
+    pub(super) fn parts(&mut self) -> (&mut ApiContext, &mut Receiving) {
         let state = &mut *self.0;
         (&mut state.call, &mut state.body)
     }
@@ -121,9 +122,17 @@ pub(super) fn outcome(mut response: RoutedResponse) -> Result<Response, Error> {
 }
 
 /// Routes a request. Returns its label for the metrics, and the answer.
-pub(super) async fn answer(api: Arc<RestApi>, call: &mut server::context::RequestContext, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
+pub(super) async fn answer(
+    api: Arc<RestApi>,
+    call: &mut server::context::RequestContext,
+    body: &mut Receiving,
+) -> (&'static str, Result<Response, Error>) {
     let lent = std::mem::replace(body, Receiving::nothing());
-    let state = Arc::new(Mutex::new(RequestState { call: Call::new(call.clone(), api), body: lent, label: label(call.path()) }));
+    let state = Arc::new(Mutex::new(RequestState {
+        call: ApiContext::new(call.clone(), api),
+        body: lent,
+        label: label(call.path()),
+    }));
     let mut request = Request::from_parts(call.head.clone(), axum::body::Body::empty());
     request.extensions_mut().insert(Arc::clone(&state));
     let Ok(response) = ROUTER.clone().oneshot(request).await;

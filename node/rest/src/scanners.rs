@@ -1,17 +1,19 @@
 //! The routes about scanners that a governed kind does not have by itself: ping, metadata, the default, and a project's
 //! choice.
 
-use wire::scanners::{IsDefault, ProjectScanner, ScannerAdapterMetadata, ScannerRegistration, ScannerRegistrationReq};
+use api_types::scanners::{
+    IsDefault, ProjectScanner, ScannerAdapterMetadata, ScannerRegistration, ScannerRegistrationReq,
+};
+use auth::policy::Resource::Scanner;
+use auth::policy::Verb::{Create, Read, Update};
+use scanning::ScannerError;
+use server::Response;
 
-use super::ask::Ask;
-use super::q::Field;
-use super::route::{NO_PROJECT, Route, get, of, on_project, on_system, patch, post, put, routes};
-use super::{error, sorted};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::Resource::Scanner;
-use crate::policy::Verb::{Create, Read, Update};
-use crate::registry::scanning::ScannerError;
+use crate::error::Error;
+use crate::q::Field;
+use crate::request::ApiRequest;
+use crate::route::{NO_PROJECT, Route, get, of, on_project, on_system, patch, post, put, routes};
+use crate::{error, sorted};
 
 pub(super) const ROUTES: &[Route] = routes! { |ask|
     "pingScanner" => Box::pin(ping(ask)).await,
@@ -39,7 +41,7 @@ pub(super) fn id_of(uuid: &str) -> Result<u32, Error> {
     uuid.parse().ok().filter(|id: &u32| id.to_string() == uuid).ok_or_else(|| error::not_found("scanner"))
 }
 
-fn id_in_path(ask: &Ask<'_>) -> Result<u32, Error> {
+fn id_in_path(ask: &ApiRequest<'_>) -> Result<u32, Error> {
     id_of(ask.matched.param("registration_id").unwrap_or_default())
 }
 
@@ -52,41 +54,41 @@ fn refusal(error: ScannerError, unusable: fn(String) -> Error) -> Error {
     }
 }
 
-async fn ping(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn ping(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let request = ask.read().await?;
-    let outcome = ask.call.registry().ping_scanner(ask.system()?, request).await;
-    outcome.map(|()| Ask::done()).map_err(|error| refusal(error, error::bad_request))
+    let outcome = ask.call.services().scanning.ping_scanner(ask.system()?, request).await;
+    outcome.map(|()| ApiRequest::done()).map_err(|error| refusal(error, error::bad_request))
 }
 
-async fn metadata(ask: &Ask<'_>) -> Result<Response, Error> {
-    let outcome = ask.call.registry().scanner_metadata(ask.system()?, id_in_path(ask)?).await;
-    Ask::json(&outcome.map_err(|error| refusal(error, |why| Error::unavailable(10, why)))?)
+async fn metadata(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let outcome = ask.call.services().scanning.scanner_metadata(ask.system()?, id_in_path(ask)?).await;
+    ApiRequest::json(&outcome.map_err(|error| refusal(error, |why| Error::unavailable(10, why)))?)
 }
 
-async fn set_default(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn set_default(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let IsDefault { is_default, .. } = ask.read().await?;
     // Clients written in Go leave out `false`.
     let wanted = (id_in_path(ask)?, is_default.unwrap_or(false));
-    ask.call.registry().set_default_scanner(ask.system()?, wanted, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().scanning.set_default_scanner(ask.system()?, wanted, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-async fn of_project(ask: &Ask<'_>) -> Result<Response, Error> {
-    match ask.call.registry().project_scanner(ask.project()?).await {
-        Some(scanner) => Ask::json(&scanner),
-        None => Ask::json(&serde_json::Map::new()),
+async fn of_project(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    match ask.call.services().scanning.project_scanner(ask.project()?).await {
+        Some(scanner) => ApiRequest::json(&scanner),
+        None => ApiRequest::json(&serde_json::Map::new()),
     }
 }
 
-async fn choose(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn choose(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let ProjectScanner { uuid } = ask.read().await?;
     let id = (!uuid.is_empty()).then(|| id_of(&uuid)).transpose()?;
-    ask.call.registry().choose_scanner(ask.project()?, id, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().scanning.choose_scanner(ask.project()?, id, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-async fn candidates(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (asked, all) = (ask.list()?, ask.call.registry().scanner_candidates(ask.project()?).await);
+async fn candidates(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (asked, all) = (ask.list()?, ask.call.services().scanning.scanner_candidates(ask.project()?).await);
     let page = sorted::page(&asked, all.into_iter(), |scanner, key| match key {
         "name" => Some(Field::Text(&scanner.name)),
         "description" => Some(Field::Text(&scanner.description)),

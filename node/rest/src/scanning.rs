@@ -1,22 +1,21 @@
 //! The routes of scans: of one artifact, and of all.
 
+use api_types::scanning::{ImageScan, ScanAllMetrics, ScanRequest, ScanType, VerdictKey};
+use api_types::system::{Schedule, ScheduleReq, ScheduleTime};
+use api_types::{Time, time};
+use auth::policy::{ProjectPermit, Resource, Verb};
 use http::StatusCode;
 use protocol::{Reference, RepositoryName, Timestamp};
-use services::registry::scanning::ScanRefusal;
-use wire::scanning::{ImageScan, ScanAllMetrics, ScanRequest, ScanType, VerdictKey};
-use wire::system::{Schedule, ScheduleReq, ScheduleTime};
-use wire::{Time, time};
+use scanning::ScanRefusal;
+use server::Response;
 
-use super::ask::Ask;
-use super::audit::purge::timing;
-use super::content::{reference, repository};
-use super::error;
-use super::route::Need::{Handler, LoggedIn};
-use super::route::{NO_PROJECT, Route, get, of, on_project, on_system, post, put, routes};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::{ProjectPermit, Resource, Verb};
-use crate::registry::Registry;
+use crate::audit::purge::timing;
+use crate::content::{reference, repository};
+use crate::error;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::route::Need::{Handler, LoggedIn};
+use crate::route::{NO_PROJECT, Route, get, of, on_project, on_system, post, put, routes};
 
 /// The longest body of a request to start or stop a scan.
 const MAX_REQUEST: usize = 1024;
@@ -31,10 +30,10 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "getReportLog" => log(ask).await,
         get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/scan/{report_id}/log", "scan", on_project(Resource::Scan, Verb::Read), "The log of an image's latest scan at this site.")
             .text().surveys();
-    "listImageScans" => Ask::json(&ask.call.registry().scans_of_artifact(ask.project()?, &repository(ask)?, &reference(ask)?).await?),
+    "listImageScans" => ApiRequest::json(&ask.call.services().scanning.scans_of_artifact(ask.project()?, &repository(ask)?, &reference(ask)?).await?),
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/scans", "mesh", on_project(Resource::Scan, Verb::Read), "The state of the scan and the verdict of an image, or of each image of an index.")
             .gives(of::<Vec<ImageScan>>).surveys();
-    "getVerdictKey" => Ask::json(&ask.call.registry().verdict_key().await?),
+    "getVerdictKey" => ApiRequest::json(&ask.call.services().scanning.verdict_key().await?),
         get("/mesh/verdict-key", "mesh", LoggedIn, "The public key of the verdicts that this site publishes as signed statements.")
             .gives(of::<VerdictKey>);
     "getScanAllSchedule" => get_schedule(ask),
@@ -43,59 +42,62 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "createScanAllSchedule" => { schedule(ask, true).await?; Ok(ask.created("/api/v2.0/system/scanAll/schedule")) },
         post("/system/scanAll/schedule", "scanAll", on_system(Resource::ScanAll, Verb::Create), "Schedules scans of all images, or starts one now.")
             .takes(of::<ScheduleReq>, NO_PROJECT).creates();
-    "updateScanAllSchedule" => { schedule(ask, false).await?; Ok(Ask::done()) },
+    "updateScanAllSchedule" => { schedule(ask, false).await?; Ok(ApiRequest::done()) },
         put("/system/scanAll/schedule", "scanAll", on_system(Resource::ScanAll, Verb::Update), "Changes the schedule for scanning all images.")
             .takes(of::<ScheduleReq>, NO_PROJECT);
     "stopScanAll" => stop_all(ask).await,
         post("/system/scanAll/stop", "scanAll", on_system(Resource::ScanAll, Verb::Stop), "Stops the scan of all images.")
             .accepts();
-    "getLatestScanAllMetrics" => Ask::json(&ask.call.registry().scan_all_metrics(ask.system()?, false)),
+    "getLatestScanAllMetrics" => ApiRequest::json(&ask.call.services().scanning.scan_all_metrics(ask.system()?, false)),
         get("/scans/all/metrics", "scanAll", on_system(Resource::ScanAll, Verb::Read), "The progress of the latest scan of all images.")
             .gives(of::<ScanAllMetrics>);
-    "getLatestScheduledScanAllMetrics" => Ask::json(&ask.call.registry().scan_all_metrics(ask.system()?, true)),
+    "getLatestScheduledScanAllMetrics" => ApiRequest::json(&ask.call.services().scanning.scan_all_metrics(ask.system()?, true)),
         get("/scans/schedule/metrics", "scanAll", on_system(Resource::ScanAll, Verb::Read), "The progress of the latest scheduled scan of all images.")
             .gives(of::<ScanAllMetrics>);
 };
 
 /// Reads a request about a scan. The body, which may be empty, says which permit it needs.
-async fn order(ask: &mut Ask<'_>, verb: Verb) -> Result<(ProjectPermit, RepositoryName, Reference, ScanType), Error> {
+async fn order(
+    ask: &mut ApiRequest<'_>,
+    verb: Verb,
+) -> Result<(ProjectPermit, RepositoryName, Reference, ScanType), Error> {
     ask.logged_in()?;
     let body = ask.call.short_body(ask.body, MAX_REQUEST).await?;
     let request = if body.is_empty() { Ok(None) } else { error::body::<Option<ScanRequest>>(&body) };
     let kind = request.as_ref().ok().and_then(|request| request.as_ref()?.scan_type).unwrap_or_default();
-    let permit = ask.permit_of_path(Registry::scan_permission(kind, verb))?;
+    let permit = ask.permit_of_path(scanning::Scanning::scan_permission(kind, verb))?;
     request?;
     let name = format!("{}/{}", permit.name(), ask.matched.param("repository_name").unwrap_or_default());
     Ok((permit, name.parse().map_err(|_| error::not_found("repository"))?, reference(ask)?, kind))
 }
 
-async fn scan(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn scan(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let (permit, name, reference, kind) = order(ask, Verb::Create).await?;
-    Box::pin(ask.call.registry().begin_scan(&permit, &name, &reference, kind)).await?;
-    Ok(Ask::status(StatusCode::ACCEPTED))
+    Box::pin(ask.call.services().scanning.begin_scan(&permit, &name, &reference, kind)).await?;
+    Ok(ApiRequest::status(StatusCode::ACCEPTED))
 }
 
-async fn stop(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn stop(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let (permit, name, reference, kind) = order(ask, Verb::Stop).await?;
-    Box::pin(ask.call.registry().stop_scan(&permit, &name, &reference, kind)).await?;
-    Ok(Ask::status(StatusCode::ACCEPTED))
+    Box::pin(ask.call.services().scanning.stop_scan(&permit, &name, &reference, kind)).await?;
+    Ok(ApiRequest::status(StatusCode::ACCEPTED))
 }
 
-async fn log(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn log(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (name, reference, report) =
         (repository(ask)?, reference(ask)?, ask.matched.param("report_id").unwrap_or_default());
-    let lines = ask.call.registry().scan_log(ask.project()?, &name, &reference, report).await?;
+    let lines = ask.call.services().scanning.scan_log(ask.project()?, &name, &reference, report).await?;
     let lines = lines.ok_or_else(|| error::not_found("report"))?;
     let lines = lines.iter().map(|line| format!("{} {}\n", time(Timestamp(line.at)), line.text));
-    Ok(Ask::text(lines.collect::<String>()))
+    Ok(ApiRequest::text(lines.collect::<String>()))
 }
 
-fn get_schedule(ask: &Ask<'_>) -> Result<Response, Error> {
-    let Some((schedule, next)) = ask.call.registry().scan_all_schedule(ask.system()?) else {
-        return Ask::json(&Schedule::default());
+fn get_schedule(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let Some((schedule, next)) = ask.call.services().scanning.scan_all_schedule(ask.system()?) else {
+        return ApiRequest::json(&Schedule::default());
     };
     let (kind, cron) = schedule.as_harbor();
-    Ask::json(&Schedule {
+    ApiRequest::json(&Schedule {
         creation_time: time(schedule.created),
         update_time: time(schedule.updated),
         schedule: Some(ScheduleTime { kind, cron, next_scheduled_time: next.map_or(Time::NEVER, time) }),
@@ -103,19 +105,19 @@ fn get_schedule(ask: &Ask<'_>) -> Result<Response, Error> {
     })
 }
 
-async fn schedule(ask: &mut Ask<'_>, may_start: bool) -> Result<(), Error> {
+async fn schedule(ask: &mut ApiRequest<'_>, may_start: bool) -> Result<(), Error> {
     let asked: ScheduleReq = ask.read().await?;
-    let (registry, permit, request) = (ask.call.registry(), ask.system()?, &ask.call.id);
+    let (services, permit, request) = (ask.call.services(), ask.system()?, &ask.call.id);
     match timing(asked.schedule)? {
-        (label, Some(when)) => Ok(registry.schedule_scan_all(permit, label, when, request).await?),
-        (_, None) if may_start => Ok(Box::pin(registry.begin_scan_all(permit, request)).await?),
+        (label, Some(when)) => Ok(services.scanning.schedule_scan_all(permit, label, when, request).await?),
+        (_, None) if may_start => Ok(Box::pin(services.scanning.begin_scan_all(permit, request)).await?),
         (_, None) => Err(error::bad_request("schedule.type Manual starts a scan: send it with POST")),
     }
 }
 
-async fn stop_all(ask: &Ask<'_>) -> Result<Response, Error> {
-    if ask.call.registry().stop_scan_all(ask.system()?, &ask.call.id).await {
-        return Ok(Ask::status(StatusCode::ACCEPTED));
+async fn stop_all(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    if ask.call.services().scanning.stop_scan_all(ask.system()?, &ask.call.id).await {
+        return Ok(ApiRequest::status(StatusCode::ACCEPTED));
     }
     Err(error::bad_request("no scan of all images is running at this site"))
 }

@@ -1,21 +1,21 @@
 //! The search through descriptions, labels and annotations, and the searches that people save.
 
-use wire::search::{SavedSearch, SavedSearchReq, SearchMatches};
+use api_types::search::{SavedSearch, SavedSearchReq, SearchMatches};
+use artifacts::SearchTerms;
+use server::Response;
 
-use super::ask::Ask;
-use super::error;
-use super::route::Need::{Handler, LoggedIn};
-use super::route::{NO_PROJECT, Names, Param, Route, delete, get, of, put, routes};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::registry::search::SearchTerms;
+use crate::error;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::route::Need::{Handler, LoggedIn};
+use crate::route::{NO_PROJECT, Names, Param, Route, delete, get, of, put, routes};
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |ask|
     "searchContent" => Box::pin(search(ask)).await,
         get("/mesh/search", "search", Handler, "Searches the names, descriptions, tags, labels and annotations that the caller may see. `q` has words, and terms that begin with `project:`, `type:`, `tag:`, `label:` or `annotation:`.")
             .with(&[Param::needed("q", Names::Nothing)]).gives(of::<SearchMatches>).surveys();
-    "listSavedSearches" => Ask::json(&ask.call.registry().saved_searches(&ask.sight()).await?),
+    "listSavedSearches" => ApiRequest::json(&ask.call.services().artifacts.saved_searches(&ask.sight()).await?),
         get("/mesh/saved-searches", "search", LoggedIn, "The searches that the caller saved at this site.")
             .gives(of::<Vec<SavedSearch>>);
     "saveSearch" => { let SavedSearchReq { q, .. } = ask.read().await?; save(ask, Some(q)).await },
@@ -25,15 +25,19 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
         delete("/mesh/saved-searches/{search_name}", "search", LoggedIn, "Deletes a saved search.");
 };
 
-async fn search(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn search(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     if !ask.principal().is_anonymous() {
         ask.logged_in()?;
     }
     let terms = SearchTerms::parse(ask.call.query()?.one("q")?.unwrap_or_default()).map_err(error::bad_request)?;
-    Ask::json(&ask.call.registry().search(&ask.sight(), &terms).await?)
+    ApiRequest::json(&ask.call.services().artifacts.search(&ask.sight(), &terms).await?)
 }
 
-async fn save(ask: &Ask<'_>, q: Option<String>) -> Result<Response, Error> {
-    ask.call.registry().save_search(&ask.sight(), ask.matched.param("search_name").unwrap_or_default(), q).await?;
-    Ok(Ask::done())
+async fn save(ask: &ApiRequest<'_>, q: Option<String>) -> Result<Response, Error> {
+    ask.call
+        .services()
+        .artifacts
+        .save_search(&ask.sight(), ask.matched.param("search_name").unwrap_or_default(), q)
+        .await?;
+    Ok(ApiRequest::done())
 }

@@ -1,20 +1,20 @@
 //! Handlers for gate results, denied digests and held tags.
 
+use api_types::security::{DenialReq, DeniedDigest, GateDryRun, HeldTagInfo, ImageAdmission};
+use auth::policy::Verb::{Delete, List, Pull, Read};
+use auth::policy::{PullRight, Resource};
+use gates::DryRunQuery;
 use protocol::{Digest, Tag};
-use wire::security::{DenialReq, DeniedDigest, GateDryRun, HeldTagInfo, ImageAdmission};
+use registry::ArtifactError;
+use server::Response;
 
-use super::ask::Ask;
-use super::content::{flag, reference, repository};
-use super::error;
-use super::paged::Page;
-use super::route::Need::Administrator;
-use super::route::{NO_PROJECT, Names, Param, Route, delete, get, of, on_project, put, routes};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::Verb::{Delete, List, Pull, Read};
-use crate::policy::{PullRight, Resource};
-use crate::registry::ShelfError;
-use crate::registry::security::DryRunQuery;
+use crate::content::{flag, reference, repository};
+use crate::error;
+use crate::error::Error;
+use crate::paged::Page;
+use crate::request::ApiRequest;
+use crate::route::Need::Administrator;
+use crate::route::{NO_PROJECT, Names, Param, Route, delete, get, of, on_project, put, routes};
 
 pub(super) const ROUTES: &[Route] = routes! { |ask|
     "getAdmission" => Box::pin(admission(ask)).await,
@@ -28,7 +28,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .pages(of::<HeldTagInfo>);
     "dropHeldTag" => drop_held_tag(ask).await,
         delete("/mesh/projects/{project_name}/repositories/{repository_name}/held-tags/{tag_name}", "gate", on_project(Resource::Tag, Delete), "End the wait of a tag without setting it.");
-    "listDenials" => Page::read(&ask.call.query()?)?.of(ask.call.registry().denied_digests(ask.administrator()?)).respond(&ask.call.head.uri),
+    "listDenials" => Page::read(&ask.call.query()?)?.of(ask.call.services().gates.denied_digests(ask.administrator()?)).respond(&ask.call.head.uri),
         get("/mesh/denials", "gate", Administrator, "The digests that no site serves.")
             .pages(of::<DeniedDigest>);
     "denyDigest" => deny(ask).await,
@@ -39,42 +39,44 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .of_all_sites();
 };
 
-async fn admission(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn admission(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let permit = ask.call.permit::<PullRight>(&repository(ask)?)?;
-    Ask::json(&ask.call.registry().admission(&permit, &reference(ask)?).await.map_err(ShelfError::from)?)
+    ApiRequest::json(
+        &ask.call.services().gates.admission(&permit, &reference(ask)?).await.map_err(ArtifactError::from)?,
+    )
 }
 
-async fn dry_run(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn dry_run(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let given = |name| Ok::<_, Error>(query.one(name)?.filter(|text| !text.is_empty()));
     let only_here = flag(ask, "only_here", false)?;
     let query = DryRunQuery { gate: given("gate")?, after: given("after")?, only_here };
-    Ask::json(&ask.call.registry().dry_run(ask.project()?, &ask.sight(), query).await?)
+    ApiRequest::json(&ask.call.services().gates.dry_run(ask.project()?, &ask.sight(), query).await?)
 }
 
-async fn held_tags(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (permit, registry) = (ask.project()?, ask.call.registry());
-    let mut page = Page::read(&ask.call.query()?)?.of(registry.held_tags(permit, &ask.sight()));
+async fn held_tags(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (permit, services) = (ask.project()?, ask.call.services());
+    let mut page = Page::read(&ask.call.query()?)?.of(services.gates.held_tags(permit, &ask.sight()));
     for held in &mut page.items {
-        registry.explain_held(permit, held).await.map_err(ShelfError::from)?;
+        services.gates.explain_held(permit, held).await.map_err(ArtifactError::from)?;
     }
     page.respond(&ask.call.head.uri)
 }
 
-async fn drop_held_tag(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn drop_held_tag(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let tag: Tag = ask.matched.param("tag_name").unwrap_or_default().parse().map_err(|_| error::not_found("tag"))?;
-    ask.call.registry().drop_held_tag(ask.project()?, (&repository(ask)?, &tag), &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().gates.drop_held_tag(ask.project()?, (&repository(ask)?, &tag), &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-async fn deny(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn deny(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let DenialReq { reason } = ask.read().await?;
     set_denial(ask, Some(&reason)).await
 }
 
-async fn set_denial(ask: &Ask<'_>, reason: Option<&str>) -> Result<Response, Error> {
+async fn set_denial(ask: &ApiRequest<'_>, reason: Option<&str>) -> Result<Response, Error> {
     let digest = ask.matched.param("denied_digest").unwrap_or_default().parse::<Digest>();
     let digest = digest.map_err(|why| error::bad_request(format!("digest: {why}")))?;
-    ask.call.registry().deny_digest(ask.administrator()?, &digest, reason, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().gates.deny_digest(ask.administrator()?, &digest, reason, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }

@@ -1,24 +1,25 @@
-//! Browser sessions, as Harbor's portal begins and ends them: `/c/login`, `/c/log_out`. The table is [`crate::auth`]'s;
+//! Browser sessions, as Harbor's portal begins and ends them: `/c/login`, `/c/log_out`. The table is `auth`'s;
 //! nothing is stored here.
 //!
 //! Each log-in gets a new session id and ends the session of any cookie that was sent, which prevents session fixation.
 //!
 //! At a site that forwards changes to an authority, the cookie also carries the password, sealed.
 
+use auth::{AuthError, ClientCredentials, ClientSecret, Principal};
 use axum::Router;
 use axum::routing::{get, post};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, SET_COOKIE};
 use http::{HeaderValue, StatusCode};
+use server::Response;
+use server::body::Body;
+use server::challenge::Challenge;
+use server::context::{DIRECTORY_AWAY, SESSION_COOKIE};
+use server::query::Query;
 
-use super::Response;
-use super::api::dispatch::{CSRF, same_origin};
-use super::body::Body;
-use super::call::{Call, DIRECTORY_AWAY, SESSION_COOKIE};
-use super::challenge::Challenge;
-use super::error::Error;
-use super::query::Query;
-use super::router::CurrentRequest;
-use crate::auth::{AuthError, ClientCredentials, ClientSecret, Principal};
+use crate::context::ApiContext;
+use crate::dispatch::{CSRF, same_origin};
+use crate::error::Error;
+use crate::router::CurrentRequest;
 
 /// Longest form, in bytes.
 const MAX_FORM: usize = 16 * 1024;
@@ -60,18 +61,18 @@ async fn log_in(mut current: CurrentRequest) -> Result<Response, Error> {
 /// Begins the session of a user who has just logged in. `login`: the name and secret with which this site can forward
 /// their changes to an authority.
 pub(super) fn start(
-    call: &Call,
+    call: &ApiContext,
     principal: &Principal,
     login: Option<(&str, &ClientSecret)>,
 ) -> Result<Response, Error> {
     // A robot has no session, and neither has an access key: the session would outlive it.
     let mut session = call.authenticator().begin_session(principal).ok_or_else(refused)?;
-    let site = call.registry().site();
+    let site = call.site();
     if let Some((name, secret)) = login.filter(|_| !site.administers() || site.deletes_only_its_own()) {
         call.authenticator().carry_in_session(&mut session, name, secret);
     }
     end_old(call);
-    call.registry().note_login(&principal.actor(), &call.id);
+    call.services().audit.note_login(&principal.actor(), &call.id);
     let mut response = cookie(call, session.reveal(), None)?;
     if let Ok(token) = HeaderValue::try_from(call.authenticator().second_token(&session)) {
         response.headers_mut().insert(CSRF, token);
@@ -84,14 +85,14 @@ async fn log_out(mut current: CurrentRequest) -> Result<Response, Error> {
 }
 
 /// Ends the session of a request, and identifies its owner.
-pub(super) async fn end(call: &mut Call) -> Result<Response, Error> {
+pub(super) async fn end(call: &mut ApiContext) -> Result<Response, Error> {
     same_origin(call)?;
     if matches!(call.credentials(), Ok(ClientCredentials::Session(_))) {
         call.identify(Challenge::administration).await?;
     }
     end_old(call);
     if !call.principal.is_anonymous() {
-        call.registry().note_logout(&call.principal.actor(), &call.id);
+        call.services().audit.note_logout(&call.principal.actor(), &call.id);
     }
     cookie(call, "", Some(0))
 }
@@ -101,7 +102,7 @@ fn refused() -> Error {
 }
 
 /// Ends the session in the request's cookie.
-fn end_old(call: &Call) {
+fn end_old(call: &ApiContext) {
     if let Ok(ClientCredentials::Session(old)) = call.credentials() {
         call.authenticator().end_session(&old);
     }
@@ -109,13 +110,13 @@ fn end_old(call: &Call) {
 
 /// Returns `Secure` if the client speaks HTTPS, whatever the public URL says. Behind a proxy that does not report the
 /// scheme, that URL decides.
-pub(super) fn secure_flag(call: &Call) -> &'static str {
+pub(super) fn secure_flag(call: &ApiContext) -> &'static str {
     if call.client.secure || call.base().starts_with("https://") { "; Secure" } else { "" }
 }
 
 /// 200 with the cookie, which no script can read and no other site's form sends. It lasts until the browser closes,
 /// unless it is being deleted.
-fn cookie(call: &Call, id: &str, age: Option<u32>) -> Result<Response, Error> {
+fn cookie(call: &ApiContext, id: &str, age: Option<u32>) -> Result<Response, Error> {
     let secure = secure_flag(call);
     let age = age.map_or_else(String::new, |seconds| format!("; Max-Age={seconds}"));
     let text = format!("{SESSION_COOKIE}={id}; Path=/; HttpOnly; SameSite=Lax{secure}{age}");

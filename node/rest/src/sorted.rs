@@ -2,8 +2,8 @@
 
 use std::cmp::Ordering;
 
-use super::paged::Paged;
-use super::q::{Field, ListQuery};
+use crate::paged::Paged;
+use crate::q::{Field, ListQuery};
 
 /// Returns the requested page of the matching `items`, with a stable sort. `field` gives an item's properties by name;
 /// unknown keys are ignored.
@@ -37,8 +37,10 @@ fn compare(a: Option<Field<'_>>, b: Option<Field<'_>>) -> Ordering {
 
 #[cfg(test)]
 mod tests {
+
+    use server::query::Query;
+
     use super::*;
-    use crate::http::query::Query;
 
     #[test]
     fn a_list_is_filtered_and_ordered_by_several_keys() {

@@ -2,21 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use admin::ConfigurationError;
+use api_types::settings::{InternalConfig, Item};
+use api_types::system::{ComponentHealthStatus, GeneralInfo, OverallHealthStatus, Statistic, Storage, SystemInfo};
+use api_types::{number, time};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use serde_json::Value;
+use server::Response;
+use server::challenge::Challenge;
 
-use super::ask::Ask;
-use super::error;
-use super::model::settings::{InternalConfig, Item};
-use super::model::system::{ComponentHealthStatus, GeneralInfo, OverallHealthStatus, Statistic, Storage, SystemInfo};
-use super::model::{number, time};
-use super::openapi;
-use crate::http::Response;
-use crate::http::call::Call;
-use crate::http::challenge::Challenge;
-use crate::http::error::Error;
-use crate::registry::ConfigurationError;
+use crate::context::ApiContext;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::{error, openapi};
 
 /// The version of this program.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -24,16 +23,16 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const FOLLOWS: &str = "v2.15.0-portolan";
 
 pub(super) fn get_ping() -> Result<Response, Error> {
-    Ok(Ask::text("Pong"))
+    Ok(ApiRequest::text("Pong"))
 }
 
-pub(super) fn get_cert(call: &Call) -> Result<Response, Error> {
-    let mut response = Ask::text(own_root(call).ok_or_else(|| error::not_found("CA certificate"))?);
+pub(super) fn get_cert(call: &ApiContext) -> Result<Response, Error> {
+    let mut response = ApiRequest::text(own_root(call).ok_or_else(|| error::not_found("CA certificate"))?);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     Ok(response)
 }
 
-fn own_root(call: &Call) -> Option<String> {
+fn own_root(call: &ApiContext) -> Option<String> {
     call.app.certificate.get()?.own_root()
 }
 
@@ -43,13 +42,13 @@ pub(super) fn get_internalconfig() -> Result<Response, Error> {
 }
 
 pub(super) fn get_openapi() -> Result<Response, Error> {
-    Ask::json(&openapi::document(VERSION))
+    ApiRequest::json(&openapi::document(VERSION))
 }
 
 /// Reports whether each component is healthy, without revealing more to anonymous callers.
-pub(super) fn health(call: &Call) -> Result<Response, Error> {
+pub(super) fn health(call: &ApiContext) -> Result<Response, Error> {
     let parts = &call.app.parts;
-    let (full, audit) = call.registry().condition();
+    let (full, audit) = call.services().admin.condition();
     let component = |name: &str, wrong: Option<&str>| ComponentHealthStatus {
         name: name.into(),
         status: if wrong.is_some() { "unhealthy".into() } else { "healthy".into() },
@@ -62,17 +61,17 @@ pub(super) fn health(call: &Call) -> Result<Response, Error> {
         component("audit", audit.then_some("the audit log can't be written")),
     ];
     let well = components.iter().all(|component| component.error.is_none());
-    Ask::json(&OverallHealthStatus { status: if well { "healthy" } else { "unhealthy" }.into(), components })
+    ApiRequest::json(&OverallHealthStatus { status: if well { "healthy" } else { "unhealthy" }.into(), components })
 }
 
-pub(super) fn info(call: &Call) -> Result<Response, Error> {
-    let text = |name| call.registry().configured(name).and_then(|value| value.as_str().map(ToOwned::to_owned));
-    let flag = |name| call.registry().configured(name).and_then(|value| value.as_bool());
+pub(super) fn info(call: &ApiContext) -> Result<Response, Error> {
+    let text = |name| call.services().admin.configured(name).and_then(|value| value.as_str().map(ToOwned::to_owned));
+    let flag = |name| call.services().admin.configured(name).and_then(|value| value.as_bool());
     let mut info = GeneralInfo {
         auth_mode: text("auth_mode"),
         primary_auth_mode: flag("primary_auth_mode"),
         // An anonymous caller has no password with which another site could forward the request.
-        self_registration: flag("self_registration").map(|is_on| is_on && call.registry().site().administers()),
+        self_registration: flag("self_registration").map(|is_on| is_on && call.services().site.administers()),
         banner_message: text("banner_message"),
         oidc_provider_name: text("oidc_name"),
         ..GeneralInfo::default()
@@ -87,20 +86,20 @@ pub(super) fn info(call: &Call) -> Result<Response, Error> {
         info.has_ca_root = Some(own_root(call).is_some());
         info.harbor_version = Some(format!("{FOLLOWS}-{VERSION}"));
         info.registry_storage_provider_name = Some("filesystem".into());
-        info.read_only = Some(call.registry().is_read_only() || call.app.parts.health.read_only().is_some());
+        info.read_only = Some(call.services().model.is_read_only() || call.app.parts.health.read_only().is_some());
         info.notification_enable = flag("notification_enable");
     }
-    Ask::json(&info)
+    ApiRequest::json(&info)
 }
 
-pub(super) async fn volumes(ask: &Ask<'_>) -> Result<Response, Error> {
-    let disk = ask.call.registry().volumes(ask.system()?).await?;
-    Ask::json(&SystemInfo { storage: vec![Storage { total: disk.total, free: disk.available }] })
+pub(super) async fn volumes(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let disk = ask.call.services().admin.volumes(ask.system()?).await?;
+    ApiRequest::json(&SystemInfo { storage: vec![Storage { total: disk.total, free: disk.available }] })
 }
 
-pub(super) async fn statistics(ask: &Ask<'_>) -> Result<Response, Error> {
-    let found = ask.call.registry().statistics(&ask.sight()).await?;
-    Ask::json(&Statistic {
+pub(super) async fn statistics(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let found = ask.call.services().admin.statistics(&ask.sight()).await?;
+    ApiRequest::json(&Statistic {
         private_project_count: number(found.private_projects),
         private_repo_count: number(found.private_repositories),
         public_project_count: number(found.public_projects),
@@ -112,39 +111,40 @@ pub(super) async fn statistics(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 /// The lifetime of this node's tokens in minutes, rounded up.
-fn token_minutes(call: &Call) -> i64 {
+fn token_minutes(call: &ApiContext) -> i64 {
     i64::try_from(call.authenticator().token_ttl().as_secs().div_ceil(60)).unwrap_or(i64::MAX)
 }
 
-pub(super) fn configurations(ask: &Ask<'_>) -> Result<Response, Error> {
-    let items = ask.call.registry().configuration(ask.system()?, token_minutes(ask.call));
+pub(super) fn configurations(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let items = ask.call.services().admin.configuration(ask.system()?, token_minutes(ask.call));
     let items = items.into_iter().map(|one| (one.name.to_owned(), Item { value: one.value, editable: one.editable }));
-    Ask::json(&items.collect::<InternalConfig>())
+    ApiRequest::json(&items.collect::<InternalConfig>())
 }
 
-pub(super) async fn configure(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn configure(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let wanted: BTreeMap<String, Value> = ask.read().await?;
-    let registry = ask.call.registry();
-    registry.configure(ask.system()?, token_minutes(ask.call), &wanted, &ask.call.id).await.map_err(
-        |error| match error {
+    let services = ask.call.services();
+    services.admin.configure(ask.system()?, token_minutes(ask.call), &wanted, &ask.call.id).await.map_err(|error| {
+        match error {
             ConfigurationError::Unknown(_) | ConfigurationError::Invalid { .. } => {
                 error::bad_request(error.to_string())
             }
             ConfigurationError::Directory(error) => error.into(),
-        },
-    )?;
-    Ok(Ask::done())
+        }
+    })?;
+    Ok(ApiRequest::done())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::model::settings::{Configurations, ConfigurationsResponse};
+
+    use api_types::settings::{Configurations, ConfigurationsResponse};
 
     #[test]
     fn the_document_names_the_items_there_are() {
         let shown = serde_json::to_value(ConfigurationsResponse::default()).unwrap();
         let named: Vec<_> = shown.as_object().unwrap().keys().cloned().collect();
-        assert_eq!(named, crate::registry::configuration_items().collect::<Vec<_>>());
+        assert_eq!(named, admin::configuration_items().collect::<Vec<_>>());
         let schema = schemars::schema_for!(Configurations).to_value();
         let settable = schema["properties"].as_object().unwrap();
         assert!(

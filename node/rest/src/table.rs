@@ -3,46 +3,48 @@
 
 use std::sync::LazyLock;
 
-use serde_json::Value;
-use wire::copies::{LastCopies, LastCopiesReq};
-use wire::deleted::DeletedContent;
-use wire::history::{ChosenManifest, ConflictResolution, HistoryEntry, OpenConflict, VersionReq};
-use wire::images::{ImageHolders, PrefetchReport, PullExplanation};
-use wire::inspect::TagTargetReq;
-use wire::membership::{
+use api_types::content::{Accessory, Artifact, LabelReq, Repository, RepositoryReq, Tag, TagReq};
+use api_types::copies::{LastCopies, LastCopiesReq};
+use api_types::deleted::DeletedContent;
+use api_types::history::{ChosenManifest, ConflictResolution, HistoryEntry, OpenConflict, VersionReq};
+use api_types::images::{ImageHolders, PrefetchReport, PullExplanation};
+use api_types::inspect::TagTargetReq;
+use api_types::membership::{
     ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, LeaveReceipt, LeaveReq,
     PendingJoins, RemovalAnswer, RemoveSiteReq, RootActionReq, RootApplied, RootSignedReq, RootSigningRequest,
 };
-use wire::node::{AuditVerification, GcReport, NodeStatus, ScrubReport, SnapshotReport};
-use wire::sites::{MeshOverview, MigrationStatus, NamedSite, SiteLabels, SitePing, SiteReachability};
-
-use super::audit::purge;
-use super::content::{artifacts, mirrored, repositories, search, tags};
-use super::model::content::{Accessory, Artifact, LabelReq, Repository, RepositoryReq, Tag, TagReq};
-use super::model::mesh::{Grant, GrantReq, GroupMembers, Undeleted, Why};
-use super::model::people::{
+use api_types::mesh::{Grant, GrantReq, GroupMembers, Undeleted, Why};
+use api_types::node::{AuditVerification, GcReport, NodeStatus, ScrubReport, SnapshotReport};
+use api_types::project::{
+    Project, ProjectDeletable, ProjectMember, ProjectMemberEntity, ProjectReq, ProjectSummary, RoleRequest,
+};
+use api_types::registry::{RegistryInfo, RegistryPing, RegistryPingResp, RegistryProviderInfos};
+use api_types::settings::{Configurations, ConfigurationsResponse, InternalConfig};
+use api_types::sites::{MeshOverview, MigrationStatus, NamedSite, SiteLabels, SitePing, SiteReachability};
+use api_types::system::{
+    AuditLog, AuditLogEventType, AuditLogExt, ExecHistory, GeneralInfo, OverallHealthStatus, ScheduleReq, SearchResult,
+    Statistic, SystemInfo,
+};
+use api_types::users::{
     CliSecretReq, OwnedRobot, PasswordReq, PermissionPair, Permissions, Robot, RobotCreate, RobotCreated, RobotReq,
     RobotSec, RobotSecReq, RobotsLeft, UserCreationReq, UserDisabledFlag, UserGroup, UserGroupReq, UserGroupSearchItem,
     UserLoginAt, UserProfile, UserResp, UserSearchRespItem, UserSysAdminFlag,
 };
-use super::model::project::{
-    Project, ProjectDeletable, ProjectMember, ProjectMemberEntity, ProjectReq, ProjectSummary, RoleRequest,
+use auth::policy::Resource as R;
+use auth::policy::Verb::{Create, Delete, List, Pull, Push, Read, Stop, Update};
+use serde_json::Value;
+
+use crate::audit::purge;
+use crate::content::{artifacts, mirrored, repositories, search, tags};
+use crate::projects::{members, metadata, project};
+use crate::robots::why;
+use crate::route::Need::{Administrator, Handler, LoggedIn, Nothing};
+use crate::route::{
+    NO_PROJECT, Names, Param, Route, Words, delete, get, head, of, on_project as project, on_system as system, patch,
+    post, put, routes,
 };
-use super::model::registry::{RegistryInfo, RegistryPing, RegistryPingResp, RegistryProviderInfos};
-use super::model::settings::{Configurations, ConfigurationsResponse, InternalConfig};
-use super::model::system::{
-    AuditLog, AuditLogEventType, AuditLogExt, ExecHistory, GeneralInfo, OverallHealthStatus, ScheduleReq, SearchResult,
-    Statistic, SystemInfo,
-};
-use super::people::groups;
-use super::projects::{members, metadata, project};
-use super::robots::why;
-use super::route::Need::{Administrator, Handler, LoggedIn, Nothing};
-use super::route::{NO_PROJECT, Names, Param, Route, Words, delete, get, head, of, patch, post, put, routes};
-use super::route::{on_project as project, on_system as system};
-use super::{audit, governed, inspect, jobs, live, mesh, node, overview, people, registries, robots, system};
-use crate::policy::Resource as R;
-use crate::policy::Verb::{Create, Delete, List, Pull, Push, Read, Stop, Update};
+use crate::users::groups;
+use crate::{audit, governed, inspect, jobs, live, mesh, node, overview, registries, robots, system, users};
 
 const WITH: [Param; 7] = [
     Param::flag("with_tag"),
@@ -59,29 +61,29 @@ pub(crate) fn all() -> &'static [Route] {
     static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
         [
             LISTED,
-            super::findings::ROUTES,
-            super::replication::ROUTES,
-            super::bundle::ROUTES,
-            super::scanners::ROUTES,
-            super::identity::ROUTES,
-            super::access_keys::ROUTES,
-            super::oidc::ROUTES,
+            crate::findings::ROUTES,
+            crate::replication::ROUTES,
+            crate::bundle::ROUTES,
+            crate::scanners::ROUTES,
+            crate::identity::ROUTES,
+            crate::access_keys::ROUTES,
+            crate::oidc::ROUTES,
             jobs::ROUTES,
-            super::gc::ROUTES,
-            super::job_service::ROUTES,
-            super::preheat::ROUTES,
-            super::icons::ROUTES,
-            super::searches::ROUTES,
-            super::scanning::ROUTES,
+            crate::gc::ROUTES,
+            crate::job_service::ROUTES,
+            crate::preheat::ROUTES,
+            crate::icons::ROUTES,
+            crate::searches::ROUTES,
+            crate::scanning::ROUTES,
             live::ROUTES,
-            super::event_log::ROUTES,
-            super::webhooks::ROUTES,
+            crate::event_log::ROUTES,
+            crate::webhooks::ROUTES,
             overview::ROUTES,
-            super::replication_status::ROUTES,
+            crate::replication_status::ROUTES,
             inspect::ROUTES,
-            super::security::ROUTES,
-            super::placement::ROUTES,
-            super::retention::ROUTES,
+            crate::security::ROUTES,
+            crate::placement::ROUTES,
+            crate::retention::ROUTES,
             &governed::routes(),
         ]
         .concat()
@@ -215,36 +217,36 @@ const LISTED: &[Route] = routes! { |ask|
             .takes(of::<LabelReq>, NO_PROJECT);
     "removeLabel" => artifacts::remove_label(ask).await,
         delete("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/labels/{label_id}", "artifact", project(R::ArtifactLabel, Delete), "Takes a label off an artifact.");
-    "listUsers" => people::list(ask),
+    "listUsers" => users::list(ask),
         get("/users", "user", system(R::User, List), "Accounts.")
             .lists(of::<UserResp>).with(&[Param::text("username", Names::Nothing), Param::text("email", Names::Nothing)]);
-    "createUser" => people::create(ask).await,
+    "createUser" => users::create(ask).await,
         post("/users", "user", Handler, "Creates an account. Needs an administrator unless self-registration is on.")
             .takes(of::<UserCreationReq>, NO_PROJECT).creates().of_all_sites();
-    "getCurrentUserInfo" => people::current(ask),
+    "getCurrentUserInfo" => users::current(ask),
         get("/users/current", "user", LoggedIn, "The caller's account.")
             .gives(of::<UserResp>);
-    "searchUsers" => people::search(ask),
+    "searchUsers" => users::search(ask),
         get("/users/search", "user", LoggedIn, "Finds accounts by part of their name.")
             .pages(of::<UserSearchRespItem>).with(&[Param::needed("username", Names::Nothing)]);
-    "getCurrentUserPermissions" => people::permissions(ask),
+    "getCurrentUserPermissions" => users::permissions(ask),
         get("/users/current/permissions", "user", LoggedIn, "The caller's permissions.")
             .with(&[Param::text("scope", Names::Nothing), Param::flag("relative")]).gives(of::<Vec<PermissionPair>>);
-    "getUser" => people::get_user(ask),
+    "getUser" => users::get_user(ask),
         get("/users/{user_id}", "user", Handler, "An account: the caller's own, or any for an administrator.")
             .gives(of::<UserResp>);
-    "updateUserProfile" => people::describe(ask).await,
+    "updateUserProfile" => users::describe(ask).await,
         put("/users/{user_id}", "user", Handler, "Changes the name, email address and comment of an account.")
             .takes(of::<UserProfile>, NO_PROJECT).of_all_sites();
-    "deleteUser" => people::delete_user(ask).await,
+    "deleteUser" => users::delete_user(ask).await,
         delete("/users/{user_id}", "user", Handler, "Deletes an account.").gives(of::<RobotsLeft>).of_all_sites();
-    "setUserSysAdmin" => people::promote(ask).await,
+    "setUserSysAdmin" => users::promote(ask).await,
         put("/users/{user_id}/sysadmin", "user", Administrator, "Gives or removes administrator rights.")
             .takes(of::<UserSysAdminFlag>, NO_PROJECT).of_all_sites();
-    "updateUserPassword" => people::password(ask).await,
+    "updateUserPassword" => users::password(ask).await,
         put("/users/{user_id}/password", "user", Handler, "Changes a password.")
             .takes(of::<PasswordReq>, NO_PROJECT).of_all_sites();
-    "setCliSecret" => Box::pin(super::access_keys::set_cli_secret(ask)).await,
+    "setCliSecret" => Box::pin(crate::access_keys::set_cli_secret(ask)).await,
         put("/users/{user_id}/cli_secret", "user", Handler, "Changes the secret for clients that cannot open a browser.")
             .takes(of::<CliSecretReq>, NO_PROJECT).of_all_sites();
     "listUserGroups" => groups::list(ask),
@@ -462,10 +464,10 @@ const LISTED: &[Route] = routes! { |ask|
     "setGroupMembers" => groups::set_group_members(ask).await,
         put("/mesh/usergroups/{group_id}/members", "mesh", system(R::UserGroup, Update), "Sets the local accounts in a group.")
             .takes(of::<GroupMembers>, NO_PROJECT).of_all_sites();
-    "setUserDisabled" => people::disable(ask).await,
+    "setUserDisabled" => users::disable(ask).await,
         put("/mesh/users/{user_id}/disabled", "mesh", Handler, "Disables or enables an account.")
             .takes(of::<UserDisabledFlag>, NO_PROJECT).of_all_sites();
-    "setUserLoginAt" => people::place(ask).await,
+    "setUserLoginAt" => users::place(ask).await,
         put("/mesh/users/{user_id}/login_at", "mesh", Administrator, "Sets the sites where a person can log in, besides the authorities. Empty: the sites of the person's projects.")
             .takes(of::<UserLoginAt>, NO_PROJECT).of_all_sites();
     "why" => why::answer(ask).await,

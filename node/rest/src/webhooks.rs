@@ -3,24 +3,23 @@
 
 use std::fmt::Write as _;
 
-use protocol::record::governed::Webhook;
-use wire::webhooks::{
+use api_types::webhooks::{
     RegistryEventType, SupportedWebhookEventTypes, WebhookAttributes, WebhookExecution, WebhookJob, WebhookLastTrigger,
     WebhookMetrics, WebhookPayloadFormats, WebhookTask, WebhookTestResult,
 };
-use wire::{Time, number, time};
+use api_types::{Time, number, time};
+use auth::policy::Resource::NotificationPolicy;
+use auth::policy::Verb::{List, Read, Update};
+use protocol::record::governed::Webhook;
+use server::Response;
+use webhooks::{WebhookDelivery, WebhookKind, WebhookTestError};
 
-use super::ask::Ask;
-use super::paged::Paged;
-use super::q::Field;
-use super::route::{Names, Param, Route, get, of, on_project, post, routes};
-use super::{error, sorted};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::policy::Resource::NotificationPolicy;
-use crate::policy::Verb::{List, Read, Update};
-use crate::registry::events::{WebhookDelivery, WebhookTestError};
-use crate::registry::governed::WebhookKind;
+use crate::error::Error;
+use crate::paged::Paged;
+use crate::q::Field;
+use crate::request::ApiRequest;
+use crate::route::{Names, Param, Route, get, of, on_project, post, routes};
+use crate::{error, sorted};
 
 pub(super) const ROUTES: &[Route] = routes! { |ask|
     "ListExecutionsOfWebhookPolicy" => Box::pin(executions(ask)).await,
@@ -53,21 +52,21 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .gives(of::<SupportedWebhookEventTypes>);
 };
 
-fn webhook(ask: &Ask<'_>, id: i64) -> Result<Webhook, Error> {
-    ask.call.registry().webhooks(ask.project()?, Some(id))?.pop().ok_or_else(|| error::not_found("webhook"))
+fn webhook(ask: &ApiRequest<'_>, id: i64) -> Result<Webhook, Error> {
+    ask.call.services().webhooks.webhooks(ask.project()?, Some(id))?.pop().ok_or_else(|| error::not_found("webhook"))
 }
 
-fn webhook_in_path(ask: &Ask<'_>) -> Result<Webhook, Error> {
+fn webhook_in_path(ask: &ApiRequest<'_>) -> Result<Webhook, Error> {
     webhook(ask, ask.matched.id("webhook_policy_id")?)
 }
 
-async fn delivery_in_path(ask: &Ask<'_>) -> Result<WebhookDelivery, Error> {
+async fn delivery_in_path(ask: &ApiRequest<'_>) -> Result<WebhookDelivery, Error> {
     let (hook, number) = (webhook_in_path(ask)?, u64::try_from(ask.matched.id("execution_id")?).unwrap_or_default());
-    let mut found = ask.call.registry().webhook_deliveries(ask.project()?, &hook, Some(number)).await?;
+    let mut found = ask.call.services().webhooks.webhook_deliveries(ask.project()?, &hook, Some(number)).await?;
     found.pop().ok_or_else(|| error::not_found("execution"))
 }
 
-fn page(ask: &Ask<'_>, deliveries: Vec<WebhookDelivery>) -> Result<Paged<WebhookDelivery>, Error> {
+fn page(ask: &ApiRequest<'_>, deliveries: Vec<WebhookDelivery>) -> Result<Paged<WebhookDelivery>, Error> {
     Ok(sorted::page(&ask.list()?, deliveries.into_iter(), |delivery, key| match key {
         "id" => Some(Field::Number(number(delivery.number))),
         "status" => Some(Field::Text(delivery.status)),
@@ -81,9 +80,9 @@ fn updated(delivery: &WebhookDelivery) -> Time {
     time(delivery.log.last().map_or(delivery.queued, |(at, _)| *at))
 }
 
-async fn executions(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (hook, registry, permit) = (webhook_in_path(ask)?, ask.call.registry(), ask.project()?);
-    let Paged { items, total, page } = page(ask, registry.webhook_deliveries(permit, &hook, None).await?)?;
+async fn executions(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (hook, services, permit) = (webhook_in_path(ask)?, ask.call.services(), ask.project()?);
+    let Paged { items, total, page } = page(ask, services.webhooks.webhook_deliveries(permit, &hook, None).await?)?;
     let mut shown = Vec::new();
     for delivery in items {
         let count = |status| i64::from(delivery.status == status);
@@ -106,7 +105,7 @@ async fn executions(ask: &Ask<'_>) -> Result<Response, Error> {
                 event_id: delivery.event.id.clone(),
                 resource: delivery.event.resource(),
                 attempts: delivery.attempts.into(),
-                payload: registry.webhook_payload(permit, &hook, &delivery.event).await,
+                payload: services.webhooks.webhook_payload(permit, &hook, &delivery.event).await,
             },
             start_time: time(delivery.queued),
             end_time: delivery.ended.map_or(Time::NEVER, time),
@@ -115,7 +114,7 @@ async fn executions(ask: &Ask<'_>) -> Result<Response, Error> {
     Paged { items: shown, total, page }.respond(&ask.call.head.uri)
 }
 
-async fn tasks(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn tasks(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let task = |delivery: WebhookDelivery| WebhookTask {
         id: number(delivery.number),
         execution_id: number(delivery.number),
@@ -130,7 +129,7 @@ async fn tasks(ask: &Ask<'_>) -> Result<Response, Error> {
     page(ask, vec![delivery_in_path(ask).await?])?.map(task).respond(&ask.call.head.uri)
 }
 
-async fn log(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn log(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let delivery = delivery_in_path(ask).await?;
     if ask.matched.id("task_id")? != number(delivery.number) {
         return Err(error::not_found("task"));
@@ -141,21 +140,21 @@ async fn log(ask: &Ask<'_>) -> Result<Response, Error> {
         let _ = writeln!(text, "{} attempt {attempt}: {message}", time(*at));
     }
     text.extend(delivery.next_attempt.map(|at| format!("the next attempt is at {}\n", time(at))));
-    Ok(Ask::text(text))
+    Ok(ApiRequest::text(text))
 }
 
-async fn test(ask: &Ask<'_>) -> Result<Response, Error> {
-    let outcome = ask.call.registry().test_webhook(ask.project()?, &webhook_in_path(ask)?).await;
-    Ask::json(&outcome.map_err(|why| match why {
+async fn test(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let outcome = ask.call.services().webhooks.test_webhook(ask.project()?, &webhook_in_path(ask)?).await;
+    ApiRequest::json(&outcome.map_err(|why| match why {
         WebhookTestError::Disabled | WebhookTestError::Elsewhere(_) => error::precondition(why.to_string()),
         WebhookTestError::Busy => Error::too_many(5, why.to_string()),
     })?)
 }
 
-async fn last_triggers(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (registry, permit, mut all) = (ask.call.registry(), ask.project()?, Vec::new());
-    for hook in registry.webhooks(permit, None)? {
-        let deliveries = registry.webhook_deliveries(permit, &hook, None).await?;
+async fn last_triggers(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (services, permit, mut all) = (ask.call.services(), ask.project()?, Vec::new());
+    for hook in services.webhooks.webhooks(permit, None)? {
+        let deliveries = services.webhooks.webhook_deliveries(permit, &hook, None).await?;
         all.extend(hook.event_types.iter().map(|name| {
             let last = deliveries.iter().find(|delivery| delivery.event.kind.name() == name);
             WebhookLastTrigger {
@@ -167,15 +166,15 @@ async fn last_triggers(ask: &Ask<'_>) -> Result<Response, Error> {
             }
         }));
     }
-    Ask::json(&all)
+    ApiRequest::json(&all)
 }
 
-async fn jobs(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (query, registry, permit) = (ask.call.query()?, ask.call.registry(), ask.project()?);
+async fn jobs(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (query, services, permit) = (ask.call.query()?, ask.call.services(), ask.project()?);
     let id = query.one("policy_id")?.and_then(|id| id.parse().ok());
     let hook = webhook(ask, id.ok_or_else(|| error::unprocessable("policy_id in query is required, as a number"))?)?;
     let statuses: Vec<_> = query.all("status").flat_map(|text| text.split(',')).filter(|it| !it.is_empty()).collect();
-    let mut deliveries = registry.webhook_deliveries(permit, &hook, None).await?;
+    let mut deliveries = services.webhooks.webhook_deliveries(permit, &hook, None).await?;
     deliveries.retain(|it| statuses.is_empty() || statuses.iter().any(|status| status.eq_ignore_ascii_case(it.status)));
     let (Paged { items, total, page }, mut shown) = (page(ask, deliveries)?, Vec::new());
     for delivery in items {
@@ -185,7 +184,7 @@ async fn jobs(ask: &Ask<'_>) -> Result<Response, Error> {
             event_type: delivery.event.kind.name().into(),
             notify_type: WebhookKind::harbor_words(hook.format).0.into(),
             status: delivery.status.into(),
-            job_detail: registry.webhook_payload(permit, &hook, &delivery.event).await,
+            job_detail: services.webhooks.webhook_payload(permit, &hook, &delivery.event).await,
             creation_time: time(delivery.queued),
             update_time: updated(&delivery),
         });
@@ -193,13 +192,13 @@ async fn jobs(ask: &Ask<'_>) -> Result<Response, Error> {
     Paged { items: shown, total, page }.respond(&ask.call.head.uri)
 }
 
-fn supported(ask: &Ask<'_>) -> Result<Response, Error> {
+fn supported(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     ask.project()?;
     let formats = |kind: &str, formats: &[&str]| WebhookPayloadFormats {
         notify_type: kind.into(),
         formats: formats.iter().map(|&format| format.into()).collect(),
     };
-    Ask::json(&SupportedWebhookEventTypes {
+    ApiRequest::json(&SupportedWebhookEventTypes {
         event_type: RegistryEventType::ALL.map(|one| one.name().to_owned()).into(),
         notify_type: vec!["http".into(), "slack".into()],
         payload_formats: vec![formats("http", &["Default", "CloudEvents"]), formats("slack", &["Default"])],

@@ -3,12 +3,12 @@
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method};
 
-use super::Response;
-use super::body::Body;
-use super::call::Call;
-use super::error::Error;
+use crate::Response;
+use crate::body::Body;
+use crate::context::RequestContext;
+use crate::error::Error;
 
-pub(super) fn answer(call: &Call) -> Result<Response, Error> {
+pub(super) fn answer(call: &RequestContext) -> Result<Response, Error> {
     let text = call.app.challenges().and_then(|open| open.http(call.path())).ok_or_else(Error::no_route)?;
     if !matches!(*call.method(), Method::GET | Method::HEAD) {
         return Err(Error::method("GET, HEAD"));

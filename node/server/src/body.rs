@@ -15,22 +15,23 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use base::workers::slots::Tenant;
+use base::workers::{LostTask, TaskScope};
 use bytes::{Bytes, BytesMut};
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use protocol::ByteRange;
-use protocol::seam::File;
+use protocol::io::File;
+use transfer::{DownloadReader, FetchError};
 
-use super::blocks::{Block, Blocks};
-use super::budget::{self, MemoryBudget, MemoryShare};
-use super::error::Error;
-use super::following::Following;
-use super::sendfile::{CachedPart, PartQueue};
-use super::traffic::Exchange;
-use crate::fetch::{DownloadReader, FetchError};
-use crate::workers::places::Party;
-use crate::workers::{LostTask, TaskScope};
+use crate::budget;
+use crate::budget::{MemoryBudget, MemoryShare};
+use crate::buffer_pool::{Block, Blocks};
+use crate::error::Error;
+use crate::following::Following;
+use crate::sendfile::{CachedPart, PartQueue};
+use crate::traffic::Exchange;
 
 /// Largest block read from a file at once.
 pub const BLOCK: usize = 512 * 1024;
@@ -155,12 +156,7 @@ impl Receiving {
     /// # Errors
     /// 413 when it has more, 429 when it is large and the party has used up its budget, and those of
     /// [`Receiving::next`].
-    pub(super) async fn collect(
-        &mut self,
-        limit: usize,
-        what: &str,
-        budget: (&MemoryBudget, Party),
-    ) -> Result<Bytes, Error> {
+    pub async fn collect(&mut self, limit: usize, what: &str, budget: (&MemoryBudget, Tenant)) -> Result<Bytes, Error> {
         let within = self.idle;
         tokio::time::timeout(within, self.gather(limit, what, Some(budget))).await.unwrap_or_else(|_| Err(stalled()))
     }
@@ -184,7 +180,7 @@ impl Receiving {
         &mut self,
         limit: usize,
         what: &str,
-        mut budget: Option<(&MemoryBudget, Party)>,
+        mut budget: Option<(&MemoryBudget, Tenant)>,
     ) -> Result<Bytes, Error> {
         let (mut whole, mut share) = (BytesMut::new(), None);
         while let Some(bytes) = self.next().await? {
@@ -213,7 +209,7 @@ fn broken(error: &hyper::Error) -> Error {
 
 /// One chunk of a response.
 #[derive(Clone, Debug)]
-pub enum Piece {
+pub enum Chunk {
     /// These bytes.
     Text(Bytes),
     /// This part of the file.
@@ -253,8 +249,8 @@ impl Body {
 
     /// Pieces of a file, and text between them.
     #[must_use]
-    pub fn file(file: Arc<dyn File>, pieces: Vec<Piece>, blocks: &Blocks, scope: &TaskScope) -> Self {
-        let left = pieces.iter().map(Piece::len).sum();
+    pub fn file(file: Arc<dyn File>, pieces: Vec<Chunk>, blocks: &Blocks, scope: &TaskScope) -> Self {
+        let left = pieces.iter().map(Chunk::len).sum();
         let body = FileBody {
             file,
             left,
@@ -268,7 +264,7 @@ impl Body {
     }
 
     /// Sends the cached parts of a file by `sendfile`, if the connection has a queue for that.
-    pub(super) fn through(mut self, queue: Option<&PartQueue>) -> Self {
+    pub fn through(mut self, queue: Option<&PartQueue>) -> Self {
         if let Kind::File(body) = &mut self.kind {
             body.queue = queue.cloned();
         }
@@ -282,7 +278,7 @@ impl Body {
 
     /// Parts of a blob that is still being fetched, and text between them.
     #[must_use]
-    pub fn following(follower: DownloadReader, pieces: Vec<Piece>, blocks: &Blocks, scope: &TaskScope) -> Self {
+    pub fn following(follower: DownloadReader, pieces: Vec<Chunk>, blocks: &Blocks, scope: &TaskScope) -> Self {
         Self {
             kind: Kind::Following(Box::new(Following::new(follower, pieces, blocks, scope))),
             exchange: None,
@@ -291,7 +287,7 @@ impl Body {
     }
 
     /// The body of an answer from the router.
-    pub(super) const fn routed(body: axum::body::Body) -> Self {
+    pub const fn routed(body: axum::body::Body) -> Self {
         Self { kind: Kind::Routed(body), exchange: None, share: None }
     }
 
@@ -332,7 +328,7 @@ impl Body {
     }
 }
 
-impl Piece {
+impl Chunk {
     /// Number of bytes.
     #[must_use]
     pub const fn len(&self) -> u64 {
@@ -398,7 +394,7 @@ type Reading = Pin<Box<dyn Future<Output = Result<io::Result<Block>, LostTask>> 
 
 struct FileBody {
     file: Arc<dyn File>,
-    pieces: VecDeque<Piece>,
+    pieces: VecDeque<Chunk>,
     left: u64,
     blocks: Blocks,
     scope: TaskScope,
@@ -446,14 +442,14 @@ impl FileBody {
     fn next_inline(&mut self) -> io::Result<Option<Bytes>> {
         let part = match self.pieces.front() {
             None => return Ok(None),
-            Some(Piece::Text(_)) => {
+            Some(Chunk::Text(_)) => {
                 let text = self.pieces.pop_front();
                 return Ok(text.and_then(|piece| match piece {
-                    Piece::Text(text) => Some(text),
-                    Piece::Part(_) => None,
+                    Chunk::Text(text) => Some(text),
+                    Chunk::Part(_) => None,
                 }));
             }
-            Some(Piece::Part(part)) => *part,
+            Some(Chunk::Part(part)) => *part,
         };
         let want = usize::try_from(part.len()).unwrap_or(usize::MAX).min(BLOCK);
         if let Some(queue) = &self.queue
@@ -481,7 +477,7 @@ impl FileBody {
 
     /// Steps over bytes that were read, or are about to be.
     fn advance(&mut self, by: usize) {
-        if let Some(Piece::Part(part)) = self.pieces.front_mut() {
+        if let Some(Chunk::Part(part)) = self.pieces.front_mut() {
             if part.len() <= by as u64 {
                 self.pieces.pop_front();
             } else {
@@ -506,7 +502,7 @@ impl FileBody {
 
     /// Starts reading the next block while this one is sent, since a read that blocked will likely block again.
     fn read_ahead(&mut self, cx: &mut Context<'_>) {
-        let Some(Piece::Part(part)) = self.pieces.front().cloned() else { return };
+        let Some(Chunk::Part(part)) = self.pieces.front().cloned() else { return };
         let want = usize::try_from(part.len()).unwrap_or(usize::MAX).min(BLOCK);
         let block = self.blocks.take(want);
         self.begin(block, part.start);

@@ -41,8 +41,8 @@ pub(crate) fn pattern(len: usize) -> Vec<u8> {
     (0..len).map(|n| (n % 251) as u8).collect()
 }
 
-fn whole(bytes: &[u8]) -> Vec<Piece> {
-    vec![Piece::Part(ByteRange { start: 0, end: bytes.len() as u64 - 1 })]
+fn whole(bytes: &[u8]) -> Vec<Chunk> {
+    vec![Chunk::Part(ByteRange { start: 0, end: bytes.len() as u64 - 1 })]
 }
 
 #[test]
@@ -88,11 +88,11 @@ async fn text_and_parts_keep_their_order() {
     let bytes = pattern(1000);
     for cold in [false, true] {
         let pieces = vec![
-            Piece::Text("<".into()),
-            Piece::Part(ByteRange { start: 10, end: 19 }),
-            Piece::Text("|".into()),
-            Piece::Part(ByteRange { start: 500, end: 500 }),
-            Piece::Text(">".into()),
+            Chunk::Text("<".into()),
+            Chunk::Part(ByteRange { start: 10, end: 19 }),
+            Chunk::Text("|".into()),
+            Chunk::Part(ByteRange { start: 500, end: 500 }),
+            Chunk::Text(">".into()),
         ];
         let file = Arc::new(MemoryFile { bytes: bytes.clone(), cold });
         let body = Body::file(file, pieces, &Blocks::default(), &TaskScope::new());
@@ -106,7 +106,7 @@ async fn text_and_parts_keep_their_order() {
 async fn a_file_that_is_too_short_breaks_the_body() {
     for cold in [false, true] {
         let file = Arc::new(MemoryFile { bytes: pattern(100), cold });
-        let pieces = vec![Piece::Part(ByteRange { start: 0, end: 199 })];
+        let pieces = vec![Chunk::Part(ByteRange { start: 0, end: 199 })];
         let body = Body::file(file, pieces, &Blocks::default(), &TaskScope::new());
         assert!(matches!(body.collect().await, Err(BodyError::Read(_))), "cold {cold}");
     }

@@ -1,12 +1,11 @@
 //! A budget for large bodies in memory: unread responses, or collected requests. State: the bytes of each party.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
+use base::cost::Mutex;
+use base::workers::slots::Tenant;
 use bytes::Bytes;
-use ground::cost::Mutex;
-
-use crate::workers::places::Party;
 
 /// Bodies up to this size are not counted.
 pub(super) const SMALL: u64 = 64 << 10;
@@ -17,20 +16,20 @@ const IN_ALL: u64 = 256 << 20;
 
 /// The bytes of each party that has any.
 #[derive(Clone, Debug, Default)]
-pub(super) struct MemoryBudget(Arc<Mutex<HashMap<Party, u64>>>);
+pub struct MemoryBudget(Arc<Mutex<HashMap<Tenant, u64>>>);
 
 /// One body's part of the budget, returned when dropped.
 #[derive(Debug)]
-pub(super) struct MemoryShare {
+pub struct MemoryShare {
     budget: MemoryBudget,
-    party: Party,
+    party: Tenant,
     bytes: u64,
 }
 
 impl MemoryBudget {
     /// Takes a share; `None` when the budget is used up. The same amount again is reserved for parties that hold
     /// nothing.
-    pub(super) fn take(&self, party: Party, bytes: u64) -> Option<MemoryShare> {
+    pub fn take(&self, party: Tenant, bytes: u64) -> Option<MemoryShare> {
         let mut held = self.0.lock();
         let own = held.get(&party).copied().unwrap_or_default();
         if own >= EACH_PARTY || held.values().sum::<u64>() >= if own == 0 { 2 * IN_ALL } else { IN_ALL } {
@@ -68,15 +67,16 @@ impl Drop for MemoryShare {
 
 #[cfg(test)]
 mod tests {
+
     use http_body_util::BodyExt as _;
 
     use super::*;
-    use crate::http::body::Body;
+    use crate::body::Body;
 
     #[tokio::test]
     async fn a_party_that_does_not_read_waits_and_others_do_not() {
         let budget = MemoryBudget::default();
-        let take = |user| budget.take(Party::User(user), EACH_PARTY / 2);
+        let take = |user| budget.take(Tenant::User(user), EACH_PARTY / 2);
         let _first = take(1).unwrap();
         let in_connection = Body::full("answer").counted(take(1).unwrap()).frame().await;
         assert!(take(1).is_none() && take(2).is_some());

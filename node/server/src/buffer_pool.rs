@@ -3,17 +3,17 @@
 //! There are two sizes, because most blobs are small, and a bounded number of each is kept idle. The large ones in use
 //! are bounded too, because HTTP/2 takes a block for each stream before its client wants it.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError};
 
+use base::cost::Mutex;
 use bytes::Bytes;
-use ground::cost::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::body::BLOCK;
+use crate::body::BLOCK;
 
 /// The smaller of the two sizes: blobs of up to this are read in one piece before the head is sent.
-pub const SMALL: usize = 64 * 1024;
+pub(crate) const SMALL: usize = 64 * 1024;
 
 /// Memory kept in blocks of each size while nobody uses them.
 const KEPT: usize = 4 << 20;

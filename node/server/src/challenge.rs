@@ -2,13 +2,12 @@
 //!
 //! The realm is the token service under the name the client used: the configured public URL, else the `Host` it sent,
 //! accepted only when it is a host and a port and nothing else; with the scheme that the client speaks
-//! ([`super::client`]).
+//! ([`crate::client`]).
 
+use auth::RepositoryAction;
+use auth::authenticator::SERVICE;
 use http::HeaderValue;
 use protocol::RepositoryName;
-
-use crate::auth::RepositoryAction;
-use crate::auth::authenticator::SERVICE;
 
 /// The error code for a valid token with too small a scope (RFC 6750).
 const INSUFFICIENT: &str = "insufficient_scope";

@@ -60,11 +60,11 @@ impl Proxies {
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Client {
+pub struct Client {
     /// Its address; `None` for the operator's socket and for forwarded requests.
-    pub(super) address: Option<IpAddr>,
+    pub address: Option<IpAddr>,
     /// Whether it speaks HTTPS, with this node or with a proxy in front of it.
-    pub(super) secure: bool,
+    pub secure: bool,
     /// The proxy that forwarded the request without reporting the scheme.
     pub(super) silent_proxy: Option<IpAddr>,
 }

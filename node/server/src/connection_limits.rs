@@ -4,14 +4,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use base::workers::slots::client_network;
 use tokio::sync::{Notify, oneshot};
 
-use super::traffic::Traffic;
-use crate::workers::places::client_network;
+use crate::traffic::Traffic;
 
 /// Connections that one machine needs. Beyond these, an address can lose busy ones too.
 const USUAL: usize = 32;
@@ -151,8 +151,10 @@ impl Drop for Place {
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::RealClock;
+
     use super::*;
-    use crate::world::RealClock;
 
     /// Client 0 is a trusted proxy.
     fn address(client: u8) -> Address {

@@ -3,22 +3,26 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use audit::AuditTrail;
+use auth::policy::{AccessDenial, Authorizer, CatalogPermit, Permit, PushRight, RepositoryRight};
+use auth::{AuthError, Authenticator, CheckedCaller, ClientCredentials, ClientSecret, Principal};
+use base::workers::slots::client_network;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, COOKIE, HOST, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderName, Method, request};
+use model::Model;
+use projects::Projects;
 use protocol::RepositoryName;
+use registry::Registry;
+use site::Site;
 
-use super::body::Receiving;
-use super::challenge::{self, Challenge};
-use super::client::Client;
-use super::error::Error;
-use super::forwarded::Through;
-use super::query::{Query, QueryError};
-use super::{AppState, Origin, Surface, credentials};
-use crate::auth::{AuthError, Authenticator, CheckedCaller, ClientCredentials, ClientSecret, Principal};
-use crate::policy::{AccessDenial, CatalogPermit, Gate, Permit, PushRight, RepositoryRight};
-use crate::registry::Registry;
-use crate::workers::places::client_network;
+use crate::body::Receiving;
+use crate::challenge::Challenge;
+use crate::client::Client;
+use crate::error::Error;
+use crate::query::{Query, QueryError};
+use crate::through::Through;
+use crate::{AppState, Origin, Surface, challenge, credentials};
 
 /// The message for a wrong password at a site where not every account may log in. It is the same for all names, so it
 /// reveals no accounts.
@@ -26,7 +30,7 @@ const NOT_HERE: &str = "wrong name or password, or this account may not log in a
                         NAME SITE` at an authority";
 
 /// The message for a wrong password while a directory is unreachable.
-pub(super) const DIRECTORY_AWAY: &str = "wrong name or password, or the directory that knows them can't be reached. Until \
+pub const DIRECTORY_AWAY: &str = "wrong name or password, or the directory that knows them can't be reached. Until \
                                          it is back, only passwords that it accepted recently work";
 
 /// The message for any invalid access key.
@@ -38,21 +42,25 @@ const NO_TRUST: &str =
     "no workload trust accepts this token: an administrator sees why with `portolan identity workload test`";
 
 /// The cookie that names a browser's session.
-pub(super) const SESSION_COOKIE: &str = "sid";
+pub const SESSION_COOKIE: &str = "sid";
 
 const X_REQUESTED_WITH: &str = "x-requested-with";
 
 /// One request, without its body.
 #[derive(Clone, Debug)]
-pub(super) struct Call {
-    pub(super) app: Arc<AppState>,
+pub struct RequestContext {
+    /// The server's state.
+    pub app: Arc<AppState>,
     pub(super) origin: Arc<Origin>,
     /// The client, whose address is used for all per-address accounting.
-    pub(super) client: Client,
-    pub(super) head: request::Parts,
-    pub(super) id: Arc<str>,
-    pub(super) principal: Principal,
-    /// Whether credentials were presented at all; [`Call::identify`] found them valid.
+    pub client: Client,
+    /// The request's head.
+    pub head: request::Parts,
+    /// The request id.
+    pub id: Arc<str>,
+    /// The caller; anonymous until it is authenticated.
+    pub principal: Principal,
+    /// Whether credentials were presented at all; [`RequestContext::identify`] found them valid.
     pub(super) shown: bool,
     /// The resource type of its route in the administration API, once that is known.
     pub audit_resource: Option<storage::audit::AuditResource>,
@@ -60,7 +68,7 @@ pub(super) struct Call {
 
 /// A guard that audits a failed log-in if it is dropped with its name set.
 struct FailedLogin<'c> {
-    call: &'c Call,
+    call: &'c RequestContext,
     name: Option<&'c str>,
 }
 
@@ -68,14 +76,14 @@ impl Drop for FailedLogin<'_> {
     fn drop(&mut self) {
         if let Some(name) = self.name {
             let nobody = Principal::anonymous().from(self.call.client.address);
-            self.call.registry().note_failed_login(name, &nobody.actor(), &self.call.id);
+            self.call.audit().note_failed_login(name, &nobody.actor(), &self.call.id);
         }
     }
 }
 
-impl Call {
+impl RequestContext {
     /// Creates the context of a request, which is anonymous until it is authenticated.
-    pub(super) fn new(app: Arc<AppState>, origin: Arc<Origin>, head: request::Parts, id: Arc<str>) -> Self {
+    pub fn new(app: Arc<AppState>, origin: Arc<Origin>, head: request::Parts, id: Arc<str>) -> Self {
         let client = Client::new(origin.peer, origin.tls, &head.headers, &app.parts.settings.proxies);
         if let Some(proxy) = client.silent_proxy {
             app.note_silent_proxy(proxy);
@@ -84,7 +92,7 @@ impl Call {
     }
 
     /// Authenticates the caller. `help` makes the challenge for invalid credentials.
-    pub(super) async fn identify(&mut self, help: impl FnOnce() -> Challenge) -> Result<(), Error> {
+    pub async fn identify(&mut self, help: impl FnOnce() -> Challenge) -> Result<(), Error> {
         let credentials = match self.credentials() {
             Ok(credentials) => credentials,
             Err(malformed) => {
@@ -116,10 +124,10 @@ impl Call {
         Ok(())
     }
 
-    /// Rejects a caller whose password, key or session has ended since [`Call::identify`]. Call it after every wait
+    /// Rejects a caller whose password, key or session has ended since [`RequestContext::identify`]. Call it after every wait
     /// whose length the caller controls; otherwise a thief could keep a request open, and finish it after the password
     /// was changed.
-    pub(super) fn confirm_caller(&self, help: impl FnOnce() -> Challenge) -> Result<(), Error> {
+    pub fn confirm_caller(&self, help: impl FnOnce() -> Challenge) -> Result<(), Error> {
         if self.principal.is_anonymous() {
             return Ok(());
         }
@@ -130,7 +138,7 @@ impl Call {
     }
 
     /// The whole of a short body, if its sender is still logged in when it has arrived.
-    pub(super) async fn short_body(&self, body: &mut Receiving, limit: usize) -> Result<Bytes, Error> {
+    pub async fn short_body(&self, body: &mut Receiving, limit: usize) -> Result<Bytes, Error> {
         let bytes = body.collect_short(limit, "a request").await?;
         self.confirm_caller(Challenge::administration)?;
         Ok(bytes)
@@ -138,7 +146,7 @@ impl Call {
 
     /// Authenticates the name and password of a form. A failure is audited here; the caller audits the outcome of a
     /// success.
-    pub(super) async fn check(&self, name: &str, password: &str) -> Result<Principal, AuthError> {
+    pub async fn check(&self, name: &str, password: &str) -> Result<Principal, AuthError> {
         let credentials = ClientCredentials::Basic { name: name.to_owned(), password: ClientSecret::new(password) };
         let outcome = self.authenticate(&credentials).await;
         self.count(&outcome);
@@ -153,7 +161,7 @@ impl Call {
         if matches!(error, AuthError::Invalid) && self.authenticator().is_directory_away() {
             return Error::unauthorized(help.invalid_token(), DIRECTORY_AWAY);
         }
-        if matches!(error, AuthError::Invalid) && !self.registry().site().takes_all_log_ins() {
+        if matches!(error, AuthError::Invalid) && !self.site().takes_all_log_ins() {
             return Error::unauthorized(help.invalid_token(), NOT_HERE);
         }
         Error::authentication(error, help)
@@ -181,7 +189,7 @@ impl Call {
     }
 
     /// The request's credentials. Two `Authorization` headers are ambiguous, and are rejected as malformed.
-    pub(super) fn credentials(&self) -> Result<ClientCredentials, credentials::Malformed> {
+    pub fn credentials(&self) -> Result<ClientCredentials, credentials::Malformed> {
         // Passwords must not be sent to that listener, so credentials are ignored.
         if let Surface::Mirror(_) = self.origin.surface {
             return Ok(ClientCredentials::None);
@@ -199,7 +207,7 @@ impl Call {
     }
 
     /// The site that forwarded the request.
-    pub(super) fn through(&self) -> Option<&Through> {
+    pub fn through(&self) -> Option<&Through> {
         self.origin.through.as_ref()
     }
 
@@ -243,26 +251,29 @@ impl Call {
         &self.app.parts.model
     }
 
-    pub(super) fn gate(&self) -> &Gate {
+    /// The issuer of permits.
+    pub fn gate(&self) -> &Authorizer {
         &self.app.parts.gate
     }
 
-    pub(super) fn authenticator(&self) -> &Authenticator {
+    /// The checker of credentials.
+    pub fn authenticator(&self) -> &Authenticator {
         &self.app.parts.authenticator
     }
 
     /// The party that the request is accounted to: the client's address, its network, or the forwarding site. The
     /// operator's socket has none.
-    pub(super) fn party(&self) -> Option<IpAddr> {
+    pub fn party(&self) -> Option<IpAddr> {
         self.through().map(Through::party).or_else(|| self.client.address.map(client_network))
     }
 
-    pub(super) fn method(&self) -> &Method {
+    /// The method.
+    pub fn method(&self) -> &Method {
         &self.head.method
     }
 
     /// The queue for file parts to send by `sendfile`. HTTP/2 cuts bodies into frames, so it has to copy.
-    pub(super) fn part_queue(&self) -> Option<&super::sendfile::PartQueue> {
+    pub(super) fn part_queue(&self) -> Option<&crate::sendfile::PartQueue> {
         self.origin.traffic.parts.get().filter(|_| self.head.version <= http::Version::HTTP_11)
     }
 
@@ -270,12 +281,13 @@ impl Call {
         self.head.method == Method::HEAD
     }
 
-    pub(super) fn headers(&self) -> &HeaderMap {
+    /// The headers.
+    pub fn headers(&self) -> &HeaderMap {
         &self.head.headers
     }
 
     /// The text of a header; `None` when it is absent or not text.
-    pub(super) fn header(&self, name: impl http::header::AsHeaderName) -> Option<&str> {
+    pub fn header(&self, name: impl http::header::AsHeaderName) -> Option<&str> {
         self.head.headers.get(name).and_then(|value| value.to_str().ok())
     }
 
@@ -283,7 +295,7 @@ impl Call {
     ///
     /// # Errors
     /// 400 for a header that is repeated, or is not ASCII.
-    pub(super) fn deciding_header(&self, name: &'static str) -> Result<Option<&str>, Error> {
+    pub fn deciding_header(&self, name: &'static str) -> Result<Option<&str>, Error> {
         let mut values = self.head.headers.get_all(name).iter();
         match (values.next().map(http::HeaderValue::to_str), values.next()) {
             (None, _) => Ok(None),
@@ -293,7 +305,7 @@ impl Call {
     }
 
     /// Whether a header such as `Accept` lists this word, with a weight above zero. A wildcard does not count.
-    pub(super) fn accepts(&self, header: HeaderName, word: &str) -> bool {
+    pub fn accepts(&self, header: HeaderName, word: &str) -> bool {
         let lines = self.head.headers.get_all(header).iter().filter_map(|value| value.to_str().ok());
         lines.flat_map(|line| line.split(',')).any(|item| {
             let mut parts = item.split(';').map(str::trim);
@@ -303,7 +315,7 @@ impl Call {
     }
 
     /// Whether `If-None-Match` says that the client has the content with this `ETag`.
-    pub(super) fn has_cached(&self, etag: &str) -> bool {
+    pub fn has_cached(&self, etag: &str) -> bool {
         let tags = self.header(IF_NONE_MATCH).into_iter().flat_map(|header| header.split(','));
         tags.map(str::trim).any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == etag)
     }
@@ -314,11 +326,13 @@ impl Call {
             || matches!(self.credentials(), Ok(ClientCredentials::Session(_)))
     }
 
-    pub(super) fn path(&self) -> &str {
+    /// The path, without the query.
+    pub fn path(&self) -> &str {
         self.head.uri.path()
     }
 
-    pub(super) fn query(&self) -> Result<Query<'_>, QueryError> {
+    /// Parses the query.
+    pub fn query(&self) -> Result<Query<'_>, QueryError> {
         Query::parse(self.head.uri.query())
     }
 
@@ -328,13 +342,13 @@ impl Call {
     }
 
     /// The host that the client used, if it is valid; HTTP/2 has it in the URL.
-    pub(super) fn host(&self) -> Option<&str> {
+    pub fn host(&self) -> Option<&str> {
         let authority = self.head.uri.authority().map(http::uri::Authority::as_str);
         authority.or_else(|| self.header(HOST)).filter(|host| challenge::is_host(host))
     }
 
     /// `scheme://host` under which the client knows this node.
-    pub(super) fn base(&self) -> String {
+    pub fn base(&self) -> String {
         if let Some(url) = &self.app.parts.settings.public_url {
             return url.clone();
         }
@@ -347,12 +361,12 @@ impl Call {
     }
 
     /// The base URL, if it is known: a forwarded request does not carry it.
-    pub(super) fn known_base(&self) -> Option<String> {
+    pub fn known_base(&self) -> Option<String> {
         (self.through().is_none() || self.app.parts.settings.public_url.is_some()).then(|| self.base())
     }
 
     /// Obtains a permit for `R` in `name`, or fails with a challenge.
-    pub(super) fn permit<R: RepositoryRight>(&self, name: &RepositoryName) -> Result<Permit<R>, Error> {
+    pub fn permit<R: RepositoryRight>(&self, name: &RepositoryName) -> Result<Permit<R>, Error> {
         self.permit_or(name, || Challenge::repository(name, R::ACTION))
     }
 
@@ -363,7 +377,7 @@ impl Call {
         self.permit(name)
     }
 
-    /// As [`Call::permit`], with a challenge of the caller's.
+    /// As [`RequestContext::permit`], with a challenge of the caller's.
     pub(super) fn permit_or<R: RepositoryRight>(
         &self,
         name: &RepositoryName,
@@ -384,8 +398,8 @@ impl Call {
         })
     }
 
-    /// As [`Call::permit`], for one check among several: no error, no challenge.
-    pub(super) fn may<R: RepositoryRight>(&self, name: &RepositoryName) -> Option<Permit<R>> {
+    /// As [`RequestContext::permit`], for one check among several: no error, no challenge.
+    pub fn may<R: RepositoryRight>(&self, name: &RepositoryName) -> Option<Permit<R>> {
         self.gate().permit::<R>(&self.principal, name).ok()
     }
 
@@ -393,7 +407,8 @@ impl Call {
         self.gate().permit_catalog(&self.principal).map_err(|denied| self.denied(denied, Challenge::catalog))
     }
 
-    pub(super) fn denied(&self, denied: AccessDenial, help: impl FnOnce() -> Challenge) -> Error {
+    /// The error for a refused permit. `help` makes the challenge.
+    pub fn denied(&self, denied: AccessDenial, help: impl FnOnce() -> Challenge) -> Error {
         match denied {
             AccessDenial::Challenge => {
                 if self.shown {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::traffic::Traffic;
+use crate::traffic::Traffic;
 
 /// The limits for lingering on a connection with unread input, so that the client can read its response: the longest
 /// pause in the input, the total time, and the bytes.

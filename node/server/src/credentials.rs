@@ -1,9 +1,8 @@
 //! Parsing of the `Authorization` header (RFC 7617, RFC 6750).
 
+use auth::{ClientCredentials, ClientSecret};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
-
-use crate::auth::{ClientCredentials, ClientSecret};
 
 /// Longest accepted header, in bytes.
 pub const MAX: usize = 8 * 1024;

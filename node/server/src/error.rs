@@ -3,7 +3,7 @@
 //!
 //! The client gets a code and advice; the cause goes only to the log, under the request id.
 
-mod rooms;
+mod conversions;
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ use http::header::{ALLOW, CONTENT_RANGE, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
 
-use super::challenge::Challenge;
+use crate::challenge::Challenge;
 
 /// One entry of the body.
 #[derive(Clone, Debug)]
@@ -132,10 +132,18 @@ impl Error {
 
     /// Adds a possible reason to the message of a 404.
     #[must_use]
-    pub fn absent_because(mut self, reason: Option<String>) -> Self {
-        let reason = reason.filter(|_| self.0.status == StatusCode::NOT_FOUND);
-        if let Some((entry, reason)) = self.0.entries.first_mut().zip(reason) {
-            entry.message = format!("{}; {reason}", entry.message).into();
+    pub fn absent_because(self, reason: Option<String>) -> Self {
+        match reason.filter(|_| self.0.status == StatusCode::NOT_FOUND) {
+            Some(reason) => self.remark(reason),
+            None => self,
+        }
+    }
+
+    /// Appends a remark to the message.
+    #[must_use]
+    pub fn remark(mut self, remark: impl std::fmt::Display) -> Self {
+        if let Some(first) = self.0.entries.first_mut() {
+            first.message = format!("{}; {remark}", first.message).into();
         }
         self
     }

@@ -7,12 +7,12 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use base::workers::TaskScope;
 use bytes::Bytes;
+use transfer::DownloadReader;
 
-use super::blocks::Blocks;
-use super::body::{BLOCK, BodyError, Piece, read_whole};
-use crate::fetch::DownloadReader;
-use crate::workers::TaskScope;
+use crate::body::{BLOCK, BodyError, Chunk, read_whole};
+use crate::buffer_pool::Blocks;
 
 type Step = Pin<Box<dyn Future<Output = Result<(DownloadReader, Bytes), BodyError>> + Send>>;
 
@@ -34,7 +34,7 @@ pub(super) struct Following {
     step: Option<Step>,
     part: Part,
     /// The chunks after `part`.
-    pieces: std::vec::IntoIter<Piece>,
+    pieces: std::vec::IntoIter<Chunk>,
     left: u64,
     size: u64,
     blocks: Blocks,
@@ -48,8 +48,8 @@ impl std::fmt::Debug for Following {
 }
 
 impl Following {
-    pub(super) fn new(follower: DownloadReader, pieces: Vec<Piece>, blocks: &Blocks, scope: &TaskScope) -> Self {
-        let (left, size) = (pieces.iter().map(Piece::len).sum(), follower.size());
+    pub(super) fn new(follower: DownloadReader, pieces: Vec<Chunk>, blocks: &Blocks, scope: &TaskScope) -> Self {
+        let (left, size) = (pieces.iter().map(Chunk::len).sum(), follower.size());
         let (part, pieces) = (Part { at: 0, end: 0, is_last: false, is_begun: false }, pieces.into_iter());
         Self {
             follower: Some(follower),
@@ -71,11 +71,11 @@ impl Following {
         if self.part.at >= self.part.end {
             match self.pieces.next() {
                 None => return Poll::Ready(None),
-                Some(Piece::Text(text)) => {
+                Some(Chunk::Text(text)) => {
                     self.left -= text.len() as u64;
                     return Poll::Ready(Some(Ok(text)));
                 }
-                Some(Piece::Part(part)) => {
+                Some(Chunk::Part(part)) => {
                     self.part =
                         Part { at: part.start, end: part.end + 1, is_last: part.end + 1 >= self.size, is_begun: false };
                 }

@@ -6,16 +6,16 @@
 //! `read-only` in the body and in the metrics. It is not ready before it has recovered, before the first reconciliation
 //! after a join, and while it drains.
 
+use auth::ClientCredentials;
+use auth::policy::{Permission, Resource, Verb};
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 
-use super::body::Body;
-use super::call::Call;
-use super::challenge::Challenge;
-use super::error::Error;
-use super::{Response, Surface};
-use crate::auth::ClientCredentials;
-use crate::policy::{Permission, Resource, Verb};
+use crate::body::Body;
+use crate::challenge::Challenge;
+use crate::context::RequestContext;
+use crate::error::Error;
+use crate::{Response, Surface};
 
 /// The label prefix of an upstream's series.
 const OF_UPSTREAM: &str = "{upstream=";
@@ -27,7 +27,7 @@ const OF_SITE: &str = "{site=";
 const OF_PEER: &str = "{peer=";
 
 /// The labels that a caller may not see. A caller with missing or invalid credentials still gets the other metrics.
-async fn hidden_labels(call: &mut Call) -> Vec<&'static str> {
+async fn hidden_labels(call: &mut RequestContext) -> Vec<&'static str> {
     const LIST: Permission = Permission::new(Resource::Registry, Verb::List);
     if call.origin.surface == Surface::Telemetry {
         return Vec::new();
@@ -43,7 +43,7 @@ async fn hidden_labels(call: &mut Call) -> Vec<&'static str> {
     labels.into_iter().filter_map(|(label, may_see)| (!may_see).then_some(label)).collect()
 }
 
-pub(super) async fn answer(call: &mut Call) -> Result<Response, Error> {
+pub(super) async fn answer(call: &mut RequestContext) -> Result<Response, Error> {
     if !matches!(*call.method(), Method::GET | Method::HEAD) {
         return Err(Error::method("GET, HEAD"));
     }
@@ -54,11 +54,11 @@ pub(super) async fn answer(call: &mut Call) -> Result<Response, Error> {
     })
 }
 
-fn ready(call: &Call) -> Response {
+fn ready(call: &RequestContext) -> Response {
     if let Some(why) = call.app.readiness().not_ready() {
         return text(StatusCode::SERVICE_UNAVAILABLE, if why == "draining" { "draining\n" } else { "starting\n" });
     }
-    if call.registry().site().is_catching_up() {
+    if call.site().is_catching_up() {
         return text(StatusCode::SERVICE_UNAVAILABLE, "catching up\n");
     }
     let read_only = call.app.parts.health.read_only().is_some();
@@ -87,7 +87,7 @@ fn in_prometheus_text(numbers: &str) -> String {
     numbers.split_inclusive('\n').map(converted).collect()
 }
 
-async fn metrics(call: &mut Call) -> Response {
+async fn metrics(call: &mut RequestContext) -> Response {
     if let Some(status) = call.app.certificate.get().map(|source| source.status()) {
         let expiry = status.validity.map_or(0, |dates| dates.not_after.as_secs());
         call.app.metrics().certificate(status.source, expiry, status.problem.is_some());

@@ -1,68 +1,58 @@
-//! The HTTP server: turns requests into calls to the modules below, and their results into responses.
+//! The HTTP server: listeners, authentication, `/v2/`, tokens and the probes. All other paths go to an [`Api`].
 //!
 //! [`Server`] owns the listeners and the connections. [`respond()`] takes every request through the same steps: an id,
 //! authentication, routing, the handler, metrics and the log line. A handler reaches the registry only with a permit,
-//! so a route without authorisation does not compile. Access decisions are in [`crate::policy`], and registry logic in
-//! [`crate::registry`].
+//! so a route without authorisation does not compile.
 
-pub mod through;
 mod acme;
-mod api;
-pub mod blocks;
 pub mod body;
-mod budget;
-mod call;
+pub mod budget;
+mod buffer_pool;
 pub mod challenge;
 pub mod client;
-mod console;
+mod connection_limits;
+pub mod context;
 mod counted;
 pub mod credentials;
 pub mod error;
 mod following;
-mod forward_limits;
-pub mod forwarded;
 mod health;
-mod intake;
-mod oidc;
-pub mod operator;
-pub mod page;
+pub mod list_queries;
+mod operator;
+mod page;
 pub mod query;
-mod read_only;
-mod refusals;
+pub mod read_only;
+pub mod refusals;
 mod respond;
-mod router;
-mod seldom;
 mod sendfile;
-pub mod server;
-mod session;
-mod surveys;
+mod server;
+pub mod through;
 mod tls;
 pub mod token;
 pub mod traffic;
 pub mod v2;
-
-#[cfg(test)]
-mod tests;
+mod wake_filter;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use protocol::seam::{Clock, Entropy};
-
-use crate::auth::Authenticator;
-use crate::config::Config;
-use crate::https;
-use crate::policy::Gate;
-use crate::registry::Registry;
-use crate::telemetry::{Metrics, RequestIds};
-use crate::workers::TaskScope;
-use crate::workers::places::{WorkLimits, WorkSlots};
-use storage::Health;
+use audit::AuditTrail;
+use auth::Authenticator;
+use auth::policy::Authorizer;
+use base::config::Config;
+use base::telemetry::{Metrics, RequestIds};
+use base::workers::TaskScope;
+use base::workers::slots::{WorkLimits, WorkSlots};
+use model::Model;
+use projects::Projects;
+use protocol::io::{Clock, Entropy};
 use protocol::{Reference, RepositoryName};
+use registry::Registry;
+use site::Site;
+use storage::Health;
 
-pub use api::{Term, path_of, terms_of};
 pub use respond::respond;
 pub use server::{BindError, BoundAddresses, PeerAcceptor, Server};
 
@@ -137,12 +127,16 @@ pub type ApiFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a
 /// The handler of the paths beside `/v2/` and the probes: the REST API, log-in and the console.
 pub trait Api: std::fmt::Debug + Send + Sync {
     /// Answers a request. Returns its label for the metrics, and the response.
-    fn answer<'a>(self: Arc<Self>, call: &'a mut call::Call, body: &'a mut body::Receiving) -> ApiFuture<'a, (&'static str, Result<Response, error::Error>)>;
+    fn answer<'a>(
+        self: Arc<Self>,
+        call: &'a mut context::RequestContext,
+        body: &'a mut body::Receiving,
+    ) -> ApiFuture<'a, (&'static str, Result<Response, error::Error>)>;
 
     /// Answers a client's delete of a manifest or tag. `here` tries it at this site; an authority may have to make it.
     fn delete<'a>(
         self: Arc<Self>,
-        call: &'a call::Call,
+        call: &'a context::RequestContext,
         image: (&'a RepositoryName, &'a Reference),
         here: ApiFuture<'a, Result<Response, error::Error>>,
     ) -> ApiFuture<'a, Result<Response, error::Error>>;
@@ -164,7 +158,7 @@ pub struct HttpParts {
     /// The handler of all other paths.
     pub api: Arc<dyn Api>,
     /// The authorizer.
-    pub gate: Gate,
+    pub gate: Authorizer,
     /// The authenticator.
     pub authenticator: Arc<Authenticator>,
     /// Whether the store takes writes.
@@ -184,22 +178,25 @@ pub struct HttpParts {
 /// Everything a handler can reach. There is one per node, shared by all connections.
 #[derive(Debug)]
 pub struct AppState {
-    parts: HttpParts,
+    /// The dependencies.
+    pub parts: HttpParts,
     ids: RequestIds,
-    blocks: blocks::Blocks,
+    blocks: buffer_pool::Blocks,
     /// Answers that their clients have not read yet.
-    unread: budget::MemoryBudget,
+    pub unread: budget::MemoryBudget,
     /// Request bodies in memory.
-    collected: budget::MemoryBudget,
-    large_pushes: WorkSlots,
+    pub collected: budget::MemoryBudget,
+    /// The slots for pushes of large manifests.
+    pub large_pushes: WorkSlots,
     readiness: Readiness,
-    surveys: WorkSlots,
+    /// The slots for list queries.
+    pub surveys: WorkSlots,
     /// For those of them that wait for manifests of other sites.
     waiting_surveys: WorkSlots,
     /// The first proxy seen that does not report whether clients use HTTPS.
     silent_proxy: OnceLock<IpAddr>,
     /// The source of the main listener's certificate, once it serves with TLS.
-    certificate: OnceLock<Arc<dyn https::CertificateSource>>,
+    pub certificate: OnceLock<Arc<dyn ::tls::CertificateSource>>,
 }
 
 impl AppState {
@@ -208,7 +205,7 @@ impl AppState {
     pub fn new(parts: HttpParts) -> Arc<Self> {
         let ids = RequestIds::new(&*parts.entropy);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let (blocks, readiness) = (blocks::Blocks::default(), Readiness::default());
+        let (blocks, readiness) = (buffer_pool::Blocks::default(), Readiness::default());
         Arc::new(Self {
             parts,
             ids,
@@ -217,8 +214,8 @@ impl AppState {
             collected: budget::MemoryBudget::default(),
             large_pushes: WorkSlots::new(LARGE_PUSHES),
             readiness,
-            surveys: surveys::places(cores),
-            waiting_surveys: WorkSlots::new(surveys::ASIDE),
+            surveys: list_queries::places(cores),
+            waiting_surveys: WorkSlots::new(list_queries::ASIDE),
             silent_proxy: OnceLock::new(),
             certificate: OnceLock::new(),
         })
@@ -226,7 +223,7 @@ impl AppState {
 
     /// The passes of scanners that it accepts.
     #[must_use]
-    pub fn scanner_passes(&self) -> crate::auth::ScannerPasses {
+    pub fn scanner_passes(&self) -> auth::ScannerPasses {
         self.parts.authenticator.scanner_passes()
     }
 
@@ -247,7 +244,7 @@ impl AppState {
     }
 
     /// The open ACME challenges, on a node that uses ACME.
-    fn challenges(&self) -> Option<&https::acme::Challenges> {
+    fn challenges(&self) -> Option<&::tls::acme::Challenges> {
         self.certificate.get()?.challenges()
     }
 
@@ -307,5 +304,5 @@ pub struct Origin {
     /// The connection.
     pub traffic: Arc<traffic::Traffic>,
     /// The site that forwarded the request, if any.
-    pub through: Option<forwarded::Through>,
+    pub through: Option<through::Through>,
 }

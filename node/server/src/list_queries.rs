@@ -7,11 +7,12 @@
 use std::future::Future;
 use std::time::Duration;
 
-use super::AppState;
-use super::call::Call;
-use super::error::Error;
-use crate::workers::aside::SlotPools;
-use crate::workers::places::{Party, WorkLimits, WorkSlots};
+use base::workers::slot_pools::SlotPools;
+use base::workers::slots::{Tenant, WorkLimits, WorkSlots};
+
+use crate::AppState;
+use crate::context::RequestContext;
+use crate::error::Error;
 
 /// The most waiting queries, in total and per party. Programs request some dozens of lists at once.
 const WAITING: (usize, usize) = (1024, 128);
@@ -28,7 +29,7 @@ const AGAIN: u32 = 2;
 
 /// Creates the slots for a machine with this many cores. With more than two, one core is left for other work; one party
 /// gets at most half of the slots.
-pub(super) fn places(cores: usize) -> WorkSlots {
+pub fn places(cores: usize) -> WorkSlots {
     let places = cores.saturating_sub(1).max(2);
     WorkSlots::new(WorkLimits { places, places_each: places / 2, waiting: WAITING.0, waiting_each: WAITING.1 })
 }
@@ -37,9 +38,9 @@ pub(super) fn places(cores: usize) -> WorkSlots {
 ///
 /// # Errors
 /// 429 when too many wait, or this one waited too long; 503 when the query times out; those of the query.
-pub(super) async fn answer<T: Send + 'static, F: Future<Output = Result<T, Error>>>(
-    call: &Call,
-    answer: impl FnOnce(Call) -> F + Send + 'static,
+pub async fn answer<T: Send + 'static, F: Future<Output = Result<T, Error>>>(
+    call: &RequestContext,
+    answer: impl FnOnce(RequestContext) -> F + Send + 'static,
 ) -> Result<T, Error> {
     let own = call.clone();
     answer_for(&call.app, party(call), move || answer(own)).await
@@ -49,9 +50,9 @@ pub(super) async fn answer<T: Send + 'static, F: Future<Output = Result<T, Error
 ///
 /// # Errors
 /// As [`answer`].
-pub(super) async fn answer_for<T: Send + 'static, F: Future<Output = Result<T, Error>>>(
+pub async fn answer_for<T: Send + 'static, F: Future<Output = Result<T, Error>>>(
     app: &AppState,
-    party: Party,
+    party: Tenant,
     answer: impl FnOnce() -> F + Send + 'static,
 ) -> Result<T, Error> {
     let busy = || Error::too_many(AGAIN, "too many lists and searches are running at once: try again in a moment");
@@ -65,6 +66,6 @@ pub(super) async fn answer_for<T: Send + 'static, F: Future<Output = Result<T, E
 }
 
 /// The party that a request is accounted to.
-pub(super) fn party(call: &Call) -> Party {
-    call.registry().party_of(call.principal.kind(), call.party())
+pub fn party(call: &RequestContext) -> Tenant {
+    call.projects().party_of(call.principal.kind(), call.party())
 }

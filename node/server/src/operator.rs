@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use ground::world::SocketPath;
+use base::os::SocketPath;
 use tokio::net::UnixListener;
 
 /// Mode of a directory only its owner can enter.
@@ -15,7 +15,7 @@ const PRIVATE: u32 = 0o700;
 ///
 /// A socket's mode comes from the umask, which all threads share. So it is created in a private directory, gets its
 /// mode there, and is then moved.
-pub fn bind(path: &Path) -> io::Result<UnixListener> {
+pub(crate) fn bind(path: &Path) -> io::Result<UnixListener> {
     let run = path.parent().map_or_else(|| PathBuf::from("run"), |dir| dir.join("run"));
     match std::fs::DirBuilder::new().mode(PRIVATE).create(&run) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
@@ -35,10 +35,12 @@ pub fn bind(path: &Path) -> io::Result<UnixListener> {
 
 #[cfg(test)]
 mod tests {
+
     use std::os::unix::fs::MetadataExt;
 
+    use base::os::scratch::Scratch;
+
     use super::*;
-    use crate::world::scratch::Scratch;
 
     fn mode(path: &Path) -> u32 {
         std::fs::metadata(path).unwrap().mode() & 0o777

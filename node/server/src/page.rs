@@ -3,15 +3,16 @@
 use http::header::LINK;
 use http::{HeaderMap, HeaderValue};
 
-use super::error::Error;
-use super::query::{self, Query};
+use crate::error::Error;
+use crate::query;
+use crate::query::Query;
 
 /// Longest `last`: a repository name or a digest.
 const MAX_LAST: usize = 512;
 
 /// The paging parameters of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub(crate) struct Asked {
     /// The page size, if given. Zero is a page without items.
     pub n: Option<usize>,
     /// The last item of the page before.
@@ -23,7 +24,7 @@ impl Asked {
     ///
     /// # Errors
     /// 400 for an `n` that is not a number, and for an overlong `last`.
-    pub fn read(query: &Query<'_>, most: usize) -> Result<Self, Error> {
+    pub(crate) fn read(query: &Query<'_>, most: usize) -> Result<Self, Error> {
         let n = match query.one("n")? {
             None => None,
             Some(text) => Some(number(text).ok_or_else(bad_n)?.min(most)),
@@ -37,7 +38,7 @@ impl Asked {
 
     /// Whether the requested page size is zero.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.n == Some(0)
     }
 }
@@ -53,7 +54,7 @@ fn bad_n() -> Error {
 }
 
 /// Adds the `Link` to the page after `last`. The `more` parameters are repeated in it as requested.
-pub fn link(headers: &mut HeaderMap, path: &str, n: Option<usize>, last: &str, more: &[(&str, &str)]) {
+pub(crate) fn link(headers: &mut HeaderMap, path: &str, n: Option<usize>, last: &str, more: &[(&str, &str)]) {
     let mut url = format!("<{path}?");
     if let Some(n) = n {
         url.push_str(&format!("n={n}&"));

@@ -50,7 +50,7 @@ impl<'a> Query<'a> {
     }
 
     /// Every pair, in its order.
-    pub(super) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (&**name, &**value))
     }
 
@@ -64,7 +64,7 @@ impl<'a> Query<'a> {
 ///
 /// # Errors
 /// [`QueryError::Encoding`].
-pub(super) fn decode(text: &str) -> Result<Cow<'_, str>, QueryError> {
+pub fn decode(text: &str) -> Result<Cow<'_, str>, QueryError> {
     if !text.bytes().any(|b| b == b'%' || b == b'+') {
         return Ok(Cow::Borrowed(text));
     }

@@ -5,14 +5,14 @@
 
 use http::{Method, StatusCode};
 
-use super::call::Call;
-use super::error::Error;
+use crate::context::RequestContext;
+use crate::error::Error;
 
 /// The retry delay in seconds at a site that is about to leave.
 const LEAVING: u32 = 10;
 
 /// The operations that work in read-only mode. None of them changes an image, a tag, a project or an account.
-pub(super) const ALLOWED: &[&str] = &[
+pub const ALLOWED: &[&str] = &[
     // The way out of the mode.
     "updateConfigurations",
     // Reads that have a body.
@@ -45,15 +45,15 @@ pub(super) const ALLOWED: &[&str] = &[
 ];
 
 /// Refuses a change while the mesh is read-only or this site is leaving. Requests below `/v2` have no `operation`.
-pub(super) fn refusal(call: &Call, operation: Option<&str>) -> Option<Error> {
+pub fn refusal(call: &RequestContext, operation: Option<&str>) -> Option<Error> {
     if matches!(*call.method(), Method::GET | Method::HEAD | Method::OPTIONS) {
         return None;
     }
-    if call.registry().is_leaving() {
+    if call.site().is_leaving() {
         let message = "this site is about to leave its mesh and accepts no changes: try again in a minute";
         return Some(Error::unavailable(LEAVING, message));
     }
-    if operation.is_some_and(|operation| ALLOWED.contains(&operation)) || !call.registry().is_read_only() {
+    if operation.is_some_and(|operation| ALLOWED.contains(&operation)) || !call.model().is_read_only() {
         return None;
     }
     let message = "the system is set read-only: nothing can be changed until an administrator turns read-only mode off";

@@ -3,19 +3,18 @@
 //! A challenge to a client without credentials is not audited: that is how registry clients begin, and anyone could
 //! fill the log that way. A wrong password is audited as a failed log-in where it is detected.
 
+use audit::RefusedRequest;
 use http::{Method, StatusCode};
 use serde_json::json;
-
-use super::call::Call;
-use super::error::Error;
-use super::v2::route::Route;
-use crate::registry::RefusedRequest;
-use crate::registry::governed::GOVERNED_KINDS;
 use storage::audit::AuditResource;
-use storage::meta::{GovernedKind, Operation};
+use storage::meta::Operation;
+
+use crate::context::RequestContext;
+use crate::error::Error;
+use crate::v2::route::Route;
 
 /// The operation that a request would perform; `None`: it changes nothing.
-fn operation(call: &Call) -> Option<Operation> {
+fn operation(call: &RequestContext) -> Option<Operation> {
     match *call.method() {
         Method::POST => Some(Operation::Create),
         Method::PUT | Method::PATCH => Some(Operation::Update),
@@ -26,10 +25,10 @@ fn operation(call: &Call) -> Option<Operation> {
 
 /// Audits a change that was forwarded to another site, with the response status. The change itself is in that site's
 /// log, under the same request id.
-pub(super) fn note_elsewhere(call: &Call, site: &str, status: u16) {
+pub fn note_elsewhere(call: &RequestContext, site: &str, status: u16) {
     if let Some(operation) = operation(call) {
         let how = json!({ "asked_of": site, "status": status });
-        call.registry().note_travelled(
+        call.audit().note_travelled(
             (operation, kind_of(call)),
             call.path(),
             (how, status),
@@ -40,10 +39,10 @@ pub(super) fn note_elsewhere(call: &Call, site: &str, status: u16) {
 }
 
 /// Audits a change that another site forwarded here.
-pub(super) fn note_over(call: &Call, site: &str, status: u16) {
+pub fn note_over(call: &RequestContext, site: &str, status: u16) {
     if let Some(operation) = operation(call) {
         let how = json!({ "asked_over": site });
-        call.registry().note_travelled(
+        call.audit().note_travelled(
             (operation, kind_of(call)),
             call.path(),
             (how, status),
@@ -54,7 +53,7 @@ pub(super) fn note_over(call: &Call, site: &str, status: u16) {
 }
 
 /// Audits the refusal of a change.
-pub(super) fn note(call: &Call, label: &str, error: &Error) {
+pub(super) fn note(call: &RequestContext, label: &str, error: &Error) {
     let Some(operation) = operation(call) else { return };
     let was_refused = match error.status() {
         StatusCode::FORBIDDEN => true,
@@ -76,13 +75,11 @@ pub(super) fn note(call: &Call, label: &str, error: &Error) {
     };
     let code = error.entries().first().map_or("DENIED", |entry| entry.code);
     let refusal = RefusedRequest { operation, kind, path, repository, route: label, code };
-    call.registry().note_refusal(refusal, &call.principal.actor(), &call.id);
+    call.audit().note_refusal(refusal, &call.principal.actor(), &call.id);
 }
 
-
 /// The resource type of a request, for the audit log.
-fn kind_of(call: &Call) -> AuditResource {
+fn kind_of(call: &RequestContext) -> AuditResource {
     let unrouted = if call.path().starts_with("/v2/") { AuditResource::Artifact } else { AuditResource::Configuration };
     call.audit_resource.unwrap_or(unrouted)
 }
-

@@ -6,10 +6,10 @@ use std::time::Duration;
 use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, Method, Request};
 
-use super::body::{Body, Receiving, Source};
-use super::call::Call;
-use super::error::Error;
-use super::{AppState, Origin, Response, Surface, acme, health, refusals, router, v2};
+use crate::body::{Body, Receiving, Source};
+use crate::context::RequestContext;
+use crate::error::Error;
+use crate::{AppState, Origin, Response, Surface, acme, health, refusals, v2};
 
 const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Bytes of a path in a log line. The longest repository name with a digest fits.
@@ -26,7 +26,7 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
     exchange.is_content = head.uri.path().starts_with("/v2/");
     let mut body = Receiving::new(source, app.parts.settings.idle);
     let many_streams = head.version == http::Version::HTTP_2;
-    let mut call = Call::new(Arc::clone(&app), origin, head, id);
+    let mut call = RequestContext::new(Arc::clone(&app), origin, head, id);
 
     let (label, outcome) = route(&mut call, &mut body).await;
     if body.taken() > 0 {
@@ -69,12 +69,12 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
 }
 
 /// Refuses a large answer from memory to a caller who has not read its earlier ones.
-fn within_budget(call: &Call, response: Response) -> Result<Response, Error> {
+fn within_budget(call: &RequestContext, response: Response) -> Result<Response, Error> {
     let bytes = response.body().len();
-    if bytes <= super::budget::SMALL || response.body().is_file() || call.method() != Method::GET {
+    if bytes <= crate::budget::SMALL || response.body().is_file() || call.method() != Method::GET {
         return Ok(response);
     }
-    let share = call.app.unread.take(super::surveys::party(call), bytes);
+    let share = call.app.unread.take(crate::list_queries::party(call), bytes);
     let share =
         share.ok_or_else(|| Error::too_many(1, "too many large answers are unread: read them, then ask again"))?;
     Ok(response.map(|body| body.counted(share)))
@@ -90,7 +90,7 @@ fn without_body(mut response: Response) -> Response {
 }
 
 /// The route's label for the metrics, and the answer.
-async fn route(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
+async fn route(call: &mut RequestContext, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
     let path = call.path();
     if matches!(path, "/livez" | "/readyz" | "/metrics") && call.origin.surface != Surface::Acme {
         // Probes are answered everywhere; metrics only where the operator wants them.
@@ -104,9 +104,9 @@ async fn route(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<R
         Surface::Mirror(_) if !path.starts_with("/v2/") => return ("unknown", Err(Error::no_route())),
         Surface::Main | Surface::Socket | Surface::Mirror(_) => {}
     }
-    if call.registry().site().is_catching_up()
+    if call.site().is_catching_up()
         && (path.starts_with("/v2/") || path == "/service/token")
-        && !Box::pin(call.registry().site().await_catch_up()).await
+        && !Box::pin(call.site().await_catch_up()).await
     {
         let message = "this site has joined a mesh and has not received its records yet: try again";
         return ("catching-up", Err(Error::unavailable(5, message)));
@@ -114,13 +114,13 @@ async fn route(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<R
     if !path.starts_with("/v2/") {
         return Arc::clone(&call.app.parts.api).answer(call, body).await;
     }
-    match super::read_only::refusal(call, None) {
+    match crate::read_only::refusal(call, None) {
         Some(error) => ("read-only", Err(error)),
         None => v2::answer(call, body).await,
     }
 }
 
-fn render(call: &Call, error: &Error) -> Response {
+fn render(call: &RequestContext, error: &Error) -> Response {
     if let Some(cause) = error.logged_cause() {
         if error.status().is_server_error() {
             tracing::error!(request = &*call.id, cause, "a request failed");
@@ -145,7 +145,7 @@ fn render(call: &Call, error: &Error) -> Response {
 }
 
 /// Logs one line per request: changes and failures at `info`, the many reads at `debug`.
-fn log(call: &Call, response: &Response, took: Duration) {
+fn log(call: &RequestContext, response: &Response, took: Duration) {
     let (method, path, status) = (call.method().as_str(), call.path(), response.status().as_u16());
     let (request, who, ms) = (&*call.id, &**call.principal.name(), took.as_secs_f64() * 1000.0);
     let client = call.client.address.map(tracing::field::display);

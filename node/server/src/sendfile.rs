@@ -7,17 +7,17 @@
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, MutexGuard};
 use std::task::{Context, Poll, ready};
 
+use base::cost::Mutex;
 use bytes::Bytes;
-use ground::cost::Mutex;
-use protocol::seam::File;
+use protocol::io::File;
 use rustix::net::{SendAncillaryBuffer, SendFlags};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
-use super::body::BLOCK;
+use crate::body::BLOCK;
 
 /// A shorter part is cheaper to copy: that takes two system calls, and this way three.
 const SHORTEST: usize = 16 * 1024;
@@ -43,7 +43,7 @@ impl CachedPart {
     pub(super) fn probe(file: &Arc<dyn File>, offset: u64, len: usize) -> Option<Self> {
         let is_cached = |at| matches!(file.read_cached_at(&mut [0], at), Ok(1));
         let is_possible = (SHORTEST..=BLOCK).contains(&len) && file.descriptor().is_some();
-        (is_possible && (len <= super::blocks::SMALL || is_cached(offset)) && is_cached(offset + len as u64 - 1))
+        (is_possible && (len <= crate::buffer_pool::SMALL || is_cached(offset)) && is_cached(offset + len as u64 - 1))
             .then(|| Self { file: Arc::clone(file), offset, len })
     }
 
@@ -54,7 +54,7 @@ impl CachedPart {
 
 /// The parts that one connection has yet to send. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct PartQueue(Arc<Mutex<VecDeque<CachedPart>>>);
+pub struct PartQueue(Arc<Mutex<VecDeque<CachedPart>>>);
 
 impl PartQueue {
     fn parts(&self) -> MutexGuard<'_, VecDeque<CachedPart>> {

@@ -9,30 +9,30 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::config::{HttpConfig, LimitsConfig, MirrorConfig};
+use base::workers::TaskScope;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener};
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 
-use super::body::Source;
-use super::client::Peer;
-use super::counted::Counted;
-use super::intake::{Intake, NoPlace, Place};
-use super::seldom::seldom;
-use super::sendfile::{PartQueue, SendfileStream};
-use super::tls::{self, TlsError};
-use super::traffic::{Look, Traffic};
-use super::{AppState, Origin, Surface, operator, respond};
-use crate::config::{HttpConfig, LimitsConfig, MirrorConfig};
-use crate::https;
-use crate::workers::TaskScope;
+use crate::body::Source;
+use crate::client::Peer;
+use crate::connection_limits::{Intake, NoPlace, Place};
+use crate::counted::Counted;
+use crate::respond::respond;
+use crate::sendfile::{PartQueue, SendfileStream};
+use crate::tls::TlsError;
+use crate::traffic::{Look, Traffic};
+use crate::wake_filter::seldom;
+use crate::{AppState, Origin, Surface, operator, tls};
 
 /// Largest head of an HTTP/1.1 request, and largest block read of a body.
 const HTTP1_BUFFER: usize = 128 * 1024;
@@ -119,7 +119,7 @@ enum Listener {
 pub struct Server {
     listeners: Vec<(Listener, Intake)>,
     bound: BoundAddresses,
-    certificate: Option<Arc<dyn https::CertificateSource>>,
+    certificate: Option<Arc<dyn ::tls::CertificateSource>>,
     times: Times,
     peers: Option<PeerAcceptor>,
 }
@@ -145,7 +145,7 @@ impl Server {
         limits: &LimitsConfig,
         socket: Option<&Path>,
         clock: Arc<dyn Clock>,
-        certificates: Arc<dyn https::CertificateSource>,
+        certificates: Arc<dyn ::tls::CertificateSource>,
     ) -> Result<Self, BindError> {
         let times = Times { head: limits.head_timeout.0, idle: limits.idle_timeout.0, drain: http.drain.0 };
         let intake = Intake::new(limits.connections as usize, limits.connections_per_address as usize);
@@ -201,7 +201,7 @@ impl Server {
 
     /// The source of the main listener's certificate; `None` without TLS.
     #[must_use]
-    pub fn certificate(&self) -> Option<Arc<dyn https::CertificateSource>> {
+    pub fn certificate(&self) -> Option<Arc<dyn ::tls::CertificateSource>> {
         self.certificate.clone()
     }
 
@@ -221,7 +221,7 @@ impl Server {
             let _ = app.certificate.set(certificate);
         }
         for (listener, intake) in self.listeners {
-            let door = Door {
+            let door = ListenerState {
                 app: Arc::clone(app),
                 scope: scope.clone(),
                 intake,
@@ -275,7 +275,7 @@ fn operator_socket(path: &Path) -> Result<UnixListener, BindError> {
 
 /// One listener being served.
 #[derive(Clone)]
-struct Door {
+struct ListenerState {
     app: Arc<AppState>,
     scope: TaskScope,
     intake: Intake,
@@ -284,7 +284,7 @@ struct Door {
     peers: Option<PeerAcceptor>,
 }
 
-impl Door {
+impl ListenerState {
     async fn tcp(self, listener: TcpListener, tls: Option<Arc<ServerConfig>>, surface: Surface) {
         let local = listener.local_addr().ok();
         loop {

@@ -1,10 +1,10 @@
 //! The site that forwarded a request.
 
+use std::net::{IpAddr, Ipv6Addr};
 
-use services::auth::ClientCredentials;
-use services::mesh::forward::Caller;
-use std::net::IpAddr;
-use std::net::Ipv6Addr;
+use auth::ClientCredentials;
+use site::forward::Caller;
+
 /// The site that forwarded a request.
 #[derive(Clone, Debug)]
 pub struct Through {
@@ -23,4 +23,3 @@ impl Through {
         IpAddr::V6(Ipv6Addr::from([0xfd, a, b, c, d, e, f, g, 0, 0, 0, 0, 0, 0, 0, 0]))
     }
 }
-

@@ -3,24 +3,22 @@
 //! A handshake checks the files at most once a second. An unusable pair (half written, or key and certificate from
 //! different renewals) is logged and the old one stays in use.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
-use ground::cost::Mutex;
-use protocol::seam::Clock;
+use base::config::TlsConfig;
+use base::cost::Mutex;
+use protocol::io::Clock;
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-
-use crate::config::TlsConfig;
-use crate::https::{CertificateSource, Problem, Status, validity_of};
+use tls::{CertificateSource, Problem, Status, validity_of};
 
 /// Minimum interval between checks of the files.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

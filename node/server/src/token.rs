@@ -4,26 +4,26 @@
 //! scopes are parsed leniently, since a token only holds rights that its bearer has anyway. A token can't be exchanged
 //! for another, so its rights and lifetime never grow.
 
+use auth::policy::MAX_SCOPES;
+use auth::{ClientCredentials, ClientSecret, IssuedToken, Principal, RepositoryAction, TokenScope};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::Response;
-use super::body::{Body, Receiving};
-use super::call::Call;
-use super::challenge::Challenge;
-use super::error::Error;
-use super::query::Query;
-use super::router::CurrentRequest;
-use crate::auth::{ClientCredentials, ClientSecret, IssuedToken, Principal, RepositoryAction, TokenScope};
-use crate::policy::MAX_SCOPES;
+use crate::Response;
+use crate::body::{Body, Receiving};
+use crate::challenge::Challenge;
+use crate::context::RequestContext;
+use crate::error::Error;
+use crate::query::Query;
 
 /// Maximum size of a form body, in bytes.
 const MAX_FORM: usize = 16 * 1024;
 
-pub async fn answer(call: &mut Call, body: &mut Receiving) -> Result<Response, Error> {
+/// Answers a request for a token.
+pub async fn answer(call: &mut RequestContext, body: &mut Receiving) -> Result<Response, Error> {
     match *call.method() {
         Method::GET => get(call).await,
         Method::POST => post(call, body).await,
@@ -31,19 +31,19 @@ pub async fn answer(call: &mut Call, body: &mut Receiving) -> Result<Response, E
     }
 }
 
-async fn get(call: &mut Call) -> Result<Response, Error> {
+async fn get(call: &mut RequestContext) -> Result<Response, Error> {
     if matches!(call.credentials(), Ok(ClientCredentials::Bearer(token)) if !token.is_jwt()) {
         return Err(Error::unauthorized(Challenge::administration(), "a token can't be used to get another: log in"));
     }
     call.identify(Challenge::administration).await?;
     if matches!(call.credentials(), Ok(ClientCredentials::Basic { .. } | ClientCredentials::Bearer(_))) {
-        call.registry().note_login(&call.principal.actor(), &call.id);
+        call.audit().note_login(&call.principal.actor(), &call.id);
     }
     let scopes = scopes(call.query()?.all("scope"));
     issue(call, &call.principal, call.credentials().ok(), &scopes).await
 }
 
-async fn post(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
+async fn post(call: &RequestContext, body: &mut Receiving) -> Result<Response, Error> {
     let bytes = body.collect_short(MAX_FORM, "a form").await?;
     let Ok(text) = std::str::from_utf8(&bytes) else {
         return Ok(refused("invalid_request", "the form is not valid UTF-8"));
@@ -60,14 +60,14 @@ async fn post(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
     let checked = call.check(name, password).await;
     let principal =
         checked.map_err(|error| call.not_let_in(error, &ClientSecret::new(password), Challenge::administration()))?;
-    call.registry().note_login(&principal.actor(), &call.id);
+    call.audit().note_login(&principal.actor(), &call.id);
     let shown = ClientCredentials::Basic { name: name.to_owned(), password: ClientSecret::new(password) };
     let scopes = scopes(form.all("scope"));
     issue(call, &principal, Some(shown), &scopes).await
 }
 
 async fn issue(
-    call: &Call,
+    call: &RequestContext,
     principal: &Principal,
     shown: Option<ClientCredentials>,
     asked: &[TokenScope],
@@ -76,18 +76,18 @@ async fn issue(
     for (at, scope) in asked.chunks(1).enumerate() {
         // Each scope may be compared with thousands of grants.
         if at > 0 {
-            crate::workers::breathe().await;
+            base::workers::breathe().await;
         }
         granted.extend(call.gate().grant(principal, scope));
     }
     let deletes = |scope: &TokenScope| matches!(scope, TokenScope::Repository { actions, .. } if actions.contains(&RepositoryAction::Delete));
-    let needs_authority = granted.iter().any(deletes) && call.registry().site().deletes_only_its_own();
+    let needs_authority = granted.iter().any(deletes) && call.site().deletes_only_its_own();
     let issued = call.authenticator().issue(principal, granted);
     let mut issued = issued.map_err(|error| Error::authentication(error, Challenge::administration()))?;
     if needs_authority && let Some(ClientCredentials::Basic { name, password }) = shown {
         call.authenticator().carry(&mut issued, &name, &password);
     }
-    if "Bearer ".len() + issued.token.len() > super::credentials::MAX {
+    if "Bearer ".len() + issued.token.len() > crate::credentials::MAX {
         return Ok(refused("invalid_scope", "a token for all these scopes would exceed 8 KiB: ask for fewer"));
     }
     Ok(secret_json(StatusCode::OK, &token(&issued)?))

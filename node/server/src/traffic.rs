@@ -1,19 +1,19 @@
 //! Activity tracking for a connection, to distinguish a stalled one from a slow one.
 //!
-//! Each connection has one [`Traffic`]. The server samples it periodically ([`super::server`]), the stream adds its
+//! Each connection has one [`Traffic`]. The server samples it periodically ([`crate::server`]), the stream adds its
 //! byte counts, and each request holds an [`Exchange`] until its response is sent. Without this a client could keep
 //! streams open forever by never reading. Neither HTTP/1.1 nor HTTP/2 servers detect that, because an unread body is
 //! never polled.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use protocol::seam::Clock;
+use base::cost::Mutex;
+use base::telemetry::Metrics;
+use protocol::io::Clock;
 
-use super::sendfile::PartQueue;
-use crate::telemetry::Metrics;
+use crate::sendfile::PartQueue;
 
 /// Activity counters of one connection.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub struct Traffic {
     unread: AtomicBool,
     sending: Mutex<Vec<Arc<AtomicU64>>>,
     /// Set for a connection without TLS.
-    pub(super) parts: OnceLock<PartQueue>,
+    pub parts: OnceLock<PartQueue>,
 }
 
 /// A snapshot of a connection's activity.
@@ -165,9 +165,11 @@ impl Drop for Exchange {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+
     use protocol::Timestamp;
-    use protocol::seam::Sleep;
+    use protocol::io::Sleep;
+
+    use super::*;
 
     #[derive(Debug, Default)]
     struct Hand(AtomicU64);

@@ -3,9 +3,10 @@
 
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 
-use super::ground::list;
-use super::*;
 use storage::layout::{self, OF_THE_DISK, UNFINISHED_RESTORE};
+
+use super::opened_storage::list;
+use super::*;
 
 /// Rejects a directory with foreign files. A directory with metadata is a node's, whatever else it holds.
 ///
@@ -56,10 +57,12 @@ pub(super) fn warn_if_open(data: &Path) {
 
 #[cfg(test)]
 mod tests {
+
     use std::os::unix::fs::PermissionsExt;
 
+    use base::os::scratch::Scratch;
+
     use super::*;
-    use crate::world::scratch::Scratch;
 
     fn mode(path: &Path) -> u32 {
         std::fs::metadata(path).unwrap().mode() & 0o7777

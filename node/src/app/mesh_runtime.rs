@@ -6,55 +6,55 @@
 use std::net::SocketAddr;
 use std::sync::OnceLock;
 
+use base::config::{DiscoveryMode, USUAL_MESH_LISTEN};
 use mesh::beacon::Beacon;
 use mesh::endpoint::{Endpoint, EndpointError, PeerAddress};
 use mesh::exchange::BlobServer;
 use mesh::member::{MemberParts, MeshMember};
 use mesh::ports::RecordStore as _;
 use protocol::presence;
+use server::PeerAcceptor;
+use site::admission::SiteAdmission;
+use site::blobs::SiteBlobs;
+use site::damage::DamageChecks;
+use site::membership::leaving::has_left;
+use site::membership::names;
+use site::services::SiteServices;
 
 use super::sites::MeshStart;
 use super::*;
-use crate::config::{DiscoveryMode, USUAL_MESH_LISTEN};
-use crate::http::PeerAcceptor;
-use crate::mesh::blobs::SiteBlobs;
-use crate::mesh::damage::DamageChecks;
-use crate::mesh::door::SiteDoor;
-use crate::mesh::services::SiteServices;
-use crate::mesh::site::leaving::has_left;
-use crate::mesh::site::names;
 
 /// The retry interval for a port that is in use.
 const TRY_AGAIN: Duration = Duration::from_secs(10);
 
 /// The dependencies of the mesh runtime.
 #[derive(Clone)]
-pub(super) struct Means {
+pub(super) struct MeshRuntimeConfig {
     pub(super) config: Arc<Config>,
-    pub(super) world: World,
+    pub(super) world: Environment,
     pub(super) site: Arc<Site>,
     pub(super) secret: NodeSecret,
-    pub(super) upkeep: Arc<Upkeep>,
+    pub(super) admin: Arc<admin::Admin>,
     pub(super) store: Arc<Store>,
-    pub(super) directory: Arc<Directory>,
+    pub(super) directory: Arc<Model>,
     /// The scope of the work done for peers.
     pub(super) scope: TaskScope,
 }
 
 /// The mesh runtime, running or waiting for its port.
-pub(super) struct Part {
-    taken: Arc<OnceLock<Taken>>,
+pub(super) struct MeshRuntime {
+    taken: Arc<OnceLock<Running>>,
     tries: TaskScope,
 }
 
-struct Taken {
+struct Running {
     endpoint: Arc<Endpoint>,
     member: Arc<MeshMember>,
 }
 
-impl Part {
+impl MeshRuntime {
     /// Starts the mesh runtime if the configuration has an address for it: at once, or as soon as its port is free.
-    pub(super) async fn take(mut means: Means) -> Result<Self, MeshStart> {
+    pub(super) async fn take(mut means: MeshRuntimeConfig) -> Result<Self, MeshStart> {
         let (taken, tries) = (Arc::new(OnceLock::new()), TaskScope::new());
         if means.config.mesh.listen.is_none() && is_to_take_part(&means.store).await? {
             tracing::info!(
@@ -67,7 +67,7 @@ impl Part {
         let Some(Ok(listen)) = means.config.mesh.listen.as_ref().map(|text| text.parse::<SocketAddr>()) else {
             return Ok(part);
         };
-        match Taken::take(&means, listen).await {
+        match Running::take(&means, listen).await {
             Ok(now) => drop(taken.set(now)),
             Err(error) if is_in_use(&error) => {
                 tracing::error!(%error,
@@ -119,10 +119,10 @@ fn is_in_use(error: &MeshStart) -> bool {
     matches!(error, MeshStart::Endpoint(EndpointError::Socket(_, cause)) if cause.kind() == io::ErrorKind::AddrInUse)
 }
 
-async fn until_taken(means: Means, listen: SocketAddr, taken: &OnceLock<Taken>) {
+async fn until_taken(means: MeshRuntimeConfig, listen: SocketAddr, taken: &OnceLock<Running>) {
     loop {
         means.world.clock.sleep(TRY_AGAIN).await;
-        match Taken::take(&means, listen).await {
+        match Running::take(&means, listen).await {
             Ok(now) => {
                 means.site.is_kept_out(None);
                 return drop(taken.set(now));
@@ -136,16 +136,16 @@ async fn until_taken(means: Means, listen: SocketAddr, taken: &OnceLock<Taken>) 
     }
 }
 
-impl Taken {
+impl Running {
     /// Opens the endpoint and starts the member.
-    async fn take(means: &Means, listen: SocketAddr) -> Result<Self, MeshStart> {
-        let Means { config, world, site, secret, upkeep, store, directory, scope } = means;
+    async fn take(means: &MeshRuntimeConfig, listen: SocketAddr) -> Result<Self, MeshStart> {
+        let MeshRuntimeConfig { config, world, site, secret, admin, store, directory, scope } = means;
         let at = mesh::endpoint::EndpointConfig {
             listen_tcp: Some(listen),
             newcomers: site.may_issue(),
             ..mesh::endpoint::EndpointConfig::new(listen)
         };
-        let door = Arc::new(SiteDoor {
+        let door = Arc::new(SiteAdmission {
             store: Arc::clone(store),
             records: Arc::clone(site.records()),
             clock: Arc::clone(&world.clock),
@@ -155,8 +155,8 @@ impl Taken {
         let names = config.mesh.names().into_iter().map(|name| names::said(&name));
         let addresses: Vec<String> =
             names.chain(advertised(config).iter().map(ToString::to_string)).take(presence::MAX_ADDRESSES).collect();
-        let upkeep = Arc::clone(upkeep);
-        let condition = Arc::new(move || fields(&upkeep, &addresses));
+        let admin = Arc::clone(admin);
+        let condition = Arc::new(move || fields(&admin, &addresses));
         let blobs = Arc::new(SiteBlobs {
             store: Arc::clone(store),
             site: Arc::clone(site),
@@ -244,10 +244,10 @@ fn beacon(config: &Config, endpoint: SocketAddr) -> Option<Beacon> {
 
 /// The status that this site reports to peers. The embedded engine answers reads at once; one that does not contributes
 /// nothing.
-fn fields(upkeep: &Upkeep, addresses: &[String]) -> presence::PresenceFields {
+fn fields(admin: &admin::Admin, addresses: &[String]) -> presence::PresenceFields {
     use std::task::{Context, Poll, Waker};
     let mut fields = presence::PresenceFields { addresses: addresses.to_vec(), ..presence::PresenceFields::default() };
-    let mut status = std::pin::pin!(upkeep.status());
+    let mut status = std::pin::pin!(admin.local_status());
     let Poll::Ready(Ok(status)) = status.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
         return fields;
     };

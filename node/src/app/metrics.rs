@@ -4,29 +4,29 @@ use std::future::Future as _;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use crate::fetch::{Fetch, TrafficCount};
-use crate::proxy::UpstreamStatistics;
-use crate::registry::maintenance::Upkeep;
-use crate::registry::mirror::Mirror;
-use crate::telemetry::{Gauges, Metrics, ProxyNumbers, TrafficLabels, TrafficNumbers, UpstreamNumbers};
-use crate::workers::TaskScope;
+use admin::Admin;
+use base::telemetry::{Gauges, ProxyNumbers, TrafficLabels, TrafficNumbers, UpstreamNumbers};
+use base::workers::TaskScope;
+use cache::ProxyCache;
+use client::UpstreamStatistics;
+use transfer::{TrafficCount, Transfers};
+use wiring::Handles;
 
-/// Creates the metrics of a node, which read from these components.
-pub(super) fn watched(upkeep: &Arc<Upkeep>, fetch: &Fetch, mirror: &Mirror, scopes: [TaskScope; 3]) -> Arc<Metrics> {
-    let metrics = Arc::new(Metrics::new());
-    let counted = fetch.clone();
-    metrics.watch_traffic(move || traffic_numbers(&counted));
-    let (upkeep, fetch, mirror) = (Arc::clone(upkeep), fetch.clone(), mirror.clone());
-    metrics.watch(move || gauges(&upkeep, &fetch, &scopes));
-    metrics.watch_proxy(move || proxy_numbers(&mirror));
-    metrics
+/// Makes the metrics read from the node's components.
+pub(super) fn watch(node: &Handles, admin: &Arc<Admin>, scopes: [TaskScope; 3]) {
+    let (counted, fetch, cache) = (node.transfers.clone(), node.transfers.clone(), node.cache.clone());
+    node.metrics.watch_traffic(move || traffic_numbers(&counted));
+    // Weak, because the service holds the metrics.
+    let admin = Arc::downgrade(admin);
+    node.metrics.watch(move || admin.upgrade().map(|admin| gauges(&admin, &fetch, &scopes)).unwrap_or_default());
+    node.metrics.watch_proxy(move || proxy_numbers(&cache));
 }
 
 /// Reads the current gauges. The embedded engine answers reads at once; the values of one that does not are left out.
-fn gauges(upkeep: &Upkeep, fetch: &Fetch, scopes: &[TaskScope]) -> Gauges {
+fn gauges(admin: &Admin, fetch: &Transfers, scopes: &[TaskScope]) -> Gauges {
     let (fetches, task_panics) = (fetch.running() as u64, scopes.iter().map(TaskScope::panics).sum());
     let others = Gauges { fetches, task_panics, ..Gauges::default() };
-    let mut status = std::pin::pin!(upkeep.status());
+    let mut status = std::pin::pin!(admin.local_status());
     let Poll::Ready(Ok(status)) = status.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
         return others;
     };
@@ -45,7 +45,7 @@ fn gauges(upkeep: &Upkeep, fetch: &Fetch, scopes: &[TaskScope]) -> Gauges {
     }
 }
 
-fn traffic_numbers(fetch: &Fetch) -> TrafficNumbers {
+fn traffic_numbers(fetch: &Transfers) -> TrafficNumbers {
     let traffic = fetch.site_traffic();
     let labelled = |it: &TrafficCount| {
         (TrafficLabels::new(&it.peer, it.direction.name(), it.link.name(), it.class.name()), it.bytes)
@@ -54,7 +54,7 @@ fn traffic_numbers(fetch: &Fetch) -> TrafficNumbers {
     TrafficNumbers { counts, saved_on_uplink: traffic.saved_on_uplink, relayed: traffic.relayed }
 }
 
-fn proxy_numbers(mirror: &Mirror) -> ProxyNumbers {
+fn proxy_numbers(mirror: &ProxyCache) -> ProxyNumbers {
     let totals = mirror.totals();
     ProxyNumbers {
         hits: totals.hits,

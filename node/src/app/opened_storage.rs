@@ -6,11 +6,11 @@ use super::*;
 
 /// The opened and recovered storage. Crash tests also start from it.
 #[derive(Debug)]
-pub struct Ground {
+pub struct OpenedStorage {
     /// The facade.
     pub store: Arc<Store>,
     /// The disk space accounting.
-    pub room: Room,
+    pub room: DiskSpace,
     /// Snapshots of the metadata.
     pub snapshots: Snapshots,
     /// Whether the storage accepts writes.
@@ -34,27 +34,27 @@ pub(super) enum Absent {
     MadeAgain,
 }
 
-impl Ground {
+impl OpenedStorage {
     /// Opens a data directory, creating it if absent, and recovers after an earlier process. Work on it runs in
-    /// `scope`, which must be stopped before [`Ground::engines`].
+    /// `scope`, which must be stopped before [`OpenedStorage::engines`].
     ///
     /// # Errors
     /// [`ServeError`]; [`ServeError::NoMetadata`] when there is content and no metadata.
-    pub fn open(config: &Config, world: &World, scope: &TaskScope) -> Result<Self, ServeError> {
+    pub fn open(config: &Config, world: &Environment, scope: &TaskScope) -> Result<Self, ServeError> {
         Self::open_with(config, world, scope, Absent::MeansFresh)
     }
 
     pub(super) fn open_with(
         config: &Config,
-        world: &World,
+        world: &Environment,
         scope: &TaskScope,
         absent: Absent,
     ) -> Result<Self, ServeError> {
-        let World { fs, clock, entropy } = world;
+        let Environment { fs, clock, entropy } = world;
         let data = &config.storage.data;
         let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
         let lock = lock(&**fs, data)?;
-        earlier::complete(config, world)?;
+        pre_join::complete(config, world)?;
         check_metadata(&**fs, data, absent)?;
         make_directories(&**fs, data).map_err(unusable)?;
         let signed = fs.file_len(&data.join(METADATA)).map_err(unusable)?.is_some();
@@ -64,7 +64,7 @@ impl Ground {
         let engines = TaskScope::new();
         // Opened before the metadata, which may be an older copy: its new events must follow those in the log.
         let audit = AuditLog::open(Arc::clone(fs), data.join("audit"), health.clone())?;
-        let options = OpenRedb {
+        let options = OpenMetaStore {
             fs: Arc::clone(fs),
             path: data.join(METADATA),
             cache: usize::try_from(config.storage.metadata_cache.0).unwrap_or(usize::MAX),
@@ -75,7 +75,7 @@ impl Ground {
         };
         let meta = Arc::new(MetaStore::open_after(options, audit.last())?);
         let room =
-            Room::open(Arc::clone(fs), data.clone(), room_limits(config), Arc::clone(clock)).map_err(unusable)?;
+            DiskSpace::open(Arc::clone(fs), data.clone(), room_limits(config), Arc::clone(clock)).map_err(unusable)?;
         let blobs = FileBlobs::open(Arc::clone(fs), data, Arc::clone(clock), scope.clone(), health.clone());
         let uploads = Uploads::recover(OpenUploads {
             fs: Arc::clone(fs),
@@ -90,7 +90,7 @@ impl Ground {
         .map_err(unusable)?;
         let kept = config.storage.snapshots_kept as usize;
         let snapshots = Snapshots::new(Arc::clone(&meta), Arc::clone(fs), data.join("snapshots"), kept, scope.clone());
-        let engines_of_store = Engines {
+        let engines_of_store = Backends {
             meta,
             blobs: Arc::new(blobs.map_err(unusable)?),
             uploads,
@@ -98,7 +98,7 @@ impl Ground {
             room: room.clone(),
         };
         let store = Arc::new(Store::new(engines_of_store, leases(config), Arc::clone(clock)));
-        if earlier::is_there(&**fs, data).map_err(unusable)? {
+        if pre_join::is_there(&**fs, data).map_err(unusable)? {
             store.spare(SparedBlobs::All);
         }
         Ok(Self { store, room, snapshots, health, audit, engines, secret, _lock: lock })
@@ -150,7 +150,7 @@ pub(super) fn list(fs: &dyn FileSystem, dir: &Path) -> io::Result<Vec<DirEntry>>
 
 pub(super) fn lock(fs: &dyn FileSystem, data: &Path) -> Result<Arc<dyn File>, ServeError> {
     let shown = data.display().to_string();
-    home::recognise(fs, data)?;
+    data_directory::recognise(fs, data)?;
     fs.create_dir_all(data).map_err(|error| ServeError::Data(shown.clone(), error))?;
     fs.lock(&data.join(LOCK)).map_err(|error| {
         if error.kind() == io::ErrorKind::WouldBlock {
@@ -174,8 +174,8 @@ pub(super) fn make_directories(fs: &dyn FileSystem, data: &Path) -> io::Result<(
     }
 }
 
-fn room_limits(config: &Config) -> RoomLimits {
-    RoomLimits {
+fn room_limits(config: &Config) -> DiskLimits {
+    DiskLimits {
         ballast: config.storage.ballast.0,
         refuse_uploads_at: config.storage.refuse_uploads_at,
         keep_free: config.storage.keep_free.0,

@@ -5,9 +5,9 @@ use std::sync::OnceLock;
 
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
+use tls::{CertificateSource, Status};
 
 use super::*;
-use crate::https::{CertificateSource, Status};
 
 /// The certificates of the mesh or of an ACME CA, which are known once the data directory is open. No client is served
 /// before that.

@@ -6,8 +6,9 @@
 //! renames and a new database follow. The next process to open the data directory does that, and repeats it after a
 //! crash.
 
-use super::*;
 use storage::meta::Author;
+
+use super::*;
 
 const FOLDER: &str = "earlier";
 
@@ -19,7 +20,7 @@ const CACHES: &str = "caches";
 const CACHE: usize = 8 * 1024 * 1024;
 
 /// Completes a committed join, if there is one.
-pub(super) fn complete(config: &Config, world: &World) -> Result<(), ServeError> {
+pub(super) fn complete(config: &Config, world: &Environment) -> Result<(), ServeError> {
     let (fs, data) = (&*world.fs, &config.storage.data);
     let Some(membership) = identity::decided(fs, data, &world.entropy)? else { return Ok(()) };
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
@@ -61,7 +62,11 @@ pub(super) fn is_there(fs: &dyn FileSystem, data: &Path) -> io::Result<bool> {
 }
 
 /// Opens the pre-join metadata; `None`: the node never joined, or all of it was imported. Its writer runs in `scope`.
-pub(super) fn open(config: &Config, world: &World, scope: &TaskScope) -> Result<Option<Arc<MetaStore>>, ServeError> {
+pub(super) fn open(
+    config: &Config,
+    world: &Environment,
+    scope: &TaskScope,
+) -> Result<Option<Arc<MetaStore>>, ServeError> {
     let (fs, data) = (&*world.fs, &config.storage.data);
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
     if !is_there(fs, data).map_err(unusable)? {
@@ -74,7 +79,7 @@ pub(super) fn open(config: &Config, world: &World, scope: &TaskScope) -> Result<
     let same = || config.storage.key.clone().unwrap_or_else(|| identity::key_file(data));
     let key = if had_another { old } else { same() };
     let author = identity::open_by(Some(&key), fs, &aside, &world.entropy, world.clock.now(), true)?;
-    let options = OpenRedb {
+    let options = OpenMetaStore {
         fs: Arc::clone(&world.fs),
         path: aside.join(METADATA),
         cache: CACHE,

@@ -1,16 +1,17 @@
 //! `portolan rebuild-index`: rebuilds the metadata from the newest good snapshot and the blobs.
 
-use super::ground::{Absent, lock, make_directories};
-use super::*;
 use storage::meta::redb::SnapshotFolder;
 
+use super::opened_storage::{Absent, lock, make_directories};
+use super::*;
+
 /// Rebuilds the index while no node runs: from the newest good snapshot, then from the blobs.
-pub fn rebuild_index(config: &Config, world: &World) -> Result<String, ServeError> {
+pub fn rebuild_index(config: &Config, world: &Environment) -> Result<String, ServeError> {
     start_over(config, world)?;
     runtime()?.block_on(async {
         let scope = TaskScope::new();
-        let ground = Ground::open_with(config, world, &scope, Absent::MadeAgain)?;
-        let directory = Directory::open(Arc::clone(&ground.store), scope.clone()).await?;
+        let ground = OpenedStorage::open_with(config, world, &scope, Absent::MadeAgain)?;
+        let directory = Model::open(Arc::clone(&ground.store), scope.clone()).await?;
         directory.make_library(&*world.entropy).await?;
         let rebuild = Rebuild::new(Arc::clone(&ground.store), scope.clone());
         let rebuild = rebuild.map_err(|error| MetaError::Engine(error.to_string()))?;
@@ -24,13 +25,13 @@ pub fn rebuild_index(config: &Config, world: &World) -> Result<String, ServeErro
 /// Sets the metadata aside and puts the newest good snapshot, if there is one, in its place. The copy is whole and
 /// durable before the old one loses its name; a crash in between leaves a directory no node starts on, and the next
 /// rebuild begins anew.
-fn start_over(config: &Config, world: &World) -> Result<(), ServeError> {
+fn start_over(config: &Config, world: &Environment) -> Result<(), ServeError> {
     let (fs, data) = (&*world.fs, &config.storage.data);
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
     let _lock = lock(fs, data)?;
     make_directories(fs, data).map_err(unusable)?;
     // A committed join is completed first.
-    earlier::complete(config, world)?;
+    pre_join::complete(config, world)?;
     let snapshot = SnapshotFolder::read(fs, &data.join("snapshots"))?.newest_intact();
     // Before anything is moved: a snapshot's records are useless without the key that signed them.
     identity::open_by(config.storage.key.as_deref(), fs, data, &world.entropy, world.clock.now(), snapshot.is_some())?;

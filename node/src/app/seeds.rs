@@ -9,8 +9,7 @@ use mesh::join::FallbackSites;
 use protocol::broadcast::EncodedRecord;
 use protocol::canonical;
 use protocol::identity::NodeKey;
-
-use crate::mesh::invitation::InvitationToken;
+use site::invitation::InvitationToken;
 
 /// The prefix of a grant's line. A site's line begins with its key.
 const GRANT: &str = "grant";

@@ -4,18 +4,18 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use mesh::certificate::ExpectedPeer;
 use mesh::endpoint::{Endpoint, EndpointError, PeerAddress};
-use mesh::hello::{Door, HelloError, HelloVerdict};
+use mesh::hello::{Admission, HandshakeResult, HelloError};
 use mesh::join::{self, FallbackSites, JoinRefusal, MeshJoinError};
 use mesh::link::CloseCode;
 use mesh::ports::PortFuture;
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::record::{MeshId, StoredRecord};
+use site::enrolment::fingerprint;
+use site::invitation::{InvitationToken, InvitationTokenError};
+use site::membership::leaving::has_left;
+use storage::meta::MeshMembership;
 
 use super::*;
-use crate::mesh::enrolment::fingerprint;
-use crate::mesh::invitation::{InvitationToken, InvitationTokenError};
-use crate::mesh::site::leaving::has_left;
-use storage::meta::MeshMembership;
 
 /// The retry interval of a machine that waits for approval.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
@@ -67,7 +67,7 @@ pub enum MeshStart {
 #[derive(Debug)]
 struct Shut(MeshId);
 
-impl Door for Shut {
+impl Admission for Shut {
     fn mesh(&self) -> MeshId {
         self.0
     }
@@ -76,8 +76,8 @@ impl Door for Shut {
         Vec::new()
     }
 
-    fn judge(&self, _: NodeKey, _: Vec<StoredRecord>) -> PortFuture<'_, HelloVerdict> {
-        Box::pin(async { Ok(HelloVerdict::Refused("a joining node accepts no peers")) })
+    fn judge(&self, _: NodeKey, _: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
+        Box::pin(async { Ok(HandshakeResult::Refused("a joining node accepts no peers")) })
     }
 }
 
@@ -85,7 +85,7 @@ impl Door for Shut {
 /// `tell` receives instructions for the user meanwhile.
 pub fn join_mesh(
     config: &Config,
-    world: &World,
+    world: &Environment,
     token: &str,
     with_data: bool,
     tell: &mut dyn FnMut(&str),
@@ -102,7 +102,7 @@ pub fn join_mesh(
     joined
 }
 
-fn knows_something(config: &Config, world: &World) -> Result<bool, ServeError> {
+fn knows_something(config: &Config, world: &Environment) -> Result<bool, ServeError> {
     let data = &config.storage.data;
     let len = world.fs.file_len(&data.join(METADATA));
     Ok(len.map_err(|error| ServeError::Data(data.display().to_string(), error))?.is_some())
@@ -111,13 +111,13 @@ fn knows_something(config: &Config, world: &World) -> Result<bool, ServeError> {
 /// See [`join_mesh`].
 pub(super) async fn take_up(
     config: &Config,
-    world: &World,
+    world: &Environment,
     token: &str,
     tell: &mut dyn FnMut(&str),
 ) -> Result<String, ServeError> {
     let data = &config.storage.data;
-    home::make(&*world.fs, data)?;
-    let _lock = ground::lock(&*world.fs, data)?;
+    data_directory::make(&*world.fs, data)?;
+    let _lock = opened_storage::lock(&*world.fs, data)?;
     let token: InvitationToken = token.parse().map_err(MeshStart::from)?;
     if knows_something(config, world)? {
         return Err(MeshStart::Used(data.display().to_string()).into());
@@ -132,18 +132,18 @@ pub(super) async fn take_up(
 /// mesh when it runs. It keeps its key, unless that mesh has revoked it. Nothing has changed when this fails.
 pub(super) async fn take_up_with_data(
     config: &Config,
-    world: &World,
+    world: &Environment,
     token: &str,
     tell: &mut dyn FnMut(&str),
 ) -> Result<String, ServeError> {
     let token: InvitationToken = token.parse().map_err(MeshStart::from)?;
     let data = &config.storage.data;
-    if earlier::is_there(&*world.fs, data).map_err(|error| ServeError::Data(data.display().to_string(), error))? {
+    if pre_join::is_there(&*world.fs, data).map_err(|error| ServeError::Data(data.display().to_string(), error))? {
         return Err(MeshStart::Migrating.into());
     }
     // Held until the join commits, so that no node starts meanwhile.
     let scope = TaskScope::new();
-    let mut ground = Ground::open(config, world, &scope)?;
+    let mut ground = OpenedStorage::open(config, world, &scope)?;
     let joined = async {
         if is_with_others(&ground).await? {
             return Err(MeshStart::WithOthers.into());
@@ -169,8 +169,8 @@ pub(super) async fn take_up_with_data(
     drop(ground);
     let site = joined?;
     // The next start would also do the rest, but this way the user sees a failure now.
-    let _lock = ground::lock(&*world.fs, data)?;
-    earlier::complete(config, world)?;
+    let _lock = opened_storage::lock(&*world.fs, data)?;
+    pre_join::complete(config, world)?;
     Ok(site)
 }
 
@@ -186,7 +186,7 @@ pub(super) fn warn_of_another_mesh(config: &Config, root: NodeKey) {
 }
 
 /// Whether the node belongs to a mesh in which others have grants, too.
-async fn is_with_others(ground: &Ground) -> Result<bool, ServeError> {
+async fn is_with_others(ground: &OpenedStorage) -> Result<bool, ServeError> {
     let (meta, me) = (ground.store.meta(), ground.secret.key());
     let trust = meta.trust();
     let is_in = |node: &NodeKey| trust.sound_grants(node).next().is_some();
@@ -199,7 +199,7 @@ async fn admitted(
     secret: &NodeSecret,
     token: &InvitationToken,
     config: &Config,
-    world: &World,
+    world: &Environment,
     tell: &mut dyn FnMut(&str),
 ) -> Result<(MeshMembership, FallbackSites), MeshStart> {
     let (chain, others) = ask(secret, token, config, world, tell).await?;
@@ -211,7 +211,7 @@ async fn ask(
     secret: &NodeSecret,
     token: &InvitationToken,
     config: &Config,
-    world: &World,
+    world: &Environment,
     tell: &mut dyn FnMut(&str),
 ) -> Result<(Vec<StoredRecord>, FallbackSites), MeshStart> {
     let any: IpAddr = if token.addresses.iter().all(|address| socket(address).is_ipv6()) {
@@ -268,7 +268,7 @@ async fn ask_once(
     endpoint: &Endpoint,
     me: NodeKey,
     token: &InvitationToken,
-    world: &World,
+    world: &Environment,
 ) -> Result<(Vec<StoredRecord>, FallbackSites), MeshStart> {
     let link = endpoint.dial_to_join(ExpectedPeer::Node(token.inviter), &token.addresses).await?;
     let late = world.clock.sleep(mesh::endpoint::JOIN_TIME);

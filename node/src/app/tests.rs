@@ -7,14 +7,12 @@ mod joining;
 mod quiet;
 mod taken_port;
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::Ordering;
 
-use tokio::sync::mpsc;
+use base::os::scratch::Scratch;
+use base::os::stepped::Stepped;
 
-use super::workers::repeat;
 use super::*;
-use crate::world::scratch::Scratch;
-use crate::world::stepped::Stepped;
 
 fn config(dir: &Scratch) -> Config {
     let mut config = Config::default();
@@ -25,7 +23,7 @@ fn config(dir: &Scratch) -> Config {
 
 async fn opens(config: &Config) -> Result<(), ServeError> {
     let scope = TaskScope::new();
-    let ground = Ground::open(config, &World::real(), &scope)?;
+    let ground = OpenedStorage::open(config, &Environment::real(), &scope)?;
     scope.stop(WORKERS_END).await;
     ground.engines.stop(WORKERS_END).await;
     Ok(())
@@ -34,7 +32,7 @@ async fn opens(config: &Config) -> Result<(), ServeError> {
 /// Moves all events to the audit log, and returns the last one's position.
 async fn audited(config: &Config) -> u64 {
     let scope = TaskScope::new();
-    let mut ground = Ground::open(config, &World::real(), &scope).unwrap();
+    let mut ground = OpenedStorage::open(config, &Environment::real(), &scope).unwrap();
     ground.audit.drain(ground.store.meta()).await.unwrap();
     scope.stop(WORKERS_END).await;
     ground.engines.stop(WORKERS_END).await;
@@ -69,10 +67,10 @@ fn a_rebuild_replaces_the_metadata_only_by_a_whole_copy() {
     let snapshot = || {
         runtime().unwrap().block_on(async {
             let scope = TaskScope::new();
-            let ground = Ground::open(&config, &World::real(), &scope).unwrap();
-            let directory = Directory::open(Arc::clone(&ground.store), scope.clone()).await.unwrap();
-            directory.make_library(&*World::real().entropy).await.unwrap();
-            ground.snapshots.take(World::real().clock.now()).await.unwrap();
+            let ground = OpenedStorage::open(&config, &Environment::real(), &scope).unwrap();
+            let directory = Model::open(Arc::clone(&ground.store), scope.clone()).await.unwrap();
+            directory.make_library(&*Environment::real().entropy).await.unwrap();
+            ground.snapshots.take(Environment::real().clock.now()).await.unwrap();
             scope.stop(WORKERS_END).await;
             ground.engines.stop(WORKERS_END).await;
         });
@@ -81,10 +79,10 @@ fn a_rebuild_replaces_the_metadata_only_by_a_whole_copy() {
     std::fs::write(file(METADATA), b"damaged").unwrap();
     // The copy can't be written: the old file stays where it is.
     std::fs::create_dir(file("meta.redb.part")).unwrap();
-    rebuild_index(&config, &World::real()).unwrap_err();
+    rebuild_index(&config, &Environment::real()).unwrap_err();
     assert_eq!(std::fs::read(file(METADATA)).unwrap(), b"damaged");
     std::fs::remove_dir(file("meta.redb.part")).unwrap();
-    rebuild_index(&config, &World::real()).unwrap();
+    rebuild_index(&config, &Environment::real()).unwrap();
     assert!(!file("meta.redb.part").exists());
     let last = runtime().unwrap().block_on(audited(&config));
     assert!(last > 1, "the rebuild is in the log, after what was there");
@@ -92,29 +90,13 @@ fn a_rebuild_replaces_the_metadata_only_by_a_whole_copy() {
     let (key, kept) = (file("identity/node.key"), file("elsewhere"));
     std::fs::rename(&key, &kept).unwrap();
     let before = std::fs::read(file(METADATA)).unwrap();
-    let refused = rebuild_index(&config, &World::real()).unwrap_err();
+    let refused = rebuild_index(&config, &Environment::real()).unwrap_err();
     assert!(matches!(refused, ServeError::Identity(IdentityError::Missing(_))), "{refused}");
     assert!(std::fs::read(file(METADATA)).unwrap() == before && !key.exists(), "nothing was moved or made");
     std::fs::rename(&kept, &key).unwrap();
     // Neither snapshot nor metadata, but an older one set aside.
     std::fs::remove_file(file(METADATA)).unwrap();
     std::fs::remove_dir_all(file("snapshots")).unwrap();
-    rebuild_index(&config, &World::real()).unwrap();
+    rebuild_index(&config, &Environment::real()).unwrap();
     assert_eq!(runtime().unwrap().block_on(audited(&config)), last + 2, "both projects were made again");
-}
-
-#[tokio::test]
-async fn a_turn_that_panics_is_not_the_last() {
-    let (scope, turns) = (TaskScope::new(), AtomicU32::new(0));
-    let (tell, mut begun) = mpsc::unbounded_channel();
-    let work = move || {
-        let turn = turns.fetch_add(1, Ordering::Relaxed);
-        let _ = tell.send(turn);
-        async move { assert!(turn > 1, "on purpose") }
-    };
-    let hour = Duration::from_secs(3600);
-    repeat(&scope, Arc::new(Stepped::default()), "test", hour, work);
-    while begun.recv().await.unwrap() < 3 {}
-    assert_eq!(scope.stop(Duration::from_secs(5)).await, 0);
-    assert_eq!(scope.panics(), 2);
 }

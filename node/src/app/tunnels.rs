@@ -1,16 +1,15 @@
 //! Tunnels to other sites through the HTTP proxy. State: the last failure, for the log and for a join that fails.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use ground::egress::{EgressTarget, OutboundProxy};
+use base::config::Config;
+use base::cost::Mutex;
+use base::egress::{EgressTarget, OutboundProxy};
 use mesh::endpoint::{Endpoint, OpeningTunnel, TuneSocket, TunnelDialer, TunnelStream};
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use tokio::net::TcpStream;
-
-use crate::config::Config;
 
 /// The shortest time between two warnings.
 const WARN_EVERY: Duration = Duration::from_secs(600);

@@ -11,9 +11,9 @@ use super::{
     BroadcastEffect, BroadcastPlan, Fault, INLINE, MAX_ARRIVING, MAX_IDS, MAX_TREES, MAX_UNANSWERED, Notice,
     NoticeLookup, RecordArrival, SILENCE,
 };
-use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 use crate::record::{RecordId, ScopeId, UnverifiedRecord};
+use crate::rng::SeededRandom;
 use crate::roster::Roster;
 
 /// The time the owner has to confirm a delivered record, before another copy is accepted.

@@ -8,9 +8,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::Timestamp;
-use crate::draw::SeededRandom;
 use crate::identity::NodeSecret;
 use crate::record::{HybridTime, Incarnation, Position, Record, RecordDraft, RecordKey, RecordKind};
+use crate::rng::SeededRandom;
 use crate::roster::{Audience, Roster, SitePlacement};
 
 const OPEN: ScopeId = ScopeId([1; 32]);

@@ -34,7 +34,7 @@ impl Kept {
 /// The cache. It evicts the least recently renewed entry: of the inserting site if that is over its quota, otherwise of
 /// all sites. A site that claims a lot thus displaces its own claims first.
 #[derive(Debug, Default)]
-pub(super) struct Shelf {
+pub(super) struct HoldingsCache {
     kept: BTreeMap<Whose, (u64, Kept)>,
     /// The entries by order of renewal.
     order: BTreeSet<(u64, Whose)>,
@@ -43,7 +43,7 @@ pub(super) struct Shelf {
     renewed: u64,
 }
 
-impl Shelf {
+impl HoldingsCache {
     pub(super) fn get(&self, whose: &Whose) -> Option<&Kept> {
         self.kept.get(whose).map(|(_, kept)| kept)
     }

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use super::cache::Kept;
 use super::message::{Have, HoldingState, Message, Whose};
-use super::shelf::Kept;
 use super::{Holdings, HoldingsEffect, MAX_ASK, MAX_ASKED, MAX_CANDIDATES, PATIENCE, Question};
 use crate::Digest;
 use crate::identity::NodeKey;
 use crate::record::ScopeId;
 use crate::roster::Roster;
 
-/// Ranks, in thousandths, the unit of [`super::standing`].
+/// Ranks, in thousandths, the unit of [`super::penalties`].
 const COMPLETE_HERE: u32 = 0;
 const COMPLETE: u32 = 1000;
 const IN_PROGRESS: u32 = 2000;

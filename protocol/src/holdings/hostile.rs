@@ -129,14 +129,14 @@ fn who_claims_to_have_everything_falls_behind_after_few_questions_and_is_tried_a
 
 #[test]
 fn memory_is_bounded_and_a_site_that_claims_a_great_deal_drives_out_its_own() {
-    let mut shelf = Shelf::default();
-    let put = |shelf: &mut Shelf, site: u8, scope: usize, images: usize| {
+    let mut shelf = HoldingsCache::default();
+    let put = |shelf: &mut HoldingsCache, site: u8, scope: usize, images: usize| {
         let mut name = [0; 32];
         name[..8].copy_from_slice(&scope.to_le_bytes());
         let whose = Whose { scope: ScopeId(name), site: NodeKey([site; 32]) };
         let images: Images = (0..images).map(|n| (image(n), HoldingState::Complete)).collect();
         let head = Head::sign(whose, Version::default(), &Images::new(), &secret(0));
-        shelf.put(whose, shelf::Kept::Set { head, images });
+        shelf.put(whose, cache::Kept::Set { head, images });
         whose
     };
     let modest: Vec<Whose> = (0..20).map(|n| put(&mut shelf, 1, n, 5)).collect();

@@ -14,36 +14,35 @@
 //!
 //! All state lives in [`Holdings`].
 
+mod cache;
 mod candidates;
 mod filter;
-mod message;
-mod receive;
-mod send;
-mod shelf;
-mod standing;
-
 #[cfg(test)]
 mod group;
 #[cfg(test)]
 mod hostile;
+mod message;
+mod penalties;
+mod receive;
 #[cfg(test)]
-mod stories;
+mod scenario_tests;
+mod send;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub use filter::Filter;
-pub use message::{Claim, Fault, Have, Head, HoldingState, Images, Message, Version, Whose};
-use shelf::Shelf;
-use standing::Standing;
-
 use crate::Digest;
-use crate::draw::SeededRandom;
 use crate::identity::{NodeKey, NodeSecret};
 use crate::presence::ProcessLife;
 use crate::record::ScopeId;
+use crate::rng::SeededRandom;
 use crate::roster::Roster;
 use crate::signed::SignedStatement;
+use cache::HoldingsCache;
+use penalties::Penalties;
+
+pub use filter::Filter;
+pub use message::{Claim, Fault, Have, Head, HoldingState, Images, Message, Version, Whose};
 
 /// Most bytes of a message.
 pub const MAX_MESSAGE: usize = 64 * 1024;
@@ -202,12 +201,12 @@ pub struct Holdings {
     life: ProcessLife,
     draw: SeededRandom,
     own: BTreeMap<ScopeId, Own>,
-    shelf: Shelf,
+    shelf: HoldingsCache,
     links: BTreeMap<NodeKey, Link>,
     fetching: BTreeMap<Whose, Fetching>,
     questions: BTreeMap<u32, Question>,
     asked: u32,
-    standing: Standing,
+    standing: Penalties,
     next_work: Duration,
     /// Disables the scope check, to show that the tests detect leaks.
     #[cfg(test)]
@@ -225,12 +224,12 @@ impl Holdings {
             life,
             draw: SeededRandom::new(seed),
             own: BTreeMap::new(),
-            shelf: Shelf::default(),
+            shelf: HoldingsCache::default(),
             links: BTreeMap::new(),
             fetching: BTreeMap::new(),
             questions: BTreeMap::new(),
             asked: 0,
-            standing: Standing::default(),
+            standing: Penalties::default(),
             next_work: Duration::ZERO,
             #[cfg(test)]
             says_anything: false,
@@ -309,8 +308,8 @@ impl Holdings {
     #[must_use]
     pub fn images(&self, scope: ScopeId, site: NodeKey) -> Option<&Images> {
         match self.shelf.get(&Whose { scope, site })? {
-            shelf::Kept::Set { images, .. } => Some(images),
-            shelf::Kept::Filter(_) => None,
+            cache::Kept::Set { images, .. } => Some(images),
+            cache::Kept::Filter(_) => None,
         }
     }
 }

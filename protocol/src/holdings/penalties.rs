@@ -18,11 +18,11 @@ const HALF: Duration = Duration::from_secs(600);
 const MAX_REMEMBERED: usize = 1024;
 
 #[derive(Debug, Default)]
-pub(super) struct Standing {
+pub(super) struct Penalties {
     fallen: BTreeMap<NodeKey, (u32, Duration)>,
 }
 
-impl Standing {
+impl Penalties {
     /// Returns a site's penalty, in thousandths of a rank.
     pub(super) fn of(&self, site: &NodeKey, now: Duration) -> u32 {
         self.fallen.get(site).map_or(0, |(points, at)| {

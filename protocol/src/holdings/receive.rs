@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use super::message::{Claim, Fault, Have, Head, HoldingState, Images, Message, Version, Whose};
-use super::message::{is_genuine_claim, is_genuine_head};
-use super::shelf::Kept;
+use super::cache::Kept;
+use super::message::{
+    Claim, Fault, Have, Head, HoldingState, Images, Message, Version, Whose, is_genuine_claim, is_genuine_head,
+};
 use super::{FILTER_AFTER, Holdings, HoldingsEffect, MAX_PAGE, MAX_SCOPES, PATIENCE};
 use crate::Digest;
 use crate::identity::NodeKey;

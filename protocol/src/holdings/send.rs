@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use super::cache::Kept;
 use super::message::{Head, Message, Version, Whose};
-use super::shelf::Kept;
 use super::{
     BATCH, FILTER_AFTER, Fetching, Holdings, HoldingsEffect, MAX_CHANGES, MAX_FETCHING, MAX_FETCHING_FROM, MAX_HAVE,
     PATIENCE, REMIND, REMINDED,

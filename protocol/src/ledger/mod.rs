@@ -8,18 +8,15 @@
 //! The checks on arrival do not depend on arrival order: the record is well formed (`record`), its time is due, and its
 //! author ever had a grant. The view decides everything else.
 
-mod acts;
+mod operations;
+mod revocation;
 mod step_back;
 #[cfg(test)]
 mod tests;
-mod verdict;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-pub use acts::Say;
-pub use waiting::{MAX_STRANGERS, MAX_WAITING, Waiting, Why};
 
 use crate::Timestamp;
 use crate::identity::{NodeKey, NodeSecret};
@@ -29,6 +26,9 @@ use crate::record::{
 };
 use crate::trust::{Judge, MeshTrust, TrustImpact, VoidReason};
 use crate::view::{MemoryViewStore, StaleJudgements, Topic, View};
+
+pub use operations::Say;
+pub use waiting::{MAX_STRANGERS, MAX_WAITING, Waiting, Why};
 
 /// The stored value of a record.
 pub type Bytes = Arc<[u8]>;

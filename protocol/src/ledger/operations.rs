@@ -4,7 +4,7 @@ use super::{Ledger, WriteError};
 use crate::record::governed::Member;
 use crate::record::value::{ManifestValue, ProjectLife, ProjectSettings, ProjectValue, TagMode, TagValue, Value};
 use crate::record::{GrantAction, Record, RecordId, RecordKey, RecordKind, ScopeId, ValueLayout};
-use crate::trust::{Endorsement, Farewell, Grant, Revocation, Suspension};
+use crate::trust::{Departure, Endorsement, Grant, Revocation, Suspension};
 use crate::view::Topic;
 use crate::{Digest, ProjectName, RepositoryName, Tag, Timestamp};
 
@@ -291,7 +291,7 @@ impl Ledger {
     }
 
     /// Writes the departure record, which states where this site's own records end.
-    pub fn bid_farewell(&mut self, farewell: &Farewell, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
+    pub fn bid_farewell(&mut self, farewell: &Departure, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         let key = RecordKey::hash(&self.key().0);
         self.act_of_trust(RecordKind::FAREWELL, key, farewell, actor, now)
     }

@@ -1,4 +1,4 @@
-//! Admission of inbound neighbours. [`Door`] owns the lottery ranks and the recently rejected peers.
+//! Admission of inbound neighbours. [`Admission`] owns the lottery ranks and the recently rejected peers.
 //!
 //! Slots go by lottery, not by arrival order. Each key has a rank that only this site can compute, and that differs per
 //! site and per [`LOTS_STAY`]. So requesting every second is no better than requesting once.
@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{ALONE_STAY, LOTS_STAY, MAX_TURNED_AWAY, TURNED_AWAY};
-use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
+use crate::rng::SeededRandom;
 
 /// The lottery and the recent rejections.
 #[derive(Debug)]
-pub(super) struct Door {
+pub(super) struct Admission {
     lots: Lots,
     /// Rejected or displaced peers, and the time until which each is blocked.
     turned_away: BTreeMap<NodeKey, Duration>,
@@ -31,7 +31,7 @@ impl std::fmt::Debug for Lots {
     }
 }
 
-impl Door {
+impl Admission {
     pub(super) fn new(draw: &mut SeededRandom, by_lot: bool) -> Self {
         let mut secret = [0; 32];
         secret.chunks_exact_mut(8).for_each(|word| word.copy_from_slice(&draw.bits().to_le_bytes()));

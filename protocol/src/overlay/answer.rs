@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::away::Did;
+use super::backoff::Did;
 use super::guard::Guard;
 use super::link::{Aim, Origin, State, Tally};
 use super::machine::{Fault, Overlay, OverlayEffect};

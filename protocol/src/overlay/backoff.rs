@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{MAX_AWAY, MAX_BACKOFF, TURNED_AWAY};
-use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
+use crate::rng::SeededRandom;
 
 /// The way in which a peer failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

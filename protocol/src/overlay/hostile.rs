@@ -2,7 +2,7 @@
 
 use super::guard::{Guard, Guards};
 use super::message::{Message, Why};
-use super::town::*;
+use super::test_network::*;
 use super::*;
 use crate::identity::NodeKey;
 
@@ -37,12 +37,12 @@ impl Attack {
     }
 
     /// Runs the attack for `time`. Halfway through, honest sites restart among the attackers.
-    fn settle(&self, time: Duration) -> Town {
+    fn settle(&self, time: Duration) -> TestNetwork {
         let here = self.captured + self.beside;
         let places = (0..here + self.elsewhere)
             .map(|n| place(if n < here { "r0" } else { ["r1", "r2", "r3"][n % 3] }))
             .collect();
-        let mut town = Town::guarded(places, self.seed, self.guards);
+        let mut town = TestNetwork::guarded(places, self.seed, self.guards);
         (0..self.captured).for_each(|site| town.actors[site] = Actor::Captured);
         town.run(time / 2);
         for site in (self.captured..here + self.elsewhere).step_by(3) {
@@ -55,7 +55,7 @@ impl Attack {
     }
 
     /// Counts a site's neighbours: honest, chosen, honest and chosen, and all.
-    fn holds(&self, town: &Town, site: usize) -> (usize, usize, usize, usize) {
+    fn holds(&self, town: &TestNetwork, site: usize) -> (usize, usize, usize, usize) {
         let held = town.neighbours(site);
         let honest = held.iter().filter(|(peer, _)| *peer >= self.captured).count();
         let own: Vec<_> = held.iter().filter(|(_, held)| held.origin == Origin::Chosen).collect();
@@ -64,7 +64,7 @@ impl Attack {
     }
 
     /// Runs for more minutes and measures the harm.
-    fn watch(&self, town: &mut Town, minutes: usize) -> Harm {
+    fn watch(&self, town: &mut TestNetwork, minutes: usize) -> Harm {
         let mut harm = Harm::default();
         for _ in 0..minutes {
             town.run(MINUTE);
@@ -141,7 +141,7 @@ fn dials_first(guards: Guards) -> (usize, usize) {
     let places = (0..captured + beside + elsewhere)
         .map(|n| place(if n < captured + beside { "r0" } else { ["r1", "r2", "r3"][n % 3] }))
         .collect();
-    let town = Town::new(places, 8);
+    let town = TestNetwork::new(places, 8);
     let gang: Vec<RememberedPeer> =
         town.book.keys[..captured].iter().map(|key| RememberedPeer { key: *key, met: false }).collect();
     let (mut honest, mut all) = (0, 0);
@@ -170,7 +170,7 @@ fn every_other_one_that_is_tried_is_one_that_nobody_named() {
 
 /// Counts the full sites that admit a peer without neighbours.
 fn lets_in_the_alone(guards: Guards) -> (usize, usize) {
-    let mut town = Town::guarded((0..80).map(|_| place("one")).collect(), 7, guards);
+    let mut town = TestNetwork::guarded((0..80).map(|_| place("one")).collect(), 7, guards);
     town.fall(0);
     town.run(20 * MINUTE);
     let key = town.book.keys[0];
@@ -199,8 +199,8 @@ fn one_that_is_alone_finds_a_place_wherever_all_are_taken() {
     assert!(let_in * 3 < full * 2, "by lot only some do");
 }
 
-fn pair() -> (Town, NodeKey) {
-    let mut town = Town::new(vec![place("one"); 3], 4);
+fn pair() -> (TestNetwork, NodeKey) {
+    let mut town = TestNetwork::new(vec![place("one"); 3], 4);
     town.run(MINUTE);
     let peer = town.book.keys[1];
     (town, peer)
@@ -231,7 +231,7 @@ fn what_can_not_be_is_a_fault_and_the_peer_is_shut_out() {
 
 #[test]
 fn who_answers_late_has_done_nothing_wrong() {
-    let mut town = Town::new(vec![place("one"); 3], 4);
+    let mut town = TestNetwork::new(vec![place("one"); 3], 4);
     town.run(MINUTE);
     town.fall(2);
     town.run(2 * MINUTE);
@@ -278,7 +278,7 @@ fn a_flood_is_cut_off_and_its_answers_are_bounded() {
 #[test]
 fn connections_that_say_nothing_are_few_and_do_not_last() {
     let places = (0..200).map(|_| place("one")).collect();
-    let mut town = Town::new(places, 5);
+    let mut town = TestNetwork::new(places, 5);
     (1..200).for_each(|site| town.fall(site));
     let keys = town.book.keys.clone();
     for key in &keys[1..] {
@@ -292,10 +292,11 @@ fn connections_that_say_nothing_are_few_and_do_not_last() {
 #[test]
 fn asking_again_gains_nothing_and_never_pushes_out_one_that_was_chosen() {
     let places = (0..60).map(|_| place("one")).collect();
-    let mut town = Town::new(places, 6);
+    let mut town = TestNetwork::new(places, 6);
     town.run(10 * MINUTE);
     let site = (0..60).find(|site| town.neighbours(*site).len() >= 9).unwrap();
-    let chosen = |town: &Town| town.neighbours(site).iter().filter(|(_, held)| held.origin == Origin::Chosen).count();
+    let chosen =
+        |town: &TestNetwork| town.neighbours(site).iter().filter(|(_, held)| held.origin == Origin::Chosen).count();
     let own = chosen(&town);
     let strangers: Vec<NodeKey> = (0..60)
         .filter(|peer| *peer != site && town.neighbours(site).iter().all(|(held, _)| held != peer))

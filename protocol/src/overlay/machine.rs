@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::away::{Away, DialRate, Did};
-use super::door::Door;
+use super::admission::Admission;
+use super::backoff::{Away, DialRate, Did};
 use super::guard::{Guard, Guards};
 use super::link::{Aim, Link, Neighbour, Origin, State, Tally};
 use super::message::{Message, Why};
@@ -15,8 +15,8 @@ use super::{
     ALONE_RETRY, ANSWER_WITHIN, DIAL_WITHIN, IMPROVE_EVERY, MAX_PASSIVE, MAX_SHUFFLE, MAX_WAITING, METERED_SLOWER,
     REMEMBER_EVERY, REMEMBER_PASSIVE_EVERY, SHUFFLE_EVERY,
 };
-use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
+use crate::rng::SeededRandom;
 use crate::roster::{Roster, SitePlacement};
 
 /// An action for the caller to perform, in order.
@@ -76,7 +76,7 @@ pub struct Overlay {
     links_changed: bool,
     shuffle_at: Duration,
     pub(super) improve_at: Duration,
-    pub(super) door: Door,
+    pub(super) door: Admission,
     /// Members this site wants links with now, for its audiences.
     pub(super) held: BTreeSet<NodeKey>,
     pub(super) audiences_at: Duration,
@@ -95,7 +95,7 @@ impl Overlay {
 
     pub(super) fn guarded(plan: Slots, seed: [u8; 32], guards: Guards) -> Self {
         let mut draw = SeededRandom::new(seed);
-        let door = Door::new(&mut draw, guards.has(Guard::Lots));
+        let door = Admission::new(&mut draw, guards.has(Guard::Lots));
         let shares = Shares::new(plan, guards.has(Guard::Shares));
         Self {
             guards,

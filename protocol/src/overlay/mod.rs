@@ -27,25 +27,24 @@
 //!
 //! All state lives in [`Overlay`].
 
+mod admission;
 mod answer;
-mod away;
-mod door;
+mod backoff;
 mod fill;
 mod guard;
+#[cfg(test)]
+mod hostile;
 mod link;
 mod machine;
 mod message;
 mod passive;
 mod ring;
+#[cfg(test)]
+mod scenario_tests;
 mod search;
 mod slots;
-
 #[cfg(test)]
-mod hostile;
-#[cfg(test)]
-mod stories;
-#[cfg(test)]
-mod town;
+mod test_network;
 
 use std::time::Duration;
 

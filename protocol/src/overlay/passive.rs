@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::MAX_PASSIVE;
 use super::slots::Kind;
-use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
+use crate::rng::SeededRandom;
 
 /// The capacity for each kind, indexed by [`Kind::index`].
 const ROOM: [usize; 4] = [10, 8, 24, 18];

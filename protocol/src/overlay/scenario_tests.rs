@@ -1,20 +1,20 @@
 //! Scenario tests of networks that grow, churn, partition and idle.
 
 use super::link::Tally;
-use super::town::*;
+use super::test_network::*;
 use super::*;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
 
-fn degrees(town: &Town) -> Vec<usize> {
+fn degrees(town: &TestNetwork) -> Vec<usize> {
     town.honest().into_iter().map(|site| town.neighbours(site).len()).collect()
 }
 
 #[test]
 fn all_sites_reach_the_planned_degree_and_none_exceeds_its_bound() {
     for (regions_, each, seed) in [(5, 10, 1), (6, 50, 2), (1, 60, 3), (2, 25, 4)] {
-        let mut town = Town::new(regions(regions_, each), seed);
+        let mut town = TestNetwork::new(regions(regions_, each), seed);
         town.run(10 * MINUTE);
         let degrees = degrees(&town);
         println!("{regions_}x{each}: {:?}..{:?}", degrees.iter().min(), degrees.iter().max());
@@ -39,7 +39,7 @@ fn all_sites_reach_the_planned_degree_and_none_exceeds_its_bound() {
 
 #[test]
 fn sites_behind_one_uplink_find_each_other_in_a_large_roster() {
-    let mut town = Town::new(regions(6, 50), 5);
+    let mut town = TestNetwork::new(regions(6, 50), 5);
     town.run(5 * MINUTE);
     for site in town.honest() {
         let uplink = town.book.places[site].uplink.clone();
@@ -53,7 +53,7 @@ fn sites_behind_one_uplink_find_each_other_in_a_large_roster() {
 #[test]
 fn a_small_mesh_is_fully_linked() {
     for count in 2..=9 {
-        let mut town = Town::new(vec![place("one"); count], 6);
+        let mut town = TestNetwork::new(vec![place("one"); count], 6);
         town.run(10 * MINUTE);
         assert_eq!(degrees(&town), vec![count - 1; count]);
     }
@@ -63,7 +63,7 @@ fn a_small_mesh_is_fully_linked() {
 fn metered_sites_keep_to_their_plan_and_are_left_in_peace() {
     let mut places = regions(4, 15);
     (0..60).filter(|n| n % 3 == 1).for_each(|n| places[n].is_metered = true);
-    let mut town = Town::new(places, 7);
+    let mut town = TestNetwork::new(places, 7);
     town.run(HOUR);
     for site in town.honest() {
         let held = town.neighbours(site);
@@ -82,7 +82,7 @@ fn metered_sites_keep_to_their_plan_and_are_left_in_peace() {
 
 #[test]
 fn the_mesh_stays_one_while_half_of_it_goes_and_comes() {
-    let mut town = Town::new(regions(4, 25), 8);
+    let mut town = TestNetwork::new(regions(4, 25), 8);
     for n in 0..6 {
         town.audience(&(0..100).filter(|site| site % 7 == n || site % 11 == n).collect::<Vec<_>>());
     }
@@ -110,7 +110,7 @@ fn the_mesh_stays_one_while_half_of_it_goes_and_comes() {
 
 #[test]
 fn regions_that_were_cut_off_join_again_within_a_quarter_of_an_hour() {
-    let mut town = Town::new(regions(4, 20), 9);
+    let mut town = TestNetwork::new(regions(4, 20), 9);
     town.audience(&(0..80).step_by(5).collect::<Vec<_>>());
     town.run(10 * MINUTE);
     town.cut.insert("r0".into());
@@ -135,7 +135,7 @@ fn regions_that_were_cut_off_join_again_within_a_quarter_of_an_hour() {
 
 #[test]
 fn members_of_each_audience_are_linked_also_when_there_are_more_than_links() {
-    let mut town = Town::new(regions(3, 20), 10);
+    let mut town = TestNetwork::new(regions(3, 20), 10);
     let mut audiences = Vec::new();
     for n in 0..30_usize {
         // Every site is in about ten, site 0 in all.
@@ -163,7 +163,7 @@ fn members_of_each_audience_are_linked_also_when_there_are_more_than_links() {
 
 #[test]
 fn a_revoked_neighbour_goes_at_once_and_stays_out() {
-    let mut town = Town::new(regions(2, 10), 11);
+    let mut town = TestNetwork::new(regions(2, 10), 11);
     town.run(5 * MINUTE);
     let out = town.neighbours(0)[0].0;
     town.book.revoked.insert(out);
@@ -177,7 +177,7 @@ fn a_revoked_neighbour_goes_at_once_and_stays_out() {
 
 #[test]
 fn a_restarted_site_comes_back_through_what_it_remembered() {
-    let mut town = Town::new(regions(6, 50), 12);
+    let mut town = TestNetwork::new(regions(6, 50), 12);
     town.run(30 * MINUTE);
     assert!(town.remembered[7].iter().filter(|known| known.met).count() >= 8);
     assert!(town.remembered[7].len() <= 2 * MAX_PASSIVE);
@@ -190,9 +190,9 @@ fn a_restarted_site_comes_back_through_what_it_remembered() {
 
 #[test]
 fn far_neighbours_are_exchanged_slowly() {
-    let mut town = Town::new(regions(4, 20), 13);
+    let mut town = TestNetwork::new(regions(4, 20), 13);
     town.run(15 * MINUTE);
-    let chosen = |town: &Town, site| -> Vec<usize> {
+    let chosen = |town: &TestNetwork, site| -> Vec<usize> {
         town.neighbours(site)
             .into_iter()
             .filter(|(_, held)| held.origin == Origin::Chosen)
@@ -211,7 +211,7 @@ fn far_neighbours_are_exchanged_slowly() {
 fn a_site_that_idles_costs_little() {
     let mut places = regions(4, 15);
     (0..60).filter(|n| n % 5 == 1).for_each(|n| places[n].is_metered = true);
-    let mut town = Town::new(places, 14);
+    let mut town = TestNetwork::new(places, 14);
     town.run(HOUR);
     let before = (town.bytes.clone(), town.messages.clone(), town.dials.clone());
     town.run(HOUR);
@@ -234,7 +234,7 @@ fn a_site_that_idles_costs_little() {
 
 #[test]
 fn those_that_dial_each_other_at_once_are_neighbours_once() {
-    let mut town = Town::new(vec![place("one"); 2], 15);
+    let mut town = TestNetwork::new(vec![place("one"); 2], 15);
     town.run(Duration::from_secs(5));
     assert_eq!(degrees(&town), [1, 1]);
     assert_eq!(Tally::of(std::iter::empty()).open, 0);

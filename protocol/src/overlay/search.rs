@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
+use crate::rng::SeededRandom;
 use crate::roster::Roster;
 
 /// The delay before repeating a walk that left slots unfilled. It doubles up to [`MOST_GAP`].

@@ -8,9 +8,9 @@ use std::time::Duration;
 use super::guard::Guards;
 use super::message::{Message, Why};
 use super::*;
-use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 use crate::record::ScopeId;
+use crate::rng::SeededRandom;
 use crate::roster::{Audience, Roster, SitePlacement};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
@@ -69,7 +69,7 @@ enum Event {
     Closed { site: usize, peer: usize },
 }
 
-pub(super) struct Town {
+pub(super) struct TestNetwork {
     pub(super) book: Book,
     pub(super) actors: Vec<Actor>,
     pub(super) now: Duration,
@@ -96,7 +96,7 @@ pub(super) fn place(region: &str) -> SitePlacement {
     SitePlacement { region: region.into(), uplink: None, is_authority: false, is_metered: false }
 }
 
-impl Town {
+impl TestNetwork {
     pub(super) fn new(places: Vec<SitePlacement>, seed: u8) -> Self {
         Self::guarded(places, seed, Guards::default())
     }
@@ -404,7 +404,7 @@ impl Town {
 }
 
 /// Counts the connected components of these sites, using only links among them that both sides hold.
-pub(super) fn parts(town: &Town, sites: &[usize]) -> usize {
+pub(super) fn parts(town: &TestNetwork, sites: &[usize]) -> usize {
     let sites: BTreeSet<usize> = sites.iter().copied().collect();
     let links: BTreeMap<usize, Vec<usize>> =
         sites.iter().map(|site| (*site, town.neighbours(*site).into_iter().map(|(peer, _)| peer).collect())).collect();

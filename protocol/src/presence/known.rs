@@ -35,7 +35,7 @@ struct Told {
 
 /// An unverified report about a site from another site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Hearsay {
+pub struct ReportedStatus {
     /// The reported time since the site was seen.
     pub ago: Duration,
     /// The neighbour that sent the report. It may not be the observer: only the last hop is known.
@@ -63,7 +63,7 @@ pub struct SiteSightings {
     /// The time since it signed its newest relayed status.
     pub signed: Option<Duration>,
     /// The report from another site.
-    pub hearsay: Option<Hearsay>,
+    pub hearsay: Option<ReportedStatus>,
 }
 
 impl SiteSightings {
@@ -183,7 +183,7 @@ impl Known {
         SiteSightings {
             first_hand: self.first_hand.map(|at| at.ago(now)),
             signed: self.signed.map(|at| at.ago(now)),
-            hearsay: self.told.map(|told| Hearsay { ago: told.at.ago(now), by: told.by, ills: told.ills }),
+            hearsay: self.told.map(|told| ReportedStatus { ago: told.at.ago(now), by: told.by, ills: told.ills }),
         }
     }
 

@@ -9,8 +9,8 @@ use super::message::{Entry, Message};
 use super::status::Ills;
 use super::{MAX_STATUSES, MAX_SUMMARY, Presence, PresencePlan};
 use crate::canonical;
-use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
+use crate::rng::SeededRandom;
 use crate::roster::{Roster, SitePlacement};
 
 /// The number of neighbours that a newly connected site asks for all statuses of the region.

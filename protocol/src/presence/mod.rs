@@ -16,37 +16,36 @@
 //!
 //! All state lives in [`Presence`]. After a restart it is empty, and a new process life begins.
 
-mod known;
-mod link;
-mod message;
-mod pace;
-mod receive;
-mod status;
-
 #[cfg(test)]
 mod costs;
 #[cfg(test)]
 mod group;
 #[cfg(test)]
 mod hostile;
+mod intervals;
+mod known;
+mod link;
+mod message;
+mod receive;
 #[cfg(test)]
-mod stories;
+mod scenario_tests;
+mod status;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use known::Known;
-pub use known::{Hearsay, How, MAX_DEPTH, SiteSightings};
-use link::Link;
-pub use message::{Entry, Fault, Message};
-use pace::Census;
-pub use pace::PresencePlan;
-pub use status::{Ills, PresenceCounts, PresenceFields, PresenceStatus, ProcessLife, TooLong};
-
 use crate::Timestamp;
-use crate::draw::SeededRandom;
 use crate::identity::{NodeKey, NodeSecret};
+use crate::rng::SeededRandom;
 use crate::roster::Roster;
+use intervals::Census;
+use known::Known;
+use link::Link;
+
+pub use intervals::PresencePlan;
+pub use known::{How, MAX_DEPTH, ReportedStatus, SiteSightings};
+pub use message::{Entry, Fault, Message};
+pub use status::{Ills, PresenceCounts, PresenceFields, PresenceStatus, ProcessLife, TooLong};
 
 /// Most bytes of a message.
 pub const MAX_MESSAGE: usize = 64 * 1024;

@@ -1,6 +1,6 @@
 //! The cost of a run: message bytes in both directions (excluding records), and changes of direction.
 
-use super::meeting::*;
+use super::test_harness::*;
 use super::*;
 
 const FEW: u64 = 100_000;
@@ -15,7 +15,7 @@ fn year(count: u64) -> Vec<Item> {
 
 /// Another item of the same time.
 fn other(item: &Item) -> Item {
-    meeting::item(item.0.0, u64::MAX)
+    test_harness::item(item.0.0, u64::MAX)
 }
 
 /// Prints a summary for failures, since the records would fill the screen.

@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 
 use super::index::RunKey;
-use super::meeting::*;
 use super::message::tests::message;
+use super::test_harness::*;
 use super::*;
 use crate::record::{HybridTime, RecordId, ScopeId};
 

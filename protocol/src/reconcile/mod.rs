@@ -16,29 +16,28 @@
 //! A session draws its nonces from the seed it is given, and the caller must time out silent peers. All state lives in
 //! [`Session`] and [`DayHashes`].
 
+mod concurrency;
+#[cfg(test)]
+mod counts;
 mod days;
+#[cfg(test)]
+mod hostile;
 mod index;
 mod items;
-mod meetings;
 mod message;
 mod outbox;
 pub mod overview;
-mod run;
-mod session;
-mod wire;
-
-#[cfg(test)]
-mod counts;
-#[cfg(test)]
-mod hostile;
-#[cfg(test)]
-mod meeting;
 #[cfg(test)]
 mod properties;
+mod run;
+mod session;
+#[cfg(test)]
+mod test_harness;
+mod wire;
 
+pub use concurrency::{ExchangeInitiator, Meetings};
 pub use days::{DayHashes, Root};
 pub use items::{Edge, Item, Items, Span};
-pub use meetings::{ExchangeInitiator, Meetings};
 pub use message::{Entry, Nonce, NotAMessage, Open, ReconcileMessage, Short, Sum, Turn, What};
 pub use run::{Fault, ReconcileSizes, Tally};
 pub use session::{ReconcileEffect, ReconcileOutcome, Scopes, Session, agenda};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::meeting::*;
+use super::test_harness::*;
 use super::*;
 use crate::record::{MeshId, ScopeId};
 

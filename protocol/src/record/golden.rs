@@ -79,7 +79,7 @@ fn of_trust() -> Vec<Row> {
         ),
         row(3, Endorsement { node: NODE, list: 7, records: vec![RECORD] }, "aa*32 07 01 bb*32"),
         row(4, Suspension { node: NODE, lifted: true, last: last() }, "aa*32 01 01 08 09"),
-        row(5, Farewell { last: last() }, "01 08 09"),
+        row(5, Departure { last: last() }, "01 08 09"),
         row(7, LevelStatement { serial: 4, reads: FormatLevel(3), wrote: FormatLevel(2) }, "04 03 02"),
         row(8, ActsReceipt { seen: [(NODE, last())].into() }, "02 24 01 aa*32 01 08 09"),
         row(13, Rules { version: 2 }, "02"),
@@ -181,7 +181,7 @@ fn of_accounts() -> Vec<Row> {
         row(22, robot.clone(), "07 02 01 'p 00 01 09 01 08 03*32 'd 'c 05 ac 02"),
         row(22, Robot { ignore_pulls: true, ..robot }, "07 02 01 'p 00 01 09 01 08 03*32 'd 'c 05 ac 02 02 01 01"),
         row(23, role, "07 01 'p 'd 05 ac 02"),
-        row(36, Particulars { created, texts: [("email".into(), "e".into())].into() }, "05 01 'email 'e"),
+        row(36, AccountDetails { created, texts: [("email".into(), "e".into())].into() }, "05 01 'email 'e"),
         row(37, RobotRights { robot: id, created, permissions: ["p".into()].into() }, "07 05 01 'p"),
     ]
 }
@@ -310,7 +310,7 @@ fn of_outside() -> Vec<Row> {
 fn of_sources() -> Vec<Row> {
     let ((created, updated), set) = (TIMES, |one: &str| [one.to_owned()].into());
     let key = OutsideGroupKey([4; 16]);
-    let outside = Some(OutsideAccount {
+    let outside = Some(ExternalAccount {
         source: SourceId::Ldap(3),
         subject: "s".into(),
         login: "l".into(),
@@ -319,7 +319,7 @@ fn of_sources() -> Vec<Row> {
         refused: Some(SourceRefusal::Locked),
         password_mark: 9,
     });
-    let group = Group { outside: Some(OutsideGroup { source: SourceId::Oidc(3), key }), ..Group::default() };
+    let group = Group { outside: Some(ExternalGroup { source: SourceId::Oidc(3), key }), ..Group::default() };
     let directory = LdapDirectory {
         id: 7,
         name: "n".into(),

@@ -4,12 +4,12 @@
 //! administration clients see (`i32`). They are part of the value, and one node never issues the same id twice.
 
 mod access_key;
+mod account_details;
+mod external;
 mod label;
 mod ldap_directory;
 mod member;
 mod oidc_provider;
-mod outside;
-mod particulars;
 mod placement_policy;
 mod pull_gate;
 mod quota;
@@ -26,12 +26,12 @@ mod webhook;
 mod workload_trust;
 
 pub use access_key::{AccessKey, AccessKeyId, KeyAccess};
+pub use account_details::{AccountDetails, AccountDetailsKey};
+pub use external::{ExternalAccount, ExternalGroup, OutsideGroupKey, PersonConfirmation, SourceId, SourceRefusal};
 pub use label::{Label, LabelAssignment, LabelAssignmentKey};
 pub use ldap_directory::{LdapDirectory, LdapScope};
 pub use member::{Entity, Member, MemberKey};
 pub use oidc_provider::OidcProvider;
-pub use outside::{OutsideAccount, OutsideGroup, OutsideGroupKey, PersonConfirmation, SourceId, SourceRefusal};
-pub use particulars::{Particulars, ParticularsKey};
 pub use placement_policy::{PlacementMode, PlacementPolicy};
 pub use pull_gate::{ExceptedRule, GateException, GateMode, HeldTag, PullGate};
 pub use quota::Quota;
@@ -85,11 +85,11 @@ mod tests {
     #[test]
     fn particulars_are_of_one_account() {
         for of in [RecordKind::USER, RecordKind::GROUP, RecordKind::ROBOT, RecordKind::ROLE] {
-            let key = ParticularsKey { of, name: "a/b".into() };
-            assert_eq!(ParticularsKey::read(&key.to_key()), Some(key));
+            let key = AccountDetailsKey { of, name: "a/b".into() };
+            assert_eq!(AccountDetailsKey::read(&key.to_key()), Some(key));
         }
         for bad in ["", "ann", "user", "users/ann", "tag/v1", "USER/ann"] {
-            assert_eq!(ParticularsKey::read(&RecordKey::named(bad)), None, "{bad}");
+            assert_eq!(AccountDetailsKey::read(&RecordKey::named(bad)), None, "{bad}");
         }
     }
 

@@ -3,8 +3,10 @@
 //! [`Value`] and all dispatch by kind are generated from the list. A kind without a type is reserved: its records are
 //! stored and forwarded, and their values are not decoded.
 
-use super::kind_value::{self, NeedsNewerVersion};
-use super::{FormatLevel, GrantAction, KindValue, NumberedFields, OfKind, RecordKind, ValueLayout, governed, value};
+use super::kind_value::NeedsNewerVersion;
+use super::{
+    FormatLevel, GrantAction, KindValue, NumberedFields, OfKind, RecordKind, ValueLayout, governed, kind_value, value,
+};
 use crate::canonical::NotCanonical;
 use crate::trust;
 
@@ -169,7 +171,7 @@ kinds! {
     /// One authority's suspension of another, until the root decides.
     SUSPENSION = 4, "suspension", Some(GrantAction::Issue) => Suspension(trust::Suspension);
     /// A node's own statement of where its records end.
-    FAREWELL = 5, "farewell", None => Farewell(trust::Farewell);
+    FAREWELL = 5, "farewell", None => Farewell(trust::Departure);
     /// Records may be removed with a named list of survivors. Reserved: no version acts on it yet.
     CUT = 6, "cut", Some(GrantAction::Issue);
     /// A node's own statement of the level it reads.
@@ -219,7 +221,7 @@ kinds! {
     /// A label on a manifest of a repository.
     LABELLED = 35, "labelled", Some(GrantAction::Administer) => Labelled(governed::LabelAssignment);
     /// Account details that only some sites receive, in [`super::ScopeId::personal`].
-    PARTICULARS = 36, "particulars", Some(GrantAction::Administer) => Particulars(governed::Particulars);
+    PARTICULARS = 36, "particulars", Some(GrantAction::Administer) => Particulars(governed::AccountDetails);
     /// A system robot's permissions in the scope's project.
     ROBOT_RIGHTS = 37, "robot-rights", Some(GrantAction::Administer) => RobotRights(governed::RobotRights);
     /// Rules that an image must meet to be pulled.

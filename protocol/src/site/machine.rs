@@ -9,13 +9,13 @@ use super::schedule::INTERVAL;
 use super::{GossipTopic, RecordIndex, SiteEffect, SiteInput};
 use crate::Timestamp;
 use crate::broadcast::{Broadcast, BroadcastEffect, BroadcastPlan, Notice, RecordArrival};
-use crate::draw::SeededRandom;
 use crate::holdings::{Holdings, HoldingsEffect};
 use crate::identity::{NodeKey, NodeSecret};
 use crate::overlay::{Overlay, OverlayEffect, RememberedPeer, Slots};
 use crate::presence::{Presence, PresenceEffect, PresencePlan, ProcessLife};
 use crate::reconcile::{ExchangeInitiator, Meetings};
 use crate::record::{RecordId, ScopeId};
+use crate::rng::SeededRandom;
 use crate::roster::Roster;
 
 /// The parameters of a site. Tests switch off a safeguard to show that it is needed.

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use super::{ReceiverState, Referral, SMALL_BLOB};
 use crate::Digest;
-use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 use crate::record::ScopeId;
+use crate::rng::SeededRandom;
 
 /// Most slots of one blob, and the factor by which their number changes at most in one step.
 const MAX_SLOTS: usize = 64;

@@ -5,36 +5,36 @@
 //! time never decides whether a record counts (`docs/internals/why/trust.md`).
 
 mod change;
-mod charter;
 mod evaluate;
+mod genesis;
 mod level;
 mod receipt;
+mod revocation;
 mod rulings;
 mod standing;
 #[cfg(test)]
 mod tests;
 mod value;
-mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
-
-pub use change::TrustImpact;
-pub use charter::{GRANT_DAYS, RENEW_DAYS, RootStatement};
-pub use evaluate::{MAX_LEVEL, list_digest};
-pub use level::{LevelRefusal, LevelSurvey};
-pub use receipt::ActsReceipt;
-pub use standing::Handshake;
-pub use value::{
-    Compromise, Endorsement, EndorsementLists, Farewell, Grant, GrantRight, IdBlock, LevelStatement, MAX_ENDORSED,
-    Revocation, RevocationVerdict, RightExtent, Suspension, Target, VerdictTerms,
-};
-pub use verdict::{VerdictDraft, VerdictOrder, VerdictPlan};
 
 use serde::{Deserialize, Serialize};
 
 use crate::ProjectName;
 use crate::identity::NodeKey;
 use crate::record::{FormatLevel, GrantAction, MeshId, Record, RecordId, ScopeId};
+
+pub use change::TrustImpact;
+pub use evaluate::{MAX_LEVEL, list_digest};
+pub use genesis::{GRANT_DAYS, RENEW_DAYS, RootStatement};
+pub use level::{LevelRefusal, LevelSurvey};
+pub use receipt::ActsReceipt;
+pub use revocation::{VerdictDraft, VerdictOrder, VerdictPlan};
+pub use standing::Handshake;
+pub use value::{
+    Compromise, Departure, Endorsement, EndorsementLists, Grant, GrantRight, IdBlock, LevelStatement, MAX_ENDORSED,
+    Revocation, RevocationVerdict, RightExtent, Suspension, Target, VerdictTerms,
+};
 
 /// The permissions of all nodes, as of the records they were evaluated from.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -300,16 +300,16 @@ impl KindValue for Suspension {
 
 /// A node's statement of the positions at which its own records end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Farewell {
+pub struct Departure {
     /// The last position of each of its incarnations.
     pub last: Vec<Position>,
 }
 
-layout!(Farewell {
+layout!(Departure {
     base: [last];
 });
 
-impl KindValue for Farewell {
+impl KindValue for Departure {
     const SINCE: FormatLevel = FormatLevel::FIRST;
     const TRIMMABLE: bool = false;
     const DELETE_WINS: bool = false;

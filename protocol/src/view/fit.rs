@@ -1,7 +1,7 @@
 //! The form in which a site has to write a tag or a delete so that it takes effect everywhere.
 
 use super::effective::value_of;
-use super::judged::{Circumstances, Judged};
+use super::evaluation::{Circumstances, Judged};
 use super::topic::versions;
 use super::withdrawal::{Ownership, undeleted};
 use super::{Topic, View, ViewStore};

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::judged::{Circumstances, Judged, Reading, TRIMMABLE};
+use super::evaluation::{Circumstances, Judged, Reading, TRIMMABLE};
 use super::topic::compute;
 use super::{
     AuthorLine, MemoryViewStore, ProjectFacts, StaleJudgements, Topic, TopicView, VersionState, View, ViewChanges,

@@ -25,13 +25,13 @@
 mod alive;
 mod cover;
 mod effective;
+mod evaluation;
 mod fit;
 mod hidden;
 mod immutable;
-mod judged;
-mod kept;
 mod live;
 mod project;
+mod stored;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -47,11 +47,11 @@ use crate::record::{MeshId, RecordId, RecordKey, RecordKind, ScopeId};
 
 pub use alive::{Alive, Usage};
 pub use effective::{Said, effective};
+pub use evaluation::TRIMMABLE;
 pub use fit::ContentRefusal;
 pub use immutable::{ImmutableRefusal, ImmutableTags};
-pub use judged::TRIMMABLE;
-pub use kept::{AuthorLine, MemoryViewStore, Rank, TopicView, VersionState, ViewStore};
 pub use project::{Census, Named, ProjectFacts, ProjectView};
+pub use stored::{AuthorLine, MemoryViewStore, Rank, TopicView, VersionState, ViewStore};
 pub use write::Undelete;
 
 /// The unit on which records conflict.

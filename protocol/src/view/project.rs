@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::judged::{Judged, opens_binding};
+use super::evaluation::{Judged, opens_binding};
 use super::{Topic, View, ViewStore, fingerprint};
 use crate::record::value::{ProjectLife, ProjectValue, TagMode, Value};
 use crate::record::{HybridTime, MeshId, RecordId, RecordKind, RecordLookup, ScopeId};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::cover::{self, Covered, Epochs};
-use super::judged::{Circumstances, Judged, Reading};
+use super::cover::{Covered, Epochs};
+use super::evaluation::{Circumstances, Judged, Reading};
 use super::withdrawal::void_overreaching;
-use super::{AuthorLine, ProjectFacts, Rank, Topic, TopicView, VersionState};
+use super::{AuthorLine, ProjectFacts, Rank, Topic, TopicView, VersionState, cover};
 use crate::record::{MeshId, Record, RecordId, RecordLookup, StoredRecord};
 use crate::trust::Judge;
 

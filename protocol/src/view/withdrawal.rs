@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::judged::Judged;
+use super::evaluation::Judged;
 use super::topic::named_edges;
 use crate::identity::NodeKey;
 use crate::record::StoredRecord;

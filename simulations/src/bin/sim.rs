@@ -8,9 +8,9 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use simulations::event_log::EventLog;
-use simulations::fleet::charter::Safeguards;
+use simulations::fault_injection::{MishapCounts, MishapRun};
+use simulations::fleet::genesis::Safeguards;
 use simulations::fleet::scenarios::{self, Size};
-use simulations::mishaps::{MishapCounts, MishapRun};
 use simulations::placement::{Estate, EstateSize};
 use simulations::report::{Report, Verdict};
 use simulations::scenario::Scenario;

@@ -3,12 +3,11 @@
 //! A handle owns only its share of the handle count, and the advisory lock if it took one. Both are released when it is
 //! dropped or the disk crashes.
 
-use std::fmt;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::{fmt, io};
 
-use protocol::seam::File;
+use protocol::io::File;
 
 use super::fault::{Fault, OpKind, no_space};
 use super::tree::NodeId;

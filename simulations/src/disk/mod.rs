@@ -43,19 +43,18 @@ mod handle;
 mod tree;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fmt, io};
 
-use protocol::seam::{Access, DirEntry, EntryKind, File, FileSystem, Space};
-
-pub use crash::CrashStates;
-pub use fault::{Fault, Injection, Op, OpKind, Outcome};
+use protocol::io::{Access, DirEntry, EntryKind, File, FileSystem, Space};
 
 use crate::rng::Rng;
 use handle::SimFile;
 use tree::{Node, NodeId, Place, Tree};
+
+pub use crash::CrashStates;
+pub use fault::{Fault, Injection, Op, OpKind, Outcome};
 
 /// The default capacity, large enough that no test fills it by accident.
 const CAPACITY: u64 = 1 << 40;

@@ -11,7 +11,7 @@ use protocol::record::ScopeId;
 use protocol::site::{GossipTopic, ReconcileFrame};
 
 use super::archive::Archive;
-use super::charter::Charter;
+use super::genesis::Charter;
 use super::site::{Out, Site};
 use super::world::Wire;
 

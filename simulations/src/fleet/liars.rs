@@ -5,7 +5,7 @@ use std::time::Duration;
 use protocol::Digest;
 
 use super::capture::Harm;
-use super::charter::{Charter, Safeguards, SiteNumber};
+use super::genesis::{Charter, Safeguards, SiteNumber};
 use super::network::Delays;
 use super::scenarios::{Finding, Size, UPLINK, capture, finding, places};
 use super::world::Fleet;

@@ -10,7 +10,7 @@
 
 pub mod archive;
 pub mod capture;
-pub mod charter;
+pub mod genesis;
 mod liars;
 pub mod network;
 pub mod scenarios;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::charter::{Charter, SiteNumber};
+use super::genesis::{Charter, SiteNumber};
 
 /// The overhead of UDP, IP and QUIC per packet (RFC 9000, section 17.3: a short header with its connection id and
 /// packet number, and 16 bytes of authentication).

@@ -16,7 +16,7 @@ use protocol::{Digest, Timestamp};
 
 use super::archive::Say;
 use super::capture::Harm;
-use super::charter::{Charter, Safeguards, SiteNumber};
+use super::genesis::{Charter, Safeguards, SiteNumber};
 use super::network::Delays;
 use super::watch::Watch;
 use super::world::{Class, Fleet};

@@ -18,7 +18,7 @@ use protocol::site::{ReconcileFrame, ReconcileId, SiteEffect, SiteInput, SiteMac
 use protocol::{Digest, Timestamp, canonical};
 
 use super::archive::{Archive, On, Shelf};
-use super::charter::{Charter, Safeguards, Seen, SiteNumber};
+use super::genesis::{Charter, Safeguards, Seen, SiteNumber};
 use super::world::Wire;
 use crate::rng::Rng;
 

@@ -10,7 +10,7 @@ use protocol::Digest;
 use protocol::broadcast::Notice;
 use protocol::record::ScopeId;
 
-use super::charter::{Charter, SiteNumber};
+use super::genesis::{Charter, SiteNumber};
 use super::world::Wire;
 
 /// The leak detector.

@@ -16,7 +16,7 @@ use protocol::{Digest, Timestamp};
 
 use super::archive::{Archive, Say};
 use super::capture::Captor;
-use super::charter::{Charter, Safeguards, SiteNumber};
+use super::genesis::{Charter, Safeguards, SiteNumber};
 use super::network::{DIAL, Delays, GIVEN_UP, KEEP_OPEN, SMALL, Traffic, Uplink, wire};
 use super::site::{Context, Out, Site};
 use super::watch::Watch;

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use protocol::ledger::Ledger;
-use protocol::record::ValueLayout as _;
 use protocol::record::value::TagValue;
-use protocol::record::{MAX_PREV, RecordId, RecordLookup};
+use protocol::record::{MAX_PREV, RecordId, RecordLookup, ValueLayout as _};
 use protocol::trust::{Handshake, MAX_ENDORSED, VoidReason};
 
 use super::islands::{DAY, Forged, Islands, START, image, key, named, tag_topic, view_of, void, voids};

@@ -1,7 +1,7 @@
 //! Nodes whose rights end fully or in part: retired, narrowed or lapsed.
 
 use protocol::record::{Position, RecordLookup};
-use protocol::trust::{Farewell, Handshake, RevocationVerdict, VoidReason};
+use protocol::trust::{Departure, Handshake, RevocationVerdict, VoidReason};
 
 use super::islands::{DAY, Islands, image, named, view_of, void, voids};
 
@@ -33,7 +33,7 @@ fn retired_with_a_farewell_what_the_box_writes_afterwards_is_void_everywhere() {
     let (mut islands, scope) = Islands::with_project(&["ci", "paris"]);
     let good = islands.tag("ci", scope, "v1", "good");
     let last = islands.at("ci").next();
-    let farewell = Farewell { last: vec![last] };
+    let farewell = Departure { last: vec![last] };
     let farewell = islands.act("ci", |ledger, now| ledger.bid_farewell(&farewell, "admin", now)).unwrap();
     islands.sync("ci", "north");
     let ending = islands.revoke("north", "ci", RevocationVerdict::Retired { farewell: Some(farewell) });

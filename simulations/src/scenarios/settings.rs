@@ -2,19 +2,17 @@
 
 use std::sync::Arc;
 
-use protocol::Timestamp;
-use protocol::canonical;
 use protocol::identity::Signature;
 use protocol::ledger::{Ledger, Say};
-use protocol::record::ValueLayout as _;
 use protocol::record::governed::Member;
 use protocol::record::value::{Denial, Value};
 use protocol::record::{
     HybridTime, Record, RecordId, RecordKey, RecordKind, RecordLookup, ScopeId, StoredRecord, UnverifiedRecord,
-    ValueHash, ValueRef,
+    ValueHash, ValueLayout as _, ValueRef,
 };
 use protocol::trust::VoidReason;
 use protocol::view::{Topic, ViewStore};
+use protocol::{Timestamp, canonical};
 
 use super::islands::{Forged, Islands, image, key, named, repository, secret, tag_topic, view_of, void, voids};
 

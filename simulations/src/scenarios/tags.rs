@@ -1,9 +1,8 @@
 //! Tags and manifests written, moved and deleted at several sites at once, in each tag mode.
 
 use protocol::ledger::{Ledger, Reception, WriteError};
-use protocol::record::ValueLayout as _;
 use protocol::record::value::{BlobClaim, ManifestValue, TagMode, TagValue, Value};
-use protocol::record::{RecordId, RecordLookup, ScopeId};
+use protocol::record::{RecordId, RecordLookup, ScopeId, ValueLayout as _};
 use protocol::trust::VoidReason;
 use protocol::view::TRIMMABLE;
 use protocol::{ContentRoot, Digest};

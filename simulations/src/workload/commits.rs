@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol::seam::{Access, File, FileSystem};
+use protocol::io::{Access, File, FileSystem};
 use serde::Deserialize;
 
 use crate::disk::SimDisk;

@@ -5,29 +5,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use base::os::{RealClock, RealEntropy};
 use bytes::Bytes;
 use mesh::certificate::ExpectedPeer;
 use mesh::endpoint::{Endpoint, EndpointConfig};
 use mesh::exchange::BlobServer;
-use mesh::hello::{Door, HelloVerdict};
+use mesh::hello::{Admission, HandshakeResult};
 use mesh::join;
 use mesh::link::{CloseCode, Exchange, Link};
 use mesh::member::{MemberParts, MeshMember};
 use mesh::ports::{
     self, BlobRights, BlobSource, IntakeOutcome, PeerTerms, PortFuture, RecordInfo, RecordStore, SavedPeers, Services,
 };
-use node::mesh::invitation::InvitationToken;
-use node::mesh::roster::SiteRoster;
-use node::world::{RealClock, RealEntropy};
 use protocol::broadcast::EncodedRecord;
 use protocol::holdings::HoldingState;
 use protocol::identity::{NodeKey, NodeSecret};
+use protocol::io::{Clock, Entropy as _};
 use protocol::record::value::Value;
 use protocol::record::{MeshId, RecordId, ScopeId, StoredRecord};
 use protocol::roster::Roster;
-use protocol::seam::{Clock, Entropy as _};
 use protocol::trust::{Handshake, MeshTrust};
 use protocol::{Digest, presence, tree};
+use site::invitation::InvitationToken;
+use site::roster::SiteRoster;
 use tests::push::PushedImage;
 use tokio::sync::watch;
 
@@ -188,7 +188,7 @@ impl RecordStore for Records {
     }
 }
 
-impl Door for Records {
+impl Admission for Records {
     fn mesh(&self) -> MeshId {
         MeshId::of(&self.root)
     }
@@ -197,13 +197,13 @@ impl Door for Records {
         self.chain.get().cloned().unwrap_or_default()
     }
 
-    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HelloVerdict> {
+    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
         // It may have been admitted a moment ago.
         self.keep(chain);
         let verdict = match self.known().trust.handshake(&peer, self.clock.now(), false) {
-            Handshake::Full(grant) => HelloVerdict::Full(grant),
-            Handshake::RenewOnly => HelloVerdict::RenewOnly,
-            Handshake::Refused => HelloVerdict::Refused("the peer has no valid grant"),
+            Handshake::Full(grant) => HandshakeResult::Full(grant),
+            Handshake::RenewOnly => HandshakeResult::RenewOnly,
+            Handshake::Refused => HandshakeResult::Refused("the peer has no valid grant"),
         };
         Box::pin(async move { Ok(verdict) })
     }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use node::http::{path_of, terms_of};
+use rest::{path_of, terms_of};
 
 use super::text;
 

@@ -1,14 +1,14 @@
 //! Fuzz targets for untrusted text: paths, queries and credentials of requests, and the configuration file.
 
+use auth::{ClientCredentials, ClientSecret};
+use base::config::load::parse_text;
+use base::config::{Config, is_loopback, keys};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use node::auth::{ClientCredentials, ClientSecret};
-use node::config::load::parse_text;
-use node::config::{Config, is_loopback, keys};
-use node::http::credentials::{self, Malformed};
-use node::http::query::{self, Query};
-use node::http::v2::route::Route;
 use protocol::RepositoryName;
+use server::credentials::{self, Malformed};
+use server::query::{self, Query};
+use server::v2::route::Route;
 
 use super::text;
 

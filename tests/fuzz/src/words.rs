@@ -1,10 +1,10 @@
 //! Fuzz targets for the specification's tokens: names, tags, digests, media types, ranges, scopes and session ids.
 
-use node::auth::{RepositoryAction, TokenScope};
-use node::storage::uploads::UploadId;
+use auth::{RepositoryAction, TokenScope};
 use protocol::byte_range::{ByteRange, MAX_RANGES, RangeSet, parse_chunk};
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 use protocol::{Algorithm, Digest, Hasher, MediaType, ProjectName, Reference, RepositoryName, Tag};
+use storage::uploads::UploadId;
 
 use super::text;
 

@@ -30,7 +30,7 @@ fn configured(ca: &Pebble, headings: &[&str]) -> Setup {
 }
 
 fn set(setup: &mut Setup, key: &str, value: impl std::fmt::Display) {
-    setup.environment.push((node::config::load::env_name(key), value.to_string()));
+    setup.environment.push((base::config::load::env_name(key), value.to_string()));
 }
 
 fn port_of(node: &TestNode) -> u16 {

@@ -14,10 +14,8 @@ mod oras;
 mod podman;
 mod skopeo;
 
-use tests::{
-    node::{ADMIN, PASSWORD, Registry, TestNode},
-    tools,
-};
+use tests::node::{ADMIN, PASSWORD, Registry, TestNode};
+use tests::tools;
 
 /// A repository in a project that the first push creates, private.
 const PRIVATE: &str = "shop/till/app";

@@ -5,15 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use node::app::Ground;
-use node::storage::audit::handle::anchor;
-use node::storage::audit::log::segments;
-use node::storage::audit::{AuditEntry, AuditEvent, verify};
-use node::storage::meta::check::rows_follow_records;
-use node::storage::meta::{BlobRow, Page};
+use node::app::OpenedStorage;
+use protocol::io::{Access, FileSystem};
 use protocol::record::UnverifiedRecord;
-use protocol::seam::{Access, FileSystem};
 use protocol::{Digest, Reference, RepositoryName};
+use storage::audit::handle::anchor;
+use storage::audit::log::segments;
+use storage::audit::{AuditEntry, AuditEvent, verify};
+use storage::meta::check::rows_follow_records;
+use storage::meta::{BlobRow, Page};
 
 use super::past::{Key, Past, Value, path_of, tree_path_of};
 
@@ -51,7 +51,7 @@ fn read_file(fs: &dyn FileSystem, path: &Path) -> Verdict<Option<Vec<u8>>> {
 
 /// One check of a crashed disk.
 pub(super) struct Look<'a> {
-    pub(super) ground: &'a Ground,
+    pub(super) ground: &'a OpenedStorage,
     pub(super) fs: &'a dyn FileSystem,
     pub(super) past: &'a Past,
     pub(super) after: usize,

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol::seam::{Access, DirEntry, File, FileSystem, Space};
+use protocol::io::{Access, DirEntry, File, FileSystem, Space};
 
 /// The kind of sync that the disk drops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

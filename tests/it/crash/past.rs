@@ -9,19 +9,19 @@ use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::workers::TaskScope;
 use bytes::Bytes;
-use node::app::Ground;
-use node::storage::meta::{
-    Act, DeletedManifest, DeletedTag, EventDetail, MountBlob, Needed, PublishManifest, PublishOutcome, StoredProject,
-    UnlinkedBlob,
-};
-use node::storage::scrub::Scrub;
-use node::storage::store::GcMode;
-use node::storage::uploads::NewUpload;
-use node::workers::TaskScope;
-use protocol::seam::Clock;
+use node::app::OpenedStorage;
+use protocol::io::Clock;
 use protocol::{Algorithm, Digest, ProjectName, RepositoryName, Tag, tree};
 use simulations::{SimClock, SimDisk};
+use storage::meta::{
+    AuditContext, DeletedManifest, DeletedTag, EventDetail, MountBlob, Needed, PublishManifest, PublishOutcome,
+    StoredProject, UnlinkedBlob,
+};
+use storage::scrub::Scrub;
+use storage::store::GcMode;
+use storage::uploads::NewUpload;
 
 /// An item that can exist or not, or point to another.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -150,7 +150,7 @@ const ANSWER: Duration = Duration::from_secs(60);
 
 /// The driver of the workload.
 pub(super) struct Worker<'a> {
-    pub(super) ground: &'a mut Ground,
+    pub(super) ground: &'a mut OpenedStorage,
     pub(super) disk: &'a SimDisk,
     pub(super) clock: &'a SimClock,
     pub(super) scope: &'a TaskScope,
@@ -164,9 +164,9 @@ fn content(seed: u64, len: usize) -> Bytes {
 }
 
 impl Worker<'_> {
-    fn act(&self) -> Act {
+    fn act(&self) -> AuditContext {
         let request = format!("step {}", self.past.steps.len());
-        Act { actor: "tester".into(), at: self.clock.now(), request: request.into(), via: Default::default() }
+        AuditContext { actor: "tester".into(), at: self.clock.now(), request: request.into(), via: Default::default() }
     }
 
     async fn step(

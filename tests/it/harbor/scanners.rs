@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use node::world::RealClock;
-use protocol::seam::Clock as _;
+use base::os::RealClock;
+use protocol::io::Clock as _;
 use serde_json::{Value, json};
 use tests::node::{Setup, TestNode};
-use tests::{push, wait, web::Web};
+use tests::web::Web;
+use tests::{push, wait};
 
 use super::adapter::{Adapter, REPORT, SECRET, refusal};
 use super::kit::{api, create, read, robot};

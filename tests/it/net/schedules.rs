@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::env;
 use std::time::Duration;
 
-use protocol::draw::SeededRandom;
+use protocol::rng::SeededRandom;
 use tests::net::{Host, Network, Shape, present};
 use tests::web::Web;
 use tests::{push, tools, wait};

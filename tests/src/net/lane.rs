@@ -3,9 +3,10 @@
 //! A packet waits until the ones before it are sent (rate, queue), may be lost, and is then delayed. A reordered packet
 //! skips the delay, and arrives ahead of others. The same seed loses the same packets of the same traffic.
 
-use std::{collections::VecDeque, time::Duration};
+use std::collections::VecDeque;
+use std::time::Duration;
 
-use protocol::draw::SeededRandom;
+use protocol::rng::SeededRandom;
 
 /// The most packets in flight. More are dropped, regardless of the shape.
 const MOST: usize = 65_536;

@@ -16,15 +16,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use protocol::identity::NodeKey;
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::reach::Way;
 use super::{Command, Event, Network};
 use crate::link::{Exchange, Link};
-use crate::pace::{Bucket, RateLimit};
 use crate::ports::{RecordStore, Services};
+use crate::rate_limit::{Bucket, RateLimit};
 use crate::tasks::Tasks;
+
 pub use autonat::Reachability;
 pub use upnp::PortMapping;
 

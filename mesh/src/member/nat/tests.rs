@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use protocol::broadcast::EncodedRecord;
+use protocol::io::Sleep;
 use protocol::record::{RecordId, ScopeId, StoredRecord};
 use protocol::roster::{Audience, Roster, SitePlacement};
-use protocol::seam::Sleep;
 use protocol::{Digest, Timestamp, presence};
 use tokio::sync::watch;
 
@@ -21,10 +21,10 @@ use crate::exchange::BlobServer;
 use crate::hello::HelloError;
 use crate::link::{CloseCode, Lane, LinkEnd, LinkTransport};
 use crate::member::links::{FALLBACK_AFTER, REDIAL_EVERY};
-use crate::member::stories::Bare;
+use crate::member::scenario_tests::Bare;
 use crate::member::{Dial, MemberParts, MeshMember};
 use crate::ports::{IntakeOutcome, PeerTerms, PortFuture, RecordInfo, SavedPeers, Services};
-use crate::stage::{Fixed, Hand, MeshOf, NOW, Town, secret, soon};
+use crate::test_support::{Fixed, ManualClock, MeshOf, NOW, TestAdmission, secret, soon};
 
 /// A real clock that a test can advance.
 #[derive(Debug)]
@@ -206,7 +206,7 @@ impl Site {
         let mut config = EndpointConfig { listen_tcp: Some(any), ..EndpointConfig::new(any) };
         // All sites share one address, and the circuits in the test of limits send no hello.
         config.caps.strangers_per_address = 4 * MAX_CIRCUITS;
-        let door = Arc::new(Town::new(&mesh, number, &Hand::new()));
+        let door = Arc::new(TestAdmission::new(&mesh, number, &ManualClock::new()));
         let endpoint = Endpoint::open(config, &secret(number), door, clock.clone(), &Fixed(number)).unwrap();
         let network = Arc::new(Hidden { endpoint, is_open: AtomicBool::new(false) });
         let roster = Mutex::new(Arc::new(Sites(key(site), (0..count).map(|site| (key(site), false)).collect())));

@@ -2,7 +2,8 @@
 
 use protocol::Timestamp;
 
-use super::ProblemSeverity::{self, Error, Notice, Warning};
+use super::ProblemSeverity;
+use super::ProblemSeverity::{Error, Notice, Warning};
 use crate::https::CertificateStatus;
 use crate::sites::{MeshOverview, SiteOverview};
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use model::{LOCAL_SOURCE, ProxySettings};
 use protocol::ProjectName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -13,8 +14,6 @@ use crate::failure::{Code, Failure};
 use crate::project::REGISTRIES;
 use crate::quota;
 use crate::role::{nearest, pair};
-use services::directory::{LOCAL_SOURCE, ProxySettings};
-use services::registry::metadata;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -278,9 +277,9 @@ fn project(out: &mut Desired, WithSections(one, sections): WithSections<Project,
     let mut fields = Fields::new();
     set(&mut fields, "public", one.public.map(|switch| switch.to_string()));
     set(&mut fields, "sparse", one.sparse.map(|switch| switch.to_string()));
-    let schedule = one.retention_schedule.map(|text| metadata::normal(metadata::RETENTION_SCHEDULE, &text));
-    set(&mut fields, metadata::RETENTION_SCHEDULE, schedule.transpose().map_err(|error| wrong(error.to_string()))?);
-    set(&mut fields, metadata::RETENTION_WITHOUT_SITES, one.retention_without_sites.map(|sites| sites.join(",")));
+    let schedule = one.retention_schedule.map(|text| projects::normal(projects::RETENTION_SCHEDULE, &text));
+    set(&mut fields, projects::RETENTION_SCHEDULE, schedule.transpose().map_err(|error| wrong(error.to_string()))?);
+    set(&mut fields, projects::RETENTION_WITHOUT_SITES, one.retention_without_sites.map(|sites| sites.join(",")));
     set(&mut fields, "quota", one.quota.as_deref().map(quota::parse).transpose()?);
     one.proxy.map_or(Ok(()), |asked| proxy(&mut fields, asked))?;
     put(out, Kind::Project, None, name, fields)?;

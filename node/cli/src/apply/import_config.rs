@@ -3,17 +3,18 @@
 
 use std::collections::BTreeSet;
 
+use auth::policy::rights::matches;
 use serde_json::{Value, json};
 
-use super::node::{self, Shown};
-use super::plan::{self, Act, Desired, Fields, Key, Kind, State, Step};
+use super::node::Shown;
+use super::plan::{Act, Desired, Fields, Key, Kind, State, Step};
+use super::{node, plan};
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};
 use crate::plain::line;
 use crate::role::pair;
 use crate::transport::{API, raw};
 use crate::{member, robot};
-use services::policy::rights::matches;
 
 /// An import plan: the items to create, and those that cannot be imported.
 #[derive(Debug, Default)]
@@ -66,7 +67,7 @@ impl Takeover {
             asked.covers.insert((Kind::LABEL, None));
             if administers {
                 asked.covers.extend([(Kind::User, None), (Kind::Robot, None)]);
-                takeover.rules = super::their_rules::missing(theirs, here)?;
+                takeover.rules = super::import_rules::missing(theirs, here)?;
             }
         }
         if !administers {
@@ -225,7 +226,7 @@ impl Takeover {
             }
         }
         for (rule, name) in self.rules.iter().zip(self.rule_names()) {
-            if let Err(failure) = super::their_rules::create(here, rule) {
+            if let Err(failure) = super::import_rules::create(here, rule) {
                 taken.failed.push((format!("replication rule {name}"), failure));
             }
         }

@@ -1,8 +1,10 @@
 //! Import of another installation's replication rules. They are created disabled, and their upstreams without a login:
 //! the source reveals no passwords, and may still run the same rules.
 
+use cache::UpstreamKind;
+use replication::ReplicationRuleKind;
+use resources::GovernedResource;
 use serde_json::{Value, json};
-use services::registry::governed::{GovernedResource, ReplicationRuleKind, UpstreamKind};
 
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};
@@ -46,7 +48,7 @@ pub(super) fn create(here: &Connection, rule: &Value) -> Result<(), Failure> {
         upstreams.create(&name, picked(&rule[side], &["type", "url", "insecure", "description"]))?;
     }
     let upstream = upstreams.find(&name)?;
-    if services::directory::origin(&raw(&rule[side], "/url")).ok() != Some(raw(&upstream, "/url")) {
+    if model::origin(&raw(&rule[side], "/url")).ok() != Some(raw(&upstream, "/url")) {
         return Err(Failure::new(Code::Conflict, format!("the upstream {name} has another URL here")));
     }
     let mut body = picked(rule, &RULE_FIELDS);

@@ -2,9 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use api_types::webhooks::RegistryEventType;
+use model::{ModelError, origin};
 use protocol::record::RecordKind;
+use resources::{
+    FieldInput, FieldSpec, KindSpec, expand_patterns, read_date, read_period, read_retention_period, show_date,
+    show_period, show_retention_period,
+};
 use serde_json::{Value, json};
-use wire::webhooks::RegistryEventType;
 
 use super::node::texts;
 use super::plan::{Desired, Fields, Key, Kind, State};
@@ -13,11 +18,6 @@ use crate::failure::{Code, Failure};
 use crate::governed::{Collection, kinds, preset};
 use crate::role::{pairs, words_of};
 use crate::transport::raw;
-use services::directory::{DirectoryError, origin};
-use services::registry::governed::{
-    FieldInput, FieldSpec, KindSpec, expand_patterns, read_date, read_period, read_retention_period, show_date,
-    show_period, show_retention_period,
-};
 
 fn fields_of(spec: &KindSpec) -> impl Iterator<Item = &FieldSpec> {
     spec.commands.iter().flat_map(|commands| commands.fields)
@@ -55,14 +55,14 @@ pub(super) fn wanted(spec: &KindSpec, mut item: Fields) -> Result<Fields, Failur
 }
 
 /// Normalizes a text to the form that the node returns.
-fn as_shown(field: &FieldSpec, text: &str) -> Result<String, DirectoryError> {
+fn as_shown(field: &FieldSpec, text: &str) -> Result<String, ModelError> {
     Ok(match field.input {
         FieldInput::RegistryUrl => origin(text)?,
         FieldInput::TextFile if text.contains("PRIVATE KEY-----") => {
-            return Err(DirectoryError::Invalid(format!("{} holds a private key: give the public one", field.key)));
+            return Err(ModelError::Invalid(format!("{} holds a private key: give the public one", field.key)));
         }
         FieldInput::Word(words) if !words.iter().any(|word| word.eq_ignore_ascii_case(text)) => {
-            return Err(DirectoryError::Invalid(format!(
+            return Err(ModelError::Invalid(format!(
                 "{} must be one of {}, not {text:?}",
                 field.key,
                 words.join(", ")

@@ -1,16 +1,16 @@
 //! `portolan apply`: makes an installation's governance match a file.
 //!
 //! [`mod@file`] reads the desired state, [`node`] reads the current state, [`plan`] computes the steps, and [`node`]
-//! executes them. [`theirs`] reads the desired state from another installation, for `portolan import harbor`.
+//! executes them. [`import_config`] reads the desired state from another installation, for `portolan import harbor`.
 
 mod file;
+mod import_config;
+mod import_rules;
 mod items;
 mod needed;
 mod node;
 mod plan;
 mod sections;
-mod their_rules;
-mod theirs;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,8 @@ use super::plain::line;
 use file::Written;
 use node::Shown;
 use plan::{Act, Desired, Kind, Step, is_empty};
-pub(super) use theirs::{Taken, Takeover};
+
+pub(super) use import_config::{Taken, Takeover};
 
 /// A file larger than this is a mistake.
 const MAX_FILE: u64 = 4 << 20;

@@ -1,5 +1,6 @@
 //! Reads a node's [`State`], and executes the steps of a plan on it.
 
+use model::LOCAL_SOURCE;
 use serde_json::{Value, json};
 
 use super::items;
@@ -11,7 +12,6 @@ use crate::identity::means_source;
 use crate::login::Secret;
 use crate::transport::{API, number, project, raw};
 use crate::{group, member, project as projects, quota, robot, settings, user};
-use services::directory::LOCAL_SOURCE;
 
 /// A secret that is shown once.
 #[derive(Debug)]

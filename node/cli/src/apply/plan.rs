@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
+use accounts::RoleKind;
+use artifacts::LabelKind;
 use protocol::record::RecordKind;
+use resources::{GovernedResource, KindAccess, KindSpec};
 use serde_json::Value;
 
 use crate::plain::line;
 use crate::quota;
-use services::registry::governed::{GovernedResource, KindAccess, KindSpec, LabelKind, RoleKind};
 
 /// The kinds of managed items, in dependency order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -340,7 +342,7 @@ mod tests {
 
     #[test]
     fn a_source_that_is_left_without_its_secret_is_named() {
-        use services::registry::governed::{LdapDirectoryKind, OidcProviderKind};
+        use accounts::{LdapDirectoryKind, OidcProviderKind};
         let said = |spec, act| missing_secret(&Step { key: key(Kind::of(spec, false), None, "corp"), act });
         let change = |field: &str, from: &str, to: &str| {
             Act::Change(vec![Change { field: field.into(), from: json!(from), to: json!(to) }])

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::marker::PhantomData;
 
+use api_types::placement::TypedAmount;
+use resources::{FieldInput, KindCommands, KindSpec, read_rate, read_size};
 use serde::de::{DeserializeSeed, Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
 use super::plan::Fields;
 use crate::governed::kinds;
-use services::registry::governed::{FieldInput, KindCommands, KindSpec, read_rate, read_size};
-use wire::placement::TypedAmount;
 
 /// The items of each section, as written.
 pub(super) type Sections = BTreeMap<&'static KindSpec, Option<Vec<Fields>>>;

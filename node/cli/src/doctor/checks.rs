@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
+use api_types::overview::ProblemSeverity;
+use api_types::overview::rules::{self, Finding};
+use api_types::sites::MeshOverview;
+use base::config::{Sync, is_loopback};
 use protocol::Timestamp;
 use serde::Serialize;
 
 use super::super::certificate;
+use super::super::format::{ago, bytes, count, moment, period};
 use super::super::status::degraded;
-use super::super::words::{ago, bytes, count, moment, period};
 use super::facts::{Directory, Facts};
 use super::mounts::Suits;
 use super::port::Port;
-use ground::config::{Sync, is_loopback};
-use wire::overview::ProblemSeverity;
-use wire::overview::rules::{self, Finding};
-use wire::sites::MeshOverview;
 
 /// The earliest plausible time for this version: 2026-01-01.
 const EARLIEST: Timestamp = Timestamp(1_767_225_600_000);

@@ -1,6 +1,9 @@
 //! Tests of each check with synthetic facts.
 
-use protocol::seam::Space;
+use admin::testing::healthy;
+use api_types::sites::{CongestionControl, MeshOverview, SiteOverview};
+use base::config::{Config, TlsConfig};
+use protocol::io::Space;
 
 use super::super::facts::Facts;
 use super::super::mounts::Mount;
@@ -8,9 +11,6 @@ use super::super::port::Port;
 use super::super::probe::Fault;
 use super::*;
 use crate::failure::{Code, Failure};
-use ground::config::{Config, TlsConfig};
-use services::registry::testing::healthy;
-use wire::sites::{CongestionControl, MeshOverview, SiteOverview};
 
 const NOW: Timestamp = Timestamp(1_795_000_000_000);
 
@@ -150,15 +150,13 @@ fn the_node() {
     };
     assert_eq!(found(gone), [("node", State::Fail)]);
     assert_eq!(found(|f| f.ready = Some(Err("starting".into()))), [("ready", State::Fail)]);
-    let status = |change: fn(&mut services::registry::maintenance::Status)| {
-        move |f: &mut Facts| change(f.node.as_mut().unwrap())
-    };
+    let status = |change: fn(&mut api_types::node::NodeStatus)| move |f: &mut Facts| change(f.node.as_mut().unwrap());
     assert_eq!(found(status(|s| s.read_only = Some("sync failed".into()))), [("store", State::Fail)]);
     assert_eq!(found(status(|s| s.disk.ballast = false)), [("ballast", State::Warn)]);
     assert_eq!(found(status(|s| s.snapshot = Some(Timestamp(0)))), [("snapshot", State::Warn)]);
     assert_eq!(found(status(|s| s.snapshot = None)), []);
     assert_eq!(found(status(|s| (s.snapshot, s.uptime_seconds) = (Some(Timestamp(0)), 9))), []);
-    let never = |s: &mut services::registry::maintenance::Status| (s.snapshot, s.uptime_seconds) = (None, 7201);
+    let never = |s: &mut api_types::node::NodeStatus| (s.snapshot, s.uptime_seconds) = (None, 7201);
     assert_eq!(found(status(never)), [("snapshot", State::Warn)]);
 }
 

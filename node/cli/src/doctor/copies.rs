@@ -1,11 +1,11 @@
 //! The checks of the number of copies that images have.
 
+use api_types::node::NodeStatus;
 use protocol::Timestamp;
-use wire::node::NodeStatus;
 
 use super::checks::Check;
+use crate::format::ago;
 use crate::plain::line;
-use crate::words::ago;
 
 /// Returns a check for each finding, or one with the counts if all is well. Empty at a site that does not count copies.
 pub(crate) fn checks(status: &NodeStatus, now: Timestamp) -> Vec<Check> {

@@ -4,26 +4,26 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api_types::identity::IdentitySourceResp;
+use api_types::node::NodeStatus;
+use api_types::sites::{MeshOverview, SiteReachability};
+use base::config::Config;
+use base::config::load::load;
+use base::config::read::read;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use protocol::Timestamp;
-use protocol::seam::Space;
-use wire::identity::IdentitySourceResp;
-use wire::node::NodeStatus;
-use wire::sites::{MeshOverview, SiteReachability};
+use protocol::io::Space;
 
-use super::super::Session;
 use super::super::connection::Connection;
+use super::super::discovery::Place;
 use super::super::failure::{Code, Failure};
 use super::super::mesh::overview;
-use super::super::nearby::Place;
-use super::super::status;
+use super::super::{Session, status};
 use super::mounts::{Mount, mount_of};
-use super::port::{self, Port};
+use super::port;
+use super::port::Port;
 use super::probe::{Fault, probe};
-use ground::config::Config;
-use ground::config::load::load;
-use ground::config::read::read;
 
 /// The timeout for a health request, after which the node counts as unhealthy.
 const WITHIN: Duration = Duration::from_secs(10);
@@ -144,7 +144,7 @@ fn configuration(session: &Session<'_>) -> (Config, Vec<String>) {
         Err(errors) => {
             // The other checks continue with the defaults, overridden by the flags.
             let flags = session.wanted(Vec::new()).flags;
-            let fallback = load(&ground::config::load::ConfigSources { flags, ..Default::default() });
+            let fallback = load(&base::config::load::ConfigSources { flags, ..Default::default() });
             let config = fallback.map(|loaded| loaded.config).unwrap_or_default();
             (config, errors.iter().map(ToString::to_string).collect())
         }

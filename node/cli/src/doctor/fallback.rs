@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use api_types::project::Project;
+use model::namespace_of;
 use serde_json::Value;
-use services::directory::namespace_of;
-use wire::project::Project;
 
 use super::checks::Check;
 use crate::connection::Connection;

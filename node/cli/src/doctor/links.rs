@@ -1,6 +1,6 @@
 //! The check of the path and the congestion control of this site's links.
 
-use wire::sites::MeshOverview;
+use api_types::sites::MeshOverview;
 
 use super::checks::Check;
 use crate::mesh::links;
@@ -28,7 +28,8 @@ pub(super) fn check(mesh: &MeshOverview) -> Check {
 
 #[cfg(test)]
 mod tests {
-    use wire::sites::{CongestionControl, SiteOverview};
+
+    use api_types::sites::{CongestionControl, SiteOverview};
 
     use super::super::checks::State;
     use super::*;

@@ -20,8 +20,8 @@ use serde_json::json;
 use super::Session;
 use super::exit::Exit;
 use super::failure::Failure;
+use super::format::columns;
 use super::terminal::{Terminal, Tone};
-use super::words::columns;
 use checks::{Check, State};
 
 /// `portolan doctor`.

@@ -1,6 +1,6 @@
 //! The check that names the HTTP proxy of the node's outbound connections.
 
-use wire::node::OutboundProxyStatus;
+use api_types::node::OutboundProxyStatus;
 
 use super::checks::Check;
 

@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use protocol::seam::{Access, FileSystem};
+use protocol::io::{Access, FileSystem};
 
 const FROM: &str = ".doctor-from";
 const TO: &str = ".doctor-to";

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ground::cost::Mutex;
-use protocol::seam::{DirEntry, File, Space};
+use base::cost::Mutex;
+use protocol::io::{DirEntry, File, Space};
 
 use super::*;
 

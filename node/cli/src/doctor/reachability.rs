@@ -1,6 +1,6 @@
 //! The checks of whether other sites can dial this one, and of its port mapping.
 
-use wire::sites::{PortMappingStatus, ReachabilityState, SiteReachability};
+use api_types::sites::{PortMappingStatus, ReachabilityState, SiteReachability};
 
 use super::checks::Check;
 use crate::connection::Connection;

@@ -1,7 +1,7 @@
 //! The check for sites that are at or near a limit on their records.
 
-use wire::overview::rules;
-use wire::sites::SiteOverview;
+use api_types::overview::rules;
+use api_types::sites::SiteOverview;
 
 use super::checks::Check;
 

@@ -1,6 +1,6 @@
 //! The check for directories and providers that this site needs but can't query.
 
-use wire::identity::IdentitySourceResp;
+use api_types::identity::IdentitySourceResp;
 
 use super::checks::Check;
 use crate::connection::Connection;

@@ -1,12 +1,13 @@
 //! The API client for the items of one governed kind, in the system or in one project.
 
+use api_types::registry::RegistryPingResp;
+use artifacts::LabelKind;
+use resources::{GovernedResource, KindAccess, KindSpec};
 use serde_json::{Value, json};
 
 use crate::connection::{Connection, SHORT};
 use crate::failure::{Code, Failure};
 use crate::transport::{API, number, project as project_path, segment};
-use services::registry::governed::{GovernedResource, KindAccess, KindSpec, LabelKind};
-use wire::registry::RegistryPingResp;
 
 /// The items of one kind in one project, or in the system.
 pub(crate) struct Collection<'a> {

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use protocol::record::RecordKind;
+use resources::{FieldInput, FieldSpec, KindCommands, KindSpec, OperationSpec, read_rate};
 use serde_json::{Value, json};
 
 use crate::connection::unreadable;
 use crate::failure::Failure;
 use crate::security::dry_run;
 use crate::{quota, role, secret};
-use services::registry::governed::{FieldInput, FieldSpec, KindCommands, KindSpec, OperationSpec, read_rate};
 
 pub(super) const NAME: &str = "name";
 pub(super) const PRESET: &str = "preset";
@@ -166,7 +166,7 @@ pub(super) fn read(field: &FieldSpec, arguments: &ArgMatches, creates: bool, bod
 }
 
 fn file_text(path: &Path) -> Result<String, Failure> {
-    ground::config::text::read(path, MAX_TEXT).map_err(|error| unreadable(path, &error))
+    base::config::text::read(path, MAX_TEXT).map_err(|error| unreadable(path, &error))
 }
 
 /// The URL of a registry, from its address as other tools take it.

@@ -6,7 +6,9 @@ mod flags;
 mod tests;
 
 use clap::{ArgMatches, Command, FromArgMatches, Subcommand};
+use features::GOVERNED_KINDS;
 use protocol::record::RecordKind;
+use resources::{FieldInput, ItemPreset, KindCommands, KindSpec};
 use serde_json::{Value, json};
 
 use crate::Session;
@@ -17,7 +19,6 @@ use crate::policy::PolicyCommand;
 use crate::replication::ExecutionCommand;
 use crate::security::dry_run;
 use flags::{NAME, PRESET, PROJECT, RENAME, text};
-use services::registry::governed::{FieldInput, GOVERNED_KINDS, ItemPreset, KindCommands, KindSpec};
 
 pub(crate) use collection::Collection;
 

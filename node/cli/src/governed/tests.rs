@@ -1,8 +1,10 @@
 //! Tests of the requests that command lines produce.
 
+use cache::UpstreamKind;
+use resources::GovernedResource;
+
 use super::*;
 use crate::connection::tests::canned;
-use services::registry::governed::{GovernedResource, UpstreamKind};
 
 fn parse(line: &str) -> Result<SystemCommand, clap::Error> {
     let root = SystemCommand::augment_subcommands(Command::new("portolan").no_binary_name(true));

@@ -1,11 +1,11 @@
 //! `portolan identity link` and `link-group`.
 
+use api_types::identity::{GroupLinkReq, UserLinkReq};
+use api_types::request_body;
+use api_types::users::UserResp;
 use clap::Args;
+use model::LOCAL_SOURCE;
 use serde_json::json;
-use services::directory::LOCAL_SOURCE;
-use wire::identity::{GroupLinkReq, UserLinkReq};
-use wire::people::UserResp;
-use wire::request_body;
 
 use super::means_source;
 use crate::connection::Connection;

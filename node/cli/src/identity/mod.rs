@@ -5,11 +5,12 @@ mod test;
 
 use std::time::Duration;
 
+use accounts::LdapDirectoryKind;
+use api_types::identity::{DirectoryRefreshResp, IdentitySourceResp, LdapFailedImportUser};
 use clap::Subcommand;
 use http::{Method, StatusCode};
+use resources::GovernedResource;
 use serde_json::json;
-use services::registry::governed::{GovernedResource, LdapDirectoryKind};
-use wire::identity::{DirectoryRefreshResp, IdentitySourceResp, LdapFailedImportUser};
 
 use crate::Session;
 use crate::connection::{Connection, decode};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use api_types::identity::{IdentityTest, IdentityTestGroup, IdentityTestReq, IdentityTestStep};
+use api_types::request_body;
 use clap::Args;
-use wire::identity::{IdentityTest, IdentityTestGroup, IdentityTestReq, IdentityTestStep};
-use wire::request_body;
 
 use super::{means_source, sources};
 use crate::exit::Exit;

@@ -3,18 +3,18 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use base::egress::OutboundProxy;
+use base::os::{Network, RealNetwork};
+use base::workers::TaskScope;
 use clap::Args;
+use client::{
+    AddressBlock, RegistryVendor, RemoteOrigin, UpstreamClient, UpstreamCredentials, UpstreamSeams, UpstreamTerms,
+};
 
 use crate::connection::{Connection, unreadable};
 use crate::failure::{Code, Failure};
 use crate::login::Login;
 use crate::{Session, secret};
-use ground::egress::OutboundProxy;
-use ground::workers::TaskScope;
-use ground::world::{Network, RealNetwork};
-use services::proxy::{
-    self, AddressBlock, RegistryVendor, RemoteOrigin, UpstreamClient, UpstreamCredentials, UpstreamSeams, UpstreamTerms,
-};
 
 /// How the other registry is reached.
 #[derive(Debug, Args)]
@@ -95,8 +95,8 @@ impl Access {
                 return Err(Failure::new(Code::Usage, cause).next("an https:// URL, or --allow-plain"));
             }
             Some(Login { user, password, .. }) => {
-                let secret = proxy::UpstreamSecret::new(password.reveal());
-                UpstreamCredentials::Fixed(proxy::Login::Password { name: user.clone(), secret })
+                let secret = client::UpstreamSecret::new(password.reveal());
+                UpstreamCredentials::Fixed(client::Login::Password { name: user.clone(), secret })
             }
             // The caller chose the registry.
             None => docker().filter(|_| private).map_or(UpstreamCredentials::Anonymous, UpstreamCredentials::File),
@@ -117,7 +117,7 @@ impl Access {
 /// Returns the known settings for the registry at an address.
 fn terms(url: &str) -> Result<UpstreamTerms, Failure> {
     let wrong = |error: String| Failure::new(Code::Usage, format!("{url:?}: {error}")).next("https://HOST[:PORT]");
-    let origin: RemoteOrigin = url.parse().map_err(|error: proxy::RemoteOriginError| wrong(error.to_string()))?;
+    let origin: RemoteOrigin = url.parse().map_err(|error: client::RemoteOriginError| wrong(error.to_string()))?;
     let known = RegistryVendor::of_host(origin.host());
     // Docker Hub's image names use a host that is not a registry.
     let elsewhere = known.is_some_and(|known| known.namespace() == Some(origin.host()) && origin.is_secure());

@@ -1,7 +1,7 @@
 //! Copies repositories. A manifest's children and referrers are copied before its tags are set, so a tag always points
 //! to complete content, and rerunning an interrupted import resumes it.
 //!
-//! All work runs concurrently on one thread. [`Copier`] owns the result; a [`Shelf`] holds the state of one repository
+//! All work runs concurrently on one thread. [`Copier`] owns the result; a [`RepositoryCopy`] holds the state of one repository
 //! while it is copied.
 
 use std::cell::{Cell, RefCell};
@@ -12,8 +12,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use client::{RemoteName, SourceTime};
+use protocol::io::Clock;
 use protocol::media_type::{DOCKER_LIST, OCI_INDEX};
-use protocol::seam::Clock;
 use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName, Tag, Timestamp};
 use tokio::sync::{Mutex, Semaphore};
 
@@ -23,9 +24,9 @@ use super::source::{Blob, Source};
 use super::tally::{Count, Tally, Trouble};
 use super::target::{Begun, Target, Upload};
 use crate::failure::Failure;
+use crate::format;
+use crate::format::bytes as size;
 use crate::terminal::Terminal;
-use crate::words::{self, bytes as size};
-use services::proxy::{RemoteName, SourceTime};
 
 /// The bytes of a blob sent per request. Twice as many are buffered for each blob in flight.
 const CHUNK: usize = 4 * 1024 * 1024;
@@ -56,7 +57,7 @@ pub(super) struct Copier<'a> {
 }
 
 /// The copy state of one repository.
-pub(super) struct Shelf<'a> {
+pub(super) struct RepositoryCopy<'a> {
     pub(super) from: &'a RemoteName,
     pub(super) to: &'a RepositoryName,
     /// Manifests that are complete at the target.
@@ -70,7 +71,7 @@ pub(super) struct Shelf<'a> {
     pushed: PushTimes,
 }
 
-impl<'a> Shelf<'a> {
+impl<'a> RepositoryCopy<'a> {
     pub(super) fn new(from: &'a RemoteName, to: &'a RepositoryName) -> Self {
         let pushed = PushTimes::new();
         Self {
@@ -157,7 +158,12 @@ impl<'a> Copier<'a> {
     ///
     /// # Errors
     /// [`Failure`] if the import cannot continue.
-    pub(super) async fn resolve(&self, shelf: &Shelf<'_>, tags: Vec<Tag>, roots: &mut Roots) -> Result<(), Failure> {
+    pub(super) async fn resolve(
+        &self,
+        shelf: &RepositoryCopy<'_>,
+        tags: Vec<Tag>,
+        roots: &mut Roots,
+    ) -> Result<(), Failure> {
         let roots = RefCell::new(roots);
         each(tags, self.parallel, |tag| {
             let roots = &roots;
@@ -180,7 +186,7 @@ impl<'a> Copier<'a> {
     ///
     /// # Errors
     /// [`Failure`] if the import cannot continue.
-    pub(super) async fn images(&self, shelf: &Shelf<'_>, roots: Roots) -> Result<(), Failure> {
+    pub(super) async fn images(&self, shelf: &RepositoryCopy<'_>, roots: Roots) -> Result<(), Failure> {
         let mut roots: Vec<(Digest, Vec<Tag>)> = roots.into_iter().collect();
         // An image without a time was pushed after the list was read.
         roots.sort_by_key(|(digest, _)| (!shelf.pushed.contains_key(digest), shelf.pushed.get(digest).copied()));
@@ -214,7 +220,7 @@ impl<'a> Copier<'a> {
 
     async fn image(
         &self,
-        shelf: &Shelf<'_>,
+        shelf: &RepositoryCopy<'_>,
         digest: Digest,
         tags: &[Tag],
         before: Option<&Mutex<()>>,
@@ -240,7 +246,7 @@ impl<'a> Copier<'a> {
     /// Copies a manifest after its children, along with its referrers. Sets the tags last, once `before` is unlocked.
     fn manifest<'s>(
         &'s self,
-        shelf: &'s Shelf<'s>,
+        shelf: &'s RepositoryCopy<'s>,
         (digest, time): (Digest, Option<SourceTime>),
         tags: &'s [Tag],
         depth: usize,
@@ -288,7 +294,7 @@ impl<'a> Copier<'a> {
     /// Copies a manifest's children. Returns how many children of an index the source lacks.
     async fn parts(
         &self,
-        shelf: &Shelf<'_>,
+        shelf: &RepositoryCopy<'_>,
         manifest: &Manifest,
         time: Option<SourceTime>,
         depth: usize,
@@ -305,7 +311,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Copies signatures, SBOMs and other referrers of a manifest. A failed referrer does not block the image.
-    async fn referrers(&self, shelf: &Shelf<'_>, digest: &Digest, depth: usize) -> Result<(), Trouble> {
+    async fn referrers(&self, shelf: &RepositoryCopy<'_>, digest: &Digest, depth: usize) -> Result<(), Trouble> {
         if !shelf.referred.borrow_mut().insert(*digest) {
             return Ok(());
         }
@@ -331,7 +337,7 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    async fn blob(&self, shelf: &Shelf<'_>, blob: Descriptor) -> Result<(), Trouble> {
+    async fn blob(&self, shelf: &RepositoryCopy<'_>, blob: Descriptor) -> Result<(), Trouble> {
         let digest = &blob.digest;
         let turn = digest.hash().first().map_or(0, |byte| usize::from(*byte) % TURNS);
         let _turn = self.turns[turn].lock().await;
@@ -366,7 +372,12 @@ impl<'a> Copier<'a> {
     }
 
     /// Sends a blob. Returns `false` if the source lacks it and is not required to have it.
-    async fn transfer(&self, shelf: &Shelf<'_>, blob: &Descriptor, mut upload: Upload) -> Result<bool, Trouble> {
+    async fn transfer(
+        &self,
+        shelf: &RepositoryCopy<'_>,
+        blob: &Descriptor,
+        mut upload: Upload,
+    ) -> Result<bool, Trouble> {
         let sent = match self.source.blob(shelf.from, &blob.digest, blob.size).await {
             Ok(Some(coming)) => self.send(shelf, blob, coming, &mut upload).await.map(|()| true),
             // Windows base layers are downloaded from Microsoft.
@@ -382,7 +393,7 @@ impl<'a> Copier<'a> {
 
     async fn send(
         &self,
-        shelf: &Shelf<'_>,
+        shelf: &RepositoryCopy<'_>,
         blob: &Descriptor,
         mut coming: Blob<'_>,
         upload: &mut Upload,
@@ -410,7 +421,7 @@ impl<'a> Copier<'a> {
         let now = self.clock.monotonic();
         if now.saturating_sub(self.said.get()) >= SAID_EVERY {
             self.said.set(now);
-            self.say(&format!("{}, {} sent", words::count(tally.images, "image", "images"), size(tally.bytes)));
+            self.say(&format!("{}, {} sent", format::count(tally.images, "image", "images"), size(tally.bytes)));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Import of a Harbor's LDAP directory: its settings, and the links of the new accounts and groups to it.
 
+use api_types::identity::UserLinkReq;
 use serde_json::{Value, json};
-use wire::identity::UserLinkReq;
 
 use crate::apply::Taken;
 use crate::connection::Connection;

@@ -5,11 +5,12 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use api_types::Time;
 use clap::Args;
+use client::UpstreamClient;
 use protocol::{Digest, Tag};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use wire::Time;
 
 use super::How;
 use super::access::Access;
@@ -18,11 +19,11 @@ use super::directory::DirectoryImport;
 use super::job::JobReporter;
 use super::names::{PushTimes, Which};
 use super::registry::repository;
+use super::schedules::ScheduleImport;
 use super::source::{Registry, Source};
 use super::tag_rules::ImportedTagRules;
 use super::tally::{Tally, Trouble};
 use super::target::{AGAIN, Target};
-use super::upkeep::UpkeepImport;
 use super::webhooks::MissingWebhooks;
 use crate::apply::{Taken, Takeover};
 use crate::connection::Connection;
@@ -30,9 +31,7 @@ use crate::exit::Exit;
 use crate::failure::{Code, Failure};
 use crate::login::Login;
 use crate::plain::line;
-use crate::transport;
-use crate::{Global, Session};
-use services::proxy::UpstreamClient;
+use crate::{Global, Session, transport};
 
 /// A Harbor, and what of it.
 #[derive(Debug, Args)]
@@ -91,9 +90,9 @@ impl FromHarbor {
         let webhooks = MissingWebhooks::find((&theirs, node), &takeover.projects, &mut takeover.left)?;
         let mut directory = DirectoryImport::plan(&theirs, node, &mut takeover.left)?;
         let upkeep = if self.project.is_empty() {
-            UpkeepImport::plan(&theirs, node, &mut takeover)
+            ScheduleImport::plan(&theirs, node, &mut takeover)
         } else {
-            UpkeepImport::default()
+            ScheduleImport::default()
         };
         let upstream = self.access.upstream(&self.url, Some(&login), session, node)?;
         let job = JobReporter::begin(node, &session.host.clock, &mut session.terminal, &self.url, self.how.dry_run);

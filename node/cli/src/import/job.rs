@@ -7,11 +7,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::jobs::{JobInfo, JobOutcome, JobParameters, JobProgress, JobReport, JobRequest};
 use http::Request;
 use http::header::CONTENT_TYPE;
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use serde_json::json;
-use wire::jobs::{JobInfo, JobOutcome, JobParameters, JobProgress, JobReport, JobRequest};
 
 use super::tally::Tally;
 use super::target::AGAIN;

@@ -252,10 +252,12 @@ impl Reading<'_> {
 
 #[cfg(test)]
 mod tests {
+
     use std::io::Write;
 
+    use base::os::scratch::Scratch;
+
     use super::*;
-    use ground::world::scratch::Scratch;
 
     const IMAGE: &str = r#"{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[]}"#;
 

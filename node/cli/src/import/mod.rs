@@ -11,11 +11,11 @@ mod job;
 mod layout;
 mod names;
 mod registry;
+mod schedules;
 mod source;
 mod tag_rules;
 mod tally;
 mod target;
-mod upkeep;
 mod webhooks;
 
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use copy::{Copier, Shelf};
+use copy::{Copier, RepositoryCopy};
 use job::JobReporter;
 use layout::Layout;
 use source::Source;
@@ -114,7 +114,7 @@ impl FromLayout {
                 // Layouts have no repositories, so any source name works.
                 let from = to.as_str().parse().map_err(|error| Failure::new(Code::Usage, format!("{to}: {error}")))?;
                 copy.tally.borrow_mut().repositories += 1;
-                copy.images(&Shelf::new(&from, &to), roots).await?;
+                copy.images(&RepositoryCopy::new(&from, &to), roots).await?;
             }
             Ok(())
         });

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use auth::policy::rights::matches;
 use clap::Args;
+use client::RemoteName;
 use protocol::{Digest, RepositoryName, Tag};
 
 use super::layout::Listed;
 use crate::failure::{Code, Failure};
-use services::policy::rights::matches;
-use services::proxy::RemoteName;
 
 /// Which content of a registry, and where it goes.
 #[derive(Debug, Default, Args)]
@@ -67,7 +67,7 @@ impl Which {
 pub(super) type Roots = BTreeMap<Digest, Vec<Tag>>;
 
 /// The last push time of each image at the source. Empty if the source does not report it.
-pub(super) type PushTimes = BTreeMap<Digest, wire::Time>;
+pub(super) type PushTimes = BTreeMap<Digest, api_types::Time>;
 
 /// Splits an image name from a layout into repository and tag: `v1`, `app:v1`, `docker.io/library/app:v1`.
 fn parts(name: &str) -> (Option<RepositoryName>, Option<Tag>) {

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use client::RemoteName;
 use protocol::{Digest, RepositoryName, Tag};
 
 use super::access::Access;
-use super::copy::{Copier, Shelf};
+use super::copy::{Copier, RepositoryCopy};
 use super::job::JobReporter;
 use super::names::{PushTimes, Roots, Which};
 use super::source::{Registry, Source};
@@ -17,7 +18,6 @@ use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
-use services::proxy::RemoteName;
 
 /// The page size for tags.
 const PAGE: usize = 10_000;
@@ -112,7 +112,7 @@ pub(super) async fn repository(
         Ok(None) => return copy.missed(to.to_string(), Trouble::One("the source has no such repository".into())),
         Err(trouble) => return copy.missed(to.to_string(), trouble),
     };
-    let shelf = Shelf::new(from, to).in_order_of(pushed);
+    let shelf = RepositoryCopy::new(from, to).in_order_of(pushed);
     let known: BTreeSet<Tag> = roots.values().flatten().cloned().collect();
     let (wanted, mut others): (Vec<_>, Vec<_>) =
         all.into_iter().filter(|tag| !known.contains(tag)).partition(|tag| which.has_tag(tag));

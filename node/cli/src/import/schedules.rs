@@ -1,7 +1,7 @@
 //! Import of a Harbor's schedules and banner. Each is imported unless an administrator has set it here.
 
+use api_types::jobs::JobSchedule;
 use serde_json::{Value, json};
-use wire::jobs::JobSchedule;
 
 use crate::apply::{Taken, Takeover};
 use crate::connection::{Connection, SHORT};
@@ -26,7 +26,7 @@ struct Setting {
 
 /// The settings to apply.
 #[derive(Debug, Default)]
-pub(super) struct UpkeepImport(Vec<Setting>);
+pub(super) struct ScheduleImport(Vec<Setting>);
 
 /// A document of the source; null for the empty answer by which Harbor says that there is no schedule.
 fn read(theirs: &Connection, path: &str) -> Result<Value, Failure> {
@@ -71,7 +71,7 @@ fn banner(theirs: &Connection, here: &Connection) -> Result<Option<Setting>, Fai
     }))
 }
 
-impl UpkeepImport {
+impl ScheduleImport {
     /// Compares both sides without changing either. Anything unreadable is recorded in `takeover`.
     pub(super) fn plan(theirs: &Connection, here: &Connection, takeover: &mut Takeover) -> Self {
         let schedules = SCHEDULES.map(|one| (format!("the schedule of {}", one.0), schedule(theirs, here, one)));

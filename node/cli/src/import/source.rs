@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use protocol::seam::Clock;
+use client::{ManifestAnswer, RemoteName, UpstreamBlobStream, UpstreamClient, UpstreamError, UpstreamViolation};
+use protocol::io::Clock;
 use protocol::{Digest, MediaType, Reference, Tag};
 
 use super::layout::{Layout, Reading};
@@ -12,10 +13,7 @@ use super::tally::Trouble;
 use super::target::AGAIN;
 use crate::connection::speaks_no_tls;
 use crate::failure::{Code, Failure, chain};
-use crate::words::period;
-use services::proxy::{
-    ManifestAnswer, RemoteName, UpstreamBlobStream, UpstreamClient, UpstreamError, UpstreamViolation,
-};
+use crate::format::period;
 
 /// The number of attempts after transient errors, in addition to the upstream client's own retries.
 const TRIES: u32 = 5;

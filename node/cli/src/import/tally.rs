@@ -6,8 +6,9 @@ use serde::Serialize;
 
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::format;
+use crate::format::bytes;
 use crate::plain::line;
-use crate::words::{self, bytes};
 
 /// The maximum number of listed failures; the rest are only counted.
 const MOST_TOLD: usize = 1000;
@@ -103,8 +104,8 @@ impl Tally {
         let sent = if self.dry_run { "to send" } else { "sent" };
         let mut out = format!(
             "{} of {}\n",
-            words::count(self.images, "image", "images"),
-            words::count(self.repositories, "repository", "repositories")
+            format::count(self.images, "image", "images"),
+            format::count(self.repositories, "repository", "repositories")
         );
         let mut counted = |what: &str, count: Count, more: &str| {
             let linked = if count.linked > 0 {

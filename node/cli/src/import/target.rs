@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::SourceTime;
 use http::header::{CONTENT_RANGE, CONTENT_TYPE, LOCATION, RANGE, RETRY_AFTER};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
-use services::proxy::SourceTime;
 
 use super::tally::Trouble;
 use crate::connection::{Answer, Connection};

@@ -1,8 +1,9 @@
 //! Import of a Harbor's webhooks. They are created after the images are copied, so that the import triggers none of
 //! them.
 
+use resources::GovernedResource;
 use serde_json::{Value, json};
-use services::registry::governed::{GovernedResource, WebhookKind};
+use webhooks::WebhookKind;
 
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};

@@ -4,24 +4,24 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use api_types::membership::{
+    ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, PendingJoins, PendingMachine,
+};
+use api_types::request_body;
+use api_types::sites::{NamedSite, SiteLabels};
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
-use wire::membership::{
-    ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, PendingJoins, PendingMachine,
-};
-use wire::request_body;
-use wire::sites::{NamedSite, SiteLabels};
 
 use super::csv;
 use crate::Session;
 use crate::connection::SHORT;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::format::day_of;
 use crate::plain::line;
 use crate::transport::API;
 use crate::typed::{Field, listing, or_empty};
-use crate::words::day_of;
 
 const MACHINES: [Field<PendingMachine>; 3] = [
     ("FINGERPRINT", |machine| machine.fingerprint.clone()),

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use api_types::membership::InviteReq;
+use base::config::text;
 use csv::{ReaderBuilder, StringRecord};
-use wire::membership::InviteReq;
 
 use crate::connection::unreadable;
 use crate::failure::{Code, Failure};
-use ground::config::text;
 
 /// The maximum file size in bytes, enough for a few thousand sites.
 const MOST: u64 = 1 << 20;

@@ -1,16 +1,16 @@
 //! Joining a mesh with this machine: `mesh join` and `mesh migration`.
 
+use api_types::sites::MigrationStatus;
 use bytes::Bytes;
 use serde_json::json;
-use wire::sites::MigrationStatus;
 
 use crate::Session;
 use crate::connection::{Connection, SHORT, read_bounded};
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::format::count;
 use crate::plain::line;
 use crate::transport::API;
-use crate::words::count;
 
 /// Accepts an invitation while the node is stopped. Returns the name of the site.
 pub(super) fn accept(session: &mut Session<'_>, token: &str, with_data: bool) -> Result<String, Failure> {

@@ -1,18 +1,18 @@
 //! The steps before `mesh leave` and `mesh remove`: list the last copies of the site, ask, and hand them over.
 
+use api_types::copies::{HandOverReport, LastCopies, LastCopiesReq};
+use api_types::jobs::{JobRequest, JobState};
 use clap::Args;
 use serde_json::json;
-use wire::copies::{HandOverReport, LastCopies, LastCopiesReq};
-use wire::jobs::{JobRequest, JobState};
 
 use crate::Session;
 use crate::connection::{LONG, SHORT};
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::format::{bytes, columns, count};
 use crate::job::{JOBS, until_ended};
 use crate::plain::line;
 use crate::transport::API;
-use crate::words::{bytes, columns, count};
 
 /// The maximum number of images printed.
 const SHOWN: usize = 20;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use wire::sites::MeshOverview;
+use api_types::sites::MeshOverview;
 
 /// One phrase for each path in use, with the sites that it leads to.
 pub(crate) fn by_path(mesh: &MeshOverview) -> Vec<String> {

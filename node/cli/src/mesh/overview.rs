@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
+use api_types::Received;
+use api_types::images::{ImageHolder, ImageHolders};
+use api_types::sites::{MeshOverview, SiteOverview, SitePing, SiteState};
 use serde_json::json;
-use wire::Received;
-use wire::images::{ImageHolder, ImageHolders};
-use wire::sites::{MeshOverview, SiteOverview, SitePing, SiteState};
 
 use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::format::{count, day_of, moment, period};
 use crate::plain::line;
 use crate::transport::{API, artifact_sites, segment};
 use crate::typed::{Field, listing, or_empty, yes_no};
-use crate::words::{count, day_of, moment, period};
 
 const SITES: [Field<SiteOverview>; 8] = [
     ("SITE", |site| site.site.clone()),

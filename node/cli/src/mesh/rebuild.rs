@@ -3,20 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::jobs::{JobParameters, JobRequest, JobState};
+use api_types::membership::SiteRebuildReport;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use rustix::process::{Signal, getpid, kill_process};
 use serde_json::json;
-use wire::jobs::{JobParameters, JobRequest, JobState};
-use wire::membership::SiteRebuildReport;
 
 use crate::Session;
 use crate::connection::{Connection, SHORT};
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::format::count;
 use crate::job::{JOBS, until_ended};
 use crate::plain::line;
-use crate::words::count;
 
 /// The interval for polling whether the node has started.
 const LOOK: Duration = Duration::from_millis(100);

@@ -1,19 +1,19 @@
 //! Ending a site's rights: `mesh remove`, `revoke`, `suspend` and `leave`.
 
+use api_types::membership::{LeaveReceipt, LeaveReq, RemovalPreview, RemovalReason, RemoveSiteReq, RemovedSite};
+use api_types::request_body;
+use api_types::sites::NamedSite;
 use protocol::Timestamp;
 use serde_json::json;
-use wire::membership::{LeaveReceipt, LeaveReq, RemovalPreview, RemovalReason, RemoveSiteReq, RemovedSite};
-use wire::request_body;
-use wire::sites::NamedSite;
 
 use super::last_copies::LastCopyFlags;
 use crate::Session;
 use crate::connection::LONG;
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::format::{ago, count, moment};
 use crate::plain::line;
 use crate::transport::API;
-use crate::words::{ago, count, moment};
 
 /// The maximum number of items printed per list of a preview.
 const SHOWN: usize = 20;

@@ -7,23 +7,21 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use api_types::membership::{RootAction, RootActionReq, RootApplied, RootSignedReq, RootSigningRequest};
 use clap::{Subcommand, ValueEnum};
 use protocol::identity::NodeSecret;
-use protocol::seam::Access;
+use protocol::io::Access;
 use serde_json::json;
-use wire::membership::{RootAction, RootActionReq, RootApplied, RootSignedReq, RootSigningRequest};
+use site::root::{MAX_TEXT, UnsignedRootStatements};
+use storage::identity::{IdentityFiles, sealed};
 
 use super::removal;
-use crate::Session;
 use crate::connection::{LONG, SHORT, file_or_stdin, unreadable};
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
 use crate::plain::line;
-use crate::secret;
 use crate::transport::API;
-use services::mesh::root::{MAX_TEXT, UnsignedRootStatements};
-use storage::identity::IdentityFiles;
-use storage::identity::sealed;
+use crate::{Session, secret};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Root {
@@ -187,7 +185,7 @@ fn sign(
     session.local_only()?;
     let refused = |why: String| Failure::new(Code::Usage, why);
     let request: UnsignedRootStatements =
-        text(request)?.parse().map_err(|why: services::mesh::root::RootTextError| refused(why.to_string()))?;
+        text(request)?.parse().map_err(|why: site::root::RootTextError| refused(why.to_string()))?;
     let lines = request.lines();
     lines.iter().for_each(|line| session.terminal.warn(&format!("to be signed: {line}")));
     session.sure("Sign this with the root key?")?;

@@ -1,13 +1,13 @@
 //! Parses the time of a theft: a duration, a date, or a Unix timestamp.
 
 use protocol::Timestamp;
-use services::mesh::LIKELY_SECONDS;
+use site::LIKELY_SECONDS;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::Session;
 use crate::failure::{Code, Failure};
-use crate::words::moment;
+use crate::format::moment;
 
 /// Reads `--since`, and warns of what it had to assume.
 pub(super) fn read(session: &mut Session<'_>, text: Option<&str>) -> Result<Option<Timestamp>, Failure> {

@@ -42,8 +42,10 @@ pub(super) fn with_first_host(text: &str, url: &str, settings: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::scratch::Scratch;
+
     use super::*;
-    use ground::world::scratch::Scratch;
 
     #[test]
     fn other_mirrors_and_certificates_stay() {

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use super::{CONTAINERD_HOSTS, DAEMON, K3S, REGISTRIES, kept};
+use super::{CONTAINERD_HOSTS, DAEMON, K3S, REGISTRIES, backups};
 
 /// The runtimes below `root` that `mirror setup` left with a way around the node, for any of these registries.
 pub(crate) fn runtimes_that_fall_back(root: &Path, registries: &[String]) -> Vec<&'static str> {
     let says = |path: &Path, words: &str| {
-        kept::was_written(path) && std::fs::read_to_string(path).is_ok_and(|text| text.contains(words))
+        backups::was_written(path) && std::fs::read_to_string(path).is_ok_and(|text| text.contains(words))
     };
     let falls_back = |runtime: &str, registry: &str| match runtime {
         "containerd" => says(&root.join(CONTAINERD_HOSTS).join(registry).join("hosts.toml"), "[host."),

@@ -2,32 +2,32 @@
 //!
 //! The original of each file is kept beside it and restored by `remove`. A file that was edited since is left alone.
 
+mod backups;
 mod containerd;
 mod fallback;
 mod k3s;
-mod kept;
 #[cfg(test)]
 mod tests;
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use api_types::project::Project;
+use base::config::text;
 use clap::{Args, Subcommand, ValueEnum};
+use model::{namespace_of, origin};
 use protocol::ProjectName;
 use serde_json::{Value, json};
-use wire::project::Project;
 
 use super::Session;
 use super::connection::{Connection, greet, unreadable, url_of};
+use super::discovery::Place;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::nearby::Place;
 use super::transport::API;
+use backups::{Written, put, standing_without_ours, take_back};
+
 pub(crate) use fallback::runtimes_that_fall_back;
-use ground::config::text;
-use kept::{Written, put, standing_without_ours, take_back};
-use services::directory::{namespace_of, origin};
 
 /// The first line of every file that is ours alone.
 const OURS: &str = "# Written by `portolan mirror setup`; `portolan mirror remove` takes it back.";

@@ -1,7 +1,8 @@
 //! Tests of each runtime's configuration and of its removal.
 
+use base::os::scratch::Scratch;
+
 use super::*;
-use ground::world::scratch::Scratch;
 
 fn hub() -> Standing {
     Standing {

@@ -2,18 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::security::{DryRunImage, GateDryRun, PullOutcome};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde::Serialize;
 use serde_json::Value;
-use wire::security::{DryRunImage, GateDryRun, PullOutcome};
 
 use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::format::count;
 use crate::plain::line;
 use crate::transport::{API, raw, segment};
-use crate::words::count;
 
 /// The subcommand of `gate`.
 pub(crate) const VERB: &str = "dry-run";

@@ -2,11 +2,11 @@
 
 pub(crate) mod dry_run;
 
+use api_types::Received;
+use api_types::security::{CheckedSignature, DeniedDigest, HeldTagInfo, ImageAdmission, SignatureStatus};
 use clap::Args;
 use protocol::Digest;
 use serde_json::json;
-use wire::Received;
-use wire::security::{CheckedSignature, DeniedDigest, HeldTagInfo, ImageAdmission, SignatureStatus};
 
 use crate::Session;
 use crate::connection::Connection;
@@ -111,7 +111,7 @@ fn digest_of(node: &Connection, what: &str) -> Result<Digest, Failure> {
         return Err(Failure::new(Code::Usage, "give the whole digest, of 64 digits")
             .next("or name the image: PROJECT/REPOSITORY:TAG"));
     }
-    let found: Received<wire::content::Artifact> = node.read(&artifact(what)?)?;
+    let found: Received<api_types::content::Artifact> = node.read(&artifact(what)?)?;
     found.digest.to_string().parse().map_err(|_| Failure::new(Code::NotFound, format!("{what:?} has no digest")))
 }
 

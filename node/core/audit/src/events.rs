@@ -1,63 +1,55 @@
 //! Events of this site that no record describes. They go to the audit log, where webhooks read them.
 
-
-use protocol::record::governed::ScanVerdict;
-use protocol::record::governed::Severity;
-use protocol::trust::Judge as _;
-use crate::registry::Registry;
-use protocol::Digest;
-use protocol::ProjectName;
-use protocol::RepositoryName;
-use serde_json::Value;
-use serde_json::json;
 use std::sync::Arc;
-use storage::audit::AuditDraft;
-use storage::audit::AuditEvent;
-use storage::audit::AuditResource;
-use storage::meta::Act;
-use storage::meta::ActorOrigin;
-use storage::meta::Operation;
-use wire::webhooks::RegistryEventType;
+
+use api_types::webhooks::RegistryEventType;
+use protocol::record::governed::{ScanVerdict, Severity};
+use protocol::{Digest, ProjectName, RepositoryName};
+use serde_json::{Value, json};
+use storage::audit::{AuditDraft, AuditEvent, AuditResource};
+use storage::meta::{ActorOrigin, AuditContext, Operation};
+
+use crate::AuditTrail;
+
 /// An event that no record and no other audit entry describes.
 #[derive(Debug)]
-pub(in crate::registry) struct NotedEvent {
-    pub(in crate::registry) kind: RegistryEventType,
-    pub(in crate::registry) project: ProjectName,
-    pub(in crate::registry) image: Option<(RepositoryName, Digest)>,
-    pub(in crate::registry) tags: Vec<String>,
+pub struct SiteEvent {
+    /// Its type.
+    pub kind: RegistryEventType,
+    /// Its project.
+    pub project: ProjectName,
+    /// The image that it concerns.
+    pub image: Option<(RepositoryName, Digest)>,
+    /// The tags that it concerns.
+    pub tags: Vec<String>,
     /// A JSON object. Its `message` is shown to users.
-    pub(in crate::registry) details: Value,
+    pub details: Value,
 }
 
-impl NotedEvent {
+impl SiteEvent {
     /// An event about an image.
-    pub(in crate::registry) fn of_image(
-        kind: RegistryEventType,
-        (repository, digest): (&RepositoryName, Digest),
-        details: Value,
-    ) -> Self {
+    pub fn of_image(kind: RegistryEventType, (repository, digest): (&RepositoryName, Digest), details: Value) -> Self {
         Self { kind, project: repository.project(), image: Some((repository.clone(), digest)), tags: vec![], details }
     }
 }
 
-
-impl Registry {
-/// Logs an event on behalf of `by` or of the node. Never blocks.
-    pub(in crate::registry) fn note_event(&self, event: NotedEvent, by: Option<&str>) {
-        let NotedEvent { kind, project, image, tags, details } = event;
-        let Some(scope) = self.directory.read(|book| book.project(&project).map(|found| found.scope)) else { return };
+impl AuditTrail {
+    /// Logs an event on behalf of `by` or of the node. Never blocks.
+    pub fn note_event(&self, event: SiteEvent, by: Option<&str>) {
+        let SiteEvent { kind, project, image, tags, details } = event;
+        let Some(scope) = self.model.read(|book| book.project(&project).map(|found| found.scope)) else { return };
         let name = image.as_ref().map_or_else(|| project.to_string(), |(name, digest)| format!("{name}:{digest}"));
         let (repository, digest) = image.unzip();
         let after =
             json!({ "type": kind, "repository": repository, "digest": digest, "tags": tags, "details": details });
         let told = AuditEvent::done(Operation::Create, AuditResource::Event, name).within(project, Some(scope));
         let actor = Arc::from(by.unwrap_or("portolan"));
-        let act = Act { actor, at: self.now(), request: "event".into(), via: ActorOrigin::default() };
+        let act = AuditContext { actor, at: self.clock.now(), request: "event".into(), via: ActorOrigin::default() };
         self.sink().note(AuditDraft { act, told: AuditEvent { after: Some(after), ..told } });
     }
 
-/// The details of a completed scan, as Harbor summarises a report.
-    pub(in crate::registry) fn scan_details(verdict: &ScanVerdict) -> serde_json::Value {
+    /// The details of a completed scan, as Harbor summarises a report.
+    pub fn scan_details(verdict: &ScanVerdict) -> Value {
         let word = |severity: Severity| severity.as_str()[..1].to_uppercase() + &severity.as_str()[1..];
         let counts = verdict.counts();
         let (total, fixable) = counts
@@ -73,4 +65,3 @@ impl Registry {
         })
     }
 }
-

@@ -4,27 +4,22 @@
 //! No part of a response depends on data hidden from the caller. So an id is a time and not a count, ids expire by age
 //! and not by the number of changes, and each project has its own limit.
 
-use crate::policy::ProjectPermit;
-use crate::policy::permission::Resource;
-use crate::policy::permission::Verb;
-use crate::registry::Registry;
-use storage::audit::AuditFilter;
-use storage::audit::AuditOrder;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use api_types::live::{ChangeHints, ChangeTopic};
+use auth::PrincipalKind;
+use auth::policy::{LIST_ARTIFACTS, Permission, ProjectPermit, Resource, Verb, Visibility, rights};
+use base::cost::Mutex;
+use model::{Model, ModelSnapshot};
 use protocol::RepositoryName;
+use protocol::io::{Clock, Entropy};
 use protocol::record::ScopeId;
-use protocol::seam::{Clock, Entropy};
-use wire::live::{ChangeHints, ChangeTopic};
+use storage::audit::{AuditFilter, AuditOrder};
 
-use crate::auth::PrincipalKind;
-use crate::directory::{Directory, DirectorySnapshot};
-use crate::policy::{Permission, Sight, rights};
-use crate::registry::LIST_ARTIFACTS;
+use crate::AuditTrail;
 
 /// The lifetime of an id.
 const KEPT: Duration = Duration::from_secs(300);
@@ -34,8 +29,10 @@ const REPOSITORIES: usize = 128;
 
 /// A change, classified by its audience. Administrators see all.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Hint {
+pub enum Hint {
+    /// For administrators only.
     Administrators(ChangeTopic),
+    /// For every account.
     Accounts(ChangeTopic),
     /// For those with this permission in the project; `None`: for administrators.
     Project(ScopeId, Option<Permission>, ChangeTopic),
@@ -53,7 +50,7 @@ pub struct HintsSince {
 }
 
 #[derive(Debug)]
-pub(super) struct Journal {
+pub(super) struct ChangeFeed {
     /// Added to the monotonic time in ids: it hides the uptime, and makes the ids of another process invalid.
     offset: u128,
     times: Mutex<Times>,
@@ -132,7 +129,7 @@ impl Times {
     }
 
     /// Matches names against the caller's patterns, which can take long. So it is called on a copy, without the lock.
-    fn since(&self, after: Duration, book: &DirectorySnapshot, sight: &Sight) -> (Vec<ChangeTopic>, Vec<String>) {
+    fn since(&self, after: Duration, book: &ModelSnapshot, sight: &Visibility) -> (Vec<ChangeTopic>, Vec<String>) {
         let sees_all = sight.sees_all(book);
         let for_accounts = self.for_accounts.iter().filter(|_| sight.holder() != PrincipalKind::Anonymous);
         let general = self.for_administrators.iter().filter(|_| sees_all).chain(for_accounts);
@@ -162,7 +159,7 @@ impl Times {
     }
 }
 
-impl Journal {
+impl ChangeFeed {
     pub(super) fn new(entropy: &dyn Entropy) -> Self {
         let mut offset = [0; 16];
         entropy.fill(&mut offset);
@@ -186,7 +183,7 @@ impl Journal {
         times.has_listeners(now)
     }
 
-    pub(super) fn mark(&self, book: &DirectorySnapshot, clock: &dyn Clock) -> ChangeMark {
+    pub(super) fn mark(&self, book: &ModelSnapshot, clock: &dyn Clock) -> ChangeMark {
         ChangeMark { notes: self.times(clock).0.notes, directory: book.last() }
     }
 
@@ -202,8 +199,8 @@ impl Journal {
     pub(super) fn since(
         &self,
         after: Option<&str>,
-        directory: &Directory,
-        sight: &Sight,
+        directory: &Model,
+        sight: &Visibility,
         clock: &dyn Clock,
     ) -> HintsSince {
         let (mut times, now) = self.times(clock);
@@ -233,7 +230,7 @@ impl Journal {
         (now.checked_sub(moment)? <= KEPT).then_some((moment, u64::from_str_radix(rights, 16).ok()?))
     }
 
-    fn rights_of(&self, book: &DirectorySnapshot, sight: &Sight) -> u64 {
+    fn rights_of(&self, book: &ModelSnapshot, sight: &Visibility) -> u64 {
         let holder = match sight.holder() {
             PrincipalKind::Anonymous => (0, 0),
             PrincipalKind::Operator => (1, 0),
@@ -257,7 +254,7 @@ impl Journal {
 }
 
 /// A hash of the projects that the caller knows of, and of its own rights in them.
-fn hash_of_rights(book: &DirectorySnapshot, sight: &Sight) -> u64 {
+fn hash_of_rights(book: &ModelSnapshot, sight: &Visibility) -> u64 {
     if sight.sees_all(book) {
         return 0;
     }
@@ -281,34 +278,33 @@ fn hash_of_rights(book: &DirectorySnapshot, sight: &Sight) -> u64 {
 /// The newest entries of the audit log whose projects get a hint.
 const AUDITED: usize = 256;
 
-
-impl Registry {
-/// While this stays the same, [`Self::changes_since`] finds nothing new.
+impl AuditTrail {
+    /// While this stays the same, [`Self::changes_since`] finds nothing new.
     pub fn change_mark(&self) -> ChangeMark {
-        self.directory.read(|book| self.feed.mark(book, &*self.clock))
+        self.model.read(|book| self.feed.mark(book, &*self.clock))
     }
 
-/// Returns the changes detected since the id `after` that the caller may see. It can cost as much as a list.
-    pub fn changes_since(&self, sight: &Sight, after: Option<&str>) -> HintsSince {
-        self.feed.since(after, &self.directory, sight, &*self.clock)
+    /// Returns the changes detected since the id `after` that the caller may see. It can cost as much as a list.
+    pub fn changes_since(&self, sight: &Visibility, after: Option<&str>) -> HintsSince {
+        self.feed.since(after, &self.model, sight, &*self.clock)
     }
 
-/// Announces a change that writes no record, to administrators.
+    /// Announces a change that writes no record, to administrators.
     pub fn announce(&self, topic: ChangeTopic) {
         self.hint([Hint::Administrators(topic)]);
     }
 
-/// Announces a change of a repository that writes no record.
+    /// Announces a change of a repository that writes no record.
     pub fn announce_repository(&self, permit: &ProjectPermit, repository: RepositoryName) {
         self.hint([Hint::Repository(permit.project().scope, repository)]);
     }
 
-/// Announces a change of an image's scan.
-    pub(in crate::registry) fn announce_image(&self, scope: ScopeId, repository: RepositoryName) {
+    /// Announces a change of an image's scan.
+    pub fn announce_image(&self, scope: ScopeId, repository: RepositoryName) {
         self.hint([Hint::Repository(scope, repository)]);
     }
 
-/// Announces this many new entries in the audit log.
+    /// Announces this many new entries in the audit log.
     pub async fn announce_audit(&self, entries: u64) {
         const READ: Option<Permission> = Some(Permission::new(Resource::Log, Verb::List));
         if entries == 0 || !self.has_listeners() {
@@ -321,17 +317,16 @@ impl Registry {
         self.hint(of_projects.chain([Hint::Administrators(ChangeTopic::Audit)]));
     }
 
-pub(super) fn hint(&self, hints: impl IntoIterator<Item = Hint>) {
+    /// Adds changes to the feed.
+    pub fn hint(&self, hints: impl IntoIterator<Item = Hint>) {
         self.feed.note(hints, &*self.clock);
     }
 }
 
-
-impl Registry {
+impl AuditTrail {
     /// Whether anybody polls for changes.
     #[must_use]
     pub fn has_listeners(&self) -> bool {
         self.feed.has_listeners(&*self.clock)
     }
 }
-

@@ -1,25 +1,22 @@
 //! Audit log queries, and audit entries for events that do not change the store.
 
-use serde_json::Value;
-use wire::jobs::JobInfo;
-use crate::policy::AdminPermit;
-use storage::audit::AuditChainReport;
-use storage::audit::AuditSink;
-use storage::meta::Act;
 use std::sync::Arc;
 
+use api_types::jobs::JobInfo;
+use auth::policy::{
+    AdminPermit, Permission, Permit, ProjectPermit, PullRight, Resource, SystemPermit, Verb, Visibility,
+};
+use auth::{Actor, PrincipalKind};
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName, Tag};
-use serde_json::json;
-
-use super::Registry;
-use super::security::PullRefusal;
-use crate::auth::{Actor, PrincipalKind};
-use crate::policy::{Permission, Permit, ProjectPermit, PullRight, Resource, Sight, SystemPermit, Verb};
+use serde_json::{Value, json};
 use storage::audit::{
-    AuditDraft, AuditError, AuditEvent, AuditFilter, AuditOrder, AuditPage, AuditResource, EventType, PullKind,
+    AuditChainReport, AuditDraft, AuditError, AuditEvent, AuditFilter, AuditOrder, AuditPage, AuditResource, AuditSink,
+    EventType, PullKind,
 };
-use storage::meta::{Credential, Operation};
+use storage::meta::{AuditContext, Credential, Operation};
+
+use crate::AuditTrail;
 
 /// The longest unauthenticated user name that is logged, in characters.
 const CLAIMED: usize = 255;
@@ -37,7 +34,7 @@ pub struct AuditQuery {
     pub limit: usize,
 }
 
-impl Registry {
+impl AuditTrail {
     /// Returns the entries of all projects, and those without a project.
     pub async fn acts(&self, _permit: &SystemPermit, asked: AuditQuery) -> Result<AuditPage, AuditError> {
         self.acts_of(None, asked).await
@@ -49,9 +46,9 @@ impl Registry {
     }
 
     /// Returns the entries of the projects whose log the caller may read. Entries without a project are excluded.
-    pub async fn acts_seen(&self, sight: &Sight, asked: AuditQuery) -> Result<AuditPage, AuditError> {
+    pub async fn acts_seen(&self, sight: &Visibility, asked: AuditQuery) -> Result<AuditPage, AuditError> {
         const LIST: Permission = Permission::new(Resource::Log, Verb::List);
-        let projects = self.directory.read(|book| {
+        let projects = self.model.read(|book| {
             book.projects()
                 .filter(|project| sight.has(book, LIST, &project.name))
                 .map(|project| project.scope)
@@ -71,9 +68,9 @@ impl Registry {
     }
 
     /// Logs an event. Actions of accounts are written each time; anonymous ones are counted.
-    pub(super) fn note(&self, actor: &Actor, request: &Arc<str>, mut told: AuditEvent) {
+    pub fn note(&self, actor: &Actor, request: &Arc<str>, mut told: AuditEvent) {
         // The name of another project's robot names that project, so only the system's log gets the entry.
-        let home = || self.directory.read(|book| book.robot_called(&actor.name)?.scope);
+        let home = || self.model.read(|book| book.robot_called(&actor.name)?.scope);
         if told.scope.is_some_and(|scope| home().is_some_and(|home| home != scope)) {
             (told.project, told.scope) = (None, None);
         }
@@ -107,9 +104,9 @@ impl Registry {
 
     /// Returns the pulling actor for the project's log and events. Another project's robot appears by its id, because
     /// its name would reveal that project's name.
-    fn puller(&self, permit: &Permit<PullRight>) -> Actor {
+    pub fn puller(&self, permit: &Permit<PullRight>) -> Actor {
         let PrincipalKind::Robot(id) = permit.holder() else { return permit.actor().clone() };
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let home = book.robot_by_id(id).map(|robot| robot.scope);
             if home.is_some_and(|home| home.is_none() || home == permit.project()) {
                 return permit.actor().clone();
@@ -140,11 +137,9 @@ impl Registry {
         self.sink().note_pull(kind, self.clock.now(), request);
     }
 
-    
-
     /// Logs that a tag resolved to an earlier version. Runtimes use `HEAD`, which is not a pull, so this has its own
     /// entry type. Repeats are counted.
-    pub(super) fn audit_fallback(
+    pub fn audit_fallback(
         &self,
         permit: &Permit<PullRight>,
         tag: &Tag,
@@ -159,7 +154,7 @@ impl Registry {
     }
 
     /// Logs that a user ended the wait of a pending tag.
-    pub(super) fn note_dropped_hold(
+    pub fn note_dropped_hold(
         &self,
         actor: &Actor,
         (repository, tag): (&RepositoryName, &Tag),
@@ -173,7 +168,8 @@ impl Registry {
         self.note(actor, request, AuditEvent { before: Some(json!({ "held": true, "digest": digest })), ..told });
     }
 
-    fn pull_event(&self, permit: &Permit<PullRight>, reference: &Reference) -> AuditEvent {
+    /// The entry for a pull, in the project of its repository.
+    pub fn pull_event(&self, permit: &Permit<PullRight>, reference: &Reference) -> AuditEvent {
         let repository = permit.repository();
         let name = match reference {
             Reference::Tag(tag) => format!("{repository}:{tag}"),
@@ -183,7 +179,7 @@ impl Registry {
     }
 
     /// Logs a requested eviction of an image from a proxy cache.
-    pub(super) fn note_uncached(
+    pub fn note_uncached(
         &self,
         actor: &Actor,
         repository: &RepositoryName,
@@ -203,7 +199,7 @@ impl Registry {
     /// Assigns the event to the project that currently has the repository's project name, if there is one.
     fn told_in(&self, repository: &RepositoryName, told: AuditEvent) -> AuditEvent {
         let name = repository.project();
-        match self.directory.read(|book| book.project(&name).map(|project| project.scope)) {
+        match self.model.read(|book| book.project(&name).map(|project| project.scope)) {
             Some(scope) => told.within(name, Some(scope)),
             None => told,
         }
@@ -214,7 +210,7 @@ impl Registry {
         &self,
         (operation, kind): (Operation, AuditResource),
         path: &str,
-        (how, status): (serde_json::Value, u16),
+        (how, status): (Value, u16),
         actor: &Actor,
         request: &Arc<str>,
     ) {
@@ -234,19 +230,20 @@ impl Registry {
         self.note(actor, request, told);
     }
 
-pub(crate) fn act(&self, actor: &Actor, request: &Arc<str>) -> Act {
+    /// Returns the actor, time and request id that a change is logged with.
+    pub fn act(&self, actor: &Actor, request: &Arc<str>) -> AuditContext {
         // No name may pass for the mark of a forwarded change.
         let (name, request) = (actor.name.replace(storage::meta::VIA_MARK, " via ").into(), Arc::clone(request));
-        Act { actor: name, at: self.clock.now(), request, via: actor.via }
+        AuditContext { actor: name, at: self.clock.now(), request, via: actor.via }
     }
 
-/// The sink for audit entries of log-ins, rejections and pulls.
+    /// The sink for audit entries of log-ins, rejections and pulls.
     #[must_use]
     pub fn sink(&self) -> &AuditSink {
         self.log.sink()
     }
 
-/// Walks the whole audit log.
+    /// Walks the whole audit log.
     ///
     /// # Errors
     /// [`AuditError`]; a broken chain is a finding.
@@ -254,13 +251,14 @@ pub(crate) fn act(&self, actor: &Actor, request: &Arc<str>) -> Act {
         self.log.verify().await
     }
 
-/// Audits an action for which this site writes no record of its own.
-    pub(super) fn note_site(&self, permit: &AdminPermit, name: &str, after: serde_json::Value, request: &Arc<str>) {
+    /// Audits an action for which this site writes no record of its own.
+    pub fn note_site(&self, permit: &AdminPermit, name: &str, after: Value, request: &Arc<str>) {
         let told = AuditEvent { after: Some(after), ..AuditEvent::done(Operation::Update, AuditResource::Site, name) };
         self.sink().note(AuditDraft { act: self.act(permit.actor(), request), told });
     }
 
-fn note_job(&self, actor: &Actor, request: &Arc<str>, job: &JobInfo, details: Value) {
+    /// Logs an order to a job.
+    pub fn note_job(&self, actor: &Actor, request: &Arc<str>, job: &JobInfo, details: Value) {
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job/{}", job.id));
         self.note(actor, request, AuditEvent { after: Some(details), ..event });
     }

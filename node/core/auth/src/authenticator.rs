@@ -1,12 +1,12 @@
 //! Authentication: turns credentials into principals, and issues tokens.
 //!
-//! Every request reads the account and its generation from the [`Directory`], so a change there takes effect at once.
+//! Every request reads the account and its generation from the [`Model`], so a change there takes effect at once.
 //! State: the token key is a store setting, read once at start. The cache of checked passwords (`checked`), the guess
 //! counts and the sessions are in memory and bounded.
 
 mod by_password;
 mod carried;
-pub(super) mod delegated;
+pub(crate) mod delegated;
 mod lasting;
 mod vouched;
 
@@ -14,28 +14,28 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use base::workers::TaskScope;
+use model::{Model, ModelError, ModelSnapshot, Profile, RobotEntry, USER_ADMIN, UserEntry};
 use protocol::Timestamp;
 use protocol::identity::NodeSecret;
-use protocol::seam::{Clock, Entropy};
+use protocol::io::{Clock, Entropy};
 use sha2::{Digest as _, Sha256};
+use storage::Store;
+use storage::meta::{ActorOrigin, AuditContext, Credential, MetaError};
+use storage::sealed::Sealer;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::backoff::Backoff;
-use super::checked::Checked;
-use super::delegation::Delegation;
-use super::line::{Full, Line};
-use super::password::{self, Verifier, WeakPassword};
-use super::scanner_pass::{self, ScannerPasses};
-use super::session::Sessions;
-use super::token::{Claims, Key, Reader};
-use super::workload::UnknownIssuerKeys;
-use super::{ADMIN, ClientCredentials, ClientSecret, Principal, PrincipalKind, TokenScope};
-use crate::directory::{Directory, DirectoryError, DirectorySnapshot, Profile, RobotEntry, USER_ADMIN, UserEntry};
-use ground::workers::TaskScope;
-use storage::Store;
-use storage::meta::{Act, ActorOrigin, Credential, MetaError};
-use storage::sealed::Sealer;
+use crate::backoff::Backoff;
+use crate::checked::Checked;
+use crate::delegation::Delegation;
+use crate::password::{Verifier, WeakPassword};
+use crate::queue::{Full, Line};
+use crate::scanner_pass::ScannerPasses;
+use crate::session::Sessions;
+use crate::token::{Claims, Key, Reader};
+use crate::workload::UnknownIssuerKeys;
+use crate::{ADMIN, ClientCredentials, ClientSecret, Principal, PrincipalKind, TokenScope, password, scanner_pass};
 
 pub use lasting::CheckedCaller;
 
@@ -65,7 +65,7 @@ pub enum AuthError {
     Meta(#[from] MetaError),
     /// The administrator's account could not be created.
     #[error(transparent)]
-    Directory(#[from] DirectoryError),
+    Directory(#[from] ModelError),
 }
 
 /// A token that was issued.
@@ -96,7 +96,7 @@ pub struct OpenAuth {
     /// Holds the settings.
     pub store: Arc<Store>,
     /// The accounts.
-    pub directory: Arc<Directory>,
+    pub directory: Arc<Model>,
     /// The clock.
     pub clock: Arc<dyn Clock>,
     /// Randomness for keys, salts and passwords.
@@ -111,7 +111,7 @@ pub struct OpenAuth {
 #[derive(Debug)]
 pub struct Authenticator {
     pub(super) parts: OpenAuth,
-    pub(super) outside: Option<Arc<super::outside::OutsideReach>>,
+    pub(super) outside: Option<Arc<crate::external::OutsideReach>>,
     tokens: Reader,
     /// Encrypts the passwords that tokens and cookies carry.
     carrier: Sealer,
@@ -182,13 +182,13 @@ impl Authenticator {
             // An existing account does not block the start: a password that was accepted before is still accepted.
             if !is_there {
                 let why = format!("PORTOLAN_ADMIN_PASSWORD is refused: {WeakPassword}");
-                return Err(DirectoryError::Invalid(why).into());
+                return Err(ModelError::Invalid(why).into());
             }
             tracing::warn!("the administrator's password is too easy: {}", WeakPassword);
         }
         let verifier = self.new_verifier(&password, None).await?;
         let (actor, request) = (Arc::from("portolan"), Arc::from("start"));
-        let act = Act { actor, at: self.parts.clock.now(), request, via: ActorOrigin::default() };
+        let act = AuditContext { actor, at: self.parts.clock.now(), request, via: ActorOrigin::default() };
         let profile = Profile { real_name: "Administrator".into(), ..Profile::default() };
         directory
             .change(&act, |draft| match draft.book.user_by_id(USER_ADMIN) {
@@ -312,7 +312,7 @@ impl Authenticator {
 
     /// Whether a user's login stays valid. A user promoted since the login may be at a site where administrators may
     /// not log in. The built-in administrator is never promoted, and the operator's tokens name it at any site.
-    fn stays_logged_in(&self, book: &DirectorySnapshot, user: &UserEntry) -> bool {
+    fn stays_logged_in(&self, book: &ModelSnapshot, user: &UserEntry) -> bool {
         !user.is.administrator || user.is_built_in() || self.site().is_none_or(|site| site.takes_keys_of(book, user))
     }
 
@@ -321,7 +321,7 @@ impl Authenticator {
         Principal { generation: user.stamp(), ..principal }
     }
 
-    fn robot(&self, book: &DirectorySnapshot, robot: &RobotEntry, credential: Credential) -> Principal {
+    fn robot(&self, book: &ModelSnapshot, robot: &RobotEntry, credential: Credential) -> Principal {
         let principal =
             self.principal(PrincipalKind::Robot(robot.is.is.id), &full_name(book, robot).into(), credential);
         Principal { generation: robot.stamp(), ..principal }
@@ -429,7 +429,7 @@ impl Authenticator {
         self.sessions.is_second_token(&carried::session_name(session), shown)
     }
 
-    /// Hashes a new password into the verifier that [`crate::directory::DirectoryDraft::set_verifier`] takes. Costs as
+    /// Hashes a new password into the verifier that `ModelTransaction::set_verifier` takes. Costs as
     /// much as a password check.
     ///
     /// # Errors
@@ -533,11 +533,11 @@ pub fn robot_secret_kept(secret: &ClientSecret) -> [u8; 32] {
     Sha256::digest(secret.reveal().as_bytes()).into()
 }
 
-fn live_user(book: &DirectorySnapshot, id: u32) -> Option<&UserEntry> {
+fn live_user(book: &ModelSnapshot, id: u32) -> Option<&UserEntry> {
     book.user_by_id(id).filter(|user| !book.is_shut_out(&user.is))
 }
 
-pub(super) fn live_robot(book: &DirectorySnapshot, id: u32, now: Timestamp) -> Option<&RobotEntry> {
+pub(super) fn live_robot(book: &ModelSnapshot, id: u32, now: Timestamp) -> Option<&RobotEntry> {
     let robot = book.robot_by_id(id)?;
     let is_of_something = robot.scope.is_none_or(|scope| book.project_of(&scope).is_some());
     let is_expired = robot.is.is.expires.is_some_and(|until| until <= now);
@@ -546,7 +546,7 @@ pub(super) fn live_robot(book: &DirectorySnapshot, id: u32, now: Timestamp) -> O
 
 /// The name by which a robot logs in: `robot$name`, or `robot$project+name` for one of a project.
 #[must_use]
-pub fn full_name(book: &DirectorySnapshot, robot: &RobotEntry) -> String {
+pub fn full_name(book: &ModelSnapshot, robot: &RobotEntry) -> String {
     let prefix = book.robot_prefix();
     match robot.scope.and_then(|scope| book.project_of(&scope)) {
         Some(project) => format!("{prefix}{}+{}", project.name, robot.is.name),
@@ -555,7 +555,7 @@ pub fn full_name(book: &DirectorySnapshot, robot: &RobotEntry) -> String {
 }
 
 /// Strips the robot prefix from a login name.
-fn robot_name<'n>(book: &DirectorySnapshot, name: &'n str) -> Option<&'n str> {
+fn robot_name<'n>(book: &ModelSnapshot, name: &'n str) -> Option<&'n str> {
     name.strip_prefix(book.robot_prefix().as_str())
 }
 
@@ -563,7 +563,7 @@ fn damaged(what: &str) -> MetaError {
     MetaError::Damaged(format!("{what} can't be read"))
 }
 
-fn lost(error: ground::workers::LostTask) -> AuthError {
+fn lost(error: base::workers::LostTask) -> AuthError {
     MetaError::Engine(error.to_string()).into()
 }
 

@@ -1,20 +1,20 @@
 //! Tests of the authenticator: accepted credentials, their lifetime, and their revocation.
 
+use base::os::RealEntropy;
+use model::{ModelTransaction, NewProjectEntry, NewRobotEntry, RobotChange};
 use protocol::ProjectName;
 use protocol::record::governed::{Entity, MemberKey, Robot, User};
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind};
 use protocol::view::Topic;
-
-use super::*;
-use crate::auth::RepositoryAction;
-use crate::auth::checked::{Known, Marks};
-use crate::directory::{DirectoryDraft, NewProjectEntry, NewRobotEntry, RobotChange};
-use crate::policy::{Gate, Permission, rights, roles};
-use ground::world::RealEntropy;
 use storage::blobs::memory::MemoryBlobs;
 use storage::meta::MetaStore;
-use storage::uploads::testing::Yard;
+use storage::uploads::testing::TestDisk;
+
+use super::*;
+use crate::RepositoryAction;
+use crate::checked::{Known, Marks};
+use crate::policy::{Authorizer, Permission, rights, roles};
 
 const PASSWORD: &str = "Correct horse 1";
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -22,9 +22,9 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// An authenticator and its directory.
 struct House {
     auth: Authenticator,
-    directory: Arc<Directory>,
-    gate: Gate,
-    yard: Yard,
+    directory: Arc<Model>,
+    gate: Authorizer,
+    yard: TestDisk,
 }
 
 impl House {
@@ -33,20 +33,21 @@ impl House {
     }
 
     async fn with(rules: AuthRules) -> Self {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
         let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
         let tasks = TaskScope::new();
-        let directory = Directory::open(Arc::clone(&store), tasks.clone()).await.unwrap();
+        let directory = Model::open(Arc::clone(&store), tasks.clone()).await.unwrap();
         let entropy = Arc::new(RealEntropy);
         let parts = OpenAuth { store, directory: Arc::clone(&directory), clock, entropy, tasks, rules };
         let auth = Authenticator::open(parts, Some(ClientSecret::new(PASSWORD))).await.unwrap().0;
-        let gate = Gate::new(Arc::clone(&directory));
+        let gate = Authorizer::new(Arc::clone(&directory));
         Self { auth, directory, gate, yard }
     }
 
-    async fn change<T>(&self, decide: impl Fn(&mut DirectoryDraft<'_>) -> Result<T, DirectoryError>) -> T {
-        let act = Act { actor: "test".into(), at: self.now(), request: "r".into(), via: ActorOrigin::default() };
+    async fn change<T>(&self, decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, ModelError>) -> T {
+        let act =
+            AuditContext { actor: "test".into(), at: self.now(), request: "r".into(), via: ActorOrigin::default() };
         self.directory.change(&act, decide).await.unwrap()
     }
 
@@ -268,10 +269,10 @@ async fn an_easy_password_makes_no_new_administrator_and_changes_an_old_one() {
     };
     let (again, _) = Authenticator::open(parts(&house), Some(ClientSecret::new("admin"))).await.unwrap();
     assert!(again.authenticate(&basic(ADMIN, "admin"), None).await.is_ok());
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
     let store = yard.store(Arc::new(MetaStore::in_memory()), blobs);
-    let directory = Directory::open(Arc::clone(&store), TaskScope::new()).await.unwrap();
+    let directory = Model::open(Arc::clone(&store), TaskScope::new()).await.unwrap();
     let refused =
         Authenticator::open(OpenAuth { store, directory, ..parts(&house) }, Some(ClientSecret::new("admin"))).await;
     let why = refused.unwrap_err().to_string();
@@ -590,7 +591,7 @@ async fn nobody_gives_a_robot_what_they_have_not() {
         assert!(gives(PrincipalKind::User(ann), *permission, "shop"), "its administrator gives {permission}");
     }
     // Public access cannot be kept for later.
-    let public = crate::directory::ProjectChange { public: Some(true), ..Default::default() };
+    let public = model::ProjectChange { public: Some(true), ..Default::default() };
     house.change(|draft| draft.change_project(&bank, &public)).await;
     assert!(house.directory.read(|book| rights::allows(
         book,
@@ -608,7 +609,7 @@ async fn who_was_logged_in_is_not_another_who_has_the_same_id() {
     let (robot, name, secret) = house.robot(None, None).await;
     let (bens, cranes) = (house.ways("ben", PASSWORD).await, house.ways(&name, secret.reveal()).await);
     let mesh_wide =
-        |book: &DirectorySnapshot, kind, name| Topic { scope: book.mesh_wide(), kind, key: RecordKey::named(name) };
+        |book: &ModelSnapshot, kind, name| Topic { scope: book.mesh_wide(), kind, key: RecordKey::named(name) };
     // Another site created other accounts with these IDs earlier, so the IDs now refer to those.
     let (created, generation) = (Timestamp(1), 1);
     let ann = User { id: ben, generation, created, administrator: true, ..User::default() };
@@ -628,7 +629,7 @@ async fn who_was_logged_in_is_not_another_who_has_the_same_id() {
 
 #[tokio::test]
 async fn a_remembered_password_is_not_found_by_guesses_that_hang_up() {
-    for (from, early_guesses, waits) in [(1, 1, false), (1, crate::auth::backoff::EARLY_GUESSES, true), (2, 1, true)] {
+    for (from, early_guesses, waits) in [(1, 1, false), (1, crate::backoff::EARLY_GUESSES, true), (2, 1, true)] {
         let house = House::new().await;
         let (right, time) = (basic(ADMIN, PASSWORD), || house.yard.clock.monotonic());
         house.auth.authenticate(&right, address(1)).await.unwrap();

@@ -1,6 +1,6 @@
 //! Rate limits on password guesses. Pure: the time is an input. State: one bounded map per node.
 //!
-//! Only guesses count: passwords not presented for this account before ([`super::checked`]). Neither a repeated old
+//! Only guesses count: passwords not presented for this account before ([`crate::checked`]). Neither a repeated old
 //! password nor a right one is a guess, so neither slows anyone down. An address alone is never limited, because behind
 //! a proxy all clients share it.
 //!

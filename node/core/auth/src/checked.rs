@@ -11,9 +11,10 @@ use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
-use super::ClientSecret;
-use super::token::Key;
-use crate::directory::{RobotEntry, UserEntry};
+use model::{RobotEntry, UserEntry};
+
+use crate::ClientSecret;
+use crate::token::Key;
 
 /// The maximum number of entries in each map.
 const MOST: usize = 65_536;

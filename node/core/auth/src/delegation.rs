@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use model::ModelSnapshot;
 use protocol::Timestamp;
 use protocol::record::ScopeId;
 use protocol::record::governed::{AccessKey, KeyAccess};
 
-use super::{Principal, PrincipalKind, RepositoryAction};
-use crate::directory::DirectorySnapshot;
+use crate::{Principal, PrincipalKind, RepositoryAction};
 
 /// The credential that authenticated a principal, if not the account's own secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ impl Delegation {
     }
 
     /// The delegation of an account that a mark names, unless it has ended or changed.
-    pub(super) fn find(book: &DirectorySnapshot, account: PrincipalKind, mark: &str, now: Timestamp) -> Option<Self> {
+    pub(super) fn find(book: &ModelSnapshot, account: PrincipalKind, mark: &str, now: Timestamp) -> Option<Self> {
         let id = mark.split_once('.')?.0.parse().ok()?;
         let found = match account {
             PrincipalKind::User(user) => {

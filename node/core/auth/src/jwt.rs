@@ -11,7 +11,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use protocol::Timestamp;
 use serde_json::{Map, Value};
 
-pub(crate) use keys::KeySet;
+pub use keys::KeySet;
 
 /// The maximum size of a token in bytes. An ID token with 200 group IDs has about 11,000.
 const MAX_TOKEN: usize = 128 * 1024;
@@ -22,7 +22,8 @@ const MAX_QUOTED: usize = 200;
 
 /// The reason a token is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum JwtError {
+#[expect(missing_docs, reason = "each has its message")]
+pub enum JwtError {
     #[error("it is no signed JWT, which has three parts in base64url with dots between them")]
     Malformed,
     #[error("it is signed with {0:?}, but only the RS, PS, ES256, ES384 and EdDSA algorithms are accepted")]
@@ -45,26 +46,26 @@ pub(crate) enum JwtError {
 
 /// The claims of a token, or of a provider's answer about a person.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct JwtClaims(pub(crate) Map<String, Value>);
+pub struct JwtClaims(pub Map<String, Value>);
 
 impl JwtClaims {
     /// A claim by its name. Dots lead into objects, and may also be part of a name, as in `kubernetes.io.namespace`.
-    pub(crate) fn get(&self, name: &str) -> Option<&Value> {
+    pub fn get(&self, name: &str) -> Option<&Value> {
         find(&self.0, name)
     }
 
     /// A claim that is a text, and not empty.
-    pub(crate) fn text(&self, name: &str) -> Option<&str> {
+    pub fn text(&self, name: &str) -> Option<&str> {
         self.get(name)?.as_str().filter(|text| !text.is_empty())
     }
 
     /// The values of a claim as texts: one, or those of a list.
-    pub(crate) fn values(&self, name: &str) -> Vec<String> {
+    pub fn values(&self, name: &str) -> Vec<String> {
         self.get(name).map(texts).unwrap_or_default()
     }
 
     /// Every value as `NAME=VALUE`.
-    pub(crate) fn lines(&self) -> Vec<String> {
+    pub fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
         list("", &self.0, &mut lines);
         lines
@@ -95,19 +96,19 @@ fn list(prefix: &str, object: &Map<String, Value>, lines: &mut Vec<String>) {
 }
 
 /// Shortens untrusted text to one line for a message.
-pub(crate) fn quoted(text: &str) -> String {
-    text.chars().take(MAX_QUOTED).map(|c| if crate::directory::is_hidden(c) { ' ' } else { c }).collect()
+pub fn quoted(text: &str) -> String {
+    text.chars().take(MAX_QUOTED).map(|c| if model::is_hidden(c) { ' ' } else { c }).collect()
 }
 
 /// A token that has been read, and not verified.
 #[derive(Debug)]
-pub(crate) struct Jwt<'t> {
+pub struct Jwt<'t> {
     signed: &'t str,
     signature: Vec<u8>,
     algorithm: String,
     key_id: Option<String>,
     /// The claims, which are untrusted until [`Jwt::verify`] has passed.
-    pub(crate) claims: JwtClaims,
+    pub claims: JwtClaims,
 }
 
 impl<'t> Jwt<'t> {
@@ -116,7 +117,8 @@ impl<'t> Jwt<'t> {
         text.starts_with("eyJ") && text.bytes().filter(|byte| *byte == b'.').count() == 2
     }
 
-    pub(crate) fn parse(text: &'t str) -> Result<Self, JwtError> {
+    /// Splits and decodes a token without verifying it.
+    pub fn parse(text: &'t str) -> Result<Self, JwtError> {
         let object =
             |part: &str| serde_json::from_slice::<Map<String, Value>>(&URL_SAFE_NO_PAD.decode(part).ok()?).ok();
         let read = || {
@@ -136,7 +138,7 @@ impl<'t> Jwt<'t> {
     }
 
     /// Whether it claims to be of this issuer.
-    pub(crate) fn check_issuer(&self, issuer: &str) -> Result<(), JwtError> {
+    pub fn check_issuer(&self, issuer: &str) -> Result<(), JwtError> {
         match self.claims.text("iss").unwrap_or_default() {
             found if found == issuer => Ok(()),
             found => Err(JwtError::Issuer { found: quoted(found), wanted: issuer.to_owned() }),
@@ -144,7 +146,7 @@ impl<'t> Jwt<'t> {
     }
 
     /// Checks the issuer, the signature, the audience and the times.
-    pub(crate) fn verify(&self, keys: &KeySet, issuer: &str, audience: &str, now: Timestamp) -> Result<(), JwtError> {
+    pub fn verify(&self, keys: &KeySet, issuer: &str, audience: &str, now: Timestamp) -> Result<(), JwtError> {
         self.check_issuer(issuer)?;
         keys.verify(&self.algorithm, self.key_id.as_deref(), self.signed.as_bytes(), &self.signature)?;
         let found = self.claims.values("aud");

@@ -1,24 +1,24 @@
 //! Authentication: turns credentials into a [`Principal`].
 //!
-//! Authorization is in [`crate::policy`]. A principal exists only as the result of [`Authenticator::authenticate`].
+//! Authorization is in [`policy`]. A principal exists only as the result of [`Authenticator::authenticate`].
 //! Disabling an account or changing its password raises its generation, which every token and cached credential
 //! carries, so both become invalid at once.
 
+pub mod authenticator;
 mod backoff;
 mod checked;
 mod delegation;
-pub(crate) mod jwt;
+pub mod external;
+pub mod jwt;
 pub mod ldap;
-mod line;
-pub mod outside;
 mod password;
+pub mod policy;
+mod queue;
 mod scanner_pass;
 mod scope;
 mod session;
 mod token;
-pub(crate) mod workload;
-
-pub mod authenticator;
+pub mod workload;
 
 use std::fmt;
 use std::net::IpAddr;
@@ -27,8 +27,10 @@ use std::sync::Arc;
 use protocol::RepositoryName;
 use protocol::record::ScopeId;
 use protocol::record::governed::KeyAccess;
+use site::forward::VouchedPrincipal;
+use storage::meta::ActorOrigin;
 
-pub(crate) use authenticator::delegated::{SHORTEST_KEY, new_access_key};
+pub use authenticator::delegated::{SHORTEST_KEY, new_access_key};
 pub use authenticator::{
     AuthError, AuthRules, Authenticator, CheckedCaller, IssuedToken, OpenAuth, full_name, robot_secret_kept,
 };
@@ -38,9 +40,6 @@ pub use password::{WeakPassword, check_rules, may_be_robot_secret};
 pub use scanner_pass::{ScannerPass, ScannerPasses};
 pub use scope::ScopeError;
 pub use workload::UnknownIssuerKeys;
-
-use crate::mesh::forward::VouchedPrincipal;
-use storage::meta::ActorOrigin;
 
 /// The name of the built-in administrator.
 pub const ADMIN: &str = "admin";

@@ -1,16 +1,16 @@
 //! Password hashing with argon2id, for users and for the short secrets of robots.
 //!
 //! A check costs 19 MiB and about 30 ms by design, so it runs on the blocking pool, a few at a time, with a bounded
-//! number of waiters. [`super::authenticator`] briefly caches verified credentials.
+//! number of waiters. [`crate::authenticator`] briefly caches verified credentials.
 
 use argon2::{Algorithm, Argon2, Block, Params, Version};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 
-use super::ClientSecret;
+use crate::ClientSecret;
 
 /// The maximum password length, so that hashing can't be abused to load the node.
 pub(super) const MAX_LEN: usize = 1024;

@@ -4,17 +4,17 @@
 //! anonymous.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
+use base::cost::Mutex;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use ground::cost::Mutex;
 use protocol::RepositoryName;
+use protocol::io::Entropy;
 use protocol::record::ScopeId;
-use protocol::seam::Entropy;
 use sha2::{Digest as _, Sha256};
 
-use super::{ClientCredentials, ClientSecret};
+use crate::{ClientCredentials, ClientSecret};
 
 /// The name of a pass's bearer, in Basic credentials and in the audit log.
 pub(super) const BEARER: &str = "scanner$adapter";
@@ -47,7 +47,7 @@ fn hash(secret: &ClientSecret) -> [u8; 32] {
 
 impl ScannerPasses {
     /// Issues a pass for a repository of the project with this scope.
-    pub(crate) fn issue(&self, entropy: &dyn Entropy, project: ScopeId, repository: &RepositoryName) -> ScannerPass {
+    pub fn issue(&self, entropy: &dyn Entropy, project: ScopeId, repository: &RepositoryName) -> ScannerPass {
         let mut random = [0; 32];
         entropy.fill(&mut random);
         let secret = ClientSecret::new(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(random)));
@@ -74,12 +74,12 @@ impl ScannerPasses {
 
 impl ScannerPass {
     /// The pass as a token.
-    pub(crate) fn token(&self) -> &str {
+    pub fn token(&self) -> &str {
         self.secret.reveal()
     }
 
     /// The pass as name and password, encoded for `Authorization: Basic`.
-    pub(crate) fn login(&self) -> String {
+    pub fn login(&self) -> String {
         STANDARD.encode(format!("{BEARER}:{}", self.token()))
     }
 }

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use protocol::RepositoryName;
 
-use super::{RepositoryAction, TokenScope};
+use crate::{RepositoryAction, TokenScope};
 
 /// The maximum length of a scope: a name, a type and actions.
 pub(super) const MAX_SCOPE: usize = 512;

@@ -4,16 +4,15 @@
 //! derived from the session id, which a page of another origin can't read.
 
 use std::collections::HashMap;
-use std::sync::PoisonError;
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use protocol::seam::Entropy;
+use base::cost::Mutex;
+use protocol::io::Entropy;
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq;
 
-use super::ClientSecret;
-use super::token::Key;
+use crate::ClientSecret;
+use crate::token::Key;
 
 /// The maximum number of sessions. Beyond it, the user with the most loses one.
 const MOST: usize = 10_000;
@@ -124,8 +123,10 @@ impl Sessions {
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::RealEntropy;
+
     use super::*;
-    use ground::world::RealEntropy;
 
     const IDLE: Duration = Duration::from_secs(60);
 

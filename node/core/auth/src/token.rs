@@ -6,17 +6,17 @@
 //! account's current generation.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
+use base::cost::Mutex;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use ground::cost::Mutex;
 use hmac::{Hmac, KeyInit, Mac};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 
-use super::TokenScope;
+use crate::TokenScope;
 
 /// The maximum length of a token.
 pub(super) const MAX_LEN: usize = 16 * 1024;

@@ -2,19 +2,20 @@
 //! trusts for which a token named an unknown key.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use model::{ModelSnapshot, RobotEntry};
 use protocol::Timestamp;
 use protocol::record::governed::WorkloadTrust;
 
-use super::authenticator::live_robot;
-use super::jwt::{Jwt, JwtError, KeySet, quoted};
-use crate::directory::{DirectorySnapshot, RobotEntry};
+use crate::authenticator::live_robot;
+use crate::jwt::{Jwt, JwtError, KeySet, quoted};
 
 /// The reason that a trust rejects a token.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum WorkloadRefusal {
+#[expect(missing_docs, reason = "each has its message")]
+pub enum WorkloadRefusal {
     #[error("the trust is disabled")]
     Disabled,
     #[error("the claim {name} is {found:?}, not {wanted:?}")]
@@ -28,8 +29,8 @@ pub(crate) enum WorkloadRefusal {
 }
 
 /// The robot and the keys of a trust, if it can admit any token.
-pub(crate) fn readiness<'b>(
-    book: &'b DirectorySnapshot,
+pub fn readiness<'b>(
+    book: &'b ModelSnapshot,
     trust: &WorkloadTrust,
     now: Timestamp,
 ) -> Result<(&'b RobotEntry, KeySet), WorkloadRefusal> {
@@ -39,7 +40,7 @@ pub(crate) fn readiness<'b>(
 }
 
 fn robot_of<'b>(
-    book: &'b DirectorySnapshot,
+    book: &'b ModelSnapshot,
     trust: &WorkloadTrust,
     now: Timestamp,
 ) -> Result<&'b RobotEntry, WorkloadRefusal> {
@@ -53,8 +54,8 @@ fn robot_of<'b>(
 
 /// Returns the robot as which one trust admits a token, or the reason for rejection, for administrators. Log-ins use
 /// [`admitting`].
-pub(crate) fn admit<'b>(
-    book: &'b DirectorySnapshot,
+pub fn admit<'b>(
+    book: &'b ModelSnapshot,
     trust: &WorkloadTrust,
     token: &Jwt<'_>,
     now: Timestamp,
@@ -76,7 +77,7 @@ pub(crate) fn admit<'b>(
 /// The trusts that admit a token, with their robots. Anybody can send a token that names thousands of trusts, so each claim
 /// is read once, and a signature is refused once for each key set.
 pub(crate) fn admitting<'b>(
-    book: &'b DirectorySnapshot,
+    book: &'b ModelSnapshot,
     token: &Jwt<'_>,
     now: Timestamp,
     unknown_keys: &UnknownIssuerKeys,
@@ -105,13 +106,13 @@ pub(crate) fn admitting<'b>(
 
 /// Picks among the trusts that admit a token: the one whose name or robot is the user name, else the one with the most
 /// claims, else the oldest.
-pub(crate) fn preferred<'b>(
-    book: &DirectorySnapshot,
+pub fn preferred<'b>(
+    book: &ModelSnapshot,
     admitting: Vec<(&'b WorkloadTrust, &'b RobotEntry)>,
     user_name: &str,
 ) -> Option<(&'b WorkloadTrust, &'b RobotEntry)> {
     admitting.into_iter().max_by_key(|(trust, robot)| {
-        let is_named = trust.name == user_name || super::full_name(book, robot) == user_name;
+        let is_named = trust.name == user_name || crate::full_name(book, robot) == user_name;
         (is_named, trust.claims.len(), std::cmp::Reverse((trust.created, trust.id)))
     })
 }
@@ -126,7 +127,7 @@ impl UnknownIssuerKeys {
     }
 
     /// Whether a trust was flagged since the last call.
-    pub(crate) fn take(&self, trust: u32) -> bool {
+    pub fn take(&self, trust: u32) -> bool {
         self.0.lock().remove(&trust)
     }
 }

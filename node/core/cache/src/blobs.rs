@@ -4,43 +4,39 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use model::ProjectEntry;
 use protocol::Digest;
 use protocol::record::ScopeId;
-
-use super::shelf::{Named, Shelf};
-use super::source::FromUpstream;
-use super::{Inner, Mirror, MirrorError, ProxiedRepository};
-use crate::directory::ProjectEntry;
-use crate::fetch::{ContentSource, DownloadReader, FetchBasis, FetchError, WantedContent};
 use storage::store::StoreError;
+use transfer::{ContentSource, DownloadReader, FetchBasis, FetchError, WantedContent};
+
+use crate::index::{CacheIndex, Named};
+use crate::source::FromUpstream;
+use crate::{CacheError, Inner, ProxiedRepository, ProxyCache};
 
 /// A download of this many bytes leaves partial data behind when the process is killed.
 const LARGE: u64 = 1 << 20;
 
 /// A blob that was found.
 #[derive(Clone, Debug)]
-pub enum Piece {
+pub enum CachedBlob {
     /// It is now linked into the repository.
     Linked,
     /// It is being downloaded.
     Coming(DownloadReader),
 }
 
-impl Mirror {
+impl ProxyCache {
     /// Returns the size of a blob that is not in the repository yet, if one of the repository's manifests states it.
-    pub(in crate::registry) fn size(&self, place: &ProxiedRepository, digest: &Digest) -> Option<u64> {
+    pub fn size(&self, place: &ProxiedRepository, digest: &Digest) -> Option<u64> {
         self.0.said_of(place, digest).map(|named| named.size)
     }
 
     /// Asks the upstreams for the size of a blob that no manifest here names.
     ///
     /// # Errors
-    /// [`MirrorError`], if no upstream has it and one is unavailable.
-    pub(in crate::registry) async fn size_there(
-        &self,
-        place: &ProxiedRepository,
-        digest: &Digest,
-    ) -> Result<Option<u64>, MirrorError> {
+    /// [`CacheError`], if no upstream has it and one is unavailable.
+    pub async fn size_there(&self, place: &ProxiedRepository, digest: &Digest) -> Result<Option<u64>, CacheError> {
         place.taken()?;
         self.0.check_prefetched(place, digest)?;
         let mut why = None;
@@ -59,7 +55,7 @@ impl Mirror {
     }
 
     /// Records a cache hit for a blob.
-    pub(in crate::registry) fn hit(&self, place: &ProxiedRepository, digest: &Digest, size: u64) {
+    pub fn hit(&self, place: &ProxiedRepository, digest: &Digest, size: u64) {
         self.0.numbers.uses.hit(place, size);
         if !place.is_look {
             self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, size, now));
@@ -67,11 +63,7 @@ impl Mirror {
     }
 
     /// Links or fetches a blob that is not in the repository yet.
-    pub(in crate::registry) async fn blob(
-        &self,
-        place: &ProxiedRepository,
-        digest: &Digest,
-    ) -> Result<Piece, MirrorError> {
+    pub async fn blob(&self, place: &ProxiedRepository, digest: &Digest) -> Result<CachedBlob, CacheError> {
         place.taken()?;
         self.0.check_prefetched(place, digest)?;
         let named = self.0.said_of(place, digest);
@@ -83,17 +75,17 @@ impl Mirror {
                 .store
                 .link_held((&place.repository, Some(place.scope)), digest, self.0.act())
                 .await
-                .map_err(MirrorError::from)?
+                .map_err(CacheError::from)?
         {
             self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, named.size, now));
-            return Ok(Piece::Linked);
+            return Ok(CachedBlob::Linked);
         }
         self.0.numbers.uses.miss(place);
         // Resuming a download after a crash needs its image in the index, since a client may request the layer alone.
         if named.is_some_and(|named| named.size >= LARGE) && self.0.unwritten.swap(false, Ordering::Relaxed) {
             self.0.write().await;
         }
-        let ids = crate::directory::kept_upstreams(&place.proxied.upstreams);
+        let ids = model::kept_upstreams(&place.proxied.upstreams);
         // A client that only knows a digest shares no download with others, unless their content is public.
         let is_public =
             self.0.parts.directory.read(|book| book.project_of(&place.scope).is_some_and(|it| it.settings.public));
@@ -122,18 +114,18 @@ impl Mirror {
             self.0.numbers.uses.served(place, size);
         }
         self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, size, now));
-        Ok(Piece::Coming(follower))
+        Ok(CachedBlob::Coming(follower))
     }
 
     /// Whether a stored blob may be linked into this repository: it is public, or it came from the same upstreams and
     /// one of them has it in this repository. A manifest is no proof, since anyone who can push there can name any
     /// digest.
-    async fn may_link(&self, place: &ProxiedRepository, digest: &Digest) -> Result<bool, MirrorError> {
+    async fn may_link(&self, place: &ProxiedRepository, digest: &Digest) -> Result<bool, CacheError> {
         if self.0.is_held_by(digest, |project, _| project.settings.public).await? {
             return Ok(true);
         }
         // Content pushed to a project before it became a proxy did not come from the upstreams.
-        let came_from_there = |project: &ProjectEntry, shelf: &Shelf| {
+        let came_from_there = |project: &ProjectEntry, shelf: &CacheIndex| {
             let upstreams = project.proxied.as_ref().map(|proxied| &proxied.upstreams);
             upstreams == Some(&place.proxied.upstreams) && shelf.names(&project.scope, digest)
         };
@@ -144,8 +136,8 @@ impl Mirror {
 
 impl Inner {
     /// A project that serves only prefetched images fetches no digest but the parts of these.
-    pub(super) fn check_prefetched(&self, place: &ProxiedRepository, digest: &Digest) -> Result<(), MirrorError> {
-        if place.only_prefetched && self.said_of(place, digest).is_none() { Err(MirrorError::Pinned) } else { Ok(()) }
+    pub(super) fn check_prefetched(&self, place: &ProxiedRepository, digest: &Digest) -> Result<(), CacheError> {
+        if place.only_prefetched && self.said_of(place, digest).is_none() { Err(CacheError::Pinned) } else { Ok(()) }
     }
 
     fn said_of(&self, place: &ProxiedRepository, digest: &Digest) -> Option<Named> {
@@ -157,8 +149,8 @@ impl Inner {
     async fn is_held_by(
         &self,
         digest: &Digest,
-        is_chosen: impl Fn(&ProjectEntry, &Shelf) -> bool,
-    ) -> Result<bool, MirrorError> {
+        is_chosen: impl Fn(&ProjectEntry, &CacheIndex) -> bool,
+    ) -> Result<bool, CacheError> {
         let open: Vec<ScopeId> = {
             let shelf = self.shelf();
             let open = |project: &&Arc<ProjectEntry>| is_chosen(project, &shelf);
@@ -175,11 +167,11 @@ impl Inner {
 }
 
 /// Maps a failed blob download to a cache error.
-pub(super) fn failed(error: FetchError, place: &ProxiedRepository) -> MirrorError {
+pub(super) fn failed(error: FetchError, place: &ProxiedRepository) -> CacheError {
     match error {
-        FetchError::Absent => MirrorError::Absent(place.names()),
-        FetchError::Unreachable(why) | FetchError::Wrong(why) => MirrorError::Broken(why),
-        FetchError::Unkept(why) => MirrorError::Here(why),
-        FetchError::Forbidden(refusal) => MirrorError::Here(refusal.to_string()),
+        FetchError::Absent => CacheError::Absent(place.names()),
+        FetchError::Unreachable(why) | FetchError::Wrong(why) => CacheError::Broken(why),
+        FetchError::Unkept(why) => CacheError::Here(why),
+        FetchError::Forbidden(refusal) => CacheError::Here(refusal.to_string()),
     }
 }

@@ -4,19 +4,19 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-use ground::cost::Mutex;
-use ground::egress::OutboundProxy;
-use protocol::record::governed;
-use protocol::seam::FileSystem;
-
-use super::super::governed::UpstreamLogin;
-use crate::directory::{UpstreamEntry, answers_at};
-use crate::proxy::{
+use base::cost::Mutex;
+use base::egress::OutboundProxy;
+use client::{
     AddressBlock, Login, RegistryVendor, RemoteOrigin, UpstreamClient, UpstreamCredentials, UpstreamError,
     UpstreamSeams, UpstreamSecret, UpstreamStatistics, UpstreamTerms,
 };
+use model::{UpstreamEntry, answers_at};
+use protocol::io::FileSystem;
+use protocol::record::governed;
+
+use crate::upstream_kind::UpstreamLogin;
 
 /// The upstream settings that are local to this node.
 #[derive(Clone, Debug, Default)]
@@ -36,7 +36,7 @@ pub(super) struct Clients {
 
 impl Clients {
     /// Returns the open client for an upstream's current settings.
-    pub(super) fn open(&self, is: &UpstreamEntry) -> Option<UpstreamClient> {
+    pub(crate) fn open(&self, is: &UpstreamEntry) -> Option<UpstreamClient> {
         let open = self.open.lock();
         open.get(&is.id).filter(|(known, _)| known == is).map(|(_, client)| client.clone())
     }
@@ -114,7 +114,7 @@ pub(super) fn terms(
     if is.private {
         terms.open.extend(AddressBlock::PRIVATE);
     } else if let Ok(typed) = terms.origin.host().parse::<IpAddr>()
-        && ground::egress::block::is_private(typed)
+        && base::egress::cidr::is_private(typed)
     {
         // An address that was entered literally is intended. This allows only that address.
         terms.open.extend(typed.to_string().parse::<AddressBlock>());

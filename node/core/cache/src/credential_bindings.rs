@@ -3,27 +3,28 @@
 //! password. Every file is also bound to the [`Exposure`] of its first use; the operator widens that in `NAME.allow`
 //! beside it.
 //!
-//! State: [`Given`] owns the bindings, and stores each before it takes effect.
+//! State: [`CredentialBindings`] owns the bindings, and stores each before it takes effect.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use client::{RemoteOrigin, UpstreamError, read_credentials};
+use model::UpstreamEntry;
 use protocol::record::governed;
+use storage::state_file::StateFile;
 
-use super::clients::{operators, terms_of};
-use super::{Exposure, Inner, Mirror};
-use crate::directory::UpstreamEntry;
-use crate::proxy::{RemoteOrigin, UpstreamError, read_credentials};
-use storage::note::Note;
+use crate::clients::{operators, terms_of};
+use crate::exposure::Exposure;
+use crate::{Inner, ProxyCache};
 
 /// The name of the state file.
 const NAME: &str = "logins";
 
 /// Maps a file's name to its registry, and its [`exposure_key`] to its settings.
 #[derive(Debug)]
-pub(super) struct Given {
-    note: Note,
+pub(super) struct CredentialBindings {
+    note: StateFile,
     known: Mutex<BTreeMap<String, String>>,
 }
 
@@ -32,9 +33,9 @@ fn exposure_key(name: &str) -> String {
     format!("{name}/exposure")
 }
 
-impl Given {
+impl CredentialBindings {
     /// Loads the stored bindings. Blocks on the disk.
-    pub(super) fn open(beside: &Note) -> Self {
+    pub(super) fn open(beside: &StateFile) -> Self {
         let note = beside.beside(NAME);
         let known = note.read().unwrap_or_else(|error| {
             tracing::warn!(%error, "the list that ties credential files to registries can't be read; rebuilding it");
@@ -53,9 +54,9 @@ impl Given {
     }
 }
 
-impl Mirror {
+impl ProxyCache {
     /// Binds a credential file before its upstream is changed or deleted.
-    pub(in crate::registry) async fn settle_login(&self, upstream: &governed::Upstream) {
+    pub(crate) async fn settle_login(&self, upstream: &governed::Upstream) {
         self.0.given_for(upstream).await;
     }
 }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use auth::policy::rights::matches;
+use model::ProxySettings;
 use protocol::record::ScopeId;
 use protocol::{RepositoryName, Tag};
-
-use super::shelf::Victim;
-use super::{Inner, Mirror};
-use crate::directory::ProxySettings;
-use crate::policy::rights::matches;
 use storage::store::StoreError;
+
+use crate::index::Victim;
+use crate::{Inner, ProxyCache};
 
 /// The lease on cached content in the store. It is longer than a machine stays switched off.
 const KEPT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -24,7 +24,7 @@ const ROUNDS: usize = 8;
 /// The most leases renewed in one pass.
 const TURN: usize = 1000;
 
-impl Mirror {
+impl ProxyCache {
     /// Runs one maintenance pass; call it periodically. `last`: the store closes after it.
     pub async fn look_after(&self, last: bool) {
         let inner = &self.0;
@@ -182,7 +182,7 @@ impl Inner {
 /// Returns a predicate for a project's pinned tags, from patterns of `repository:tag`.
 pub(super) fn pinned(proxied: &ProxySettings) -> impl Fn(&RepositoryName, &Tag) -> bool + '_ {
     move |repository, tag| {
-        let paths = std::iter::once(repository.path()).chain(crate::directory::short_hub_path(repository.path()));
+        let paths = std::iter::once(repository.path()).chain(model::short_hub_path(repository.path()));
         let mut names = paths.map(|path| format!("{path}:{tag}"));
         names.any(|name| proxied.pins.iter().any(|pattern| matches(pattern, &name)))
     }
@@ -190,6 +190,7 @@ pub(super) fn pinned(proxied: &ProxySettings) -> impl Fn(&RepositoryName, &Tag) 
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -3,21 +3,20 @@
 
 use std::collections::BTreeSet;
 
+use client::RegistryVendor;
+use model::origin;
 use protocol::Digest;
 use protocol::record::governed::Upstream;
-
-use crate::directory::origin;
-use crate::proxy::RegistryVendor;
 
 const INSECURE: &str = "insecure";
 const CA: &str = "ca ";
 
 /// One line for each such setting: `realm HOST`, `insecure`, `ca DIGEST`. The lines are stored, and operators write them.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::registry) struct Exposure(BTreeSet<String>);
+pub(crate) struct Exposure(BTreeSet<String>);
 
 impl Exposure {
-    pub(in crate::registry) fn of(upstream: &Upstream) -> Self {
+    pub(crate) fn of(upstream: &Upstream) -> Self {
         let Upstream { kind, url, mut realms, insecure, certificates, .. } = upstream.clone();
         if let Ok(terms) = kind.parse::<RegistryVendor>().and_then(|preset| preset.terms(None)) {
             realms.extend(terms.realms);
@@ -35,12 +34,12 @@ impl Exposure {
         Self(lines)
     }
 
-    pub(in crate::registry) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         self.0.iter().map(String::as_str).collect::<Vec<_>>().join("\n")
     }
 
     /// The settings that the lines of `allowed` do not cover.
-    pub(in crate::registry) fn beyond(&self, allowed: &str) -> Vec<String> {
+    pub(crate) fn beyond(&self, allowed: &str) -> Vec<String> {
         let has = |line: &str| allowed.lines().any(|known| known.trim().eq_ignore_ascii_case(line));
         let covers = |line: &str| has(line) || (line.starts_with(CA) && has(INSECURE));
         self.0.iter().filter(|line| !covers(line.as_str())).cloned().collect()
@@ -49,6 +48,7 @@ impl Exposure {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::directory::Freshness;
+use model::Freshness;
 
 /// The cached state of a tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +42,7 @@ pub(super) fn plan(freshness: Freshness, known: Known) -> Plan {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

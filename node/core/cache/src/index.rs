@@ -1,13 +1,13 @@
 //! The cache index: the cached content, the time and number of its uses, and the eviction order. Pure: it moves no
-//! bytes. The keeper owns the one [`Shelf`] of a node.
+//! bytes. The keeper owns the one [`CacheIndex`] of a node.
 //!
 //! An image is used as a whole: pulling a manifest makes its parts as fresh as the manifest, even if the client already
 //! has most of them. So no image in use loses a layer.
 
 mod history;
-mod images;
+pub(crate) mod images;
+pub(crate) mod limits;
 mod pairs;
-mod room;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,11 +17,8 @@ use protocol::{Digest, ProjectName, RepositoryName, Tag, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use history::{TagHistories, TagHistory};
-pub(in crate::registry) use images::Image;
+use limits::{MANY_PARTS, TAG_ENTRIES};
 use pairs::Pairs;
-#[cfg(test)]
-pub(super) use room::PROJECT_ENTRIES;
-use room::{MANY_PARTS, TAG_ENTRIES};
 
 /// The extra retention for each doubling of an item's use count.
 const FOR_USE: u64 = 24 * 60 * 60 * 1000;
@@ -126,7 +123,7 @@ pub(super) struct Lapsing {
 
 /// The caches of a node, by project.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Shelf(BTreeMap<ScopeId, Rack>);
+pub(super) struct CacheIndex(BTreeMap<ScopeId, Rack>);
 
 /// Reads the next section of the file. Files of earlier versions end sooner.
 fn section<T: serde::de::DeserializeOwned + Default>(bytes: &mut &[u8]) -> T {
@@ -234,8 +231,8 @@ impl Rack {
     }
 }
 
-impl Shelf {
-    /// Decodes the output of [`Shelf::to_bytes`]. Other input gives an empty index: unknown content is added again on
+impl CacheIndex {
+    /// Decodes the output of [`CacheIndex::to_bytes`]. Other input gives an empty index: unknown content is added again on
     /// use, or else the store drops it. `scope` resolves a project's name.
     pub(super) fn from_bytes(
         mut bytes: &[u8],
@@ -429,6 +426,7 @@ impl Shelf {
 
 #[cfg(test)]
 mod tests {
+
     use proptest::prelude::*;
 
     use super::*;
@@ -444,14 +442,14 @@ mod tests {
         "hub/library/app".parse().unwrap()
     }
 
-    fn gone(shelf: &Shelf, most: u64) -> Vec<Digest> {
+    fn gone(shelf: &CacheIndex, most: u64) -> Vec<Digest> {
         let victims = shelf.over(&HUB, most, |_, tag| tag.as_str() == "pinned");
         victims.into_iter().map(|victim| victim.digest).collect()
     }
 
     #[test]
     fn what_was_wanted_long_ago_goes_first_and_what_is_wanted_often_later() {
-        let mut shelf = Shelf::default();
+        let mut shelf = CacheIndex::default();
         for (n, at, uses) in [(1, 1, 1), (2, 0, 16), (3, 2, 1), (4, 3, 1)] {
             (0..uses).for_each(|_| shelf.blob((HUB, &hub()), blob(n), 100, Timestamp(at * DAY)));
         }
@@ -461,7 +459,7 @@ mod tests {
 
     #[test]
     fn an_image_in_use_loses_no_layer_and_a_pinned_one_nothing() {
-        let mut shelf = Shelf::default();
+        let mut shelf = CacheIndex::default();
         let parts = [(blob(1), 100), (blob(2), 100)];
         shelf.manifest((HUB, &hub()), (blob(9), 10), &parts, None, Timestamp(0)).unwrap();
         parts.iter().for_each(|(part, size)| shelf.blob((HUB, &hub()), *part, *size, Timestamp(0)));
@@ -478,7 +476,7 @@ mod tests {
 
     #[test]
     fn a_link_that_is_new_is_kept_for_longer_once() {
-        let mut shelf = Shelf::default();
+        let mut shelf = CacheIndex::default();
         shelf.blob((HUB, &hub()), blob(1), 1, Timestamp(1));
         assert_eq!(shelf.lapsing(Timestamp(5), 9).len(), 1);
         shelf.kept(&HUB, &blob(1), Timestamp(7));
@@ -489,7 +487,7 @@ mod tests {
 
     #[test]
     fn the_parts_of_a_large_manifest_are_not_walked_at_every_pull() {
-        let (mut shelf, parts) = (Shelf::default(), vec![(blob(1), 1); MANY_PARTS + 1]);
+        let (mut shelf, parts) = (CacheIndex::default(), vec![(blob(1), 1); MANY_PARTS + 1]);
         shelf.blob((HUB, &hub()), blob(1), 1, Timestamp(0));
         for (now, used) in [(5, 5), (6, 5), (DAY, DAY)] {
             shelf.manifest((HUB, &hub()), (blob(9), 10), &parts, None, Timestamp(now)).unwrap();
@@ -499,7 +497,7 @@ mod tests {
 
     #[test]
     fn tags_are_read_a_page_at_a_time() {
-        let mut shelf = Shelf::default();
+        let mut shelf = CacheIndex::default();
         ["a", "b", "c"].iter().for_each(|tag| shelf.tag((HUB, &hub()), &tag.parse().unwrap(), blob(1)));
         shelf.tag((HUB, &"hub/other/app".parse().unwrap()), &"d".parse().unwrap(), blob(1));
         for (after, page) in [("", "ab"), ("a", "bc"), ("b!", "c"), ("c", "")] {
@@ -512,7 +510,7 @@ mod tests {
         fn counts_are_right_whatever_happens_and_after_a_restart(
             steps in proptest::collection::vec((0u32..8, 0u32..8, any::<bool>()), 0..60), most in 0u64..600
         ) {
-            let mut shelf = Shelf::default();
+            let mut shelf = CacheIndex::default();
             for (n, (a, b, comes)) in steps.into_iter().enumerate() {
                 if comes {
                     shelf.blob((HUB, &hub()), blob(a), 100, Timestamp(n as u64));
@@ -523,7 +521,7 @@ mod tests {
                     shelf.gone(&HUB, &blob(b + 100));
                 }
             }
-            prop_assert_eq!(&Shelf::from_bytes(&shelf.to_bytes(), |_| None, |_, _, _| false), &shelf);
+            prop_assert_eq!(&CacheIndex::from_bytes(&shelf.to_bytes(), |_| None, |_, _, _| false), &shelf);
             for digest in gone(&shelf, most) {
                 shelf.gone(&HUB, &digest);
             }

@@ -6,28 +6,30 @@
 //! byte for byte. A slow or unresponsive upstream does not break pulls of cached content; a stale response carries a
 //! warning.
 //!
-//! State: [`Mirror`] owns the upstream clients, the requests in flight, the revalidation times, and the cache index
+//! State: [`ProxyCache`] owns the upstream clients, the requests in flight, the revalidation times, and the cache index
 //! (`Shelf`). The index is written to a file periodically. Entries lost in a crash are added again on their next use,
 //! or the store drops their content a day later.
 
 mod blobs;
 mod clients;
+mod credential_bindings;
+mod eviction;
 mod exposure;
-mod flights;
 mod freshness;
-mod given;
-mod keeper;
+mod index;
+mod listing;
 mod lists;
 mod manifests;
+mod platforms;
 mod prefetch;
-mod services;
+mod service_clients;
 mod shares;
-mod shelf;
-mod shown;
+mod single_flight;
 mod source;
 mod tags;
 #[cfg(test)]
 mod tests;
+mod upstream_kind;
 mod usage;
 mod verified;
 mod versions;
@@ -35,43 +37,40 @@ mod versions;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use auth::policy::rights::matches;
+use base::cost::Mutex;
+use base::os::Network;
+use base::workers::slots::Tenant;
+use base::workers::{LostTask, TaskScope};
+use client::{RemoteName, UpstreamClient, UpstreamError, UpstreamSeams, UpstreamStatistics};
+use model::{Freshness, Model, ProxySettings, UpstreamEntry};
+use protocol::io::{Clock, Entropy, FileSystem};
 use protocol::record::{ScopeId, governed};
-use protocol::seam::{Clock, Entropy, FileSystem};
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
-
-pub(super) use manifests::read as read_untyped_manifest;
-
-use super::governed::UpstreamLogin;
-use crate::directory::{Directory, Freshness, ProxySettings, UpstreamEntry};
-use crate::fetch::Fetch;
-use crate::policy::rights::matches;
-use crate::proxy::{RemoteName, UpstreamClient, UpstreamError, UpstreamSeams, UpstreamStatistics};
-use ground::workers::places::Party;
-use ground::workers::{LostTask, TaskScope};
-use ground::world::Network;
 use storage::Store;
-use storage::meta::{Act, ActorOrigin};
-use storage::note::Note;
+use storage::meta::{ActorOrigin, AuditContext};
+use storage::state_file::StateFile;
 use storage::store::StoreError;
+use transfer::Transfers;
 
 use self::clients::Clients;
-use self::given::Given;
+use self::credential_bindings::CredentialBindings;
+use self::index::{CacheIndex, Crowded, Whose};
 use self::shares::Shares;
-use self::shelf::{Crowded, Shelf, Whose};
 use self::verified::Verified;
+use upstream_kind::UpstreamLogin;
 
-pub use self::blobs::Piece;
-pub use self::clients::LocalUpstreamSettings;
-pub(super) use self::exposure::Exposure;
-pub(super) use self::flights::Flights;
-pub use self::manifests::{MirroredManifest, Served};
-pub use self::prefetch::Prefetched;
-pub(super) use self::shelf::Image;
-pub use self::tags::Plan;
+pub use blobs::CachedBlob;
+pub use clients::LocalUpstreamSettings;
+pub use index::images::Image;
+pub use manifests::{CachedManifest, Served, read};
+pub use platforms::{listed_platforms, select_children};
+pub use single_flight::SingleFlight;
+pub use tags::Plan;
+pub use upstream_kind::UpstreamKind;
 
 /// The time a client waits for an upstream when a cached copy exists.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -85,7 +84,7 @@ const MOST_KNOWN: usize = 100_000;
 
 /// A failure to serve an upstream's content.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum MirrorError {
+pub enum CacheError {
     /// No upstream has it.
     #[error("the content is not cached, and {0} has nothing of that name")]
     Absent(String),
@@ -106,7 +105,7 @@ pub enum MirrorError {
     Here(String),
 }
 
-impl MirrorError {
+impl CacheError {
     /// The message for a client. The cause can name hosts and files, so it is only logged.
     #[must_use]
     pub fn summary(&self) -> String {
@@ -124,19 +123,19 @@ impl MirrorError {
     }
 }
 
-impl From<StoreError> for MirrorError {
+impl From<StoreError> for CacheError {
     fn from(error: StoreError) -> Self {
         Self::Here(error.to_string())
     }
 }
 
-impl From<Crowded> for MirrorError {
+impl From<Crowded> for CacheError {
     fn from(crowded: Crowded) -> Self {
         Self::Here(crowded.to_string())
     }
 }
 
-impl From<LostTask> for MirrorError {
+impl From<LostTask> for CacheError {
     fn from(lost: LostTask) -> Self {
         Self::Here(lost.to_string())
     }
@@ -144,13 +143,13 @@ impl From<LostTask> for MirrorError {
 
 /// The dependencies of the proxy cache.
 #[derive(Debug)]
-pub struct OpenMirror {
+pub struct OpenProxyCache {
     /// The content store.
     pub store: Arc<Store>,
     /// The directory, which maps projects to upstreams.
-    pub directory: Arc<Directory>,
+    pub directory: Arc<Model>,
     /// The blob downloader.
-    pub fetch: Fetch,
+    pub fetch: Transfers,
     /// The clock.
     pub clock: Arc<dyn Clock>,
     /// The source of randomness.
@@ -166,12 +165,12 @@ pub struct OpenMirror {
     /// The size limit of all caches in bytes; `None`: limited only by disk space.
     pub most: Option<u64>,
     /// The file that stores the cache index.
-    pub note: Note,
+    pub note: StateFile,
 }
 
 /// The proxy cache of a node. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Mirror(Arc<Inner>);
+pub struct ProxyCache(Arc<Inner>);
 
 /// A project's scope (which is unaffected by reuse of its name), a repository, and a tag or digest as text.
 type Key = (ScopeId, RepositoryName, String);
@@ -191,9 +190,9 @@ struct Checked {
 
 #[derive(Debug)]
 struct Inner {
-    parts: OpenMirror,
+    parts: OpenProxyCache,
     clients: Clients,
-    given: Given,
+    given: CredentialBindings,
     asked: Mutex<Asked>,
     /// Tags revalidated in the background, each with the monotonic time until which that is not repeated.
     background: Mutex<BTreeMap<TagKey, Duration>>,
@@ -202,9 +201,9 @@ struct Inner {
     parsing: Arc<tokio::sync::Semaphore>,
     shares: Shares,
     /// Cached "not found" results, each with its monotonic expiry.
-    absent: Mutex<BTreeMap<Key, (Duration, MirrorError)>>,
-    manifests: Flights<Key, Result<manifests::Brought, MirrorError>>,
-    shelf: Mutex<Shelf>,
+    absent: Mutex<BTreeMap<Key, (Duration, CacheError)>>,
+    manifests: SingleFlight<Key, Result<manifests::Brought, CacheError>>,
+    shelf: Mutex<CacheIndex>,
     /// Counts changes of the index.
     changes: AtomicU64,
     /// Whether the index has unsaved manifests.
@@ -213,7 +212,7 @@ struct Inner {
     write_at: AtomicU64,
     numbers: Numbers,
     /// The current hour of monotonic time, and each tenant's number of tag records written for all sites in it.
-    told: Mutex<(u64, HashMap<Party, u32>)>,
+    told: Mutex<(u64, HashMap<Tenant, u32>)>,
 }
 
 /// The cache's counters.
@@ -249,27 +248,30 @@ pub struct Totals {
 
 /// A repository that proxies one of other registries.
 #[derive(Clone, Debug)]
-pub(super) struct ProxiedRepository {
-    pub(super) repository: RepositoryName,
+pub struct ProxiedRepository {
+    /// The name under which it is cached.
+    pub repository: RepositoryName,
     /// The short name of the same repository, under which content may have been cached.
-    pub(super) short: Option<RepositoryName>,
-    /// Without `short`: see [`crate::directory::DirectorySnapshot::names_at_hub`].
+    pub short: Option<RepositoryName>,
+    /// Without `short`: see `ModelSnapshot::names_at_hub`.
     names_at_hub: Option<[RepositoryName; 2]>,
-    pub(super) remote: RemoteName,
-    pub(super) scope: ScopeId,
-    pub(super) proxied: Arc<ProxySettings>,
-    pub(super) upstreams: Vec<UpstreamEntry>,
+    pub(crate) remote: RemoteName,
+    pub(crate) scope: ScopeId,
+    /// The settings of its project.
+    pub proxied: Arc<ProxySettings>,
+    /// Its upstreams, in priority order.
+    pub upstreams: Vec<UpstreamEntry>,
     /// The tenant charged for upstream requests: the caller, or else the project.
-    pub(super) party: Party,
+    pub party: Tenant,
     /// Whether only prefetched images are served. A prefetch clears it.
     only_prefetched: bool,
     /// Whether the content is only inspected. That is not a pull, and does not delay eviction.
-    pub(super) is_look: bool,
+    pub is_look: bool,
 }
 
 impl ProxiedRepository {
     /// The same repository for requests that are not pulls.
-    pub(super) fn for_look(self) -> Self {
+    pub fn for_look(self) -> Self {
         Self { is_look: true, ..self }
     }
 
@@ -294,16 +296,17 @@ impl ProxiedRepository {
     }
 
     /// The names under which its content may be cached.
-    pub(super) fn repositories(&self) -> impl Iterator<Item = &RepositoryName> {
+    pub fn repositories(&self) -> impl Iterator<Item = &RepositoryName> {
         std::iter::once(&self.repository).chain(&self.short)
     }
 
     /// Whether the pattern of a rule that rejects images covers it, under any name that may yield the same image.
-    pub(super) fn is_restricted_by(&self, pattern: &str) -> bool {
+    pub fn is_restricted_by(&self, pattern: &str) -> bool {
         self.repositories().chain(self.names_at_hub.iter().flatten()).any(|name| matches(pattern, name.path()))
     }
 
-    pub(super) fn taken(&self) -> Result<(), MirrorError> {
+    /// Refuses a repository that the project's patterns exclude.
+    pub fn taken(&self) -> Result<(), CacheError> {
         let remote = self.remote.as_str();
         // A pattern's author may have meant either name.
         let names = || std::iter::once(remote).chain(self.short.as_ref().map(RepositoryName::path));
@@ -313,14 +316,14 @@ impl ProxiedRepository {
             None => self.proxied.allow.is_empty() || meets(&self.proxied.allow),
         };
         let is_denied = self.proxied.deny.iter().any(|pattern| self.is_restricted_by(pattern));
-        if allowed && !is_denied { Ok(()) } else { Err(MirrorError::NotTaken(remote.to_owned())) }
+        if allowed && !is_denied { Ok(()) } else { Err(CacheError::NotTaken(remote.to_owned())) }
     }
 }
 
-impl Mirror {
+impl ProxyCache {
     /// Opens the cache with its last saved index. Blocks on the disk.
     #[must_use]
-    pub fn open(parts: OpenMirror) -> Self {
+    pub fn open(parts: OpenProxyCache) -> Self {
         let shelf = parts.note.read().unwrap_or_else(|error| {
             tracing::warn!(%error, "the cache index can't be read; it is rebuilt as content is pulled");
             None
@@ -328,11 +331,11 @@ impl Mirror {
         let scope = |name: &ProjectName| parts.directory.read(|book| book.project(name).map(|project| project.scope));
         let is_pinned = |project: &ScopeId, repository: &RepositoryName, tag: &Tag| {
             let proxied = parts.directory.read(|book| book.project_of(project)?.proxied.clone());
-            proxied.is_some_and(|proxied| keeper::pinned(&proxied)(repository, tag))
+            proxied.is_some_and(|proxied| eviction::pinned(&proxied)(repository, tag))
         };
-        let shelf = shelf.as_deref().map(|bytes| Shelf::from_bytes(bytes, scope, is_pinned)).unwrap_or_default();
+        let shelf = shelf.as_deref().map(|bytes| CacheIndex::from_bytes(bytes, scope, is_pinned)).unwrap_or_default();
         Self(Arc::new(Inner {
-            given: Given::open(&parts.note),
+            given: CredentialBindings::open(&parts.note),
             parts,
             clients: Clients::default(),
             asked: Mutex::default(),
@@ -341,7 +344,7 @@ impl Mirror {
             parsing: Arc::new(tokio::sync::Semaphore::new(2)),
             shares: Shares::default(),
             absent: Mutex::default(),
-            manifests: Flights::default(),
+            manifests: SingleFlight::default(),
             shelf: Mutex::new(shelf),
             changes: AtomicU64::default(),
             unwritten: AtomicBool::default(),
@@ -353,7 +356,7 @@ impl Mirror {
 
     /// Resolves a proxied repository; `None` if it is not in a proxy project. A repository with two names gets the full
     /// one first, so that patterns, lists and the store see one repository.
-    pub(super) fn place(&self, repository: &RepositoryName) -> Option<ProxiedRepository> {
+    pub fn place(&self, repository: &RepositoryName) -> Option<ProxiedRepository> {
         self.0.parts.directory.read(|book| {
             let project = book.project(&repository.project())?;
             let proxied = project.proxied.clone()?;
@@ -363,7 +366,7 @@ impl Mirror {
                 None => (repository.clone(), None),
             };
             let remote = repository.path().parse().ok()?;
-            let (scope, party) = (project.scope, Party::Project(project.scope));
+            let (scope, party) = (project.scope, Tenant::Project(project.scope));
             let only_prefetched = proxied.freshness == Freshness::Pinned;
             Some(ProxiedRepository {
                 names_at_hub: short.is_none().then(|| book.names_at_hub(&repository)).flatten(),
@@ -381,13 +384,13 @@ impl Mirror {
     }
 
     /// Returns an upstream's client for the requests of one tenant.
-    pub(super) async fn client(&self, upstream: &UpstreamEntry, party: Party) -> Result<UpstreamClient, UpstreamError> {
+    pub async fn client(&self, upstream: &UpstreamEntry, party: Tenant) -> Result<UpstreamClient, UpstreamError> {
         self.0.client(upstream, party).await
     }
 
     /// Checks that an upstream responds, even one that is not saved yet. `is_known`: it is a saved upstream without
     /// changes, which may use the operator's credentials.
-    pub(super) async fn ping(
+    pub async fn ping(
         &self,
         is: &governed::Upstream,
         login: Option<UpstreamLogin>,
@@ -403,7 +406,7 @@ impl Mirror {
     }
 
     /// Whether a host is a name that has private addresses and no others. A site without an uplink does not wait long for that.
-    pub(super) async fn is_private_name(&self, host: &str) -> bool {
+    pub(crate) async fn is_private_name(&self, host: &str) -> bool {
         const PATIENCE: Duration = Duration::from_secs(5);
         if host.parse::<IpAddr>().is_ok() {
             return false;
@@ -412,16 +415,16 @@ impl Mirror {
             found = self.0.parts.network.resolve(host) => found.unwrap_or_default(),
             () = self.0.parts.clock.sleep(PATIENCE) => Vec::new(),
         };
-        !found.is_empty() && found.into_iter().all(ground::egress::block::is_private)
+        !found.is_empty() && found.into_iter().all(base::egress::cidr::is_private)
     }
 
     /// Drops an upstream's client after its login changed.
-    pub(super) fn close(&self, id: u32) {
+    pub(crate) fn close(&self, id: u32) {
         self.0.clients.close(id);
     }
 
     /// Returns the error of the last request to an upstream; `None` if it did not fail.
-    pub(super) fn last_error(&self, upstream: &UpstreamEntry) -> Option<UpstreamError> {
+    pub fn last_error(&self, upstream: &UpstreamEntry) -> Option<UpstreamError> {
         self.0.clients.open(upstream)?.last_error()
     }
 
@@ -453,19 +456,19 @@ impl Mirror {
 }
 
 impl Inner {
-    fn shelf(&self) -> MutexGuard<'_, Shelf> {
+    fn shelf(&self) -> MutexGuard<'_, CacheIndex> {
         self.shelf.lock()
     }
 
     /// Updates the index and marks it to be saved soon.
-    fn note<T>(&self, note: impl FnOnce(&mut Shelf, Timestamp) -> T) -> T {
+    fn note<T>(&self, note: impl FnOnce(&mut CacheIndex, Timestamp) -> T) -> T {
         let noted = note(&mut self.shelf(), self.parts.clock.now());
         self.changes.fetch_add(1, Ordering::Relaxed);
         noted
     }
 
-    fn act(&self) -> Act {
-        Act {
+    fn act(&self) -> AuditContext {
+        AuditContext {
             actor: "portolan".into(),
             at: self.parts.clock.now(),
             request: "mirror".into(),
@@ -473,7 +476,7 @@ impl Inner {
         }
     }
 
-    async fn client(&self, upstream: &UpstreamEntry, party: Party) -> Result<UpstreamClient, UpstreamError> {
+    async fn client(&self, upstream: &UpstreamEntry, party: Tenant) -> Result<UpstreamClient, UpstreamError> {
         if let Some(client) = self.clients.open(upstream) {
             return Ok(client.for_party(party));
         }
@@ -496,20 +499,20 @@ impl Inner {
     }
 
     /// Returns a recently cached "not found" result.
-    fn known_absent(&self, key: &Key) -> Option<MirrorError> {
+    fn known_absent(&self, key: &Key) -> Option<CacheError> {
         let now = self.parts.clock.monotonic();
         let absent = self.absent.lock();
         absent.get(key).filter(|(until, _)| *until > now).map(|(_, why)| why.clone())
     }
 
-    fn note_absent(&self, place: &ProxiedRepository, reference: &Reference, why: &MirrorError) {
-        if let (Reference::Tag(tag), MirrorError::Absent(_)) = (reference, why) {
+    fn note_absent(&self, place: &ProxiedRepository, reference: &Reference, why: &CacheError) {
+        if let (Reference::Tag(tag), CacheError::Absent(_)) = (reference, why) {
             self.note(|shelf, _| shelf.tag_deleted(place.whose(), tag));
         }
         let is_lasting = match why {
-            MirrorError::Absent(_) => true,
-            MirrorError::Upstream(error) => matches!(error, UpstreamError::Denied { .. }),
-            MirrorError::NotTaken(_) | MirrorError::Pinned | MirrorError::Broken(_) | MirrorError::Here(_) => false,
+            CacheError::Absent(_) => true,
+            CacheError::Upstream(error) => matches!(error, UpstreamError::Denied { .. }),
+            CacheError::NotTaken(_) | CacheError::Pinned | CacheError::Broken(_) | CacheError::Here(_) => false,
         };
         if !is_lasting {
             return;

@@ -6,20 +6,21 @@ use std::sync::Arc;
 
 use protocol::record::ScopeId;
 use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag};
-
-use super::{Image, Mirror, MirrorError, ProxiedRepository};
 use storage::meta::StoredManifest;
+
+use crate::index::images::Image;
+use crate::{CacheError, ProxiedRepository, ProxyCache};
 
 /// A manifest in a cache.
 #[derive(Clone, Debug)]
-pub(in crate::registry) struct Shown {
+pub struct Shown {
     /// The manifest.
-    pub(in crate::registry) manifest: StoredManifest,
+    pub manifest: StoredManifest,
     /// Its artifact type, or the media type of its config.
-    pub(in crate::registry) artifact_type: Option<MediaType>,
+    pub artifact_type: Option<MediaType>,
 }
 
-impl Mirror {
+impl ProxyCache {
     /// Returns a repository's names, starting with the one it is listed under.
     fn names(&self, repository: &RepositoryName) -> Vec<RepositoryName> {
         let both = self.0.parts.directory.read(|book| book.both_names(repository));
@@ -32,7 +33,7 @@ impl Mirror {
     }
 
     /// Returns a repository's images, the most recently cached first.
-    pub(in crate::registry) fn images(&self, repository: &RepositoryName) -> Vec<Image> {
+    pub fn images(&self, repository: &RepositoryName) -> Vec<Image> {
         let Some(scope) = self.scope_of(&repository.project()) else { return Vec::new() };
         let (mut images, mut seen) = (Vec::new(), BTreeSet::new());
         for name in self.names(repository) {
@@ -53,48 +54,44 @@ impl Mirror {
     }
 
     /// The image of a repository that a reference names.
-    pub(in crate::registry) fn image(&self, repository: &RepositoryName, reference: &Reference) -> Option<Image> {
+    pub fn image(&self, repository: &RepositoryName, reference: &Reference) -> Option<Image> {
         let scope = self.scope_of(&repository.project())?;
         self.names(repository).iter().find_map(|name| self.0.shelf().image((scope, name), reference))
     }
 
     /// Sums the bytes of a cached manifest and its cached parts. With thousands of parts, only the first ones count.
-    pub(in crate::registry) fn total(&self, project: &ProjectName, digest: &Digest) -> u64 {
+    pub fn total(&self, project: &ProjectName, digest: &Digest) -> u64 {
         self.scope_of(project).map_or(0, |scope| self.0.shelf().total(&scope, digest))
     }
 
     /// Returns a project's repositories that have cached content.
-    pub(in crate::registry) fn repositories(&self, project: &ProjectName) -> BTreeSet<RepositoryName> {
+    pub fn repositories(&self, project: &ProjectName) -> BTreeSet<RepositoryName> {
         let all = self.scope_of(project).map(|scope| self.0.shelf().repositories(&scope)).unwrap_or_default();
         all.into_iter().filter_map(|name| self.names(&name).into_iter().next()).collect()
     }
 
     /// Cached manifests of a repository that name a blob or a manifest: at most `limit` under each of its names.
-    pub(in crate::registry) fn naming(&self, place: &ProxiedRepository, part: &Digest, limit: usize) -> Vec<Digest> {
+    pub fn naming(&self, place: &ProxiedRepository, part: &Digest, limit: usize) -> Vec<Digest> {
         let shelf = self.0.shelf();
         place.repositories().flat_map(|name| shelf.naming((place.scope, name), part, limit)).collect()
     }
 
     /// A tag of a cached manifest.
-    pub(in crate::registry) fn tag_of(&self, place: &ProxiedRepository, digest: &Digest) -> Option<Tag> {
+    pub fn tag_of(&self, place: &ProxiedRepository, digest: &Digest) -> Option<Tag> {
         let shelf = self.0.shelf();
         place.repositories().find_map(|name| shelf.tag_of((place.scope, name), digest))
     }
 
     /// Bytes of a project's cache.
-    pub(in crate::registry) fn bytes(&self, project: &ScopeId) -> u64 {
+    pub fn bytes(&self, project: &ScopeId) -> u64 {
         self.0.shelf().bytes(project)
     }
 
     /// A manifest that a repository has in its cache.
     ///
     /// # Errors
-    /// [`MirrorError::Here`].
-    pub(in crate::registry) async fn shown(
-        &self,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<Option<Shown>, MirrorError> {
+    /// [`CacheError::Here`].
+    pub async fn shown(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<Shown>, CacheError> {
         let mut read = None;
         for name in self.names(repository) {
             read = read.or(self.0.read(&name, digest).await?);
@@ -106,12 +103,8 @@ impl Mirror {
     /// repository. Frees the space at once and returns the bytes freed, or `None` if it is not cached.
     ///
     /// # Errors
-    /// [`MirrorError::Here`]; some parts may be gone then, and a retry continues.
-    pub(in crate::registry) async fn let_go(
-        &self,
-        repository: &RepositoryName,
-        image: Option<&Digest>,
-    ) -> Result<Option<u64>, MirrorError> {
+    /// [`CacheError::Here`]; some parts may be gone then, and a retry continues.
+    pub async fn let_go(&self, repository: &RepositoryName, image: Option<&Digest>) -> Result<Option<u64>, CacheError> {
         let Some(scope) = self.scope_of(&repository.project()) else { return Ok(None) };
         let (inner, mut freed) = (Arc::clone(&self.0), 0);
         let mut had = false;

@@ -3,25 +3,21 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use client::UpstreamError;
 use protocol::manifest::{MAX_BYTES, ManifestKind};
 use protocol::media_type::OCI_INDEX;
 use protocol::{Descriptor, Digest, Tag};
 use serde_json::json;
-
-use super::{Inner, Mirror, MirrorError, ProxiedRepository};
-use crate::proxy::UpstreamError;
 use storage::meta::{Listing, Page, Referrer};
 
-impl Mirror {
+use crate::{CacheError, Inner, ProxiedRepository, ProxyCache};
+
+impl ProxyCache {
     /// Lists the tags of all upstreams and of the cache, by name. `None`: the repository is unknown everywhere.
     ///
     /// # Errors
-    /// [`MirrorError`] if no upstream responds and no tags are cached.
-    pub(in crate::registry) async fn tags(
-        &self,
-        place: &ProxiedRepository,
-        page: &Page,
-    ) -> Result<Option<Listing<Tag>>, MirrorError> {
+    /// [`CacheError`] if no upstream responds and no tags are cached.
+    pub async fn tags(&self, place: &ProxiedRepository, page: &Page) -> Result<Option<Listing<Tag>>, CacheError> {
         place.taken()?;
         let last = page.after.as_deref();
         let after: Option<Tag> = last.and_then(|last| last.parse().ok());
@@ -66,18 +62,14 @@ impl Mirror {
 
     /// Lists a manifest's referrers. They are cached as an index under the specification's referrers tag, so that
     /// signatures are found while the upstream is unreachable.
-    pub(in crate::registry) async fn referrers(
-        &self,
-        place: &ProxiedRepository,
-        subject: &Digest,
-    ) -> Result<Vec<Referrer>, MirrorError> {
+    pub async fn referrers(&self, place: &ProxiedRepository, subject: &Digest) -> Result<Vec<Referrer>, CacheError> {
         place.taken()?;
         if !place.proxied.referrers {
             return Ok(Vec::new());
         }
         // The list would be cached, and would make the manifests that it names fetchable.
         if place.only_prefetched && self.0.local(place, subject).await?.is_none() {
-            return Err(MirrorError::Pinned);
+            return Err(CacheError::Pinned);
         }
         let hash: String = subject.hex().chars().take(64).collect();
         let tag: Option<Tag> = format!("{}-{hash}", subject.algorithm()).parse().ok();
@@ -126,14 +118,14 @@ impl Inner {
         place: &ProxiedRepository,
         tag: &Tag,
         error: UpstreamError,
-    ) -> Result<Vec<Referrer>, MirrorError> {
+    ) -> Result<Vec<Referrer>, CacheError> {
         let last = self.last(place, tag).await?;
         let here = match &last {
             Some(last) => self.local(place, &last.digest).await?,
             None => None,
         };
         let Some(here) = here else { return Err(error.into()) };
-        let index = self.parse(here.bytes, here.media_type).await.ok_or(MirrorError::Upstream(error))?;
+        let index = self.parse(here.bytes, here.media_type).await.ok_or(CacheError::Upstream(error))?;
         Ok(index.children().iter().cloned().map(referrer).collect())
     }
 }

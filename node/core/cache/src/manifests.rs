@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use api_types::inspect::{OriginKind, TransferKind};
 use bytes::Bytes;
+use client::{ManifestAnswer, UpstreamClient, UpstreamError, VerifiedManifest};
 use protocol::manifest::{MAX_BYTES, ManifestKind};
-use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
-use wire::inspect::{OriginKind, TransferKind};
-
-use super::shelf::{Crowded, Whose};
-use super::verified::Read;
-use super::{Inner, Mirror, MirrorError, ProxiedRepository};
-use crate::fetch::{SourceGround, SourceReply, TrafficLink, TransferSubject, TransferTrail};
-use crate::proxy::{ManifestAnswer, UpstreamClient, UpstreamError, VerifiedManifest};
 use protocol::transfer::TransferClass;
+use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
+use transfer::{SourceGround, SourceReply, TrafficLink, TransferSubject, TransferTrail};
+
+use crate::index::{Crowded, Whose};
+use crate::verified::Read;
+use crate::{CacheError, Inner, ProxiedRepository, ProxyCache};
 
 /// A cached manifest of this size is parsed off the threads that serve pulls, and only a few at a time.
 const LARGE: u64 = 256 << 10;
@@ -30,7 +30,7 @@ pub(super) struct Brought {
 
 /// A manifest that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MirroredManifest {
+pub enum CachedManifest {
     /// The whole manifest.
     Here(StoredManifest),
     /// The upstream's description of it, for a `HEAD` request.
@@ -48,7 +48,7 @@ pub enum MirroredManifest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Served {
     /// The manifest.
-    pub found: MirroredManifest,
+    pub found: CachedManifest,
     /// A warning for the client.
     pub warning: Option<String>,
     /// A gate's objection that did not block the manifest.
@@ -60,27 +60,26 @@ impl Served {
     #[must_use]
     pub const fn digest(&self) -> Digest {
         match &self.found {
-            MirroredManifest::Here(StoredManifest { digest, .. }) | MirroredManifest::Described { digest, .. } => {
-                *digest
-            }
+            CachedManifest::Here(StoredManifest { digest, .. }) | CachedManifest::Described { digest, .. } => *digest,
         }
     }
 
-    pub(in crate::registry) fn is_index(&self) -> bool {
-        let (MirroredManifest::Here(StoredManifest { media_type, .. })
-        | MirroredManifest::Described { media_type, .. }) = &self.found;
-        crate::registry::platforms::is_index(media_type.as_str())
+    /// Whether it is an index.
+    pub fn is_index(&self) -> bool {
+        let (CachedManifest::Here(StoredManifest { media_type, .. }) | CachedManifest::Described { media_type, .. }) =
+            &self.found;
+        crate::platforms::is_index(media_type.as_str())
     }
 }
 
 impl From<StoredManifest> for Served {
     fn from(manifest: StoredManifest) -> Self {
-        Self { found: MirroredManifest::Here(manifest), warning: None, objection: None }
+        Self { found: CachedManifest::Here(manifest), warning: None, objection: None }
     }
 }
 
 /// Parses a manifest without a known media type. OCI manifests need not declare theirs.
-pub(in crate::registry) fn read(bytes: &[u8]) -> Option<Manifest> {
+pub fn read(bytes: &[u8]) -> Option<Manifest> {
     let kinds = [None, Some(ManifestKind::Image.media_type()), Some(ManifestKind::Index.media_type())];
     kinds.iter().find_map(|kind| Manifest::parse(bytes, kind.as_ref()).ok())
 }
@@ -90,14 +89,14 @@ pub(super) fn parts(manifest: &Manifest) -> Vec<(Digest, u64)> {
     manifest.blobs().chain(manifest.children()).map(|part| (part.digest, part.size)).collect()
 }
 
-impl Mirror {
+impl ProxyCache {
     /// Resolves a reference to a manifest. `head`: only its description is needed.
-    pub(in crate::registry) async fn manifest(
+    pub async fn manifest(
         &self,
         place: &ProxiedRepository,
         reference: &Reference,
         head: bool,
-    ) -> Result<Served, MirrorError> {
+    ) -> Result<Served, CacheError> {
         place.taken()?;
         let digest = match reference {
             Reference::Tag(tag) => return self.by_tag(place, tag, head).await,
@@ -123,7 +122,7 @@ impl Inner {
         &self,
         place: &ProxiedRepository,
         digest: &Digest,
-    ) -> Result<Option<StoredManifest>, MirrorError> {
+    ) -> Result<Option<StoredManifest>, CacheError> {
         for repository in place.repositories() {
             if let Some(read) = self.read(repository, digest).await? {
                 if !place.is_look {
@@ -161,7 +160,7 @@ impl Inner {
         &self,
         repository: &RepositoryName,
         digest: &Digest,
-    ) -> Result<Option<Arc<Read>>, MirrorError> {
+    ) -> Result<Option<Arc<Read>>, CacheError> {
         let store = &self.parts.store;
         // Check the row even for a manifest in memory: it may have been removed from this repository, or found damaged.
         let row = store.meta().blob(repository, digest).await.map_err(StoreError::from)?;
@@ -194,7 +193,7 @@ impl Inner {
         place: &ProxiedRepository,
         brought: Brought,
         copy: Option<&StoredManifest>,
-    ) -> Result<StoredManifest, MirrorError> {
+    ) -> Result<StoredManifest, CacheError> {
         let Brought { digest, manifest } = brought;
         if let Some(known) = manifest.or_else(|| copy.filter(|copy| copy.digest == digest).cloned()) {
             return Ok(known);
@@ -204,7 +203,7 @@ impl Inner {
         }
         // A request by digest never returns "unchanged".
         let brought = self.bring(place, &Reference::Digest(digest), None).await?;
-        brought.manifest.ok_or_else(|| MirrorError::Absent(place.names()))
+        brought.manifest.ok_or_else(|| CacheError::Absent(place.names()))
     }
 
     /// Requests a manifest from the upstreams, or joins a request in flight. `known` is the last digest, if it can be
@@ -214,7 +213,7 @@ impl Inner {
         place: &ProxiedRepository,
         reference: &Reference,
         known: Option<Digest>,
-    ) -> Result<Brought, MirrorError> {
+    ) -> Result<Brought, CacheError> {
         let key = place.key(reference);
         if let Some(why) = self.known_absent(&key) {
             return Err(why);
@@ -238,9 +237,9 @@ impl Inner {
         place: &ProxiedRepository,
         reference: &Reference,
         known: Option<Digest>,
-    ) -> Result<Brought, MirrorError> {
+    ) -> Result<Brought, CacheError> {
         self.numbers.uses.miss(place);
-        let (trail, mut why) = (self.begin_transfer(place, reference), MirrorError::Absent(place.names()));
+        let (trail, mut why) = (self.begin_transfer(place, reference), CacheError::Absent(place.names()));
         for upstream in &place.upstreams {
             trail.replied(&upstream.name, SourceReply::Pending);
             let said = match self.client(upstream, place.party).await {
@@ -298,12 +297,12 @@ impl Inner {
         self: &Arc<Self>,
         place: &ProxiedRepository,
         reference: &Reference,
-    ) -> Result<Served, MirrorError> {
+    ) -> Result<Served, CacheError> {
         let key = place.key(reference);
         if let Some(why) = self.known_absent(&key) {
             return Err(why);
         }
-        let (trail, mut why) = (self.begin_transfer(place, reference), MirrorError::Absent(place.names()));
+        let (trail, mut why) = (self.begin_transfer(place, reference), CacheError::Absent(place.names()));
         for upstream in &place.upstreams {
             trail.replied(&upstream.name, SourceReply::Pending);
             let said = match self.client(upstream, place.party).await {
@@ -319,11 +318,8 @@ impl Inner {
                     if let Reference::Tag(tag) = reference {
                         self.named(place, tag, said.digest).await;
                     }
-                    let found = MirroredManifest::Described {
-                        digest: said.digest,
-                        media_type: said.media_type,
-                        size: said.size,
-                    };
+                    let found =
+                        CachedManifest::Described { digest: said.digest, media_type: said.media_type, size: said.size };
                     return Ok(Served { found, warning: None, objection: None });
                 }
                 Ok(None) => trail.replied(&upstream.name, SourceReply::Lacks),
@@ -371,7 +367,7 @@ impl Inner {
         digest: &Digest,
         bytes: &Bytes,
         media_type: &MediaType,
-    ) -> Result<(), MirrorError> {
+    ) -> Result<(), CacheError> {
         let manifest = StoredManifest { digest: *digest, media_type: media_type.clone(), bytes: bytes.clone() };
         let read = self.parse(bytes.clone(), media_type.clone()).await.map(|parsed| Read::of(manifest, &parsed));
         if read.as_ref().is_some_and(|read| !self.shelf().takes(place.whose(), digest, read.parts.len())) {
@@ -435,7 +431,7 @@ async fn ask(
 }
 
 /// Chooses between two errors, preferring a transient one: an unreachable upstream may have the manifest.
-fn worse(known: MirrorError, error: UpstreamError) -> MirrorError {
-    let was_passing = matches!(&known, MirrorError::Upstream(before) if before.is_passing());
-    if was_passing && !error.is_passing() { known } else { MirrorError::Upstream(error) }
+fn worse(known: CacheError, error: UpstreamError) -> CacheError {
+    let was_passing = matches!(&known, CacheError::Upstream(before) if before.is_passing());
+    if was_passing && !error.is_passing() { known } else { CacheError::Upstream(error) }
 }

@@ -156,18 +156,18 @@ fn children(index: &[u8]) -> Option<Vec<IndexChild>> {
 
 /// The children of an index for some platforms.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct ChildSelection {
+pub struct ChildSelection {
     /// The image that a runtime of each platform pulls. A platform without one is left out.
-    pub(super) matched: Vec<(String, Digest)>,
+    pub matched: Vec<(String, Digest)>,
     /// The matched images and the nested indexes that a runtime descends into, in index order.
-    pub(super) pulled: Vec<Digest>,
+    pub pulled: Vec<Digest>,
     /// The pulled children plus equally good images, all variants where none was named, children without a platform,
     /// and attestations.
-    pub(super) placed: Vec<Digest>,
+    pub placed: Vec<Digest>,
 }
 
 /// Chooses the children for these platforms; `None` if the index can't be read.
-pub(super) fn select_children(index: &[u8], platforms: &BTreeSet<String>) -> Option<ChildSelection> {
+pub fn select_children(index: &[u8], platforms: &BTreeSet<String>) -> Option<ChildSelection> {
     let (children, mut matched) = (children(index)?, Vec::new());
     let neutral = || children.iter().filter(|child| child.platform.is_none());
     let (mut pulled, mut placed) = (BTreeSet::new(), BTreeSet::from_iter(neutral().map(|child| child.digest)));
@@ -199,7 +199,7 @@ pub(super) fn select_children(index: &[u8], platforms: &BTreeSet<String>) -> Opt
 }
 
 /// The runnable children of an index, each with the name of its platform.
-pub(super) fn listed_platforms(index: &[u8]) -> Vec<(String, Digest)> {
+pub fn listed_platforms(index: &[u8]) -> Vec<(String, Digest)> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-()".contains(c);
     let named = |child: IndexChild| {
         let name = child.platform.as_ref().filter(|it| it.os != "unknown" && child.attested().is_none())?.to_string();
@@ -210,6 +210,7 @@ pub(super) fn listed_platforms(index: &[u8]) -> Vec<(String, Digest)> {
 
 #[cfg(test)]
 mod tests {
+
     use serde_json::{Value, json};
 
     use super::*;

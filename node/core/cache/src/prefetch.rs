@@ -2,30 +2,31 @@
 
 use std::collections::BTreeSet;
 
+use api_types::images::PrefetchReport as Prefetched;
+use jobs::JobHandle;
 use protocol::{Digest, Manifest, Reference};
-pub use wire::images::PrefetchReport as Prefetched;
-
-use super::blobs::{Piece, failed};
-use super::{Mirror, MirrorError, MirroredManifest, ProxiedRepository};
-use crate::jobs::JobHandle;
-use crate::registry::platforms::select_children;
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
+
+use crate::blobs::{CachedBlob, failed};
+use crate::manifests::CachedManifest;
+use crate::platforms::select_children;
+use crate::{CacheError, ProxiedRepository, ProxyCache};
 
 /// The most manifests of one image: an index, its children and their referrers.
 const MOST: usize = 1000;
 
-impl Mirror {
+impl ProxyCache {
     /// Fetches a whole image, regardless of the project's freshness setting.
     ///
     /// # Errors
-    /// [`MirrorError`]; content fetched so far stays cached.
-    pub(in crate::registry) async fn prefetch(
+    /// [`CacheError`]; content fetched so far stays cached.
+    pub async fn prefetch(
         &self,
         place: &ProxiedRepository,
         reference: &Reference,
         job: &JobHandle,
-    ) -> Result<Prefetched, MirrorError> {
+    ) -> Result<Prefetched, CacheError> {
         place.taken()?;
         let place = &ProxiedRepository { only_prefetched: false, ..place.clone() };
         let mut fetched = Prefetched::default();
@@ -36,10 +37,10 @@ impl Mirror {
         let (mut seen, mut waiting) = (BTreeSet::from([first]), vec![first]);
         while let Some(digest) = waiting.pop() {
             let served = self.manifest(place, &Reference::Digest(digest), false).await?;
-            let MirroredManifest::Here(StoredManifest { bytes, media_type, .. }) = served.found else { continue };
+            let CachedManifest::Here(StoredManifest { bytes, media_type, .. }) = served.found else { continue };
             let Some(manifest) = self.0.parse(bytes.clone(), media_type).await else { continue };
             if !self.0.shelf().has(&place.scope, &digest) {
-                return Err(MirrorError::Here(format!("the cache has no room for the manifest {digest}")));
+                return Err(CacheError::Here(format!("the cache has no room for the manifest {digest}")));
             }
             fetched.manifests += 1;
             job.log(format!("manifest {digest}"));
@@ -74,7 +75,7 @@ impl Mirror {
         of: &Manifest,
         fetched: &mut Prefetched,
         job: &JobHandle,
-    ) -> Result<(), MirrorError> {
+    ) -> Result<(), CacheError> {
         let blobs: Vec<Digest> = of.blobs().map(|blob| blob.digest).collect();
         for some in blobs.chunks(3) {
             job.progress(fetched.blobs + fetched.here, None, "blobs");
@@ -95,21 +96,17 @@ impl Mirror {
     }
 
     /// Fetches a blob to its end, unless it is cached.
-    pub(in crate::registry) async fn fetch_blob(
-        &self,
-        place: &ProxiedRepository,
-        digest: &Digest,
-    ) -> Result<Prefetched, MirrorError> {
+    pub async fn fetch_blob(&self, place: &ProxiedRepository, digest: &Digest) -> Result<Prefetched, CacheError> {
         let row = self.0.parts.store.meta().blob(&place.repository, digest).await;
-        let row = row.map_err(|error| MirrorError::from(StoreError::from(error)))?;
+        let row = row.map_err(|error| CacheError::from(StoreError::from(error)))?;
         let here = Prefetched { here: 1, ..Prefetched::default() };
         if let Some(row) = row.filter(|row| row.quarantined.is_none()) {
             self.hit(place, digest, row.size);
             return Ok(here);
         }
         match self.blob(place, digest).await? {
-            Piece::Linked => Ok(here),
-            Piece::Coming(follower) => {
+            CachedBlob::Linked => Ok(here),
+            CachedBlob::Coming(follower) => {
                 let blob = follower.whole().await.map_err(|error| failed(error, place))?;
                 Ok(Prefetched { blobs: 1, bytes: blob.size, ..Prefetched::default() })
             }

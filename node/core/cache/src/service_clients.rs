@@ -1,24 +1,21 @@
 //! Clients for services beside the node, such as scanners.
 
-use protocol::record::governed::Upstream;
-
-use super::{LocalUpstreamSettings, Mirror, clients};
-use crate::proxy::{
+use client::{
     AddressBlock, LogConnection, ReceiverUrl, RemoteOrigin, Trust, UpstreamClient, UpstreamError, UpstreamTerms,
     WebhookClient,
 };
+use protocol::record::governed::Upstream;
 
-impl Mirror {
+use crate::clients::LocalUpstreamSettings;
+use crate::{ProxyCache, clients};
+
+impl ProxyCache {
     /// The client of a service that an administrator named. It may be in a private network, and is then reached without
     /// the outbound proxy. Link-local and metadata addresses stay closed.
     ///
     /// # Errors
-    /// [`UpstreamError::Terms`].
-    pub(in crate::registry) fn service_client(
-        &self,
-        origin: RemoteOrigin,
-        trust: Trust,
-    ) -> Result<UpstreamClient, UpstreamError> {
+    /// `UpstreamError::Terms`.
+    pub fn service_client(&self, origin: RemoteOrigin, trust: Trust) -> Result<UpstreamClient, UpstreamError> {
         let mut terms = UpstreamTerms::new(origin);
         terms.open.extend(AddressBlock::PRIVATE);
         terms.trust = trust;
@@ -27,7 +24,7 @@ impl Mirror {
     }
 
     /// The URL of the HTTP proxy through which this node reaches an upstream.
-    pub(in crate::registry) async fn proxy_for(&self, upstream: &Upstream) -> Option<String> {
+    pub(crate) async fn proxy_for(&self, upstream: &Upstream) -> Option<String> {
         let parts = &self.0.parts;
         let own = LocalUpstreamSettings { credentials: None, ..parts.own.clone() };
         let terms = clients::terms(upstream, None, &own, None, &*parts.fs).ok()?;
@@ -35,7 +32,7 @@ impl Mirror {
     }
 
     /// The client of a webhook, for the allowed private networks and the webhook's rule about certificates.
-    pub(in crate::registry) async fn webhook_client(
+    pub async fn webhook_client(
         &self,
         url: ReceiverUrl,
         terms: (Vec<AddressBlock>, bool),
@@ -44,16 +41,12 @@ impl Mirror {
     }
 
     /// Whether the rule on private addresses would refuse every delivery to this URL.
-    pub(in crate::registry) async fn is_receiver_closed(&self, url: &ReceiverUrl, allowed: &[AddressBlock]) -> bool {
+    pub async fn is_receiver_closed(&self, url: &ReceiverUrl, allowed: &[AddressBlock]) -> bool {
         Box::pin(url.is_closed(allowed, &self.0.seams())).await
     }
 
     /// A connection to a syslog server, never through the outbound proxy.
-    pub(in crate::registry) async fn log_connection(
-        &self,
-        origin: RemoteOrigin,
-        is_udp: bool,
-    ) -> Result<LogConnection, UpstreamError> {
+    pub async fn log_connection(&self, origin: RemoteOrigin, is_udp: bool) -> Result<LogConnection, UpstreamError> {
         Box::pin(LogConnection::open(origin, is_udp, self.0.seams())).await
     }
 }

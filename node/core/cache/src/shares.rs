@@ -4,17 +4,16 @@
 //! State: [`Shares`] owns the share of each project that has fetched since its limits were set.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use base::workers::slots::{Tenant, WorkLimits, WorkSlot, WorkSlots};
+use client::{UpstreamThrottle, UpstreamTimeouts};
+use model::ProxySettings;
 use protocol::ProjectName;
-use protocol::seam::Clock;
-
-use crate::directory::ProxySettings;
-use crate::fetch::SourceError;
-use crate::proxy::{UpstreamThrottle, UpstreamTimeouts};
-use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
+use protocol::io::Clock;
+use transfer::SourceError;
 
 /// The limits of one project, and their current use.
 #[derive(Debug)]
@@ -37,7 +36,7 @@ impl Share {
     }
 
     /// Waits for a slot to fetch a blob. Tenants are queued fairly, with a timeout.
-    pub(super) async fn turn(&self, clock: &dyn Clock, party: Party) -> Result<Turn, SourceError> {
+    pub(super) async fn turn(&self, clock: &dyn Clock, party: Tenant) -> Result<Turn, SourceError> {
         let Some(most) = self.most else { return Ok(Turn(None)) };
         tokio::select! {
             biased;
@@ -51,7 +50,7 @@ impl Share {
     }
 
     /// Counts received bytes, and returns the time to wait before the next.
-    pub(super) fn take(&self, now: Duration, bytes: usize) -> Duration {
+    pub(crate) fn take(&self, now: Duration, bytes: usize) -> Duration {
         self.pace.lock().take(now, bytes as u64)
     }
 }
@@ -61,7 +60,7 @@ pub(super) struct Shares(Mutex<BTreeMap<ProjectName, Arc<Share>>>);
 
 impl Shares {
     /// Returns a project's share for its current settings. Downloads started under other limits finish under those.
-    pub(super) fn of(&self, project: ProjectName, is: &ProxySettings) -> Arc<Share> {
+    pub(crate) fn of(&self, project: ProjectName, is: &ProxySettings) -> Arc<Share> {
         let mut shares = self.0.lock();
         if let Some(share) =
             shares.get(&project).filter(|share| (share.most, share.speed) == (is.connections, is.speed))
@@ -78,23 +77,25 @@ impl Shares {
 
 #[cfg(test)]
 mod tests {
+
+    use client::test_support::ManualClock;
+
     use super::*;
-    use crate::proxy::stage::Hand;
 
     #[tokio::test]
     async fn a_project_takes_so_many_at_once_in_order_and_others_do_not_wait_for_it() {
-        let (shares, clock) = (Shares::default(), Hand::new());
+        let (shares, clock) = (Shares::default(), ManualClock::new());
         let [hub, quay]: [ProjectName; 2] = ["hub", "quay"].map(|name| name.parse().unwrap());
         let two = ProxySettings { connections: Some(2), ..ProxySettings::default() };
         let share = shares.of(hub.clone(), &two);
-        let first = share.turn(&clock, Party::Operator).await.unwrap();
-        let _second = shares.of(hub.clone(), &two).turn(&clock, Party::Operator).await.unwrap();
-        drop(shares.of(quay, &two).turn(&clock, Party::Operator).await.unwrap());
+        let first = share.turn(&clock, Tenant::Operator).await.unwrap();
+        let _second = shares.of(hub.clone(), &two).turn(&clock, Tenant::Operator).await.unwrap();
+        drop(shares.of(quay, &two).turn(&clock, Tenant::Operator).await.unwrap());
         let order = Mutex::new(Vec::new());
         let wait = |name: &'static str| {
             let (share, clock, order) = (&share, &clock, &order);
             async move {
-                let turn = share.turn(clock, Party::Operator).await;
+                let turn = share.turn(clock, Tenant::Operator).await;
                 order.lock().push(name);
                 turn.map(drop)
             }
@@ -103,11 +104,11 @@ mod tests {
         let (third, fourth, ()) = tokio::join!(wait("third"), wait("fourth"), free);
         assert!(third.is_ok() && fourth.is_ok());
         assert_eq!(*order.lock(), ["third", "fourth"]);
-        let _third = share.turn(&clock, Party::Operator).await.unwrap();
+        let _third = share.turn(&clock, Tenant::Operator).await.unwrap();
         let (late, ()) =
-            tokio::join!(share.turn(&clock, Party::Operator), async { clock.advance(UpstreamTimeouts::QUEUE) });
+            tokio::join!(share.turn(&clock, Tenant::Operator), async { clock.advance(UpstreamTimeouts::QUEUE) });
         assert!(matches!(late, Err(SourceError::Unreachable(why)) if why.contains("max_upstream_conn")));
-        drop(shares.of(hub, &ProxySettings::default()).turn(&clock, Party::Operator).await.unwrap());
+        drop(shares.of(hub, &ProxySettings::default()).turn(&clock, Tenant::Operator).await.unwrap());
     }
 
     #[test]

@@ -1,34 +1,33 @@
-//! Single-flight requests: one at a time per key, with the result shared by concurrent callers. State: each [`Flights`]
+//! Single-flight requests: one at a time per key, with the result shared by concurrent callers. State: each [`SingleFlight`]
 //! owns its requests in flight.
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use base::workers::{LostTask, TaskScope};
 use tokio::sync::watch;
-
-use ground::workers::{LostTask, TaskScope};
 
 type Running<K, V> = Mutex<BTreeMap<K, watch::Receiver<Option<V>>>>;
 
 /// Requests in flight, shared by concurrent callers. Cheap to clone.
 #[derive(Debug)]
-pub(in crate::registry) struct Flights<K, V>(Arc<Running<K, V>>);
+pub struct SingleFlight<K, V>(Arc<Running<K, V>>);
 
-impl<K, V> Clone for Flights<K, V> {
+impl<K, V> Clone for SingleFlight<K, V> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
 }
 
-impl<K, V> Default for Flights<K, V> {
+impl<K, V> Default for SingleFlight<K, V> {
     fn default() -> Self {
         Self(Arc::new(Mutex::new(BTreeMap::new())))
     }
 }
 
-impl<K, V> Flights<K, V>
+impl<K, V> SingleFlight<K, V>
 where
     K: Ord + Clone + Send + 'static,
     V: Clone + Send + Sync + 'static,
@@ -38,12 +37,7 @@ where
     }
 
     /// Joins the request for `key`, or starts it. It continues without waiting callers, until `scope` stops.
-    pub(in crate::registry) async fn ask<F>(
-        &self,
-        scope: &TaskScope,
-        key: K,
-        question: impl FnOnce() -> F,
-    ) -> Result<V, LostTask>
+    pub async fn ask<F>(&self, scope: &TaskScope, key: K, question: impl FnOnce() -> F) -> Result<V, LostTask>
     where
         F: Future<Output = V> + Send + 'static,
     {
@@ -76,6 +70,7 @@ where
 
 #[cfg(test)]
 mod tests {
+
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use tokio::sync::oneshot;
@@ -84,7 +79,8 @@ mod tests {
 
     #[tokio::test]
     async fn many_ask_and_one_question_is_put_also_when_the_first_goes_away() {
-        let (flights, scope, asked) = (Flights::<u8, u32>::default(), TaskScope::new(), Arc::new(AtomicU32::new(0)));
+        let (flights, scope, asked) =
+            (SingleFlight::<u8, u32>::default(), TaskScope::new(), Arc::new(AtomicU32::new(0)));
         let (go, wait) = oneshot::channel::<()>();
         let question = |wait: Option<oneshot::Receiver<()>>| {
             let asked = Arc::clone(&asked);

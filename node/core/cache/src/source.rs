@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::workers::slots::Tenant;
 use bytes::Bytes;
-use protocol::seam::Clock;
+use client::{RemoteName, UpstreamBlobStream, UpstreamError};
+use model::UpstreamEntry;
+use protocol::io::Clock;
 use protocol::transfer::TransferClass;
-
-use super::Inner;
-use super::shares::{Share, Turn};
-use crate::directory::UpstreamEntry;
-use crate::fetch::{
+use transfer::{
     ContentSource, ContentStream, Pieces, SourceError, SourceFuture, SourceGround, SourceReply, TrafficLink,
     TransferTrail, WantedContent,
 };
-use crate::proxy::{RemoteName, UpstreamBlobStream, UpstreamError};
-use ground::workers::places::Party;
+
+use crate::Inner;
+use crate::shares::{Share, Turn};
 
 /// One upstream's repository.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(super) struct FromUpstream {
     pub(super) repository: RemoteName,
     /// Its project's limits.
     pub(super) share: Arc<Share>,
-    pub(super) party: Party,
+    pub(super) party: Tenant,
 }
 
 struct Coming {
@@ -99,7 +99,7 @@ impl ContentSource for FromUpstream {
         })
     }
 
-    fn party(&self) -> Option<Party> {
+    fn party(&self) -> Option<Tenant> {
         Some(self.party)
     }
 

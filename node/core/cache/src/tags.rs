@@ -1,24 +1,24 @@
 //! Resolves and caches the tags of upstreams, revalidating as the project specifies. This site's observations are
 //! records, so that they survive a restart and reach other sites. The time of the last revalidation is kept in memory.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use auth::policy::rights::matches;
+use base::workers::slots::Tenant;
+use model::Freshness;
 use protocol::record::governed::ObservedTag;
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind};
 use protocol::view::Topic;
 use protocol::{Digest, Reference, RepositoryName, Tag};
-
-use super::freshness::{self, Known};
-use super::manifests::Brought;
-use super::{BACKGROUND, Checked, Inner, MOST_KNOWN, Mirror, MirrorError, PATIENCE, ProxiedRepository, Served};
-use crate::directory::Freshness;
-use crate::policy::rights::matches;
-use ground::workers::places::Party;
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
+
+use crate::freshness::Known;
+use crate::manifests::{Brought, Served};
+use crate::{BACKGROUND, CacheError, Checked, Inner, MOST_KNOWN, PATIENCE, ProxiedRepository, ProxyCache, freshness};
 
 /// The most tag observations written for all sites in an hour. As many again are reserved for tenants below
 /// [`TOLD_RESERVED`].
@@ -38,13 +38,13 @@ pub struct Plan {
     pub then: &'static str,
 }
 
-impl Mirror {
-    pub(super) async fn by_tag(&self, place: &ProxiedRepository, tag: &Tag, head: bool) -> Result<Served, MirrorError> {
+impl ProxyCache {
+    pub(super) async fn by_tag(&self, place: &ProxiedRepository, tag: &Tag, head: bool) -> Result<Served, CacheError> {
         let inner = &self.0;
         let (known, here) = inner.known(place, tag).await?;
         let Some(copy) = here else {
             if freshness::plan(place.proxied.freshness, known) == freshness::Plan::Nothing {
-                return Err(MirrorError::Pinned);
+                return Err(CacheError::Pinned);
             }
             let reference = Reference::Tag(tag.clone());
             if head {
@@ -80,7 +80,7 @@ impl Mirror {
         place: &ProxiedRepository,
         tag: &Tag,
         copy: StoredManifest,
-    ) -> Result<Served, MirrorError> {
+    ) -> Result<Served, CacheError> {
         let (inner, reference) = (&self.0, Reference::Tag(tag.clone()));
         let said = tokio::select! {
             said = inner.bring(place, &reference, Some(copy.digest)) => said,
@@ -98,12 +98,12 @@ impl Mirror {
                 }
                 Ok(manifest.into())
             }
-            Err(MirrorError::Absent(_)) if place.proxied.local_on_not_found => {
+            Err(CacheError::Absent(_)) if place.proxied.local_on_not_found => {
                 inner.stale(copy, "has no such tag any more", place, tag)
             }
-            Err(why @ (MirrorError::Absent(_) | MirrorError::NotTaken(_) | MirrorError::Pinned)) => Err(why),
-            Err(MirrorError::Upstream(error)) => inner.stale(copy, error.summary(), place, tag),
-            Err(MirrorError::Broken(error) | MirrorError::Here(error)) => {
+            Err(why @ (CacheError::Absent(_) | CacheError::NotTaken(_) | CacheError::Pinned)) => Err(why),
+            Err(CacheError::Upstream(error)) => inner.stale(copy, error.summary(), place, tag),
+            Err(CacheError::Broken(error) | CacheError::Here(error)) => {
                 tracing::info!(repository = %place.repository, %tag, error, "a tag could not be checked");
                 inner.stale(copy, "was not asked", place, tag)
             }
@@ -111,7 +111,7 @@ impl Mirror {
     }
 
     /// Explains how a pull of a tag would be handled.
-    pub(in crate::registry) async fn plan(&self, place: &ProxiedRepository, tag: &Tag) -> Result<Plan, MirrorError> {
+    pub async fn plan(&self, place: &ProxiedRepository, tag: &Tag) -> Result<Plan, CacheError> {
         place.taken()?;
         let (known, here) = self.0.known(place, tag).await?;
         let last = self.0.last(place, tag).await?;
@@ -138,11 +138,7 @@ impl Inner {
     }
 
     /// Returns a tag's cached state, and its last manifest if that is cached.
-    async fn known(
-        &self,
-        place: &ProxiedRepository,
-        tag: &Tag,
-    ) -> Result<(Known, Option<StoredManifest>), MirrorError> {
+    async fn known(&self, place: &ProxiedRepository, tag: &Tag) -> Result<(Known, Option<StoredManifest>), CacheError> {
         let last = self.last(place, tag).await?;
         let here = match &last {
             Some(last) => self.local(place, &last.digest).await?,
@@ -174,7 +170,7 @@ impl Inner {
     }
 
     /// Returns a tag's last known digest, from memory or from the records.
-    pub(super) async fn last(&self, place: &ProxiedRepository, tag: &Tag) -> Result<Option<Checked>, MirrorError> {
+    pub(super) async fn last(&self, place: &ProxiedRepository, tag: &Tag) -> Result<Option<Checked>, CacheError> {
         let key = place.tag_key(tag);
         if let Some(known) = self.asked.lock().get(&key) {
             return Ok(Some(*known));
@@ -206,7 +202,7 @@ impl Inner {
     }
 
     /// Records that an upstream confirmed the known digest.
-    fn heard(&self, place: &ProxiedRepository, tag: &Tag, said: &Result<Brought, MirrorError>) {
+    fn heard(&self, place: &ProxiedRepository, tag: &Tag, said: &Result<Brought, CacheError>) {
         if let Ok(Brought { digest, manifest: None }) = said {
             self.checked(place, tag, *digest);
         }
@@ -228,7 +224,7 @@ impl Inner {
 
     /// Limits the rate of observation records: every site keeps them forever, and any puller can make this site resolve
     /// every tag there is. Observations beyond the limit stay local.
-    pub(super) fn may_tell(&self, party: Party) -> bool {
+    pub(super) fn may_tell(&self, party: Tenant) -> bool {
         let hour = self.parts.clock.monotonic().as_secs() / 3600;
         let mut told = self.told.lock();
         if told.0 != hour {
@@ -250,9 +246,9 @@ impl Inner {
         why: &str,
         place: &ProxiedRepository,
         tag: &Tag,
-    ) -> Result<Served, MirrorError> {
+    ) -> Result<Served, CacheError> {
         if !place.proxied.local_on_not_found && self.shelf().is_tag_deleted(place.whose(), tag) {
-            return Err(MirrorError::Absent(place.names()));
+            return Err(CacheError::Absent(place.names()));
         }
         self.numbers.stale.fetch_add(1, Ordering::Relaxed);
         let warning = format!("{} {why}: serving the last known version of the tag", place.names());

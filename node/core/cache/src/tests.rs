@@ -1,25 +1,25 @@
 //! Tests of a cache with a scripted upstream and a manual clock.
 
+use base::os::{RealDisk, RealEntropy};
 use bytes::Bytes;
+use client::scripted::{self, Asked, INDEX, MANIFEST, ScriptedUpstream, answer, head, index};
+use client::test_support::{soon, until};
+use model::{ProjectChange, UPSTREAMS};
 use protocol::Reference;
-use tokio::sync::Semaphore;
-
-use super::*;
-use crate::directory::{ProjectChange, UPSTREAMS};
-use crate::fetch::tests::Place;
-use crate::proxy::hostile::{self, Asked, Evil, INDEX, MANIFEST, answer, head, index};
-use crate::proxy::stage::{soon, until};
-use ground::world::{RealDisk, RealEntropy};
-use storage::RoomLimits;
+use storage::DiskLimits;
 use storage::blobs::files::FileBlobs;
 use storage::meta::MetaStore;
-use storage::uploads::testing::Yard;
+use storage::uploads::testing::TestDisk;
+use tokio::sync::Semaphore;
+use transfer::testing::TestSite;
+
+use crate::*;
 
 struct Hub {
-    mirror: Mirror,
+    mirror: ProxyCache,
     place: ProxiedRepository,
-    site: Place,
-    evil: Evil,
+    site: TestSite,
+    evil: ScriptedUpstream,
 }
 
 fn known() -> Digest {
@@ -37,27 +37,28 @@ fn tag() -> Reference {
 }
 
 impl Hub {
-    async fn new(freshness: &str, play: impl Fn(&Asked) -> Vec<hostile::Act> + Send + Sync + 'static) -> Self {
+    async fn new(freshness: &str, play: impl Fn(&Asked) -> Vec<scripted::Act> + Send + Sync + 'static) -> Self {
         let set = [("proxy_cache_freshness", freshness)];
-        Self::over(crate::fetch::tests::place().await, &set, Evil::new(play).await).await
+        Self::over(transfer::testing::place().await, &set, ScriptedUpstream::new(play).await).await
     }
 
     /// Makes a site's project `a` a proxy for an upstream.
-    async fn over(site: Place, set: &[(&str, &str)], evil: Evil) -> Self {
+    async fn over(site: TestSite, set: &[(&str, &str)], evil: ScriptedUpstream) -> Self {
         let upstream = governed::Upstream {
             name: "there".into(),
             kind: "docker-registry".into(),
             url: "http://registry.test".into(),
             ..governed::Upstream::default()
         };
-        let act = Act { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: ActorOrigin::default() };
+        let act =
+            AuditContext { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: ActorOrigin::default() };
         let (book, project) = (&site.directory, "a".parse().unwrap());
         let made = book.change(&act, |draft| draft.save_item(None, None, upstream.clone())).await;
         let mut metadata = vec![(UPSTREAMS.to_owned(), Some(made.unwrap().id.to_string()))];
         metadata.extend(set.iter().map(|(name, value)| ((*name).to_owned(), Some((*value).to_owned()))));
         let change = ProjectChange { metadata, ..ProjectChange::default() };
         book.change(&act, |draft| draft.change_project(&project, &change)).await.unwrap();
-        let mirror = Mirror::open(OpenMirror {
+        let mirror = ProxyCache::open(OpenProxyCache {
             store: Arc::clone(&site.store),
             directory: Arc::clone(&site.directory),
             fetch: site.fetch.clone(),
@@ -68,13 +69,13 @@ impl Hub {
             scope: site.yard.scope.clone(),
             own: LocalUpstreamSettings { credentials: Some(site.yard.dir.path("operators")), through: None },
             most: None,
-            note: Note::at(Arc::new(RealDisk), site.yard.dir.root(), "caches"),
+            note: StateFile::at(Arc::new(RealDisk), site.yard.dir.root(), "caches"),
         });
         let place = mirror.place(&"a/library/app".parse().unwrap()).unwrap();
         Self { mirror, place, site, evil }
     }
 
-    async fn pull(&self) -> Result<Served, MirrorError> {
+    async fn pull(&self) -> Result<Served, CacheError> {
         soon(self.mirror.manifest(&self.place, &tag(), false)).await
     }
 
@@ -85,8 +86,8 @@ impl Hub {
 
 fn digest_of(served: &Served) -> Digest {
     match &served.found {
-        MirroredManifest::Here(manifest) => manifest.digest,
-        MirroredManifest::Described { digest, .. } => *digest,
+        CachedManifest::Here(manifest) => manifest.digest,
+        CachedManifest::Described { digest, .. } => *digest,
     }
 }
 
@@ -95,7 +96,7 @@ async fn who_joins_the_question_of_one_who_has_a_copy_gets_it_all_the_same() {
     let go = Arc::new(Semaphore::new(0));
     let told = Arc::clone(&go);
     let hub = Hub::new("upstream-first", move |asked| match asked {
-        _ if asked.is("HEAD ") => vec![hostile::Act::Wait(Arc::clone(&told)), hostile::Act::Say(described())],
+        _ if asked.is("HEAD ") => vec![scripted::Act::Wait(Arc::clone(&told)), scripted::Act::Say(described())],
         _ => index(MANIFEST),
     })
     .await;
@@ -132,7 +133,7 @@ async fn what_was_verified_is_served_without_reading_it_and_no_longer_than_the_r
     }
     assert_eq!(hub.evil.asked().len(), 1);
     hub.site.store.drop_cached((&hub.place.repository, hub.place.scope), &known()).await.unwrap();
-    assert!(matches!(hub.pull().await, Err(MirrorError::Absent(_))), "it went, and its upstream has it no more");
+    assert!(matches!(hub.pull().await, Err(CacheError::Absent(_))), "it went, and its upstream has it no more");
 }
 
 #[tokio::test]
@@ -167,13 +168,13 @@ async fn of_a_tag_that_changes_between_two_questions_one_answer_is_given_whole()
         // The tag moved since the first pull, and moves again before the next request.
         _ if asked.is("HEAD ") => {
             let digest = Digest::sha256(another("second").as_bytes()).to_string();
-            vec![hostile::Act::Say(head(200, &[("content-type", INDEX), ("docker-content-digest", &digest)]))]
+            vec![scripted::Act::Say(head(200, &[("content-type", INDEX), ("docker-content-digest", &digest)]))]
         }
         _ => index(&another("third")),
     })
     .await;
     hub.pull().await.unwrap();
-    let MirroredManifest::Here(manifest) = hub.pull().await.unwrap().found else { panic!("it was asked for whole") };
+    let CachedManifest::Here(manifest) = hub.pull().await.unwrap().found else { panic!("it was asked for whole") };
     assert_eq!(manifest.digest, Digest::sha256(another("third").as_bytes()));
     assert_eq!(manifest.digest, Digest::sha256(&manifest.bytes));
 }
@@ -189,9 +190,7 @@ async fn an_index_of_ten_thousand_children_is_given_as_it_is_and_asks_for_none()
     let given = body.clone();
     let hub = Hub::new("ttl=1h", move |_| index(&given)).await;
     for _ in 0..2 {
-        let MirroredManifest::Here(manifest) = hub.pull().await.unwrap().found else {
-            panic!("it was asked for whole")
-        };
+        let CachedManifest::Here(manifest) = hub.pull().await.unwrap().found else { panic!("it was asked for whole") };
         assert!(manifest.bytes == body.as_bytes());
     }
     assert_eq!(hub.evil.asked().len(), 1);
@@ -205,13 +204,13 @@ async fn a_cache_without_room_in_memory_serves_no_cached_manifest_whose_parts_it
     let body = MANIFEST.replace("[]", &format!("[{}]", children.join(",")));
     let (digest, given) = (Digest::sha256(body.as_bytes()), body.clone());
     let hub = Hub::new("ttl=1h", move |_| index(&given)).await;
-    let (inner, place, parts) = (&hub.mirror.0, &hub.place, vec![(known(), 1); shelf::PROJECT_ENTRIES]);
+    let (inner, place, parts) = (&hub.mirror.0, &hub.place, vec![(known(), 1); index::limits::PROJECT_ENTRIES]);
     inner.note(|shelf, now| shelf.manifest(place.whose(), (child(999), 1), &parts, None, now)).unwrap();
     assert_eq!(digest_of(&hub.pull().await.unwrap()), digest, "it is passed on");
     assert!(hub.mirror.shown(&place.repository, &digest).await.unwrap().is_none(), "and not kept");
     // As after a crash: the store has it, and the index does not.
     hub.site.store.cache((&place.repository, place.scope), &digest, body.into(), inner.act()).await.unwrap();
-    assert!(matches!(hub.pull().await, Err(MirrorError::Here(_))));
+    assert!(matches!(hub.pull().await, Err(CacheError::Here(_))));
     // The project has no limit of bytes.
     hub.mirror.look_after(false).await;
     assert_eq!(digest_of(&hub.pull().await.unwrap()), digest);
@@ -226,15 +225,16 @@ fn piece(seed: u32) -> Bytes {
 #[tokio::test]
 async fn a_disk_that_fills_up_gets_room_from_caches_before_a_push_is_refused() {
     const DISK: u64 = 16 << 20;
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let (fs, clock) = (Arc::new(yard.disk.clone()), Arc::new(yard.clock.clone()));
     let blobs = FileBlobs::open(fs, yard.dir.root(), clock, yard.scope.clone(), yard.health.clone()).unwrap();
     yard.disk.set_size(DISK, yard.dir.root().into());
     // Refused from 12 MiB on.
-    let limits = RoomLimits { ballast: 0, refuse_uploads_at: 75, keep_free: 0 };
+    let limits = DiskLimits { ballast: 0, refuse_uploads_at: 75, keep_free: 0 };
     let store = yard.store_within(Arc::new(MetaStore::in_memory()), Arc::new(blobs), limits);
-    let site = crate::fetch::tests::place_over(yard, store).await;
-    let hub = Hub::over(site, &[("proxy_cache_pins", "library/app:keep")], Evil::new(|_| Vec::new()).await).await;
+    let site = transfer::testing::place_over(yard, store).await;
+    let hub =
+        Hub::over(site, &[("proxy_cache_pins", "library/app:keep")], ScriptedUpstream::new(|_| Vec::new()).await).await;
     let (store, act, cached) = (&hub.site.store, hub.mirror.0.act(), (&hub.place.repository, hub.place.scope));
     for seed in 0..16 {
         let (bytes, digest) = (piece(seed), Digest::sha256(&piece(seed)));
@@ -265,7 +265,7 @@ async fn a_disk_that_fills_up_gets_room_from_caches_before_a_push_is_refused() {
 async fn who_may_pull_has_no_more_tags_written_for_all_sites_than_the_hour_allows() {
     let hub = Hub::new("local-first", |_| index(MANIFEST)).await;
     assert!((0..1000).all(|_| hub.mirror.0.may_tell(hub.place.party)));
-    assert!(hub.mirror.0.may_tell(Party::User(7)), "another party has a share left");
+    assert!(hub.mirror.0.may_tell(Tenant::User(7)), "another party has a share left");
     hub.pull().await.unwrap();
     let topic = Inner::topic(&hub.place, &hub.place.repository, &"v1".parse().unwrap());
     assert!(hub.site.store.meta().heads(&topic).await.unwrap().is_empty(), "it is known here alone");
@@ -275,12 +275,12 @@ async fn who_may_pull_has_no_more_tags_written_for_all_sites_than_the_hour_allow
 
 #[tokio::test]
 async fn a_file_without_a_host_is_for_the_registry_it_was_first_used_with() {
-    let evil = Evil::new(|asked| match asked.header("authorization") {
+    let evil = ScriptedUpstream::new(|asked| match asked.header("authorization") {
         Some(_) => index(MANIFEST),
         None => answer(401, &[("www-authenticate", "Basic realm=\"here\"")], ""),
     })
     .await;
-    let hub = Hub::over(crate::fetch::tests::place().await, &[("proxy_cache_freshness", "upstream-first")], evil).await;
+    let hub = Hub::over(transfer::testing::place().await, &[("proxy_cache_freshness", "upstream-first")], evil).await;
     let operators = hub.site.yard.dir.path("operators");
     std::fs::create_dir(&operators).unwrap();
     std::fs::write(operators.join("there"), "ann:secret").unwrap();
@@ -293,14 +293,14 @@ async fn a_file_without_a_host_is_for_the_registry_it_was_first_used_with() {
     assert_eq!(who_saw().iter().filter(|host| *host != "registry.test").count(), 0);
     let seen = who_saw().len();
     assert!(seen > 0);
-    let act = Act { actor: "test".into(), at: Timestamp(2), request: "r".into(), via: ActorOrigin::default() };
+    let act = AuditContext { actor: "test".into(), at: Timestamp(2), request: "r".into(), via: ActorOrigin::default() };
     let is = hub.place.upstreams[0].clone();
     let moved = governed::Upstream { url: "http://elsewhere.test".into(), ..(*is).clone() };
     let change = hub.site.directory.change(&act, |draft| draft.save_item(None, Some(&*is), moved.clone()));
     change.await.unwrap();
     // This also holds for a restarted node that loads the stored state.
     let parts = &hub.mirror.0.parts;
-    let again = Mirror::open(OpenMirror {
+    let again = ProxyCache::open(OpenProxyCache {
         store: Arc::clone(&parts.store),
         directory: Arc::clone(&parts.directory),
         fetch: parts.fetch.clone(),
@@ -342,16 +342,18 @@ async fn a_layer_that_broke_off_comes_though_its_upstream_gives_no_parts_and_say
             said.extend(format!("{:x}\r\n", whole.len()).as_bytes());
             if asked.number == 1 {
                 said.extend(&whole[..100_000]);
-                return vec![hostile::Act::Say(said), hostile::Act::Close];
+                return vec![scripted::Act::Say(said), scripted::Act::Close];
             }
             said.extend(&whole);
             said.extend(b"\r\n0\r\n\r\n");
-            vec![hostile::Act::Say(said)]
+            vec![scripted::Act::Say(said)]
         }
     })
     .await;
     hub.pull().await.unwrap();
-    let Piece::Coming(follower) = soon(hub.mirror.blob(&hub.place, &digest)).await.unwrap() else { panic!("not here") };
+    let CachedBlob::Coming(follower) = soon(hub.mirror.blob(&hub.place, &digest)).await.unwrap() else {
+        panic!("not here")
+    };
     assert_eq!(soon(follower.whole()).await.unwrap().size, 300_000);
     assert_eq!(hub.asked("HEAD "), 0, "the manifest says how long it is");
 }
@@ -373,7 +375,7 @@ async fn a_login_from_a_file_goes_to_a_new_realm_only_when_the_operator_allows_i
         let wider = Arc::new(governed::Upstream { realms, ..(*hub.place.upstreams[0]).clone() });
         let refused = soon(hub.mirror.ping(&wider, None, true)).await.unwrap_err().to_string();
         assert!(refused.contains("there.allow") && refused.contains("realm elsewhere.test"), "{refused}");
-        assert!(hub.mirror.client(&wider, Party::Operator).await.is_err() && hub.evil.asked().is_empty());
+        assert!(hub.mirror.client(&wider, Tenant::Operator).await.is_err() && hub.evil.asked().is_empty());
         std::fs::write(operators.join("there.allow"), "realm elsewhere.test\n").unwrap();
         soon(hub.mirror.ping(&wider, None, true)).await.unwrap();
         assert!(hub.evil.asked().iter().any(|asked| asked.is("/token") && asked.header("authorization").is_some()));
@@ -400,8 +402,8 @@ async fn what_a_private_project_held_before_it_had_an_upstream_is_not_given_thro
         hub.site.directory.change(&act, |draft| draft.change_project(&project, &change)).await.unwrap();
         hub.pull().await.unwrap();
         let is_given = match soon(hub.mirror.blob(&hub.place, &digest)).await {
-            Ok(Piece::Linked) => true,
-            Ok(Piece::Coming(follower)) => soon(follower.whole()).await.is_ok(),
+            Ok(CachedBlob::Linked) => true,
+            Ok(CachedBlob::Coming(follower)) => soon(follower.whole()).await.is_ok(),
             Err(_) => false,
         };
         assert_eq!(is_given, is_public);

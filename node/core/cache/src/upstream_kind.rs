@@ -5,30 +5,26 @@
 
 use std::sync::Arc;
 
+use api_types::registry::{RegistryChange, RegistryCredential, RegistryOurs, RegistryReq, RegistryUpdate};
+use auth::ClientSecret;
+use auth::policy::{Resource, SystemPermit};
+use client::{RemoteOrigin, UpstreamError, check_ecr_upstream};
+use model::{KINDS, ModelError, ModelSnapshot, PRESETS, ProxySettings, PublicRegistry, StoredItem, TextRules, origin};
 use protocol::record::RecordKind;
 use protocol::record::governed::{ReplicationRule, Upstream};
+use resources::FieldInput::{Bytes, Count, Login, RegistryUrl, Set, Switch, Text, TextFile};
+use resources::{
+    FieldSpec, GovernedPermit, GovernedResource, ItemContext, ItemPreset, ItemProperty, KindAccess, KindCommands,
+    KindRoutes, KindSpec, Resources, SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, invalid, secret_of,
+};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use serde_json::json;
-use wire::registry::{RegistryChange, RegistryCredential, RegistryOurs, RegistryReq, RegistryUpdate};
-
-use super::FieldInput::{Bytes, Count, Login, RegistryUrl, Set, Switch, Text, TextFile};
-use super::operations::secret_of;
-use super::{
-    FieldSpec, GovernedPermit, GovernedResource, ItemContext, ItemPreset, ItemProperty, KindAccess, KindCommands,
-    KindRoutes, KindSpec, SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, invalid,
-};
-use crate::auth::ClientSecret;
-use crate::directory::{
-    DirectoryError, DirectorySnapshot, KINDS, PRESETS, ProxySettings, PublicRegistry, StoredItem, Wording, origin,
-    stored_by_id,
-};
-use crate::policy::{Resource, SystemPermit};
-use crate::proxy::{RemoteOrigin, UpstreamError, check_ecr_upstream};
-use crate::registry::Registry;
-use crate::registry::mirror::Exposure;
 use storage::Store;
 use storage::meta::MetaError;
+
+use crate::ProxyCache;
+use crate::exposure::Exposure;
 
 /// The most token hosts of an upstream.
 const MAX_REALMS: usize = 16;
@@ -40,8 +36,6 @@ const MAX_LOGIN: usize = 16 * 1024;
 /// Upstream registries.
 #[derive(Debug)]
 pub struct UpstreamKind;
-
-stored_by_id!(Upstream, UPSTREAM);
 
 const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("url", RegistryUrl, "HOST, HOST:PORT or a URL (http:// for no TLS). Changing it removes the login")
@@ -113,14 +107,14 @@ impl GovernedResource for UpstreamKind {
     });
     const WRITES_UNCHANGED: bool = false;
 
-    type Service = Registry;
+    type Service = ProxyCache;
     type Item = Upstream;
     type Create = RegistryReq;
     type Update = RegistryUpdate;
     type Change = RegistryChange;
-    type Answer = wire::registry::Registry;
+    type Answer = api_types::registry::Registry;
 
-    fn apply(change: &RegistryChange, upstream: &mut Upstream) -> Result<(), DirectoryError> {
+    fn apply(change: &RegistryChange, upstream: &mut Upstream) -> Result<(), ModelError> {
         merge(change, upstream)?;
         if upstream.id == 0 && change.ours.realms.is_none() {
             // Harbor's clients can't send realms, so those of public registries are filled in.
@@ -132,10 +126,10 @@ impl GovernedResource for UpstreamKind {
     }
 
     // Its address and its login decide who gets the images of a push rule, and whose images a pull rule stores.
-    fn check(context: &ItemContext<'_>, old: Option<&Upstream>, _: &Upstream) -> Result<(), DirectoryError> {
+    fn check(context: &ItemContext<'_>, old: Option<&Upstream>, _: &Upstream) -> Result<(), ModelError> {
         let is_used = |old: &Upstream| ReplicationRule::all(context.book, None).iter().any(|it| it.upstream == old.id);
         if !context.reaches_all && old.is_some_and(is_used) {
-            return Err(DirectoryError::Refused(
+            return Err(ModelError::Refused(
                 "a replication rule uses this upstream, so this account also needs repository:pull and \
                  repository:push in all projects (*)"
                     .into(),
@@ -144,7 +138,7 @@ impl GovernedResource for UpstreamKind {
         Ok(())
     }
 
-    fn in_use(book: &DirectorySnapshot, upstream: &Upstream) -> Option<String> {
+    fn in_use(book: &ModelSnapshot, upstream: &Upstream) -> Option<String> {
         let rules = ReplicationRule::all(book, None).iter().filter(|rule| rule.upstream == upstream.id).count();
         if rules > 0 {
             return Some(format!("replication rules use {} ({rules}): change or delete them first", upstream.name));
@@ -160,14 +154,14 @@ impl GovernedResource for UpstreamKind {
             .then(|| format!("{name} is used by {count} {noun}: delete {them}, or give {them} another registry first"))
     }
 
-    async fn show(registry: &Registry, upstream: &Upstream, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {
-        let credential = registry.upstream_login(upstream).await?.map(|login| RegistryCredential {
+    async fn show(cache: &ProxyCache, upstream: &Upstream, _: Option<u32>) -> Result<Self::Answer, ModelError> {
+        let credential = cache.upstream_login(upstream).await?.map(|login| RegistryCredential {
             kind: "basic".into(),
             access_key: login.user,
             access_secret: SECRET_MASK.into(),
         });
-        let standing = registry.mirror.standings().into_iter().find(|(known, _)| known.id == upstream.id);
-        Ok(wire::registry::Registry {
+        let standing = cache.standings().into_iter().find(|(known, _)| known.id == upstream.id);
+        Ok(api_types::registry::Registry {
             id: upstream.id.into(),
             name: upstream.name.clone(),
             kind: upstream.kind.clone(),
@@ -177,8 +171,8 @@ impl GovernedResource for UpstreamKind {
             insecure: upstream.insecure,
             ca_certificate: (!upstream.certificates.is_empty()).then(|| upstream.certificates.clone()),
             status: standing.map(|(_, how)| if how.resting { "unhealthy" } else { "healthy" }.to_owned()),
-            creation_time: wire::time(upstream.created),
-            update_time: wire::time(upstream.updated),
+            creation_time: api_types::time(upstream.created),
+            update_time: api_types::time(upstream.updated),
             ours: RegistryOurs {
                 realms: (!upstream.realms.is_empty()).then(|| upstream.realms.iter().cloned().collect()),
                 private_address: upstream.private.then_some(true),
@@ -204,28 +198,28 @@ impl GovernedResource for UpstreamKind {
         })
     }
 
-    async fn before_save(registry: &Registry, old: Option<&Upstream>, change: &mut RegistryChange) {
+    async fn before_save(cache: &ProxyCache, old: Option<&Upstream>, change: &mut RegistryChange) {
         // Harbor's clients can't send `private_address`.
-        if change.ours.private_address.is_none() && moves_to_private_network(registry, old, change).await {
+        if change.ours.private_address.is_none() && moves_to_private_network(cache, old, change).await {
             change.ours.private_address = Some(true);
         }
         if let Some(old) = old {
-            registry.mirror.settle_login(old).await;
+            cache.settle_login(old).await;
         }
     }
 
     async fn before_delete(
-        registry: &Registry,
+        cache: &ProxyCache,
         _: &GovernedPermit,
         upstream: &Upstream,
         _: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
-        registry.mirror.settle_login(upstream).await;
+    ) -> Result<(), ModelError> {
+        cache.settle_login(upstream).await;
         Ok(())
     }
 
-    fn after_change(registry: &Registry, id: u32) {
-        registry.mirror.close(id);
+    fn after_change(cache: &ProxyCache, id: u32) {
+        cache.close(id);
     }
 }
 
@@ -239,7 +233,7 @@ fn presets() -> Vec<ItemPreset> {
 }
 
 /// Sets the requested fields, in the spelling in which they are stored.
-fn merge(change: &RegistryChange, upstream: &mut Upstream) -> Result<(), DirectoryError> {
+fn merge(change: &RegistryChange, upstream: &mut Upstream) -> Result<(), ModelError> {
     let RegistryChange { name, kind, url, description, insecure, ca_certificate, credential, ours } = change;
     let RegistryOurs { realms, private_address, public, max_connections, requests_per_minute, bytes_per_second } = ours;
     if let Some(other) = credential.kind.as_deref().filter(|kind| !matches!(*kind, "" | "basic" | "secret")) {
@@ -263,9 +257,9 @@ fn merge(change: &RegistryChange, upstream: &mut Upstream) -> Result<(), Directo
     Ok(())
 }
 
-fn check(Upstream { name, description, kind, realms, certificates, .. }: &Upstream) -> Result<(), DirectoryError> {
-    Wording::name("a registry's name", 128).check(name)?;
-    Wording::text("a registry's description", 1024).check(description)?;
+fn check(Upstream { name, description, kind, realms, certificates, .. }: &Upstream) -> Result<(), ModelError> {
+    TextRules::name("a registry's name", 128).check(name)?;
+    TextRules::text("a registry's description", 1024).check(description)?;
     if name.trim() != name {
         return Err(invalid("a registry's name must not begin or end with a space"));
     }
@@ -286,13 +280,13 @@ fn check(Upstream { name, description, kind, realms, certificates, .. }: &Upstre
 
 /// Whether the upstream gets a host name that has only private addresses and that no certificate proves. The name is
 /// resolved only now, so the owner of a public name can't lead the node into a private network later.
-async fn moves_to_private_network(registry: &Registry, old: Option<&Upstream>, change: &RegistryChange) -> bool {
+async fn moves_to_private_network(cache: &ProxyCache, old: Option<&Upstream>, change: &RegistryChange) -> bool {
     let (old_url, was_insecure) = old.map_or(("", false), |old| (old.url.as_str(), old.insecure));
     let insecure = change.insecure.unwrap_or(was_insecure);
     let Ok(url) = origin(change.url.as_deref().unwrap_or(old_url)) else { return false };
     let Ok(place) = url.parse::<RemoteOrigin>() else { return false };
     let is_new = url != old_url || insecure != was_insecure;
-    is_new && (insecure || !place.is_secure()) && registry.mirror.is_private_name(place.host()).await
+    is_new && (insecure || !place.is_secure()) && cache.is_private_name(place.host()).await
 }
 
 /// This node's account at an upstream.
@@ -306,12 +300,12 @@ pub struct UpstreamLogin {
 
 impl UpstreamLogin {
     /// The stored login, if it was given for the upstream's present settings.
-    pub(in crate::registry) async fn stored(store: &Store, upstream: &Upstream) -> Result<Option<Self>, MetaError> {
+    pub(crate) async fn stored(store: &Store, upstream: &Upstream) -> Result<Option<Self>, MetaError> {
         Ok(secret_of::<UpstreamKind>(store, upstream).await?.and_then(|bytes| Self::decode(&bytes, upstream)))
     }
 
     /// Refuses an AWS access key that would be sent as a password.
-    pub(in crate::registry) fn check(&self, upstream: &Upstream) -> Result<(), String> {
+    pub(crate) fn check(&self, upstream: &Upstream) -> Result<(), String> {
         check_ecr_upstream(&upstream.url, &self.user)
     }
 
@@ -323,7 +317,7 @@ impl UpstreamLogin {
         fits.then(|| Self { user, password: ClientSecret::new(password) })
     }
 
-    fn encode(&self, upstream: &Upstream) -> Result<Vec<u8>, DirectoryError> {
+    fn encode(&self, upstream: &Upstream) -> Result<Vec<u8>, ModelError> {
         let (user, password) = (&self.user, self.password.reveal());
         self.check(upstream).map_err(invalid)?;
         if user.contains([':', '\n']) || user.len() + password.len() > MAX_LOGIN {
@@ -351,11 +345,11 @@ fn requested_login(
     RegistryChange { credential, .. }: &RegistryChange,
     mask_keeps: bool,
 ) -> (Option<&str>, Option<&str>) {
-    let password = credential.access_secret.as_ref().map(wire::Hidden::reveal);
+    let password = credential.access_secret.as_ref().map(api_types::Hidden::reveal);
     (credential.access_key.as_deref(), password.filter(|password| !mask_keeps || *password != SECRET_MASK))
 }
 
-fn change_login(context: SecretContext<'_, UpstreamKind>) -> Result<SecretChange, DirectoryError> {
+fn change_login(context: SecretContext<'_, UpstreamKind>) -> Result<SecretChange, ModelError> {
     let SecretContext { change, old, new, stored } = context;
     let login = match (old, requested_login(change, old.is_some())) {
         (Some(old), (None, None)) if keeps_login(old, new) => return Ok(SecretChange::Keep),
@@ -372,27 +366,28 @@ fn change_login(context: SecretContext<'_, UpstreamKind>) -> Result<SecretChange
     login.ok_or_else(missing)?.encode(new).map(SecretChange::Set)
 }
 
-impl Registry {
+impl ProxyCache {
     /// This node's login at an upstream.
     ///
     /// # Errors
-    /// [`DirectoryError::Meta`].
-    pub async fn upstream_login(&self, upstream: &Upstream) -> Result<Option<UpstreamLogin>, DirectoryError> {
-        Ok(UpstreamLogin::stored(&self.store, upstream).await?)
+    /// `ModelError::Meta`.
+    pub async fn upstream_login(&self, upstream: &Upstream) -> Result<Option<UpstreamLogin>, ModelError> {
+        Ok(UpstreamLogin::stored(&self.0.parts.store, upstream).await?)
     }
 
     /// Checks that an upstream responds to this node: a stored one with trial changes, or one that the request
     /// describes. Returns the HTTP proxy used, if any.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] with the reason, [`DirectoryError::Absent`].
+    /// `ModelError::Invalid` with the reason, `ModelError::Absent`.
     pub async fn ping_upstream(
         &self,
+        resources: &Resources,
         permit: SystemPermit,
         id: Option<u32>,
         mut change: RegistryChange,
-    ) -> Result<Option<String>, DirectoryError> {
-        let old = id.map(|id| self.item::<UpstreamKind>(&GovernedPermit::System(permit), id)).transpose()?;
+    ) -> Result<Option<String>, ModelError> {
+        let old = id.map(|id| resources.item::<UpstreamKind>(&GovernedPermit::System(permit), id)).transpose()?;
         UpstreamKind::before_save(self, old.as_ref(), &mut change).await;
         let mut trial = Upstream { id: 0, ..old.clone().unwrap_or_default() };
         merge(&change, &mut trial)?;
@@ -403,8 +398,8 @@ impl Registry {
         };
         let (user, password) = requested_login(&change, true);
         let [user, password] = [user, password].map(|text| text.filter(|text| !text.is_empty()));
-        let answer = self.mirror.ping(&trial, UpstreamLogin::completed(user, password, stored), old.is_some()).await;
-        let proxy = Box::pin(self.mirror.proxy_for(&trial)).await;
+        let answer = self.ping(&trial, UpstreamLogin::completed(user, password, stored), old.is_some()).await;
+        let proxy = Box::pin(self.proxy_for(&trial)).await;
         let Err(error) = answer else { return Ok(proxy) };
         let route = match proxy {
             Some(proxy) if !error.to_string().contains(&proxy) => format!(" (through the proxy {proxy})"),
@@ -419,6 +414,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

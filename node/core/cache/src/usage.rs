@@ -1,16 +1,16 @@
 //! The usage and health of each upstream. State: [`Uses`], counted since the node started.
 
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
-use ground::cost::Mutex;
-use wire::inspect::{UpstreamRateLimit, UpstreamUsage};
+use api_types::inspect::{UpstreamRateLimit, UpstreamUsage};
+use base::cost::Mutex;
+use client::{Allowance, UpstreamClient, UpstreamError};
+use model::UpstreamEntry;
 
-use super::{Mirror, ProxiedRepository};
-use crate::directory::UpstreamEntry;
-use crate::proxy::{Allowance, UpstreamClient, UpstreamError};
+use crate::{ProxiedRepository, ProxyCache};
 
-/// See [`super::Totals`].
+/// See [`crate::Totals`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CacheUse {
     pub(super) hits: u64,
@@ -57,9 +57,9 @@ impl Uses {
     }
 }
 
-impl Mirror {
+impl ProxyCache {
     /// The state and use of an upstream, without its projects.
-    pub(in crate::registry) fn usage(&self, upstream: &UpstreamEntry) -> UpstreamUsage {
+    pub fn usage(&self, upstream: &UpstreamEntry) -> UpstreamUsage {
         let used = self.0.numbers.uses.all().get(&Some(upstream.id)).copied().unwrap_or_default();
         let (fetched_bytes, requests) = self.0.clients.totals(|id| id == upstream.id);
         let client = self.0.clients.open(upstream);

@@ -5,13 +5,13 @@
 //! must check that in the store first.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 use protocol::{Digest, Manifest, MediaType};
-
-use super::manifests::parts;
 use storage::meta::StoredManifest;
+
+use crate::manifests::parts;
 
 /// The limit on the cache's estimated size, in bytes.
 const MOST: usize = 16 << 20;
@@ -32,14 +32,14 @@ pub(super) struct Read {
 
 impl Read {
     /// Wraps a manifest that the caller has verified against its digest.
-    pub(super) fn of(manifest: StoredManifest, parsed: &Manifest) -> Self {
+    pub(crate) fn of(manifest: StoredManifest, parsed: &Manifest) -> Self {
         let (subject, artifact_type) =
             (parsed.subject().map(|subject| subject.digest), parsed.artifact_type().cloned());
         Self { manifest, parts: parts(parsed), subject, artifact_type }
     }
 
     /// Its length in bytes.
-    pub(super) const fn size(&self) -> u64 {
+    pub(crate) const fn size(&self) -> u64 {
         self.manifest.bytes.len() as u64
     }
 
@@ -94,6 +94,7 @@ impl Halves {
 
 #[cfg(test)]
 mod tests {
+
     use bytes::Bytes;
 
     use super::*;

@@ -3,42 +3,34 @@
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Tag};
 
-use super::{Mirror, MirrorError, ProxiedRepository};
+use crate::{CacheError, ProxiedRepository, ProxyCache};
 
-impl Mirror {
+impl ProxyCache {
     /// The digest that an upstream last reported for a tag, to any site.
-    pub(in crate::registry) async fn newest(
-        &self,
-        place: &ProxiedRepository,
-        tag: &Tag,
-    ) -> Result<Option<Digest>, MirrorError> {
+    pub async fn newest(&self, place: &ProxiedRepository, tag: &Tag) -> Result<Option<Digest>, CacheError> {
         Ok(self.0.last(place, tag).await?.map(|last| last.digest))
     }
 
     /// The versions of a tag that this site has seen, newest first.
-    pub(in crate::registry) fn versions(&self, place: &ProxiedRepository, tag: &Tag) -> Vec<Digest> {
+    pub fn versions(&self, place: &ProxiedRepository, tag: &Tag) -> Vec<Digest> {
         let shelf = self.0.shelf();
         place.repositories().flat_map(|name| shelf.versions((place.scope, name), tag)).collect()
     }
 
     /// The tags whose earlier versions are protected from eviction.
-    pub(in crate::registry) fn moved_tags(&self) -> Vec<(ScopeId, RepositoryName, Tag)> {
+    pub fn moved_tags(&self) -> Vec<(ScopeId, RepositoryName, Tag)> {
         self.0.shelf().moved_tags()
     }
 
     /// Ends the protection of a tag's versions before `oldest`; `None`: of all its earlier versions.
-    pub(in crate::registry) fn forget_versions(
-        &self,
-        (scope, name, tag): &(ScopeId, RepositoryName, Tag),
-        oldest: Option<Digest>,
-    ) {
+    pub fn forget_versions(&self, (scope, name, tag): &(ScopeId, RepositoryName, Tag), oldest: Option<Digest>) {
         if self.0.shelf().forget_versions((*scope, name), tag, oldest) {
             self.0.note(|_, _| ());
         }
     }
 
     /// The most bytes that a project's cache may hold.
-    pub(in crate::registry) fn capacity(&self, place: &ProxiedRepository) -> u64 {
+    pub fn capacity(&self, place: &ProxiedRepository) -> u64 {
         place.proxied.bytes.into_iter().chain(self.0.parts.most).min().unwrap_or(u64::MAX)
     }
 }

@@ -5,17 +5,18 @@
 
 use std::time::Duration;
 
+use client::SourceTime;
 use protocol::identity::NodeKey;
 use protocol::record::value::ManifestValue;
 use protocol::record::{StoredRecord, ValueLayout as _};
 use protocol::view::Topic;
 use protocol::{Digest, Manifest, Reference, RepositoryName, Timestamp};
 use serde::Deserialize;
+use storage::error::InternalError;
 use storage::meta::{MetaError, MetaStore};
 
-use crate::proxy::SourceTime;
-use crate::registry::describe::MAX_CONFIG;
-use crate::registry::{InternalFault, Registry};
+use crate::Content;
+use crate::stored::MAX_CONFIG;
 
 /// The start of 2010. Reproducible builds state earlier times, which say nothing about an image's age.
 const EARLIEST: Timestamp = Timestamp(1_262_304_000_000);
@@ -30,14 +31,15 @@ const CREATED: &str = "org.opencontainers.image.created";
 
 #[derive(Deserialize)]
 struct StatedCreation {
-    created: wire::Time,
+    created: api_types::Time,
 }
 
 /// The live records of a manifest, each with the time that came with it.
-pub(super) struct ManifestPushes(Vec<(StoredRecord, Option<Timestamp>)>);
+pub struct ManifestPushes(Vec<(StoredRecord, Option<Timestamp>)>);
 
 impl ManifestPushes {
-    pub(super) async fn read(meta: &MetaStore, manifest: &Topic) -> Result<Self, MetaError> {
+    /// Reads the heads of a manifest's topic.
+    pub async fn read(meta: &MetaStore, manifest: &Topic) -> Result<Self, MetaError> {
         let push = |head: StoredRecord| {
             let (value, _) = ManifestValue::decode(head.value.as_deref()?).ok()?;
             (!value.withdrawn).then_some((head, value.source_pushed))
@@ -46,7 +48,7 @@ impl ManifestPushes {
     }
 
     /// The time of the latest push.
-    pub(super) fn pushed(&self) -> Option<Timestamp> {
+    pub fn pushed(&self) -> Option<Timestamp> {
         self.0.first().map(|(head, _)| head.record.time().moment())
     }
 
@@ -56,50 +58,50 @@ impl ManifestPushes {
     }
 
     /// The time that gives the age of an image that was last pushed or tagged at `pushed`.
-    pub(super) fn first_pushed(&self, pushed: Timestamp) -> Timestamp {
+    pub fn first_pushed(&self, pushed: Timestamp) -> Timestamp {
         self.source_pushed().map_or(pushed, |at| at.min(pushed))
     }
 }
 
-fn plausible(time: wire::Time) -> Option<Timestamp> {
+fn plausible(time: api_types::Time) -> Option<Timestamp> {
     time.timestamp().filter(|at| *at >= EARLIEST)
 }
 
-impl Registry {
-    async fn pushes_of(&self, name: &RepositoryName, digest: &Digest) -> Result<ManifestPushes, InternalFault> {
-        let scope = self.directory.read(|book| book.project(&name.project()).map(|it| it.scope));
+impl Content {
+    async fn pushes_of(&self, name: &RepositoryName, digest: &Digest) -> Result<ManifestPushes, InternalError> {
+        let scope = self.model.read(|book| book.project(&name.project()).map(|it| it.scope));
         let Some(scope) = scope else { return Ok(ManifestPushes(Vec::new())) };
         Ok(ManifestPushes::read(self.store.meta(), &Topic::manifest(scope, name, digest)).await?)
     }
 
     /// The time that came with a copied manifest.
-    pub(in crate::registry) async fn source_pushed(
+    pub async fn source_pushed(
         &self,
         name: &RepositoryName,
         digest: &Digest,
-    ) -> Result<Option<Timestamp>, InternalFault> {
+    ) -> Result<Option<Timestamp>, InternalError> {
         Ok(self.pushes_of(name, digest).await?.source_pushed())
     }
 
     /// The time that came with a copy which `site` is storing now. An earlier copy must not age a new push.
-    pub(in crate::registry) async fn source_pushed_at(
+    pub(crate) async fn source_pushed_at(
         &self,
         site: NodeKey,
         name: &RepositoryName,
         digest: &Digest,
-    ) -> Result<Option<Timestamp>, InternalFault> {
-        let (pushes, now) = (self.pushes_of(name, digest).await?, self.now());
+    ) -> Result<Option<Timestamp>, InternalError> {
+        let (pushes, now) = (self.pushes_of(name, digest).await?, self.clock.now());
         let is_under_way =
             |head: &StoredRecord| head.record.author() == site && now.since(head.record.time().moment()) < UNDER_WAY;
         Ok(pushes.source_pushed().filter(|_| pushes.0.iter().any(|(head, _)| is_under_way(head))))
     }
 
     /// The time that gives the age of a manifest; `None` if the repository does not have it.
-    pub(in crate::registry) async fn first_pushed(
+    pub async fn first_pushed(
         &self,
         name: &RepositoryName,
         digest: &Digest,
-    ) -> Result<Option<Timestamp>, InternalFault> {
+    ) -> Result<Option<Timestamp>, InternalError> {
         let pushes = self.pushes_of(name, digest).await?;
         let tags = self.store.meta().tags_of(name, digest, usize::MAX).await?;
         let pushed = tags.iter().map(|tag| tag.pushed).max().or_else(|| pushes.pushed());
@@ -107,23 +109,23 @@ impl Registry {
     }
 
     /// The time for the record of a copy, whose blobs and children are in the repository already.
-    pub(in crate::registry) async fn time_of_copy(
+    pub async fn time_of_copy(
         &self,
         (name, digest): (&RepositoryName, &Digest),
         manifest: &Manifest,
         source: SourceTime,
-    ) -> Result<Timestamp, InternalFault> {
+    ) -> Result<Timestamp, InternalError> {
         let claimed = match source {
             SourceTime::Pushed(at) if at >= EARLIEST => at,
-            SourceTime::Pushed(_) => self.now(),
+            SourceTime::Pushed(_) => self.clock.now(),
             SourceTime::Copied(began) => self.created(name, manifest).await?.unwrap_or(began),
         };
         let known = self.first_pushed(name, digest).await?;
-        Ok(claimed.max(known.unwrap_or_default()).min(self.now()))
+        Ok(claimed.max(known.unwrap_or_default()).min(self.clock.now()))
     }
 
     /// Returns an image's stated build time. An index has that of its first child with such a time.
-    async fn created(&self, name: &RepositoryName, manifest: &Manifest) -> Result<Option<Timestamp>, InternalFault> {
+    async fn created(&self, name: &RepositoryName, manifest: &Manifest) -> Result<Option<Timestamp>, InternalError> {
         let own = self.stated_creation(name, manifest).await;
         for child in manifest.children().iter().take(CHILDREN_READ) {
             let stored = self.store.meta().manifest(name, &Reference::Digest(child.digest)).await?;

@@ -1,31 +1,21 @@
 //! Signatures, attestations and SBOMs that cosign attaches to an image by a tag (`sha256-<hex>.sig`) and not by a `subject`.
 //! No state: the tags are the only link.
 
-use protocol::selection::SUFFIXES;
-use protocol::selection::SIGNATURE;
-use protocol::selection::PREFIX;
-use protocol::selection::subject_of;
 use std::collections::HashSet;
 
+use base::workers::breathe;
+use protocol::selection::{PREFIX, SIGNATURE, SUFFIXES, subject_of};
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
+use storage::error::InternalError;
+use storage::meta::{ArtifactOrder, ArtifactView, AuditContext, CountedPage, DeletedTag, ListingRange, Page};
 
-use super::artifacts::MAX_LOOKED;
-use super::describe::COSIGN_SIGNATURE;
-use super::{InternalFault, Registry};
-use ground::workers::breathe;
-use storage::meta::{Act, ArtifactOrder, ArtifactView, CountedPage, DeletedTag, ListingRange, Page};
-
-
-
-
+use crate::Content;
 
 /// Tags read at once.
 const PAGE: usize = 64;
 
-
-
 /// Whether an artifact type is that of a signature by cosign or notation.
-pub(super) fn is_signature_type(kind: &MediaType) -> bool {
+pub fn is_signature_type(kind: &MediaType) -> bool {
     ["sigstore", "cosign", "notary"].iter().any(|signer| kind.as_str().contains(signer))
 }
 
@@ -33,15 +23,15 @@ pub(super) fn is_signature_type(kind: &MediaType) -> bool {
 pub const MAX_LOOKED: usize = 50_000;
 
 /// The artifact type of a signature by cosign.
-pub(super) const COSIGN_SIGNATURE: &str = "application/vnd.dev.cosign.artifact.sig.v1+json";
+pub const COSIGN_SIGNATURE: &str = "application/vnd.dev.cosign.artifact.sig.v1+json";
 
-impl Registry {
+impl Content {
     /// The manifests attached to `subject`, each with the tag that attaches it.
-    pub(super) async fn attached(
+    pub async fn attached(
         &self,
         name: &RepositoryName,
         subject: &Digest,
-    ) -> Result<Vec<(Tag, ArtifactView)>, InternalFault> {
+    ) -> Result<Vec<(Tag, ArtifactView)>, InternalError> {
         let (stem, mut attached) = (subject.to_string().replace(':', "-"), Vec::new());
         for suffix in SUFFIXES {
             // A SHA-512 digest is too long for a tag.
@@ -53,11 +43,11 @@ impl Registry {
     }
 
     /// Returns the digests of the manifests attached to `subject`.
-    pub(super) async fn attached_digests(
+    pub async fn attached_digests(
         &self,
         name: &RepositoryName,
         subject: &Digest,
-    ) -> Result<Vec<Digest>, InternalFault> {
+    ) -> Result<Vec<Digest>, InternalError> {
         Ok(self.attached(name, subject).await?.into_iter().map(|(_, view)| view.digest).collect())
     }
 
@@ -68,18 +58,18 @@ impl Registry {
         name: &RepositoryName,
         subject: &Digest,
         view: &ArtifactView,
-    ) -> Result<bool, InternalFault> {
+    ) -> Result<bool, InternalError> {
         Ok(view.digest != *subject
             && view.subject.is_none()
             && self.store.meta().tags_of(name, &view.digest, 2).await?.len() == 1)
     }
 
     /// The attached manifests that are shown as accessories of `subject`.
-    pub(super) async fn attached_accessories(
+    pub async fn attached_accessories(
         &self,
         name: &RepositoryName,
         subject: &Digest,
-    ) -> Result<Vec<ArtifactView>, InternalFault> {
+    ) -> Result<Vec<ArtifactView>, InternalError> {
         let mut accessories = Vec::new();
         for (tag, mut view) in self.attached(name, subject).await? {
             if self.is_accessory(name, subject, &view).await? {
@@ -94,7 +84,7 @@ impl Registry {
     }
 
     /// All attached accessories of a repository, among its first [`MAX_LOOKED`] tags of that form.
-    async fn all_attached_accessories(&self, name: &RepositoryName) -> Result<HashSet<Digest>, InternalFault> {
+    async fn all_attached_accessories(&self, name: &RepositoryName) -> Result<HashSet<Digest>, InternalError> {
         let (meta, mut found) = (self.store.meta(), HashSet::new());
         let mut after = PREFIX.to_owned();
         for _ in 0..MAX_LOOKED.div_ceil(PAGE) {
@@ -118,11 +108,11 @@ impl Registry {
     }
 
     /// The manifests to which one page of a repository's tags attaches something, and where the next page starts.
-    pub(super) async fn attached_subjects(
+    pub async fn attached_subjects(
         &self,
         name: &RepositoryName,
         after: Option<String>,
-    ) -> Result<(Vec<Digest>, Option<String>), InternalFault> {
+    ) -> Result<(Vec<Digest>, Option<String>), InternalError> {
         let page = Page { after: after.or_else(|| Some(PREFIX.to_owned())), limit: PAGE };
         let Some(page) = self.store.meta().tags(name, page).await? else { return Ok((Vec::new(), None)) };
         let next = page.items.last().map(ToString::to_string).filter(|last| page.more && last.starts_with(PREFIX));
@@ -131,11 +121,11 @@ impl Registry {
 
     /// Returns a range of a repository's artifacts without attached accessories, newest first. `None`: no such
     /// repository.
-    pub(super) async fn listed_artifacts(
+    pub async fn listed_artifacts(
         &self,
         name: &RepositoryName,
         slice: ListingRange,
-    ) -> Result<Option<CountedPage<ArtifactView>>, InternalFault> {
+    ) -> Result<Option<CountedPage<ArtifactView>>, InternalError> {
         let (meta, hidden) = (self.store.meta(), self.all_attached_accessories(name).await?);
         if hidden.is_empty() {
             return Ok(meta.artifacts(name, ArtifactOrder::Newest, slice).await?);
@@ -159,16 +149,16 @@ impl Registry {
     }
 
     /// Removes the attachment tags of a deleted manifest. Returns the manifests left without a tag.
-    pub(super) async fn detach(
+    pub async fn detach(
         &self,
         name: &RepositoryName,
         deleted: &Digest,
-        act: &Act,
-    ) -> Result<Vec<Digest>, InternalFault> {
+        act: &AuditContext,
+    ) -> Result<Vec<Digest>, InternalError> {
         let (meta, mut untagged) = (self.store.meta(), Vec::new());
         for (tag, view) in self.attached(name, deleted).await? {
             let outcome = meta.delete_tag(name, &tag, self.store.due(), act.clone()).await;
-            let outcome = super::deleted::or_skipped(outcome, DeletedTag::Absent)?;
+            let outcome = projects::or_skipped(outcome, DeletedTag::Absent)?;
             if matches!(outcome, DeletedTag::Done(_)) && meta.tags_of(name, &view.digest, 1).await?.is_empty() {
                 untagged.push(view.digest);
             }

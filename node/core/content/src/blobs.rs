@@ -1,15 +1,15 @@
 //! Blobs of a repository: read, check, delete.
 
+use auth::policy::{Permit, PullRight};
+use cache::{CacheError, ProxiedRepository};
 use protocol::{Digest, RepositoryName};
-
-use super::mirror::{MirrorError, ProxiedRepository};
-use super::remote::SMALL_BLOB;
-use super::security::PullRefusal;
-use super::{InternalFault, Registry};
-use crate::fetch::{DownloadReader, FetchError};
-use crate::policy::{DeleteRight, Permit, PullRight, PushRight};
 use storage::blobs::OpenBlob;
-use storage::meta::{BlobRow, UnlinkedBlob};
+use storage::error::InternalError;
+use storage::meta::BlobRow;
+use transfer::{DownloadReader, FetchError};
+
+use crate::Content;
+use crate::errors::PullRefusal;
 
 /// A failure to read or delete a blob.
 #[derive(Debug, thiserror::Error)]
@@ -37,21 +37,21 @@ pub enum BlobError {
     SiteAway(FetchError),
     /// Fetching it from an upstream registry failed.
     #[error(transparent)]
-    Mirror(#[from] MirrorError),
+    Mirror(#[from] CacheError),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalFault),
+    Fault(#[from] InternalError),
 }
 
 impl BlobError {
     /// Whether the blob should exist but can't be served now.
-    const fn is_unavailable(&self) -> bool {
+    pub const fn is_unavailable(&self) -> bool {
         matches!(
             self,
             Self::Damaged
                 | Self::SiteAway(_)
                 | Self::Fetch(_)
-                | Self::Mirror(MirrorError::Broken(_) | MirrorError::Upstream(_))
+                | Self::Mirror(CacheError::Broken(_) | CacheError::Upstream(_))
         )
     }
 }
@@ -76,10 +76,9 @@ pub enum ReadableBlob {
     Coming(DownloadReader),
 }
 
-impl Registry {
-    
-
-    pub(super) async fn blob_by_name(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
+impl Content {
+    /// Finds a blob here, in the records of other sites, or at the upstream.
+    pub async fn blob_by_name(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.check_patterns(permit.repository(), digest).await?;
         let why = match self.blob_here(permit.repository(), digest).await {
             Err(why @ (BlobError::Unknown | BlobError::Damaged)) => why,
@@ -88,33 +87,31 @@ impl Registry {
         if let Some(blob) = self.mirrored_size(permit.repository(), digest) {
             return Ok(blob);
         }
-        let wanted = self.fetch.wanted(permit.repository(), digest).await?;
+        let wanted = self.transfers.wanted(permit.repository(), digest).await?;
         let mut size = wanted.and_then(|wanted| wanted.size);
         if size.is_none()
             && let Some(place) = self.proxied_for(permit)
         {
-            size = Box::pin(self.mirror.size_there(&place, digest)).await?;
+            size = Box::pin(self.cache.size_there(&place, digest)).await?;
         }
         Ok(Blob { digest: *digest, size: size.ok_or(why)? })
     }
 
     /// Refuses a cached blob of a repository that its project's patterns exclude.
-    pub(super) async fn check_patterns(&self, repository: &RepositoryName, digest: &Digest) -> Result<(), BlobError> {
-        if let Some(place) = self.mirror.place(repository) {
+    pub async fn check_patterns(&self, repository: &RepositoryName, digest: &Digest) -> Result<(), BlobError> {
+        if let Some(place) = self.cache.place(repository) {
             self.check_taken(&place, digest).await?;
         }
         Ok(())
     }
 
     async fn blob_here(&self, repository: &RepositoryName, digest: &Digest) -> Result<Blob, BlobError> {
-        let row = self.store.meta().blob(repository, digest).await.map_err(InternalFault::from)?;
+        let row = self.store.meta().blob(repository, digest).await.map_err(InternalError::from)?;
         Self::usable(digest, row)
     }
 
-    
-
     /// Opens a blob without checking gates. `place`: the upstream repository that the permit's repository proxies.
-    pub(super) async fn read_blob_in(
+    pub async fn read_blob_in(
         &self,
         permit: &Permit<PullRight>,
         place: Option<ProxiedRepository>,
@@ -138,27 +135,24 @@ impl Registry {
             Err(why @ (BlobError::Unknown | BlobError::Damaged)) => why,
             Err(error) => return Err(error),
         };
-        let Some(wanted) = Box::pin(self.fetch.wanted(permit.repository(), digest)).await? else { return Err(why) };
-        match Box::pin(self.fetch.from_sites(wanted)).await {
+        let Some(wanted) = Box::pin(self.transfers.wanted(permit.repository(), digest)).await? else { return Err(why) };
+        match Box::pin(self.transfers.from_sites(wanted)).await {
             Err(FetchError::Absent | FetchError::Unreachable(_)) if matches!(why, BlobError::Damaged) => Err(why),
-            Err(why @ FetchError::Unreachable(_)) if Box::pin(self.fetch.misses_a_site(permit.repository())).await => {
+            Err(why @ FetchError::Unreachable(_))
+                if Box::pin(self.transfers.misses_a_site(permit.repository())).await =>
+            {
                 Err(BlobError::SiteAway(why))
             }
             coming => Ok(ReadableBlob::Coming(coming?)),
         }
     }
 
-    
-
-    pub(super) async fn open_blob_of(
-        &self,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<OpenBlob, BlobError> {
+    /// Opens a blob on this disk. One whose file does not match its row is marked as damaged.
+    pub async fn open_blob_of(&self, repository: &RepositoryName, digest: &Digest) -> Result<OpenBlob, BlobError> {
         // Retry once if it was collected or pushed again between the two reads.
         for _ in 0..2 {
             let blob = self.blob_here(repository, digest).await?;
-            let found = self.store.open(digest).map_err(InternalFault::from)?;
+            let found = self.store.open(digest).map_err(InternalError::from)?;
             match found {
                 Some(open) if open.size == blob.size => return Ok(open),
                 Some(_) | None => {}
@@ -180,16 +174,15 @@ impl Registry {
             return Ok(true);
         }
         let work = async move { store.take_out_if_not_whole(&digest).await };
-        Ok(self.scope.run("take out blob", work).await.map_err(InternalFault::from)?.map_err(InternalFault::from)?)
+        Ok(self.scope.run("take out blob", work).await.map_err(InternalError::from)?.map_err(InternalError::from)?)
     }
 
-    fn usable(digest: &Digest, row: Option<BlobRow>) -> Result<Blob, BlobError> {
+    /// Converts the row of a blob, refusing an absent or damaged one.
+    pub fn usable(digest: &Digest, row: Option<BlobRow>) -> Result<Blob, BlobError> {
         let row = row.ok_or(BlobError::Unknown)?;
         if row.quarantined.is_some() {
             return Err(BlobError::Damaged);
         }
         Ok(Blob { digest: *digest, size: row.size })
     }
-
-    
 }

@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use protocol::record::value::TagMode;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
+use storage::error::InternalError;
 use storage::meta::MetaError;
 
-use super::{InternalFault, ManifestError, Registry};
+use crate::Content;
+use crate::manifests::ManifestError;
 
 /// The timeout for connecting to the home of the tags.
 const REACH: Duration = Duration::from_secs(30);
@@ -56,7 +58,7 @@ impl fmt::Display for CopiedParts {
 
 /// The manifests of one copy, and the parts that its destination does not have yet.
 #[derive(Debug)]
-pub(super) struct CopyPlan {
+pub struct CopyPlan {
     to: RepositoryName,
     sparse: bool,
     manifests: BTreeSet<Digest>,
@@ -67,20 +69,21 @@ pub(super) struct CopyPlan {
 
 impl CopyPlan {
     /// An empty plan. `sparse`: whether manifests may lack parts.
-    pub(super) fn new(to: &RepositoryName, sparse: bool) -> Self {
+    pub fn new(to: &RepositoryName, sparse: bool) -> Self {
         let (manifests, new_manifests, new_blobs) = Default::default();
         Self { to: to.clone(), sparse, manifests, sizes: BTreeMap::new(), new_manifests, new_blobs }
     }
 
-    pub(super) fn has(&self, manifest: &Digest) -> bool {
+    /// Whether the plan includes a manifest.
+    pub fn has(&self, manifest: &Digest) -> bool {
         self.manifests.contains(manifest)
     }
 }
 
-impl Registry {
+impl Content {
     /// Adds a manifest of `size` bytes to a plan, after its children. `offered` has the sizes of those of its blobs
     /// that the source can provide. A rejection leaves the plan unchanged.
-    pub(super) async fn plan_manifest(
+    pub async fn plan_manifest(
         &self,
         plan: &mut CopyPlan,
         (digest, size): (Digest, u64),
@@ -94,13 +97,13 @@ impl Registry {
                 Some(&actual) if actual != claimed => return Err(ManifestError::WrongSize { digest, claimed, actual }),
                 Some(_) => {}
                 None if plan.sparse || plan.sizes.contains_key(&digest) => {}
-                None if self.blob_size(&plan.to, &digest).await.map_err(InternalFault::from)?.is_some() => {}
-                None if self.fetch.wanted(&plan.to, &digest).await?.is_some() => {}
+                None if self.blob_size(&plan.to, &digest).await.map_err(InternalError::from)?.is_some() => {}
+                None if self.transfers.wanted(&plan.to, &digest).await?.is_some() => {}
                 None => blobs.push(digest),
             }
         }
         for child in manifest.children().iter().filter(|child| !plan.sparse && !plan.has(&child.digest)) {
-            if !self.lists(&plan.to, &Reference::Digest(child.digest)).await.map_err(InternalFault::from)? {
+            if !self.lists(&plan.to, &Reference::Digest(child.digest)).await.map_err(InternalError::from)? {
                 children.push(child.digest);
             }
         }
@@ -108,11 +111,11 @@ impl Registry {
             return Err(ManifestError::Missing { blobs, children });
         }
         for blob in offered.keys() {
-            if self.blob_size(&plan.to, blob).await.map_err(InternalFault::from)?.is_none() {
+            if self.blob_size(&plan.to, blob).await.map_err(InternalError::from)?.is_none() {
                 new_blobs.push(*blob);
             }
         }
-        if !self.lists(&plan.to, &Reference::Digest(digest)).await.map_err(InternalFault::from)? {
+        if !self.lists(&plan.to, &Reference::Digest(digest)).await.map_err(InternalError::from)? {
             plan.new_manifests.insert(digest);
         }
         plan.new_blobs.extend(new_blobs);
@@ -123,7 +126,7 @@ impl Registry {
     }
 
     /// Runs `copy` if the project's quota has room for the whole plan, and if its tags can be written.
-    pub(super) async fn carry_out<E: From<ManifestError>>(
+    pub async fn carry_out<E: From<ManifestError>>(
         &self,
         plan: CopyPlan,
         sets_tags: bool,
@@ -155,9 +158,9 @@ impl Registry {
 
     async fn check_quota(&self, plan: &CopyPlan) -> Result<(), ManifestError> {
         let (meta, project) = (self.store.meta(), plan.to.project());
-        let Some(limit) = self.quota_of(&project) else { return Ok(()) };
-        let adds = meta.added_bytes(&project, &plan.sizes).await.map_err(InternalFault::from)?;
-        let used = meta.project_totals(&project).await.map_err(InternalFault::from)?.bytes;
+        let Some(limit) = self.projects.quota_of(&project) else { return Ok(()) };
+        let adds = meta.added_bytes(&project, &plan.sizes).await.map_err(InternalError::from)?;
+        let used = meta.project_totals(&project).await.map_err(InternalError::from)?.bytes;
         if adds > 0 && used.saturating_add(adds) > limit {
             return Err(ManifestError::OverQuota { used, adds, limit });
         }
@@ -166,10 +169,10 @@ impl Registry {
 
     /// Returns the home of a repository's tags, if that is another site and connecting to it fails.
     async fn home_out_of_reach(&self, repository: &RepositoryName) -> Option<String> {
-        let mode = self.directory.read(|book| Some(book.project(&repository.project())?.settings.mode.clone()));
+        let mode = self.model.read(|book| Some(book.project(&repository.project())?.settings.mode.clone()));
         let Some(TagMode::Home(home)) = mode else { return None };
-        let reach = async { self.mesh.member()?.link(self.mesh.node_let_in(&home)?).await.ok() };
-        let is_reached = home == self.mesh.name()
+        let reach = async { self.site.member()?.link(self.site.node_let_in(&home)?).await.ok() };
+        let is_reached = home == self.site.name()
             || tokio::select! {
                 link = Box::pin(reach) => link.is_some(),
                 () = self.clock.sleep(REACH) => false,
@@ -178,13 +181,13 @@ impl Registry {
     }
 
     /// Whether a repository has a manifest under this name, at this site or another.
-    pub(super) async fn lists(&self, repository: &RepositoryName, name: &Reference) -> Result<bool, MetaError> {
+    pub async fn lists(&self, repository: &RepositoryName, name: &Reference) -> Result<bool, MetaError> {
         let meta = self.store.meta();
         Ok(meta.artifact(repository, name).await?.is_some() || meta.absent_manifest(repository, name).await?.is_some())
     }
 
     /// The size of a blob that a repository serves from this site's disk.
-    pub(super) async fn blob_size(&self, repository: &RepositoryName, blob: &Digest) -> Result<Option<u64>, MetaError> {
+    pub async fn blob_size(&self, repository: &RepositoryName, blob: &Digest) -> Result<Option<u64>, MetaError> {
         let row = self.store.meta().blob(repository, blob).await?;
         Ok(row.filter(|row| row.quarantined.is_none()).map(|row| row.size))
     }

@@ -1,29 +1,25 @@
 //! The errors that the layers above the content share.
 
+use api_types::security::PullObjection;
+use auth::policy::{Permission, ProjectPermit};
+use cache::CacheError;
+use model::ModelError;
+use protocol::{Digest, RepositoryName};
+use storage::error::InternalError;
 
-use crate::registry::security::words::objection;
-use crate::directory::DirectoryError;
-use crate::policy::ProjectPermit;
-use crate::policy::permission::Permission;
-use crate::registry::manifests::ManifestError;
-use protocol::RepositoryName;
-use crate::registry::mirror::MirrorError;
-use storage::error::InternalFault;
-use crate::registry::security::words;
-use protocol::Digest;
-use std::hash::BuildHasher as _;
-use wire::security::PullObjection;
+use crate::manifests::ManifestError;
+
 /// Most tags one push may set.
-const MAX_TAGS: usize = 100;
-
+pub const MAX_TAGS: usize = 100;
 
 /// The reasons why an image is not served.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}. To pull it, {}", self.reason(), .objections[0].advice)]
 pub struct PullRefusal {
-    digest: Digest,
+    /// The manifest or blob.
+    pub digest: Digest,
     /// At least one.
-    objections: Vec<PullObjection>,
+    pub objections: Vec<PullObjection>,
 }
 
 impl PullRefusal {
@@ -36,7 +32,7 @@ impl PullRefusal {
     /// The first reason, in a sentence.
     #[must_use]
     pub fn reason(&self) -> String {
-        self.objections.first().map(words::sentence).unwrap_or_default()
+        self.objections.first().map(sentence).unwrap_or_default()
     }
 
     /// All reasons.
@@ -46,10 +42,8 @@ impl PullRefusal {
     }
 }
 
-
 /// The most tags that wait in one project.
 pub const MAX_HELD_TAGS: usize = 1000;
-
 
 /// A failure to list or delete tags.
 #[derive(Debug, thiserror::Error)]
@@ -65,19 +59,18 @@ pub enum TagError {
     NotHome(String),
     /// The tags are at an upstream, which is unavailable.
     #[error(transparent)]
-    Mirror(#[from] MirrorError),
+    Mirror(#[from] CacheError),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalFault),
+    Fault(#[from] InternalError),
 }
-
 
 /// Most bytes of a repository's description.
 pub const MAX_DESCRIPTION: usize = 64 * 1024;
 
 /// A failure to show, describe, copy or delete a repository or an artifact.
 #[derive(Debug, thiserror::Error)]
-pub enum ShelfError {
+pub enum ArtifactError {
     /// There is no such repository.
     #[error("there is no such repository")]
     UnknownRepository,
@@ -129,31 +122,29 @@ pub enum ShelfError {
     Manifest(#[from] ManifestError),
     /// A label error.
     #[error(transparent)]
-    Directory(#[from] DirectoryError),
+    Directory(#[from] ModelError),
     /// The permit is for another operation: a bug in the node.
     #[error("the permit does not cover {0} here")]
     Unproven(Permission),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalFault),
+    Fault(#[from] InternalError),
 }
 
 /// Checks that a permit covers an operation.
-pub(super) fn proven(
+pub fn proven(
     permit: &ProjectPermit,
     permission: Permission,
     repository: &RepositoryName,
-) -> Result<(), ShelfError> {
-    if permit.covers(permission, repository) { Ok(()) } else { Err(ShelfError::Unproven(permission)) }
+) -> Result<(), ArtifactError> {
+    if permit.covers(permission, repository) { Ok(()) } else { Err(ArtifactError::Unproven(permission)) }
 }
 
-
 /// One sentence for a client, with the gate and its objection.
-pub(super) fn sentence(objection: &PullObjection) -> String {
+pub fn sentence(objection: &PullObjection) -> String {
     match (objection.gate.as_str(), objection.floor) {
         ("", _) => objection.message.clone(),
         (gate, true) => format!("the mesh's gate {gate} objects to this image: {}", objection.message),
         (gate, false) => format!("the gate {gate} objects to this image: {}", objection.message),
     }
 }
-

@@ -2,23 +2,23 @@
 //! has committed its tags. State: each site's slots and rate at the home.
 
 use std::collections::HashMap;
-use std::sync::PoisonError;
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
+use base::cost::Mutex;
+use base::workers::slots::{Tenant, WorkLimits, WorkSlot, WorkSlots};
 use protocol::delete_hold::ForwardingSite;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::record::value::TagMode;
 use protocol::{Manifest, ProjectName, Reference};
-
-use super::manifests::ManifestError;
-use super::{InternalFault, Registry};
-use crate::mesh::forward::ForwardError;
-use crate::mesh::home::{Home, HomeTagRequest, HomeVerdict, HomeVerdictFuture};
-use storage::meta::{Act, ActorOrigin, Credential, MetaError, PublishManifest};
+use site::forward::ForwardError;
+use site::home::{Home, HomeReply, HomeReplyFuture, HomeTagRequest};
+use storage::error::InternalError;
+use storage::meta::{ActorOrigin, AuditContext, Credential, MetaError, PublishManifest};
 use storage::store::StoreError;
+
+use crate::Content;
+use crate::manifests::ManifestError;
 
 /// The time the home may need to learn of the manifest to tag, and to fetch it.
 const COMING: Duration = Duration::from_secs(30);
@@ -41,12 +41,12 @@ const RECORDS_AT_ONCE: u32 = 200_000;
 const MAX_NAMES: usize = 1024;
 
 /// Returns the response for a request that must not be executed. The store checks that the home is this site.
-fn objection(mode: Option<&TagMode>, tagging: &HomeTagRequest) -> Option<HomeVerdict> {
+fn objection(mode: Option<&TagMode>, tagging: &HomeTagRequest) -> Option<HomeReply> {
     if tagging.tags.is_empty() || tagging.request.len() + tagging.actor.len() > MAX_NAMES {
-        return Some(HomeVerdict::Refused("the request has no tags, or its id or actor is too long".into()));
+        return Some(HomeReply::Refused("the request has no tags, or its id or actor is too long".into()));
     }
     // Without a home each site signs its own tags, so that a revocation undoes them. The setting may be on its way here.
-    (!matches!(mode, Some(TagMode::Home(_)))).then_some(HomeVerdict::NotYet)
+    (!matches!(mode, Some(TagMode::Home(_)))).then_some(HomeReply::NotYet)
 }
 
 /// Each project's share of the tags that a site hands to this one.
@@ -69,7 +69,7 @@ impl HomeShares {
         *until = now.max(*until) + EACH_RECORD * u32::try_from(records).unwrap_or(RECORDS_AT_ONCE);
     }
 
-    async fn take(&self, peer: NodeKey, party: Party) -> Option<WorkSlot> {
+    async fn take(&self, peer: NodeKey, party: Tenant) -> Option<WorkSlot> {
         let places = {
             let mut by_site = self.places.lock();
             by_site.entry(peer).or_insert_with(|| WorkSlots::new(FROM_SITE)).clone()
@@ -78,7 +78,7 @@ impl HomeShares {
     }
 }
 
-impl Registry {
+impl Content {
     /// Stores a manifest here without its tags, and has its project's home commit them.
     pub(super) async fn publish_at(&self, home: String, publish: PublishManifest) -> Result<(), ManifestError> {
         let tagging = HomeTagRequest {
@@ -97,12 +97,12 @@ impl Registry {
         self.publish_here(PublishManifest { tags: Vec::new(), tags_are_new: false, ..publish }).await?;
         let until = self.clock.monotonic() + COMING;
         loop {
-            match self.mesh.tag_at(&home, scope.as_ref(), &tagging).await {
-                Ok(HomeVerdict::Done) => break,
-                Ok(HomeVerdict::Exists(tag)) => return Err(ManifestError::TagExists(tag)),
-                Ok(HomeVerdict::Refused(why)) => return Err(ManifestError::RefusedAtHome(home, why)),
-                Ok(HomeVerdict::NotYet) if self.clock.monotonic() < until => self.clock.sleep(AGAIN).await,
-                Ok(HomeVerdict::NotYet) => return Err(ManifestError::HomeAway(home)),
+            match self.site.tag_at(&home, scope.as_ref(), &tagging).await {
+                Ok(HomeReply::Done) => break,
+                Ok(HomeReply::Exists(tag)) => return Err(ManifestError::TagExists(tag)),
+                Ok(HomeReply::Refused(why)) => return Err(ManifestError::RefusedAtHome(home, why)),
+                Ok(HomeReply::NotYet) if self.clock.monotonic() < until => self.clock.sleep(AGAIN).await,
+                Ok(HomeReply::NotYet) => return Err(ManifestError::HomeAway(home)),
                 Err(
                     ForwardError::Unreachable(_)
                     | ForwardError::Alone
@@ -124,7 +124,7 @@ impl Registry {
             let reference = Reference::Tag(tag.clone());
             loop {
                 let named =
-                    self.store.meta().manifest(&tagging.repository, &reference).await.map_err(InternalFault::from)?;
+                    self.store.meta().manifest(&tagging.repository, &reference).await.map_err(InternalError::from)?;
                 if named.is_some_and(|named| named.digest == tagging.digest) {
                     break;
                 }
@@ -139,23 +139,24 @@ impl Registry {
         peer: NodeKey,
         scope: ScopeId,
         tagging: HomeTagRequest,
-    ) -> Result<HomeVerdict, ManifestError> {
+    ) -> Result<HomeReply, ManifestError> {
         let HomeTagRequest { request, actor, repository, digest, tags, are_new } = tagging;
-        if !self.fetch.manifest(&repository, &digest).await? {
-            return Ok(HomeVerdict::NotYet);
+        if !self.transfers.manifest(&repository, &digest).await? {
+            return Ok(HomeReply::NotYet);
         }
         let found =
-            self.store.meta().manifest(&repository, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
-        let Some(found) = found else { return Ok(HomeVerdict::NotYet) };
+            self.store.meta().manifest(&repository, &Reference::Digest(digest)).await.map_err(InternalError::from)?;
+        let Some(found) = found else { return Ok(HomeReply::NotYet) };
         let (bytes, kind) = (found.bytes.clone(), found.media_type);
-        let parsed = self.fetch.parse_in_turn(&repository, bytes, move |it| Manifest::parse(it, Some(&kind))).await??;
-        let project = self.store.meta().project(&repository.project()).await.map_err(InternalFault::from)?;
+        let parsed =
+            self.transfers.parse_in_turn(&repository, bytes, move |it| Manifest::parse(it, Some(&kind))).await??;
+        let project = self.store.meta().project(&repository.project()).await.map_err(InternalError::from)?;
         let project = project.ok_or(ManifestError::NoProject)?;
         let forwarded_by = Some(ForwardingSite::of(&peer));
         let via = ActorOrigin { credential: Credential::Site, forwarded_by, ..ActorOrigin::default() };
-        let act = Act { actor: actor.into(), at: self.clock.now(), request: request.into(), via };
+        let act = AuditContext { actor: actor.into(), at: self.clock.now(), request: request.into(), via };
         let publish = PublishManifest::of(&repository, digest, &parsed, found.bytes, self.store.due(), act);
-        let (sparse, quota) = (project.sparse, self.quota_of(&project.name));
+        let (sparse, quota) = (project.sparse, self.projects.quota_of(&project.name));
         let source_pushed = self.source_pushed_at(peer, &repository, &digest).await?;
         let publish = PublishManifest {
             project: Some(scope),
@@ -177,49 +178,49 @@ impl Registry {
         match published {
             Ok(()) => {
                 self.home_tags.count(peer, records, self.clock.monotonic());
-                Ok(HomeVerdict::Done)
+                Ok(HomeReply::Done)
             }
-            Err(ManifestError::Missing { .. }) => Ok(HomeVerdict::NotYet),
-            Err(ManifestError::TagExists(tag)) => Ok(HomeVerdict::Exists(tag)),
+            Err(ManifestError::Missing { .. }) => Ok(HomeReply::NotYet),
+            Err(ManifestError::TagExists(tag)) => Ok(HomeReply::Exists(tag)),
             Err(error) => Err(error),
         }
     }
 }
 
-impl Home for Registry {
+impl Home for Content {
     fn scope(&self, project: &ProjectName) -> Option<ScopeId> {
-        self.directory.read(|book| book.project(project).map(|project| project.scope))
+        self.model.read(|book| book.project(project).map(|project| project.scope))
     }
 
-    fn tag(&self, peer: NodeKey, project: ScopeId, tagging: HomeTagRequest) -> HomeVerdictFuture<'_> {
+    fn tag(&self, peer: NodeKey, project: ScopeId, tagging: HomeTagRequest) -> HomeReplyFuture<'_> {
         Box::pin(async move {
-            let mode = self.directory.read(|book| book.project_of(&project).map(|it| it.settings.mode.clone()));
+            let mode = self.model.read(|book| book.project_of(&project).map(|it| it.settings.mode.clone()));
             if let Some(verdict) = objection(mode.as_ref(), &tagging) {
                 return verdict;
             }
             // The home needs the bytes of what it tags.
-            if let Err(refusal) = self.check_region(&tagging.repository) {
-                return HomeVerdict::Refused(format!("{refusal} as the project's tag_home"));
+            if let Err(refusal) = self.projects.check_region(&tagging.repository) {
+                return HomeReply::Refused(format!("{refusal} as the project's tag_home"));
             }
-            if self.is_leaving() || self.home_tags.is_over_rate(peer, self.clock.monotonic()) {
-                return HomeVerdict::NotYet;
+            if self.site.is_leaving() || self.home_tags.is_over_rate(peer, self.clock.monotonic()) {
+                return HomeReply::NotYet;
             }
-            let Some(_place) = self.home_tags.take(peer, Party::Project(project)).await else {
-                return HomeVerdict::NotYet;
+            let Some(_place) = self.home_tags.take(peer, Tenant::Project(project)).await else {
+                return HomeReply::NotYet;
             };
             self.tag_here(peer, project, tagging).await.unwrap_or_else(|error| match error {
                 // The manifest is in transit, or will be.
                 ManifestError::Fetch(why) => {
                     tracing::info!(%why, "the manifest that another site wants to tag has not arrived yet");
-                    HomeVerdict::NotYet
+                    HomeReply::NotYet
                 }
-                ManifestError::Fault(InternalFault::Store(StoreError::Meta(MetaError::Immutable(refusal)))) => {
-                    HomeVerdict::Refused(refusal.to_string())
+                ManifestError::Fault(InternalError::Store(StoreError::Meta(MetaError::Immutable(refusal)))) => {
+                    HomeReply::Refused(refusal.to_string())
                 }
                 // The details go only to this site's log.
                 ManifestError::Fault(fault) => {
                     tracing::error!(error = %fault, "tags of another site could not be committed");
-                    HomeVerdict::Refused("the home site's store failed".into())
+                    HomeReply::Refused("the home site's store failed".into())
                 }
                 ManifestError::Unknown
                 | ManifestError::Invalid(_)
@@ -236,7 +237,7 @@ impl Home for Registry {
                 | ManifestError::TooManyChildren
                 | ManifestError::Refused(_)
                 | ManifestError::TooManyHeld
-                | ManifestError::OverQuota { .. } => HomeVerdict::Refused(error.to_string()),
+                | ManifestError::OverQuota { .. } => HomeReply::Refused(error.to_string()),
             })
         })
     }
@@ -244,6 +245,7 @@ impl Home for Registry {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]
@@ -258,7 +260,7 @@ mod tests {
         };
         let home = TagMode::Home("main".into());
         assert_eq!(objection(Some(&home), &tagging), None);
-        assert_eq!(objection(Some(&TagMode::Converge), &tagging), Some(HomeVerdict::NotYet));
+        assert_eq!(objection(Some(&TagMode::Converge), &tagging), Some(HomeReply::NotYet));
         assert!(objection(Some(&home), &HomeTagRequest { tags: Vec::new(), ..tagging.clone() }).is_some());
         assert!(objection(Some(&home), &HomeTagRequest { actor: "a".repeat(MAX_NAMES), ..tagging }).is_some());
     }
@@ -276,10 +278,10 @@ mod tests {
     async fn one_party_cannot_fill_the_link_to_a_home() {
         let (shares, site, mut running) = (HomeShares::default(), NodeKey([1; 32]), Vec::new());
         for _ in 0..100 {
-            running.extend(shares.take(site, Party::User(1)).await);
+            running.extend(shares.take(site, Tenant::User(1)).await);
         }
         assert_eq!(running.len(), FROM_SITE.places_each);
-        assert!(shares.take(site, Party::User(2)).await.is_some());
-        assert!(shares.take(NodeKey([2; 32]), Party::User(1)).await.is_some());
+        assert!(shares.take(site, Tenant::User(2)).await.is_some());
+        assert!(shares.take(NodeKey([2; 32]), Tenant::User(1)).await.is_some());
     }
 }

@@ -6,13 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base::workers::breathe;
+use cache::{ProxiedRepository, listed_platforms, select_children};
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
+use storage::error::InternalError;
+use storage::meta::{Page, StoredManifest};
 
-use crate::registry::mirror::ProxiedRepository;
-use crate::registry::platforms::{listed_platforms, select_children};
-use crate::registry::{InternalFault, ManifestError, Page, Registry, ShelfError};
-use ground::workers::breathe;
-use storage::meta::StoredManifest;
+use crate::Content;
+use crate::errors::ArtifactError;
+use crate::manifests::ManifestError;
 
 /// Most manifests of one image: the largest index, and three accessories for each of its children.
 const MAX_MANIFESTS: usize = 4100;
@@ -21,10 +23,10 @@ const MAX_MANIFESTS: usize = 4100;
 const MAX_PARTS: usize = 32_768;
 
 /// Most distinct platforms of one index.
-pub(in crate::registry) const MAX_PLATFORMS: usize = 32;
+pub const MAX_PLATFORMS: usize = 32;
 
 /// Stands for all platforms, where an image has no index or its index is not here.
-pub(in crate::registry) const ANY_PLATFORM: &str = "";
+pub const ANY_PLATFORM: &str = "";
 
 /// A manifest or a blob of an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,25 +84,27 @@ impl ImageParts {
 
 /// The parts of an image by platform, used to evaluate a peer's response about them.
 #[derive(Clone, Debug, Default)]
-pub(in crate::registry) struct PlatformParts {
+pub struct PlatformParts {
     /// Every digest that a pull may request.
-    pub(in crate::registry) all: Vec<Digest>,
+    pub all: Vec<Digest>,
     by_platform: BTreeMap<String, Vec<Digest>>,
 }
 
 impl PlatformParts {
-    #[cfg(test)]
-    pub(in crate::registry) fn without_index(all: Vec<Digest>) -> Self {
+    /// The parts of an image without an index.
+    #[cfg(any(test, feature = "testing"))]
+    #[must_use]
+    pub fn without_index(all: Vec<Digest>) -> Self {
         Self { by_platform: [(ANY_PLATFORM.to_owned(), all.clone())].into(), all }
     }
 
     /// Whether the image is an index whose platforms are known.
-    pub(in crate::registry) fn has_platforms(&self) -> bool {
+    pub fn has_platforms(&self) -> bool {
         !self.by_platform.is_empty() && !self.by_platform.contains_key(ANY_PLATFORM)
     }
 
     /// The platforms of which a site has every part.
-    pub(in crate::registry) fn whole_platforms(&self, has: impl Fn(&Digest) -> bool) -> BTreeSet<String> {
+    pub fn whole_platforms(&self, has: impl Fn(&Digest) -> bool) -> BTreeSet<String> {
         let whole = self.by_platform.iter().filter(|(_, parts)| parts.iter().all(&has));
         whole.map(|(platform, _)| platform.clone()).collect()
     }
@@ -126,39 +130,39 @@ struct ManifestContents {
     matched: Option<Vec<(String, Digest)>>,
 }
 
-impl Registry {
+impl Content {
     /// The parts of an image: its children for these platforms (none: all), and the referrers and cosign attachments of
     /// each manifest.
     ///
     /// # Errors
-    /// [`ShelfError::TooMany`], and faults of the store.
+    /// [`ArtifactError::TooMany`], and faults of the store.
     pub async fn image_parts(
         &self,
         name: &RepositoryName,
         digest: Digest,
         platforms: &BTreeSet<String>,
-    ) -> Result<ImageParts, ShelfError> {
+    ) -> Result<ImageParts, ArtifactError> {
         Box::pin(self.walk_image(name, digest, platforms, Purpose::Placement)).await
     }
 
     /// The parts that runtimes of these platforms (none: all) request.
-    pub(in crate::registry) async fn pull_parts(
+    pub async fn pull_parts(
         &self,
         name: &RepositoryName,
         digest: Digest,
         platforms: &BTreeSet<String>,
-    ) -> Result<ImageParts, ShelfError> {
+    ) -> Result<ImageParts, ArtifactError> {
         Box::pin(self.walk_image(name, digest, platforms, Purpose::Pull)).await
     }
 
     /// Returns the pull parts of each platform separately. Without `platforms`: for those of the index, or else for
     /// [`ANY_PLATFORM`].
-    pub(in crate::registry) async fn pull_parts_by_platform(
+    pub async fn pull_parts_by_platform(
         &self,
         name: &RepositoryName,
         digest: Digest,
         platforms: &BTreeSet<String>,
-    ) -> Result<BTreeMap<String, ImageParts>, ShelfError> {
+    ) -> Result<BTreeMap<String, ImageParts>, ArtifactError> {
         let mut platforms = platforms.clone();
         if platforms.is_empty() {
             platforms.extend(self.platforms_in(name, &digest).await?.into_iter().map(|(platform, _)| platform));
@@ -175,16 +179,12 @@ impl Registry {
     }
 
     /// The parts of an image for the platforms of its index, and for those that policies name.
-    pub(in crate::registry) async fn platform_parts(
-        &self,
-        name: &RepositoryName,
-        digest: Digest,
-    ) -> Result<PlatformParts, ShelfError> {
+    pub async fn platform_parts(&self, name: &RepositoryName, digest: Digest) -> Result<PlatformParts, ArtifactError> {
         let all = self.parts_of(name, digest).await?.into_iter().collect();
         let mut found = self.pull_parts_by_platform(name, digest, &BTreeSet::new()).await?;
         if !found.contains_key(ANY_PLATFORM) {
             let (rules, project) =
-                (self.placement_rules(), self.directory.read(|it| it.project(&name.project()).cloned()));
+                (self.model.placement_rules(), self.model.read(|it| it.project(&name.project()).cloned()));
             let rules = project.map(|project| rules.of_project(&project)).unwrap_or_default();
             let named: BTreeSet<_> = rules.iter().flat_map(|rule| &rule.policy().platforms).cloned().collect();
             if !named.is_empty() {
@@ -197,25 +197,21 @@ impl Registry {
     }
 
     /// Returns every digest that a pull of an image may request: all platforms, and no accessories.
-    pub(in crate::registry) async fn parts_of(
-        &self,
-        name: &RepositoryName,
-        digest: Digest,
-    ) -> Result<BTreeSet<Digest>, ShelfError> {
+    pub async fn parts_of(&self, name: &RepositoryName, digest: Digest) -> Result<BTreeSet<Digest>, ArtifactError> {
         let found = self.pull_parts(name, digest, &BTreeSet::new()).await?;
         Ok(found.parts.iter().map(|part| part.digest).chain(found.unpushed).collect())
     }
 
     /// The platforms of an index that is stored here, each with its child.
-    pub(in crate::registry) async fn platforms_in(
+    pub async fn platforms_in(
         &self,
         name: &RepositoryName,
         index: &Digest,
-    ) -> Result<Vec<(String, Digest)>, ShelfError> {
-        let Some(stored) = self.stored_manifest(name, self.mirror.place(name).as_ref(), index).await? else {
+    ) -> Result<Vec<(String, Digest)>, ArtifactError> {
+        let Some(stored) = self.stored_manifest(name, self.cache.place(name).as_ref(), index).await? else {
             return Ok(Vec::new());
         };
-        let listed = self.fetch.parse_in_turn(name, stored.bytes, |bytes| listed_platforms(bytes)).await;
+        let listed = self.transfers.parse_in_turn(name, stored.bytes, |bytes| listed_platforms(bytes)).await;
         Ok(listed.map_err(ManifestError::from)?)
     }
 
@@ -225,10 +221,10 @@ impl Registry {
         image: Digest,
         platforms: &BTreeSet<String>,
         purpose: Purpose,
-    ) -> Result<ImageParts, ShelfError> {
+    ) -> Result<ImageParts, ArtifactError> {
         let (mut found, mut manifests, mut blobs) = (ImageParts::default(), BTreeSet::new(), BTreeSet::new());
         let (mut own, mut accessories) = (vec![image], Vec::new());
-        let (cache, mut matched) = (self.mirror.place(name), None::<Vec<_>>);
+        let (cache, mut matched) = (self.cache.place(name), None::<Vec<_>>);
         while let Some((digest, is_accessory)) =
             own.pop().map(|digest| (digest, false)).or_else(|| Some((accessories.pop()?, true)))
         {
@@ -236,7 +232,7 @@ impl Registry {
                 continue;
             }
             if manifests.len() > MAX_MANIFESTS {
-                return Err(ShelfError::TooMany { what: "manifests", most: MAX_MANIFESTS });
+                return Err(ArtifactError::TooMany { what: "manifests", most: MAX_MANIFESTS });
             }
             breathe().await;
             let choice = (!is_accessory && !platforms.is_empty()).then(|| (platforms.clone(), purpose));
@@ -252,13 +248,13 @@ impl Registry {
             for (digest, size) in contents.blobs.into_iter().filter(|(digest, _)| blobs.insert(*digest)) {
                 let mut is_here = false;
                 for name in cache.as_ref().map_or_else(|| vec![name], |cache| cache.repositories().collect()) {
-                    is_here |= self.blob_size(name, &digest).await.map_err(InternalFault::from)?.is_some();
+                    is_here |= self.blob_size(name, &digest).await.map_err(InternalError::from)?.is_some();
                 }
                 found.parts.push(ImagePart { digest, size, is_manifest: false, is_accessory, is_here });
                 tokio::task::coop::consume_budget().await;
             }
             if found.parts.len() > MAX_PARTS {
-                return Err(ShelfError::TooMany { what: "parts", most: MAX_PARTS });
+                return Err(ArtifactError::TooMany { what: "parts", most: MAX_PARTS });
             }
             if is_accessory { &mut accessories } else { &mut own }.extend(children.into_iter().rev());
             if purpose == Purpose::Placement {
@@ -279,13 +275,13 @@ impl Registry {
         name: &RepositoryName,
         cache: Option<&ProxiedRepository>,
         digest: &Digest,
-    ) -> Result<Option<StoredManifest>, ShelfError> {
+    ) -> Result<Option<StoredManifest>, ArtifactError> {
         let pushed =
-            self.store.meta().manifest(name, &Reference::Digest(*digest)).await.map_err(InternalFault::from)?;
+            self.store.meta().manifest(name, &Reference::Digest(*digest)).await.map_err(InternalError::from)?;
         if pushed.is_some() || cache.is_none() {
             return Ok(pushed);
         }
-        Ok(self.mirror.shown(name, digest).await.map_err(ManifestError::from)?.map(|cached| cached.manifest))
+        Ok(self.cache.shown(name, digest).await.map_err(ManifestError::from)?.map(|cached| cached.manifest))
     }
 
     /// Returns the references of a manifest, from its bytes or else from its records; `None` if it is not live.
@@ -295,14 +291,15 @@ impl Registry {
         cache: Option<&ProxiedRepository>,
         digest: Digest,
         choice: Option<(BTreeSet<String>, Purpose)>,
-    ) -> Result<Option<ManifestContents>, ShelfError> {
+    ) -> Result<Option<ManifestContents>, ArtifactError> {
         let recorded = async || {
-            let (blobs, children) = self.fetch.recorded_contents(name, &digest).await.map_err(InternalFault::from)?;
-            Ok::<_, InternalFault>(ManifestContents { blobs, children, ..ManifestContents::default() })
+            let (blobs, children) =
+                self.transfers.recorded_contents(name, &digest).await.map_err(InternalError::from)?;
+            Ok::<_, InternalError>(ManifestContents { blobs, children, ..ManifestContents::default() })
         };
         let Some(stored) = self.stored_manifest(name, cache, &digest).await? else {
             let listed = self.store.meta().artifact(name, &Reference::Digest(digest)).await;
-            let Some(listed) = listed.map_err(InternalFault::from)? else {
+            let Some(listed) = listed.map_err(InternalError::from)? else {
                 // Cached content has no records, so the upstream may have it.
                 return Ok(cache.map(|_| ManifestContents::default()));
             };
@@ -311,7 +308,7 @@ impl Registry {
             return Ok(Some(ManifestContents { size: listed.size, children, ..recorded }));
         };
         let (size, kind) = (stored.bytes.len() as u64, stored.media_type);
-        let parsed = self.fetch.parse_in_turn(name, stored.bytes, move |bytes| {
+        let parsed = self.transfers.parse_in_turn(name, stored.bytes, move |bytes| {
             let manifest = Manifest::parse(bytes, Some(&kind)).ok()?;
             let choice = choice.filter(|_| manifest.kind().is_index());
             let chosen = choice.and_then(|(platforms, purpose)| {
@@ -331,7 +328,7 @@ impl Registry {
     }
 
     /// The referrers of a manifest, cosign's attachments, and the index under the referrers' fallback tag.
-    async fn accessories_of(&self, name: &RepositoryName, subject: &Digest) -> Result<Vec<Digest>, InternalFault> {
+    async fn accessories_of(&self, name: &RepositoryName, subject: &Digest) -> Result<Vec<Digest>, InternalError> {
         let meta = self.store.meta();
         let mut found = self.attached_digests(name, subject).await?;
         if let Ok(tag) = subject.to_string().replace(':', "-").parse::<Tag>() {

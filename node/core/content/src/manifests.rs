@@ -1,25 +1,18 @@
 //! Manifests: resolve, publish, delete.
 
-use crate::registry::delete::Deleted;
-use crate::registry::push::ManifestPush;
-use crate::registry::push::PushedManifest;
-use crate::registry::errors::MAX_TAGS;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use auth::policy::{Permit, PullRight};
+use cache::CacheError;
 use protocol::record::value::MAX_CHILDREN;
-use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag, manifest};
-
-use super::mirror::MirrorError;
-use super::security::{MAX_HELD_TAGS, PullRefusal};
-use super::{InternalFault, Registry};
-use crate::fetch::FetchError;
-use crate::policy::{self, DeleteRight, Permit, PullRight};
-use crate::proxy::SourceTime;
-use storage::meta::{DeletedManifest, PublishManifest, PublishOutcome, StoredManifest};
+use protocol::{Digest, Reference, RepositoryName, Tag, manifest};
+use storage::error::InternalError;
+use storage::meta::{PublishManifest, PublishOutcome, StoredManifest};
 use storage::store::StoreError;
+use transfer::FetchError;
 
-
+use crate::Content;
+use crate::errors::{MAX_HELD_TAGS, MAX_TAGS, PullRefusal};
 
 /// A failure to read, publish or delete a manifest.
 #[derive(Debug, thiserror::Error)]
@@ -109,10 +102,10 @@ pub enum ManifestError {
     Fetch(#[from] FetchError),
     /// Fetching it from an upstream registry failed.
     #[error(transparent)]
-    Mirror(#[from] MirrorError),
+    Mirror(#[from] CacheError),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalFault),
+    Fault(#[from] InternalError),
 }
 
 impl From<StoreError> for ManifestError {
@@ -121,13 +114,7 @@ impl From<StoreError> for ManifestError {
     }
 }
 
-
-
-
-
-
-
-impl Registry {
+impl Content {
     /// The pushed manifest that a reference names, before any gate.
     pub(super) async fn manifest(
         &self,
@@ -140,12 +127,8 @@ impl Registry {
         }
     }
 
-    
-
-    
-
     /// Publishes a manifest, after fetching the parts of it that are only at other sites.
-    pub(super) async fn publish_with_parts(&self, publish: PublishManifest) -> Result<(), ManifestError> {
+    pub async fn publish_with_parts(&self, publish: PublishManifest) -> Result<(), ManifestError> {
         let published = self.publish(publish.clone()).await;
         if let Err(ManifestError::Missing { blobs, children }) = &published
             && Box::pin(self.bring(&publish.repository, blobs, children)).await?
@@ -163,11 +146,11 @@ impl Registry {
         children: &[Digest],
     ) -> Result<bool, ManifestError> {
         for digest in blobs {
-            let Some(wanted) = self.fetch.wanted(repository, digest).await? else { return Ok(false) };
-            self.fetch.from_sites(wanted).await?.whole().await?;
+            let Some(wanted) = self.transfers.wanted(repository, digest).await? else { return Ok(false) };
+            self.transfers.from_sites(wanted).await?.whole().await?;
         }
         for digest in children {
-            if !self.fetch.manifest(repository, digest).await? {
+            if !self.transfers.manifest(repository, digest).await? {
                 return Ok(false);
             }
         }
@@ -175,7 +158,7 @@ impl Registry {
     }
 
     /// Publishes, with its tags committed by their home when the project has one.
-    pub(super) async fn publish(&self, publish: PublishManifest) -> Result<(), ManifestError> {
+    pub async fn publish(&self, publish: PublishManifest) -> Result<(), ManifestError> {
         match self.publish_here(publish.clone()).await {
             Err(ManifestError::NotHome(home)) => self.publish_at(home, publish).await,
             published => published,
@@ -183,10 +166,10 @@ impl Registry {
     }
 
     /// Publishes at this site alone. The work continues if the client disconnects.
-    pub(super) async fn publish_here(&self, publish: PublishManifest) -> Result<(), ManifestError> {
+    pub async fn publish_here(&self, publish: PublishManifest) -> Result<(), ManifestError> {
         let store = Arc::clone(&self.store);
         let published = self.scope.run("publish manifest", async move { store.publish(publish).await }).await;
-        match published.map_err(InternalFault::from)?? {
+        match published.map_err(InternalError::from)?? {
             PublishOutcome::Done { .. } => Ok(()),
             PublishOutcome::Missing { blobs, children } => Err(ManifestError::Missing { blobs, children }),
             PublishOutcome::WrongSize { digest, claimed, actual } => {
@@ -199,8 +182,4 @@ impl Registry {
             PublishOutcome::OverQuota { used, adds, limit } => Err(ManifestError::OverQuota { used, adds, limit }),
         }
     }
-
-    
-
-    
 }

@@ -1,26 +1,26 @@
 //! A snapshot of the rules and the roster. State: the time since which each unseen site has been missing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use model::settings::REPLICATION_GRACE;
+use model::{PlacementRules, ProjectEntry};
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule, ProjectPlacement};
 use protocol::record::RecordId;
 use protocol::roster::Roster as _;
+use site::roster::SiteRoster;
 
-use crate::directory::{PlacementRules, ProjectEntry};
-use crate::mesh::roster::SiteRoster;
-use crate::registry::Registry;
-use crate::registry::configuration::REPLICATION_GRACE;
+use crate::Content;
 
 /// The name of a node that is in no mesh.
 const LONE_SITE: &str = "local";
 
 /// The sites not seen since this node started, each with the time at which it was first found missing.
 #[derive(Debug, Default)]
-pub(in crate::registry) struct UnseenSites(Mutex<BTreeMap<NodeKey, Duration>>);
+pub(crate) struct UnseenSites(Mutex<BTreeMap<NodeKey, Duration>>);
 
 /// The replication policies and the sites, as this node knows them at one moment.
 #[derive(Clone, Debug)]
@@ -81,7 +81,7 @@ impl PlacementView {
     /// The platforms to which these rules limit the repository at the site; none means all.
     #[must_use]
     pub fn platforms_at(&self, site: &NodeKey, project: &ProjectEntry, path: &str) -> BTreeSet<String> {
-        super::ledger::platforms_of(self.rules_at(site, project, path).iter().map(|rule| &rule.policy().platforms))
+        platforms_of(self.rules_at(site, project, path).iter().map(|rule| &rule.policy().platforms))
     }
 
     /// The placement of a project. It costs a pass over all sites for each rule, so reuse it for all repositories.
@@ -92,7 +92,7 @@ impl PlacementView {
 }
 
 /// Returns the union of the platforms of several rules; empty means all.
-pub(super) fn platforms_of<'a>(each: impl IntoIterator<Item = &'a BTreeSet<String>>) -> BTreeSet<String> {
+pub fn platforms_of<'a>(each: impl IntoIterator<Item = &'a BTreeSet<String>>) -> BTreeSet<String> {
     let each: Vec<_> = each.into_iter().collect();
     if each.iter().any(|platforms| platforms.is_empty()) {
         return BTreeSet::new();
@@ -100,17 +100,15 @@ pub(super) fn platforms_of<'a>(each: impl IntoIterator<Item = &'a BTreeSet<Strin
     each.into_iter().flatten().cloned().collect()
 }
 
-impl Registry {
-    
-
+impl Content {
     /// The saved policies and the sites.
     pub async fn placement_view(&self) -> PlacementView {
-        self.placement_view_of(self.placement_rules()).await
+        self.placement_view_of(self.model.placement_rules()).await
     }
 
     /// Builds a view with the given rules, for a dry run.
-    pub(super) async fn placement_view_of(&self, rules: PlacementRules) -> PlacementView {
-        let roster = self.mesh.records().present();
+    pub async fn placement_view_of(&self, rules: PlacementRules) -> PlacementView {
+        let roster = self.site.records().present();
         let me = roster.me();
         if self.store.meta().membership().grant == RecordId::NONE {
             let site = PlacedSite { key: me, name: LONE_SITE.to_owned(), labels: BTreeMap::new(), absent: false };
@@ -130,9 +128,9 @@ impl Registry {
 
     /// The sites that have been away for longer than the setting `replication_grace_seconds`.
     async fn absent_sites(&self, me: &NodeKey) -> BTreeSet<NodeKey> {
-        let Some(member) = self.mesh.member() else { return BTreeSet::new() };
+        let Some(member) = self.site.member() else { return BTreeSet::new() };
         let Some(picture) = member.picture().await else { return BTreeSet::new() };
-        let seconds = self.directory.read(|book| book.configured_number("replication_grace_seconds"));
+        let seconds = self.model.read(|book| book.configured_number("replication_grace_seconds"));
         let grace = Duration::from_secs(seconds.unwrap_or(REPLICATION_GRACE).unsigned_abs());
         let now = self.clock.monotonic();
         let mut unseen = self.unseen_sites.0.lock();

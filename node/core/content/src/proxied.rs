@@ -1,42 +1,21 @@
 //! Client reads, served from pushed content or, in a proxy project, from its upstreams.
 
-use crate::registry::pull::MirrorProject;
-use crate::registry::pull::WhyPull;
-use std::collections::BTreeSet;
-use std::pin::pin;
-use std::sync::Arc;
+use auth::policy::{Permit, PullRight};
+use base::workers::slot_pools::wait_aside;
+use cache::{CacheError, CachedBlob, ProxiedRepository, Served};
+use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
+use storage::error::InternalError;
+use storage::meta::{Listing, Page, Referrer};
+use transfer::FetchError;
 
-use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag};
+use crate::Content;
+use crate::blobs::{Blob, BlobError, ReadableBlob};
+use crate::errors::TagError;
+use crate::manifests::ManifestError;
 
-use super::blobs::{Blob, BlobError, ReadableBlob};
-use super::manifests::ManifestError;
-use super::metadata::IN_PATH;
-use super::mirror::{MirrorError, Piece, Plan, Prefetched, ProxiedRepository, Served};
-use super::outage::{TagAnswer, TagRequest};
-use super::{InternalFault, Listing, Page, Referrer, Registry, ShelfError, TagError};
-use crate::directory::{ProjectEntry, ProxySettings};
-use crate::fetch::FetchError;
-use crate::jobs::JobHandle;
-use crate::policy::{Permit, ProjectPermit, PullRight};
-use crate::proxy::RegistryVendor;
-use ground::workers::aside::wait_aside;
-use ground::workers::breathe;
-
-
-
-
-
-
-
-impl Registry {
-    
-
-    
-
-    
-
+impl Content {
     /// Reads a manifest without applying gates. `place`: the upstream repository that the permit's repository proxies.
-    pub(super) async fn read_manifest_in(
+    pub async fn read_manifest_in(
         &self,
         permit: &Permit<PullRight>,
         place: Option<ProxiedRepository>,
@@ -52,7 +31,7 @@ impl Registry {
                 return self.if_permitted(permit, own.into()).await?.ok_or(ManifestError::Unknown);
             }
         }
-        let asked = wait_aside(Box::pin(self.mirror.manifest(&place, reference, head)));
+        let asked = wait_aside(Box::pin(self.cache.manifest(&place, reference, head)));
         Ok(Box::pin(asked).await.map_err(|full| FetchError::Unreachable(full.to_string()))??)
     }
 
@@ -60,23 +39,20 @@ impl Registry {
     pub(super) async fn check_taken(&self, place: &ProxiedRepository, digest: &Digest) -> Result<(), BlobError> {
         let Err(excluded) = place.taken() else { return Ok(()) };
         for name in place.repositories() {
-            if self.store.meta().pinned_by(name, digest).await.map_err(InternalFault::from)?.is_some() {
+            if self.store.meta().pinned_by(name, digest).await.map_err(InternalError::from)?.is_some() {
                 return Ok(());
             }
         }
         Err(excluded.into())
     }
 
-    pub(super) async fn mirrored_blob(
-        &self,
-        place: &ProxiedRepository,
-        digest: &Digest,
-    ) -> Result<ReadableBlob, BlobError> {
+    /// Opens a blob of a proxy project: from this disk, from another site, or from the upstream.
+    pub async fn mirrored_blob(&self, place: &ProxiedRepository, digest: &Digest) -> Result<ReadableBlob, BlobError> {
         self.check_taken(place, digest).await?;
         for name in place.repositories() {
             match self.open_blob_of(name, digest).await {
                 Ok(open) => {
-                    self.mirror.hit(place, digest, open.size);
+                    self.cache.hit(place, digest, open.size);
                     return Ok(ReadableBlob::Cached(open));
                 }
                 Err(BlobError::Unknown | BlobError::Damaged) => {}
@@ -85,49 +61,49 @@ impl Registry {
         }
         // Content pushed at another site before the project became a proxy.
         for name in place.repositories() {
-            if let Some(wanted) = self.fetch.wanted(name, digest).await?
-                && let Ok(coming) = Box::pin(self.fetch.from_sites(wanted)).await
+            if let Some(wanted) = self.transfers.wanted(name, digest).await?
+                && let Ok(coming) = Box::pin(self.transfers.from_sites(wanted)).await
             {
                 return Ok(ReadableBlob::Coming(coming));
             }
         }
-        match self.mirror.blob(place, digest).await {
-            Ok(Piece::Linked) => Ok(ReadableBlob::Cached(self.open_blob_of(&place.repository, digest).await?)),
-            Ok(Piece::Coming(follower)) => Ok(ReadableBlob::Coming(follower)),
+        match self.cache.blob(place, digest).await {
+            Ok(CachedBlob::Linked) => Ok(ReadableBlob::Cached(self.open_blob_of(&place.repository, digest).await?)),
+            Ok(CachedBlob::Coming(follower)) => Ok(ReadableBlob::Coming(follower)),
             Err(error) => Err(error.into()),
         }
     }
 
     pub(super) fn mirrored_size(&self, repository: &RepositoryName, digest: &Digest) -> Option<Blob> {
-        let place = self.mirror.place(repository).filter(|place| place.taken().is_ok())?;
-        Some(Blob { digest: *digest, size: self.mirror.size(&place, digest)? })
+        let place = self.cache.place(repository).filter(|place| place.taken().is_ok())?;
+        Some(Blob { digest: *digest, size: self.cache.size(&place, digest)? })
     }
 
     /// Lists the tags of a proxied repository; `None` if it is not proxied.
-    pub(super) async fn mirrored_tags(
+    pub async fn mirrored_tags(
         &self,
         permit: &Permit<PullRight>,
         page: &Page,
     ) -> Option<Result<Listing<Tag>, TagError>> {
         let place = self.proxied_for(permit)?;
-        Some(match self.mirror.tags(&place, page).await {
+        Some(match self.cache.tags(&place, page).await {
             Ok(listing) => listing.ok_or(TagError::UnknownRepository),
             Err(error) => Err(error.into()),
         })
     }
 
     /// Lists the referrers of an upstream manifest; `None` if the repository is not proxied.
-    pub(super) async fn mirrored_referrers(
+    pub async fn mirrored_referrers(
         &self,
         permit: &Permit<PullRight>,
         subject: &Digest,
         artifact_type: Option<&MediaType>,
         page: &Page,
-    ) -> Option<Result<Listing<Referrer>, MirrorError>> {
+    ) -> Option<Result<Listing<Referrer>, CacheError>> {
         let place = self.proxied_for(permit)?;
-        let all = match self.mirror.referrers(&place, subject).await {
+        let all = match self.cache.referrers(&place, subject).await {
             Ok(all) => all,
-            Err(MirrorError::Absent(_) | MirrorError::NotTaken(_) | MirrorError::Pinned) => Vec::new(),
+            Err(CacheError::Absent(_) | CacheError::NotTaken(_) | CacheError::Pinned) => Vec::new(),
             // A client would trust an empty list, and mistake an unreachable signature for a missing one.
             Err(error) => return Some(Err(error)),
         };
@@ -141,11 +117,4 @@ impl Registry {
         named.truncate(page.limit);
         Some(Ok(Listing { items: named.into_iter().map(|(_, one)| one).collect(), more }))
     }
-
-    
-
-    
-
-    
 }
-

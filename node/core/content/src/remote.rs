@@ -1,71 +1,60 @@
 //! Reads of manifests whose bytes may be stored only at other sites.
 
-use crate::registry::artifacts::ROUND;
+use base::workers::slot_pools::wait_aside;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
+use storage::error::InternalError;
+use storage::meta::StoredManifest;
+use transfer::FetchError;
 
-use super::artifacts::{ArtifactExtras, Candidate, MAX_LOOKED, Survey};
-use super::shelf::MAX_PAGE;
-use super::{InternalFault, ManifestError, Registry, ShelfError};
-use crate::fetch::FetchError;
-use ground::workers::aside::wait_aside;
-use storage::meta::{ManifestLocation, RepositoryView, StoredManifest};
+use crate::Content;
+use crate::manifests::ManifestError;
 
 /// The largest blob that a `HEAD` before a push, or a mount, fetches. The client uploads a larger one.
-pub(super) const SMALL_BLOB: u64 = protocol::tree::GROUP as u64;
-
-
+pub const SMALL_BLOB: u64 = protocol::tree::GROUP as u64;
 
 /// The error for a response that would be wrong without manifests of other sites.
-pub(super) fn manifests_unavailable() -> ManifestError {
+pub fn manifests_unavailable() -> ManifestError {
     FetchError::Unreachable("the answer depends on manifests that have not been fetched".into()).into()
 }
 
-impl Registry {
+impl Content {
     /// A manifest that was pushed at any site; fetched if it is not stored here. Refused outside its regions.
-    pub(super) async fn pushed_manifest(
+    pub async fn pushed_manifest(
         &self,
         name: &RepositoryName,
         reference: &Reference,
     ) -> Result<Option<StoredManifest>, ManifestError> {
-        self.check_region(name)?;
+        self.projects.check_region(name)?;
         let meta = self.store.meta();
-        if let Some(found) = meta.manifest(name, reference).await.map_err(InternalFault::from)? {
+        if let Some(found) = meta.manifest(name, reference).await.map_err(InternalError::from)? {
             return Ok(Some(found));
         }
         // Also finds a manifest that was stored just now.
-        let Some(listed) = meta.artifact(name, reference).await.map_err(InternalFault::from)? else { return Ok(None) };
-        wait_aside(Box::pin(self.fetch.manifest(name, &listed.digest)))
+        let Some(listed) = meta.artifact(name, reference).await.map_err(InternalError::from)? else { return Ok(None) };
+        wait_aside(Box::pin(self.transfers.manifest(name, &listed.digest)))
             .await
             .map_err(|_| manifests_unavailable())??;
-        Ok(meta.manifest(name, &Reference::Digest(listed.digest)).await.map_err(InternalFault::from)?)
+        Ok(meta.manifest(name, &Reference::Digest(listed.digest)).await.map_err(InternalError::from)?)
     }
 
     /// Returns the required blobs and the children of a manifest, from its bytes or else from its records.
-    pub(super) async fn parts_named(
+    pub async fn parts_named(
         &self,
         name: &RepositoryName,
         digest: &Digest,
-    ) -> Result<(Vec<Digest>, Vec<Digest>), InternalFault> {
+    ) -> Result<(Vec<Digest>, Vec<Digest>), InternalError> {
         let stored = self.store.meta().manifest(name, &Reference::Digest(*digest)).await?;
         let Some(parsed) = stored.and_then(|stored| Manifest::parse(&stored.bytes, Some(&stored.media_type)).ok())
         else {
-            return Ok(self.fetch.recorded_parts(name, digest).await?);
+            return Ok(self.transfers.recorded_parts(name, digest).await?);
         };
         let children = parsed.children().iter().map(|child| child.digest).collect();
         Ok((parsed.required_blobs().map(|blob| blob.digest).collect(), children))
     }
 
-    /// See [`crate::fetch::Fetch::manifests_for_page`].
-    pub(super) async fn fetch_for_page(
-        &self,
-        name: &RepositoryName,
-        digests: &[Digest],
-    ) -> Result<bool, ManifestError> {
+    /// See `Transfers::manifests_for_page`.
+    pub async fn fetch_for_page(&self, name: &RepositoryName, digests: &[Digest]) -> Result<bool, ManifestError> {
         let items = digests.iter().map(|digest| (name.clone(), *digest)).collect();
-        Ok(self.fetch.manifests_for_page(items).await?)
+        Ok(self.transfers.manifests_for_page(items).await?)
     }
-
-    
-
-    
 }

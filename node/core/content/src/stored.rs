@@ -1,54 +1,45 @@
 //! Reads of stored content for display and evaluation. They do not count as pulls.
 
-
-use crate::registry::describe;
-use crate::registry::errors::ShelfError;
-use storage::store::SmallBlobRead;
-use crate::registry::mirror::shelf::images::Image;
-use protocol::ProjectName;
-use protocol::roster::Roster as _;
-use crate::policy::Permit;
-use crate::policy::PullRight;
-use crate::registry::Registry;
-use crate::registry::manifests::ManifestError;
-use crate::registry::mirror::ProxiedRepository;
-use crate::registry::mirror::manifests::MirroredManifest;
-use protocol::Digest;
-use protocol::Reference;
-use protocol::RepositoryName;
-use storage::error::InternalFault;
+use auth::policy::{Permit, PullRight};
+use cache::{CachedManifest, Image, ProxiedRepository};
+use protocol::{Digest, ProjectName, Reference, RepositoryName};
+use storage::error::InternalError;
 use storage::meta::StoredManifest;
-/// Longest config that is read to be shown, in bytes.
-pub(super) const MAX_CONFIG: u64 = 256 * 1024;
+use storage::store::SmallBlobRead;
 
-impl Registry {
-pub(in crate::registry) fn place_for_look(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
+use crate::Content;
+use crate::errors::ArtifactError;
+use crate::manifests::ManifestError;
+
+/// Longest config that is read to be shown, in bytes.
+pub const MAX_CONFIG: u64 = 256 * 1024;
+
+impl Content {
+    /// The proxied repository of a permit, for reads that do not count as a use of the cache.
+    pub fn place_for_look(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
         let mut place = self.proxied_for(permit)?;
         place.is_look = true;
         Some(place)
     }
 
-/// The manifest that a pull would get.
+    /// The manifest that a pull would get.
     pub async fn manifest_for_look(
         &self,
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<StoredManifest, ManifestError> {
         let served = self.read_manifest_in(permit, self.place_for_look(permit), reference, false).await?;
-        let MirroredManifest::Here(stored) = served.found else { return Err(ManifestError::Unknown) };
+        let CachedManifest::Here(stored) = served.found else { return Err(ManifestError::Unknown) };
         Ok(stored)
     }
 
-/// The names under which the content of a repository may be stored.
-    pub(in crate::registry) fn names_of(&self, name: &RepositoryName) -> Vec<RepositoryName> {
-        self.mirror.place(name).map_or_else(|| vec![name.clone()], |place| place.repositories().cloned().collect())
+    /// The names under which the content of a repository may be stored.
+    pub fn names_of(&self, name: &RepositoryName) -> Vec<RepositoryName> {
+        self.cache.place(name).map_or_else(|| vec![name.clone()], |place| place.repositories().cloned().collect())
     }
 
-pub(in crate::registry) async fn is_stored(
-        &self,
-        names: &[RepositoryName],
-        blob: &Digest,
-    ) -> Result<bool, InternalFault> {
+    /// Whether an undamaged blob is on this disk under one of these names.
+    pub async fn is_stored(&self, names: &[RepositoryName], blob: &Digest) -> Result<bool, InternalError> {
         for name in names {
             if self.store.meta().blob(name, blob).await?.is_some_and(|row| row.quarantined.is_none()) {
                 return Ok(true);
@@ -57,51 +48,42 @@ pub(in crate::registry) async fn is_stored(
         Ok(false)
     }
 
-/// Returns the permit's repository if it is in a proxy project. Upstream requests are charged to the holder's
+    /// Returns the permit's repository if it is in a proxy project. Upstream requests are charged to the holder's
     /// tenant.
-    pub(super) fn proxied_for(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
-        let mut place = self.mirror.place(permit.repository())?;
-        place.party = self.party_of(permit.holder(), permit.actor().via.address);
+    pub fn proxied_for(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
+        let mut place = self.cache.place(permit.repository())?;
+        place.party = self.projects.party_of(permit.holder(), permit.actor().via.address);
         Some(place)
     }
 
-/// Returns a value just read by the permit's name, unless that name has passed to another project. The store learns
+    /// Returns a value just read by the permit's name, unless that name has passed to another project. The store learns
     /// of that before the directory, which issues the permits.
-    pub(super) async fn if_permitted<T>(
-        &self,
-        permit: &Permit<PullRight>,
-        read: T,
-    ) -> Result<Option<T>, InternalFault> {
+    pub async fn if_permitted<T>(&self, permit: &Permit<PullRight>, read: T) -> Result<Option<T>, InternalError> {
         let Some(project) = permit.project() else { return Ok(Some(read)) };
-        Ok(self.keeps_name(project, &permit.repository().project()).await?.then_some(read))
+        Ok(self.projects.keeps_name(project, &permit.repository().project()).await?.then_some(read))
     }
 
-/// Looks up a cached image by reference.
-    fn cached_image(&self, name: &RepositoryName, reference: &Reference) -> Option<Image> {
-        if self.stands_for_others(&name.project()) { self.mirror.image(name, reference) } else { None }
+    /// Looks up a cached image by reference.
+    pub fn cached_image(&self, name: &RepositoryName, reference: &Reference) -> Option<Image> {
+        if self.stands_for_others(&name.project()) { self.cache.image(name, reference) } else { None }
     }
 
-fn stands_for_others(&self, project: &ProjectName) -> bool {
-        self.directory.read(|book| book.stands_for_others(project))
+    /// Whether a project is a proxy cache.
+    pub fn stands_for_others(&self, project: &ProjectName) -> bool {
+        self.model.read(|book| book.stands_for_others(project))
     }
 
-/// Reads a config of this repository, unless it is quarantined or the project's patterns exclude it.
-    pub(super) async fn config(
-        &self,
-        name: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<Option<bytes::Bytes>, ShelfError> {
-        let row = self.store.meta().blob(name, digest).await.map_err(InternalFault::from)?;
-        let row = row.filter(|_| self.check_region(name).is_ok());
+    /// Reads a config of this repository, unless it is quarantined or the project's patterns exclude it.
+    pub async fn config(&self, name: &RepositoryName, digest: &Digest) -> Result<Option<bytes::Bytes>, ArtifactError> {
+        let row = self.store.meta().blob(name, digest).await.map_err(InternalError::from)?;
+        let row = row.filter(|_| self.projects.check_region(name).is_ok());
         if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, digest).await.is_err() {
             return Ok(None);
         }
-        let read =
-            self.store.read_small(digest, describe::MAX_CONFIG, &self.scope).await.map_err(InternalFault::from)?;
+        let read = self.store.read_small(digest, MAX_CONFIG, &self.scope).await.map_err(InternalError::from)?;
         Ok(match read {
             SmallBlobRead::Whole(bytes) => Some(bytes),
             SmallBlobRead::TooLarge | SmallBlobRead::Damaged | SmallBlobRead::Absent => None,
         })
     }
 }
-

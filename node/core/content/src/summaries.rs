@@ -1,8 +1,10 @@
 //! Summaries of fetch errors that are safe for anybody who may pull. The full errors name hosts, sites and files, which
 //! need further rights, so they go to the log.
 
-use super::{BlobError, ManifestError};
-use crate::fetch::FetchError;
+use transfer::FetchError;
+
+use crate::blobs::BlobError;
+use crate::manifests::ManifestError;
 
 fn of_fetch(error: &FetchError) -> String {
     match error {
@@ -17,7 +19,8 @@ fn of_fetch(error: &FetchError) -> String {
 const OWN_FAULT: &str = "this site can't read it: see its log";
 
 impl BlobError {
-    pub(super) fn summary(&self) -> String {
+    /// A short text of the error.
+    pub fn summary(&self) -> String {
         match self {
             Self::Fetch(error) | Self::SiteAway(error) => of_fetch(error),
             Self::Mirror(error) => error.summary(),
@@ -29,7 +32,7 @@ impl BlobError {
 
 impl ManifestError {
     /// Summarizes the error of a read.
-    pub(super) fn summary(&self) -> String {
+    pub fn summary(&self) -> String {
         if let Self::Fetch(error) = self {
             of_fetch(error)
         } else if let Self::Mirror(error) = self {
@@ -44,13 +47,15 @@ impl ManifestError {
 
 #[cfg(test)]
 mod tests {
-    use super::super::mirror::MirrorError;
+
+    use cache::CacheError;
+
     use super::*;
 
     #[test]
     fn no_site_host_or_path_is_named() {
         let fetches = || [FetchError::Unreachable, FetchError::Wrong, FetchError::Unkept].map(|of| of("SECRET".into()));
-        let mirror = || MirrorError::Here("SECRET".into());
+        let mirror = || CacheError::Here("SECRET".into());
         let blobs = fetches().into_iter().map(BlobError::Fetch).chain(fetches().map(BlobError::SiteAway));
         let mut said: Vec<_> = blobs.chain([mirror().into()]).map(|error| error.summary()).collect();
         said.extend(fetches().into_iter().map(ManifestError::Fetch).chain([mirror().into()]).map(|it| it.summary()));

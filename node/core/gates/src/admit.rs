@@ -1,29 +1,29 @@
 //! The single enforcement point of gates and denials: reads of manifests call `admit_manifest`, `read_blob` and mounts
 //! call `admit_blob`, and copies call `admit_copy`. State: hints.
 
-use crate::registry::errors::PullRefusal;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use api_types::security::{PullObjection, PullOutcome};
+use auth::PrincipalKind;
+use auth::policy::{AccessTarget, Permission, Permit, PullRight, Resource, Verb, rights};
+use cache::{CachedManifest, Served};
+use content::{BlobError, ManifestError, PullRefusal, ReadableBlob};
 use protocol::pull_gate::GateObjection;
 use protocol::record::ScopeId;
 use protocol::record::governed::{GateMode, PullGate};
 use protocol::{Digest, RepositoryName};
+use storage::error::InternalError;
 use storage::meta::StoredManifest;
-use wire::security::{PullObjection, PullOutcome};
+use transfer::FetchError;
 
-use super::content::{ContentClass, is_archive, is_document};
-use super::facts::{GuardedRepository, ManifestFacts};
-use super::judge::{Cause, Objection, Question};
-use super::memo::Memo;
-use super::words;
-use crate::auth::PrincipalKind;
-use crate::fetch::FetchError;
-use crate::policy::{AccessTarget, Permission, Permit, PullRight, Resource, Verb, rights};
-use crate::registry::mirror::{MirroredManifest, Served};
-use crate::registry::{BlobError, InternalFault, ManifestError, ReadableBlob, Registry};
+use crate::content::{ContentClass, is_archive, is_document};
+use crate::evaluate::{Cause, Objection, Question};
+use crate::facts::{GuardedRepository, ManifestFacts};
+use crate::memo::Memo;
+use crate::{Gates, format};
 
 /// The most manifests naming a blob that are evaluated for one request.
 const MAX_NAMING: usize = 256;
@@ -33,10 +33,6 @@ pub(super) const EVIDENCE_WAIT: Duration = Duration::from_secs(20);
 
 /// The longest wait if the signatures could only avoid a warning.
 const WARNING_WAIT: Duration = Duration::from_secs(1);
-
-
-
-
 
 /// Caches that speed up admission. A lost or wrong hint changes no decision.
 #[derive(Debug, Default)]
@@ -60,14 +56,14 @@ pub(super) enum Part {
 
 /// The extent to which gates apply to a caller. A denial applies to everybody.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum GateExemption {
     Puller,
     /// It must read a manifest to sign it, and could push anything else there anyway.
     Pusher,
     Scanner,
 }
 
-impl Standing {
+impl GateExemption {
     pub(super) fn is_bound(self, at: &GuardedRepository, objection: &Objection, part: Part) -> bool {
         objection.refuses
             && objection.gate(&at.rules).is_none_or(|applied| match self {
@@ -82,31 +78,31 @@ impl Standing {
     }
 }
 
-impl Registry {
+impl Gates {
     pub(super) fn guarded(&self, permit: &Permit<PullRight>) -> Option<GuardedRepository> {
         let rules = self.guarding_rules(permit.project()?)?;
-        Some(GuardedRepository::new(rules, permit.repository(), self.proxied_for(permit)))
+        Some(GuardedRepository::new(rules, permit.repository(), self.content.proxied_for(permit)))
     }
 
-    pub(super) fn standing(&self, at: &GuardedRepository, holder: PrincipalKind) -> Standing {
+    pub(super) fn standing(&self, at: &GuardedRepository, holder: PrincipalKind) -> GateExemption {
         const PUSH: Permission = Permission::new(Resource::Repository, Verb::Push);
         let may_push = |book: &_| rights::allows(book, holder, PUSH, AccessTarget::Repository(&at.repository));
         match holder {
-            PrincipalKind::Operator => Standing::Scanner,
+            PrincipalKind::Operator => GateExemption::Scanner,
             // Nobody can push to a proxy cache.
-            _ if at.proxy.is_none() && self.directory.read(may_push) => Standing::Pusher,
-            PrincipalKind::Anonymous | PrincipalKind::User(_) | PrincipalKind::Robot(_) => Standing::Puller,
+            _ if at.proxy.is_none() && self.model.read(may_push) => GateExemption::Pusher,
+            PrincipalKind::Anonymous | PrincipalKind::User(_) | PrincipalKind::Robot(_) => GateExemption::Puller,
         }
     }
 
     /// Whether a gate needs the bytes of a manifest, even for a `HEAD`.
-    pub(in crate::registry) fn is_gated(&self, permit: &Permit<PullRight>) -> bool {
+    pub fn is_gated(&self, permit: &Permit<PullRight>) -> bool {
         self.guarded(permit).is_some_and(|at| at.gates().any(|gate| at.rules.gates[gate].gate.mode != GateMode::Off))
     }
 
     /// Admits a manifest for the permit's holder, with a warning if an objecting gate does not bind the holder. Returns
     /// false if `reserve` grants no memory for evaluating it.
-    pub(in crate::registry) async fn admit_manifest<Share>(
+    pub async fn admit_manifest<Share>(
         &self,
         permit: &Permit<PullRight>,
         served: &mut Served,
@@ -114,8 +110,8 @@ impl Registry {
     ) -> Result<bool, ManifestError> {
         let Some(at) = self.guarded(permit) else { return Ok(true) };
         let stored = match &served.found {
-            MirroredManifest::Here(stored) => stored,
-            MirroredManifest::Described { digest, .. } => return Ok(Self::check_denial(&at, digest).map(|()| true)?),
+            CachedManifest::Here(stored) => stored,
+            CachedManifest::Described { digest, .. } => return Ok(Self::check_denial(&at, digest).map(|()| true)?),
         };
         let Some(_share) = reserve(stored.bytes.len() as u64) else { return Ok(false) };
         let facts = self.facts(&at, &stored.digest, Some(stored)).await?.ok_or(ManifestError::Unknown)?;
@@ -131,14 +127,14 @@ impl Registry {
     }
 
     /// Refuses to copy a manifest whose layers the holder could not pull.
-    pub(in crate::registry) async fn admit_copy(
+    pub async fn admit_copy(
         &self,
         (holder, scope): (PrincipalKind, ScopeId),
         repository: &RepositoryName,
         stored: &StoredManifest,
     ) -> Result<(), ManifestError> {
         let Some(rules) = self.guarding_rules(scope) else { return Ok(()) };
-        let at = GuardedRepository::new(rules, repository, self.mirror.place(repository));
+        let at = GuardedRepository::new(rules, repository, self.cache.place(repository));
         let facts = self.facts(&at, &stored.digest, Some(stored)).await?.ok_or(ManifestError::Unknown)?;
         let objections = self.judge(&at, &facts, Question::Pull).await?;
         let standing = self.standing(&at, holder);
@@ -156,13 +152,13 @@ impl Registry {
         &self,
         at: &GuardedRepository,
         stored: &StoredManifest,
-        (standing, part): (Standing, Part),
+        (standing, part): (GateExemption, Part),
         (mut facts, mut objections): (Arc<ManifestFacts>, Vec<Objection>),
     ) -> Result<Option<String>, ManifestError> {
         let (mut commits, mut has_fetched) = (self.store.meta().commits(), false);
         while facts.denied.is_none() && !objections.is_empty() {
             let is_bound = |objection| part == Part::ManifestToRun && standing.is_bound(at, objection, part);
-            let waits = standing == Standing::Puller || objections.iter().any(is_bound);
+            let waits = standing == GateExemption::Puller || objections.iter().any(is_bound);
             if !std::mem::replace(&mut has_fetched, true) {
                 // Only a pull fetches the signatures of an upstream; those of other sites arrive in the background.
                 let wait = if at.is_enforced() || at.proxy.is_some() { EVIDENCE_WAIT } else { WARNING_WAIT };
@@ -187,7 +183,7 @@ impl Registry {
             self.note_witness(at, &facts);
         }
         Ok(objections.first().map(|first| {
-            let sentence = words::sentence(&words::objection(at, &facts, first, self.clock.now()));
+            let sentence = content::sentence(&format::objection(at, &facts, first, self.clock.now()));
             if first.refuses {
                 format!("served only because this account may push or scan here: {sentence}")
             } else {
@@ -217,7 +213,7 @@ impl Registry {
                 }
             };
             // If too many requests are waiting, the signatures stay missing.
-            let _ = ground::workers::aside::wait_aside(Box::pin(bounded)).await;
+            let _ = base::workers::slot_pools::wait_aside(Box::pin(bounded)).await;
         }
     }
 
@@ -225,10 +221,10 @@ impl Registry {
     /// wait, and none that is refused for another reason.
     fn ask_for_verdicts(&self, at: &GuardedRepository, objections: &[Objection]) -> Option<Duration> {
         let is_unscanned = |objection: &Objection| matches!(objection.cause, Cause::Gate(_, GateObjection::Unscanned));
-        let (hints, now, mut longest) = (&self.security.hints, self.clock.monotonic(), Duration::ZERO);
+        let (hints, now, mut longest) = (&self.state.hints, self.clock.monotonic(), Duration::ZERO);
         for objection in objections.iter().filter(|objection| is_unscanned(objection)) {
             // With a full queue the request is lost, and the next pull repeats it.
-let _ = self.scan_requests.try_send((at.repository.clone(), objection.image));
+            let _ = self.scan_requests.try_send((at.repository.clone(), objection.image));
             let gate = &objection.gate(&at.rules)?.gate;
             if gate.mode == GateMode::Enforce {
                 let key = hints.hasher.hash_one((&at.repository, objection.image));
@@ -242,7 +238,7 @@ let _ = self.scan_requests.try_send((at.repository.clone(), objection.image));
     }
 
     fn refusal(&self, at: &GuardedRepository, facts: &ManifestFacts, objections: &[Objection]) -> Box<PullRefusal> {
-        let objections = objections.iter().map(|objection| words::objection(at, facts, objection, self.clock.now()));
+        let objections = objections.iter().map(|objection| format::objection(at, facts, objection, self.clock.now()));
         Box::new(PullRefusal { digest: facts.digests[0], objections: objections.collect() })
     }
 
@@ -258,13 +254,13 @@ let _ = self.scan_requests.try_send((at.repository.clone(), objection.image));
     }
 
     fn check_denial(at: &GuardedRepository, digest: &Digest) -> Result<(), Box<PullRefusal>> {
-        let Some((message, advice)) = words::denial(&at.rules, digest) else { return Ok(()) };
+        let Some((message, advice)) = format::denial(&at.rules, digest) else { return Ok(()) };
         Err(Self::bare_refusal(digest, "denied", message, advice))
     }
 
     fn note_witness(&self, at: &GuardedRepository, facts: &ManifestFacts) {
         if at.opens_any_blob(facts.class) && !facts.is_noted.swap(true, Ordering::Relaxed) {
-            let hints = &self.security.hints;
+            let hints = &self.state.hints;
             for blob in facts.blobs.iter().take(MAX_NAMING) {
                 hints.witnesses.put(hints.hasher.hash_one((&at.repository, blob)), facts.digests[0], 1);
             }
@@ -272,14 +268,10 @@ let _ = self.scan_requests.try_send((at.repository.clone(), objection.image));
     }
 
     /// Admits a blob for the permit's holder if an image that names it is admitted.
-    pub(in crate::registry) async fn admit_blob(
-        &self,
-        permit: &Permit<PullRight>,
-        blob: &Digest,
-    ) -> Result<(), BlobError> {
-        self.check_region(permit.repository())?;
+    pub async fn admit_blob(&self, permit: &Permit<PullRight>, blob: &Digest) -> Result<(), BlobError> {
+        self.projects.check_region(permit.repository())?;
         let Some(at) = self.guarded(permit) else { return Ok(()) };
-        let hints = &self.security.hints;
+        let hints = &self.state.hints;
         if !at.rules.denied.contains_key(blob)
             && let Some(witness) = hints.witnesses.get(&hints.hasher.hash_one((&at.repository, blob)))
             && let Some(facts) = self.facts(&at, &witness, None).await.map_err(of_blob)?
@@ -296,15 +288,21 @@ let _ = self.scan_requests.try_send((at.repository.clone(), objection.image));
         // A missing blob is reported as absent, as without a gate. An upstream is not queried for a blob that would be
         // refused.
         if at.proxy.is_none() {
-            Box::pin(self.blob_by_name(permit, blob)).await?;
+            Box::pin(self.content.blob_by_name(permit, blob)).await?;
         }
         Err(refusal.into())
     }
 
-    async fn judge_blob(&self, at: &GuardedRepository, standing: Standing, blob: &Digest) -> Result<(), ManifestError> {
+    async fn judge_blob(
+        &self,
+        at: &GuardedRepository,
+        standing: GateExemption,
+        blob: &Digest,
+    ) -> Result<(), ManifestError> {
         Self::check_denial(at, blob)?;
-        let binds =
-            |gate: &PullGate| standing == Standing::Puller || (standing == Standing::Pusher && gate.bind_pushers);
+        let binds = |gate: &PullGate| {
+            standing == GateExemption::Puller || (standing == GateExemption::Pusher && gate.bind_pushers)
+        };
         let is_bound =
             at.gates().map(|gate| &at.rules.gates[gate].gate).any(|gate| gate.mode == GateMode::Enforce && binds(gate));
         // Signatures share the empty configuration with artifacts.
@@ -316,7 +314,7 @@ let _ = self.scan_requests.try_send((at.repository.clone(), objection.image));
         let (mut refusal, mut is_evidence, mut could_run) = (None, false, manifests.len() >= MAX_NAMING);
         let (mut is_of_artifact, mut is_of_refused_image) = (false, false);
         for manifest in manifests {
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
             let Some(facts) = self.facts(at, &manifest, None).await? else {
                 refusal = refusal.or(Self::check_denial(at, &manifest).err());
                 continue;
@@ -372,10 +370,10 @@ let _ = self.scan_requests.try_send((at.repository.clone(), objection.image));
     async fn start_of_blob(&self, at: &GuardedRepository, blob: &Digest) -> Result<Vec<u8>, ManifestError> {
         let open = async {
             let Some(place) = &at.proxy else {
-                self.fetch.whole_blob(&at.repository, blob).await?;
-                return self.open_blob_of(&at.repository, blob).await;
+                self.transfers.whole_blob(&at.repository, blob).await?;
+                return self.content.open_blob_of(&at.repository, blob).await;
             };
-            match self.mirrored_blob(place, blob).await? {
+            match self.content.mirrored_blob(place, blob).await? {
                 ReadableBlob::Here(open) | ReadableBlob::Cached(open) => Ok(open),
                 ReadableBlob::Coming(download) => Ok(download.whole().await?),
             }
@@ -386,7 +384,7 @@ let _ = self.scan_requests.try_send((at.repository.clone(), objection.image));
             let mut start = [0; 512];
             file.read_full_at(&mut start, 0).map(|length| start[..length].to_vec())
         };
-        let read = self.scope.run_blocking("read the start of a blob", read).await.map_err(InternalFault::from)?;
+        let read = self.scope.run_blocking("read the start of a blob", read).await.map_err(InternalError::from)?;
         read.map_err(|why| unread(why.to_string()))
     }
 
@@ -394,13 +392,13 @@ let _ = self.scan_requests.try_send((at.repository.clone(), objection.image));
     async fn manifests_needing(&self, at: &GuardedRepository, blob: &Digest) -> Result<Vec<Digest>, ManifestError> {
         let (meta, mut found) = (self.store.meta(), Vec::new());
         for name in at.names().collect::<Vec<_>>() {
-            found.extend(meta.pins_of(name, blob, MAX_NAMING).await.map_err(InternalFault::from)?);
+            found.extend(meta.pins_of(name, blob, MAX_NAMING).await.map_err(InternalError::from)?);
         }
-        found.extend(at.proxy.iter().flat_map(|place| self.mirror.naming(place, blob, MAX_NAMING)));
+        found.extend(at.proxy.iter().flat_map(|place| self.cache.naming(place, blob, MAX_NAMING)));
         if found.is_empty() {
-            let recorded = meta.recorded_blob(&at.repository, blob).await.map_err(InternalFault::from)?;
+            let recorded = meta.recorded_blob(&at.repository, blob).await.map_err(InternalError::from)?;
             found.extend(recorded.and_then(|recorded| recorded.manifest));
-            self.fetch_for_page(&at.repository, &found).await?;
+            self.content.fetch_for_page(&at.repository, &found).await?;
         }
         Ok(found)
     }

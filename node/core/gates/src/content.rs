@@ -1,8 +1,10 @@
 //! Classification and reading of pushed or cached manifests, for gates and scanners.
 
+use content::ManifestError;
 use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName};
+use storage::error::InternalError;
 
-use crate::registry::{InternalFault, ManifestError, Registry};
+use crate::Gates;
 
 /// Media type prefixes of layers that describe an image, and that no runtime unpacks.
 const EVIDENCE: [&str; 14] = [
@@ -68,7 +70,7 @@ pub(super) fn is_runnable(manifest: &Manifest) -> bool {
 }
 
 /// The reason for which Trivy can't read an image, if its manifest shows one.
-pub(in crate::registry) fn why_unscannable(manifest: &Manifest) -> Option<&'static str> {
+pub fn why_unscannable(manifest: &Manifest) -> Option<&'static str> {
     if manifest.required_blobs().count() < manifest.blobs().count() {
         return Some("it has layers that registries do not distribute");
     }
@@ -139,32 +141,33 @@ impl ContentClass {
     }
 }
 
-impl Registry {
+impl Gates {
     /// A manifest whose bytes are at this site, pushed or cached. Nothing is fetched.
-    pub(in crate::registry) async fn manifest_here(
+    pub async fn manifest_here(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<Option<Manifest>, ManifestError> {
         let reference = Reference::Digest(*digest);
-        let mut stored = self.store.meta().manifest(repository, &reference).await.map_err(InternalFault::from)?;
-        if stored.is_none() && self.mirror.place(repository).is_some() {
-            stored = self.mirror.shown(repository, digest).await?.map(|shown| shown.manifest);
+        let mut stored = self.store.meta().manifest(repository, &reference).await.map_err(InternalError::from)?;
+        if stored.is_none() && self.cache.place(repository).is_some() {
+            stored = self.cache.shown(repository, digest).await?.map(|shown| shown.manifest);
         }
         let Some(stored) = stored else { return Ok(None) };
         let kind = stored.media_type;
-        let parsed = self.fetch.parse_in_turn(repository, stored.bytes, move |it| Manifest::parse(it, Some(&kind)));
+        let parsed = self.transfers.parse_in_turn(repository, stored.bytes, move |it| Manifest::parse(it, Some(&kind)));
         Ok(parsed.await?.ok())
     }
 
     /// The name that records use for a repository. In a proxy cache one repository may have two names.
-    pub(in crate::registry) fn recorded_name(&self, repository: &RepositoryName) -> RepositoryName {
-        self.mirror.place(repository).map_or_else(|| repository.clone(), |place| place.repository)
+    pub fn recorded_name(&self, repository: &RepositoryName) -> RepositoryName {
+        self.cache.place(repository).map_or_else(|| repository.clone(), |place| place.repository)
     }
 }
 
 #[cfg(test)]
 mod tests {
+
     use serde_json::json;
 
     use super::*;

@@ -4,16 +4,17 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::security::DeniedDigest;
+use auth::policy::{AdminPermit, still_administers};
+use cache::read as read_untyped_manifest;
+use content::ManifestError;
+use model::{ModelError, ModelTransaction};
 use protocol::Digest;
 use protocol::manifest::MAX_BYTES;
-use wire::security::DeniedDigest;
+use storage::error::InternalError;
 
-use super::rules::{DenialReasons, ProjectRules};
-use crate::directory::{DirectoryDraft, DirectoryError};
-use crate::policy::AdminPermit;
-use crate::registry::mirror::read_untyped_manifest;
-use crate::registry::projects::still_administers;
-use crate::registry::{InternalFault, ManifestError, Registry};
+use crate::Gates;
+use crate::rules::{DenialReasons, ProjectRules};
 
 /// The cache lifetime of the blobs of denied images, and the most that are cached.
 const KEPT: Duration = Duration::from_secs(10);
@@ -27,7 +28,7 @@ pub(super) struct DeniedBlobs {
     images: HashMap<Digest, Digest>,
 }
 
-impl Registry {
+impl Gates {
     /// The denied image that names a blob, for a blob that no live image names. Deleting an image leaves its manifest on
     /// the disk as long as its layers.
     pub(super) async fn denied_image_of(
@@ -38,7 +39,7 @@ impl Registry {
         if rules.denied.is_empty() {
             return Ok(None);
         }
-        let (mut known, now) = (self.security.denied_blobs.lock().await, self.clock.monotonic());
+        let (mut known, now) = (self.state.denied_blobs.lock().await, self.clock.monotonic());
         if known.read.as_ref().is_none_or(|(of, at)| !Arc::ptr_eq(of, &rules.denied) || now.saturating_sub(*at) > KEPT)
         {
             let (mut images, mut seen) = (HashMap::new(), HashSet::new());
@@ -47,13 +48,13 @@ impl Registry {
                 if images.len() + seen.len() + left.len() > MAX_BLOBS || !seen.insert(digest) {
                     continue;
                 }
-                ground::workers::breathe().await;
+                base::workers::breathe().await;
                 let Some(bytes) = self.store.read_whole(&digest, MAX_BYTES as u64, &self.scope).await? else {
                     continue;
                 };
                 let parse = move || read_untyped_manifest(&bytes);
                 let parsed = self.scope.run_blocking("parse a denied manifest", parse).await;
-                if let Some(manifest) = parsed.map_err(InternalFault::from)? {
+                if let Some(manifest) = parsed.map_err(InternalError::from)? {
                     images.extend(manifest.blobs().map(|blob| (blob.digest, denied)));
                     left.extend(manifest.children().iter().map(|child| (child.digest, denied)));
                 }
@@ -64,14 +65,14 @@ impl Registry {
     }
 
     /// Whether a digest is denied.
-    pub(in crate::registry) fn is_denied(&self, digest: &Digest) -> bool {
-        self.directory.read(|book| book.security().denied().contains_key(digest))
+    pub fn is_denied(&self, digest: &Digest) -> bool {
+        self.model.read(|book| book.security().denied().contains_key(digest))
     }
 
     /// The denied digests, in their order.
     #[must_use]
     pub fn denied_digests(&self, _permit: &AdminPermit) -> Vec<DeniedDigest> {
-        let denied = self.directory.read(|book| Arc::clone(book.security().denied()));
+        let denied = self.model.read(|book| Arc::clone(book.security().denied()));
         let show = |(digest, reason): (&Digest, &Arc<str>)| DeniedDigest {
             digest: digest.to_string(),
             reason: reason.to_string(),
@@ -88,11 +89,11 @@ impl Registry {
         digest: &Digest,
         reason: Option<&str>,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+    ) -> Result<(), ModelError> {
+        let decide = |draft: &mut ModelTransaction<'_>| {
             still_administers(draft.book, permit)?;
             draft.deny(digest, reason)
         };
-        self.directory.change(&self.act(permit.actor(), request), decide).await
+        self.model.change(&self.audit.act(permit.actor(), request), decide).await
     }
 }

@@ -1,14 +1,15 @@
 //! Compares the facts of an image with the rules of its project. No state: this runs at every pull.
 
+use content::ManifestError;
 use protocol::pull_gate::{GateObjection, ImageFacts, ScanKnowledge, objections};
 use protocol::record::governed::{Finding, GateMode, TrustPurpose};
 use protocol::{Digest, Timestamp};
 
-use super::content::ContentClass;
-use super::facts::{GuardedRepository, ManifestFacts};
-use super::rules::{AppliedGate, GateOrigin, ProjectRules, TrustedSigner, format_of_kind};
-use super::signatures::{Check, Statement};
-use crate::registry::{ManifestError, Registry};
+use crate::Gates;
+use crate::content::ContentClass;
+use crate::facts::{GuardedRepository, ManifestFacts};
+use crate::rules::{AppliedGate, GateOrigin, ProjectRules, TrustedSigner, format_of_kind};
+use crate::signatures::{Check, Statement};
 
 /// The most children of an index that are examined for a pull of the index, and for other questions.
 const CHILDREN_AT_PULL: usize = 64;
@@ -178,7 +179,7 @@ impl ManifestFacts {
     }
 }
 
-impl Registry {
+impl Gates {
     /// The objections to a manifest, and to its platforms if it is an index. Those that refuse come first.
     pub(super) async fn judge(
         &self,
@@ -237,7 +238,7 @@ impl Registry {
         let (mut all, mut next) = (index.children.clone(), 0);
         while let Some(child) = all.get(next).copied().filter(|_| next < MAX_CHILDREN) {
             next += 1;
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
             let Some(facts) = self.facts(at, &child, None).await? else { continue };
             all.extend(facts.children.iter().take(MAX_CHILDREN.saturating_sub(all.len())));
             for objection in facts.objections(&at.rules, question, self.clock.now()) {

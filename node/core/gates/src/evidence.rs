@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use cache::{CacheError, CachedManifest, ProxiedRepository};
+use content::{BlobError, ManifestError, ReadableBlob, is_signature_type};
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName};
+use storage::error::InternalError;
 use storage::meta::Page;
 
-use super::facts::GuardedRepository;
-use super::memo::Memo;
-use super::signatures::{CheckedManifest, envelopes_to_read};
-use crate::registry::attached::is_signature_type;
-use crate::registry::mirror::{MirrorError, MirroredManifest, ProxiedRepository};
-use crate::registry::{BlobError, InternalFault, ManifestError, ReadableBlob, Registry};
+use crate::Gates;
+use crate::facts::GuardedRepository;
+use crate::memo::Memo;
+use crate::signatures::{CheckedManifest, envelopes_to_read};
 
 /// The most referrers of one image that are examined, and the most envelopes in them.
 const MAX_REFERRERS: usize = 1000;
@@ -41,12 +42,12 @@ pub(super) struct Attachment {
     pub(super) checked: Option<Arc<CheckedManifest>>,
 }
 
-impl Registry {
-    async fn attachment_digests(&self, at: &GuardedRepository, subject: &Digest) -> Result<Vec<Digest>, InternalFault> {
-        let mut found = self.attached_digests(&at.repository, subject).await?;
+impl Gates {
+    async fn attachment_digests(&self, at: &GuardedRepository, subject: &Digest) -> Result<Vec<Digest>, InternalError> {
+        let mut found = self.content.attached_digests(&at.repository, subject).await?;
         let page = Page { after: None, limit: MAX_REFERRERS };
         found.extend(self.store.meta().referring(&at.repository, subject, page).await?.items);
-        let upstream = self.security.upstream.get(&(at.rules.scope, at.repository.clone(), *subject));
+        let upstream = self.state.upstream.get(&(at.rules.scope, at.repository.clone(), *subject));
         found.extend(upstream.iter().flat_map(|(listed, _)| listed.iter()));
         Ok(found)
     }
@@ -59,7 +60,7 @@ impl Registry {
     ) -> Result<Vec<Attachment>, ManifestError> {
         let (mut found, mut envelopes, mut weight) = (Vec::new(), 0, 0);
         for manifest in self.attachment_digests(at, subject).await? {
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
             let checked = self.checked_manifest(at, &manifest, subject).await?;
             let count = checked.as_ref().map_or(1, |checked| checked.envelopes.len());
             weight += checked.as_ref().map_or(0, |checked| checked.weight);
@@ -82,11 +83,11 @@ impl Registry {
     ) -> Result<(), ManifestError> {
         let missing = attachments.iter().filter(|attachment| attachment.checked.is_none());
         let missing: Vec<_> = missing.map(|attachment| attachment.manifest).collect();
-        self.fetch_for_page(&at.repository, &missing).await?;
+        self.content.fetch_for_page(&at.repository, &missing).await?;
         for digest in &missing {
             for (envelope, size) in self.needed_envelopes(at, digest).await?.unwrap_or_default().iter() {
-                ground::workers::breathe().await;
-                self.fetch.try_small_blob(&at.repository, envelope, *size).await;
+                base::workers::breathe().await;
+                self.transfers.try_small_blob(&at.repository, envelope, *size).await;
             }
         }
         Ok(())
@@ -101,7 +102,7 @@ impl Registry {
         subject: &Digest,
     ) {
         let (key, now) = ((at.rules.scope, at.repository.clone(), *subject), self.clock.monotonic());
-        let known = self.security.upstream.get(&key);
+        let known = self.state.upstream.get(&key);
         if known.as_ref().is_some_and(|(_, asked)| now.saturating_sub(*asked) < UPSTREAM_PAUSE) {
             return;
         }
@@ -111,7 +112,7 @@ impl Registry {
             .filter_map(|suffix| format!("{}{suffix}", subject.to_string().replace(':', "-")).parse().ok())
             .map(Reference::Tag)
             .collect();
-        match self.mirror.referrers(place, subject).await {
+        match self.cache.referrers(place, subject).await {
             Ok(mut referrers) => {
                 // Signatures first: SBOMs and reports may be many.
                 referrers.sort_by_key(|it| !it.artifact_type.as_ref().is_some_and(is_signature_type));
@@ -122,7 +123,7 @@ impl Registry {
         for reference in &references {
             match self.cache_attachment(at, place, reference).await {
                 Ok(digest) => listed.extend(digest),
-                Err(BlobError::Mirror(MirrorError::Absent(_))) => {}
+                Err(BlobError::Mirror(CacheError::Absent(_))) => {}
                 Err(why) => {
                     tracing::debug!(repository = %at.repository, %reference, %why, "a signature could not be fetched");
                     is_whole = false;
@@ -136,8 +137,8 @@ impl Registry {
         listed.dedup();
         listed.truncate(2 * MAX_FROM_UPSTREAM);
         let weight = 512 + size_of_val(&*listed);
-        self.security.upstream.put(key, (listed.into(), now), weight);
-        self.security.generation.fetch_add(1, Ordering::SeqCst);
+        self.state.upstream.put(key, (listed.into(), now), weight);
+        self.state.generation.fetch_add(1, Ordering::SeqCst);
     }
 
     async fn cache_attachment(
@@ -146,12 +147,12 @@ impl Registry {
         place: &ProxiedRepository,
         reference: &Reference,
     ) -> Result<Option<Digest>, BlobError> {
-        let MirroredManifest::Here(stored) = self.mirror.manifest(place, reference, false).await?.found else {
+        let CachedManifest::Here(stored) = self.cache.manifest(place, reference, false).await?.found else {
             return Ok(None);
         };
         let Ok(Some(manifest)) = self.manifest_here(&at.repository, &stored.digest).await else { return Ok(None) };
         for layer in envelopes_to_read(&manifest, &at.rules) {
-            if let ReadableBlob::Coming(download) = Box::pin(self.mirrored_blob(place, &layer.digest)).await? {
+            if let ReadableBlob::Coming(download) = Box::pin(self.content.mirrored_blob(place, &layer.digest)).await? {
                 download.whole().await?;
             }
         }

@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
+use api_types::{Ignored, Time};
+use auth::policy::Resource;
+use model::{ModelError, ModelSnapshot, TextRules};
 use protocol::record::RecordKind;
 use protocol::record::governed::{ExceptedRule, GateException};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use wire::{Ignored, Time};
-
-use super::FieldInput::{Date, Switch, Text, Word};
-use super::{
+use resources::FieldInput::{Date, Switch, Text, Word};
+use resources::{
     FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
     SecretRules, assign, check_repositories, check_short_name, from_word, invalid, read_date, read_period, show_date,
     word_of,
 };
-use crate::directory::{DirectoryError, DirectorySnapshot, Wording, stored_by_id};
-use crate::policy::Resource;
-use crate::registry::Registry;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Gates;
 
 /// The furthest in the future that an exception may expire.
 const LONGEST: Duration = Duration::from_secs(400 * 86_400);
@@ -69,8 +69,6 @@ pub struct ExceptionInfo {
     creation_time: Time,
     update_time: Time,
 }
-
-stored_by_id!(GateException, GATE_EXCEPTION);
 
 impl GovernedResource for ExceptionKind {
     const SPEC: &'static KindSpec = &KindSpec {
@@ -138,20 +136,20 @@ impl GovernedResource for ExceptionKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
-    type Service = Registry;
+    type Service = Gates;
     type Item = GateException;
     type Create = ExceptionReq;
     type Update = ExceptionReq;
     type Change = ExceptionReq;
     type Answer = ExceptionInfo;
 
-    async fn before_save(registry: &Registry, _: Option<&GateException>, change: &mut ExceptionReq) {
+    async fn before_save(gates: &Gates, _: Option<&GateException>, change: &mut ExceptionReq) {
         if let Some(seconds @ 1..) = change.until.as_deref().and_then(|text| read_period("until", text).ok()) {
-            change.until = Some(show_date(registry.now().plus(Duration::from_secs(seconds))));
+            change.until = Some(show_date(gates.clock.now().plus(Duration::from_secs(seconds))));
         }
     }
 
-    fn apply(change: &ExceptionReq, exception: &mut GateException) -> Result<(), DirectoryError> {
+    fn apply(change: &ExceptionReq, exception: &mut GateException) -> Result<(), ModelError> {
         assign(&mut exception.name, &change.name);
         assign(&mut exception.cve, &change.cve.as_ref().map(|id| id.trim().to_owned()));
         assign(&mut exception.package, &change.package);
@@ -167,15 +165,15 @@ impl GovernedResource for ExceptionKind {
             exception.digest = digest.map_err(|why| invalid(format!("digest: {why}")))?;
         }
         check_short_name("an exception's name", &exception.name)?;
-        Wording::name("the reason", 1024).check(exception.reason.trim())?;
-        Wording::text("the package", 256).check(&exception.package)?;
+        TextRules::name("the reason", 1024).check(exception.reason.trim())?;
+        TextRules::text("the package", 256).check(&exception.package)?;
         if exception.repository.is_empty() {
             return Err(invalid("an exception needs a repository; ** stands for all of the project"));
         }
         let is_id = |c: char| c.is_ascii_alphanumeric() || "-_.:".contains(c);
         match exception.rule {
             ExceptedRule::Finding => {
-                Wording { good: is_id, has: "letters, digits and - _ . :", ..Wording::name("cve", 64) }
+                TextRules { good: is_id, has: "letters, digits and - _ . :", ..TextRules::name("cve", 64) }
                     .check(&exception.cve)
             }
             _ if !exception.cve.is_empty() || !exception.package.is_empty() => {
@@ -186,17 +184,13 @@ impl GovernedResource for ExceptionKind {
         }
     }
 
-    fn check(
-        context: &ItemContext<'_>,
-        old: Option<&GateException>,
-        new: &GateException,
-    ) -> Result<(), DirectoryError> {
+    fn check(context: &ItemContext<'_>, old: Option<&GateException>, new: &GateException) -> Result<(), ModelError> {
         check_repositories(context, &new.repository)?;
-        let all = <GateException as crate::directory::StoredItem>::all(context.book, context.scope);
+        let all = <GateException as model::StoredItem>::all(context.book, context.scope);
         let others = all.iter().filter(|other| old.is_none_or(|old| old.id != other.id));
-        super::check_wildcards("exceptions", 4096, others.chain([new]).map(|exception| &exception.repository))?;
+        resources::check_wildcards("exceptions", 4096, others.chain([new]).map(|exception| &exception.repository))?;
         if new.floor && !context.is_administrator && old != Some(new) {
-            return Err(DirectoryError::Refused(
+            return Err(ModelError::Refused(
                 "only a system administrator can make exceptions from the mesh's gates".into(),
             ));
         }
@@ -207,15 +201,11 @@ impl GovernedResource for ExceptionKind {
         Ok(())
     }
 
-    fn in_use(_: &DirectorySnapshot, _: &GateException) -> Option<String> {
+    fn in_use(_: &ModelSnapshot, _: &GateException) -> Option<String> {
         None
     }
 
-    async fn show(
-        registry: &Registry,
-        exception: &GateException,
-        _: Option<u32>,
-    ) -> Result<ExceptionInfo, DirectoryError> {
+    async fn show(gates: &Gates, exception: &GateException, _: Option<u32>) -> Result<ExceptionInfo, ModelError> {
         let GateException { id, name, rule, cve, package, repository, digest, until, reason, floor, created, updated } =
             exception.clone();
         Ok(ExceptionInfo {
@@ -227,11 +217,11 @@ impl GovernedResource for ExceptionKind {
             repository,
             digest: digest.map(|digest| digest.to_string()).unwrap_or_default(),
             until: show_date(until),
-            ended: until <= registry.now(),
+            ended: until <= gates.clock.now(),
             reason,
             floor,
-            creation_time: wire::time(created),
-            update_time: wire::time(updated),
+            creation_time: api_types::time(created),
+            update_time: api_types::time(updated),
         })
     }
 

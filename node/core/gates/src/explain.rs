@@ -1,20 +1,21 @@
 //! The part of `why denied` and `why pull` that covers gates and denials.
 
+use auth::policy::{Explanation, Permit, PullRight, Step};
+use content::ManifestError;
 use protocol::record::ScopeId;
 use protocol::{Reference, RepositoryName};
+use storage::error::InternalError;
 
-use super::admit::Part;
-use super::facts::GuardedRepository;
-use super::words;
-use crate::policy::{Explanation, Permit, PullRight, Step};
-use crate::registry::{InternalFault, ManifestError, Registry};
+use crate::admit::Part;
+use crate::facts::GuardedRepository;
+use crate::{Gates, format};
 
-impl Registry {
+impl Gates {
     /// Whether an enforced gate applies to a repository.
     #[must_use]
     pub fn has_enforced_gate(&self, scope: ScopeId, repository: &RepositoryName) -> bool {
         let at =
-            self.guarding_rules(scope).map(|it| GuardedRepository::new(it, repository, self.mirror.place(repository)));
+            self.guarding_rules(scope).map(|it| GuardedRepository::new(it, repository, self.cache.place(repository)));
         at.is_some_and(|at| at.is_enforced())
     }
 
@@ -24,7 +25,7 @@ impl Registry {
         permit: &Permit<PullRight>,
         reference: &Reference,
         why: &mut Explanation,
-    ) -> Result<(), InternalFault> {
+    ) -> Result<(), InternalError> {
         let Some((at, account)) = self.guarded(permit).zip(why.account).filter(|_| why.allowed) else { return Ok(()) };
         let mut step = |rule, outcome| why.steps.push(Step { rule, outcome });
         let (facts, objections) = match self.examine(&at, permit, reference).await {
@@ -37,12 +38,12 @@ impl Registry {
         };
         let (standing, mut is_refused) = (self.standing(&at, account), false);
         for objection in objections.iter().take(10) {
-            let told = words::objection(&at, &facts, objection, self.clock.now());
+            let told = format::objection(&at, &facts, objection, self.clock.now());
             let (rule, is_bound) = (
                 if objection.refuses { "refused" } else { "warning" },
                 standing.is_bound(&at, objection, Part::Layers),
             );
-            step(if objection.refuses && !is_bound { "exempt" } else { rule }, words::sentence(&told));
+            step(if objection.refuses && !is_bound { "exempt" } else { rule }, content::sentence(&told));
             if is_bound {
                 step("advice", told.advice);
             } else if objection.refuses {

@@ -6,18 +6,20 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use auth::policy::rights::matches;
+use cache::ProxiedRepository;
+use content::ManifestError;
 use protocol::record::governed::GateMode;
 use protocol::{Digest, Manifest, RepositoryName};
+use storage::error::InternalError;
 use storage::meta::StoredManifest;
 
-use super::content::{ContentClass, is_runnable, why_unscannable};
-use super::evidence::Attachment;
-use super::memo::Memo;
-use super::rules::ProjectRules;
-use super::verdicts::SiteVerdict;
-use crate::policy::rights::matches;
-use crate::registry::mirror::ProxiedRepository;
-use crate::registry::{InternalFault, ManifestError, Registry};
+use crate::Gates;
+use crate::content::{ContentClass, is_runnable, why_unscannable};
+use crate::evidence::Attachment;
+use crate::memo::Memo;
+use crate::rules::ProjectRules;
+use crate::verdicts::SiteVerdict;
 
 /// The most indexes above one manifest that are examined.
 const MAX_INDEXES: usize = 256;
@@ -107,7 +109,7 @@ impl ManifestFacts {
     }
 }
 
-impl Registry {
+impl Gates {
     /// The facts of a manifest; `None` if it is not at this site. `served` stands in for one that a full cache did not keep.
     pub(super) async fn facts(
         &self,
@@ -117,9 +119,9 @@ impl Registry {
     ) -> Result<Option<Arc<ManifestFacts>>, ManifestError> {
         // Read before the facts: a commit meanwhile makes them stale at once.
         let commits = *self.store.meta().commits().borrow();
-        let stamp = (commits, at.rules.version, self.security.generation.load(Ordering::SeqCst));
+        let stamp = (commits, at.rules.version, self.state.generation.load(Ordering::SeqCst));
         let key = (at.repository.clone(), *digest);
-        if let Some((_, facts)) = self.security.facts.get(&key).filter(|(of, _)| *of == stamp) {
+        if let Some((_, facts)) = self.state.facts.get(&key).filter(|(of, _)| *of == stamp) {
             return Ok(Some(facts));
         }
         let reads_signatures = at.rules.reads_signatures();
@@ -127,7 +129,7 @@ impl Registry {
             return Ok(None);
         };
         let facts = Arc::new(facts);
-        self.security.facts.put(key, (stamp, Arc::clone(&facts)), facts.weight());
+        self.state.facts.put(key, (stamp, Arc::clone(&facts)), facts.weight());
         Ok(Some(facts))
     }
 
@@ -161,7 +163,7 @@ impl Registry {
         }
         let mut verdicts = Vec::new();
         if class == ContentClass::Image && gates.iter().any(|gate| rules.gates[*gate].gate.severity.is_some()) {
-            verdicts = self.verdicts_of(rules.scope, &at.repository, digest).await.map_err(InternalFault::from)?;
+            verdicts = self.verdicts_of(rules.scope, &at.repository, digest).await.map_err(InternalError::from)?;
         }
         let exceptions =
             rules.exceptions.iter().enumerate().filter(|(_, it)| !gates.is_empty() && at.meets(&it.repository));
@@ -194,14 +196,14 @@ impl Registry {
         while let Some(child) = claimed.get(next).copied().filter(|_| claimed.len() <= MAX_INDEXES) {
             next += 1;
             let parents = self.store.meta().parents_of(&at.repository, &child, MAX_INDEXES).await;
-            let mut parents = parents.map_err(InternalFault::from)?;
-            parents.extend(at.proxy.iter().flat_map(|place| self.mirror.naming(place, &child, MAX_INDEXES)));
+            let mut parents = parents.map_err(InternalError::from)?;
+            parents.extend(at.proxy.iter().flat_map(|place| self.cache.naming(place, &child, MAX_INDEXES)));
             for parent in parents {
                 if proves && proven.contains(&child) && !proven.contains(&parent) {
                     let index = self.manifest_here(&at.repository, &parent).await?;
                     let names_it = index.is_some_and(|index| index.children().iter().any(|it| it.digest == child));
                     proven.extend(names_it.then_some(parent));
-                    ground::workers::breathe().await;
+                    base::workers::breathe().await;
                 }
                 if !claimed.contains(&parent) {
                     claimed.push(parent);

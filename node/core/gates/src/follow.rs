@@ -5,16 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
+use content::ManifestError;
+use model::ModelSnapshot;
 use protocol::record::value::Value;
 use protocol::record::{RecordKind, ScopeId, StoredRecord};
+use protocol::selection::subject_of;
 use protocol::{Digest, RepositoryName};
+use storage::error::InternalError;
 
-use super::facts::GuardedRepository;
-use super::rules::needs_signatures;
-use super::signatures::stored_name;
-use crate::directory::DirectorySnapshot;
-use crate::registry::attached::subject_of;
-use crate::registry::{InternalFault, ManifestError, Registry};
+use crate::Gates;
+use crate::facts::GuardedRepository;
+use crate::rules::needs_signatures;
+use crate::signatures::stored_name;
 
 /// Records read at once.
 const PAGE: usize = 256;
@@ -44,7 +46,7 @@ struct Progress {
 
 /// A hash that changes with the trust entries of a scope. It copies nothing, because it runs for every project at each
 /// change.
-fn versions_of_signers(book: &DirectorySnapshot, scope: Option<ScopeId>) -> u64 {
+fn versions_of_signers(book: &ModelSnapshot, scope: Option<ScopeId>) -> u64 {
     let mut hasher = DefaultHasher::new();
     for id in book.items().ids(RecordKind::TRUST_ENTRY, scope) {
         if let Some(Value::TrustEntry(entry)) = book.items().get(RecordKind::TRUST_ENTRY, scope, id) {
@@ -74,7 +76,7 @@ fn news_of(held: &StoredRecord) -> Option<News> {
     if pushed.withdrawn { Some(News::Deleted(digest)) } else { Some(News::Attached(repository, pushed.subject?)) }
 }
 
-impl Registry {
+impl Gates {
     /// Checks the signatures that arrive, for as long as the node runs. It reads nothing while no signer is trusted.
     pub async fn follow_signatures(&self) {
         let (mut commits, mut progress) = (self.store.meta().commits(), Progress::default());
@@ -94,7 +96,7 @@ impl Registry {
         loop {
             commits.mark_unchanged();
             let started = self.clock.monotonic();
-            let waits = self.directory.refresh().await.is_err() || Box::pin(self.promote_held_tags(None)).await;
+            let waits = self.model.refresh().await.is_err() || Box::pin(self.promote_held_tags(None)).await;
             // Many waiting tags take a tenth of one core at most.
             self.clock.sleep((self.clock.monotonic().saturating_sub(started) * 9).min(RETRY)).await;
             self.next_round(&mut commits, waits).await;
@@ -112,7 +114,7 @@ impl Registry {
 
     /// Starts over if a project's signers have changed.
     fn notice_signers(&self, progress: &mut Progress) {
-        let changed = self.directory.read(|book| {
+        let changed = self.model.read(|book| {
             let projects = book.projects().filter(|project| needs_signatures(book, project));
             let of_mesh = versions_of_signers(book, None);
             let versions =
@@ -136,9 +138,9 @@ impl Registry {
         loop {
             let is_idle = progress.signers.1.is_empty();
             let (records, place) =
-                meta.kept(progress.place, if is_idle { 0 } else { PAGE }).await.map_err(InternalFault::from)?;
+                meta.kept(progress.place, if is_idle { 0 } else { PAGE }).await.map_err(InternalError::from)?;
             // The directory must know the projects of these records.
-            self.directory.refresh().await.map_err(InternalFault::from)?;
+            self.model.refresh().await.map_err(InternalError::from)?;
             let before = progress.place;
             self.notice_signers(progress);
             if progress.signers.1.is_empty() {
@@ -161,7 +163,7 @@ impl Registry {
             }
             self.check_images(images, progress).await;
             progress.place = place;
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
         let (now, pause) = (self.clock.monotonic(), RETRY * (1 + progress.failures.min(11)));
         if now.saturating_sub(progress.retried) >= pause {
@@ -178,7 +180,7 @@ impl Registry {
 
     async fn check_images(&self, images: BTreeSet<SignedImage>, progress: &mut Progress) {
         for image in images {
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
             let checked = self.check_image(&image).await;
             if checked
                 .inspect_err(|why| tracing::debug!(%why, "a signature could not be checked"))
@@ -208,7 +210,7 @@ impl Registry {
         Ok(attachments.iter().all(|attachment| attachment.checked.is_some()))
     }
 
-    async fn forget_checks(&self, scope: ScopeId, manifest: &Digest) -> Result<(), InternalFault> {
+    async fn forget_checks(&self, scope: ScopeId, manifest: &Digest) -> Result<(), InternalError> {
         let (meta, beginning) = (self.store.meta(), stored_name(scope, manifest));
         let rows = meta.locals(beginning.clone()).await?;
         if !rows.is_empty() {

@@ -1,18 +1,17 @@
 //! Text formatting of objections and signatures.
 
-use crate::registry::errors::sentence;
+use api_types::security::{CheckedSignature, PullObjection, PullOutcome, SignatureStatus};
+use model::is_hidden;
 use protocol::pull_gate::{CountedFindings, GateObjection};
 use protocol::record::governed::TrustPurpose;
 use protocol::{Digest, Timestamp};
 use signatures::SignatureFormat;
-use wire::security::{CheckedSignature, PullObjection, PullOutcome, SignatureStatus};
 
-use super::evidence::Attachment;
-use super::facts::{GuardedRepository, ManifestFacts};
-use super::judge::{Cause, Objection};
-use super::rules::{AppliedGate, GateOrigin, ProjectRules};
-use super::signatures::{Check, CheckedEnvelope, Statement};
-use crate::directory::is_hidden;
+use crate::evaluate::{Cause, Objection};
+use crate::evidence::Attachment;
+use crate::facts::{GuardedRepository, ManifestFacts};
+use crate::rules::{AppliedGate, GateOrigin, ProjectRules};
+use crate::signatures::{Check, CheckedEnvelope, Statement};
 
 /// Sanitizes text from scanners, certificates and administrators for a client's terminal.
 fn plain(text: &str) -> String {
@@ -21,7 +20,7 @@ fn plain(text: &str) -> String {
 
 /// Formats a time to the minute.
 fn moment(at: Timestamp) -> String {
-    format!("{} UTC", wire::time(at).to_string().chars().take(16).collect::<String>().replace('T', " "))
+    format!("{} UTC", api_types::time(at).to_string().chars().take(16).collect::<String>().replace('T', " "))
 }
 
 const fn format_name(format: SignatureFormat) -> &'static str {
@@ -227,5 +226,3 @@ pub(super) fn objection(
         cve: cve.filter(|id| !id.is_empty()),
     }
 }
-
-

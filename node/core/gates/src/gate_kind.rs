@@ -2,21 +2,21 @@
 
 use std::collections::BTreeSet;
 
+use api_types::{Ignored, Time};
+use auth::policy::Resource;
+use model::{ModelError, ModelSnapshot, StoredItem, TextRules};
 use protocol::record::RecordKind;
 use protocol::record::governed::{PullGate, Severity, TrustEntry, TrustPurpose};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use wire::{Ignored, Time};
-
-use super::FieldInput::{Period, Set, Switch, Text, Word};
-use super::{
+use resources::FieldInput::{Period, Set, Switch, Text, Word};
+use resources::{
     FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
     SecretRules, assign, check_repositories, check_short_name, expand_patterns, from_word, invalid, read_period,
     show_period, word_of,
 };
-use crate::directory::{DirectoryError, DirectorySnapshot, StoredItem, Wording, stored_by_id};
-use crate::policy::Resource;
-use crate::registry::Registry;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Gates;
 
 /// The most patterns, signers or sites in one gate.
 const MAX_LISTED: usize = 64;
@@ -96,10 +96,8 @@ pub struct GateInfo {
     update_time: Time,
 }
 
-stored_by_id!(PullGate, GATE);
-
 /// Sets a list. An empty text is left out, so that a command can empty the list.
-fn assign_set(field: &str, set: &mut BTreeSet<String>, requested: Option<&Vec<String>>) -> Result<(), DirectoryError> {
+fn assign_set(field: &str, set: &mut BTreeSet<String>, requested: Option<&Vec<String>>) -> Result<(), ModelError> {
     if let Some(requested) = requested {
         *set = expand_patterns(field, requested)?.into_iter().filter(|text| !text.is_empty()).collect();
     }
@@ -197,14 +195,14 @@ impl GovernedResource for GateKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
-    type Service = Registry;
+    type Service = Gates;
     type Item = PullGate;
     type Create = GateReq;
     type Update = GateReq;
     type Change = GateReq;
     type Answer = GateInfo;
 
-    fn apply(change: &GateReq, gate: &mut PullGate) -> Result<(), DirectoryError> {
+    fn apply(change: &GateReq, gate: &mut PullGate) -> Result<(), ModelError> {
         if gate.id == 0 {
             gate.wait = WAIT;
         }
@@ -237,8 +235,8 @@ impl GovernedResource for GateKind {
             assign(seconds, &text.as_deref().map(|text| read_period(field, text)).transpose()?);
         }
         check_short_name("a gate's name", &gate.name)?;
-        Wording::text("a description", 1024).check(&gate.description)?;
-        gate.scanned_at.iter().try_for_each(|site| Wording::name("a site's name", 128).check(site))?;
+        TextRules::text("a description", 1024).check(&gate.description)?;
+        gate.scanned_at.iter().try_for_each(|site| TextRules::name("a site's name", 128).check(site))?;
         if gate.wait > LONGEST_WAIT {
             return Err(invalid(format!("wait may be {LONGEST_WAIT}s at most: clients give up")));
         }
@@ -248,11 +246,11 @@ impl GovernedResource for GateKind {
         Ok(())
     }
 
-    fn check(context: &ItemContext<'_>, old: Option<&PullGate>, new: &PullGate) -> Result<(), DirectoryError> {
+    fn check(context: &ItemContext<'_>, old: Option<&PullGate>, new: &PullGate) -> Result<(), ModelError> {
         new.repositories.iter().try_for_each(|pattern| check_repositories(context, pattern))?;
         let all = PullGate::all(context.book, context.scope);
         let others = all.iter().filter(|gate| old.is_none_or(|old| old.id != gate.id));
-        super::check_wildcards("gates", 1024, others.chain([new]).flat_map(|gate| &gate.repositories))?;
+        resources::check_wildcards("gates", 1024, others.chain([new]).flat_map(|gate| &gate.repositories))?;
         let mesh = context.site;
         let mut added = new.scanned_at.iter().filter(|site| old.is_none_or(|old| !old.scanned_at.contains(*site)));
         if let Some(site) = added.find(|site| **site != mesh.name() && mesh.node_let_in(site).is_none()) {
@@ -270,11 +268,11 @@ impl GovernedResource for GateKind {
         Ok(())
     }
 
-    fn in_use(_: &DirectorySnapshot, _: &PullGate) -> Option<String> {
+    fn in_use(_: &ModelSnapshot, _: &PullGate) -> Option<String> {
         None
     }
 
-    async fn show(_: &Registry, gate: &PullGate, project: Option<u32>) -> Result<GateInfo, DirectoryError> {
+    async fn show(_: &Gates, gate: &PullGate, project: Option<u32>) -> Result<GateInfo, ModelError> {
         let PullGate { id, name, description, repositories, signed, fixable, scanned_at, hold, bind_pushers, .. } =
             gate.clone();
         Ok(GateInfo {
@@ -296,8 +294,8 @@ impl GovernedResource for GateKind {
             bind_pushers,
             scope: if project.is_some() { "p" } else { "g" },
             project_id: project.unwrap_or(0),
-            creation_time: wire::time(gate.created),
-            update_time: wire::time(gate.updated),
+            creation_time: api_types::time(gate.created),
+            update_time: api_types::time(gate.updated),
         })
     }
 

@@ -1,35 +1,104 @@
 //! Pull admission: signatures, verdicts, gates and denied digests. Facts are cached; decisions are made at each pull.
 //!
-//! `rules` reads a project's rules from the directory, `facts` gathers the facts about an image, and `judge` compares
+//! `rules` reads a project's rules from the model, `facts` gathers the facts about an image, and `evaluate` compares
 //! the two. Every path to content goes through `admit`.
 
 mod admit;
-pub mod content;
+mod content;
 mod denials;
+mod evaluate;
 mod evidence;
+mod exception_kind;
 mod explain;
 mod facts;
 mod follow;
-mod held;
-mod judge;
+mod format;
+mod gate_kind;
 mod memo;
+mod pending_tags;
 mod report;
 mod rules;
 mod signatures;
-pub mod verdicts;
-mod words;
+mod trust_entry_kind;
+mod verdicts;
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-pub use admit::PullRefusal;
-pub use held::MAX_HELD_TAGS;
+use ::content::Content;
+use audit::AuditTrail;
+use base::workers::TaskScope;
+use cache::ProxyCache;
+use model::Model;
+use projects::Projects;
+use protocol::io::Clock;
+use protocol::{Digest, RepositoryName};
+use site::Site;
+use storage::Store;
+use tokio::sync::mpsc;
+use transfer::Transfers;
+use wiring::{Handles, Registrations};
+
+pub use content::{ContentClass, why_unscannable};
+pub use exception_kind::ExceptionKind;
+pub use gate_kind::GateKind;
 pub use report::DryRunQuery;
-pub(in crate::registry) use rules::{CONTENT_TRUST, enforces_gates, format_of_kind};
-pub use rules::{KeptAllowlist, SYSTEM_ALLOWLIST, needs_verdicts};
+pub use rules::{KeptAllowlist, SYSTEM_ALLOWLIST, enforces_gates, needs_verdicts};
+pub use trust_entry_kind::TrustEntryKind;
+pub use verdicts::{SiteVerdict, epoch_topic, verdict_topic};
+
+/// Decides whether an image may be pulled or tagged.
+#[derive(Clone, Debug)]
+pub struct Gates {
+    store: Arc<Store>,
+    model: Arc<Model>,
+    site: Arc<Site>,
+    transfers: Transfers,
+    cache: ProxyCache,
+    audit: Arc<AuditTrail>,
+    projects: Arc<Projects>,
+    content: Arc<Content>,
+    clock: Arc<dyn Clock>,
+    scope: TaskScope,
+    state: Arc<GateState>,
+    scan_requests: mpsc::Sender<(RepositoryName, Digest)>,
+}
+
+impl Gates {
+    /// Creates the service.
+    #[must_use]
+    pub fn new(
+        node: &Handles,
+        projects: &Arc<Projects>,
+        content: &Arc<Content>,
+        scan_requests: mpsc::Sender<(RepositoryName, Digest)>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            store: Arc::clone(&node.store),
+            model: Arc::clone(&node.model),
+            site: Arc::clone(&node.site),
+            transfers: node.transfers.clone(),
+            cache: node.cache.clone(),
+            audit: Arc::clone(&node.audit),
+            projects: Arc::clone(projects),
+            content: Arc::clone(content),
+            clock: Arc::clone(&node.clock),
+            scope: node.scope.clone(),
+            state: Arc::default(),
+            scan_requests,
+        })
+    }
+
+    /// Adds the service's background work and peer protocols to a node.
+    pub fn register(self: &Arc<Self>, node: &mut Registrations) {
+        node.worker("signatures", self, async |this| this.follow_signatures().await);
+        node.worker("held tags", self, async |this| this.follow_held_tags().await);
+    }
+}
 
 /// The caches of this module. All of them may be emptied at any moment.
 #[derive(Debug, Default)]
-pub(super) struct SecurityState {
+pub(crate) struct GateState {
     rules: rules::RulesMemo,
     facts: facts::FactsMemo,
     signatures: signatures::SignatureMemos,
@@ -38,5 +107,5 @@ pub(super) struct SecurityState {
     /// Counts changes of facts that happen without a commit.
     generation: AtomicU64,
     denied_blobs: tokio::sync::Mutex<denials::DeniedBlobs>,
-    tagging: held::TaggingLocks,
+    tagging: pending_tags::TaggingLocks,
 }

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 
 /// A cache of at most `MOST` weight, in two halves. When the newer half is full the older is evicted; a read moves an
 /// entry to the newer.
@@ -58,6 +58,7 @@ impl<K: Hash + Eq, V: Clone, const MOST: usize> Memo<K, V, MOST> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

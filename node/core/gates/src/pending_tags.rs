@@ -1,30 +1,27 @@
 //! Promotion: a pushed tag waits until its image passes the gates that hold. State: one record for each waiting tag.
 
-use crate::registry::errors::MAX_HELD_TAGS;
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use api_types::security::HeldTagInfo;
+use auth::policy::{Permission, Permit, ProjectPermit, PullRight, Resource, Verb, Visibility};
+use base::cost::Mutex;
+use content::{ArtifactError, MAX_HELD_TAGS, ManifestError, proven};
+use model::ModelError;
 use protocol::pull_gate::GateObjection;
 use protocol::record::governed::{GateMode, HeldTag};
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
-use storage::meta::{Act, ActorOrigin, MetaError, PublishManifest};
-use wire::security::HeldTagInfo;
+use storage::error::InternalError;
+use storage::meta::{ActorOrigin, AuditContext, MetaError, PublishManifest};
 
-use super::content::ContentClass;
-use super::facts::{GuardedRepository, ManifestFacts};
-use super::judge::{Cause, Objection, Question};
-use super::words;
-use crate::directory::DirectoryError;
-use crate::policy::{Permission, Permit, ProjectPermit, PullRight, Resource, Sight, Verb};
-use crate::registry::shelf::proven;
-use crate::registry::{InternalFault, ManifestError, Registry, ShelfError};
-
-
+use crate::content::ContentClass;
+use crate::evaluate::{Cause, Objection, Question};
+use crate::facts::{GuardedRepository, ManifestFacts};
+use crate::{Gates, format};
 
 /// The longest that a tag waits. Afterwards its image stays, untagged.
 const LONGEST_WAIT: Duration = Duration::from_secs(30 * 86_400);
@@ -52,12 +49,12 @@ fn holds(at: &GuardedRepository, gate: usize) -> bool {
     at.rules.gates.get(gate).is_some_and(|applied| applied.gate.hold && applied.gate.mode == GateMode::Enforce)
 }
 
-fn not_stored(error: DirectoryError) -> ManifestError {
-    let error = if let DirectoryError::Meta(error) = error { error } else { MetaError::Engine(error.to_string()) };
-    InternalFault::from(error).into()
+fn not_stored(error: ModelError) -> ManifestError {
+    let error = if let ModelError::Meta(error) = error { error } else { MetaError::Engine(error.to_string()) };
+    InternalError::from(error).into()
 }
 
-impl Registry {
+impl Gates {
     /// Returns an image's facts and the objections that block its tags. Here a missing verdict always counts.
     async fn obstacles(
         &self,
@@ -79,24 +76,24 @@ impl Registry {
         Some(GuardedRepository::new(self.rules_if(scope, |_, _| true)?, repository, None))
     }
 
-    async fn tagged(&self, repository: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, InternalFault> {
+    async fn tagged(&self, repository: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, InternalError> {
         Ok(self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).await?.map(|view| view.digest))
     }
 
     /// Publishes a manifest. Its tags wait if a gate holds them; returns whether they do.
-    pub(in crate::registry) async fn publish_or_hold(&self, publish: PublishManifest) -> Result<bool, ManifestError> {
-        self.refuse_second_digest(&publish).await?;
+    pub async fn publish_or_hold(&self, publish: PublishManifest) -> Result<bool, ManifestError> {
+        self.projects.refuse_second_digest(&publish).await?;
         let may_wait = !publish.tags.is_empty() && !publish.tags_are_new;
         let rules = publish.project.filter(|_| may_wait).and_then(|scope| self.guarding_rules(scope));
         let at = rules.map(|rules| GuardedRepository::new(rules, &publish.repository, None));
         let Some(at) = at.filter(|at| at.gates().any(|gate| holds(at, gate))) else {
-            return self.publish_with_parts(publish).await.map(|()| false);
+            return self.content.publish_with_parts(publish).await.map(|()| false);
         };
         // Stopping halfway would leave an image with neither its tag nor a waiting tag, so this continues if the client
         // disconnects.
-        let registry = self.clone();
-        let work = Box::pin(async move { registry.publish_held(&at, publish).await });
-        self.scope.run("publish a tag that may wait", work).await.map_err(InternalFault::from)?
+        let gates = self.clone();
+        let work = Box::pin(async move { gates.publish_held(&at, publish).await });
+        self.scope.run("publish a tag that may wait", work).await.map_err(InternalError::from)?
     }
 
     async fn publish_held(&self, at: &GuardedRepository, publish: PublishManifest) -> Result<bool, ManifestError> {
@@ -106,37 +103,36 @@ impl Registry {
             ContentClass::of(&Manifest::parse(&publish.bytes, Some(&publish.media_type))?) == ContentClass::Evidence;
         let is_list_of_referrers =
             publish.tags.iter().all(|tag| protocol::selection::attachment_subject(tag.as_str()).is_some());
-        if is_evidence || is_list_of_referrers || !topics.iter().all(|topic| self.directory.may_state(topic)) {
-            return self.publish_with_parts(publish).await.map(|()| false);
+        if is_evidence || is_list_of_referrers || !topics.iter().all(|topic| self.model.may_state(topic)) {
+            return self.content.publish_with_parts(publish).await.map(|()| false);
         }
-        let waiting =
-            |tag: &Tag| self.directory.read(|book| book.security().held_tag(&scope, repository, tag).is_some());
-        let count = self.directory.read(|book| book.security().held_tags(&scope).count());
+        let waiting = |tag: &Tag| self.model.read(|book| book.security().held_tag(&scope, repository, tag).is_some());
+        let count = self.model.read(|book| book.security().held_tags(&scope).count());
         let passes = |found: Option<(_, Vec<_>)>| found.is_some_and(|(_, obstacles)| obstacles.is_empty());
         let mut passes_now = passes(self.obstacles(at, &digest).await?);
         if !passes_now {
             if count + publish.tags.iter().filter(|tag| !waiting(tag)).count() > MAX_HELD_TAGS {
                 return Err(ManifestError::TooManyHeld);
             }
-            self.publish_with_parts(PublishManifest { tags: Vec::new(), ..publish.clone() }).await?;
+            self.content.publish_with_parts(PublishManifest { tags: Vec::new(), ..publish.clone() }).await?;
             passes_now = passes(self.obstacles(at, &digest).await?);
         }
-        let _turn = self.security.tagging.of(repository).lock_owned().await;
+        let _turn = self.state.tagging.of(repository).lock_owned().await;
         let (tags, act) = (publish.tags.clone(), publish.act.clone());
         if passes_now {
-            self.publish_with_parts(publish).await?;
+            self.content.publish_with_parts(publish).await?;
         }
         let mut is_held = false;
         for (tag, topic) in tags.iter().zip(topics) {
             let previous = self.tagged(repository, tag).await?;
             let held = (previous != Some(digest)).then(|| {
-                let (pusher, site) = (act.actor.to_string(), self.mesh.name());
+                let (pusher, site) = (act.actor.to_string(), self.site.name());
                 Value::HeldTag(HeldTag { digest: Some(digest), previous, pusher, site, pushed: act.at })
             });
             let held = held.filter(|_| !passes_now);
             is_held |= held.is_some();
             if held.is_some() || waiting(tag) {
-                self.directory.observe(topic, held.as_ref(), act.clone()).await.map_err(not_stored)?;
+                self.model.observe(topic, held.as_ref(), act.clone()).await.map_err(not_stored)?;
             }
         }
         Ok(is_held)
@@ -146,13 +142,13 @@ impl Registry {
     #[must_use]
     pub fn is_tag_held(&self, permit: &Permit<PullRight>, tag: &Tag) -> bool {
         let is_held =
-            |scope| self.directory.read(|book| book.security().held_tag(&scope, permit.repository(), tag).is_some());
+            |scope| self.model.read(|book| book.security().held_tag(&scope, permit.repository(), tag).is_some());
         permit.project().is_some_and(is_held)
     }
 
     /// Whether a tag waits for this image.
-    pub(in crate::registry) fn is_awaited(&self, repository: &RepositoryName, digest: &Digest) -> bool {
-        self.directory.read(|book| {
+    pub fn is_awaited(&self, repository: &RepositoryName, digest: &Digest) -> bool {
+        self.model.read(|book| {
             let mut held =
                 book.project(&repository.project()).into_iter().flat_map(|it| book.security().held_tags(&it.scope));
             let now = self.clock.now();
@@ -163,16 +159,16 @@ impl Registry {
     }
 
     /// Sets the tags that were pushed at this site and whose images pass now. Returns whether any still waits.
-    pub(in crate::registry) async fn promote_held_tags(&self, only: Option<&RepositoryName>) -> bool {
-        let mut waiting: Vec<_> = self.directory.read(|book| {
+    pub async fn promote_held_tags(&self, only: Option<&RepositoryName>) -> bool {
+        let mut waiting: Vec<_> = self.model.read(|book| {
             let scopes = book.security().projects_with_held_tags().filter(|scope| book.project_of(scope).is_some());
             let held = scopes.flat_map(|scope| book.security().held_tags(&scope).map(move |held| (scope, held)));
             held.map(|(scope, (name, held))| (scope, name.clone(), held.clone())).collect()
         });
-        let (site, mut waits) = (self.mesh.name(), false);
+        let (site, mut waits) = (self.site.name(), false);
         waiting.retain(|(_, (repository, _), held)| held.site == site && only.is_none_or(|only| only == repository));
         for (scope, (repository, tag), held) in waiting {
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
             match self.promote(scope, (&repository, &tag), &held).await {
                 Ok(has_ended) => waits |= !has_ended,
                 Err(why) => {
@@ -193,46 +189,53 @@ impl Registry {
     ) -> Result<bool, ManifestError> {
         let (Some(at), Some(digest)) = (self.any_rules(scope, repository), held.digest) else { return Ok(true) };
         let found = self.obstacles(&at, &digest).await?;
-        let _turn = self.security.tagging.of(repository).lock_owned().await;
-        if self.directory.read(|book| book.security().held_tag(&scope, repository, tag) != Some(held)) {
+        let _turn = self.state.tagging.of(repository).lock_owned().await;
+        if self.model.read(|book| book.security().held_tag(&scope, repository, tag) != Some(held)) {
             return Ok(false);
         }
         let now = self.clock.now();
-        let act = Act { actor: "portolan".into(), at: now, request: "promotion".into(), via: ActorOrigin::default() };
+        let act = AuditContext {
+            actor: "portolan".into(),
+            at: now,
+            request: "promotion".into(),
+            via: ActorOrigin::default(),
+        };
         let stored =
-            self.store.meta().manifest(repository, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
+            self.store.meta().manifest(repository, &Reference::Digest(digest)).await.map_err(InternalError::from)?;
         let is_current = self.tagged(repository, tag).await? == held.previous && now.since(held.pushed) < LONGEST_WAIT;
-        let is_frozen =
-            held.previous.is_some() && self.immutable_tags(repository).rule_for(repository, tag.as_str()).is_some();
+        let is_frozen = held.previous.is_some()
+            && self.projects.immutable_tags(repository).rule_for(repository, tag.as_str()).is_some();
         if let Some((stored, (_, obstacles))) = stored.zip(found).filter(|_| is_current && !is_frozen) {
             if !obstacles.is_empty() {
                 return Ok(false);
             }
             let parsed = Manifest::parse(&stored.bytes, Some(&stored.media_type))?;
             // The tag's history names the original pusher.
-            let act = Act { actor: held.pusher.as_str().into(), ..act.clone() };
+            let act = AuditContext { actor: held.pusher.as_str().into(), ..act.clone() };
             let publish = PublishManifest::of(repository, digest, &parsed, stored.bytes, self.store.due(), act);
-            let publish = PublishManifest { source_pushed: self.source_pushed(repository, &digest).await?, ..publish };
+            let publish =
+                PublishManifest { source_pushed: self.content.source_pushed(repository, &digest).await?, ..publish };
             // The push has checked the parts and the quota.
-            self.publish(PublishManifest { project: Some(scope), tags: vec![tag.clone()], sparse: true, ..publish })
+            self.content
+                .publish(PublishManifest { project: Some(scope), tags: vec![tag.clone()], sparse: true, ..publish })
                 .await?;
         }
-        self.directory.observe(topic(scope, repository, tag), None, act).await.map_err(not_stored)?;
+        self.model.observe(topic(scope, repository, tag), None, act).await.map_err(not_stored)?;
         Ok(true)
     }
 
     /// The waiting tags of a project that the caller may see. They lack their objections: see [`Self::explain_held`].
     #[must_use]
-    pub fn held_tags(&self, permit: &ProjectPermit, sight: &Sight) -> Vec<HeldTagInfo> {
-        self.directory.read(|book| {
-            let visible = sight.repositories(book, crate::registry::LIST_ARTIFACTS, Some(permit.name()));
+    pub fn held_tags(&self, permit: &ProjectPermit, sight: &Visibility) -> Vec<HeldTagInfo> {
+        self.model.read(|book| {
+            let visible = sight.repositories(book, auth::policy::LIST_ARTIFACTS, Some(permit.name()));
             let held = book.security().held_tags(&permit.project().scope);
             let held = held.filter(|((name, _), _)| name.project_str() == permit.name().as_str() && visible.has(name));
             held.map(|((repository, tag), held)| HeldTagInfo {
                 repository: repository.to_string(),
                 tag: tag.to_string(),
                 digest: held.digest,
-                pushed: wire::time(held.pushed),
+                pushed: api_types::time(held.pushed),
                 objections: Vec::new(),
             })
             .collect()
@@ -243,12 +246,12 @@ impl Registry {
     pub async fn explain_held(&self, permit: &ProjectPermit, held: &mut HeldTagInfo) -> Result<(), ManifestError> {
         let at = held.repository.parse().ok().and_then(|name| self.any_rules(permit.project().scope, &name));
         if let Some((at, digest)) = at.as_ref().zip(held.digest) {
-            self.fetch_for_page(&at.repository, &[digest]).await?;
+            self.content.fetch_for_page(&at.repository, &[digest]).await?;
         }
         if let Some((at, digest)) = at.zip(held.digest)
             && let Some((facts, obstacles)) = self.obstacles(&at, &digest).await?
         {
-            held.objections = obstacles.iter().map(|it| words::objection(&at, &facts, it, self.clock.now())).collect();
+            held.objections = obstacles.iter().map(|it| format::objection(&at, &facts, it, self.clock.now())).collect();
         }
         Ok(())
     }
@@ -256,23 +259,21 @@ impl Registry {
     /// Ends the wait of a tag without setting it.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`] if the tag does not wait.
+    /// `ArtifactError::UnknownArtifact` if the tag does not wait.
     pub async fn drop_held_tag(
         &self,
         permit: &ProjectPermit,
         (repository, tag): (&RepositoryName, &Tag),
         request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         proven(permit, Permission::new(Resource::Tag, Verb::Delete), repository)?;
-        let (scope, _turn) = (permit.project().scope, self.security.tagging.of(repository).lock_owned().await);
-        let held = self.directory.read(|book| book.security().held_tag(&scope, repository, tag)?.digest);
-        let act = self.act(permit.actor(), request);
-        if held.is_none()
-            || !self.directory.observe(topic(scope, repository, tag), None, act).await.map_err(not_stored)?
-        {
-            return Err(ShelfError::UnknownArtifact);
+        let (scope, _turn) = (permit.project().scope, self.state.tagging.of(repository).lock_owned().await);
+        let held = self.model.read(|book| book.security().held_tag(&scope, repository, tag)?.digest);
+        let act = self.audit.act(permit.actor(), request);
+        if held.is_none() || !self.model.observe(topic(scope, repository, tag), None, act).await.map_err(not_stored)? {
+            return Err(ArtifactError::UnknownArtifact);
         }
-        self.note_dropped_hold(permit.actor(), (repository, tag), held, request);
+        self.audit.note_dropped_hold(permit.actor(), (repository, tag), held, request);
         Ok(())
     }
 }

@@ -1,17 +1,18 @@
 //! Gate reports for one image, and dry runs for a whole project.
 
+use api_types::security::{DryRunImage, GateDryRun, ImageAdmission, PullObjection, PullOutcome};
+use auth::policy::{LIST_ARTIFACTS, Permit, ProjectPermit, PullRight, Visibility};
+use content::{ArtifactError, ManifestError};
 use protocol::record::governed::GateMode;
 use protocol::{Digest, Reference, RepositoryName};
+use storage::error::InternalError;
 use storage::meta::{ArtifactOrder, ListingRange, Page};
-use wire::security::{DryRunImage, GateDryRun, ImageAdmission, PullObjection, PullOutcome};
 
-use super::admit::EVIDENCE_WAIT;
-use super::content::ContentClass;
-use super::facts::{GuardedRepository, ManifestFacts};
-use super::judge::{Objection, Question};
-use super::words;
-use crate::policy::{Permit, ProjectPermit, PullRight, Sight};
-use crate::registry::{InternalFault, LIST_ARTIFACTS, ManifestError, Registry, ShelfError};
+use crate::admit::EVIDENCE_WAIT;
+use crate::content::ContentClass;
+use crate::evaluate::{Objection, Question};
+use crate::facts::{GuardedRepository, ManifestFacts};
+use crate::{Gates, format};
 
 /// The most images that one request of a dry run evaluates.
 const IMAGES_AT_ONCE: usize = 200;
@@ -42,9 +43,9 @@ struct ListedImage {
     pulled: Option<protocol::Timestamp>,
 }
 
-impl Registry {
+impl Gates {
     fn told(&self, at: &GuardedRepository, facts: &ManifestFacts, objections: &[Objection]) -> Vec<PullObjection> {
-        objections.iter().take(MAX_TOLD).map(|it| words::objection(at, facts, it, self.clock.now())).collect()
+        objections.iter().take(MAX_TOLD).map(|it| format::objection(at, facts, it, self.clock.now())).collect()
     }
 
     /// The facts of an image with all its signatures, and the objections to any of its platforms.
@@ -54,11 +55,11 @@ impl Registry {
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<(ManifestFacts, Vec<Objection>), ManifestError> {
-        let stored = Box::pin(self.manifest_for_look(permit, reference)).await?;
+        let stored = Box::pin(self.content.manifest_for_look(permit, reference)).await?;
         let read = || Box::pin(self.read_facts(at, &stored.digest, Some(&stored), true));
         let facts = read().await?.ok_or(ManifestError::Unknown)?;
         self.try_evidence(at, &facts, EVIDENCE_WAIT).await;
-        self.fetch_for_page(&at.repository, &facts.children).await?;
+        self.content.fetch_for_page(&at.repository, &facts.children).await?;
         let facts = read().await?.ok_or(ManifestError::Unknown)?;
         let objections = self.judge(at, &facts, Question::Whole).await?;
         Ok((facts, objections))
@@ -72,7 +73,7 @@ impl Registry {
     ) -> Result<ImageAdmission, ManifestError> {
         let rules =
             permit.project().and_then(|scope| self.rules_if(scope, |_, _| true)).ok_or(ManifestError::Unknown)?;
-        let at = GuardedRepository::new(rules, permit.repository(), self.place_for_look(permit));
+        let at = GuardedRepository::new(rules, permit.repository(), self.content.place_for_look(permit));
         let (facts, objections) = self.examine(&at, permit, reference).await?;
         let objections = self.told(&at, &facts, &objections);
         let gates =
@@ -82,7 +83,7 @@ impl Registry {
             outcome: outcome(&objections),
             gates: gates.map(|gate| gate.name.clone()).collect(),
             objections,
-            signatures: words::signatures(&at.rules, &facts.attachments, self.clock.now()),
+            signatures: format::signatures(&at.rules, &facts.attachments, self.clock.now()),
         })
     }
 
@@ -90,10 +91,10 @@ impl Registry {
     pub async fn dry_run(
         &self,
         permit: &ProjectPermit,
-        sight: &Sight,
+        sight: &Visibility,
         query: DryRunQuery<'_>,
-    ) -> Result<GateDryRun, ShelfError> {
-        let mut run = GateDryRun { site: self.mesh.name(), ..GateDryRun::default() };
+    ) -> Result<GateDryRun, ArtifactError> {
+        let mut run = GateDryRun { site: self.site.name(), ..GateDryRun::default() };
         let Some(rules) = self.guarding_rules(permit.project().scope) else { return Ok(run) };
         let question = Question::DryRun(query.gate);
         run.gates = rules
@@ -106,7 +107,7 @@ impl Registry {
             return Ok(run);
         }
         let (first, offset) = query.after.and_then(|after| after.rsplit_once('@')).unwrap_or_default();
-        let visible = self.directory.read(|book| sight.repositories(book, LIST_ARTIFACTS, Some(permit.name())));
+        let visible = self.model.read(|book| sight.repositories(book, LIST_ARTIFACTS, Some(permit.name())));
         let (mut left, mut looked) = (IMAGES_AT_ONCE, 0);
         let mut names = self.repositories_from(permit, first).await?;
         names.retain(|name| visible.has(name));
@@ -117,7 +118,7 @@ impl Registry {
                 run.next = Some(format!("{name}@{offset}"));
                 break;
             }
-            let at = GuardedRepository::new(std::sync::Arc::clone(&rules), &name, self.mirror.place(&name));
+            let at = GuardedRepository::new(std::sync::Arc::clone(&rules), &name, self.cache.place(&name));
             let images = self.listed_images(&at, offset, left).await?;
             left -= images.len();
             let next = (left == 0).then(|| format!("{name}@{}", offset + images.len()));
@@ -135,8 +136,8 @@ impl Registry {
         &self,
         permit: &ProjectPermit,
         first: &str,
-    ) -> Result<Vec<RepositoryName>, InternalFault> {
-        let (below, mut names) = (format!("{}/", permit.name()), self.mirror.repositories(permit.name()));
+    ) -> Result<Vec<RepositoryName>, InternalError> {
+        let (below, mut names) = (format!("{}/", permit.name()), self.cache.repositories(permit.name()));
         names.extend(first.parse().ok().filter(|_| first.starts_with(&below)));
         let mut after = Some(first.max(&below).to_owned());
         while let Some(start) = after.take() {
@@ -145,7 +146,7 @@ impl Registry {
             names.extend(
                 page.items.iter().filter(|name| name.as_str().starts_with(&below)).map(|name| self.recorded_name(name)),
             );
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
         let mut names: Vec<_> = names.into_iter().filter(|name| name.as_str() >= first).collect();
         names.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
@@ -158,14 +159,14 @@ impl Registry {
         at: &GuardedRepository,
         offset: usize,
         limit: usize,
-    ) -> Result<Vec<ListedImage>, InternalFault> {
+    ) -> Result<Vec<ListedImage>, InternalError> {
         let range = ListingRange { offset: offset as u64, limit };
         let page = self.store.meta().artifacts(&at.repository, ArtifactOrder::Digest, range).await?;
         let (pushed, total) = page.map_or((Vec::new(), 0), |page| (page.items, page.total));
         let mut images: Vec<_> =
             pushed.iter().map(|view| ListedImage { digest: view.digest, tags: None, pulled: view.pulled }).collect();
         if at.proxy.is_some() {
-            let mut cached = self.mirror.images(&at.repository);
+            let mut cached = self.cache.images(&at.repository);
             cached.retain(|image| image.is_listed);
             cached.sort_unstable_by_key(|image| image.digest);
             let cached = cached.into_iter().skip(offset.saturating_sub(usize::try_from(total).unwrap_or(usize::MAX)));
@@ -187,10 +188,10 @@ impl Registry {
     ) -> Result<(), ManifestError> {
         if !only_here {
             let digests: Vec<_> = images.iter().map(|image| image.digest).collect();
-            self.fetch_for_page(&at.repository, &digests).await?;
+            self.content.fetch_for_page(&at.repository, &digests).await?;
         }
         for ListedImage { digest, tags, pulled } in images {
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
             let Some(facts) = self.facts(at, &digest, None).await? else {
                 run.unavailable += u64::from(!only_here);
                 continue;
@@ -201,7 +202,7 @@ impl Registry {
             // Signatures of cached images are fetched only for a gate that is on, so this site may never have fetched
             // them.
             if !only_here || at.proxy.is_some() {
-                self.fetch_for_page(&at.repository, &facts.children).await?;
+                self.content.fetch_for_page(&at.repository, &facts.children).await?;
                 self.try_evidence(at, &facts, EVIDENCE_WAIT).await;
             }
             let Some(facts) = self.facts(at, &digest, None).await? else { continue };
@@ -214,10 +215,11 @@ impl Registry {
                 Some(tags) => tags,
                 None => {
                     let tags = self.store.meta().tags_of(&at.repository, &digest, MAX_TOLD).await;
-                    tags.map_err(InternalFault::from)?.iter().map(|tag| tag.name.to_string()).collect()
+                    tags.map_err(InternalError::from)?.iter().map(|tag| tag.name.to_string()).collect()
                 }
             };
-            let (repository, digest, pulled) = (at.repository.to_string(), digest.to_string(), pulled.map(wire::time));
+            let (repository, digest, pulled) =
+                (at.repository.to_string(), digest.to_string(), pulled.map(api_types::time));
             run.images.push(DryRunImage {
                 repository,
                 digest,

@@ -3,18 +3,18 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use model::{ModelSnapshot, ProjectEntry, StoredItem};
 use protocol::record::governed::{GateException, GateMode, PullGate, Severity, TrustEntry, TrustKind, TrustPurpose};
 use protocol::record::{RecordKind, ScopeId};
 use protocol::{Digest, ProjectName, Timestamp};
 use serde::{Deserialize, Serialize};
 use signatures::SignatureFormat;
 
-use super::memo::Memo;
-use crate::directory::{DirectorySnapshot, ProjectEntry, StoredItem};
-use crate::registry::{Registry, metadata};
+use crate::Gates;
+use crate::memo::Memo;
 
 /// Harbor's switches that require a signature, each with its format.
-pub(in crate::registry) const CONTENT_TRUST: [(&str, SignatureFormat); 2] =
+pub(crate) const CONTENT_TRUST: [(&str, SignatureFormat); 2] =
     [("enable_content_trust_cosign", SignatureFormat::Cosign), ("enable_content_trust", SignatureFormat::Notation)];
 
 /// Harbor's switch against vulnerable images.
@@ -80,7 +80,7 @@ pub(super) struct TrustedSigner {
 }
 
 /// The format of the signatures that a kind of trust entry verifies.
-pub(in crate::registry) const fn format_of_kind(kind: TrustKind) -> SignatureFormat {
+pub(crate) const fn format_of_kind(kind: TrustKind) -> SignatureFormat {
     match kind {
         TrustKind::Key | TrustKind::Sigstore => SignatureFormat::Cosign,
         TrustKind::X509 => SignatureFormat::Notation,
@@ -116,30 +116,30 @@ fn has_content_trust(project: &ProjectEntry) -> bool {
     CONTENT_TRUST.iter().any(|(switch, _)| is_on(project, switch))
 }
 
-fn has_items(book: &DirectorySnapshot, kind: RecordKind, project: &ProjectEntry) -> bool {
+fn has_items(book: &ModelSnapshot, kind: RecordKind, project: &ProjectEntry) -> bool {
     [None, Some(project.scope)].into_iter().any(|scope| book.items().ids(kind, scope).next().is_some())
 }
 
 /// Whether a gate or Harbor's switch asks for the images of a project to be scanned.
 #[must_use]
-pub fn needs_verdicts(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
+pub fn needs_verdicts(book: &ModelSnapshot, project: &ProjectEntry) -> bool {
     let mut gates = [None, Some(project.scope)].into_iter().flat_map(|scope| PullGate::all(book, scope));
     is_on(project, PREVENT_VULNERABLE) || gates.any(|gate| gate.mode != GateMode::Off && gate.severity.is_some())
 }
 
 /// Whether a gate or one of Harbor's switches may refuse an image of a project.
-pub(in crate::registry) fn enforces_gates(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
+pub fn enforces_gates(book: &ModelSnapshot, project: &ProjectEntry) -> bool {
     let mut gates = [None, Some(project.scope)].into_iter().flat_map(|scope| PullGate::all(book, scope));
     has_content_trust(project) || is_on(project, PREVENT_VULNERABLE) || gates.any(|gate| gate.mode == GateMode::Enforce)
 }
 
 /// Whether signatures in a project are checked.
-pub(super) fn needs_signatures(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
+pub(super) fn needs_signatures(book: &ModelSnapshot, project: &ProjectEntry) -> bool {
     has_content_trust(project) || has_items(book, RecordKind::TRUST_ENTRY, project)
 }
 
 /// Whether anything could stop a pull in a project. It runs at every pull, and allocates nothing.
-fn is_guarded(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
+fn is_guarded(book: &ModelSnapshot, project: &ProjectEntry) -> bool {
     has_items(book, RecordKind::GATE, project)
         || !book.security().denied().is_empty()
         || has_content_trust(project)
@@ -147,14 +147,14 @@ fn is_guarded(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
 }
 
 /// Returns true if images of a project can expect a verdict. A database counts before any site has announced its epoch.
-fn has_scanner(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
+fn has_scanner(book: &ModelSnapshot, project: &ProjectEntry) -> bool {
     book.configured_text("scanner_database").is_some_and(|database| !database.is_empty())
         || book.security().scan_epochs(&project.scope).next().is_some()
         || book.items().ids(RecordKind::SCANNER, None).next().is_some()
 }
 
 /// Harbor's switches, as gates. Like Harbor they are enforced for everybody, but a signer can read the manifest.
-fn switches(book: &DirectorySnapshot, project: &ProjectEntry) -> Vec<AppliedGate> {
+fn switches(book: &ModelSnapshot, project: &ProjectEntry) -> Vec<AppliedGate> {
     let named =
         |name: &str| PullGate { name: name.into(), mode: GateMode::Enforce, bind_pushers: true, ..PullGate::default() };
     let on = CONTENT_TRUST.into_iter().filter(|(switch, _)| is_on(project, switch));
@@ -167,7 +167,7 @@ fn switches(book: &DirectorySnapshot, project: &ProjectEntry) -> Vec<AppliedGate
     if is_on(project, PREVENT_VULNERABLE) {
         let setting = |name| project.settings.metadata.get(name).map(String::as_str);
         let is_own = setting("reuse_sys_cve_allowlist") == Some("false");
-        let list = if is_own { setting(metadata::ALLOWLIST) } else { book.configured(SYSTEM_ALLOWLIST) };
+        let list = if is_own { setting(projects::ALLOWLIST) } else { book.configured(SYSTEM_ALLOWLIST) };
         let list: KeptAllowlist = list.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         // Clients send 0 for "never".
         let ends = list.expires_at.and_then(|at| u64::try_from(at).ok()).filter(|at| *at > 0);
@@ -189,7 +189,7 @@ fn switches(book: &DirectorySnapshot, project: &ProjectEntry) -> Vec<AppliedGate
 }
 
 impl ProjectRules {
-    fn read(book: &DirectorySnapshot, project: &ProjectEntry) -> Self {
+    fn read(book: &ModelSnapshot, project: &ProjectEntry) -> Self {
         let (mut gates, mut signers) = (Vec::new(), Vec::new());
         for scope in [None, Some(project.scope)] {
             let origin = || if scope.is_some() { GateOrigin::Project } else { GateOrigin::Floor };
@@ -236,11 +236,11 @@ impl ProjectRules {
     }
 }
 
-impl Registry {
+impl Gates {
     /// A warning if a project has `prevent_vul` and nothing scans its images.
     #[must_use]
     pub fn switch_warning(&self, project: &ProjectName) -> Option<&'static str> {
-        let is_idle = self.directory.read(|book| {
+        let is_idle = self.model.read(|book| {
             book.project(project)
                 .is_some_and(|project| is_on(project, PREVENT_VULNERABLE) && !has_scanner(book, project))
         });
@@ -251,14 +251,14 @@ impl Registry {
     pub(super) fn rules_if(
         &self,
         scope: ScopeId,
-        wanted: fn(&DirectorySnapshot, &ProjectEntry) -> bool,
+        wanted: fn(&ModelSnapshot, &ProjectEntry) -> bool,
     ) -> Option<Arc<ProjectRules>> {
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let project = book.project_of(&scope).filter(|project| wanted(book, project))?;
-            let known = self.security.rules.get(&scope).filter(|rules| rules.version == book.last());
+            let known = self.state.rules.get(&scope).filter(|rules| rules.version == book.last());
             Some(known.unwrap_or_else(|| {
                 let rules = Arc::new(ProjectRules::read(book, project));
-                self.security.rules.put(scope, Arc::clone(&rules), rules.weight());
+                self.state.rules.put(scope, Arc::clone(&rules), rules.weight());
                 rules
             }))
         })

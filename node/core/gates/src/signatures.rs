@@ -5,18 +5,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::workers::places::{Party, WorkLimits, WorkSlots};
+use base::workers::slots::{Tenant, WorkLimits, WorkSlots};
+use content::ManifestError;
 use protocol::record::ScopeId;
 use protocol::record::governed::{ScanVerdict, TrustEntry};
 use protocol::{Descriptor, Digest, Manifest, Timestamp};
 use serde::{Deserialize, Serialize};
 use signatures::{Claim, Envelope, Rejection, RejectionKind, SignatureFormat, Signer, Verified, VexDismissal};
+use storage::error::InternalError;
+use transfer::FetchError;
 
-use super::facts::GuardedRepository;
-use super::memo::Memo;
-use super::rules::{ProjectRules, TrustedSigner, format_of_kind};
-use crate::fetch::FetchError;
-use crate::registry::{InternalFault, ManifestError, Registry};
+use crate::Gates;
+use crate::facts::GuardedRepository;
+use crate::memo::Memo;
+use crate::rules::{ProjectRules, TrustedSigner, format_of_kind};
 
 /// The most envelopes of one manifest that are read. cosign appends, so these are the last ones.
 const MAX_ENVELOPES: usize = 64;
@@ -165,13 +167,13 @@ impl CheckedEnvelope {
     }
 }
 
-impl Registry {
+impl Gates {
     fn parsed_signer(&self, signer: &TrustedSigner) -> Option<Arc<Signer>> {
         let parse = |entry: &TrustEntry| {
             let parsed = Signer::parse(entry);
             parsed.inspect_err(|why| tracing::warn!(entry = entry.name, %why, "a trust entry can't be used")).ok()
         };
-        let memo = &self.security.signatures.signers;
+        let memo = &self.state.signatures.signers;
         memo.get(&signer.fingerprint).unwrap_or_else(|| {
             let parsed = parse(&signer.entry).map(Arc::new);
             memo.put(signer.fingerprint, parsed.clone(), 1);
@@ -186,13 +188,13 @@ impl Registry {
         digest: &Digest,
         subject: &Digest,
     ) -> Result<Option<Arc<CheckedManifest>>, ManifestError> {
-        let (rules, memo, now) = (&at.rules, &self.security.signatures.checked, self.clock.now());
+        let (rules, memo, now) = (&at.rules, &self.state.signatures.checked, self.clock.now());
         let key = (rules.scope, *digest, *subject);
         if let Some(known) = memo.get(&key).filter(|known| known.holds(rules, now)) {
             return Ok(Some(known));
         }
         let (meta, name) = (self.store.meta(), format!("{}{subject}", stored_name(rules.scope, digest)));
-        let stored = meta.local(name.clone()).await.map_err(InternalFault::from)?.unwrap_or_default();
+        let stored = meta.local(name.clone()).await.map_err(InternalError::from)?.unwrap_or_default();
         let (mut checked, size) = match postcard::from_bytes::<CheckedManifest>(&stored) {
             Ok(checked) if checked.holds(rules, now) => (checked, stored.len()),
             Ok(_) | Err(_) => {
@@ -223,7 +225,7 @@ impl Registry {
         at: &GuardedRepository,
         digest: &Digest,
     ) -> Result<Option<NeededEnvelopes>, ManifestError> {
-        let (memo, key) = (&self.security.signatures.needed, (at.rules.scope, *digest, at.rules.signers_hash));
+        let (memo, key) = (&self.state.signatures.needed, (at.rules.scope, *digest, at.rules.signers_hash));
         if let Some(known) = memo.get(&key) {
             return Ok(Some(known));
         }
@@ -241,9 +243,9 @@ impl Registry {
         subject: &Digest,
     ) -> Result<Option<Vec<CheckedEnvelope>>, ManifestError> {
         let Some(needed) = self.needed_envelopes(at, digest).await? else { return Ok(None) };
-        let names = self.names_of(&at.repository);
+        let names = self.content.names_of(&at.repository);
         for (envelope, _) in needed.iter() {
-            if !self.is_stored(&names, envelope).await? {
+            if !self.content.is_stored(&names, envelope).await? {
                 return Ok(None);
             }
         }
@@ -285,20 +287,20 @@ impl Registry {
         signers: Vec<usize>,
         mut checked: CheckedEnvelope,
     ) -> Result<Option<CheckedEnvelope>, ManifestError> {
-        let turn = self.security.signatures.turns.take(Party::Project(at.rules.scope)).await;
+        let turn = self.state.signatures.turns.take(Tenant::Project(at.rules.scope)).await;
         let turn = turn.map_err(|full| FetchError::Unreachable(full.to_string()))?;
         let Some(bytes) = self.store.read_whole(&layer.digest, layer.size, &self.scope).await? else { return Ok(None) };
-        let (registry, rules, layer) = (self.clone(), Arc::clone(&at.rules), layer.clone());
+        let (gates, rules, layer) = (self.clone(), Arc::clone(&at.rules), layer.clone());
         let work = move || {
             let (_turn, media_type) = (turn, layer.media_type.as_str());
             let envelope = Envelope { media_type, annotations: &layer.annotations, bytes: &bytes };
             for at in signers {
-                if let Some(signer) = rules.signers.get(at).and_then(|signer| registry.parsed_signer(signer)) {
-                    checked.add(at, signatures::verify(&envelope, &subject, &signer, registry.clock.now()), &subject);
+                if let Some(signer) = rules.signers.get(at).and_then(|signer| gates.parsed_signer(signer)) {
+                    checked.add(at, signatures::verify(&envelope, &subject, &signer, gates.clock.now()), &subject);
                 }
             }
             checked
         };
-        Ok(Some(self.scope.run_blocking("verify a signature", work).await.map_err(InternalFault::from)?))
+        Ok(Some(self.scope.run_blocking("verify a signature", work).await.map_err(InternalError::from)?))
     }
 }

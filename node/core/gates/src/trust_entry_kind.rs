@@ -1,21 +1,21 @@
 //! Trusted signers, of a project or of the whole mesh.
 
+use api_types::{Ignored, Time};
+use auth::policy::Resource;
+use model::{ModelError, ModelSnapshot, StoredItem, TextRules};
 use protocol::record::governed::{PullGate, TrustEntry, TrustKind, TrustPurpose};
 use protocol::record::{RecordKind, ScopeId};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use signatures::Signer;
-use wire::{Ignored, Time};
-
-use super::FieldInput::{Set, Switch, Text, TextFile};
-use super::{
+use resources::FieldInput::{Set, Switch, Text, TextFile};
+use resources::{
     FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
     SecretRules, assign, check_short_name, from_word, invalid, word_of,
 };
-use crate::directory::{DirectoryError, DirectorySnapshot, StoredItem, Wording, stored_by_id};
-use crate::policy::Resource;
-use crate::registry::Registry;
-use crate::registry::security::{CONTENT_TRUST, format_of_kind};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use signatures::Signer;
+
+use crate::Gates;
+use crate::rules::{CONTENT_TRUST, format_of_kind};
 
 /// The most bytes of keys, certificates or a sigstore root.
 const MAX_MATERIAL: usize = 56 << 10;
@@ -70,10 +70,8 @@ pub struct TrustEntryInfo {
     update_time: Time,
 }
 
-stored_by_id!(TrustEntry, TRUST_ENTRY);
-
 /// Returns a message if gates depend on an entry. It names none, since the caller may not know of other projects.
-fn dependants(book: &DirectorySnapshot, scope: Option<ScopeId>, entry: &TrustEntry) -> Option<String> {
+fn dependants(book: &ModelSnapshot, scope: Option<ScopeId>, entry: &TrustEntry) -> Option<String> {
     let projects = book.projects().filter(|project| scope.is_none_or(|scope| scope == project.scope));
     let mut scopes = projects.map(|project| Some(project.scope)).chain(scope.is_none().then_some(None));
     let is_named = scopes.any(|scope| PullGate::all(book, scope).iter().any(|gate| gate.signed.contains(&entry.name)));
@@ -82,7 +80,7 @@ fn dependants(book: &DirectorySnapshot, scope: Option<ScopeId>, entry: &TrustEnt
 
 /// Returns a message if an entry must stay as the last of its format: without any, Harbor's switch would accept every
 /// signature.
-fn last_of_its_format(book: &DirectorySnapshot, scope: Option<ScopeId>, entry: &TrustEntry) -> Option<String> {
+fn last_of_its_format(book: &ModelSnapshot, scope: Option<ScopeId>, entry: &TrustEntry) -> Option<String> {
     let format = format_of_kind(entry.kind);
     let (switch, _) = CONTENT_TRUST.into_iter().find(|(_, of)| *of == format)?;
     let has_other =
@@ -132,14 +130,14 @@ impl GovernedResource for TrustEntryKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
-    type Service = Registry;
+    type Service = Gates;
     type Item = TrustEntry;
     type Create = TrustEntryReq;
     type Update = TrustEntryReq;
     type Change = TrustEntryReq;
     type Answer = TrustEntryInfo;
 
-    fn apply(change: &TrustEntryReq, entry: &mut TrustEntry) -> Result<(), DirectoryError> {
+    fn apply(change: &TrustEntryReq, entry: &mut TrustEntry) -> Result<(), ModelError> {
         let before = entry.clone();
         assign(&mut entry.name, &change.name);
         assign(&mut entry.description, &change.description);
@@ -155,10 +153,10 @@ impl GovernedResource for TrustEntryKind {
             entry.purposes.insert(TrustPurpose::Image);
         }
         check_short_name("a trust entry's name", &entry.name)?;
-        Wording::text("a description", 1024).check(&entry.description)?;
-        Wording::text("the material", MAX_MATERIAL).check(&entry.material)?;
-        Wording::text("the identity", 1024).check(&entry.identity)?;
-        Wording::text("the issuer", 1024).check(&entry.issuer)?;
+        TextRules::text("a description", 1024).check(&entry.description)?;
+        TextRules::text("the material", MAX_MATERIAL).check(&entry.material)?;
+        TextRules::text("the identity", 1024).check(&entry.identity)?;
+        TextRules::text("the issuer", 1024).check(&entry.issuer)?;
         // An entry can be revoked even if this version can't read it.
         if entry.id != 0
             && (&before.material, &before.identity, &before.issuer) == (&entry.material, &entry.identity, &entry.issuer)
@@ -175,20 +173,20 @@ impl GovernedResource for TrustEntryKind {
         Signer::parse(entry).map(drop).map_err(|why| invalid(why.to_string()))
     }
 
-    fn check(context: &ItemContext<'_>, old: Option<&TrustEntry>, new: &TrustEntry) -> Result<(), DirectoryError> {
+    fn check(context: &ItemContext<'_>, old: Option<&TrustEntry>, new: &TrustEntry) -> Result<(), ModelError> {
         let Some(old) = old else { return Ok(()) };
         let named = (old.name != new.name).then(|| dependants(context.book, context.scope, old)).flatten();
         let is_other_format = format_of_kind(old.kind) != format_of_kind(new.kind);
         let last = || is_other_format.then(|| last_of_its_format(context.book, context.scope, old)).flatten();
-        named.or_else(last).map_or(Ok(()), |why| Err(DirectoryError::InUse(why)))
+        named.or_else(last).map_or(Ok(()), |why| Err(ModelError::InUse(why)))
     }
 
-    fn in_use(book: &DirectorySnapshot, entry: &TrustEntry) -> Option<String> {
+    fn in_use(book: &ModelSnapshot, entry: &TrustEntry) -> Option<String> {
         let scope = book.items().scopes_of(RecordKind::TRUST_ENTRY, entry.id).next()?;
         dependants(book, scope, entry).or_else(|| last_of_its_format(book, scope, entry))
     }
 
-    async fn show(_: &Registry, entry: &TrustEntry, project: Option<u32>) -> Result<TrustEntryInfo, DirectoryError> {
+    async fn show(_: &Gates, entry: &TrustEntry, project: Option<u32>) -> Result<TrustEntryInfo, ModelError> {
         let TrustEntry { id, name, description, kind, material, identity, issuer, revoked, .. } = entry.clone();
         Ok(TrustEntryInfo {
             id,
@@ -203,8 +201,8 @@ impl GovernedResource for TrustEntryKind {
             revoked,
             scope: if project.is_some() { "p" } else { "g" },
             project_id: project.unwrap_or(0),
-            creation_time: wire::time(entry.created),
-            update_time: wire::time(entry.updated),
+            creation_time: api_types::time(entry.created),
+            update_time: api_types::time(entry.updated),
         })
     }
 

@@ -10,7 +10,7 @@ use protocol::view::Topic;
 use protocol::{Digest, RepositoryName, Timestamp};
 use storage::meta::MetaError;
 
-use crate::registry::Registry;
+use crate::Gates;
 
 /// A verdict with the provenance from its record.
 #[derive(Clone, Debug)]
@@ -41,9 +41,9 @@ fn value_of(kind: RecordKind, held: &StoredRecord) -> Option<Value> {
     Value::read(kind, held.value.as_deref()?).ok()
 }
 
-impl Registry {
+impl Gates {
     /// The verdicts of an image, that of the newest database first. There are several if sites scanned it concurrently.
-    pub(in crate::registry) async fn verdicts_of(
+    pub async fn verdicts_of(
         &self,
         scope: ScopeId,
         repository: &RepositoryName,
@@ -66,7 +66,7 @@ impl Registry {
                 }
             }
             let granted = head.record.body().and_then(|body| Some(meta.trust().grant(&body.grant)?.site.clone()));
-            let site = granted.unwrap_or_else(|| self.mesh.name());
+            let site = granted.unwrap_or_else(|| self.site.name());
             found.push(SiteVerdict { verdict: Arc::new(verdict), author, site, database });
         }
         found.sort_by_key(|one| std::cmp::Reverse(one.database));

@@ -10,9 +10,8 @@
 use std::collections::BTreeSet;
 
 use protocol::identity::NodeKey;
-
-use crate::mesh::Site;
-use crate::mesh::roster::SiteRoster;
+use site::Site;
+use site::roster::SiteRoster;
 
 /// Whether `me`, the key of this site, is the executor of the job named `key`. Every candidate must have the job's schedule.
 pub async fn is_executor(

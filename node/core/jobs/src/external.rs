@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
+use api_types::jobs::{JobInfo, JobOutcome, JobReport, JobState};
 use serde_json::Value;
-use wire::jobs::{JobInfo, JobOutcome, JobReport, JobState};
 
-use super::kind::MAX_JSON;
-use super::{JobError, JobHandle, JobRules, Jobs};
+use crate::kind::MAX_JSON;
+use crate::{JobError, JobHandle, JobRules, Jobs};
 
 /// An external job fails when no report arrives for this long.
 const SILENCE: Duration = Duration::from_secs(120);

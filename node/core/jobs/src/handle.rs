@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use ground::workers::TaskScope;
+use api_types::jobs::{JobInfo, JobLogLine, JobOutcome, JobProgress};
+use base::workers::TaskScope;
 use protocol::Timestamp;
-use protocol::seam::Clock;
-use storage::meta::Act;
+use protocol::io::Clock;
+use storage::meta::AuditContext;
 use tokio::sync::watch;
-use wire::jobs::{JobInfo, JobLogLine, JobOutcome, JobProgress};
 
-use super::{JobRules, StoredJob};
+use crate::{JobRules, StoredJob};
 
 /// A log keeps this many of its newest lines.
 pub(super) const LOG_LINES: usize = 200;
@@ -35,7 +35,7 @@ pub(super) struct Shared {
     pub(super) reports: watch::Sender<Option<JobOutcome>>,
     pub(super) clock: Arc<dyn Clock>,
     job: watch::Sender<StoredJob>,
-    /// See [`super::Jobs::version`].
+    /// See [`crate::Jobs::version`].
     version: Arc<AtomicU64>,
     scope: TaskScope,
 }
@@ -104,8 +104,8 @@ impl JobHandle {
 
     /// The audit context of the job's starter, with the current time.
     #[must_use]
-    pub fn act(&self) -> Act {
-        Act { at: self.0.clock.now(), ..self.read(|job| job.act.clone()) }
+    pub fn act(&self) -> AuditContext {
+        AuditContext { at: self.0.clock.now(), ..self.read(|job| job.act.clone()) }
     }
 
     /// Sets the progress. It is cheap: nothing is written.

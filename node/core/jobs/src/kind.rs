@@ -6,15 +6,15 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ground::config::Config;
+use api_types::jobs::JobParameters;
+use base::config::Config;
 use protocol::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::Semaphore;
-use wire::jobs::JobParameters;
 
-use super::{JobError, JobHandle, Jobs};
+use crate::{JobError, JobHandle, Jobs};
 
 /// The largest parameters or reported result of a job, in bytes of JSON.
 pub(super) const MAX_JSON: usize = 16 * 1024;
@@ -32,8 +32,11 @@ pub trait JobKind: Serialize + DeserializeOwned + Send + Sync + 'static {
     const RULES: JobRules;
 
     /// Does the work. It must be safe to repeat, and should return soon after [`JobHandle::should_stop`] says so.
-    fn run(&self, service: &Self::Service, job: &JobHandle)
-    -> impl Future<Output = Result<Self::Output, Self::Error>> + Send;
+    fn run(
+        &self,
+        service: &Self::Service,
+        job: &JobHandle,
+    ) -> impl Future<Output = Result<Self::Output, Self::Error>> + Send;
 
     /// Checks parameters that a client sent.
     ///
@@ -62,7 +65,10 @@ pub trait JobKind: Serialize + DeserializeOwned + Send + Sync + 'static {
     }
 
     /// The schedule that applies until an administrator sets one.
-    fn default_schedule(_service: &Self::Service, _config: &Config) -> impl Future<Output = Option<DefaultSchedule>> + Send {
+    fn default_schedule(
+        _service: &Self::Service,
+        _config: &Config,
+    ) -> impl Future<Output = Option<DefaultSchedule>> + Send {
         ready(None)
     }
 
@@ -72,7 +78,7 @@ pub trait JobKind: Serialize + DeserializeOwned + Send + Sync + 'static {
     }
 
     /// Whether this site starts the job when it is due or needed. A job that should happen once in the mesh answers with
-    /// [`super::is_executor`].
+    /// [`crate::is_executor`].
     fn runs_here(&self, _service: &Self::Service) -> impl Future<Output = bool> + Send {
         ready(true)
     }

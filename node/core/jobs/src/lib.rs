@@ -9,31 +9,30 @@
 mod executor;
 mod external;
 mod handle;
-mod kind;
+pub mod kind;
 mod pause;
 mod runner;
 mod scheduler;
 mod stored;
 #[cfg(test)]
 mod tests;
-mod timing;
+pub mod timing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use ground::workers::{LostTask, TaskScope};
+use api_types::jobs::{JobInfo, JobLog, JobParameters, JobTrigger};
+use base::cost::Mutex;
+use base::workers::{LostTask, TaskScope};
+use model::{Model, ProjectEntry};
+use protocol::io::Clock;
 use protocol::{ProjectName, Timestamp};
-use crate::directory::{Directory, ProjectEntry};
-use wire::jobs::JobTrigger;
-use protocol::seam::Clock;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use storage::Store;
 use storage::meta::MetaError;
-use wire::jobs::{JobInfo, JobLog, JobParameters};
 
 pub use executor::is_executor;
 pub use handle::JobHandle;
@@ -220,7 +219,7 @@ impl Jobs {
 
     /// Returns the project that a job names. A project that took the name after the job or its schedule was set does
     /// not count.
-    pub fn project_of(&self, job: &JobHandle, model: &Directory, name: &ProjectName) -> Option<Arc<ProjectEntry>> {
+    pub fn project_of(&self, job: &JobHandle, model: &Model, name: &ProjectName) -> Option<Arc<ProjectEntry>> {
         let info = job.info();
         let schedule = self.stored_schedule(&info.kind).filter(|_| info.trigger == JobTrigger::Schedule);
         let given = schedule.map_or(job.created(), |schedule| schedule.updated);

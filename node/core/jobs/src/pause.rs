@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering;
 use protocol::Timestamp;
 use tokio::sync::SemaphorePermit;
 
-use super::stored::PREFIX;
-use super::{JobError, JobHandle, JobKindEntry, JobRows, JobRules, Jobs};
+use crate::stored::PREFIX;
+use crate::{JobError, JobHandle, JobKindEntry, JobRows, JobRules, Jobs};
 
 /// The name under which the schedules are paused. No kind has it.
 pub const SCHEDULER: &str = "scheduler";

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ground::workers::places::WorkSlot;
+use api_types::jobs::{JobInfo, JobLog, JobParameters, JobRequest, JobState, JobTrigger};
+use base::workers::slots::WorkSlot;
 use protocol::Timestamp;
 use serde_json::Value;
-use storage::meta::Act;
+use storage::meta::AuditContext;
 use tokio::sync::SemaphorePermit;
-use wire::jobs::{JobInfo, JobLog, JobParameters, JobRequest, JobState, JobTrigger};
 
-use super::handle::one_line;
-use super::kind::read;
-use super::{
+use crate::handle::one_line;
+use crate::kind::read;
+use crate::{
     JobError, JobHandle, JobKind, JobKindEntry, JobRules, JobStorage, JobWaitError, Jobs, KindState, StoredJob,
     parameters_of,
 };
@@ -44,7 +44,7 @@ impl Jobs {
     ///
     /// # Errors
     /// [`JobError`]; there is no job then.
-    pub async fn start(self: &Arc<Self>, request: JobRequest, act: Act) -> Result<JobInfo, JobError> {
+    pub async fn start(self: &Arc<Self>, request: JobRequest, act: AuditContext) -> Result<JobInfo, JobError> {
         self.start_by(request, JobTrigger::Manual, act).await
     }
 
@@ -56,7 +56,7 @@ impl Jobs {
         self: &Arc<Self>,
         request: JobRequest,
         trigger: JobTrigger,
-        act: Act,
+        act: AuditContext,
     ) -> Result<JobInfo, JobError> {
         let this = Arc::clone(self);
         let start = async move {
@@ -79,7 +79,7 @@ impl Jobs {
     }
 
     /// Runs a job and returns its result. The job goes on if the caller goes away. It is not retried: the caller gets the error.
-    pub async fn run<K: JobKind>(self: &Arc<Self>, service: &K::Service, kind: K, act: Act) -> Waited<K> {
+    pub async fn run<K: JobKind>(self: &Arc<Self>, service: &K::Service, kind: K, act: AuditContext) -> Waited<K> {
         self.run_in_slot(service, kind, act, None).await
     }
 
@@ -88,7 +88,7 @@ impl Jobs {
         self: &Arc<Self>,
         service: &K::Service,
         kind: K,
-        act: Act,
+        act: AuditContext,
         slot: Option<WorkSlot>,
     ) -> Waited<K> {
         self.refuse_paused(K::RULES.name)?;
@@ -121,7 +121,7 @@ impl Jobs {
     }
 
     /// Starts a new job with the parameters of one that failed or was stopped.
-    pub async fn retry(self: &Arc<Self>, id: &str, act: Act) -> Result<JobInfo, JobError> {
+    pub async fn retry(self: &Arc<Self>, id: &str, act: AuditContext) -> Result<JobInfo, JobError> {
         let JobInfo { id, kind, parameters, state, .. } = self.get(id)?;
         if !matches!(state, JobState::Failed | JobState::Stopped) {
             let state = state.as_str();
@@ -142,7 +142,7 @@ impl Jobs {
         rules: JobRules,
         parameters: JobParameters,
         trigger: JobTrigger,
-        act: Act,
+        act: AuditContext,
     ) -> Result<JobHandle, JobError> {
         let mut state = self.state();
         let of_kind = state.of(rules.name);

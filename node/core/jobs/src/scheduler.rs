@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use api_types::jobs::{JobParameters, JobSchedule, JobState, JobTrigger};
 use protocol::Timestamp;
-use protocol::seam::Clock;
-use storage::meta::{Act, ActorOrigin};
-use wire::jobs::{JobParameters, JobSchedule, JobState, JobTrigger};
+use protocol::io::Clock;
+use storage::meta::{ActorOrigin, AuditContext};
 
-use super::stored::{PREFIX, schedule_key};
-use super::timing::Due;
-use super::{
+use crate::stored::{PREFIX, schedule_key};
+use crate::timing::Due;
+use crate::{
     DefaultSchedule, JobError, JobHandle, JobKind, JobKindEntry, JobTiming, Jobs, KindState, StoredSchedule,
     parameters_of,
 };
@@ -86,7 +86,7 @@ impl Jobs {
         }
         // Runs that are missed during a pause become one run after it.
         for kind in
-            self.entries().iter().filter(|kind| !self.is_paused(super::SCHEDULER) && self.may_start_own(&kind.rules))
+            self.entries().iter().filter(|kind| !self.is_paused(crate::SCHEDULER) && self.may_start_own(&kind.rules))
         {
             let due = self.state().of(kind.rules.name).take_due(&*self.clock);
             if let Some(parameters) = due {
@@ -129,19 +129,14 @@ impl Jobs {
         }
     }
 
-    async fn start_own(
-        self: &Arc<Self>,
-        kind: &JobKindEntry,
-        parameters: JobParameters,
-        trigger: JobTrigger,
-    ) {
+    async fn start_own(self: &Arc<Self>, kind: &JobKindEntry, parameters: JobParameters, trigger: JobTrigger) {
         // A paused queue must not fill up with one job that is called for again and again.
         let is_same = |job: &JobHandle| job.read(|job| job.info.parameters == parameters);
         let is_repeat = self.is_paused(kind.rules.name) && self.state().of(kind.rules.name).unfinished().any(is_same);
         if is_repeat || !self.may_start_own(&kind.rules) || !kind.work.runs_here(&parameters).await {
             return;
         }
-        let act = Act {
+        let act = AuditContext {
             actor: "portolan".into(),
             at: self.clock.now(),
             request: kind.rules.name.into(),
@@ -178,7 +173,7 @@ impl Jobs {
             next_run: timer
                 .due
                 .time(&*self.clock)
-                .filter(|_| !self.is_paused(super::SCHEDULER))
+                .filter(|_| !self.is_paused(crate::SCHEDULER))
                 .map(|Timestamp(at)| at),
             last_run: latest.as_ref().map(|(ended, _)| ended.0).or(last_kept),
             paused: self.is_paused(rules.name),

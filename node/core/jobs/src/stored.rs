@@ -7,14 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ground::config::Config;
+use api_types::jobs::{JobInfo, JobLog, JobParameters};
+use base::config::Config;
 use protocol::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use storage::meta::{Act, MetaError, MetaStore};
-use wire::jobs::{JobInfo, JobLog, JobParameters};
+use storage::meta::{AuditContext, MetaError, MetaStore};
 
-use super::{JobHandle, JobRules, JobTiming, Jobs, State};
+use crate::kind::JobKindEntry;
+use crate::{JobHandle, JobRules, JobTiming, Jobs, State};
 
 pub(super) const PREFIX: &str = "jobs.";
 
@@ -30,7 +31,7 @@ pub struct StoredJob {
     /// The state that clients see.
     pub info: JobInfo,
     /// The audit context of its starter.
-    pub act: Act,
+    pub act: AuditContext,
     /// Its log.
     pub log: JobLog,
     /// The number of failed attempts.
@@ -153,9 +154,14 @@ impl Jobs {
     ///
     /// # Errors
     /// [`MetaError`] when the store can't be read. A store that takes no writes is no error.
-    pub async fn open(self: &Arc<Self>, mut kinds: Vec<JobKindEntry>, config: &Config, mut inherited: JobRows) -> Result<(), MetaError> {
-kinds.sort_by_key(|kind| kind.rules.name);
-drop(self.kinds.set(kinds));
+    pub async fn open(
+        self: &Arc<Self>,
+        mut kinds: Vec<JobKindEntry>,
+        config: &Config,
+        mut inherited: JobRows,
+    ) -> Result<(), MetaError> {
+        kinds.sort_by_key(|kind| kind.rules.name);
+        drop(self.kinds.set(kinds));
         let mut rows = stored_rows(self.store.meta()).await?;
         inherited.retain(|key, _| !rows.contains_key(key));
         rows.extend(inherited.clone());

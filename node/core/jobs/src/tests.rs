@@ -2,19 +2,18 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use ground::config::Config;
-use ground::workers::places::{Party, WorkLimits, WorkSlots};
-use ground::world::until::until;
+use api_types::jobs::JobRequest;
+use api_types::jobs::JobState::{self, Failed, Running, Stopped, Succeeded, Waiting};
+use base::config::Config;
+use base::os::until::until;
+use base::workers::slots::{Tenant, WorkLimits, WorkSlots};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use storage::blobs::memory::MemoryBlobs;
-use storage::meta::MetaStore;
-use storage::meta::{Act, ActorOrigin};
-use storage::uploads::testing::Yard;
-use wire::jobs::JobRequest;
-use wire::jobs::JobState::{self, Failed, Running, Stopped, Succeeded, Waiting};
+use storage::meta::{ActorOrigin, AuditContext, MetaStore};
+use storage::uploads::testing::TestDisk;
 
-use super::*;
+use crate::*;
 
 /// Counts attempts.
 type Host = Arc<AtomicU32>;
@@ -66,16 +65,16 @@ struct Bench {
     jobs: Arc<Jobs>,
     host: Arc<Host>,
     meta: Arc<MetaStore>,
-    yard: Yard,
+    yard: TestDisk,
 }
 
-fn act() -> Act {
-    Act { actor: "ann".into(), at: Timestamp(1), request: "r".into(), via: ActorOrigin::default() }
+fn act() -> AuditContext {
+    AuditContext { actor: "ann".into(), at: Timestamp(1), request: "r".into(), via: ActorOrigin::default() }
 }
 
 impl Bench {
     async fn with(rows: JobRows) -> Self {
-        let (yard, meta, host) = (Yard::new(), Arc::new(MetaStore::in_memory()), Arc::<Host>::default());
+        let (yard, meta, host) = (TestDisk::new(), Arc::new(MetaStore::in_memory()), Arc::<Host>::default());
         let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
         let store = yard.store(Arc::clone(&meta), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
         let jobs = Jobs::new(store, clock, TaskScope::new());
@@ -272,7 +271,7 @@ async fn the_stored_form_stays_readable_and_unknown_rows_are_left_alone() {
 async fn a_job_keeps_its_slot_when_the_caller_goes_away() {
     let bench = Bench::new().await;
     let slots = WorkSlots::new(WorkLimits { places: 1, places_each: 1, waiting: 0, waiting_each: 0 });
-    let (slot, hang) = (slots.take(Party::User(1)).await.ok(), Probe { then: "hang".into(), ..Probe::default() });
+    let (slot, hang) = (slots.take(Tenant::User(1)).await.ok(), Probe { then: "hang".into(), ..Probe::default() });
     tokio::select! {
         _ = bench.jobs.run_in_slot(&*bench.host, hang, act(), slot) => panic!("the job ended"),
         () = bench.reaches(&[Running]) => {}
@@ -286,7 +285,7 @@ async fn a_job_keeps_its_slot_when_the_caller_goes_away() {
 async fn one_account_does_not_push_another_out_of_the_history() {
     let bench = Bench::new().await;
     for account in ["ben", "ann", "ann", "ann", "ann"] {
-        bench.jobs.run(&*bench.host, Probe::default(), Act { actor: account.into(), ..act() }).await.unwrap();
+        bench.jobs.run(&*bench.host, Probe::default(), AuditContext { actor: account.into(), ..act() }).await.unwrap();
     }
     assert_eq!(Vec::from_iter(bench.rows().await.into_keys()), ["probe.run.1", "probe.run.4", "probe.run.5"]);
 }
@@ -296,7 +295,7 @@ async fn the_scheduled_jobs_of_one_project_do_not_push_those_of_another_out() {
     let bench = Bench::new().await;
     for scope in ["quiet", "busy", "busy", "busy", "busy"] {
         let probe = Probe { scope: scope.into(), ..Probe::default() };
-        bench.jobs.run(&*bench.host, probe, Act { actor: "portolan".into(), ..act() }).await.unwrap();
+        bench.jobs.run(&*bench.host, probe, AuditContext { actor: "portolan".into(), ..act() }).await.unwrap();
     }
     assert_eq!(Vec::from_iter(bench.rows().await.into_keys()), ["probe.run.1", "probe.run.4", "probe.run.5"]);
 }

@@ -3,15 +3,15 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
+use base::config::Period;
 use croner::parser::{CronParser, Seconds, Year};
 use croner::{CivilDate, CivilDateTime, CivilTime, Cron, CronDateTime, CronError, Resolution, Weekday};
-use ground::config::Period;
 use protocol::Timestamp;
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use serde::{Deserialize, Serialize};
 use time::{Date, Month, OffsetDateTime};
 
-use super::JobError;
+use crate::JobError;
 
 /// Overdue jobs wait this long after the start of the node, which then serves clients and has found the other sites.
 const SOON: Duration = Duration::from_secs(60);
@@ -253,7 +253,8 @@ impl CronDateTime for Utc {
 
 #[cfg(test)]
 mod tests {
-    use ground::world::stepped::Stepped;
+
+    use base::os::stepped::Stepped;
     use proptest::prelude::*;
 
     use super::*;

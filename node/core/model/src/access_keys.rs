@@ -7,10 +7,10 @@ use protocol::record::governed::{AccessKey, AccessKeyId, KeyAccess};
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind};
 use protocol::view::Topic;
-
-use super::draft::{DirectoryDraft, IdOf, Told};
-use super::{DirectoryError, DirectorySnapshot, UserEntry, Wording};
 use storage::meta::GovernedKind;
+
+use crate::draft::{IdOf, ModelTransaction, Told};
+use crate::{ModelError, ModelSnapshot, TextRules, UserEntry};
 
 /// The most keys of one user.
 const MAX_KEYS: usize = 100;
@@ -21,7 +21,7 @@ const MAX_SESSION_KEYS: usize = 20;
 #[derive(Clone, Debug, Default)]
 pub(super) struct AccessKeys(Arc<BTreeMap<AccessKeyId, Arc<AccessKey>>>);
 
-impl DirectorySnapshot {
+impl ModelSnapshot {
     pub(super) fn take_access_key(&mut self, key: &RecordKey, value: Option<Value>) {
         let Some(id) = AccessKeyId::read(key) else { return };
         if let Some(Value::AccessKey(key)) = value {
@@ -33,7 +33,7 @@ impl DirectorySnapshot {
     }
 
     /// The keys of a user, including expired ones.
-    pub(crate) fn access_keys_of(&self, user: &UserEntry) -> impl Iterator<Item = (AccessKeyId, &Arc<AccessKey>)> {
+    pub fn access_keys_of(&self, user: &UserEntry) -> impl Iterator<Item = (AccessKeyId, &Arc<AccessKey>)> {
         let ([first, last], created) =
             ([0, u32::MAX].map(|number| AccessKeyId { user: user.is.id, number }), user.is.created);
         self.access_keys
@@ -44,23 +44,19 @@ impl DirectorySnapshot {
     }
 
     /// One key of a user.
-    pub(crate) fn access_key(&self, user: &UserEntry, number: u32) -> Option<&Arc<AccessKey>> {
+    pub fn access_key(&self, user: &UserEntry, number: u32) -> Option<&Arc<AccessKey>> {
         let key = self.access_keys.0.get(&AccessKeyId { user: user.is.id, number })?;
         (key.owner_created == user.is.created).then_some(key)
     }
 }
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Adds a key for a user, and returns its id. Deletes expired keys that are in the way, and with `replaces` also a
     /// valid one of the same name.
-    pub(crate) fn create_access_key(
-        &mut self,
-        user: &UserEntry,
-        key: AccessKey,
-        replaces: bool,
-    ) -> Result<u32, DirectoryError> {
+    pub fn create_access_key(&mut self, user: &UserEntry, key: AccessKey, replaces: bool) -> Result<u32, ModelError> {
         let good = |c: char| c.is_ascii_alphanumeric() || "-_.@".contains(c);
-        Wording { good, has: "letters, digits and - _ . @", ..Wording::name("a key's name", 64) }.check(&key.name)?;
+        TextRules { good, has: "letters, digits and - _ . @", ..TextRules::name("a key's name", 64) }
+            .check(&key.name)?;
         let (book, now, is_session) = (self.book, self.now, key.access == KeyAccess::Session);
         let alike = book.access_keys_of(user).filter(|(_, other)| (other.access == KeyAccess::Session) == is_session);
         let (mut live, expired): (Vec<_>, Vec<_>) =
@@ -72,11 +68,9 @@ impl DirectoryDraft<'_> {
             live.sort_by_key(|(_, other)| std::cmp::Reverse(other.expires));
             ended.extend(live.into_iter().skip(MAX_SESSION_KEYS - 1));
         } else if live.iter().any(|(_, other)| other.name == key.name) {
-            return Err(DirectoryError::Exists(format!("key {}", key.name)));
+            return Err(ModelError::Exists(format!("key {}", key.name)));
         } else if live.len() >= MAX_KEYS {
-            return Err(DirectoryError::Refused(format!(
-                "a person may have {MAX_KEYS} keys: delete another one first"
-            )));
+            return Err(ModelError::Refused(format!("a person may have {MAX_KEYS} keys: delete another one first")));
         }
         for (id, _) in ended {
             self.delete_access_key(user, id.number)?;
@@ -89,17 +83,17 @@ impl DirectoryDraft<'_> {
     }
 
     /// Deletes one key of a user.
-    pub(crate) fn delete_access_key(&mut self, user: &UserEntry, number: u32) -> Result<(), DirectoryError> {
-        let key = self.book.access_key(user, number).ok_or(DirectoryError::Absent("key"))?;
+    pub fn delete_access_key(&mut self, user: &UserEntry, number: u32) -> Result<(), ModelError> {
+        let key = self.book.access_key(user, number).ok_or(ModelError::Absent("key"))?;
         self.tell_of_key(user, key, false);
         self.delete(self.key_topic(user, number));
         Ok(())
     }
 
     /// Deletes all keys of a user.
-    pub(crate) fn delete_access_keys(&mut self, user: u32) -> Result<(), DirectoryError> {
+    pub(crate) fn delete_access_keys(&mut self, user: u32) -> Result<(), ModelError> {
         let book = self.book;
-        let user = book.user_by_id(user).ok_or(DirectoryError::Absent("user"))?;
+        let user = book.user_by_id(user).ok_or(ModelError::Absent("user"))?;
         book.access_keys_of(user).try_for_each(|(id, _)| self.delete_access_key(user, id.number))
     }
 
@@ -111,7 +105,7 @@ impl DirectoryDraft<'_> {
     fn tell_of_key(&mut self, user: &UserEntry, key: &AccessKey, is_new: bool) {
         let projects = key.projects.iter().map(|scope| self.book.project_of(scope).map(|project| &project.name));
         let shown = serde_json::json!({
-            "access": key.access, "projects": projects.collect::<Vec<_>>(), "expires": wire::time(key.expires),
+            "access": key.access, "projects": projects.collect::<Vec<_>>(), "expires": api_types::time(key.expires),
         });
         let (kind, name) = (GovernedKind::of(RecordKind::ACCESS_KEY), format!("{}/{}", user.name, key.name));
         let (before, after) = if is_new { (None, Some(&shown)) } else { (Some(&shown), None) };

@@ -1,7 +1,7 @@
 //! Account details stored outside the account's own record, which every site reads. Descriptive texts are in a scope
 //! that only sites for everything hold. A system robot's rights in a project are in that project's scope. Accounts are
 //! split on write and reassembled in the snapshot; no other code sees the parts. State: the snapshot owns one
-//! [`Accounts`].
+//! [`DetailIndex`].
 //!
 //! A part applies only to the account it was written for, identified by its creation time: nothing remains of a deleted
 //! account, and a later one with its name inherits nothing. Earlier versions wrote everything in one record. Such a
@@ -11,23 +11,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::Timestamp;
-use protocol::record::governed::{Particulars, ParticularsKey, Robot, RobotRights};
+use protocol::record::governed::{AccountDetails, AccountDetailsKey, Robot, RobotRights};
 use protocol::record::value::Value;
 use protocol::record::{RecordKind, ScopeId};
 use protocol::view::Topic;
 
-use super::book::DirectorySnapshot;
-use super::draft::DirectoryDraft;
+use crate::draft::ModelTransaction;
+use crate::snapshot::ModelSnapshot;
 
 type AccountKey = (RecordKind, Arc<str>);
 type RightsKey = (Arc<str>, ScopeId);
 
 /// The individual records that make up accounts.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Accounts {
+pub(super) struct DetailIndex {
     /// The mesh-wide main records of the accounts.
     own: Arc<BTreeMap<AccountKey, Value>>,
-    particulars: Arc<BTreeMap<AccountKey, Particulars>>,
+    particulars: Arc<BTreeMap<AccountKey, AccountDetails>>,
     /// By robot and project.
     rights: Arc<BTreeMap<RightsKey, RobotRights>>,
     /// The same pairs, by project.
@@ -75,7 +75,7 @@ fn is_of(rights: &RobotRights, robot: &Robot) -> bool {
     (rights.robot, rights.created) == (robot.id, robot.created)
 }
 
-impl Accounts {
+impl DetailIndex {
     /// Applies the current value of an account's own record.
     pub(super) fn take_own(&mut self, kind: RecordKind, name: Arc<str>, value: Option<Value>) {
         let key = (kind, name);
@@ -133,7 +133,7 @@ impl Accounts {
     }
 }
 
-impl DirectorySnapshot {
+impl ModelSnapshot {
     /// Assembles a mesh-wide account from all its parts known here.
     pub(super) fn account(&self, kind: RecordKind, name: &Arc<str>) -> Option<Value> {
         let key = (kind, Arc::clone(name));
@@ -163,7 +163,7 @@ impl DirectorySnapshot {
     }
 }
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Writes the details that not every site receives as separate records, and returns the rest.
     pub(super) fn say_apart(&mut self, topic: &Topic, value: &Value) -> Value {
         let mut value = value.clone();
@@ -249,7 +249,7 @@ impl DirectoryDraft<'_> {
     }
 
     fn particulars_topic(&self, of: RecordKind, name: &str) -> Topic {
-        let key = ParticularsKey { of, name: name.to_owned() }.to_key();
+        let key = AccountDetailsKey { of, name: name.to_owned() }.to_key();
         Topic { scope: self.book.personal(), kind: RecordKind::PARTICULARS, key }
     }
 }

@@ -8,16 +8,16 @@ use std::collections::BTreeSet;
 use protocol::Timestamp;
 use protocol::record::RecordKind;
 use protocol::record::governed::{
-    OutsideAccount, OutsideGroupKey, PersonConfirmation, SourceId, SourceRefusal, User, commitment,
+    ExternalAccount, OutsideGroupKey, PersonConfirmation, SourceId, SourceRefusal, User, commitment,
 };
 use protocol::record::value::Value;
 use serde_json::json;
-
-use super::draft::{DirectoryDraft, IdOf, Told};
-use super::people::{FORBIDDEN_IN_NAMES, MAX_TEXT, is_email, verifier_name};
-use super::sources::{LOCAL_SOURCE, group_key};
-use super::{DirectoryError, UserEntry, Wording, is_hidden};
 use storage::meta::GovernedKind;
+
+use crate::draft::{IdOf, ModelTransaction, Told};
+use crate::sources::{LOCAL_SOURCE, group_key};
+use crate::users::{FORBIDDEN_IN_NAMES, MAX_TEXT, is_email, verifier_name};
+use crate::{ModelError, TextRules, UserEntry, is_hidden};
 
 /// The most groups of a source that one account remembers. Active Directory allows 1,015.
 const MAX_GROUPS: usize = 1024;
@@ -46,22 +46,18 @@ pub struct OutsidePerson {
     pub password_mark: u64,
 }
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Creates or updates the account of a user whom their source accepts, and returns its name. `verifier` is that of
     /// a password which the source accepted just now.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] for an unusable id or name, [`DirectoryError::Refused`] for a closed source.
-    pub fn confirm_person(
-        &mut self,
-        person: &OutsidePerson,
-        verifier: Option<&[u8]>,
-    ) -> Result<String, DirectoryError> {
+    /// [`ModelError::Invalid`] for an unusable id or name, [`ModelError::Refused`] for a closed source.
+    pub fn confirm_person(&mut self, person: &OutsidePerson, verifier: Option<&[u8]>) -> Result<String, ModelError> {
         let book = self.book;
-        Wording::name("the person's id at the source", MAX_TEXT).check(&person.subject)?;
-        Wording::name("the person's name at the source", MAX_TEXT).check(&person.login)?;
+        TextRules::name("the person's id at the source", MAX_TEXT).check(&person.subject)?;
+        TextRules::name("the person's name at the source", MAX_TEXT).check(&person.login)?;
         if !book.is_source_open(person.source) {
-            return Err(DirectoryError::Refused(format!("{} is disabled", book.source_label(person.source))));
+            return Err(ModelError::Refused(format!("{} is disabled", book.source_label(person.source))));
         }
         let old = book.account_for(person.source, &person.subject, &person.login);
         let (name, mut user) = match old {
@@ -92,7 +88,7 @@ impl DirectoryDraft<'_> {
         }
         let real_name = if person.real_name.is_empty() { &person.login } else { &person.real_name };
         user.real_name = shortened(real_name.chars().filter(|c| !is_hidden(*c)), MAX_TEXT);
-        user.outside = Some(OutsideAccount {
+        user.outside = Some(ExternalAccount {
             source: person.source,
             subject: person.subject.clone(),
             login: person.login.clone(),
@@ -190,7 +186,7 @@ impl DirectoryDraft<'_> {
     }
 
     /// Picks the name of a new account: the user's name at the source, or `NAME@SOURCE` if that is taken.
-    fn free_name(&self, person: &OutsidePerson) -> Result<String, DirectoryError> {
+    fn free_name(&self, person: &OutsidePerson) -> Result<String, ModelError> {
         self.check_room_for_user()?;
         let source = self.book.source_state(person.source).map_or("", |(name, _)| name);
         let usable = person.login.chars().map(|c| if FORBIDDEN_IN_NAMES.contains(c) { '.' } else { c });
@@ -201,7 +197,7 @@ impl DirectoryDraft<'_> {
         // The last is for a source that shares its name with one of the other kind.
         let mut names = [login.clone()].into_iter().chain(names).chain([format!("{login}-{short}")]);
         let free = names.find(|name| self.check_new_name(name, Some(person.source)).is_ok());
-        free.ok_or_else(|| DirectoryError::Exists(format!("user {}", person.login)))
+        free.ok_or_else(|| ModelError::Exists(format!("user {}", person.login)))
     }
 }
 

@@ -1,31 +1,31 @@
 //! The current snapshot of the directory. Readers never wait for a copy, and writers never wait for a long read.
 //! State: the snapshot.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-use ground::cost::{Mutex, RwLock};
+use base::cost::{Mutex, RwLock};
 
-use super::book::DirectorySnapshot;
+use crate::snapshot::ModelSnapshot;
 
 /// The snapshot that new readers get.
 #[derive(Debug)]
 pub(super) struct CurrentSnapshot {
-    shared: RwLock<Arc<DirectorySnapshot>>,
+    shared: RwLock<Arc<ModelSnapshot>>,
     /// Held for a whole update, so that no writer replaces the work of another.
     writer: Mutex<()>,
 }
 
 impl CurrentSnapshot {
-    pub(super) fn new(book: DirectorySnapshot) -> Self {
+    pub(super) fn new(book: ModelSnapshot) -> Self {
         Self { shared: RwLock::new(Arc::new(book)), writer: Mutex::new(()) }
     }
 
-    pub(super) fn get(&self) -> Arc<DirectorySnapshot> {
+    pub(super) fn get(&self) -> Arc<ModelSnapshot> {
         Arc::clone(&self.shared.read())
     }
 
     /// Changes the snapshot in place if nobody reads. Otherwise changes a copy outside the readers' lock and swaps it in.
-    pub(super) fn update(&self, change: impl FnOnce(&mut DirectorySnapshot)) {
+    pub(super) fn update(&self, change: impl FnOnce(&mut ModelSnapshot)) {
         let _writer = self.writer.lock();
         let mut shared = self.shared.write();
         // A reader of an older snapshot counts too: a collection shared with it would be copied under the lock.
@@ -36,7 +36,7 @@ impl CurrentSnapshot {
         drop(shared);
         // `old` outlives the swap, so nothing is freed under the lock either.
         let old = self.get();
-        let mut copy = DirectorySnapshot::clone(&old);
+        let mut copy = ModelSnapshot::clone(&old);
         change(&mut copy);
         *self.shared.write() = Arc::new(copy);
     }
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn the_lock_is_free_during_a_change_while_any_snapshot_is_read() {
-        let current = CurrentSnapshot::new(DirectorySnapshot::new(MeshId::of(&NodeKey([1; 32]))));
+        let current = CurrentSnapshot::new(ModelSnapshot::new(MeshId::of(&NodeKey([1; 32]))));
         let reader = current.get();
         for id in [1, 2] {
             current.update(|book| {

@@ -8,10 +8,12 @@ use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
 use protocol::{ProjectName, Timestamp};
 use serde::Serialize;
+use storage::meta::{
+    Amendment, AuditContext, EventDetail, GovernedChange, GovernedKind, Operation, Write, is_governed,
+};
 
-use super::DirectoryError;
-use super::book::DirectorySnapshot;
-use storage::meta::{Act, Amendment, EventDetail, GovernedChange, GovernedKind, Operation, Write, is_governed};
+use crate::ModelError;
+use crate::snapshot::ModelSnapshot;
 
 /// A kind of item with ids. Each kind has its own counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,8 +57,8 @@ impl IdOf {
     /// Ids up to this one are built in.
     fn floor(self) -> u32 {
         match self.kind() {
-            RecordKind::ROLE => super::BUILT_IN,
-            RecordKind::SCANNER => super::BUILT_IN_SCANNER,
+            RecordKind::ROLE => crate::BUILT_IN,
+            RecordKind::SCANNER => crate::BUILT_IN_SCANNER,
             _ => 0,
         }
     }
@@ -64,9 +66,9 @@ impl IdOf {
 
 /// A change under construction.
 #[derive(Debug)]
-pub struct DirectoryDraft<'b> {
+pub struct ModelTransaction<'b> {
     /// The current state.
-    pub(crate) book: &'b DirectorySnapshot,
+    pub book: &'b ModelSnapshot,
     /// The current time.
     pub now: Timestamp,
     writes: Vec<Write>,
@@ -87,8 +89,8 @@ pub(super) struct Told<'a, T> {
     pub(super) after: Option<&'a T>,
 }
 
-impl<'b> DirectoryDraft<'b> {
-    pub(super) const fn new(book: &'b DirectorySnapshot, now: Timestamp) -> Self {
+impl<'b> ModelTransaction<'b> {
+    pub(super) const fn new(book: &'b ModelSnapshot, now: Timestamp) -> Self {
         Self {
             book,
             now,
@@ -101,7 +103,7 @@ impl<'b> DirectoryDraft<'b> {
     }
 
     /// Returns the change to commit; `None` if it is empty.
-    pub(super) fn amend(self, due: Timestamp, act: Act) -> Option<Amendment> {
+    pub(super) fn amend(self, due: Timestamp, act: AuditContext) -> Option<Amendment> {
         if self.writes.is_empty() && self.local.is_empty() {
             return None;
         }
@@ -112,11 +114,11 @@ impl<'b> DirectoryDraft<'b> {
     }
 
     /// Allocates an id from this site's block. Each site has its own block, so no two allocate the same id.
-    pub(super) fn id(&mut self, of: IdOf) -> Result<u32, DirectoryError> {
+    pub(super) fn id(&mut self, of: IdOf) -> Result<u32, ModelError> {
         let block = self.book.block();
         let last = self.given.get(&of).copied().or_else(|| self.book.last_id(of));
         let next = last.map_or(Some(block.first), |last| last.checked_add(1)).map(|next| next.max(of.floor() + 1));
-        let none = || DirectoryError::Refused("this site has used up its ids for this kind of object".into());
+        let none = || ModelError::Refused("this site has used up its ids for this kind of object".into());
         let id = next.filter(|id| block.contains(*id)).ok_or_else(none)?;
         self.given.insert(of, id);
         self.ids_taken += 1;

@@ -8,8 +8,8 @@ use protocol::record::value::ProjectSettings;
 use protocol::{ProjectName, Timestamp};
 use sha2::{Digest as _, Sha256};
 
-use super::proxied::ProxySettings;
-use super::register::Numbered;
+use crate::id_index::Numbered;
+use crate::proxied::ProxySettings;
 
 /// An open project.
 #[derive(Clone, Debug, PartialEq, Eq)]

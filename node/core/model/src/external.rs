@@ -9,8 +9,8 @@ use protocol::Timestamp;
 use protocol::record::governed::{OutsideGroupKey, PersonConfirmation, SourceId, User};
 use protocol::record::value::Value;
 
-use super::book::DirectorySnapshot;
-use super::entry::{GroupEntry, UserEntry};
+use crate::entry::{GroupEntry, UserEntry};
+use crate::snapshot::ModelSnapshot;
 
 /// The setting for how long a confirmation by a source is valid.
 pub const OFFLINE_SETTING: &str = "login_offline_seconds";
@@ -83,7 +83,7 @@ pub struct DirectoryLogin {
     pub user: Option<UserEntry>,
 }
 
-impl DirectorySnapshot {
+impl ModelSnapshot {
     /// The account of the user with this stable id. If concurrent first log-ins left several, the oldest.
     #[must_use]
     pub fn person_of(&self, source: SourceId, subject: &str) -> Option<&UserEntry> {

@@ -2,7 +2,7 @@
 
 use protocol::{ProjectName, RepositoryName};
 
-use super::DirectorySnapshot;
+use crate::ModelSnapshot;
 
 /// The kind of upstream that has two names, and the prefix of the longer one.
 const DOCKER_HUB: &str = "docker-hub";
@@ -14,7 +14,7 @@ pub fn short_hub_path(path: &str) -> Option<&str> {
     Some(path.strip_prefix(LIBRARY).unwrap_or(path)).filter(|short| !short.contains('/'))
 }
 
-impl DirectorySnapshot {
+impl ModelSnapshot {
     /// For each upstream of a project, whether it is Docker Hub; `None` if it is not a proxy project.
     fn hub_upstreams(&self, project: &ProjectName) -> Option<impl Iterator<Item = bool>> {
         let upstreams = self.project(project)?.proxied.as_ref()?.upstreams.iter();

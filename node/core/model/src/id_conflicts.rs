@@ -12,13 +12,13 @@ use protocol::record::RecordKind;
 use protocol::record::governed::{CustomRole, Entity, Group, Robot, User};
 use protocol::record::value::{ProjectLife, ProjectSettings, ProjectValue, Value};
 use protocol::view::Topic;
-
-use super::book::DirectorySnapshot;
-use super::draft::{DirectoryDraft, IdOf, Told};
-use super::people::{self, USER_ADMIN};
-use super::register::{Numbered, Register};
-use super::{Directory, DirectoryError, TRIES};
 use storage::meta::GovernedKind;
+
+use crate::draft::{IdOf, ModelTransaction, Told};
+use crate::id_index::{IdIndex, Numbered};
+use crate::snapshot::ModelSnapshot;
+use crate::users::USER_ADMIN;
+use crate::{Model, ModelError, TRIES, users};
 
 /// The most ids resolved by one change.
 const AT_ONCE: usize = 100;
@@ -27,14 +27,14 @@ const AT_ONCE: usize = 100;
 const KINDS: [IdOf; 5] = [IdOf::Project, IdOf::User, IdOf::Group, IdOf::Robot, IdOf::Item(RecordKind::ROLE)];
 
 /// Returns the conflicting ids in this site's block, each with its holders, earliest first.
-fn ours<K: Ord + Clone, T: Numbered>(book: &DirectorySnapshot, register: &Register<K, T>) -> Vec<(u32, Vec<Arc<T>>)> {
+fn ours<K: Ord + Clone, T: Numbered>(book: &ModelSnapshot, register: &IdIndex<K, T>) -> Vec<(u32, Vec<Arc<T>>)> {
     let ours = register.contested().filter(|(id, _)| book.block().contains(*id)).take(AT_ONCE);
     ours.map(|(id, things)| (id, things.into_iter().cloned().collect())).collect()
 }
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Resolves id conflicts in this site's block, and returns their number.
-    pub(super) fn settle(&mut self, of: IdOf) -> Result<usize, DirectoryError> {
+    pub(super) fn settle(&mut self, of: IdOf) -> Result<usize, ModelError> {
         match of {
             IdOf::Project => self.settle_projects(),
             IdOf::User => self.settle_users(),
@@ -46,7 +46,7 @@ impl DirectoryDraft<'_> {
         }
     }
 
-    fn settle_users(&mut self) -> Result<usize, DirectoryError> {
+    fn settle_users(&mut self) -> Result<usize, ModelError> {
         let contested = ours(self.book, &self.book.users);
         let mut groups: BTreeMap<Arc<str>, (&Group, Group)> = BTreeMap::new();
         for (old, people) in &contested {
@@ -54,7 +54,7 @@ impl DirectoryDraft<'_> {
             for user in people.iter().skip(usize::from(*old == USER_ADMIN)) {
                 let (id, generation) = (self.id(IdOf::User)?, user.is.generation + 1);
                 let is = User { id, generation, updated: self.now, ..user.is.clone() };
-                self.tell(&people::told(&user.name, Some(&user.is), Some(&is)));
+                self.tell(&users::told(&user.name, Some(&user.is), Some(&is)));
                 self.put(self.mesh_wide(RecordKind::USER, &user.name), &Value::User(is));
             }
             self.end_memberships(Entity::User(*old));
@@ -69,7 +69,7 @@ impl DirectoryDraft<'_> {
         Ok(contested.len())
     }
 
-    fn settle_groups(&mut self) -> Result<usize, DirectoryError> {
+    fn settle_groups(&mut self) -> Result<usize, ModelError> {
         let contested = ours(self.book, &self.book.groups);
         for (old, groups) in &contested {
             for group in groups {
@@ -81,7 +81,7 @@ impl DirectoryDraft<'_> {
         Ok(contested.len())
     }
 
-    fn settle_roles(&mut self) -> Result<usize, DirectoryError> {
+    fn settle_roles(&mut self) -> Result<usize, ModelError> {
         let contested = ours(self.book, &self.book.roles);
         for role in contested.iter().flat_map(|(_, roles)| roles) {
             let is = CustomRole { id: self.id(IdOf::Item(RecordKind::ROLE))?, updated: self.now, ..role.is.clone() };
@@ -93,7 +93,7 @@ impl DirectoryDraft<'_> {
     }
 
     /// The earlier robot keeps its id, because a robot's rights are in its own record.
-    fn settle_robots(&mut self) -> Result<usize, DirectoryError> {
+    fn settle_robots(&mut self) -> Result<usize, ModelError> {
         let contested = ours(self.book, &self.book.robots);
         for robot in contested.iter().flat_map(|(_, robots)| robots.iter().skip(1)) {
             let (id, generation) = (self.id(IdOf::Robot)?, robot.is.is.generation + 1);
@@ -104,7 +104,7 @@ impl DirectoryDraft<'_> {
     }
 
     /// The earlier project keeps its id, because nothing refers to a project by id.
-    fn settle_projects(&mut self) -> Result<usize, DirectoryError> {
+    fn settle_projects(&mut self) -> Result<usize, ModelError> {
         let contested = ours(self.book, &self.book.project_ids);
         for project in contested.iter().flat_map(|(_, projects)| projects.iter().skip(1)) {
             let is = ProjectSettings { id: self.id(IdOf::Project)?, updated: self.now, ..project.settings.clone() };
@@ -118,13 +118,13 @@ impl DirectoryDraft<'_> {
     }
 }
 
-impl Directory {
+impl Model {
     /// Assigns new ids where two items share one from this site's block, and returns the number of such ids. Runs at
     /// start, and after records from other sites arrive.
-    pub async fn settle_ids(self: &Arc<Self>) -> Result<usize, DirectoryError> {
+    pub async fn settle_ids(self: &Arc<Self>) -> Result<usize, ModelError> {
         let mut settled = 0;
         let is_ours =
-            |book: &DirectorySnapshot| book.contested().iter().any(|contested| book.block().contains(contested.id));
+            |book: &ModelSnapshot| book.contested().iter().any(|contested| book.block().contains(contested.id));
         if !self.read(is_ours) {
             return Ok(0);
         }
@@ -166,7 +166,7 @@ mod tests {
     impl House {
         /// Applies a record as if from another site.
         fn hear(&self, kind: RecordKind, name: &str, value: Value) {
-            let topic = self.directory.read(|book| DirectoryDraft::new(book, Timestamp(5)).mesh_wide(kind, name));
+            let topic = self.directory.read(|book| ModelTransaction::new(book, Timestamp(5)).mesh_wide(kind, name));
             self.directory.hear(topic, value);
         }
 
@@ -220,9 +220,8 @@ mod tests {
         assert_eq!((there, eve), (Some(ann), None), "the later is nobody");
         let profile = Profile { email: "eve@example.org".into(), ..Profile::default() };
         let taken = house.change(|draft| draft.create_user("eve", &profile, false, vec![])).await;
-        assert!(matches!(taken, Err(DirectoryError::Exists(_))), "and her name is not free");
-        let shown: Vec<_> =
-            house.directory.read(DirectorySnapshot::contested).iter().map(ToString::to_string).collect();
+        assert!(matches!(taken, Err(ModelError::Exists(_))), "and her name is not free");
+        let shown: Vec<_> = house.directory.read(ModelSnapshot::contested).iter().map(ToString::to_string).collect();
         assert_eq!(shown, [format!("user {ann}: ann, eve"), format!("group {crew}: crew, gang")]);
     }
 
@@ -252,7 +251,7 @@ mod tests {
         house.hear(RecordKind::ROBOT, "spy", Value::Robot(Robot { id: robot, created, ..Robot::default() }));
         assert!(house.directory.read(|book| book.role_by_id(looker).is_none()));
         assert_eq!(house.directory.settle_ids().await.unwrap(), 5);
-        assert_eq!(house.directory.read(DirectorySnapshot::contested), []);
+        assert_eq!(house.directory.read(ModelSnapshot::contested), []);
         let ids: BTreeSet<_> = ["root", "ann", "eve", "zed"].map(|name| house.id_of(name).unwrap()).into();
         assert_eq!((ids.len(), ids.contains(&ann), house.id_of("root")), (4, false, Some(root)));
         assert_eq!(house.rights(house.id_of("ann").unwrap()), [], "what was the id's is nobody's");
@@ -277,6 +276,6 @@ mod tests {
             house.hear(RecordKind::USER, name, user(7, 9));
         }
         assert_eq!(house.directory.settle_ids().await.unwrap(), 0);
-        assert_eq!(house.directory.read(DirectorySnapshot::contested).len(), 1);
+        assert_eq!(house.directory.read(ModelSnapshot::contested).len(), 1);
     }
 }

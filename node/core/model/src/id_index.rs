@@ -3,7 +3,7 @@
 //!
 //! The earlier item keeps the id (by creation time, then by name, so all sites agree). The later one is hidden until it
 //! gets another id. References to such an id by number alone are ambiguous: callers that must ignore them use
-//! [`Register::is_contested`].
+//! [`IdIndex::is_contested`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(super) trait Numbered {
 
 /// The items of one kind.
 #[derive(Clone, Debug)]
-pub(super) struct Register<K, T> {
+pub(super) struct IdIndex<K, T> {
     there: BTreeMap<K, Arc<T>>,
     ids: BTreeMap<u32, K>,
     /// The items hidden because an earlier one has their id.
@@ -29,13 +29,13 @@ pub(super) struct Register<K, T> {
     rivals: BTreeMap<u32, BTreeSet<(Timestamp, K)>>,
 }
 
-impl<K, T> Default for Register<K, T> {
+impl<K, T> Default for IdIndex<K, T> {
     fn default() -> Self {
         Self { there: BTreeMap::new(), ids: BTreeMap::new(), aside: BTreeMap::new(), rivals: BTreeMap::new() }
     }
 }
 
-impl<K: Ord + Clone, T: Numbered> Register<K, T> {
+impl<K: Ord + Clone, T: Numbered> IdIndex<K, T> {
     /// Sets the current value of a key, or removes it for `None`. Returns the previous value.
     pub(super) fn take(&mut self, key: &K, entry: Option<Arc<T>>) -> Option<Arc<T>> {
         let old = self.remove(key);
@@ -149,7 +149,7 @@ mod tests {
         }
     }
 
-    type Things = Register<u8, Thing>;
+    type Things = IdIndex<u8, Thing>;
 
     fn seen(register: &Things) -> (Vec<(u8, u32)>, Vec<u32>) {
         let all = register.there.iter().map(|(key, thing)| (*key, thing.0)).collect();

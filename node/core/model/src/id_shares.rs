@@ -2,14 +2,13 @@
 //! today.
 
 use std::collections::HashMap;
-use std::sync::PoisonError;
 
-use ground::cost::Mutex;
-use ground::workers::places::{Party, client_network};
+use base::cost::Mutex;
+use base::workers::slots::{Tenant, client_network};
 use protocol::Timestamp;
-use storage::meta::Act;
+use storage::meta::AuditContext;
 
-use super::{Directory, DirectoryError, DirectorySnapshot, ProjectEntry};
+use crate::{Model, ModelError, ModelSnapshot, ProjectEntry};
 
 /// The default prefix of robot names.
 pub const ROBOT_PREFIX: &str = "robot$";
@@ -20,9 +19,9 @@ const DAY_MILLIS: u64 = 24 * 60 * 60 * 1000;
 
 /// A day, and the number of ids that each tenant took on it.
 #[derive(Debug, Default)]
-pub(super) struct IdShares(Mutex<(u64, HashMap<Party, u32>)>);
+pub(super) struct IdShares(Mutex<(u64, HashMap<Tenant, u32>)>);
 
-impl DirectorySnapshot {
+impl ModelSnapshot {
     /// The prefix of robot names.
     #[must_use]
     pub fn robot_prefix(&self) -> String {
@@ -31,43 +30,43 @@ impl DirectorySnapshot {
 
     /// The robot that logs in with this name.
     #[must_use]
-    pub fn robot_called(&self, name: &str) -> Option<&super::RobotEntry> {
+    pub fn robot_called(&self, name: &str) -> Option<&crate::RobotEntry> {
         self.robot_of(name.strip_prefix(&self.robot_prefix())?)
     }
 
     /// The tenant that a project's robots and webhooks are charged to.
     #[must_use]
-    pub fn party_of_project(&self, project: &ProjectEntry) -> Party {
+    pub fn party_of_project(&self, project: &ProjectEntry) -> Tenant {
         let owner = self.owner_of(project).filter(|owner| !owner.is.administrator);
-        owner.map_or(Party::Project(project.scope), |owner| Party::RobotsOf(owner.is.id))
+        owner.map_or(Tenant::Project(project.scope), |owner| Tenant::RobotsOf(owner.is.id))
     }
 
     /// Returns the tenant charged for an action's ids. The node and administrators have no limit, nor do system robots,
     /// which provision whole companies.
-    pub(super) fn party_of_act(&self, act: &Act) -> Option<Party> {
+    pub(super) fn party_of_act(&self, act: &AuditContext) -> Option<Tenant> {
         if &*act.actor == "anonymous" {
-            return act.via.address.map(client_network).map(Party::Address);
+            return act.via.address.map(client_network).map(Tenant::Address);
         }
         // Users come first: under some prefixes a user can have the name of a system robot.
         if let Some(user) = self.user(&act.actor) {
-            return (!user.is.administrator).then_some(Party::User(user.is.id));
+            return (!user.is.administrator).then_some(Tenant::User(user.is.id));
         }
         Some(self.party_of_project(self.project_of(self.robot_called(&act.actor)?.scope.as_ref()?)?))
     }
 }
 
-impl Directory {
+impl Model {
     /// Charges ids against a tenant's daily quota.
     ///
     /// # Errors
-    /// [`DirectoryError::IdShareUsed`]; then nothing is charged.
-    pub fn charge_ids(&self, party: Party, now: Timestamp, ids: u32) -> Result<(), DirectoryError> {
+    /// [`ModelError::IdShareUsed`]; then nothing is charged.
+    pub fn charge_ids(&self, party: Tenant, now: Timestamp, ids: u32) -> Result<(), ModelError> {
         let (mut today, day) = (self.id_shares.0.lock(), now.0 / DAY_MILLIS);
         if today.0 < day || today.0 > day + 1 {
             *today = (day, HashMap::new());
         }
         let taken = today.1.entry(party).or_default();
-        *taken = taken.checked_add(ids).filter(|sum| *sum <= IDS_A_DAY).ok_or(DirectoryError::IdShareUsed)?;
+        *taken = taken.checked_add(ids).filter(|sum| *sum <= IDS_A_DAY).ok_or(ModelError::IdShareUsed)?;
         Ok(())
     }
 }

@@ -16,14 +16,14 @@ use protocol::record::value::{ProjectLife, ProjectSettings, ProjectValue, Value}
 use protocol::record::{RecordKind, ScopeId};
 use protocol::view::Topic;
 use serde::{Deserialize, Serialize};
-
-use super::book::DirectorySnapshot;
-use super::draft::{DirectoryDraft, IdOf, Told};
-use super::entry::ProjectEntry;
-use super::people::{self, USER_ADMIN, verifier_name};
-use super::projects::{MERGE, quota_topic};
-use super::{Directory, DirectoryError, damaged};
 use storage::meta::{GovernedKind, MetaError};
+
+use crate::draft::{IdOf, ModelTransaction, Told};
+use crate::entry::ProjectEntry;
+use crate::projects::{MERGE, quota_topic};
+use crate::snapshot::ModelSnapshot;
+use crate::users::{USER_ADMIN, verifier_name};
+use crate::{Model, ModelError, damaged, users};
 
 /// Roles up to this id are built in, and the same everywhere.
 pub const BUILT_IN: u32 = 5;
@@ -37,7 +37,7 @@ const MOST: usize = 1000;
 #[derive(Debug)]
 pub struct DirectoryBeforeJoin {
     /// The governance state.
-    pub book: DirectorySnapshot,
+    pub book: ModelSnapshot,
     /// The password verifiers, by user name.
     pub verifiers: BTreeMap<Arc<str>, Vec<u8>>,
     /// The random nonces that open the binding of each project's new name.
@@ -75,21 +75,21 @@ impl Ids {
     }
 }
 
-impl Directory {
-    /// Returns the result of [`DirectoryDraft::take_over`]; `None` if it has not run.
+impl Model {
+    /// Returns the result of [`ModelTransaction::take_over`]; `None` if it has not run.
     pub async fn taken_over(&self) -> Result<Option<TakeoverReport>, MetaError> {
         let kept = self.store.meta().local(TAKEN.into()).await?;
         kept.map(|kept| postcard::from_bytes(&kept).map_err(|_| damaged(TAKEN))).transpose()
     }
 }
 
-impl DirectoryDraft<'_> {
-    /// Imports the earlier state, except items whose names the mesh already has. [`Directory::taken_over`] returns the
+impl ModelTransaction<'_> {
+    /// Imports the earlier state, except items whose names the mesh already has. [`Model::taken_over`] returns the
     /// result afterwards.
     ///
     /// # Errors
-    /// [`DirectoryError::Refused`] when this site has no ids left.
-    pub fn take_over(&mut self, before: &DirectoryBeforeJoin) -> Result<TakeoverReport, DirectoryError> {
+    /// [`ModelError::Refused`] when this site has no ids left.
+    pub fn take_over(&mut self, before: &DirectoryBeforeJoin) -> Result<TakeoverReport, ModelError> {
         let (mut ids, mut left, mut made) = (Ids::default(), Vec::new(), BTreeSet::new());
         self.take_over_people(before, &mut ids, &mut left)?;
         self.take_over_groups(&before.book, &mut ids, &mut left)?;
@@ -129,7 +129,7 @@ impl DirectoryDraft<'_> {
         before: &DirectoryBeforeJoin,
         ids: &mut Ids,
         left: &mut Vec<String>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let taken: BTreeSet<String> = self.book.users().map(|user| user.name.to_lowercase()).collect();
         for user in before.book.users().filter(|user| user.is.id != USER_ADMIN) {
             if self.book.is_user_said(&user.name) || taken.contains(&user.name.to_lowercase()) {
@@ -159,7 +159,7 @@ impl DirectoryDraft<'_> {
                     user.name
                 ));
             }
-            self.tell(&people::told(&user.name, None, Some(&is)));
+            self.tell(&users::told(&user.name, None, Some(&is)));
             if let Some(verifier) = before.verifiers.get(&user.name).filter(|_| is.outside.is_none()) {
                 self.keep(verifier_name(&user.name, &is), Some(verifier.clone()));
             }
@@ -171,10 +171,10 @@ impl DirectoryDraft<'_> {
 
     fn take_over_groups(
         &mut self,
-        before: &DirectorySnapshot,
+        before: &ModelSnapshot,
         ids: &mut Ids,
         left: &mut Vec<String>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         for group in before.groups() {
             if self.book.is_group_said(&group.name) {
                 left.push(format!(
@@ -197,10 +197,10 @@ impl DirectoryDraft<'_> {
 
     fn take_over_roles(
         &mut self,
-        before: &DirectorySnapshot,
+        before: &ModelSnapshot,
         ids: &mut Ids,
         left: &mut Vec<String>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         for role in before.roles() {
             let id = match self.book.role(&role.name) {
                 Some(known) if known.is.permissions == role.is.permissions => known.is.id,
@@ -227,12 +227,12 @@ impl DirectoryDraft<'_> {
 
     fn take_over_project(
         &mut self,
-        before: &DirectorySnapshot,
+        before: &ModelSnapshot,
         old: &ProjectEntry,
         nonce: [u8; 16],
         ids: &Ids,
         left: &mut Vec<String>,
-    ) -> Result<ScopeId, DirectoryError> {
+    ) -> Result<ScopeId, ModelError> {
         let (name, now) = (&old.name, self.now);
         let owner = before.user(&old.settings.owner).filter(|owner| ids.users.contains_key(&owner.is.id));
         // The creation time is now: of two projects with one name the earlier wins, and a site that was offline may
@@ -270,11 +270,11 @@ impl DirectoryDraft<'_> {
     /// Imports a project's robots with their secrets, but without their rights elsewhere.
     fn take_over_robots(
         &mut self,
-        before: &DirectorySnapshot,
+        before: &ModelSnapshot,
         old: &ProjectEntry,
         scope: ScopeId,
         left: &mut Vec<String>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let own = format!("{} ", old.name);
         for robot in before.robots().filter(|robot| robot.scope == Some(old.scope)) {
             let is = &robot.is.is;
@@ -291,10 +291,10 @@ impl DirectoryDraft<'_> {
     /// Imports a project's labels and their assignments.
     fn take_over_labels(
         &mut self,
-        before: &DirectorySnapshot,
+        before: &ModelSnapshot,
         old: &ProjectEntry,
         scope: ScopeId,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let mut labels = BTreeMap::new();
         for label in before.items().ids(RecordKind::LABEL, Some(old.scope)).filter_map(|id| before.label(old.scope, id))
         {
@@ -314,7 +314,7 @@ impl DirectoryDraft<'_> {
 
 /// One line for each governed kind with items in a project, or in the system, that are not imported. Labels and
 /// upstreams are not listed: a line keeps the migration open until an administrator ends it.
-fn items_left(before: &DirectorySnapshot, project: Option<&ProjectEntry>) -> Vec<String> {
+fn items_left(before: &ModelSnapshot, project: Option<&ProjectEntry>) -> Vec<String> {
     let place = project.map_or_else(|| "system".to_owned(), |project| format!("project {}", project.name));
     let line = |kind: &RecordKind| {
         let count = before.items().ids(*kind, project.map(|project| project.scope)).count();
@@ -329,7 +329,7 @@ fn items_left(before: &DirectorySnapshot, project: Option<&ProjectEntry>) -> Vec
 
 /// Describes the accounts that lose their rights in a project because the mesh already has it; `None` if there are
 /// none.
-fn strangers(before: &DirectorySnapshot, old: &ProjectEntry) -> Option<String> {
+fn strangers(before: &ModelSnapshot, old: &ProjectEntry) -> Option<String> {
     let members = before.members(&old.scope).filter(|(key, _)| key.entity != Entity::User(USER_ADMIN)).count();
     let robots = before.robots().filter(|robot| robot.scope == Some(old.scope)).map(|robot| &*robot.is.name);
     let robots = robots.collect::<Vec<_>>().join(", ");
@@ -348,12 +348,13 @@ fn strangers(before: &DirectorySnapshot, old: &ProjectEntry) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::RealEntropy;
     use protocol::trust::IdBlock;
 
     use super::super::NewRobotEntry;
     use super::super::tests::{House, member};
     use super::*;
-    use ground::world::RealEntropy;
 
     /// A shop: ann works in the project `till`, ben administers it and the node, a robot pulls there and in another.
     async fn shop() -> DirectoryBeforeJoin {
@@ -380,7 +381,7 @@ mod tests {
         };
         shop.change(|draft| draft.create_robot(&new)).await.unwrap();
         shop.robot("everywhere").await;
-        Directory::before(shop.store.meta(), &RealEntropy).await.unwrap()
+        Model::before(shop.store.meta(), &RealEntropy).await.unwrap()
     }
 
     #[tokio::test]

@@ -9,10 +9,10 @@ use protocol::record::value::Value;
 use protocol::record::{RecordKind, ScopeId};
 use protocol::view::Topic;
 use protocol::{Digest, RepositoryName};
-
-use super::DirectoryError;
-use super::draft::{DirectoryDraft, Told};
 use storage::meta::GovernedKind;
+
+use crate::ModelError;
+use crate::draft::{ModelTransaction, Told};
 
 /// Most labels on one manifest.
 pub const MAX_ON_ONE: usize = 100;
@@ -90,29 +90,24 @@ impl Labelled {
     }
 }
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Puts a label on a manifest. The caller checks that the manifest exists.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`]: the project, or the label, also when it is another project's;
-    /// [`DirectoryError::Exists`]; [`DirectoryError::Refused`] for too many.
-    pub fn put_label_on(
-        &mut self,
-        repository: &RepositoryName,
-        digest: &Digest,
-        label: u32,
-    ) -> Result<(), DirectoryError> {
+    /// [`ModelError::Absent`]: the project, or the label, also when it is another project's;
+    /// [`ModelError::Exists`]; [`ModelError::Refused`] for too many.
+    pub fn put_label_on(&mut self, repository: &RepositoryName, digest: &Digest, label: u32) -> Result<(), ModelError> {
         let (topic, name) = self.labelling(repository, digest, label)?;
         let scope = topic.scope;
         let on: BTreeSet<u32> = self.book.labelled().on(scope, repository, digest).collect();
         if on.contains(&label) {
-            return Err(DirectoryError::Exists(format!("the label {name} of {repository}@{digest}")));
+            return Err(ModelError::Exists(format!("the label {name} of {repository}@{digest}")));
         }
         if on.len() >= MAX_ON_ONE {
-            return Err(DirectoryError::Refused(format!("a manifest may have at most {MAX_ON_ONE} labels")));
+            return Err(ModelError::Refused(format!("a manifest may have at most {MAX_ON_ONE} labels")));
         }
         if self.book.labelled().on.get(&scope).is_some_and(|labels| labels.count >= MAX_IN_PROJECT) {
-            return Err(DirectoryError::Refused(format!(
+            return Err(ModelError::Refused(format!(
                 "a project may have at most {MAX_IN_PROJECT} labels on manifests"
             )));
         }
@@ -124,16 +119,16 @@ impl DirectoryDraft<'_> {
     /// Takes a label off a manifest.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`].
+    /// [`ModelError::Absent`].
     pub fn take_label_off(
         &mut self,
         repository: &RepositoryName,
         digest: &Digest,
         label: u32,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let (topic, name) = self.labelling(repository, digest, label)?;
         if !self.book.labelled().on(topic.scope, repository, digest).any(|on| on == label) {
-            return Err(DirectoryError::Absent("label on this artifact"));
+            return Err(ModelError::Absent("label on this artifact"));
         }
         self.tell_labelled(repository, digest, (Some(&name), None));
         self.delete(topic);
@@ -167,9 +162,9 @@ impl DirectoryDraft<'_> {
         repository: &RepositoryName,
         digest: &Digest,
         label: u32,
-    ) -> Result<(Topic, String), DirectoryError> {
-        let project = self.book.project(&repository.project()).ok_or(DirectoryError::Absent("project"))?;
-        let found = self.book.label(project.scope, label).ok_or(DirectoryError::Absent("label"))?;
+    ) -> Result<(Topic, String), ModelError> {
+        let project = self.book.project(&repository.project()).ok_or(ModelError::Absent("project"))?;
+        let found = self.book.label(project.scope, label).ok_or(ModelError::Absent("label"))?;
         let key = LabelAssignmentKey { repository: repository.clone(), digest: *digest, label };
         Ok((Topic { scope: project.scope, kind: RecordKind::LABELLED, key: key.to_key() }, found.is.name.clone()))
     }

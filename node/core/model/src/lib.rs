@@ -1,90 +1,91 @@
 //! The governed objects: projects, users, groups, robots, roles, members, labels, quotas and settings.
 //!
-//! Records are the source of truth, and the store keeps each object's current state as an entry. The [`Directory`]
-//! holds all entries in memory in one [`DirectorySnapshot`], so a permission check reads no disk. A change is computed
-//! from the snapshot ([`DirectoryDraft`]), committed only if nothing changed meanwhile, and applied to the snapshot
+//! Records are the source of truth, and the store keeps each object's current state as an entry. The [`Model`]
+//! holds all entries in memory in one [`ModelSnapshot`], so a permission check reads no disk. A change is computed
+//! from the snapshot ([`ModelTransaction`]), committed only if nothing changed meanwhile, and applied to the snapshot
 //! before the caller gets the result: once disabling an account has succeeded, the account can't log in.
 
 mod access_keys;
-mod apart;
-mod book;
-mod confirming;
-mod contested;
+mod account_details;
+mod confirmation;
 mod current;
 pub mod dn;
-mod draft;
-mod entry;
+pub mod draft;
+pub mod entry;
 mod expression;
+mod external;
 mod hub_names;
+mod id_conflicts;
+mod id_index;
 mod id_shares;
+mod items;
+mod join_import;
 mod labelled;
 mod linking;
 mod login_at;
 mod names;
-mod outside;
-mod people;
+pub mod permission;
 mod placement;
 mod presets;
 mod projects;
-mod proxied;
-mod register;
+pub mod proxied;
+pub mod replication_selection;
 mod robots;
+pub mod roles;
 mod security;
-mod settings;
+pub mod settings;
+pub mod snapshot;
 mod source_changes;
 mod sources;
 mod stored;
-mod taken_over;
-mod upstreams;
-mod verifiers;
-mod wording;
-mod workloads;
-
 #[cfg(test)]
 mod tests;
+mod text_rules;
+mod upstreams;
+mod users;
+mod verifiers;
+mod workloads;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base::workers::TaskScope;
 use protocol::ProjectName;
+use protocol::io::Entropy;
 use protocol::record::governed::Metadata;
 use protocol::record::{GrantAction, MeshId, RecordId, ScopeId};
-use protocol::seam::Entropy;
 use protocol::trust::IdBlock;
-
-use ground::workers::TaskScope;
 use storage::Store;
-use storage::meta::{Act, ActorOrigin, AmendOutcome, Amendment, MetaError, MetaStore};
+use storage::meta::{ActorOrigin, AmendOutcome, Amendment, AuditContext, MetaError, MetaStore};
 
-pub use book::{Contested, DirectorySnapshot, only_alike};
-pub use confirming::OutsidePerson;
 use current::CurrentSnapshot;
-pub use draft::{DirectoryDraft, IdOf};
+use users::verifier_name;
+
+pub use confirmation::OutsidePerson;
+pub use draft::{IdOf, ModelTransaction};
 pub use entry::{GroupEntry, LabelEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
 pub use expression::Expression;
+pub use external::{DirectoryLogin, OFFLINE_SECONDS, OFFLINE_SETTING};
 pub use hub_names::short_hub_path;
 pub use id_shares::ROBOT_PREFIX;
+pub use items::{BUILT_IN_NAME, built_in_role, built_in_scanner};
+pub use join_import::{BUILT_IN, DirectoryBeforeJoin, TakeoverReport};
 pub use labelled::{Labelled, MAX_IN_PROJECT, MAX_ON_ONE};
 pub use linking::AccountLink;
 pub use login_at::SiteSelector;
-pub use outside::{DirectoryLogin, OFFLINE_SECONDS, OFFLINE_SETTING};
-pub(crate) use people::check_pattern;
-use people::verifier_name;
-pub use people::{Profile, USER_ADMIN, may_name_a_person};
 pub use placement::PlacementRules;
 pub use presets::{KINDS, PRESETS, PublicRegistry};
 pub use projects::{MADE_BY_ROBOT, MERGE, NewProjectEntry, ProjectChange};
 pub use proxied::{Freshness, OF_PROXIES, ProxySettings, UPSTREAMS, kept_upstreams};
 pub use robots::{MAX_PERMISSIONS, NewRobotEntry, RobotChange};
 pub use security::SecurityEntries;
+pub use snapshot::{Contested, ModelSnapshot, only_alike};
 pub use sources::{HARBOR_PROVIDER, LDAP_GROUP, LOCAL_SOURCE, OIDC_GROUP, group_key, source_kind};
-pub(crate) use stored::stored_by_id;
 pub use stored::{ItemsById, StoredItem};
-pub use taken_over::{BUILT_IN, DirectoryBeforeJoin, TakeoverReport};
+pub use text_rules::{TextRules, is_hidden};
 pub use upstreams::{UpstreamEntry, Upstreams, answers_at, namespace_of, origin};
+pub use users::{Profile, USER_ADMIN, check_pattern, may_name_a_person};
 pub use verifiers::{Account, VerifierHolder};
-pub(crate) use wording::Wording;
-pub use wording::is_hidden;
 
 /// The id of the built-in scanner.
 pub const BUILT_IN_SCANNER: u32 = 1;
@@ -97,7 +98,7 @@ const TRIES: usize = 16;
 
 /// The reason that a change to the directory failed.
 #[derive(Debug, thiserror::Error)]
-pub enum DirectoryError {
+pub enum ModelError {
     /// The item does not exist.
     #[error("there is no such {0}")]
     Absent(&'static str),
@@ -135,7 +136,7 @@ pub enum DirectoryError {
 
 /// The directory of one node.
 #[derive(Debug)]
-pub struct Directory {
+pub struct Model {
     store: Arc<Store>,
     book: CurrentSnapshot,
     /// Serializes changes, which would otherwise force each other to retry.
@@ -145,7 +146,7 @@ pub struct Directory {
     scope: TaskScope,
 }
 
-impl Directory {
+impl Model {
     /// Loads the current state. Changes run in `scope`, so that one reaches the snapshot even if its caller is dropped.
     pub async fn open(store: Arc<Store>, scope: TaskScope) -> Result<Arc<Self>, MetaError> {
         let block = store.meta().membership().ids();
@@ -155,7 +156,7 @@ impl Directory {
     /// The same for a site that allocates ids from this block.
     async fn giving(block: IdBlock, store: Arc<Store>, scope: TaskScope) -> Result<Arc<Self>, MetaError> {
         let mesh = MeshId::of(&store.meta().membership().root);
-        let mut book = DirectorySnapshot::new(mesh).giving(block);
+        let mut book = ModelSnapshot::new(mesh).giving(block);
         for of in IdOf::all() {
             if let Some(bytes) = store.meta().local(of.local()).await? {
                 book.given_out(of, postcard::from_bytes(&bytes).map_err(|_| damaged(&of.local()))?);
@@ -169,12 +170,12 @@ impl Directory {
 
     /// Reads the directory without a filter.
     #[cfg(any(test, feature = "testing"))]
-    pub fn read_in_test<T>(&self, ask: impl FnOnce(&DirectorySnapshot) -> T) -> T {
+    pub fn read_in_test<T>(&self, ask: impl FnOnce(&ModelSnapshot) -> T) -> T {
         self.read(ask)
     }
 
     /// Reads the snapshot. `ask` must not block. The HTTP server reads through `policy::VisibleDirectory` instead.
-    pub(crate) fn read<T>(&self, ask: impl FnOnce(&DirectorySnapshot) -> T) -> T {
+    pub fn read<T>(&self, ask: impl FnOnce(&ModelSnapshot) -> T) -> T {
         let book = self.book.get();
         ask(&book)
     }
@@ -182,7 +183,7 @@ impl Directory {
     /// Applies new entries, from this node's changes or from other sites' records.
     pub async fn refresh(&self) -> Result<(), MetaError> {
         loop {
-            let last = self.read(DirectorySnapshot::last);
+            let last = self.read(ModelSnapshot::last);
             let entries = self.store.meta().entries(last, PAGE).await?;
             let more = entries.len() == PAGE;
             if !entries.is_empty() {
@@ -204,36 +205,36 @@ impl Directory {
     }
 
     /// Subscribes to a signal for each applied change.
-    pub(crate) fn changes(&self) -> tokio::sync::watch::Receiver<()> {
+    pub fn changes(&self) -> tokio::sync::watch::Receiver<()> {
         self.changes.subscribe()
     }
 
     /// Commits the change that `decide` drafts from the current snapshot. It is called again after a concurrent change.
     ///
     /// # Errors
-    /// The error of `decide`, or [`DirectoryError`]; then nothing was changed.
-    pub async fn change<T, E: From<DirectoryError>>(
+    /// The error of `decide`, or [`ModelError`]; then nothing was changed.
+    pub async fn change<T, E: From<ModelError>>(
         self: &Arc<Self>,
-        act: &Act,
-        decide: impl Fn(&mut DirectoryDraft<'_>) -> Result<T, E>,
+        act: &AuditContext,
+        decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
         if !self.may_govern() {
-            return Err(DirectoryError::NotHere.into());
+            return Err(ModelError::NotHere.into());
         }
         self.settle(act, decide).await
     }
 
-    /// [`Directory::change`], also at a site that is not an authority. There `decide` must write no record.
-    pub(crate) async fn settle<T, E: From<DirectoryError>>(
+    /// [`Model::change`], also at a site that is not an authority. There `decide` must write no record.
+    pub async fn settle<T, E: From<ModelError>>(
         self: &Arc<Self>,
-        act: &Act,
-        decide: impl Fn(&mut DirectoryDraft<'_>) -> Result<T, E>,
+        act: &AuditContext,
+        decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
         let _turn = self.turn.lock().await;
         let mut charged = 0;
         for _ in 0..TRIES {
             let (value, amend) = self.read(|book| {
-                let mut draft = DirectoryDraft::new(book, act.at);
+                let mut draft = ModelTransaction::new(book, act.at);
                 let value = decide(&mut draft)?;
                 if draft.ids_taken > charged
                     && let Some(party) = book.party_of_act(act)
@@ -250,15 +251,15 @@ impl Directory {
             match amended.map_err(|error| E::from(error.into()))? {
                 AmendOutcome::Done => return Ok(value),
                 AmendOutcome::Stale => {}
-                AmendOutcome::Full(repositories) => return Err(DirectoryError::Full(repositories).into()),
-                AmendOutcome::Unknown => return Err(DirectoryError::Absent("project").into()),
+                AmendOutcome::Full(repositories) => return Err(ModelError::Full(repositories).into()),
+                AmendOutcome::Unknown => return Err(ModelError::Absent("project").into()),
             }
         }
-        Err(DirectoryError::Contended.into())
+        Err(ModelError::Contended.into())
     }
 
     /// Whether this site's grant lets it administer the mesh.
-    pub(crate) fn may_govern(&self) -> bool {
+    pub fn may_govern(&self) -> bool {
         let meta = self.store.meta();
         let (trust, own) = (meta.trust(), meta.membership().grant);
         own == RecordId::NONE || trust.allows(&own, GrantAction::Administer, &ScopeId::mesh_wide(trust.mesh()), None)
@@ -268,12 +269,12 @@ impl Directory {
     ///
     /// # Errors
     /// The error of `decide`.
-    pub fn consider<T, E>(&self, decide: impl FnOnce(&mut DirectoryDraft<'_>) -> Result<T, E>) -> Result<T, E> {
-        self.read(|book| decide(&mut DirectoryDraft::new(book, self.store.now())))
+    pub fn consider<T, E>(&self, decide: impl FnOnce(&mut ModelTransaction<'_>) -> Result<T, E>) -> Result<T, E> {
+        self.read(|book| decide(&mut ModelTransaction::new(book, self.store.now())))
     }
 
     /// Ensures that the public project for names of one component exists.
-    pub async fn make_library(self: &Arc<Self>, entropy: &dyn Entropy) -> Result<(), DirectoryError> {
+    pub async fn make_library(self: &Arc<Self>, entropy: &dyn Entropy) -> Result<(), ModelError> {
         let name = ProjectName::library();
         if self.read(|book| book.project(&name).is_some()) {
             return Ok(());
@@ -284,25 +285,30 @@ impl Directory {
         let metadata = Metadata::new();
         let new = NewProjectEntry { name, public: true, sparse: false, metadata, owner: None, quota: None, nonce };
         match self.change(&act, |draft| draft.create_project(&new)).await {
-            Ok(_) | Err(DirectoryError::Exists(_)) => Ok(()),
+            Ok(_) | Err(ModelError::Exists(_)) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
     /// The audit context of the node's own actions.
-    pub(crate) fn own_act(&self, request: &str) -> Act {
-        Act { actor: "portolan".into(), at: self.store.now(), request: request.into(), via: ActorOrigin::default() }
+    pub fn own_act(&self, request: &str) -> AuditContext {
+        AuditContext {
+            actor: "portolan".into(),
+            at: self.store.now(),
+            request: request.into(),
+            via: ActorOrigin::default(),
+        }
     }
 
     /// The audit context of an identity source's changes to accounts. It names the source as the actor; no account has
     /// a slash in its name.
-    pub(crate) fn source_act(&self, source: protocol::record::governed::SourceId) -> Act {
-        Act { actor: self.read(|book| book.source_label(source)).into(), ..self.own_act("identity") }
+    pub fn source_act(&self, source: protocol::record::governed::SourceId) -> AuditContext {
+        AuditContext { actor: self.read(|book| book.source_label(source)).into(), ..self.own_act("identity") }
     }
 
     /// Loads a node's state before it joins with its data, and generates a nonce for recreating each of its projects.
     pub async fn before(meta: &MetaStore, entropy: &dyn Entropy) -> Result<DirectoryBeforeJoin, MetaError> {
-        let mut book = DirectorySnapshot::new(MeshId::of(&meta.membership().root));
+        let mut book = ModelSnapshot::new(MeshId::of(&meta.membership().root));
         loop {
             let entries = meta.entries(book.last(), PAGE).await?;
             let more = entries.len() == PAGE;

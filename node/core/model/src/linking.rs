@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use protocol::record::governed::{Group, OutsideAccount, OutsideGroup, SourceId, User, commitment};
+use protocol::record::governed::{ExternalAccount, ExternalGroup, Group, SourceId, User, commitment};
 
-use super::dn::normal_dn;
-use super::draft::{DirectoryDraft, IdOf};
-use super::people::{MAX_TEXT, USER_ADMIN, verifier_name};
-use super::sources::{LDAP_GROUP, LOCAL_GROUP, OIDC_GROUP, group_key};
-use super::{DirectoryError, UserEntry, Wording};
+use crate::dn::normal_dn;
+use crate::draft::{IdOf, ModelTransaction};
+use crate::sources::{LDAP_GROUP, LOCAL_GROUP, OIDC_GROUP, group_key};
+use crate::users::{MAX_TEXT, USER_ADMIN, verifier_name};
+use crate::{ModelError, TextRules, UserEntry};
 
 /// The user at a source to whom an account is to be linked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,26 +21,26 @@ pub struct AccountLink {
     pub login: String,
 }
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Links an account to a user at a source. Its password, its keys and its log-ins end.
     ///
     /// # Errors
-    /// [`DirectoryError::Refused`] for the built-in administrator, [`DirectoryError::Exists`] if the user has an
+    /// [`ModelError::Refused`] for the built-in administrator, [`ModelError::Exists`] if the user has an
     /// account.
-    pub fn link_user(&mut self, id: u32, link: &AccountLink) -> Result<(), DirectoryError> {
+    pub fn link_user(&mut self, id: u32, link: &AccountLink) -> Result<(), ModelError> {
         let AccountLink { source, subject, login } = link.clone();
         if id == USER_ADMIN {
             let why = "the built-in administrator stays local, so that somebody can log in when every source is away";
-            return Err(DirectoryError::Refused(why.into()));
+            return Err(ModelError::Refused(why.into()));
         }
-        Wording::name("the name at the source", MAX_TEXT).check(&login)?;
-        Wording { may_be_empty: true, ..Wording::name("the id at the source", MAX_TEXT) }.check(&subject)?;
+        TextRules::name("the name at the source", MAX_TEXT).check(&login)?;
+        TextRules { may_be_empty: true, ..TextRules::name("the id at the source", MAX_TEXT) }.check(&subject)?;
         let (book, old) = (self.book, self.book.user_or(id)?);
         let by_name = || book.people_called(source, &login).find(|user| !book.is_shut_out(&user.is));
         let holder = book.account_for(source, &subject, &login).or_else(|| by_name().filter(|_| subject.is_empty()));
         match holder {
             Some(holder) if holder.is.id != id => {
-                return Err(DirectoryError::Exists(format!(
+                return Err(ModelError::Exists(format!(
                     "an account of {login} at {}, called {}, which has to be deleted first,",
                     book.source_label(source),
                     holder.name
@@ -52,7 +52,7 @@ impl DirectoryDraft<'_> {
         self.delete_access_keys(id)?;
         let mut user = self.detached(old);
         let groups = BTreeSet::new();
-        user.outside = Some(OutsideAccount {
+        user.outside = Some(ExternalAccount {
             source,
             subject,
             login,
@@ -68,11 +68,11 @@ impl DirectoryDraft<'_> {
     /// Makes an account local, with this password.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] if it is local already.
-    pub fn unlink_user(&mut self, id: u32, verifier: Vec<u8>) -> Result<(), DirectoryError> {
+    /// [`ModelError::Invalid`] if it is local already.
+    pub fn unlink_user(&mut self, id: u32, verifier: Vec<u8>) -> Result<(), ModelError> {
         let old = self.book.user_or(id)?;
         if old.is.outside.is_none() {
-            return Err(DirectoryError::Invalid(format!("{} is a local account already", old.name)));
+            return Err(ModelError::Invalid(format!("{} is a local account already", old.name)));
         }
         self.delete_access_keys(id)?;
         let user = User { verifier: Some(commitment(&verifier)), ..self.detached(old) };
@@ -93,8 +93,8 @@ impl DirectoryDraft<'_> {
     /// Creates a group whose members are those of the group `theirs` at a source. Returns its id.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`].
-    pub fn create_outside_group(&mut self, name: &str, source: SourceId, theirs: &str) -> Result<u32, DirectoryError> {
+    /// [`ModelError::Invalid`], [`ModelError::Exists`].
+    pub fn create_outside_group(&mut self, name: &str, source: SourceId, theirs: &str) -> Result<u32, ModelError> {
         self.check_new_group(name, LOCAL_GROUP, "")?;
         let (id, now) = (self.id(IdOf::Group)?, self.now);
         let group = self.mapped(Group { id, created: now, updated: now, ..Group::default() }, source, theirs)?;
@@ -105,9 +105,9 @@ impl DirectoryDraft<'_> {
     /// Maps a group to a group of a source, or makes it local.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`], [`DirectoryError::Absent`].
-    pub fn link_group(&mut self, id: u32, to: Option<(SourceId, &str)>) -> Result<(), DirectoryError> {
-        let old = self.book.group_by_id(id).ok_or(DirectoryError::Absent("group"))?;
+    /// [`ModelError::Invalid`], [`ModelError::Exists`], [`ModelError::Absent`].
+    pub fn link_group(&mut self, id: u32, to: Option<(SourceId, &str)>) -> Result<(), ModelError> {
+        let old = self.book.group_by_id(id).ok_or(ModelError::Absent("group"))?;
         let group = match to {
             Some((source, theirs)) => self.mapped(old.is.clone(), source, theirs)?,
             None => Group { origin: LOCAL_GROUP, dn: String::new(), outside: None, ..old.is.clone() },
@@ -118,11 +118,11 @@ impl DirectoryDraft<'_> {
         Ok(())
     }
 
-    fn mapped(&self, group: Group, source: SourceId, theirs: &str) -> Result<Group, DirectoryError> {
-        Wording::name("the group's name at the source", 512).check(theirs)?;
+    fn mapped(&self, group: Group, source: SourceId, theirs: &str) -> Result<Group, ModelError> {
+        TextRules::name("the group's name at the source", 512).check(theirs)?;
         let origin = match source {
             SourceId::Ldap(_) if normal_dn(theirs).is_none() => {
-                return Err(DirectoryError::Invalid(format!(
+                return Err(ModelError::Invalid(format!(
                     "{theirs:?} is no distinguished name: a directory's group is named like \
                      cn=devs,ou=groups,dc=example,dc=org"
                 )));
@@ -132,8 +132,8 @@ impl DirectoryDraft<'_> {
         };
         let key = group_key(source, theirs);
         if let Some(other) = self.book.groups_mapped_to(key).find(|other| other.is.id != group.id) {
-            return Err(DirectoryError::Exists(format!("group {}, which is mapped to {theirs},", other.name)));
+            return Err(ModelError::Exists(format!("group {}, which is mapped to {theirs},", other.name)));
         }
-        Ok(Group { origin, dn: theirs.to_owned(), outside: Some(OutsideGroup { source, key }), ..group })
+        Ok(Group { origin, dn: theirs.to_owned(), outside: Some(ExternalGroup { source, key }), ..group })
     }
 }

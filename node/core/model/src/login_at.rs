@@ -13,11 +13,11 @@ use protocol::record::governed::SettingValue;
 use protocol::record::value::Value;
 use protocol::view::Topic;
 use serde::{Deserialize, Serialize};
-
-use super::book::DirectorySnapshot;
-use super::draft::{DirectoryDraft, Told};
-use super::{DirectoryError, UserEntry};
 use storage::meta::GovernedKind;
+
+use crate::draft::{ModelTransaction, Told};
+use crate::snapshot::ModelSnapshot;
+use crate::{ModelError, UserEntry};
 
 /// The prefix of these settings' names. No other setting and no user name contains a `/`.
 const PREFIX: &str = "login_at/";
@@ -60,7 +60,7 @@ impl Logins {
     }
 }
 
-impl DirectorySnapshot {
+impl ModelSnapshot {
     /// The sites at which a user may log in; `None` if unset, so that it follows from their roles.
     #[must_use]
     pub fn login_at(&self, user: &UserEntry) -> Option<&SiteSelector> {
@@ -79,20 +79,20 @@ impl DirectorySnapshot {
     }
 }
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Sets the sites at which a user may log in, besides those that administer the mesh. An empty set restores the
     /// default, which follows from their roles. Unless sites are only added, all log-ins end, because some may have
     /// been at other sites.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`], [`DirectoryError::Absent`].
-    pub fn set_login_at(&mut self, id: u32, sites: &SiteSelector) -> Result<(), DirectoryError> {
+    /// [`ModelError::Invalid`], [`ModelError::Absent`].
+    pub fn set_login_at(&mut self, id: u32, sites: &SiteSelector) -> Result<(), ModelError> {
         #[derive(Serialize)]
         struct Shown<'a> {
             login_at: Option<&'a SiteSelector>,
         }
         check(sites)?;
-        let user = self.book.user_by_id(id).ok_or(DirectoryError::Absent("user"))?;
+        let user = self.book.user_by_id(id).ok_or(ModelError::Absent("user"))?;
         let (before, after) = (self.book.login_at(user), Some(sites).filter(|sites| !sites.is_empty()));
         if before == after {
             return Ok(());
@@ -126,7 +126,7 @@ impl DirectoryDraft<'_> {
     }
 }
 
-fn check(sites: &SiteSelector) -> Result<(), DirectoryError> {
+fn check(sites: &SiteSelector) -> Result<(), ModelError> {
     let is_word = |text: &str| {
         (1..=MAX_WORD).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c))
     };
@@ -137,7 +137,7 @@ fn check(sites: &SiteSelector) -> Result<(), DirectoryError> {
     if sites.len() <= MOST && sites.iter().all(is_one) {
         return Ok(());
     }
-    Err(DirectoryError::Invalid(format!(
+    Err(ModelError::Invalid(format!(
         "login_at takes at most {MOST} site names or NAME=VALUE labels, each of 1 to {MAX_WORD} letters, \
          digits and -_.:/"
     )))

@@ -9,7 +9,7 @@ use protocol::record::ScopeId;
 use protocol::record::governed::PlacementPolicy;
 use protocol::record::value::Value;
 
-use super::{DirectorySnapshot, ProjectEntry};
+use crate::{ModelSnapshot, ProjectEntry};
 
 /// The rules of all scopes. A scope of `None` is the whole mesh. Cheap to clone.
 ///
@@ -80,7 +80,7 @@ impl PlacementRules {
     }
 }
 
-impl DirectorySnapshot {
+impl ModelSnapshot {
     /// The regions in which the bytes of a repository may be.
     #[must_use]
     pub fn residency(&self, repository: &RepositoryName) -> Residency<'_> {

@@ -7,12 +7,11 @@ use protocol::record::governed::{Entity, Member, MemberKey, Metadata, Quota};
 use protocol::record::value::{ProjectLife, ProjectSettings, ProjectValue, TagMode, Value};
 use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
-
-use super::DirectoryError;
-use super::draft::{DirectoryDraft, IdOf, Told};
-use super::entry::ProjectEntry;
-use super::proxied;
 use storage::meta::{GovernedKind, Write};
+
+use crate::draft::{IdOf, ModelTransaction, Told};
+use crate::entry::ProjectEntry;
+use crate::{ModelError, proxied};
 
 /// Harbor's id of the project administrator role.
 const PROJECT_ADMIN: u32 = 1;
@@ -61,18 +60,18 @@ pub struct ProjectChange {
     pub metadata: Vec<(String, Option<String>)>,
 }
 
-impl DirectoryDraft<'_> {
-    fn project_or(&self, name: &ProjectName) -> Result<&std::sync::Arc<ProjectEntry>, DirectoryError> {
-        self.book.project(name).ok_or(DirectoryError::Absent("project"))
+impl ModelTransaction<'_> {
+    fn project_or(&self, name: &ProjectName) -> Result<&std::sync::Arc<ProjectEntry>, ModelError> {
+        self.book.project(name).ok_or(ModelError::Absent("project"))
     }
 
     /// Creates a project, and returns its id.
     ///
     /// # Errors
-    /// [`DirectoryError::Exists`], [`DirectoryError::Invalid`].
-    pub fn create_project(&mut self, new: &NewProjectEntry) -> Result<u32, DirectoryError> {
+    /// [`ModelError::Exists`], [`ModelError::Invalid`].
+    pub fn create_project(&mut self, new: &NewProjectEntry) -> Result<u32, ModelError> {
         if self.book.project(&new.name).is_some() {
-            return Err(DirectoryError::Exists(format!("project {}", new.name)));
+            return Err(ModelError::Exists(format!("project {}", new.name)));
         }
         check_metadata(&new.metadata)?;
         proxied::check(self.book, None, &new.metadata)?;
@@ -104,8 +103,8 @@ impl DirectoryDraft<'_> {
     /// Changes a project's settings.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`], [`DirectoryError::Invalid`].
-    pub fn change_project(&mut self, name: &ProjectName, change: &ProjectChange) -> Result<(), DirectoryError> {
+    /// [`ModelError::Absent`], [`ModelError::Invalid`].
+    pub fn change_project(&mut self, name: &ProjectName, change: &ProjectChange) -> Result<(), ModelError> {
         let old = std::sync::Arc::clone(self.project_or(name)?);
         let mut settings = old.settings.clone();
         settings.public = change.public.unwrap_or(settings.public);
@@ -127,7 +126,7 @@ impl DirectoryDraft<'_> {
         let becomes_cache = !was.contains_key(proxied::UPSTREAMS) && settings.metadata.contains_key(proxied::UPSTREAMS);
         let rules = self.book.placement_rules().of_project(&old);
         if becomes_cache && rules.iter().any(|rule| !rule.policy().allowed_regions.is_empty()) {
-            return Err(DirectoryError::Refused(
+            return Err(ModelError::Refused(
                 "a replication policy keeps this project within some regions, which a proxy cache can't be: create \
                  another project for the cache"
                     .into(),
@@ -150,8 +149,8 @@ impl DirectoryDraft<'_> {
     /// Deletes a project. With `full`, also one that has repositories, with all its content.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`]. The store checks for repositories.
-    pub fn delete_project(&mut self, name: &ProjectName, full: bool) -> Result<(), DirectoryError> {
+    /// [`ModelError::Absent`]. The store checks for repositories.
+    pub fn delete_project(&mut self, name: &ProjectName, full: bool) -> Result<(), ModelError> {
         let old = std::sync::Arc::clone(self.project_or(name)?);
         let before = Some(&old.settings);
         self.tell(&Told { kind: GovernedKind::Project, name: name.as_str(), project: Some(name), before, after: None });
@@ -163,16 +162,16 @@ impl DirectoryDraft<'_> {
     /// Reopens the most recently deleted project of this name.
     ///
     /// # Errors
-    /// [`DirectoryError::Exists`] when one of that name is open. The store checks that one was deleted.
-    pub fn undelete_project(&mut self, name: &ProjectName) -> Result<(), DirectoryError> {
+    /// [`ModelError::Exists`] when one of that name is open. The store checks that one was deleted.
+    pub fn undelete_project(&mut self, name: &ProjectName) -> Result<(), ModelError> {
         self.reopen(name, Write::Reopen(name.clone()))
     }
 
     /// Reopens the deleted project with this name and scope.
     ///
     /// # Errors
-    /// As [`DirectoryDraft::undelete_project`].
-    pub fn undelete_project_of(&mut self, name: &ProjectName, scope: ScopeId) -> Result<(), DirectoryError> {
+    /// As [`ModelTransaction::undelete_project`].
+    pub fn undelete_project_of(&mut self, name: &ProjectName, scope: ScopeId) -> Result<(), ModelError> {
         self.reopen(name, Write::ReopenScope(scope))
     }
 
@@ -184,9 +183,9 @@ impl DirectoryDraft<'_> {
         self.write(Write::Discard(scope));
     }
 
-    fn reopen(&mut self, name: &ProjectName, write: Write) -> Result<(), DirectoryError> {
+    fn reopen(&mut self, name: &ProjectName, write: Write) -> Result<(), ModelError> {
         if self.book.project(name).is_some() {
-            return Err(DirectoryError::Exists(format!("project {name}")));
+            return Err(ModelError::Exists(format!("project {name}")));
         }
         let after: Option<&ProjectSettings> = None;
         self.tell(&Told { kind: GovernedKind::Project, name: name.as_str(), project: Some(name), before: None, after });
@@ -199,12 +198,12 @@ pub(super) fn quota_topic(scope: ScopeId) -> Topic {
     Topic { scope, kind: RecordKind::QUOTA, key: RecordKey::single() }
 }
 
-fn check_metadata(metadata: &Metadata) -> Result<(), DirectoryError> {
+fn check_metadata(metadata: &Metadata) -> Result<(), ModelError> {
     let good = |(key, value): (&String, &String)| {
         !key.is_empty() && key.len() <= 255 && value.len() <= MAX_METADATA_VALUE && !key.contains(char::is_control)
     };
     if metadata.len() > MAX_METADATA || !metadata.iter().all(good) {
-        return Err(DirectoryError::Invalid(format!(
+        return Err(ModelError::Invalid(format!(
             "a project may have at most {MAX_METADATA} settings of at most {MAX_METADATA_VALUE} characters"
         )));
     }

@@ -7,16 +7,16 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use base::config::{ByteSize, Period};
 use protocol::Tag;
 use protocol::pattern::{NAME_ALPHABET, expand};
 use protocol::record::governed::Metadata;
 use protocol::record::value::ProjectSettings;
 
-use super::DirectoryError;
-use super::book::DirectorySnapshot;
-use super::expression::Expression;
-use super::people::check_pattern;
-use ground::config::{ByteSize, Period};
+use crate::ModelError;
+use crate::expression::Expression;
+use crate::snapshot::ModelSnapshot;
+use crate::users::check_pattern;
 
 /// The ids of a project's upstreams, comma-separated, in the order in which they are tried. It is set separately, and
 /// is not a key that clients set.
@@ -199,9 +199,9 @@ impl ProxySettings {
     /// Normalizes `value` for one of [`OF_PROXIES`] to its stored form.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`].
-    pub fn normal(name: &str, value: &str) -> Result<String, DirectoryError> {
-        let refused = |why: String| DirectoryError::Invalid(format!("{name}: {why}"));
+    /// [`ModelError::Invalid`].
+    pub fn normal(name: &str, value: &str) -> Result<String, ModelError> {
+        let refused = |why: String| ModelError::Invalid(format!("{name}: {why}"));
         let list = words(value);
         if list.len() > MAX_WORDS {
             return Err(refused(format!("at most {MAX_WORDS} entries are allowed")));
@@ -249,7 +249,7 @@ impl ProxySettings {
                     None => Ok(list.join(",")),
                 }
             }
-            _ => Err(DirectoryError::Invalid(format!("{name} is not a project setting"))),
+            _ => Err(ModelError::Invalid(format!("{name} is not a project setting"))),
         }
     }
 }
@@ -279,8 +279,8 @@ fn expression(metadata: &Metadata) -> Result<Option<Expression>, String> {
 }
 
 /// Validates the filter in the syntax that the project declares.
-fn check_filter(metadata: &Metadata) -> Result<(), DirectoryError> {
-    let refused = |why: String| DirectoryError::Invalid(format!("{ALLOW}: {why}"));
+fn check_filter(metadata: &Metadata) -> Result<(), ModelError> {
+    let refused = |why: String| ModelError::Invalid(format!("{ALLOW}: {why}"));
     let text = metadata.get(ALLOW).map_or("", String::as_str);
     if expression(metadata).map_err(refused)?.is_none() {
         filter_patterns(text).iter().try_for_each(|pattern| check_pattern(pattern))
@@ -293,12 +293,8 @@ fn check_filter(metadata: &Metadata) -> Result<(), DirectoryError> {
 
 /// Validates a project's proxy settings against the existing upstreams. Those it had `before` may have been deleted
 /// since.
-pub(super) fn check(
-    book: &DirectorySnapshot,
-    before: Option<&Metadata>,
-    metadata: &Metadata,
-) -> Result<(), DirectoryError> {
-    let invalid = |text: String| Err(DirectoryError::Invalid(text));
+pub(super) fn check(book: &ModelSnapshot, before: Option<&Metadata>, metadata: &Metadata) -> Result<(), ModelError> {
+    let invalid = |text: String| Err(ModelError::Invalid(text));
     let Some(text) = metadata.get(UPSTREAMS) else {
         return match OF_PROXIES.iter().find(|name| metadata.contains_key(**name)) {
             Some(name) => invalid(format!("{name} applies only to proxy projects")),
@@ -401,7 +397,7 @@ mod tests {
             (BYTES, "0B"),
             (UPSTREAMS, "1"),
         ] {
-            assert!(matches!(ProxySettings::normal(name, value), Err(DirectoryError::Invalid(_))), "{name}={value}");
+            assert!(matches!(ProxySettings::normal(name, value), Err(ModelError::Invalid(_))), "{name}={value}");
         }
     }
 }

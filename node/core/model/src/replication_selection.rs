@@ -1,29 +1,31 @@
 //! The content that a rule selects, and its names at the destination.
 
-use crate::directory::book::DirectorySnapshot;
-use protocol::record::ScopeId;
-use protocol::record::governed::Label;
 use std::collections::BTreeSet;
+
 use protocol::Tag;
 use protocol::doublestar::Doublestar;
-use protocol::record::governed::{ReplicationRule, RuleFilterKind};
+use protocol::record::ScopeId;
+use protocol::record::governed::{Label, ReplicationRule, RuleFilterKind};
+
+use crate::snapshot::ModelSnapshot;
+use crate::stored::StoredItem as _;
 
 /// The parsed filters of a rule.
 #[derive(Clone, Debug, Default)]
-pub(in crate::registry) struct RuleSelection {
+pub struct RuleSelection {
     names: Vec<Doublestar>,
     /// Each with whether it excludes.
     tags: Vec<(Doublestar, bool)>,
     labels: Vec<(Vec<String>, bool)>,
     /// Whether charts and other artifacts are left out.
-    pub(super) only_images: bool,
+    pub only_images: bool,
     namespace: String,
     replaced: i32,
 }
 
 impl RuleSelection {
     /// Reads the filters. An empty one selects everything. The error says what is wrong.
-    pub(in crate::registry) fn of(rule: &ReplicationRule) -> Result<Self, String> {
+    pub fn of(rule: &ReplicationRule) -> Result<Self, String> {
         let mut read = Self { namespace: rule.namespace.clone(), replaced: rule.replaced, ..Self::default() };
         for filter in &rule.filters {
             let values: Vec<_> = filter.values.iter().filter(|value| !value.is_empty()).cloned().collect();
@@ -43,62 +45,64 @@ impl RuleSelection {
         Ok(read)
     }
 
-    pub(super) fn takes_repository(&self, name: &str) -> bool {
+    /// Whether the rule selects a repository.
+    pub fn takes_repository(&self, name: &str) -> bool {
         self.names.iter().all(|pattern| pattern.matches(name))
     }
 
-    pub(super) fn takes_tag(&self, tag: &Tag) -> bool {
+    /// Whether the rule selects a tag.
+    pub fn takes_tag(&self, tag: &Tag) -> bool {
         !is_attachment(tag) && self.tags.iter().all(|(pattern, excludes)| pattern.matches(tag.as_str()) != *excludes)
     }
 
     /// As in Harbor, a filter of labels matches an artifact that has all of them.
-    pub(super) fn takes_labels(&self, has: &[String]) -> bool {
+    pub fn takes_labels(&self, has: &[String]) -> bool {
         self.labels.iter().all(|(labels, excludes)| labels.iter().all(|label| has.contains(label)) != *excludes)
     }
 
     /// The labels by which it leaves artifacts out.
-    pub(in crate::registry) fn excluding_labels(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn excluding_labels(&self) -> impl Iterator<Item = &String> {
         self.labels.iter().filter(|(_, excludes)| *excludes).flat_map(|(labels, _)| labels)
     }
 
     /// Whether it may select repositories of this project.
-    pub(in crate::registry) fn may_take_from(&self, project: &str) -> bool {
+    pub(crate) fn may_take_from(&self, project: &str) -> bool {
         self.exact_projects().is_none_or(|projects| projects.contains(&project))
     }
 
     /// Whether a filter has the name of this project, and not only a wildcard that covers it.
-    pub(super) fn spells_project(&self, project: &str) -> bool {
+    pub fn spells_project(&self, project: &str) -> bool {
         self.names.iter().any(|pattern| pattern.spells_project(project))
     }
 
     /// Whether it filters by labels.
-    pub(in crate::registry) fn needs_labels(&self) -> bool {
+    pub fn needs_labels(&self) -> bool {
         !self.labels.is_empty()
     }
 
     /// Whether it takes every image of the repositories it selects.
-    pub(super) fn takes_whole_repositories(&self) -> bool {
+    pub fn takes_whole_repositories(&self) -> bool {
         let is_any = |(pattern, excludes): &(Doublestar, bool)| !excludes && pattern.matches_any_tag();
         self.labels.is_empty() && self.tags.iter().all(is_any)
     }
 
     /// The repositories, if a filter names them without wildcards.
-    pub(super) fn exact_repositories(&self) -> Option<Vec<&str>> {
+    pub fn exact_repositories(&self) -> Option<Vec<&str>> {
         self.names.iter().find_map(Doublestar::exact)
     }
 
     /// Their projects, if a filter names those without wildcards.
-    pub(super) fn exact_projects(&self) -> Option<Vec<&str>> {
+    pub fn exact_projects(&self) -> Option<Vec<&str>> {
         self.names.iter().find_map(Doublestar::exact_projects)
     }
 
     /// The tags, if a filter names them without wildcards.
-    pub(super) fn exact_tags(&self) -> Option<Vec<&str>> {
+    pub fn exact_tags(&self) -> Option<Vec<&str>> {
         self.tags.iter().filter(|(_, excludes)| !excludes).find_map(|(pattern, _)| pattern.exact())
     }
 
     /// The name of a repository at the destination. Its last component is never replaced.
-    pub(super) fn destination(&self, source: &str) -> String {
+    pub fn destination(&self, source: &str) -> String {
         if self.namespace.is_empty() {
             return source.to_owned();
         }
@@ -113,18 +117,17 @@ impl RuleSelection {
 fn is_attachment(tag: &Tag) -> bool {
     let is_hash = |hex: &str| hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
     let hash = tag.as_str().strip_prefix("sha256-").or_else(|| tag.as_str().strip_prefix("sha512-"));
-    hash.is_some_and(is_hash) || crate::registry::attached::subject_of(tag).is_some()
+    hash.is_some_and(is_hash) || protocol::selection::subject_of(tag).is_some()
 }
 
-
 /// The labels of this registry by which a rule keeps images from being sent.
-fn excluding_labels(rule: &ReplicationRule) -> BTreeSet<String> {
+pub fn excluding_labels(rule: &ReplicationRule) -> BTreeSet<String> {
     let selection = RuleSelection::of(rule).ok().filter(|_| !rule.pulls);
     selection.iter().flat_map(RuleSelection::excluding_labels).cloned().collect()
 }
 
 /// Returns the reason a label can't lose its name now: a rule would then send the images that it excludes.
-pub(super) fn rule_that_needs(book: &DirectorySnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
+pub fn rule_that_needs(book: &ModelSnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
     let project = scope.and_then(|scope| book.project_of(&scope));
     let needs = |rule: &ReplicationRule| {
         excluding_labels(rule).contains(&label.name)
@@ -140,6 +143,7 @@ pub(super) fn rule_that_needs(book: &DirectorySnapshot, scope: Option<ScopeId>, 
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

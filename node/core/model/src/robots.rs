@@ -1,18 +1,18 @@
 //! Robots: accounts for programs. Decision logic only; the caller checks that permissions exist and that the creator
 //! may grant them.
 
-use protocol::ProjectName;
 use protocol::record::governed::Robot;
 use protocol::record::value::Value;
 use protocol::record::{RecordKind, ScopeId};
-use protocol::{Timestamp, view::Topic};
-
-use super::DirectoryError;
-use super::book::DirectorySnapshot;
-use super::draft::{DirectoryDraft, IdOf, Told};
-use super::entry::RobotEntry;
-use super::wording::{Wording, visible};
+use protocol::view::Topic;
+use protocol::{ProjectName, Timestamp};
 use storage::meta::GovernedKind;
+
+use crate::ModelError;
+use crate::draft::{IdOf, ModelTransaction, Told};
+use crate::entry::RobotEntry;
+use crate::snapshot::ModelSnapshot;
+use crate::text_rules::{TextRules, visible};
 
 /// The most permissions of a robot, so that they fit in its record.
 pub const MAX_PERMISSIONS: usize = 1000;
@@ -61,61 +61,59 @@ pub struct RobotChange {
     pub secret: Option<[u8; 32]>,
 }
 
-impl DirectorySnapshot {
-    fn robot_or(&self, id: u32) -> Result<&RobotEntry, DirectoryError> {
-        self.robot_by_id(id).ok_or(DirectoryError::Absent("robot"))
+impl ModelSnapshot {
+    fn robot_or(&self, id: u32) -> Result<&RobotEntry, ModelError> {
+        self.robot_by_id(id).ok_or(ModelError::Absent("robot"))
     }
 }
 
-fn check_name(name: &str) -> Result<(), DirectoryError> {
+fn check_name(name: &str) -> Result<(), ModelError> {
     let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c);
     let has = "lower-case letters, digits, . _ -";
-    Wording { good, has, ..Wording::name("a robot's name", 255) }.check(name)?;
+    TextRules { good, has, ..TextRules::name("a robot's name", 255) }.check(name)?;
     if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
-        return Err(DirectoryError::Invalid("a robot's name must begin with a letter or digit".into()));
+        return Err(ModelError::Invalid("a robot's name must begin with a letter or digit".into()));
     }
     Ok(())
 }
 
-fn check_permissions(permissions: &[String]) -> Result<(), DirectoryError> {
+fn check_permissions(permissions: &[String]) -> Result<(), ModelError> {
     if permissions.is_empty() || permissions.len() > MAX_PERMISSIONS {
-        return Err(DirectoryError::Invalid(format!("a robot must have 1 to {MAX_PERMISSIONS} permissions")));
+        return Err(ModelError::Invalid(format!("a robot must have 1 to {MAX_PERMISSIONS} permissions")));
     }
     Ok(())
 }
 
-fn check(days: Option<u32>, description: &str) -> Result<(), DirectoryError> {
+fn check(days: Option<u32>, description: &str) -> Result<(), ModelError> {
     if days == Some(0) {
-        return Err(DirectoryError::Invalid(
-            "duration must be a number of days, at least 1, or -1 for no expiry".into(),
-        ));
+        return Err(ModelError::Invalid("duration must be a number of days, at least 1, or -1 for no expiry".into()));
     }
     let (good, has) = (|c: char| c == '\n' || visible(c), "no control characters but line breaks");
-    Wording { good, has, ..Wording::text("a robot's description", 1024) }.check(description)
+    TextRules { good, has, ..TextRules::text("a robot's description", 1024) }.check(description)
 }
 
 fn expires(created: Timestamp, days: Option<u32>) -> Option<Timestamp> {
     days.map(|days| Timestamp(created.0.saturating_add(u64::from(days).saturating_mul(DAY))))
 }
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Creates a robot, and returns its id.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`], [`DirectoryError::Absent`]: the project.
-    pub fn create_robot(&mut self, new: &NewRobotEntry) -> Result<u32, DirectoryError> {
+    /// [`ModelError::Invalid`], [`ModelError::Exists`], [`ModelError::Absent`]: the project.
+    pub fn create_robot(&mut self, new: &NewRobotEntry) -> Result<u32, ModelError> {
         check_name(&new.name)?;
         check_permissions(&new.permissions)?;
         check(new.days, &new.description)?;
         let scope = match &new.project {
-            Some(name) => Some(self.book.project(name).ok_or(DirectoryError::Absent("project"))?.scope),
+            Some(name) => Some(self.book.project(name).ok_or(ModelError::Absent("project"))?.scope),
             None => None,
         };
         if self.book.is_robot_said(scope, &new.name) {
-            return Err(DirectoryError::Exists(format!("robot {}", new.name)));
+            return Err(ModelError::Exists(format!("robot {}", new.name)));
         }
         if self.book.robots().count() >= MAX_ROBOTS {
-            return Err(DirectoryError::Refused(format!("this mesh has reached its limit of {MAX_ROBOTS} robots")));
+            return Err(ModelError::Refused(format!("this mesh has reached its limit of {MAX_ROBOTS} robots")));
         }
         let mut permissions = new.permissions.clone();
         permissions.sort_unstable();
@@ -159,8 +157,8 @@ impl DirectoryDraft<'_> {
     /// Changes a robot. A loss of rights or a new secret ends its earlier log-ins.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`], [`DirectoryError::Absent`].
-    pub fn change_robot(&mut self, id: u32, change: &RobotChange) -> Result<(), DirectoryError> {
+    /// [`ModelError::Invalid`], [`ModelError::Absent`].
+    pub fn change_robot(&mut self, id: u32, change: &RobotChange) -> Result<(), ModelError> {
         let old = std::sync::Arc::clone(self.book.robot_or(id)?);
         let mut robot = old.is.is.clone();
         // A robot that lost all its permissions with a project can still be disabled.
@@ -209,8 +207,8 @@ impl DirectoryDraft<'_> {
     /// Deletes a robot, and disables its workload trusts. The id is not reused.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`].
-    pub fn delete_robot(&mut self, id: u32) -> Result<(), DirectoryError> {
+    /// [`ModelError::Absent`].
+    pub fn delete_robot(&mut self, id: u32) -> Result<(), ModelError> {
         let old = std::sync::Arc::clone(self.book.robot_or(id)?);
         self.put_robot(old.scope, &old.is.name, Some(&old.is.is), None);
         self.disable_trusts_of(id)

@@ -7,10 +7,10 @@ use protocol::record::governed::{HeldTag, ScanEpoch};
 use protocol::record::value::{Denial, Value};
 use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::{Digest, RepositoryName, Tag};
-
-use super::draft::{DirectoryDraft, Told};
-use super::{DirectoryError, Wording};
 use storage::meta::GovernedKind;
+
+use crate::draft::{ModelTransaction, Told};
+use crate::{ModelError, TextRules};
 
 /// The most denied digests.
 const MAX_DENIED: usize = 10_000;
@@ -104,20 +104,20 @@ impl SecurityEntries {
     }
 }
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Denies a digest in the whole mesh, or without a reason lifts the denial.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`] for lifting a denial that does not exist; an invalid reason; the limit.
-    pub(crate) fn deny(&mut self, digest: &Digest, reason: Option<&str>) -> Result<(), DirectoryError> {
+    /// [`ModelError::Absent`] for lifting a denial that does not exist; an invalid reason; the limit.
+    pub fn deny(&mut self, digest: &Digest, reason: Option<&str>) -> Result<(), ModelError> {
         let (denied, name) = (self.book.security().denied(), digest.to_string());
         let before = denied.get(digest).map(|reason| &**reason);
         match reason {
-            None if before.is_none() => return Err(DirectoryError::Absent("denial")),
+            None if before.is_none() => return Err(ModelError::Absent("denial")),
             Some(_) if before.is_none() && denied.len() >= MAX_DENIED => {
-                return Err(DirectoryError::Refused(format!("{MAX_DENIED} digests are denied: lift a denial first")));
+                return Err(ModelError::Refused(format!("{MAX_DENIED} digests are denied: lift a denial first")));
             }
-            Some(reason) => Wording::name("the reason", 512).check(reason)?,
+            Some(reason) => TextRules::name("the reason", 512).check(reason)?,
             None => {}
         }
         let kind = GovernedKind::of(RecordKind::DENIAL);

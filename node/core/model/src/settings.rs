@@ -1,28 +1,27 @@
 //! Changes to mesh-wide settings. Decision logic only.
 
-use super::{Directory, PlacementRules};
 use std::collections::BTreeMap;
 
 use protocol::record::RecordKind;
 use protocol::record::governed::SettingValue;
 use protocol::record::value::Value;
-
-use super::DirectoryError;
-use super::draft::{DirectoryDraft, Told};
 use storage::meta::GovernedKind;
+
+use crate::draft::{ModelTransaction, Told};
+use crate::{Model, ModelError, PlacementRules};
 
 /// Most bytes of a setting.
 const MAX_SETTING: usize = 16 * 1024;
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Writes mesh-wide settings as JSON. The caller validates the values.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] if one is too long.
-    pub fn configure(&mut self, settings: &BTreeMap<String, String>) -> Result<(), DirectoryError> {
+    /// [`ModelError::Invalid`] if one is too long.
+    pub fn configure(&mut self, settings: &BTreeMap<String, String>) -> Result<(), ModelError> {
         for (name, value) in settings {
             if value.len() > MAX_SETTING {
-                return Err(DirectoryError::Invalid(format!("{name} may have at most {MAX_SETTING} characters")));
+                return Err(ModelError::Invalid(format!("{name} may have at most {MAX_SETTING} characters")));
             }
             let before = self.book.configured(name);
             if before == Some(value) {
@@ -40,19 +39,18 @@ impl DirectoryDraft<'_> {
 }
 
 /// The default time in seconds that a site may be offline before other sites replace its copies.
-pub(super) const REPLICATION_GRACE: i64 = 24 * 3600;
+pub const REPLICATION_GRACE: i64 = 24 * 3600;
 
 /// Reads `REPOSITORY:TAG`.
-pub(super) fn tagged_artifact(text: &str) -> Option<(protocol::RepositoryName, protocol::Tag)> {
+pub fn tagged_artifact(text: &str) -> Option<(protocol::RepositoryName, protocol::Tag)> {
     let (repository, tag) = text.rsplit_once(':')?;
     Some((repository.parse().ok()?, tag.parse().ok()?))
 }
 
 /// The setting that makes everything read-only.
-const READ_ONLY: &str = "read_only";
+pub const READ_ONLY: &str = "read_only";
 
-
-impl Directory {
+impl Model {
     /// Whether read-only mode is switched on.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
@@ -65,4 +63,3 @@ impl Directory {
         self.read(|book| book.placement_rules().clone())
     }
 }
-

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::record::governed::{
-    CustomRole, Entity, Group, Label, LabelAssignmentKey, Member, MemberKey, ParticularsKey, Quota, Robot,
+    AccountDetailsKey, CustomRole, Entity, Group, Label, LabelAssignmentKey, Member, MemberKey, Quota, Robot,
     SettingValue, User,
 };
 use protocol::record::value::{ProjectLife, ProjectValue, Value};
@@ -13,22 +13,22 @@ use protocol::record::{MeshId, RecordKind, ScopeId};
 use protocol::trust::IdBlock;
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, RepositoryName};
-
-use super::access_keys::AccessKeys;
-use super::apart::Accounts;
-use super::draft::IdOf;
-use super::entry::{GroupEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, ScopedValue, UserEntry};
-use super::labelled::Labelled;
-use super::login_at::Logins;
-use super::outside::OutsideIndex;
-use super::people::USER_ADMIN;
-use super::placement::PlacementRules;
-use super::proxied::ProxySettings;
-use super::register::{Numbered, Register};
-use super::security::SecurityEntries;
-use super::stored::ItemsById;
-use super::upstreams::Upstreams;
 use storage::meta::TopicEntry;
+
+use crate::access_keys::AccessKeys;
+use crate::account_details::DetailIndex;
+use crate::draft::IdOf;
+use crate::entry::{GroupEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, ScopedValue, UserEntry};
+use crate::external::OutsideIndex;
+use crate::id_index::{IdIndex, Numbered};
+use crate::labelled::Labelled;
+use crate::login_at::Logins;
+use crate::placement::PlacementRules;
+use crate::proxied::ProxySettings;
+use crate::security::SecurityEntries;
+use crate::stored::ItemsById;
+use crate::upstreams::Upstreams;
+use crate::users::USER_ADMIN;
 
 /// The allowed clock skew between the sites that created an account and its project, in milliseconds.
 const CLOCKS: u64 = 5 * 60 * 1000;
@@ -55,25 +55,25 @@ impl std::fmt::Display for Contested {
 
 /// All governance state in force.
 #[derive(Clone, Debug)]
-pub struct DirectorySnapshot {
+pub struct ModelSnapshot {
     mesh: MeshId,
     /// The block from which this site allocates ids.
     block: IdBlock,
     last: u64,
     ids: BTreeMap<IdOf, u32>,
     projects: BTreeMap<ProjectName, Arc<ProjectEntry>>,
-    pub(super) project_ids: Register<ScopeId, ProjectEntry>,
+    pub(super) project_ids: IdIndex<ScopeId, ProjectEntry>,
     scopes: BTreeMap<ScopeId, ProjectName>,
-    pub(super) accounts: Accounts,
-    pub(super) users: Register<Arc<str>, NamedValue<User>>,
+    pub(super) accounts: DetailIndex,
+    pub(super) users: IdIndex<Arc<str>, NamedValue<User>>,
     /// User names, indexed by their lower-case form.
     spellings: BTreeMap<String, BTreeSet<Arc<str>>>,
-    pub(super) groups: Register<Arc<str>, NamedValue<Group>>,
+    pub(super) groups: IdIndex<Arc<str>, NamedValue<Group>>,
     /// The names of the groups that list each user.
     groups_of: BTreeMap<u32, BTreeSet<Arc<str>>>,
-    pub(super) roles: Register<Arc<str>, NamedValue<CustomRole>>,
+    pub(super) roles: IdIndex<Arc<str>, NamedValue<CustomRole>>,
     members: BTreeMap<ScopeId, Arc<BTreeMap<MemberKey, Arc<Member>>>>,
-    pub(super) robots: Register<RobotKey, ScopedValue<NamedValue<Robot>>>,
+    pub(super) robots: IdIndex<RobotKey, ScopedValue<NamedValue<Robot>>>,
     items: ItemsById,
     pub(super) access_keys: AccessKeys,
     labelled: Labelled,
@@ -94,7 +94,7 @@ pub fn only_alike<'a, T>(name: &str, all: impl Iterator<Item = &'a T>, name_of: 
     alike.next().filter(|_| alike.next().is_none())
 }
 
-impl DirectorySnapshot {
+impl ModelSnapshot {
     /// Creates an empty snapshot for a standalone node's mesh.
     #[must_use]
     pub fn new(mesh: MeshId) -> Self {
@@ -104,16 +104,16 @@ impl DirectorySnapshot {
             last: 0,
             ids: BTreeMap::new(),
             projects: BTreeMap::new(),
-            project_ids: Register::default(),
+            project_ids: IdIndex::default(),
             scopes: BTreeMap::new(),
-            accounts: Accounts::default(),
-            users: Register::default(),
+            accounts: DetailIndex::default(),
+            users: IdIndex::default(),
             spellings: BTreeMap::new(),
-            groups: Register::default(),
+            groups: IdIndex::default(),
             groups_of: BTreeMap::new(),
-            roles: Register::default(),
+            roles: IdIndex::default(),
             members: BTreeMap::new(),
-            robots: Register::default(),
+            robots: IdIndex::default(),
             items: ItemsById::default(),
             access_keys: AccessKeys::default(),
             labelled: Labelled::default(),
@@ -135,8 +135,9 @@ impl DirectorySnapshot {
     }
 
     /// Builds a snapshot from entries, without checking their authors or their consistency.
-    #[cfg(test)]
-    pub(crate) fn of(mesh: MeshId, entries: impl IntoIterator<Item = (Topic, Value)>) -> Self {
+    #[cfg(any(test, feature = "testing"))]
+    #[must_use]
+    pub fn of(mesh: MeshId, entries: impl IntoIterator<Item = (Topic, Value)>) -> Self {
         let mut book = Self::new(mesh);
         let numbered = entries.into_iter().zip(1..);
         numbered.for_each(|((topic, value), at)| book.take(TopicEntry { at, topic, value: Some(value) }));
@@ -228,7 +229,7 @@ impl DirectorySnapshot {
                 self.accounts.take_own(kind, name, entry.value);
             }
             (RecordKind::PARTICULARS, _) if scope == self.personal() => {
-                if let Some(ParticularsKey { of, name }) = ParticularsKey::read(&key) {
+                if let Some(AccountDetailsKey { of, name }) = AccountDetailsKey::read(&key) {
                     self.accounts.take_particulars(of, name.into(), entry.value);
                 }
             }
@@ -587,7 +588,7 @@ impl DirectorySnapshot {
     pub fn contested(&self) -> Vec<Contested> {
         fn each<K: Ord + Clone, T: Numbered>(
             of: IdOf,
-            register: &Register<K, T>,
+            register: &IdIndex<K, T>,
             name: impl Fn(&T) -> String,
         ) -> impl Iterator<Item = Contested> {
             let whose = move |(id, things): (u32, Vec<&Arc<T>>)| Contested {

@@ -3,23 +3,23 @@
 use std::collections::BTreeSet;
 
 use protocol::record::RecordKind;
-use protocol::record::governed::{OutsideAccount, SourceId, User};
+use protocol::record::governed::{ExternalAccount, SourceId, User};
 use protocol::record::value::Value;
 
-use super::book::DirectorySnapshot;
-use super::draft::DirectoryDraft;
-use super::{DirectoryError, UserEntry, group_key};
+use crate::draft::ModelTransaction;
+use crate::snapshot::ModelSnapshot;
+use crate::{ModelError, UserEntry, group_key};
 
 fn has_suffix(name: &str, source: &str) -> bool {
     name.rsplit_once('@').is_some_and(|(_, suffix)| suffix.eq_ignore_ascii_case(source))
 }
 
-impl DirectorySnapshot {
+impl ModelSnapshot {
     /// Rejects a name that denotes a user of a source other than `own`. Roles meant for that user would go to it.
-    pub(super) fn check_source_suffix(&self, name: &str, own: Option<SourceId>) -> Result<(), DirectoryError> {
+    pub(super) fn check_source_suffix(&self, name: &str, own: Option<SourceId>) -> Result<(), ModelError> {
         let reserves = |source: &SourceId| self.source_state(*source).is_some_and(|(it, _)| has_suffix(name, it));
         match self.source_ids().filter(|source| Some(*source) != own).find(reserves) {
-            Some(source) => Err(DirectoryError::Invalid(format!(
+            Some(source) => Err(ModelError::Invalid(format!(
                 "{name} stands for a person of {}: choose a name with another ending",
                 self.source_label(source)
             ))),
@@ -28,10 +28,10 @@ impl DirectorySnapshot {
     }
 
     /// Rejects a name with which a user of a directory other than `own` logs in, as after a rename there.
-    pub(super) fn check_directory_logins(&self, name: &str, own: Option<SourceId>) -> Result<(), DirectoryError> {
+    pub(super) fn check_directory_logins(&self, name: &str, own: Option<SourceId>) -> Result<(), ModelError> {
         let mut others = self.ldap_directories().map(|it| SourceId::Ldap(it.id)).filter(|it| Some(*it) != own);
         if others.any(|source| self.people_called(source, name).next().is_some()) {
-            return Err(DirectoryError::Exists(format!("user {name}")));
+            return Err(ModelError::Exists(format!("user {name}")));
         }
         Ok(())
     }
@@ -40,8 +40,8 @@ impl DirectorySnapshot {
     /// of a user whom a directory has renamed.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] if it is the name of one account, and its source has given that to another.
-    pub fn person_meant(&self, name: &str) -> Result<Option<u32>, DirectoryError> {
+    /// [`ModelError::Invalid`] if it is the name of one account, and its source has given that to another.
+    pub fn person_meant(&self, name: &str) -> Result<Option<u32>, ModelError> {
         let holder = |source, login: &str| {
             self.people_called(source, login).max_by_key(|user| (!self.is_shut_out(&user.is), user.is.created))
         };
@@ -55,7 +55,7 @@ impl DirectorySnapshot {
         let is_own_name = matches!(outside.source, SourceId::Oidc(_)) && outside.login.eq_ignore_ascii_case(name);
         match holder(outside.source, name).filter(|other| other.is.id != account.is.id && !is_own_name) {
             None => Ok(Some(account.is.id)),
-            Some(other) => Err(DirectoryError::Invalid(format!(
+            Some(other) => Err(ModelError::Invalid(format!(
                 "{name} means two people: write {} for the one who has the name now, or {}@{} for the one who was renamed",
                 other.name,
                 outside.login,
@@ -65,7 +65,7 @@ impl DirectorySnapshot {
     }
 
     /// Whether an account's stored groups include one of its source's administrator groups.
-    pub(super) fn is_in_admin_group(&self, account: &OutsideAccount) -> bool {
+    pub(super) fn is_in_admin_group(&self, account: &ExternalAccount) -> bool {
         let groups = match account.source {
             SourceId::Ldap(id) => self.ldap_directory(id).map(|it| &it.admin_groups),
             SourceId::Oidc(id) => self.oidc_provider(id).map(|it| &it.admin_groups),
@@ -74,20 +74,20 @@ impl DirectorySnapshot {
     }
 }
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Updates the users of a source that is saved with this name and `disabled` flag. Disabling it ends their log-ins
     /// permanently. `remaining` holds its administrator groups, if it has lost one. The source may be unreachable, so
     /// the administrators it appointed who are not known to be in one of these are demoted until it confirms them
     /// again.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] if the name is new, and somebody else's account name ends with it.
-    pub(crate) fn follow_source(
+    /// [`ModelError::Invalid`] if the name is new, and somebody else's account name ends with it.
+    pub fn follow_source(
         &mut self,
         source: SourceId,
         (name, disabled): (&str, bool),
         remaining: Option<&BTreeSet<String>>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let book = self.book;
         if book.source_state(source).is_none_or(|(old, _)| !old.eq_ignore_ascii_case(name)) {
             // Users of a deleted source can't log in.
@@ -95,7 +95,7 @@ impl DirectoryDraft<'_> {
                 user.is.outside.as_ref().is_none_or(|it| it.source != source && book.source_state(it.source).is_some())
             };
             if let Some(user) = book.users().filter(is_other).find(|user| has_suffix(&user.name, name)) {
-                return Err(DirectoryError::Invalid(format!(
+                return Err(ModelError::Invalid(format!(
                     "the account {} would pass for a person of this source: choose another name, or delete the account",
                     user.name
                 )));

@@ -4,9 +4,9 @@ use protocol::record::RecordKind;
 use protocol::record::governed::{LdapDirectory, OidcProvider, OutsideGroupKey, SourceId};
 use protocol::record::value::Value;
 
-use super::DirectoryError;
-use super::book::DirectorySnapshot;
-use super::dn::{is_below, normal_dn};
+use crate::ModelError;
+use crate::dn::{is_below, normal_dn};
+use crate::snapshot::ModelSnapshot;
 
 /// The source name that denotes local accounts.
 pub const LOCAL_SOURCE: &str = "local";
@@ -39,7 +39,7 @@ pub fn group_key(source: SourceId, name: &str) -> OutsideGroupKey {
     }
 }
 
-impl DirectorySnapshot {
+impl ModelSnapshot {
     /// One directory.
     #[must_use]
     pub fn ldap_directory(&self, id: u32) -> Option<&LdapDirectory> {
@@ -73,9 +73,9 @@ impl DirectorySnapshot {
     }
 
     /// The provider that a client of Harbor means: that of its settings, or the only one.
-    fn implied_provider(&self, group: &str) -> Result<Option<SourceId>, DirectoryError> {
+    fn implied_provider(&self, group: &str) -> Result<Option<SourceId>, ModelError> {
         if self.harbor_provider().is_none() && self.oidc_providers().count() > 1 {
-            return Err(DirectoryError::Invalid(format!(
+            return Err(ModelError::Invalid(format!(
                 "there are several providers: create the group with a source, as in `portolan group create {group} \
                  --source oidc/PROVIDER`"
             )));
@@ -113,8 +113,8 @@ impl DirectorySnapshot {
     /// The source called `ldap/corp`, or `corp` if only one has that name.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`], with the names that exist.
-    pub fn source_named(&self, text: &str) -> Result<SourceId, DirectoryError> {
+    /// [`ModelError::Invalid`], with the names that exist.
+    pub fn source_named(&self, text: &str) -> Result<SourceId, ModelError> {
         let is_meant = |source: &SourceId| {
             self.source_label(*source).eq_ignore_ascii_case(text)
                 || self.source_state(*source).is_some_and(|(name, _)| name.eq_ignore_ascii_case(text))
@@ -123,7 +123,7 @@ impl DirectorySnapshot {
             return Ok(source);
         }
         let all: Vec<_> = self.source_ids().map(|source| self.source_label(source)).collect();
-        Err(DirectoryError::Invalid(if all.is_empty() {
+        Err(ModelError::Invalid(if all.is_empty() {
             format!("there is no identity source {text:?}: add one with `portolan identity`")
         } else {
             format!("{text:?} does not name one identity source: choose from {}", all.join(", "))
@@ -134,15 +134,15 @@ impl DirectorySnapshot {
     ///
     /// # Errors
     /// As [`Self::source_named`].
-    pub fn source_or_local(&self, text: &str) -> Result<Option<SourceId>, DirectoryError> {
+    pub fn source_or_local(&self, text: &str) -> Result<Option<SourceId>, ModelError> {
         (!text.eq_ignore_ascii_case(LOCAL_SOURCE)).then(|| self.source_named(text)).transpose()
     }
 
     /// The source of a group that a client of Harbor describes by its type alone. `None`: it stays a local group.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] when several directories could be meant.
-    pub fn implied_source(&self, group_type: u8, name: &str) -> Result<Option<SourceId>, DirectoryError> {
+    /// [`ModelError::Invalid`] when several directories could be meant.
+    pub fn implied_source(&self, group_type: u8, name: &str) -> Result<Option<SourceId>, ModelError> {
         if group_type == OIDC_GROUP {
             return self.implied_provider(name);
         }
@@ -151,9 +151,9 @@ impl DirectorySnapshot {
         }
         let mut directories: Vec<_> = self.ldap_directories().collect();
         if directories.len() > 1 {
-            directories.retain(|directory| is_below(name, &super::dn::group_base(directory)));
+            directories.retain(|directory| is_below(name, &crate::dn::group_base(directory)));
             if directories.len() != 1 {
-                return Err(DirectoryError::Invalid(format!(
+                return Err(ModelError::Invalid(format!(
                     "{name} does not belong to exactly one of the directories: create the group with a source, as in \
                      `portolan group create NAME --source ldap/DIRECTORY --source-group DN`"
                 )));

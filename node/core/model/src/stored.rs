@@ -8,12 +8,12 @@ use protocol::Timestamp;
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
-
-use super::DirectoryError;
-use super::book::DirectorySnapshot;
-use super::draft::{DirectoryDraft, IdOf, Told};
 use storage::meta::GovernedKind;
 use storage::secrets::SecretWrite;
+
+use crate::ModelError;
+use crate::draft::{IdOf, ModelTransaction, Told};
+use crate::snapshot::ModelSnapshot;
 
 /// An item of a governed kind. Wherever a scope is given, it is a project's, and `None` means the whole system.
 pub trait StoredItem: Clone + Default + PartialEq + Send + Sync + 'static {
@@ -27,10 +27,10 @@ pub trait StoredItem: Clone + Default + PartialEq + Send + Sync + 'static {
     fn name(&self) -> &str;
 
     /// The items in a scope.
-    fn all(book: &DirectorySnapshot, scope: Option<ScopeId>) -> Vec<Self>;
+    fn all(book: &ModelSnapshot, scope: Option<ScopeId>) -> Vec<Self>;
 
     /// One item in a scope.
-    fn get(book: &DirectorySnapshot, scope: Option<ScopeId>, id: u32) -> Option<Self>;
+    fn get(book: &ModelSnapshot, scope: Option<ScopeId>, id: u32) -> Option<Self>;
 
     /// Sets the time of the last change, and the id and creation time of a new item.
     fn stamp(&mut self, new_id: Option<u32>, now: Timestamp);
@@ -39,63 +39,13 @@ pub trait StoredItem: Clone + Default + PartialEq + Send + Sync + 'static {
     fn record(&self) -> (RecordKey, Value);
 
     /// The scope of its record, if that is not the scope it is listed in.
-    fn record_scope(&self, _book: &DirectorySnapshot) -> Option<ScopeId> {
+    fn record_scope(&self, _book: &ModelSnapshot) -> Option<ScopeId> {
         None
     }
 
     /// Its representation in the audit log.
     fn audited(&self) -> serde_json::Value;
 }
-
-/// Implements [`StoredItem`] for a record value with `id`, `name`, `created` and `updated`. Its id is the key of its record.
-macro_rules! stored_by_id {
-    ($value:ident, $kind:ident) => {
-        const _: () = {
-            use protocol::record::value::Value;
-            use protocol::record::{RecordKey, RecordKind, ScopeId};
-            use $crate::directory::{DirectorySnapshot, StoredItem};
-
-            impl StoredItem for $value {
-                const KIND: RecordKind = RecordKind::$kind;
-
-                fn id(&self) -> u32 {
-                    self.id
-                }
-
-                fn name(&self) -> &str {
-                    &self.name
-                }
-
-                fn all(book: &DirectorySnapshot, scope: Option<ScopeId>) -> Vec<Self> {
-                    book.items().ids(RecordKind::$kind, scope).filter_map(|id| Self::get(book, scope, id)).collect()
-                }
-
-                fn get(book: &DirectorySnapshot, scope: Option<ScopeId>, id: u32) -> Option<Self> {
-                    let Value::$value(item) = book.items().get(RecordKind::$kind, scope, id)? else { return None };
-                    // A value that claims another id than its key is ignored.
-                    (item.id == id).then(|| item.clone())
-                }
-
-                fn stamp(&mut self, new_id: Option<u32>, now: protocol::Timestamp) {
-                    if let Some(id) = new_id {
-                        (self.id, self.created) = (id, now);
-                    }
-                    self.updated = now;
-                }
-
-                fn record(&self) -> (RecordKey, Value) {
-                    (RecordKey::named(&self.id.to_string()), Value::$value(self.clone()))
-                }
-
-                fn audited(&self) -> serde_json::Value {
-                    serde_json::json!(self)
-                }
-            }
-        };
-    };
-}
-
-pub(crate) use stored_by_id;
 
 /// The number of consecutive ids in one shard of the index.
 const IDS_IN_SHARD: u32 = 1024;
@@ -165,17 +115,17 @@ impl ItemsById {
     }
 }
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Writes an item and its audit event, without checking the rules of its kind. Without `old` it gets a new id.
     ///
     /// # Errors
-    /// [`DirectoryError::Refused`] when this site has no ids left.
-    pub(crate) fn save_item<T: StoredItem>(
+    /// [`ModelError::Refused`] when this site has no ids left.
+    pub fn save_item<T: StoredItem>(
         &mut self,
         scope: Option<ScopeId>,
         old: Option<&T>,
         mut item: T,
-    ) -> Result<T, DirectoryError> {
+    ) -> Result<T, ModelError> {
         let new_id = old.is_none().then(|| self.id(IdOf::Item(T::KIND))).transpose()?;
         item.stamp(new_id, self.now);
         let (key, value) = item.record();
@@ -185,18 +135,18 @@ impl DirectoryDraft<'_> {
     }
 
     /// Deletes an item and writes its audit event.
-    pub(crate) fn remove_item<T: StoredItem>(&mut self, scope: Option<ScopeId>, item: &T) {
+    pub fn remove_item<T: StoredItem>(&mut self, scope: Option<ScopeId>, item: &T) {
         let scope = self.audit_item(scope, item, Some(item.audited()), None);
         self.delete(Topic { scope, kind: T::KIND, key: item.record().0 });
     }
 
     /// Stores or removes a secret in the same transaction.
-    pub(crate) fn write_secret(&mut self, (key, sealed): SecretWrite) {
+    pub fn write_secret(&mut self, (key, sealed): SecretWrite) {
         self.keep(key, sealed);
     }
 
     /// Writes the audit event for a change of an item's secret alone. `outcome` says what happened to the secret.
-    pub(crate) fn audit_secret<T: StoredItem>(&mut self, scope: Option<ScopeId>, item: &T, outcome: &'static str) {
+    pub fn audit_secret<T: StoredItem>(&mut self, scope: Option<ScopeId>, item: &T, outcome: &'static str) {
         let mut after = item.audited();
         if let Some(fields) = after.as_object_mut() {
             fields.insert("secret_change".to_owned(), outcome.into());
@@ -222,14 +172,14 @@ impl DirectoryDraft<'_> {
     /// Writes a role without any check and returns its id.
     ///
     /// # Errors
-    /// [`DirectoryError::Refused`] when this site has no ids left.
+    /// [`ModelError::Refused`] when this site has no ids left.
     #[cfg(any(test, feature = "testing"))]
     pub fn put_role(
         &mut self,
         name: &str,
         permissions: BTreeSet<String>,
         description: &str,
-    ) -> Result<u32, DirectoryError> {
+    ) -> Result<u32, ModelError> {
         let old = self.book.role(name).map(AsRef::as_ref);
         let mut role = old.cloned().unwrap_or_default();
         (role.name, role.is.permissions, role.is.description) = (name.into(), permissions, description.to_owned());

@@ -1,28 +1,27 @@
 //! Tests of the directory over a real store.
 
+use base::os::RealDisk;
+use base::os::scratch::Scratch;
+use base::workers::TaskScope;
 use proptest::prelude::*;
 use protocol::record::governed::{Entity, Label, MemberKey, Quota, Robot, User};
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
 use protocol::{ProjectName, Timestamp};
-
-use super::*;
-use ground::workers::TaskScope;
-use ground::world::RealDisk;
-use ground::world::scratch::Scratch;
 use storage::Health;
 use storage::blobs::memory::MemoryBlobs;
-use storage::meta::MetaStore;
-use storage::meta::redb::{OpenRedb, MetaStore};
+use storage::meta::redb::OpenMetaStore;
 use storage::meta::{MetaStore, TopicEntry, Write, tests_author};
-use storage::uploads::testing::Yard;
+use storage::uploads::testing::TestDisk;
+
+use crate::*;
 
 /// A directory over an in-memory backend.
 pub(super) struct House {
-    pub(super) directory: Arc<Directory>,
+    pub(super) directory: Arc<Model>,
     pub(super) store: Arc<Store>,
-    _yard: Yard,
+    _yard: TestDisk,
 }
 
 impl House {
@@ -32,17 +31,17 @@ impl House {
 
     async fn over(meta: Arc<MetaStore>) -> Self {
         let (store, yard) = Self::store(meta);
-        Self { directory: Directory::open(Arc::clone(&store), TaskScope::new()).await.unwrap(), store, _yard: yard }
+        Self { directory: Model::open(Arc::clone(&store), TaskScope::new()).await.unwrap(), store, _yard: yard }
     }
 
     pub(super) async fn of_block(block: IdBlock) -> Self {
         let (store, yard) = Self::store(Arc::new(MetaStore::in_memory()));
-        let directory = Directory::giving(block, Arc::clone(&store), TaskScope::new()).await.unwrap();
+        let directory = Model::giving(block, Arc::clone(&store), TaskScope::new()).await.unwrap();
         Self { directory, store, _yard: yard }
     }
 
-    fn store(meta: Arc<MetaStore>) -> (Arc<Store>, Yard) {
-        let yard = Yard::new();
+    fn store(meta: Arc<MetaStore>) -> (Arc<Store>, TestDisk) {
+        let yard = TestDisk::new();
         let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
         (yard.store(meta, blobs), yard)
     }
@@ -62,18 +61,18 @@ impl House {
         self.change(|draft| draft.create_robot(&new)).await.unwrap()
     }
 
-    async fn again(&self) -> Arc<Directory> {
-        Directory::open(Arc::clone(&self.store), TaskScope::new()).await.unwrap()
+    async fn again(&self) -> Arc<Model> {
+        Model::open(Arc::clone(&self.store), TaskScope::new()).await.unwrap()
     }
 
     pub(super) async fn change<T>(
         &self,
-        decide: impl Fn(&mut DirectoryDraft<'_>) -> Result<T, DirectoryError>,
-    ) -> Result<T, DirectoryError> {
+        decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, ModelError>,
+    ) -> Result<T, ModelError> {
         self.directory.change(&act(), decide).await
     }
 
-    pub(super) async fn person(&self, name: &str) -> Result<u32, DirectoryError> {
+    pub(super) async fn person(&self, name: &str) -> Result<u32, ModelError> {
         let profile = Profile { email: format!("{name}@example.org"), ..Profile::default() };
         self.change(|draft| draft.create_user(name, &profile, false, vec![1])).await
     }
@@ -85,8 +84,8 @@ impl House {
     }
 }
 
-fn act() -> Act {
-    Act { actor: "test".into(), at: Timestamp(5), request: "r".into(), via: ActorOrigin::default() }
+fn act() -> AuditContext {
+    AuditContext { actor: "test".into(), at: Timestamp(5), request: "r".into(), via: ActorOrigin::default() }
 }
 
 fn new_project(name: &str, nonce: u8) -> NewProjectEntry {
@@ -108,7 +107,7 @@ async fn ids_are_never_given_out_again_also_after_a_restart() {
     let profile = Profile { email: "c@example.org".into(), ..Profile::default() };
     let again = house.again().await;
     let third = again.change(&act(), |draft| draft.create_user("ann2", &profile, false, vec![])).await;
-    assert_eq!(third.map_err(|error: DirectoryError| error.to_string()), Ok(second + 1));
+    assert_eq!(third.map_err(|error: ModelError| error.to_string()), Ok(second + 1));
 }
 
 #[tokio::test]
@@ -116,13 +115,13 @@ async fn names_and_addresses_are_one_persons() {
     let house = House::new().await;
     house.person("ann").await.unwrap();
     for taken in ["ann", "ANN"] {
-        assert!(matches!(house.person(taken).await, Err(DirectoryError::Exists(_))), "{taken}");
+        assert!(matches!(house.person(taken).await, Err(ModelError::Exists(_))), "{taken}");
     }
     let same = Profile { email: "Ann@Example.org".into(), ..Profile::default() };
     let other = house.change(|draft| draft.create_user("ben", &same, false, vec![])).await;
-    assert!(matches!(other, Err(DirectoryError::Exists(_))));
+    assert!(matches!(other, Err(ModelError::Exists(_))));
     for bad in ["", "a b", "a:b", "a$b", "a+b", "a\0", "anonymous", "Operator", "Portolan"] {
-        assert!(matches!(house.person(bad).await, Err(DirectoryError::Invalid(_))), "{bad:?}");
+        assert!(matches!(house.person(bad).await, Err(ModelError::Invalid(_))), "{bad:?}");
     }
 }
 
@@ -135,7 +134,7 @@ async fn the_built_in_administrator_stays() {
         house.change(|draft| draft.set_disabled(USER_ADMIN, true)).await,
         house.change(|draft| draft.set_administrator(USER_ADMIN, false)).await,
     ];
-    assert!(refused.iter().all(|outcome| matches!(outcome, Err(DirectoryError::Refused(_)))), "{refused:?}");
+    assert!(refused.iter().all(|outcome| matches!(outcome, Err(ModelError::Refused(_)))), "{refused:?}");
 }
 
 #[tokio::test]
@@ -189,7 +188,7 @@ async fn a_robot_of_the_system_may_nothing_in_a_later_project_of_that_name() {
     let change = |change: RobotChange| house.change(move |draft| draft.change_robot(id, &change));
     change(RobotChange { disabled: Some(true), ..RobotChange::default() }).await.unwrap();
     let nothing = RobotChange { permissions: Some(vec![]), ..RobotChange::default() };
-    assert!(matches!(change(nothing).await, Err(DirectoryError::Invalid(_))), "nobody takes everything by hand");
+    assert!(matches!(change(nothing).await, Err(ModelError::Invalid(_))), "nobody takes everything by hand");
 }
 
 #[tokio::test]
@@ -221,7 +220,7 @@ async fn what_a_robot_may_in_a_deleted_project_comes_back_with_it_unless_it_was_
     give(&["shop repository:pull"]).await;
     let later = Robot { id: 77, created: Timestamp(9), ..Robot::default() };
     let topic =
-        house.directory.read(|book| DirectoryDraft::new(book, Timestamp(9)).mesh_wide(RecordKind::ROBOT, "ferry"));
+        house.directory.read(|book| ModelTransaction::new(book, Timestamp(9)).mesh_wide(RecordKind::ROBOT, "ferry"));
     house.directory.hear(topic, Value::Robot(later));
     assert_eq!(holds(), [""; 0]);
 }
@@ -235,7 +234,8 @@ async fn what_an_earlier_version_said_in_one_record_counts_until_it_is_changed_h
     let email = || house.directory.read(|book| book.user("ann").unwrap().is.email.clone());
     let own = || house.directory.read(|book| format!("{:?}", book.accounts.own(RecordKind::USER, "ann")));
     assert!(email() == "ann@example.org" && !own().contains("ann@example.org"), "{}", own());
-    let topic = |kind, name| house.directory.read(|book| DirectoryDraft::new(book, Timestamp(9)).mesh_wide(kind, name));
+    let topic =
+        |kind, name| house.directory.read(|book| ModelTransaction::new(book, Timestamp(9)).mesh_wide(kind, name));
     let old = house.directory.read(|book| book.user("ann").unwrap().is.clone());
     house.directory.hear(topic(RecordKind::USER, "ann"), Value::User(User { email: "ann@old.example".into(), ..old }));
     assert_eq!(email(), "ann@old.example");
@@ -276,7 +276,7 @@ async fn what_must_end_log_ins_raises_the_generation() {
 #[test]
 fn a_person_said_in_a_projects_scope_is_nobody() {
     let mesh = MeshId::of(&tests_author().key());
-    let mut book = DirectorySnapshot::new(mesh);
+    let mut book = ModelSnapshot::new(mesh);
     let scope = ScopeId::project(&mesh, &"shop".parse().unwrap(), &[7; 16]);
     let value = Value::User(User { id: 9, administrator: true, ..User::default() });
     for (at, scope, there) in [(1, scope, false), (2, book.mesh_wide(), true)] {
@@ -288,7 +288,7 @@ fn a_person_said_in_a_projects_scope_is_nobody() {
 
 #[test]
 fn of_two_accounts_with_one_id_the_end_of_one_leaves_the_other() {
-    let mut book = DirectorySnapshot::new(MeshId::of(&tests_author().key()));
+    let mut book = ModelSnapshot::new(MeshId::of(&tests_author().key()));
     let said = |at, name, value: Option<User>| {
         let scope = ScopeId::mesh_wide(&MeshId::of(&tests_author().key()));
         let topic = Topic { scope, kind: RecordKind::USER, key: RecordKey::named(name) };
@@ -303,12 +303,12 @@ fn of_two_accounts_with_one_id_the_end_of_one_leaves_the_other() {
 
 #[test]
 fn when_no_id_is_left_nothing_is_made() {
-    let mut book = DirectorySnapshot::new(MeshId::of(&tests_author().key()));
+    let mut book = ModelSnapshot::new(MeshId::of(&tests_author().key()));
     book.given_out(IdOf::User, u32::MAX);
     book.given_out(IdOf::User, IdBlock::SIZE - 1);
     let profile = Profile { email: "ann@example.org".into(), ..Profile::default() };
-    let made = DirectoryDraft::new(&book, Timestamp(5)).create_user("ann", &profile, false, vec![]);
-    assert!(matches!(made, Err(DirectoryError::Refused(_))), "{made:?}");
+    let made = ModelTransaction::new(&book, Timestamp(5)).create_user("ann", &profile, false, vec![]);
+    assert!(matches!(made, Err(ModelError::Refused(_))), "{made:?}");
 }
 
 #[tokio::test]
@@ -319,20 +319,19 @@ async fn a_change_decided_on_an_old_book_is_decided_again() {
     // The other does not know ann yet: its first attempt is stale, its second sees her.
     let profile = Profile { email: "other@example.org".into(), ..Profile::default() };
     let tries = std::sync::atomic::AtomicUsize::new(0);
-    let outcome: Result<u32, DirectoryError> = other
+    let outcome: Result<u32, ModelError> = other
         .change(&act(), |draft| {
             tries.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
             draft.create_user("ann", &profile, false, vec![])
         })
         .await;
-    assert!(matches!(outcome, Err(DirectoryError::Exists(_))), "{outcome:?}");
+    assert!(matches!(outcome, Err(ModelError::Exists(_))), "{outcome:?}");
     assert_eq!(tries.into_inner(), 2);
-    let considered: Result<u32, DirectoryError> =
-        other.consider(|draft| draft.create_user("ben", &profile, false, vec![]));
+    let considered: Result<u32, ModelError> = other.consider(|draft| draft.create_user("ben", &profile, false, vec![]));
     assert!(considered.is_ok() && other.read(|book| book.user("ben").is_none()), "asked, not done");
     // Nothing but a Write of the store changes it.
     let topic =
-        Topic { scope: other.read(DirectorySnapshot::mesh_wide), kind: RecordKind::USER, key: RecordKey::named("ann") };
+        Topic { scope: other.read(ModelSnapshot::mesh_wide), kind: RecordKind::USER, key: RecordKey::named("ann") };
     let amend = Amendment {
         at: 0,
         writes: vec![Write::Delete(topic)],
@@ -438,13 +437,13 @@ impl House {
             }
             Step::Scrap(n) => self.change(|draft| draft.delete_robot(u32::from(*n))).await,
         };
-        assert!(!matches!(done, Err(DirectoryError::Meta(_) | DirectoryError::Contended)), "{step:?}: {done:?}");
+        assert!(!matches!(done, Err(ModelError::Meta(_) | ModelError::Contended)), "{step:?}: {done:?}");
     }
 }
 
 /// Opens the persistent backend on its own disk.
 fn open_redb(dir: &Scratch, scope: &TaskScope) -> Arc<MetaStore> {
-    let meta = MetaStore::open(OpenRedb {
+    let meta = MetaStore::open(OpenMetaStore {
         fs: Arc::new(RealDisk),
         path: dir.path("meta.redb"),
         cache: 1 << 20,
@@ -456,7 +455,7 @@ fn open_redb(dir: &Scratch, scope: &TaskScope) -> Arc<MetaStore> {
     Arc::new(meta.unwrap())
 }
 
-fn text(directory: &Directory) -> String {
+fn text(directory: &Model) -> String {
     directory.read(|book| format!("{book:#?}"))
 }
 
@@ -531,7 +530,7 @@ async fn of_two_that_change_at_once_each_is_done_whole_or_told_to_try_again() {
                 let profile = Profile { email: format!("{name}@example.org"), ..Profile::default() };
                 match directory.change(&act(), |draft| draft.create_user(&name, &profile, false, vec![])).await {
                     Ok(id) => made.push((id, name)),
-                    Err(error) => assert!(matches!(error, DirectoryError::Contended), "{error}"),
+                    Err(error) => assert!(matches!(error, ModelError::Contended), "{error}"),
                 }
             }
             made
@@ -558,7 +557,7 @@ async fn a_change_that_others_are_always_faster_than_is_given_up() {
     let tries = std::sync::atomic::AtomicUsize::new(0);
     let profile = Profile { email: "late@example.org".into(), ..Profile::default() };
     let runtime = tokio::runtime::Handle::current();
-    let outcome: Result<u32, DirectoryError> = slow
+    let outcome: Result<u32, ModelError> = slow
         .change(&act(), |draft| {
             let n = tries.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
             // Another change commits first, each time.
@@ -566,7 +565,7 @@ async fn a_change_that_others_are_always_faster_than_is_given_up() {
             draft.create_user("late", &profile, false, vec![])
         })
         .await;
-    assert!(matches!(outcome, Err(DirectoryError::Contended)), "{outcome:?}");
+    assert!(matches!(outcome, Err(ModelError::Contended)), "{outcome:?}");
     assert_eq!(tries.into_inner(), TRIES, "not for ever");
     assert_eq!(slow.read(|book| (book.users().len(), book.user("late").is_some())), (TRIES, false));
     let late = slow.change(&act(), |draft| draft.create_user("late", &profile, false, vec![])).await;
@@ -680,7 +679,7 @@ async fn a_password_is_known_where_its_person_belongs_and_none_can_be_planted() 
     let act = act();
     for name in ["admin", "ann", "ben"] {
         let profile = Profile { email: format!("{name}@shop.example"), ..Profile::default() };
-        let make = |draft: &mut DirectoryDraft<'_>| draft.create_user(name, &profile, name == "admin", name.into());
+        let make = |draft: &mut ModelTransaction<'_>| draft.create_user(name, &profile, name == "admin", name.into());
         directory.change(&act, make).await.unwrap();
     }
     let team = new_project("team", 1);
@@ -706,10 +705,10 @@ async fn a_password_is_known_where_its_person_belongs_and_none_can_be_planted() 
     assert_eq!(directory.verifiers(&asked).await.unwrap(), [None, Some(b"ann".to_vec()), None]);
     directory.change(&act, |draft| draft.set_verifier(id("ann"), b"new".to_vec())).await.unwrap();
     let is = account("ann");
-    let forget = |draft: &mut DirectoryDraft<'_>| {
+    let forget = |draft: &mut ModelTransaction<'_>| {
         let user = draft.book.user("ann").unwrap();
         draft.keep(verifier_name("ann", &user.is), None);
-        Ok::<_, DirectoryError>(())
+        Ok::<_, ModelError>(())
     };
     directory.change(&act, forget).await.unwrap();
     assert_eq!(directory.lacking(&shop).await.unwrap(), std::slice::from_ref(&is));
@@ -777,9 +776,9 @@ async fn where_a_person_logs_in_can_be_said_and_takes_the_place_of_their_roles()
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     let long = "s".repeat(64);
     for bad in [&many[..], &[""], &["region="], &["=north"], &["a b"], &["a=b=c"], &[&long]] {
-        assert!(matches!(say(ann, bad).await, Err(DirectoryError::Invalid(_))), "{bad:?}");
+        assert!(matches!(say(ann, bad).await, Err(ModelError::Invalid(_))), "{bad:?}");
     }
-    assert!(matches!(say(99, &["shop"]).await, Err(DirectoryError::Absent(_))));
+    assert!(matches!(say(99, &["shop"]).await, Err(ModelError::Absent(_))));
 }
 
 #[tokio::test]
@@ -802,7 +801,7 @@ async fn what_was_said_of_one_account_is_not_said_of_the_next_of_that_name() {
     house.change(|draft| draft.set_login_at(ann, &sites(&["shop"]))).await.unwrap();
     let first = house.directory.read(|book| book.user("ann").cloned()).unwrap();
     let topic = Topic {
-        scope: house.directory.read(DirectorySnapshot::mesh_wide),
+        scope: house.directory.read(ModelSnapshot::mesh_wide),
         kind: RecordKind::CONFIGURATION,
         key: RecordKey::named("login_at/ann"),
     };

@@ -1,6 +1,6 @@
 //! Validation of user-supplied names and texts, with errors that give the reason and position.
 
-use super::DirectoryError;
+use crate::ModelError;
 
 /// Whether a character is invisible and changes how the text around it is displayed: a control character, a line or
 /// paragraph separator, or a bidirectional control.
@@ -12,17 +12,17 @@ pub fn is_hidden(c: char) -> bool {
 
 /// The rules for a text.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wording {
+pub struct TextRules {
     /// Its name in error messages: `a label's name`.
-    pub(crate) what: &'static str,
+    pub what: &'static str,
     /// Whether it may be empty.
-    pub(crate) may_be_empty: bool,
+    pub may_be_empty: bool,
     /// The maximum length in bytes.
-    pub(crate) most: usize,
+    pub most: usize,
     /// The predicate for allowed characters.
-    pub(crate) good: fn(char) -> bool,
+    pub good: fn(char) -> bool,
     /// The allowed characters in words, for error messages: `letters and digits`.
-    pub(crate) has: &'static str,
+    pub has: &'static str,
 }
 
 /// Accepts any visible character.
@@ -30,22 +30,22 @@ pub(crate) fn visible(c: char) -> bool {
     !c.is_control()
 }
 
-impl Wording {
+impl TextRules {
     /// A name of visible characters.
-    pub(crate) const fn name(what: &'static str, most: usize) -> Self {
+    pub const fn name(what: &'static str, most: usize) -> Self {
         Self { what, may_be_empty: false, most, good: visible, has: "no control characters" }
     }
 
     /// Free text of any characters.
-    pub(crate) const fn text(what: &'static str, most: usize) -> Self {
+    pub const fn text(what: &'static str, most: usize) -> Self {
         Self { what, may_be_empty: true, most, good: |_| true, has: "any characters" }
     }
 
     /// Validates a text.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] with the reason.
-    pub(crate) fn check(&self, text: &str) -> Result<(), DirectoryError> {
+    /// [`ModelError::Invalid`] with the reason.
+    pub fn check(&self, text: &str) -> Result<(), ModelError> {
         let Self { what, may_be_empty, most, good, has } = *self;
         let why = if text.is_empty() && !may_be_empty {
             format!("{what} is empty: it must have 1 to {most} characters")
@@ -57,7 +57,7 @@ impl Wording {
         } else {
             return Ok(());
         };
-        Err(DirectoryError::Invalid(why))
+        Err(ModelError::Invalid(why))
     }
 }
 
@@ -67,8 +67,8 @@ mod tests {
 
     #[test]
     fn a_refusal_says_which_character_stands_where() {
-        let name = Wording::name("a label's name", 8);
-        let small = Wording { good: |c| c.is_ascii_lowercase(), has: "lower-case letters", ..name };
+        let name = TextRules::name("a label's name", 8);
+        let small = TextRules { good: |c| c.is_ascii_lowercase(), has: "lower-case letters", ..name };
         let cases = [
             (name, "", "a label's name is empty: it must have 1 to 8 characters"),
             (name, "äöü äöü", "a label's name may have at most 8 bytes, but has 13"),
@@ -78,6 +78,6 @@ mod tests {
         for (wording, text, why) in cases {
             assert_eq!(wording.check(text).unwrap_err().to_string(), why);
         }
-        assert!(name.check("Größe").is_ok() && Wording::text("description", 8).check("").is_ok());
+        assert!(name.check("Größe").is_ok() && TextRules::text("description", 8).check("").is_ok());
     }
 }

@@ -8,10 +8,10 @@ use protocol::record::RecordId;
 use protocol::record::governed::Upstream;
 use protocol::record::value::Value;
 use protocol::view::Topic;
+use storage::meta::{AmendOutcome, Amendment, AuditContext, Write};
 
-use super::book::DirectorySnapshot;
-use super::{Directory, DirectoryError, TRIES};
-use storage::meta::{Act, AmendOutcome, Amendment, Write};
+use crate::snapshot::ModelSnapshot;
+use crate::{Model, ModelError, TRIES};
 
 /// The hosts that mean Docker Hub, which serves its API only at [`DOCKER_HUB`].
 const DOCKER_HUBS: [&str; 5] =
@@ -64,10 +64,10 @@ impl Upstreams {
 /// Returns the normalized scheme, host and port of a registry's URL.
 ///
 /// # Errors
-/// [`DirectoryError::Invalid`] if it has more or fewer parts.
-pub fn origin(url: &str) -> Result<String, DirectoryError> {
+/// [`ModelError::Invalid`] if it has more or fewer parts.
+pub fn origin(url: &str) -> Result<String, ModelError> {
     let wrong = || {
-        DirectoryError::Invalid(format!(
+        ModelError::Invalid(format!(
             "{:?} is not a registry URL: write https://HOST[:PORT], without a path. In Nexus and Artifactory, give \
              the repository a port or a host name of its own",
             url
@@ -75,9 +75,7 @@ pub fn origin(url: &str) -> Result<String, DirectoryError> {
     };
     if url.contains('@') {
         // The text is not echoed: it may contain a password.
-        return Err(DirectoryError::Invalid(
-            "a registry URL has no user name or password: give them as its login".into(),
-        ));
+        return Err(ModelError::Invalid("a registry URL has no user name or password: give them as its login".into()));
     }
     let uri: Uri = url.trim_end_matches('/').parse().map_err(|_| wrong())?;
     let (scheme, authority) = (uri.scheme_str().unwrap_or_default(), uri.authority().ok_or_else(wrong)?.as_str());
@@ -105,9 +103,9 @@ pub fn answers_at(upstream: &Upstream) -> &str {
     if DOCKER_HUBS.contains(&host(&upstream.url)) { DOCKER_HUB } else { &upstream.url }
 }
 
-impl Directory {
+impl Model {
     /// Whether this site is authorized to write a topic.
-    pub(crate) fn may_state(&self, topic: &Topic) -> bool {
+    pub fn may_state(&self, topic: &Topic) -> bool {
         let meta = self.store.meta();
         let (trust, own) = (meta.trust(), meta.membership().grant);
         let project = self.read(|book| book.project_of(&topic.scope).map(|project| project.name.clone()));
@@ -121,15 +119,15 @@ impl Directory {
         self: &Arc<Self>,
         topic: Topic,
         value: Option<&Value>,
-        act: Act,
-    ) -> Result<bool, DirectoryError> {
+        act: AuditContext,
+    ) -> Result<bool, ModelError> {
         if !self.may_state(&topic) {
             return Ok(false);
         }
         let write =
             value.map_or_else(|| Write::Delete(topic.clone()), |value| Write::Put(topic.clone(), value.encode()));
         for _ in 0..TRIES {
-            let (at, due) = (self.read(DirectorySnapshot::last), self.store.due());
+            let (at, due) = (self.read(ModelSnapshot::last), self.store.due());
             let amend = Amendment {
                 at,
                 writes: vec![write.clone()],
@@ -142,7 +140,7 @@ impl Directory {
                 return Ok(true);
             }
         }
-        Err(DirectoryError::Contended)
+        Err(ModelError::Contended)
     }
 }
 

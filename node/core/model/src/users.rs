@@ -6,13 +6,12 @@ use protocol::ProjectName;
 use protocol::record::RecordKind;
 use protocol::record::governed::{Entity, Group, Member, MemberKey, SourceId, User, commitment};
 use protocol::record::value::Value;
-
-use super::DirectoryError;
-use super::book::DirectorySnapshot;
-use super::draft::{DirectoryDraft, IdOf, Told};
-use super::entry::{NamedValue, ProjectEntry, UserEntry};
-use super::names;
 use storage::meta::GovernedKind;
+
+use crate::draft::{IdOf, ModelTransaction, Told};
+use crate::entry::{NamedValue, ProjectEntry, UserEntry};
+use crate::snapshot::ModelSnapshot;
+use crate::{ModelError, names};
 
 /// The id of the administrator that every node has.
 pub const USER_ADMIN: u32 = 1;
@@ -53,16 +52,16 @@ pub(super) fn told<'a>(name: &'a str, before: Option<&'a User>, after: Option<&'
     Told { kind: GovernedKind::User, name, project: None, before, after }
 }
 
-fn check_user_name(name: &str) -> Result<(), DirectoryError> {
+fn check_user_name(name: &str) -> Result<(), ModelError> {
     let forbidden = |c: char| c.is_control() || FORBIDDEN_IN_NAMES.contains(c);
     if name.is_empty() || name.len() > MAX_TEXT || name.contains(forbidden) {
-        return Err(DirectoryError::Invalid(format!(
+        return Err(ModelError::Invalid(format!(
             "a user name must have 1 to {MAX_TEXT} characters, no spaces and none of ,~#\"'%\\/:*?<>|$+"
         )));
     }
     if let Some(hidden) = names::hidden(name) {
         let shown = names::shown(hidden);
-        return Err(DirectoryError::Invalid(format!(
+        return Err(ModelError::Invalid(format!(
             "a user name must not contain {shown}: it is invisible or looks like another character"
         )));
     }
@@ -72,10 +71,10 @@ fn check_user_name(name: &str) -> Result<(), DirectoryError> {
             "{foreign} ({shown}) can't be mixed with the letters before it: they belong to different scripts \
              that look alike"
         );
-        return Err(DirectoryError::Invalid(why));
+        return Err(ModelError::Invalid(why));
     }
     if RESERVED.iter().any(|own| name.eq_ignore_ascii_case(own)) {
-        return Err(DirectoryError::Invalid(format!("{name} is a reserved name")));
+        return Err(ModelError::Invalid(format!("{name} is a reserved name")));
     }
     Ok(())
 }
@@ -94,32 +93,32 @@ pub(super) fn is_email(text: &str) -> bool {
         && text.matches('@').count() == 1
 }
 
-fn check_profile(profile: &Profile, is_email_wanted: bool) -> Result<(), DirectoryError> {
+fn check_profile(profile: &Profile, is_email_wanted: bool) -> Result<(), ModelError> {
     let Profile { email, real_name, comment } = profile;
     if !(is_email(email) || (email.is_empty() && !is_email_wanted)) {
-        return Err(DirectoryError::Invalid("email must be an address like ann@example.com".into()));
+        return Err(ModelError::Invalid("email must be an address like ann@example.com".into()));
     }
     for (what, text) in [("realname", real_name), ("comment", comment)] {
         if text.len() > MAX_TEXT || text.contains(char::is_control) {
-            return Err(DirectoryError::Invalid(format!("{what} may have at most {MAX_TEXT} characters")));
+            return Err(ModelError::Invalid(format!("{what} may have at most {MAX_TEXT} characters")));
         }
     }
     Ok(())
 }
 
-impl DirectorySnapshot {
-    pub(super) fn user_or(&self, id: u32) -> Result<&UserEntry, DirectoryError> {
-        self.user_by_id(id).ok_or(DirectoryError::Absent("user"))
+impl ModelSnapshot {
+    pub(super) fn user_or(&self, id: u32) -> Result<&UserEntry, ModelError> {
+        self.user_by_id(id).ok_or(ModelError::Absent("user"))
     }
 
     /// Rejects a change to `what` if the account's source manages it.
     ///
     /// # Errors
-    /// [`DirectoryError::Refused`], [`DirectoryError::Absent`].
-    pub fn check_is_local(&self, id: u32, what: &str) -> Result<(), DirectoryError> {
+    /// [`ModelError::Refused`], [`ModelError::Absent`].
+    pub fn check_is_local(&self, id: u32, what: &str) -> Result<(), ModelError> {
         let Some(outside) = &self.user_or(id)?.is.outside else { return Ok(()) };
         let source = self.source_label(outside.source);
-        Err(DirectoryError::Refused(format!("this account logs in through {source}: change {what} there")))
+        Err(ModelError::Refused(format!("this account logs in through {source}: change {what} there")))
     }
 
     /// Whether another user has this mail address.
@@ -128,24 +127,24 @@ impl DirectorySnapshot {
     }
 }
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Creates a user with the password verifier `verifier`, and returns the id.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`].
+    /// [`ModelError::Invalid`], [`ModelError::Exists`].
     pub fn create_user(
         &mut self,
         name: &str,
         profile: &Profile,
         administrator: bool,
         verifier: Vec<u8>,
-    ) -> Result<u32, DirectoryError> {
+    ) -> Result<u32, ModelError> {
         check_user_name(name)?;
         check_profile(profile, name != "admin")?;
         self.check_room_for_user()?;
         self.check_new_name(name, None)?;
         if self.book.is_taken(&profile.email, 0) {
-            return Err(DirectoryError::Exists(format!("a user with the address {}", profile.email)));
+            return Err(ModelError::Exists(format!("a user with the address {}", profile.email)));
         }
         let Profile { email, real_name, comment } = profile.clone();
         let id = self.id(IdOf::User)?;
@@ -171,32 +170,32 @@ impl DirectoryDraft<'_> {
         Ok(id)
     }
 
-    pub(super) fn check_room_for_user(&self) -> Result<(), DirectoryError> {
+    pub(super) fn check_room_for_user(&self) -> Result<(), ModelError> {
         if self.book.users().len() >= MAX_PEOPLE {
-            return Err(DirectoryError::Refused(format!("this mesh has reached its limit of {MAX_PEOPLE} users")));
+            return Err(ModelError::Refused(format!("this mesh has reached its limit of {MAX_PEOPLE} users")));
         }
         Ok(())
     }
 
     /// Refuses a name that a new account of this source may not have.
-    pub(super) fn check_new_name(&self, name: &str, source: Option<SourceId>) -> Result<(), DirectoryError> {
+    pub(super) fn check_new_name(&self, name: &str, source: Option<SourceId>) -> Result<(), ModelError> {
         check_user_name(name)?;
         self.book.check_source_suffix(name, source)?;
         self.book.check_directory_logins(name, source)?;
         // Readers would take two names that differ only by case for one user.
         if self.book.is_user_said(name) || self.book.users().any(|user| user.name.eq_ignore_ascii_case(name)) {
-            return Err(DirectoryError::Exists(format!("user {name}")));
+            return Err(ModelError::Exists(format!("user {name}")));
         }
         let (looks, is_ascii) = (names::looks(name), name.is_ascii());
         let is_alike = |user: &&UserEntry| !(is_ascii && user.name.is_ascii()) && names::looks(&user.name) == looks;
         if let Some(other) = self.book.users().find(is_alike) {
-            return Err(DirectoryError::Exists(format!("user {}, whose name looks the same,", other.name)));
+            return Err(ModelError::Exists(format!("user {}, whose name looks the same,", other.name)));
         }
         Ok(())
     }
 
     /// Changes a user's account. A change that ends rights or log-ins raises the generation.
-    fn change_user(&mut self, id: u32, change: impl FnOnce(&mut User)) -> Result<(), DirectoryError> {
+    fn change_user(&mut self, id: u32, change: impl FnOnce(&mut User)) -> Result<(), ModelError> {
         let old = self.book.user_or(id)?;
         let mut user = old.is.clone();
         change(&mut user);
@@ -212,15 +211,15 @@ impl DirectoryDraft<'_> {
     /// Updates a user's profile.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`], [`DirectoryError::Absent`].
-    pub fn describe_user(&mut self, id: u32, profile: &Profile) -> Result<(), DirectoryError> {
+    /// [`ModelError::Invalid`], [`ModelError::Exists`], [`ModelError::Absent`].
+    pub fn describe_user(&mut self, id: u32, profile: &Profile) -> Result<(), ModelError> {
         let old = &self.book.user_or(id)?.is;
         check_profile(profile, id != USER_ADMIN && old.outside.is_none())?;
         if (&old.email, &old.real_name) != (&profile.email, &profile.real_name) {
             self.book.check_is_local(id, "the name and the mail address")?;
         }
         if self.book.is_taken(&profile.email, id) {
-            return Err(DirectoryError::Exists(format!("a user with the address {}", profile.email)));
+            return Err(ModelError::Exists(format!("a user with the address {}", profile.email)));
         }
         let Profile { email, real_name, comment } = profile.clone();
         self.change_user(id, |user| {
@@ -231,18 +230,18 @@ impl DirectoryDraft<'_> {
     /// Sets whether a user's pulls do not count as a use of the image.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`].
-    pub fn set_ignore_pulls(&mut self, id: u32, ignore_pulls: bool) -> Result<(), DirectoryError> {
+    /// [`ModelError::Absent`].
+    pub fn set_ignore_pulls(&mut self, id: u32, ignore_pulls: bool) -> Result<(), ModelError> {
         self.change_user(id, |user| user.ignore_pulls = ignore_pulls)
     }
 
     /// Sets whether a user is a system administrator.
     ///
     /// # Errors
-    /// [`DirectoryError::Refused`] for the built-in administrator, [`DirectoryError::Absent`].
-    pub fn set_administrator(&mut self, id: u32, administrator: bool) -> Result<(), DirectoryError> {
+    /// [`ModelError::Refused`] for the built-in administrator, [`ModelError::Absent`].
+    pub fn set_administrator(&mut self, id: u32, administrator: bool) -> Result<(), ModelError> {
         if id == USER_ADMIN && !administrator {
-            return Err(DirectoryError::Refused("the built-in administrator must remain an administrator".into()));
+            return Err(ModelError::Refused("the built-in administrator must remain an administrator".into()));
         }
         let user = self.book.user_or(id)?;
         if !user.is.administrator && !administrator {
@@ -251,7 +250,7 @@ impl DirectoryDraft<'_> {
         // The source's next confirmation would undo the demotion.
         let by_group = user.is.outside.as_ref().filter(|it| it.administrator || self.book.is_in_admin_group(it));
         if let Some(outside) = by_group.filter(|_| !administrator) {
-            return Err(DirectoryError::Refused(format!(
+            return Err(ModelError::Refused(format!(
                 "{} is an administrator through a group of {}: remove them from that group there first",
                 user.name,
                 self.book.source_label(outside.source)
@@ -267,17 +266,17 @@ impl DirectoryDraft<'_> {
     }
 
     /// Ends all log-ins of a user.
-    pub(super) fn end_log_ins(&mut self, id: u32) -> Result<(), DirectoryError> {
+    pub(super) fn end_log_ins(&mut self, id: u32) -> Result<(), ModelError> {
         self.change_user(id, |user| user.generation += 1)
     }
 
     /// Disables or enables a user.
     ///
     /// # Errors
-    /// [`DirectoryError::Refused`] for the built-in administrator, [`DirectoryError::Absent`].
-    pub fn set_disabled(&mut self, id: u32, disabled: bool) -> Result<(), DirectoryError> {
+    /// [`ModelError::Refused`] for the built-in administrator, [`ModelError::Absent`].
+    pub fn set_disabled(&mut self, id: u32, disabled: bool) -> Result<(), ModelError> {
         if id == USER_ADMIN && disabled {
-            return Err(DirectoryError::Refused("the built-in administrator can't be disabled".into()));
+            return Err(ModelError::Refused("the built-in administrator can't be disabled".into()));
         }
         self.change_user(id, |user| {
             user.generation += u64::from(disabled && !user.disabled);
@@ -288,8 +287,8 @@ impl DirectoryDraft<'_> {
     /// Stores the verifier of a new password, which ends all earlier log-ins.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`].
-    pub fn set_verifier(&mut self, id: u32, verifier: Vec<u8>) -> Result<(), DirectoryError> {
+    /// [`ModelError::Absent`].
+    pub fn set_verifier(&mut self, id: u32, verifier: Vec<u8>) -> Result<(), ModelError> {
         self.book.check_is_local(id, "the password")?;
         // Whoever knew the old password could have created keys.
         self.delete_access_keys(id)?;
@@ -305,10 +304,10 @@ impl DirectoryDraft<'_> {
     /// Deletes a user and their memberships. The id is not reused.
     ///
     /// # Errors
-    /// [`DirectoryError::Refused`] for the built-in administrator, [`DirectoryError::Absent`].
-    pub fn delete_user(&mut self, id: u32) -> Result<(), DirectoryError> {
+    /// [`ModelError::Refused`] for the built-in administrator, [`ModelError::Absent`].
+    pub fn delete_user(&mut self, id: u32) -> Result<(), ModelError> {
         if id == USER_ADMIN {
-            return Err(DirectoryError::Refused("the built-in administrator can't be deleted".into()));
+            return Err(ModelError::Refused("the built-in administrator can't be deleted".into()));
         }
         let user = self.book.user_or(id)?;
         self.tell(&told(&user.name, Some(&user.is), None));
@@ -344,8 +343,8 @@ impl DirectoryDraft<'_> {
     /// Creates a group, and returns its id.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`].
-    pub fn create_group(&mut self, name: &str, origin: u8, dn: &str) -> Result<u32, DirectoryError> {
+    /// [`ModelError::Invalid`], [`ModelError::Exists`].
+    pub fn create_group(&mut self, name: &str, origin: u8, dn: &str) -> Result<u32, ModelError> {
         self.check_new_group(name, origin, dn)?;
         let id = self.id(IdOf::Group)?;
         let (created, updated) = (self.now, self.now);
@@ -354,14 +353,14 @@ impl DirectoryDraft<'_> {
         Ok(id)
     }
 
-    pub(super) fn check_new_group(&self, name: &str, origin: u8, dn: &str) -> Result<(), DirectoryError> {
+    pub(super) fn check_new_group(&self, name: &str, origin: u8, dn: &str) -> Result<(), ModelError> {
         check_group(name, origin, dn)?;
         if self.book.groups().len() >= MAX_PEOPLE {
-            return Err(DirectoryError::Refused(format!("this mesh has reached its limit of {MAX_PEOPLE} groups")));
+            return Err(ModelError::Refused(format!("this mesh has reached its limit of {MAX_PEOPLE} groups")));
         }
-        let same_dn = |group: &&super::GroupEntry| !dn.is_empty() && group.is.dn.eq_ignore_ascii_case(dn);
+        let same_dn = |group: &&crate::GroupEntry| !dn.is_empty() && group.is.dn.eq_ignore_ascii_case(dn);
         if self.book.is_group_said(name) || self.book.groups().any(|group| same_dn(&group)) {
-            return Err(DirectoryError::Exists(format!("group {name}")));
+            return Err(ModelError::Exists(format!("group {name}")));
         }
         Ok(())
     }
@@ -388,15 +387,15 @@ impl DirectoryDraft<'_> {
     /// Renames a group.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`], [`DirectoryError::Absent`].
-    pub fn rename_group(&mut self, id: u32, name: &str) -> Result<(), DirectoryError> {
-        let old = self.book.group_by_id(id).ok_or(DirectoryError::Absent("group"))?;
+    /// [`ModelError::Invalid`], [`ModelError::Exists`], [`ModelError::Absent`].
+    pub fn rename_group(&mut self, id: u32, name: &str) -> Result<(), ModelError> {
+        let old = self.book.group_by_id(id).ok_or(ModelError::Absent("group"))?;
         check_group(name, old.is.origin, &old.is.dn)?;
         if *old.name == *name {
             return Ok(());
         }
         if self.book.is_group_said(name) {
-            return Err(DirectoryError::Exists(format!("group {name}")));
+            return Err(ModelError::Exists(format!("group {name}")));
         }
         self.delete(self.mesh_wide(RecordKind::GROUP, &old.name));
         self.put_group(name, Some(&old.is), Group { updated: self.now, ..old.is.clone() });
@@ -406,14 +405,14 @@ impl DirectoryDraft<'_> {
     /// Sets a group's local members.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`]: the group, or a user.
-    pub fn set_group_members(&mut self, id: u32, members: BTreeSet<u32>) -> Result<(), DirectoryError> {
-        let old = self.book.group_by_id(id).ok_or(DirectoryError::Absent("group"))?;
+    /// [`ModelError::Absent`]: the group, or a user.
+    pub fn set_group_members(&mut self, id: u32, members: BTreeSet<u32>) -> Result<(), ModelError> {
+        let old = self.book.group_by_id(id).ok_or(ModelError::Absent("group"))?;
         if members.iter().any(|member| self.book.user_by_id(*member).is_none()) {
-            return Err(DirectoryError::Absent("user"));
+            return Err(ModelError::Absent("user"));
         }
         if members.len() > MAX_GROUP {
-            return Err(DirectoryError::Invalid(format!("a group may have at most {MAX_GROUP} local members")));
+            return Err(ModelError::Invalid(format!("a group may have at most {MAX_GROUP} local members")));
         }
         if old.is.members != members {
             self.put_group(&old.name, Some(&old.is), Group { members, updated: self.now, ..old.is.clone() });
@@ -424,9 +423,9 @@ impl DirectoryDraft<'_> {
     /// Deletes a group, with its memberships.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`].
-    pub fn delete_group(&mut self, id: u32) -> Result<(), DirectoryError> {
-        let group = self.book.group_by_id(id).ok_or(DirectoryError::Absent("group"))?;
+    /// [`ModelError::Absent`].
+    pub fn delete_group(&mut self, id: u32) -> Result<(), ModelError> {
+        let group = self.book.group_by_id(id).ok_or(ModelError::Absent("group"))?;
         let before = Some(&group.is);
         self.tell(&Told { kind: GovernedKind::Group, name: &group.name, project: None, before, after: None });
         self.delete(self.mesh_wide(RecordKind::GROUP, &group.name));
@@ -438,26 +437,26 @@ impl DirectoryDraft<'_> {
     /// caller checks that the role exists.
     ///
     /// # Errors
-    /// [`DirectoryError::Exists`], [`DirectoryError::Absent`], [`DirectoryError::Invalid`].
-    pub fn add_member(&mut self, project: &ProjectName, key: &MemberKey, role: u32) -> Result<u32, DirectoryError> {
-        let project = self.book.project(project).ok_or(DirectoryError::Absent("project"))?;
+    /// [`ModelError::Exists`], [`ModelError::Absent`], [`ModelError::Invalid`].
+    pub fn add_member(&mut self, project: &ProjectName, key: &MemberKey, role: u32) -> Result<u32, ModelError> {
+        let project = self.book.project(project).ok_or(ModelError::Absent("project"))?;
         let name = self.name_of(&key.entity)?;
         if let Some(pattern) = &key.repositories {
             check_pattern(pattern)?;
             let theirs = self.book.members(&project.scope).filter(|(other, _)| other.entity == key.entity);
             let patterns = theirs.filter_map(|(other, _)| other.repositories.as_ref()).chain([pattern]);
             if patterns.map(|pattern| protocol::pattern::wildcard_length(pattern)).sum::<usize>() > MAX_WILDCARDS {
-                return Err(DirectoryError::Invalid(format!(
+                return Err(ModelError::Invalid(format!(
                     "the patterns of {name} in one project may total at most {MAX_WILDCARDS} characters, counted \
                      from the first * to the last: use fewer or simpler patterns"
                 )));
             }
         }
         if self.book.member(&project.scope, key).is_some() {
-            return Err(DirectoryError::Exists(format!("this membership of {name}")));
+            return Err(ModelError::Exists(format!("this membership of {name}")));
         }
         if self.book.members(&project.scope).count() >= MAX_MEMBERS {
-            return Err(DirectoryError::Invalid(format!("a project may have at most {MAX_MEMBERS} memberships")));
+            return Err(ModelError::Invalid(format!("a project may have at most {MAX_MEMBERS} memberships")));
         }
         let id = self.id(IdOf::Member)?;
         let member = Member { id, roles: [role].into(), created: self.now, updated: self.now };
@@ -468,10 +467,10 @@ impl DirectoryDraft<'_> {
     /// Gives a membership another role.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`].
-    pub fn change_member(&mut self, project: &ProjectName, id: u32, role: u32) -> Result<(), DirectoryError> {
-        let project = self.book.project(project).ok_or(DirectoryError::Absent("project"))?;
-        let (key, old) = self.book.member_by_id(&project.scope, id).ok_or(DirectoryError::Absent("member"))?;
+    /// [`ModelError::Absent`].
+    pub fn change_member(&mut self, project: &ProjectName, id: u32, role: u32) -> Result<(), ModelError> {
+        let project = self.book.project(project).ok_or(ModelError::Absent("project"))?;
+        let (key, old) = self.book.member_by_id(&project.scope, id).ok_or(ModelError::Absent("member"))?;
         let name = self.name_of(&key.entity).unwrap_or_default();
         let roles = [role].into();
         if old.roles != roles {
@@ -484,10 +483,10 @@ impl DirectoryDraft<'_> {
     /// Ends a membership.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`].
-    pub fn remove_member(&mut self, project: &ProjectName, id: u32) -> Result<(), DirectoryError> {
-        let project = self.book.project(project).ok_or(DirectoryError::Absent("project"))?;
-        let (key, old) = self.book.member_by_id(&project.scope, id).ok_or(DirectoryError::Absent("member"))?;
+    /// [`ModelError::Absent`].
+    pub fn remove_member(&mut self, project: &ProjectName, id: u32) -> Result<(), ModelError> {
+        let project = self.book.project(project).ok_or(ModelError::Absent("project"))?;
+        let (key, old) = self.book.member_by_id(&project.scope, id).ok_or(ModelError::Absent("member"))?;
         let name = self.name_of(&key.entity).unwrap_or_default();
         self.put_member(project, key, &name, (Some(old), None));
         Ok(())
@@ -510,9 +509,9 @@ impl DirectoryDraft<'_> {
         }
     }
 
-    fn name_of(&self, entity: &Entity) -> Result<String, DirectoryError> {
-        let user = |id| self.book.user_by_id(id).map(|user| &user.name).ok_or(DirectoryError::Absent("user"));
-        let group = |id| self.book.group_by_id(id).map(|group| &group.name).ok_or(DirectoryError::Absent("group"));
+    fn name_of(&self, entity: &Entity) -> Result<String, ModelError> {
+        let user = |id| self.book.user_by_id(id).map(|user| &user.name).ok_or(ModelError::Absent("user"));
+        let group = |id| self.book.group_by_id(id).map(|group| &group.name).ok_or(ModelError::Absent("group"));
         let name = match entity {
             Entity::User(id) => user(*id)?,
             Entity::Group(id) => group(*id)?,
@@ -529,28 +528,28 @@ const MAX_MEMBERS: usize = 10_000;
 /// compares them all.
 const MAX_WILDCARDS: usize = 1024;
 
-fn check_group(name: &str, origin: u8, dn: &str) -> Result<(), DirectoryError> {
-    super::wording::Wording::name("a group's name", MAX_TEXT).check(name)?;
+fn check_group(name: &str, origin: u8, dn: &str) -> Result<(), ModelError> {
+    crate::text_rules::TextRules::name("a group's name", MAX_TEXT).check(name)?;
     if let Some(hidden) = names::hidden(name) {
         let shown = names::shown(hidden);
-        return Err(DirectoryError::Invalid(format!(
+        return Err(ModelError::Invalid(format!(
             "a group name must not contain {shown}: it is invisible or looks like another character"
         )));
     }
     if !(1..=3).contains(&origin) {
-        return Err(DirectoryError::Invalid("group_type must be 1 (LDAP), 2 (HTTP) or 3 (OIDC)".into()));
+        return Err(ModelError::Invalid("group_type must be 1 (LDAP), 2 (HTTP) or 3 (OIDC)".into()));
     }
     if dn.len() > 512 || dn.contains(char::is_control) || (origin == 1 && !dn.contains('=')) {
-        return Err(DirectoryError::Invalid("ldap_group_dn must be a distinguished name".into()));
+        return Err(ModelError::Invalid("ldap_group_dn must be a distinguished name".into()));
     }
     Ok(())
 }
 
 /// A pattern over repositories: `*` stands for any part of one path component, `**` for any number of them.
-pub(crate) fn check_pattern(pattern: &str) -> Result<(), DirectoryError> {
+pub fn check_pattern(pattern: &str) -> Result<(), ModelError> {
     let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-/*".contains(c);
     if pattern.is_empty() || pattern.len() > 255 || !pattern.chars().all(good) || pattern.matches('*').count() > 8 {
-        return Err(DirectoryError::Invalid(
+        return Err(ModelError::Invalid(
             "repositories must be a pattern of at most 255 characters: lower-case letters, digits, . _ - /, and up \
              to 8 wildcards (*)"
                 .into(),

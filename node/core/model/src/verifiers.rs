@@ -11,10 +11,10 @@ use protocol::Timestamp;
 use protocol::record::ScopeId;
 use protocol::record::governed::{Entity, commitment};
 use serde::{Deserialize, Serialize};
-
-use super::people::{VERIFIER, verifier_name};
-use super::{Directory, DirectoryError, DirectorySnapshot, SiteSelector, UserEntry};
 use storage::meta::MetaError;
+
+use crate::users::{VERIFIER, verifier_name};
+use crate::{Model, ModelError, ModelSnapshot, SiteSelector, UserEntry};
 
 /// The identifier of an account and its password in requests between sites.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ impl Account {
     }
 
     /// Returns the user, if this is still their account and their password.
-    fn find<'b>(&self, book: &'b DirectorySnapshot) -> Option<&'b UserEntry> {
+    fn find<'b>(&self, book: &'b ModelSnapshot) -> Option<&'b UserEntry> {
         book.user(&self.name).filter(|user| user.is.created == self.created && user.is.verifier == Some(self.said))
     }
 }
@@ -53,7 +53,7 @@ pub trait VerifierHolder {
     fn is_one_of(&self, sites: &SiteSelector) -> bool;
 }
 
-impl DirectorySnapshot {
+impl ModelSnapshot {
     /// Returns the users who may log in at a site, by the keys of their verifiers. A site that administers the mesh
     /// gets everybody, because actions taken elsewhere are verified there. Any other site gets the users whose explicit
     /// list selects it and, of users without a list, those with a role in a project that it may hold, except system
@@ -93,14 +93,11 @@ impl DirectorySnapshot {
     }
 }
 
-impl Directory {
+impl Model {
     /// Returns the accounts that may log in here but whose verifiers are missing, and deletes the verifiers that this
     /// site no longer needs. A site outside the mesh lacks nothing and deletes nothing: it receives no accounts, and
     /// its users log in as before.
-    pub async fn lacking(
-        self: &Arc<Self>,
-        here: &(impl VerifierHolder + Sync),
-    ) -> Result<Vec<Account>, DirectoryError> {
+    pub async fn lacking(self: &Arc<Self>, here: &(impl VerifierHolder + Sync)) -> Result<Vec<Account>, ModelError> {
         if !here.is_in() {
             return Ok(Vec::new());
         }
@@ -114,7 +111,7 @@ impl Directory {
                 // Uses the current snapshot, which includes accounts created meanwhile.
                 let wanted = draft.book.verifiers_at(here);
                 kept.keys().filter(|name| !wanted.contains_key(*name)).for_each(|name| draft.keep(name.clone(), None));
-                Ok::<_, DirectoryError>(())
+                Ok::<_, ModelError>(())
             });
             forget.await?;
         }
@@ -148,7 +145,7 @@ impl Directory {
 
     /// Stores verifiers received from another site, except those that do not match the accounts' records. Returns the
     /// number stored.
-    pub async fn take_verifiers(self: &Arc<Self>, heard: &[(Account, Vec<u8>)]) -> Result<usize, DirectoryError> {
+    pub async fn take_verifiers(self: &Arc<Self>, heard: &[(Account, Vec<u8>)]) -> Result<usize, ModelError> {
         let act = self.own_act("log-ins");
         let take = self.settle(&act, |draft| {
             let mut taken = 0;

@@ -8,14 +8,14 @@ use protocol::record::governed::{IssuerKeys, WorkloadTrust};
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
-
-use super::draft::{DirectoryDraft, Told};
-use super::{DirectorySnapshot, StoredItem};
 use storage::meta::GovernedKind;
 
-impl DirectorySnapshot {
+use crate::draft::{ModelTransaction, Told};
+use crate::{ModelSnapshot, StoredItem};
+
+impl ModelSnapshot {
     /// The scope of the project that a trust's robot belongs to; `Some(None)` for a robot of the system.
-    pub(crate) fn scope_of_trust(&self, trust: &WorkloadTrust) -> Option<Option<ScopeId>> {
+    pub fn scope_of_trust(&self, trust: &WorkloadTrust) -> Option<Option<ScopeId>> {
         match trust.robot.split_once('+') {
             Some((project, _)) => Some(Some(self.project(&project.parse().ok()?)?.scope)),
             None => Some(None),
@@ -28,12 +28,12 @@ impl DirectorySnapshot {
     }
 
     /// One workload trust.
-    pub(crate) fn workload_trust(&self, id: u32) -> Option<&WorkloadTrust> {
+    pub fn workload_trust(&self, id: u32) -> Option<&WorkloadTrust> {
         self.items().scopes_of(RecordKind::WORKLOAD_TRUST, id).find_map(|scope| self.workload_trust_in(scope, id))
     }
 
     /// The workload trusts of the system's robots and of open projects.
-    pub(crate) fn workload_trusts(&self) -> impl Iterator<Item = &WorkloadTrust> {
+    pub fn workload_trusts(&self) -> impl Iterator<Item = &WorkloadTrust> {
         let scopes = std::iter::once(None).chain(self.items().projects_with(RecordKind::WORKLOAD_TRUST).map(Some));
         scopes.flat_map(move |scope| {
             self.items().ids(RecordKind::WORKLOAD_TRUST, scope).filter_map(move |id| self.workload_trust_in(scope, id))
@@ -41,7 +41,7 @@ impl DirectorySnapshot {
     }
 
     /// The key set of a trust as JSON: the pinned one, else what was fetched from its present issuer.
-    pub(crate) fn keys_of_trust<'a>(&'a self, trust: &'a WorkloadTrust) -> Option<&'a str> {
+    pub fn keys_of_trust<'a>(&'a self, trust: &'a WorkloadTrust) -> Option<&'a str> {
         if !trust.keys.is_empty() {
             return Some(&trust.keys);
         }
@@ -54,9 +54,9 @@ impl DirectorySnapshot {
     }
 }
 
-impl DirectoryDraft<'_> {
+impl ModelTransaction<'_> {
     /// Stores the key set that was fetched for a trust, unless it is there already. `ids` go into the audit log.
-    pub(crate) fn set_fetched_keys(&mut self, trust: &WorkloadTrust, keys: &str, ids: &[String]) {
+    pub fn set_fetched_keys(&mut self, trust: &WorkloadTrust, keys: &str, ids: &[String]) {
         let fetched = IssuerKeys { issuer: trust.issuer.clone(), keys: keys.to_owned() };
         if self.book.fetched_keys(trust) == Some(&fetched) {
             return;
@@ -68,7 +68,7 @@ impl DirectoryDraft<'_> {
     }
 
     /// Disables the trusts of a robot that is being deleted: whoever takes its name next must not get its workloads.
-    pub(super) fn disable_trusts_of(&mut self, robot: u32) -> Result<(), super::DirectoryError> {
+    pub(super) fn disable_trusts_of(&mut self, robot: u32) -> Result<(), crate::ModelError> {
         let book = self.book;
         let is_its = |trust: &&WorkloadTrust| book.robot_of(&trust.robot).is_some_and(|found| found.is.is.id == robot);
         for trust in book.workload_trusts().filter(|trust| !trust.disabled).filter(is_its) {
@@ -78,7 +78,7 @@ impl DirectoryDraft<'_> {
     }
 
     /// Deletes the key set that was fetched for a trust.
-    pub(crate) fn forget_fetched_keys(&mut self, trust: &WorkloadTrust) {
+    pub fn forget_fetched_keys(&mut self, trust: &WorkloadTrust) {
         if self.book.fetched_keys(trust).is_some() {
             self.delete(self.fetched_keys_topic(trust));
         }
@@ -101,11 +101,11 @@ impl StoredItem for WorkloadTrust {
         &self.name
     }
 
-    fn all(book: &DirectorySnapshot, _: Option<ScopeId>) -> Vec<Self> {
+    fn all(book: &ModelSnapshot, _: Option<ScopeId>) -> Vec<Self> {
         book.workload_trusts().cloned().collect()
     }
 
-    fn get(book: &DirectorySnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
+    fn get(book: &ModelSnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
         book.workload_trust(id).cloned()
     }
 
@@ -120,7 +120,7 @@ impl StoredItem for WorkloadTrust {
         (RecordKey::named(&self.id.to_string()), Value::WorkloadTrust(self.clone()))
     }
 
-    fn record_scope(&self, book: &DirectorySnapshot) -> Option<ScopeId> {
+    fn record_scope(&self, book: &ModelSnapshot) -> Option<ScopeId> {
         book.scope_of_trust(self).flatten()
     }
 

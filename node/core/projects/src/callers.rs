@@ -2,61 +2,54 @@
 
 use std::net::IpAddr;
 
-use ground::workers::places::{Party, client_network};
+use auth::policy::why::{self, ExplanationAudience};
+use auth::policy::{AccessDenial, AccessTarget, Explanation, Permission, ProjectKey, Resource, Verb, rights};
+use auth::{Principal, PrincipalKind};
+use base::workers::slots::{Tenant, client_network};
+use model::ModelSnapshot;
 use protocol::ProjectName;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
+use storage::error::InternalError;
 
-use super::mirror::ProxiedRepository;
-use super::{InternalFault, Registry};
-use crate::auth::{Principal, PrincipalKind};
-use crate::directory::DirectorySnapshot;
-use crate::policy::why::{self, ExplanationAudience};
-use crate::policy::{
-    AccessDenial, AccessTarget, Explanation, Permission, Permit, ProjectKey, PullRight, Resource, Verb, rights,
-};
+use crate::Projects;
 
-impl Registry {
+impl Projects {
     /// Whether a project still has its name. Rows are found by name, so call this after reading them.
-    pub async fn keeps_name(&self, project: ScopeId, name: &ProjectName) -> Result<bool, InternalFault> {
+    pub async fn keeps_name(&self, project: ScopeId, name: &ProjectName) -> Result<bool, InternalError> {
         Ok(self.store.meta().scope(name).await? == Some(project))
     }
 
-    
-
     /// Returns the caller's tenant for costly work. An account is one tenant from any address; anonymous callers are
     /// grouped by address.
-    pub fn party_of(&self, caller: PrincipalKind, address: Option<IpAddr>) -> Party {
+    pub fn party_of(&self, caller: PrincipalKind, address: Option<IpAddr>) -> Tenant {
         match caller {
-            PrincipalKind::User(id) => Party::User(id),
+            PrincipalKind::User(id) => Tenant::User(id),
             PrincipalKind::Robot(id) => self.party_of_robot(id),
-            PrincipalKind::Operator => Party::Operator,
-            PrincipalKind::Anonymous => address.map(client_network).map_or(Party::Operator, Party::Address),
+            PrincipalKind::Operator => Tenant::Operator,
+            PrincipalKind::Anonymous => address.map(client_network).map_or(Tenant::Operator, Tenant::Address),
         }
     }
 
-    
-
     /// Returns a robot's tenant for costly work. Anyone can create a project with robots, so all robots of one owner
     /// are one tenant. The robots of an administrator's project form one tenant together.
-    fn party_of_robot(&self, id: u32) -> Party {
-        self.directory.read(|book| {
+    fn party_of_robot(&self, id: u32) -> Tenant {
+        self.model.read(|book| {
             let project = book.robot_by_id(id).and_then(|robot| book.project_of(robot.scope.as_ref()?));
-            project.map_or(Party::Robot(id), |project| book.party_of_project(project))
+            project.map_or(Tenant::Robot(id), |project| book.party_of_project(project))
         })
     }
 
     /// Returns the tenant for a project's own work, such as its webhooks.
-    pub(super) fn party_of_scope(&self, scope: ScopeId) -> Party {
-        self.directory
-            .read(|book| book.project_of(&scope).map_or(Party::Project(scope), |it| book.party_of_project(it)))
+    pub fn party_of_scope(&self, scope: ScopeId) -> Tenant {
+        self.model.read(|book| book.project_of(&scope).map_or(Tenant::Project(scope), |it| book.party_of_project(it)))
     }
 
     /// Whether a site's grant covers a project, or would once the project exists.
     pub fn site_covers_project(&self, site: &NodeKey, key: &ProjectKey) -> bool {
-        let roster = self.site().records().present();
-        match (self.directory.read(|book| key.find(book).cloned()), key) {
+        let roster = self.site.records().present();
+        match (self.model.read(|book| key.find(book).cloned()), key) {
             (Some(project), _) => roster.would_hold(site, Some(&project.scope), &project.name),
             (None, ProjectKey::Name(name)) => name.parse().is_ok_and(|name| roster.would_hold(site, None, &name)),
             (None, ProjectKey::Id(_)) => false,
@@ -66,27 +59,27 @@ impl Registry {
     /// As [`Self::site_covers_project`], but a project that is hidden from the caller counts only if an absent one would.
     pub fn site_covers_project_for(&self, caller: &Principal, site: &NodeKey, key: &ProjectKey) -> bool {
         let is_known = caller.scope_allows_administration()
-            && self.directory.read(|book| key.find(book).is_some_and(|it| rights::knows_of(book, caller.kind(), it)));
+            && self.model.read(|book| key.find(book).is_some_and(|it| rights::knows_of(book, caller.kind(), it)));
         let covers_name =
-            |name: &str| name.parse().is_ok_and(|name| self.site().records().present().would_hold(site, None, &name));
+            |name: &str| name.parse().is_ok_and(|name| self.site.records().present().would_hold(site, None, &name));
         (is_known || matches!(key, ProjectKey::Name(name) if covers_name(name))) && self.site_covers_project(site, key)
     }
 
     /// Whether a robot belongs to a project that a site holds.
     pub fn site_covers_robot(&self, site: &NodeKey, id: u32) -> bool {
-        let scope = self.directory.read(|book| book.robot_by_id(id)?.scope);
-        scope.is_some_and(|scope| self.site().records().present().may_hold(site, &scope))
+        let scope = self.model.read(|book| book.robot_by_id(id)?.scope);
+        scope.is_some_and(|scope| self.site.records().present().may_hold(site, &scope))
     }
 
     /// A number that grows with each change of the directory.
     pub fn directory_version(&self) -> u64 {
-        self.directory.read(DirectorySnapshot::last)
+        self.model.read(ModelSnapshot::last)
     }
 
     /// Explains why the account `name` has or lacks a permission, in as much detail as the caller may see.
     ///
     /// # Errors
-    /// [`AccessDenial::Forbidden`] when the caller asks about another account and may not add members to the project.
+    /// `AccessDenial::Forbidden` when the caller asks about another account and may not add members to the project.
     pub fn explain_right(
         &self,
         caller: &Principal,
@@ -97,7 +90,7 @@ impl Registry {
         const ADD_MEMBERS: Permission = Permission::new(Resource::Member, Verb::Create);
         let project = on.project().filter(|_| caller.scope_allows_administration()).ok_or(AccessDenial::Forbidden)?;
         let is_own = *name == **caller.name();
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let listener = if rights::is_administrator(book, caller.kind()) {
                 ExplanationAudience::OfSystem
             } else if rights::allows(book, caller.kind(), ADD_MEMBERS, AccessTarget::Project(&project)) {
@@ -112,9 +105,9 @@ impl Registry {
                 ExplanationAudience::OfSystem => why::account(book, name),
                 ExplanationAudience::OfProject | ExplanationAudience::Oneself => why::account_in(book, name, &project),
             };
-            let found = why::explain(book, self.now(), (name, kind), (permission, on), listener);
+            let found = why::explain(book, self.clock.now(), (name, kind), (permission, on), listener);
             let logs_in_here = match kind {
-                Some(PrincipalKind::User(id)) => is_own || self.site().takes_log_in(book, id),
+                Some(PrincipalKind::User(id)) => is_own || self.site.takes_log_in(book, id),
                 Some(PrincipalKind::Anonymous | PrincipalKind::Robot(_) | PrincipalKind::Operator) | None => true,
             };
             Ok(if logs_in_here { Explanation { account: kind, ..found } } else { found.elsewhere(name) })

@@ -5,12 +5,12 @@ use std::time::Duration;
 use protocol::{Reference, RepositoryName};
 use storage::meta::MetaError;
 
-use super::Registry;
+use crate::Projects;
 
 /// The time to wait for an authority's delete to arrive, so that the caller sees it here.
 const HEARD: Duration = Duration::from_secs(2);
 
-impl Registry {
+impl Projects {
     /// Waits briefly until an artifact, or without a reference the repository's content, is gone at this site too.
     pub async fn await_deleted(&self, name: &RepositoryName, reference: Option<&Reference>) {
         let meta = self.store.meta();
@@ -34,7 +34,7 @@ impl Registry {
 }
 
 /// Maps the outcome of a cleanup delete: content that this site may not delete stays, and the result is `skipped`.
-pub(super) fn or_skipped<T>(outcome: Result<T, MetaError>, skipped: T) -> Result<T, MetaError> {
+pub fn or_skipped<T>(outcome: Result<T, MetaError>, skipped: T) -> Result<T, MetaError> {
     match outcome {
         Err(MetaError::Content(refusal)) if refusal.is_for_authority() => Ok(skipped),
         outcome => outcome,

@@ -2,26 +2,23 @@
 
 use std::collections::BTreeSet;
 
+use api_types::{Ignored, Time};
+use auth::policy::Resource;
+use model::{ModelError, ModelSnapshot};
 use protocol::record::RecordKind;
 use protocol::record::governed::{ImmutableRule, TagSelection};
+use resources::{
+    GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules, assign,
+    assign_set, check_short_name,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use wire::{Ignored, Time};
 
-use super::tag_selection::{self as selection, assign_set};
-use super::{
-    GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules, assign,
-    check_short_name,
-};
-use crate::directory::{DirectoryError, DirectorySnapshot, stored_by_id};
-use crate::policy::Resource;
-use crate::registry::Registry;
+use crate::Projects;
 
 /// Immutability rules.
 #[derive(Debug)]
 pub struct ImmutableRuleKind;
-
-stored_by_id!(ImmutableRule, IMMUTABLE_RULE);
 
 /// Creates or changes an immutability rule. An absent field stays as it is.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -87,12 +84,12 @@ impl GovernedResource for ImmutableRuleKind {
                 ("DISABLED", "/disabled"),
             ],
             fields: &[
-                selection::REPOSITORIES,
-                selection::EXCEPT_REPOSITORIES,
-                selection::TAGS,
-                selection::EXCEPT_TAGS,
-                selection::VERSIONS,
-                selection::DISABLED,
+                resources::REPOSITORIES,
+                resources::EXCEPT_REPOSITORIES,
+                resources::TAGS,
+                resources::EXCEPT_TAGS,
+                resources::VERSIONS,
+                resources::DISABLED,
             ],
             sends_whole: false,
             presets: None,
@@ -103,14 +100,14 @@ impl GovernedResource for ImmutableRuleKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
-    type Service = Registry;
+    type Service = Projects;
     type Item = ImmutableRule;
     type Create = ImmutableRuleReq;
     type Update = ImmutableRuleReq;
     type Change = ImmutableRuleReq;
     type Answer = ImmutableRuleInfo;
 
-    fn apply(change: &ImmutableRuleReq, rule: &mut ImmutableRule) -> Result<(), DirectoryError> {
+    fn apply(change: &ImmutableRuleReq, rule: &mut ImmutableRule) -> Result<(), ModelError> {
         assign(&mut rule.name, &change.name);
         assign(&mut rule.disabled, &change.disabled);
         assign_set(&mut rule.selection.repositories, &change.repositories);
@@ -119,21 +116,17 @@ impl GovernedResource for ImmutableRuleKind {
         assign_set(&mut rule.selection.except_tags, &change.except_tags);
         assign(&mut rule.selection.versions, &change.versions);
         check_short_name("a rule's name", &rule.name)?;
-        selection::check(&rule.selection)
+        resources::check(&rule.selection)
     }
 
-    fn check(
-        context: &ItemContext<'_>,
-        old: Option<&ImmutableRule>,
-        new: &ImmutableRule,
-    ) -> Result<(), DirectoryError> {
-        let all = <ImmutableRule as crate::directory::StoredItem>::all(context.book, context.scope).into_iter();
+    fn check(context: &ItemContext<'_>, old: Option<&ImmutableRule>, new: &ImmutableRule) -> Result<(), ModelError> {
+        let all = <ImmutableRule as model::StoredItem>::all(context.book, context.scope).into_iter();
         let others = all.filter(|rule| old.is_none_or(|old| old.id != rule.id));
-        selection::check_total(others.map(|rule| rule.selection), &new.selection)?;
-        selection::check_below_project((context.book, context.scope), old.map(|old| &old.selection), &new.selection)
+        resources::check_total(others.map(|rule| rule.selection), &new.selection)?;
+        resources::check_below_project((context.book, context.scope), old.map(|old| &old.selection), &new.selection)
     }
 
-    fn in_use(_: &DirectorySnapshot, _: &ImmutableRule) -> Option<String> {
+    fn in_use(_: &ModelSnapshot, _: &ImmutableRule) -> Option<String> {
         None
     }
 
@@ -148,7 +141,7 @@ impl GovernedResource for ImmutableRuleKind {
         })
     }
 
-    async fn show(_: &Registry, rule: &ImmutableRule, _: Option<u32>) -> Result<ImmutableRuleInfo, DirectoryError> {
+    async fn show(_: &Projects, rule: &ImmutableRule, _: Option<u32>) -> Result<ImmutableRuleInfo, ModelError> {
         let TagSelection { repositories, except_repositories, tags, except_tags, versions } = rule.selection.clone();
         Ok(ImmutableRuleInfo {
             id: rule.id,
@@ -159,8 +152,8 @@ impl GovernedResource for ImmutableRuleKind {
             except_tags,
             versions,
             disabled: rule.disabled,
-            creation_time: wire::time(rule.created),
-            update_time: wire::time(rule.updated),
+            creation_time: api_types::time(rule.created),
+            update_time: api_types::time(rule.updated),
         })
     }
 }

@@ -1,20 +1,18 @@
 //! Projects, created by permitted users or by an administrator's push.
 
-use crate::policy::gate::still;
-use crate::policy::gate::still_administers;
-use crate::policy::gate::not_any_more;
-use crate::registry::project_details::ProjectDetails;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use auth::PrincipalKind;
+use auth::policy::{
+    AdminPermit, CreateProject, ProjectPermit, Visibility, VisibleModel, rights, still, still_administers,
+};
+use model::{ModelError, ModelSnapshot, ProjectEntry};
 use protocol::ProjectName;
 use protocol::record::governed::{Metadata, Quota};
+use storage::meta::AuditContext;
 
-use super::{InternalFault, Registry, members};
-use crate::auth::PrincipalKind;
-use crate::directory::{self, DirectoryError, DirectorySnapshot, ProjectEntry, ProxySettings};
-use crate::policy::{AdminPermit, CreateProject, ProjectPermit, Sight, VisibleDirectory, rights};
-use storage::meta::Act;
+use crate::Projects;
 
 /// Most projects that a user other than a system administrator may own.
 const MAX_OWNED: usize = 1000;
@@ -34,27 +32,19 @@ pub struct NewProject {
     pub quota: Option<Option<u64>>,
 }
 
-
-
-
-
-
-
 /// Checks that a user may own one more project.
-fn has_room(book: &DirectorySnapshot, owner: Option<u32>) -> Result<(), DirectoryError> {
+fn has_room(book: &ModelSnapshot, owner: Option<u32>) -> Result<(), ModelError> {
     let owner = owner.filter(|id| !rights::is_administrator(book, PrincipalKind::User(*id)));
     let Some(owner) = owner.and_then(|id| book.user_by_id(id)) else { return Ok(()) };
     let is_theirs = |project: &&Arc<ProjectEntry>| book.owner_of(project).is_some_and(|is| is.is.id == owner.is.id);
     if book.projects().filter(is_theirs).count() < MAX_OWNED {
         return Ok(());
     }
-    Err(DirectoryError::Refused(format!(
+    Err(ModelError::Refused(format!(
         "this account has reached its limit of {MAX_OWNED} projects: delete some, or ask an administrator of the \
          system to create this one"
     )))
 }
-
-
 
 impl NewProject {
     /// A private project, as a push creates it.
@@ -64,27 +54,27 @@ impl NewProject {
     }
 }
 
-impl Registry {
+impl Projects {
     /// Creates a project without checking permissions. The caller must have authorized the owner, or act as the node
     /// itself.
-    pub(super) async fn make_project(
+    pub async fn make_project(
         &self,
-        act: &Act,
+        act: &AuditContext,
         new: NewProject,
         owner: Option<u32>,
-    ) -> Result<Arc<ProjectEntry>, DirectoryError> {
+    ) -> Result<Arc<ProjectEntry>, ModelError> {
         let mut nonce = [0; 16];
         self.entropy.fill(&mut nonce);
         let quota = new.quota.map(|bytes| Quota { bytes, ..Quota::default() });
         let NewProject { name, public, sparse, metadata, .. } = new;
-        let asked = directory::NewProjectEntry { name: name.clone(), public, sparse, metadata, owner, quota, nonce };
-        let make = self.directory.change(act, |draft| {
+        let asked = model::NewProjectEntry { name: name.clone(), public, sparse, metadata, owner, quota, nonce };
+        let make = self.model.change(act, |draft| {
             has_room(draft.book, owner)?;
             draft.create_project(&asked)
         });
         make.await?;
-        let made = self.directory.read(|book| book.project(&name).cloned());
-        made.ok_or(DirectoryError::Absent("project"))
+        let made = self.model.read(|book| book.project(&name).cloned());
+        made.ok_or(ModelError::Absent("project"))
     }
 
     /// Creates a project for a permitted caller. A user becomes its administrator.
@@ -93,19 +83,19 @@ impl Registry {
         permit: &CreateProject,
         mut new: NewProject,
         request: &Arc<str>,
-    ) -> Result<Arc<ProjectEntry>, DirectoryError> {
-        let act = self.act(permit.actor(), request);
+    ) -> Result<Arc<ProjectEntry>, ModelError> {
+        let act = self.audit.act(permit.actor(), request);
         if permit.is_robot() {
-            new.metadata.insert(directory::MADE_BY_ROBOT.into(), "true".into());
+            new.metadata.insert(model::MADE_BY_ROBOT.into(), "true".into());
         }
         self.make_project(&act, new, permit.owner()).await
     }
 
     /// Deletes a project that has no repositories.
-    pub async fn delete_project(&self, permit: &ProjectPermit, request: &Arc<str>) -> Result<(), DirectoryError> {
+    pub async fn delete_project(&self, permit: &ProjectPermit, request: &Arc<str>) -> Result<(), ModelError> {
         self.store.make_room();
-        let act = self.act(permit.actor(), request);
-        let delete = self.directory.change(&act, |draft| {
+        let act = self.audit.act(permit.actor(), request);
+        let delete = self.model.change(&act, |draft| {
             still(draft.book, permit)?;
             draft.delete_project(permit.name(), false)
         });
@@ -118,10 +108,10 @@ impl Registry {
         permit: &AdminPermit,
         name: &ProjectName,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         self.store.make_room();
-        let act = self.act(permit.actor(), request);
-        let delete = self.directory.change(&act, |draft| {
+        let act = self.audit.act(permit.actor(), request);
+        let delete = self.model.change(&act, |draft| {
             still_administers(draft.book, permit)?;
             draft.delete_project(name, true)
         });
@@ -133,24 +123,22 @@ impl Registry {
     #[must_use]
     pub fn seen_projects(
         &self,
-        sight: &Sight,
-        wants: impl Fn(VisibleDirectory<'_>, &ProjectEntry) -> bool,
+        sight: &Visibility,
+        wants: impl Fn(VisibleModel<'_>, &ProjectEntry) -> bool,
     ) -> Vec<Arc<ProjectEntry>> {
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let seen = book.projects().filter(|project| sight.sees(book, &project.name));
-            seen.filter(|project| wants(VisibleDirectory { book, sight: *sight }, project)).cloned().collect()
+            seen.filter(|project| wants(VisibleModel::new(book, *sight), project)).cloned().collect()
         })
     }
-
-    
 
     /// Counts the members of a project for each built-in role.
     #[must_use]
     pub fn count_members(&self, permit: &ProjectPermit) -> BTreeMap<u32, u32> {
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let whole = book.members(&permit.project().scope).filter(|(key, _)| key.repositories.is_none());
             let mut counts = BTreeMap::new();
-            for role in whole.filter_map(|(_, member)| members::weakest(member)) {
+            for role in whole.filter_map(|(_, member)| auth::policy::roles::weakest(member)) {
                 *counts.entry(role).or_default() += 1;
             }
             counts

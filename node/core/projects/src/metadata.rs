@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
+use auth::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights, still};
+use model::{ModelError, ModelSnapshot, ModelTransaction, ProjectChange, ProxySettings};
 use protocol::record::governed::Metadata;
 use protocol::record::value::{ProjectSettings, TagMode};
 
-use super::Registry;
-use super::projects::still;
-use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, ProjectChange, ProxySettings};
-use crate::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights};
+use crate::Projects;
 
 /// Whether anyone may pull.
 pub const PUBLIC: &str = "public";
@@ -94,10 +93,10 @@ fn flag(text: &str) -> Option<bool> {
 /// Validates `value` for `name` and returns it in its stored spelling.
 ///
 /// # Errors
-/// [`DirectoryError::Invalid`] for an unknown name or an invalid value.
-pub fn normal(name: &str, value: &str) -> Result<String, DirectoryError> {
+/// `ModelError::Invalid` for an unknown name or an invalid value.
+pub fn normal(name: &str, value: &str) -> Result<String, ModelError> {
     let Some((_, holds)) = NAMES.iter().find(|(known, ..)| *known == name) else {
-        return Err(DirectoryError::Invalid(format!("{name} is not a project setting")));
+        return Err(ModelError::Invalid(format!("{name} is not a project setting")));
     };
     let number = || value.parse::<i32>().ok();
     let kept = match holds {
@@ -109,7 +108,7 @@ pub fn normal(name: &str, value: &str) -> Result<String, DirectoryError> {
         Holds::Number => number().map(|number| number.to_string()),
         Holds::Count => number().filter(|number| *number > 0 || *number == -1).map(|number| number.to_string()),
         Holds::OfProxy => return ProxySettings::normal(name, value),
-        Holds::Schedule => return super::retention::normal_schedule(value),
+        Holds::Schedule => return crate::retention_schedule::normal_schedule(value),
         Holds::Sites => {
             let good = |c: char| c.is_ascii_alphanumeric() || "-_.:/=, ".contains(c);
             (value.len() <= 1024 && value.chars().all(good)).then(|| value.to_owned())
@@ -119,7 +118,7 @@ pub fn normal(name: &str, value: &str) -> Result<String, DirectoryError> {
             ((1..=63).contains(&value.len()) && value.chars().all(good)).then(|| value.to_owned())
         }
     };
-    kept.ok_or_else(|| DirectoryError::Invalid(format!("{name} can't be {}", value.escape_default())))
+    kept.ok_or_else(|| ModelError::Invalid(format!("{name} can't be {}", value.escape_default())))
 }
 
 /// Returns all settings that are set, by name.
@@ -138,28 +137,27 @@ pub fn all(settings: &ProjectSettings) -> Metadata {
     all
 }
 
-
 /// Two settings decide when retention deletes images, so changing them takes the right to change retention.
 fn check_retention_right(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     permit: &ProjectPermit,
     change: &ProjectChange,
-) -> Result<(), DirectoryError> {
+) -> Result<(), ModelError> {
     const NEEDED: Permission = Permission::new(Resource::TagRetention, Verb::Update);
-    let project = book.project(permit.name()).ok_or(DirectoryError::Absent("project"))?;
+    let project = book.project(permit.name()).ok_or(ModelError::Absent("project"))?;
     let changed = change.metadata.iter().find(|(name, value)| {
         let old = project.settings.metadata.get(name).map_or("", String::as_str);
         [RETENTION_SCHEDULE, RETENTION_WITHOUT_SITES].contains(&name.as_str()) && value.as_deref().unwrap_or("") != old
     });
     match changed {
         Some((name, _)) if !rights::allows(book, permit.holder(), NEEDED, AccessTarget::Project(permit.name())) => {
-            Err(DirectoryError::Refused(format!("changing {name} also needs the permission {NEEDED}")))
+            Err(ModelError::Refused(format!("changing {name} also needs the permission {NEEDED}")))
         }
         Some(_) | None => Ok(()),
     }
 }
 
-impl Registry {
+impl Projects {
     /// Adds a setting that is not set yet.
     pub async fn add_metadata(
         &self,
@@ -167,21 +165,21 @@ impl Registry {
         name: &str,
         value: &str,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let mut change = ProjectChange::default();
-        change.set(name, Some(value))?;
+        add_change(&mut change, name, Some(value))?;
         self.check_home(&change)?;
-        let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+        let act = self.audit.act(permit.actor(), request);
+        let decide = |draft: &mut ModelTransaction<'_>| {
             still(draft.book, permit)?;
-            let project = draft.book.project(permit.name()).ok_or(DirectoryError::Absent("project"))?;
+            let project = draft.book.project(permit.name()).ok_or(ModelError::Absent("project"))?;
             if all(&project.settings).contains_key(name) {
-                return Err(DirectoryError::Exists(name.to_owned()));
+                return Err(ModelError::Exists(name.to_owned()));
             }
             check_retention_right(draft.book, permit, &change)?;
             draft.change_project(permit.name(), &change)
         };
-        self.directory.change(&act, decide).await
+        self.model.change(&act, decide).await
     }
 
     /// Changes a project's settings.
@@ -190,50 +188,48 @@ impl Registry {
         permit: &ProjectPermit,
         change: ProjectChange,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         self.check_home(&change)?;
-        let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+        let act = self.audit.act(permit.actor(), request);
+        let decide = |draft: &mut ModelTransaction<'_>| {
             still(draft.book, permit)?;
             check_retention_right(draft.book, permit, &change)?;
             draft.change_project(permit.name(), &change)
         };
-        self.directory.change(&act, decide).await
+        self.model.change(&act, decide).await
     }
 
     /// Rejects a home that is not a site, which would block all pushes.
-    fn check_home(&self, change: &ProjectChange) -> Result<(), DirectoryError> {
+    fn check_home(&self, change: &ProjectChange) -> Result<(), ModelError> {
         match &change.mode {
-            Some(TagMode::Home(site)) if *site != self.mesh.name() && self.mesh.node_let_in(site).is_none() => {
-                Err(DirectoryError::Invalid(format!("tag_home: no site is called {site}")))
+            Some(TagMode::Home(site)) if *site != self.site.name() && self.site.node_let_in(site).is_none() => {
+                Err(ModelError::Invalid(format!("tag_home: no site is called {site}")))
             }
             Some(_) | None => Ok(()),
         }
     }
 }
 
-
-
-    /// Adds a change that sets `name`, or unsets it with `None`.
-    ///
-    /// # Errors
-    /// As [`normal`].
-    pub fn add_change(change: &mut ProjectChange, name: &str, value: Option<&str>) -> Result<(), DirectoryError> {
-        let kept = value.map(|value| normal(name, value)).transpose()?;
-        match name {
-            PUBLIC => change.public = Some(kept.is_some_and(|kept| kept == "true")),
-            TAG_HOME => change.mode = Some(kept.map_or(TagMode::Converge, TagMode::Home)),
-            SPARSE => change.sparse = Some(kept.is_some_and(|kept| kept == "true")),
-            _ if NAMES.iter().any(|(known, ..)| *known == name) => change.metadata.push((name.to_owned(), kept)),
-            // Unsets nothing: keys that are not metadata names can't be changed this way.
-            _ => {}
-        }
-        Ok(())
+/// Adds a change that sets `name`, or unsets it with `None`.
+///
+/// # Errors
+/// As [`normal`].
+pub fn add_change(change: &mut ProjectChange, name: &str, value: Option<&str>) -> Result<(), ModelError> {
+    let kept = value.map(|value| normal(name, value)).transpose()?;
+    match name {
+        PUBLIC => change.public = Some(kept.is_some_and(|kept| kept == "true")),
+        TAG_HOME => change.mode = Some(kept.map_or(TagMode::Converge, TagMode::Home)),
+        SPARSE => change.sparse = Some(kept.is_some_and(|kept| kept == "true")),
+        _ if NAMES.iter().any(|(known, ..)| *known == name) => change.metadata.push((name.to_owned(), kept)),
+        // Unsets nothing: keys that are not metadata names can't be changed this way.
+        _ => {}
     }
-
+    Ok(())
+}
 
 #[cfg(test)]
 mod tests {
+
     use proptest::prelude::*;
 
     use super::*;
@@ -265,7 +261,7 @@ mod tests {
             ("bananas", "5"),
             ("owner", "eve"),
         ] {
-            assert!(matches!(normal(name, value), Err(DirectoryError::Invalid(_))), "{name}={value}");
+            assert!(matches!(normal(name, value), Err(ModelError::Invalid(_))), "{name}={value}");
         }
     }
 
@@ -308,12 +304,12 @@ mod tests {
             let mut settings = ProjectSettings::new(protocol::Timestamp(1), false, false);
             if [PUBLIC, SPARSE, TAG_HOME].contains(&name) {
                 let mut change = ProjectChange::default();
-                change.set(name, Some("true")).unwrap();
+                add_change(&mut change, name, Some("true")).unwrap();
                 assert!(change.metadata.is_empty(), "{name} is part of the settings themselves");
                 continue;
             }
             let (_, value) = SET.iter().find(|(known, _)| *known == name).expect("a value, and who reads it");
-            settings.metadata.insert(crate::directory::UPSTREAMS.into(), "1".into());
+            settings.metadata.insert(model::UPSTREAMS.into(), "1".into());
             settings.metadata.insert("proxy_cache_filter_pattern".into(), "a".into());
             let before = ProxySettings::of(&settings);
             settings.metadata.insert(name.into(), normal(name, value).unwrap());
@@ -324,12 +320,12 @@ mod tests {
     #[test]
     fn cve_2022_31670_the_id_of_a_retention_policy_is_not_a_clients_to_set() {
         assert!(normal("retention_id", "7").is_err());
-        assert!(ProjectChange::default().set("retention_id", Some("7")).is_err());
+        assert!(add_change(&mut ProjectChange::default(), "retention_id", Some("7")).is_err());
     }
 
     #[test]
     fn every_name_of_proxies_can_be_set() {
-        for name in crate::directory::OF_PROXIES {
+        for name in model::OF_PROXIES {
             assert!(NAMES.contains(&(name, Holds::OfProxy)), "{name}");
         }
     }
@@ -340,8 +336,8 @@ mod tests {
         settings.metadata.insert(ALLOWLIST.to_owned(), "{}".to_owned());
         assert_eq!(all(&settings), Metadata::from([("public".to_owned(), "false".to_owned())]));
         let mut change = ProjectChange::default();
-        change.set(ALLOWLIST, None).unwrap();
-        assert!(change.metadata.is_empty() && change.set(ALLOWLIST, Some("{}")).is_err());
+        add_change(&mut change, ALLOWLIST, None).unwrap();
+        assert!(change.metadata.is_empty() && add_change(&mut change, ALLOWLIST, Some("{}")).is_err());
     }
 
     proptest! {

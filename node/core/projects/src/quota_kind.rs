@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use api_types::system::QuotaUpdateReq;
+use auth::policy::Resource;
+use model::{ModelError, ModelSnapshot, ProjectEntry, StoredItem};
 use protocol::record::governed::Quota;
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::{ProjectName, Timestamp};
+use resources::{GovernedResource, ItemProperty, KindAccess, KindRoutes, KindSpec, ListFilters, SecretRules, invalid};
 use serde_json::json;
-use wire::system::QuotaUpdateReq;
 
-use super::{GovernedResource, ItemProperty, KindAccess, KindRoutes, KindSpec, ListFilters, SecretRules, invalid};
-use crate::directory::{DirectoryError, DirectorySnapshot, ProjectEntry, StoredItem};
-use crate::policy::Resource;
-use crate::registry::Registry;
+use crate::Projects;
 
 /// The only resource that is counted, in bytes.
 const STORAGE: &str = "storage";
@@ -60,25 +60,25 @@ impl GovernedResource for QuotaKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
-    type Service = Registry;
+    type Service = Projects;
     type Item = ProjectQuota;
     type Create = QuotaUpdateReq;
     type Update = QuotaUpdateReq;
     type Change = QuotaUpdateReq;
-    type Answer = wire::system::Quota;
+    type Answer = api_types::system::Quota;
 
-    fn apply(change: &QuotaUpdateReq, quota: &mut ProjectQuota) -> Result<(), DirectoryError> {
+    fn apply(change: &QuotaUpdateReq, quota: &mut ProjectQuota) -> Result<(), ModelError> {
         let bytes = change.hard.as_ref().filter(|hard| hard.len() == 1).and_then(|hard| hard.get(STORAGE));
         let bytes = bytes.ok_or_else(|| invalid("hard must have the key storage and no other"))?;
         quota.set.get_or_insert_default().bytes = Self::read_limit(*bytes)?;
         Ok(())
     }
 
-    fn in_use(_: &DirectorySnapshot, _: &ProjectQuota) -> Option<String> {
+    fn in_use(_: &ModelSnapshot, _: &ProjectQuota) -> Option<String> {
         Some("a quota is deleted with its project".into())
     }
 
-    async fn show(registry: &Registry, quota: &ProjectQuota, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {
+    async fn show(projects: &Projects, quota: &ProjectQuota, _: Option<u32>) -> Result<Self::Answer, ModelError> {
         let storage = |bytes: i64| BTreeMap::from([(STORAGE.to_owned(), bytes)]);
         let reference = [
             ("id", json!(quota.id)),
@@ -86,13 +86,13 @@ impl GovernedResource for QuotaKind {
             ("owner_id", json!(quota.owner.0)),
             ("owner_name", json!(quota.owner.1)),
         ];
-        Ok(wire::system::Quota {
+        Ok(api_types::system::Quota {
             id: quota.id.into(),
             reference: reference.map(|(key, value)| (key.to_owned(), value)).into(),
             hard: storage(Self::shown_limit(quota.limit)),
-            used: storage(wire::number(quota.usage(registry).await?)),
-            creation_time: wire::time(quota.created),
-            update_time: wire::time(quota.updated()),
+            used: storage(api_types::number(quota.usage(projects).await?)),
+            creation_time: api_types::time(quota.created),
+            update_time: api_types::time(quota.updated()),
         })
     }
 
@@ -100,7 +100,7 @@ impl GovernedResource for QuotaKind {
         Some(match key {
             "id" => ItemProperty::Number(quota.id.into()),
             "hard.storage" => ItemProperty::Number(Self::shown_limit(quota.limit)),
-            "used.storage" => ItemProperty::Number(wire::number(quota.used)),
+            "used.storage" => ItemProperty::Number(api_types::number(quota.used)),
             "creation_time" => ItemProperty::Time(quota.created),
             "update_time" => ItemProperty::Time(quota.updated()),
             _ => return None,
@@ -108,15 +108,15 @@ impl GovernedResource for QuotaKind {
     }
 
     async fn select(
-        registry: &Registry,
+        projects: &Projects,
         quotas: &mut Vec<ProjectQuota>,
         filters: &ListFilters<'_>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let accepts = |key: &str, value: &str| filters.get(key).is_none_or(|wanted| *wanted == value);
         quotas.retain(|quota| accepts("reference", "project") && accepts("reference_id", &quota.id.to_string()));
         if filters.get("sort").is_some_and(|keys| keys.contains("used.storage")) {
             for quota in quotas {
-                quota.used = quota.usage(registry).await?;
+                quota.used = quota.usage(projects).await?;
             }
         }
         Ok(())
@@ -127,8 +127,8 @@ impl QuotaKind {
     /// Reads a storage limit of the API, where -1 means no limit.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] for 0 and other negative numbers.
-    pub fn read_limit(bytes: i64) -> Result<Option<u64>, DirectoryError> {
+    /// `ModelError::Invalid` for 0 and other negative numbers.
+    pub fn read_limit(bytes: i64) -> Result<Option<u64>, ModelError> {
         match bytes {
             -1 => Ok(None),
             1.. => Ok(Some(bytes.unsigned_abs())),
@@ -139,20 +139,20 @@ impl QuotaKind {
     /// A storage limit as the API shows it.
     #[must_use]
     pub fn shown_limit(bytes: Option<u64>) -> i64 {
-        bytes.map_or(-1, wire::number)
+        bytes.map_or(-1, api_types::number)
     }
 }
 
-fn limit_of(book: &DirectorySnapshot, set: Option<Quota>) -> Option<u64> {
+fn limit_of(book: &ModelSnapshot, set: Option<Quota>) -> Option<u64> {
     let default = || book.configured_number("storage_per_project").and_then(|bytes| u64::try_from(bytes).ok());
     set.map_or_else(default, |quota| quota.bytes)
 }
 
-impl Registry {
+impl Projects {
     /// The storage limit that is enforced for a project, in bytes.
     #[must_use]
     pub fn quota_of(&self, name: &ProjectName) -> Option<u64> {
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let limit = limit_of(book, book.project(name).and_then(|project| book.quota(&project.scope)));
             limit.filter(|_| book.configured_flag("quota_per_project_enable") != Some(false))
         })
@@ -160,7 +160,7 @@ impl Registry {
 }
 
 impl ProjectQuota {
-    fn of(book: &DirectorySnapshot, project: &ProjectEntry) -> Self {
+    fn of(book: &ModelSnapshot, project: &ProjectEntry) -> Self {
         let set = book.quota(&project.scope);
         Self {
             id: project.settings.id,
@@ -177,9 +177,9 @@ impl ProjectQuota {
         self.set.map_or(self.created, |set| set.updated)
     }
 
-    async fn usage(&self, registry: &Registry) -> Result<u64, DirectoryError> {
+    async fn usage(&self, projects: &Projects) -> Result<u64, ModelError> {
         let Some((name, _)) = &self.project else { return Ok(0) };
-        Ok(registry.store.meta().project_totals(name).await?.bytes)
+        Ok(projects.store.meta().project_totals(name).await?.bytes)
     }
 }
 
@@ -194,13 +194,13 @@ impl StoredItem for ProjectQuota {
         self.project.as_ref().map_or("", |(name, _)| name.as_str())
     }
 
-    fn all(book: &DirectorySnapshot, _: Option<ScopeId>) -> Vec<Self> {
+    fn all(book: &ModelSnapshot, _: Option<ScopeId>) -> Vec<Self> {
         let mut all: Vec<_> = book.projects().map(|project| Self::of(book, project)).collect();
         all.sort_unstable_by_key(|quota| quota.id);
         all
     }
 
-    fn get(book: &DirectorySnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
+    fn get(book: &ModelSnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
         book.project_by_id(id).map(|project| Self::of(book, project))
     }
 
@@ -212,7 +212,7 @@ impl StoredItem for ProjectQuota {
         (RecordKey::single(), Value::Quota(self.set.unwrap_or_default()))
     }
 
-    fn record_scope(&self, _: &DirectorySnapshot) -> Option<ScopeId> {
+    fn record_scope(&self, _: &ModelSnapshot) -> Option<ScopeId> {
         self.project.as_ref().map(|(_, scope)| *scope)
     }
 

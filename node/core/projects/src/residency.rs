@@ -1,54 +1,54 @@
-//! Residency checks for pulls, pushes, copies and forwarded requests. [`crate::mesh::residency`] decides.
+//! Residency checks for pulls, pushes, copies and forwarded requests. `site::residency` decides.
 
+use model::ProjectEntry;
 use protocol::RepositoryName;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
+use site::residency::{RepositoryResidency, ResidencyRefusal};
+use transfer::FetchError;
 
-use super::Registry;
-use crate::directory::ProjectEntry;
-use crate::fetch::FetchError;
-use crate::mesh::residency::{RepositoryResidency, ResidencyRefusal};
+use crate::Projects;
 
-impl Registry {
+impl Projects {
     /// The regions to which the bytes of a repository are confined; `None`: they may be anywhere.
     #[must_use]
     pub fn residency_of(&self, repository: &RepositoryName) -> Option<RepositoryResidency> {
-        self.directory.read(|book| RepositoryResidency::of(book, repository))
+        self.model.read(|book| RepositoryResidency::of(book, repository))
     }
 
     /// Refuses to accept or serve bytes of a repository at a site outside its regions.
     ///
     /// # Errors
-    /// [`FetchError::Forbidden`].
+    /// `FetchError::Forbidden`.
     pub fn check_region(&self, repository: &RepositoryName) -> Result<(), FetchError> {
-        Ok(self.fetch.check_region(repository)?)
+        Ok(self.transfers.check_region(repository)?)
     }
 
     /// Refuses to send bytes of a repository to a site outside its regions.
     pub fn check_region_of(&self, site: &NodeKey, repository: &RepositoryName) -> Result<(), Box<ResidencyRefusal>> {
-        self.mesh.check_residency(self.residency_of(repository).as_ref(), site)
+        self.site.check_residency(self.residency_of(repository).as_ref(), site)
     }
 
     /// Whether some repositories of a project may not be at a site.
     #[must_use]
     pub fn confines_any(&self, site: &NodeKey, project: &ProjectEntry) -> bool {
-        let (rules, region) = (self.placement_rules(), self.mesh.region_of(site));
+        let (rules, region) = (self.model.placement_rules(), self.site.region_of(site));
         let mut regions = rules.of_project(project).into_iter().map(|rule| &rule.policy().allowed_regions);
         regions.any(|allowed| !allowed.is_empty() && !allowed.contains(&region))
     }
 
     /// Refuses a mount or a copy at a site outside the regions of either repository, and one into a repository whose bytes
     /// may go to more regions than those of the source. `scope` is that of the source's project.
-    pub(super) fn check_copy_regions(
+    pub fn check_copy_regions(
         &self,
         (scope, from): (Option<ScopeId>, &RepositoryName),
         to: &RepositoryName,
     ) -> Result<(), FetchError> {
         self.check_region(to)?;
-        let Some(source) = self.directory.read(|book| RepositoryResidency::in_scope(book, scope, from)) else {
+        let Some(source) = self.model.read(|book| RepositoryResidency::in_scope(book, scope, from)) else {
             return Ok(());
         };
-        self.mesh.check_residency(Some(&source), &self.store.meta().author())?;
+        self.site.check_residency(Some(&source), &self.store.meta().author())?;
         let reach = self.residency_of(to).map(|residency| residency.regions());
         let obstacle = || format!("{to} is not confined to that: give it a policy with the same allowed regions first");
         Ok(source.check(|allowed| reach.as_ref().is_some_and(|reach| reach.is_subset(allowed)), obstacle)?)

@@ -1,9 +1,5 @@
 //! Damaged blobs: a repeated download triggers a check, and a worker repairs damaged blobs from other sites.
 
-use crate::registry::repair::FIRST_PAUSE;
-use crate::registry::repair::LONGEST_PAUSE;
-use crate::registry::repair::REPOSITORIES;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,8 +7,9 @@ use std::time::Duration;
 
 use protocol::Digest;
 use storage::recheck::Rechecks;
+use wiring::Handles;
 
-use super::Registry;
+use crate::Registry;
 
 /// A download of a blob within this time of the last by the same address counts as repeated.
 const REPEATED_WITHIN: u64 = 60;
@@ -29,11 +26,6 @@ const CHECK_SPEED: u64 = 8;
 /// A blob is checked at most once in this time because of clients.
 const CHECK_AGAIN: Duration = Duration::from_secs(3600);
 
-
-
-
-
-
 /// Recent downloads, without a lock: each slot has a hash of client and blob in its upper half, then the second of the
 /// download, and in the lowest bit whether the blob was checked.
 #[derive(Debug)]
@@ -45,7 +37,8 @@ pub(super) struct DamageState {
 impl DamageState {
     pub(super) fn new(node: &Handles) -> Self {
         let rate = node.config.scrub.rate.0.saturating_mul(CHECK_SPEED);
-        let checks = Rechecks::new(Arc::clone(&node.store), Arc::clone(&node.clock), node.scope.clone(), rate, CHECK_AGAIN);
+        let checks =
+            Rechecks::new(Arc::clone(&node.store), Arc::clone(&node.clock), node.scope.clone(), rate, CHECK_AGAIN);
         Self { recent: (0..SLOTS).map(|_| AtomicU64::default()).collect(), checks }
     }
 }
@@ -78,8 +71,4 @@ impl Registry {
             () = self.clock.sleep(CHECK_WAIT) => false,
         }
     }
-
-    
-
-    
 }

@@ -1,24 +1,18 @@
 //! Deletes of manifests and blobs by registry clients.
 
-
-use crate::directory::DirectoryError;
-use crate::directory::draft::DirectoryDraft;
-use storage::meta::Act;
-use crate::auth::Actor;
-use crate::registry::cached::repository;
-use protocol::RepositoryName;
-use crate::registry::blobs::BlobError;
-use storage::meta::UnlinkedBlob;
-use crate::policy::DeleteRight;
-use crate::policy::Permit;
-use crate::registry::Registry;
-use crate::registry::manifests::ManifestError;
-use protocol::Digest;
-use protocol::Reference;
-use protocol::Tag;
 use std::sync::Arc;
-use storage::error::InternalFault;
-use storage::meta::DeletedManifest;
+
+use auth::Actor;
+use auth::policy::{DeleteRight, Permit};
+use content::{BlobError, ManifestError};
+use model::ModelError;
+use model::draft::ModelTransaction;
+use protocol::{Digest, Reference, RepositoryName, Tag};
+use storage::error::InternalError;
+use storage::meta::{AuditContext, DeletedManifest, UnlinkedBlob};
+
+use crate::Registry;
+
 /// The result of a durable manifest delete.
 #[derive(Clone, Debug)]
 pub struct Deleted {
@@ -28,19 +22,18 @@ pub struct Deleted {
     pub kept_by: Option<Digest>,
 }
 
-
 impl Registry {
-/// Deletes a manifest and the tags that name it.
+    /// Deletes a manifest and the tags that name it.
     ///
     /// # Errors
-    /// [`ManifestError::Unknown`].
+    /// `ManifestError::Unknown`.
     pub async fn delete_manifest(
         &self,
         permit: &Permit<DeleteRight>,
         digest: &Digest,
         request: &Arc<str>,
     ) -> Result<Deleted, ManifestError> {
-        let act = self.act(permit.actor(), request);
+        let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
         let due = self.store.due();
         let outcome = self
@@ -48,7 +41,7 @@ impl Registry {
             .meta()
             .delete_manifest(permit.repository(), digest, due, act.clone())
             .await
-            .map_err(InternalFault::from)?;
+            .map_err(InternalError::from)?;
         match outcome {
             DeletedManifest::Done { tags, kept_by } => {
                 self.forget_labels(permit.repository(), digest, &act).await;
@@ -65,18 +58,18 @@ impl Registry {
         }
     }
 
-/// Removes a blob from the repository. Its bytes are deleted once nothing else references them.
+    /// Removes a blob from the repository. Its bytes are deleted once nothing else references them.
     pub async fn delete_blob(
         &self,
         permit: &Permit<DeleteRight>,
         digest: &Digest,
-        request: &std::sync::Arc<str>,
+        request: &Arc<str>,
     ) -> Result<(), BlobError> {
-        let act = self.act(permit.actor(), request);
+        let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
         let due = self.store.due();
         let outcome =
-            self.store.meta().unlink_blob(permit.repository(), digest, due, act).await.map_err(InternalFault::from)?;
+            self.store.meta().unlink_blob(permit.repository(), digest, due, act).await.map_err(InternalError::from)?;
         match outcome {
             UnlinkedBlob::Done => Ok(()),
             UnlinkedBlob::Absent => Err(BlobError::Unknown),
@@ -84,8 +77,8 @@ impl Registry {
         }
     }
 
-/// Evicts an image or a whole repository. Returns whether it was cached. The next pull fetches it again.
-    pub(super) async fn delete_cached(
+    /// Evicts an image or a whole repository. Returns whether it was cached. The next pull fetches it again.
+    pub async fn delete_cached(
         &self,
         actor: &Actor,
         name: &RepositoryName,
@@ -93,38 +86,37 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<bool, ManifestError> {
         let image = match reference {
-            Some(reference) => match self.cached_image(name, reference) {
+            Some(reference) => match self.content.cached_image(name, reference) {
                 Some(image) => Some(image.digest),
                 None => return Ok(false),
             },
             None => None,
         };
-        let (mirror, repository) = (self.mirror.clone(), name.clone());
+        let (mirror, repository) = (self.cache.clone(), name.clone());
         let work = async move { mirror.let_go(&repository, image.as_ref()).await };
         // The eviction continues if the client disconnects.
-        let freed = self.scope.run("delete from a cache", work).await.map_err(InternalFault::from)?;
+        let freed = self.scope.run("delete from a cache", work).await.map_err(InternalError::from)?;
         let Some(freed) = freed? else { return Ok(false) };
         if let Some(image) = &image {
             // The store itself logs the deletion of a repository.
-            self.note_uncached(actor, name, image, freed, request);
+            self.audit.note_uncached(actor, name, image, freed, request);
         }
         Ok(true)
     }
 
-/// Removes the labels of a deleted manifest, so that a later push of it starts without them. On failure they stay
+    /// Removes the labels of a deleted manifest, so that a later push of it starts without them. On failure they stay
     /// on the invisible manifest.
-    pub(super) async fn forget_labels(&self, repository: &RepositoryName, digest: &Digest, act: &Act) {
-        let has_any = self.directory.read(|book| book.labels_on(repository, digest).next().is_some());
+    pub async fn forget_labels(&self, repository: &RepositoryName, digest: &Digest, act: &AuditContext) {
+        let has_any = self.model.read(|book| book.labels_on(repository, digest).next().is_some());
         if !has_any {
             return;
         }
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+        let decide = |draft: &mut ModelTransaction<'_>| {
             draft.forget_labels_of(repository, digest);
-            Ok::<_, DirectoryError>(())
+            Ok::<_, ModelError>(())
         };
-        if let Err(error) = self.directory.change(act, decide).await {
+        if let Err(error) = self.model.change(act, decide).await {
             tracing::warn!(%repository, %digest, %error, "labels of a deleted manifest were not removed");
         }
     }
 }
-

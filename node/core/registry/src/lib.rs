@@ -1,153 +1,121 @@
-//! The registry's business logic, without HTTP.
+//! The operations of the OCI distribution API, without HTTP: `pull`, `uploads`, `push`, `tags`, `referrers` and `delete`.
 //!
-//! Every method takes a permit of [`crate::policy`] that proves the caller may perform that action. It returns a value
-//! or an error enum defined in the same file; the HTTP server turns them into status codes.
+//! Each takes a permit, which proves that the caller may do it, applies the gates, and then reads or writes the content.
+//! It returns a value or an error enum, which the HTTP server turns into a status code.
 
-pub mod chart_testing;
-pub mod repair;
-pub mod project_details;
-pub mod stored;
-pub mod errors;
-pub mod delete;
-pub mod push;
-pub mod pull;
-mod access_keys;
-mod artifact_changes;
-mod artifacts;
-mod attached;
-mod audit;
-mod blobs;
-use storage::error::InternalFault;
-pub mod bringing;
-pub mod bundle;
-mod cached;
-mod callers;
-pub mod chart;
-mod configuration;
-mod conflict_words;
-mod copies;
-mod copy;
-mod copy_plan;
 mod damage;
-mod deleted;
-mod describe;
-pub mod events;
-mod files;
-pub mod findings;
-mod for_sites;
-mod forwarded_changes;
-pub mod governed;
-mod holders;
-mod home;
-pub mod identity;
-mod immutable;
-pub mod inspect;
-mod jobs;
-mod labels;
-mod late_records;
-pub mod live;
-pub mod maintenance;
-mod manifests;
-mod members;
-mod mesh;
-pub mod metadata;
-pub mod migration;
-pub mod mirror;
-pub mod oidc;
-mod on_hold;
+mod delete;
 mod outage;
-pub mod outside;
-pub mod overview;
-mod people;
-pub mod placement;
-mod platforms;
-mod projects;
-mod proxied;
-mod prune;
-mod pulls;
-mod rebuild;
-mod records;
+mod pull;
+mod pull_counts;
+mod push;
 mod referrers;
-mod remote;
-mod repeated;
-mod residency;
-pub mod retention;
-mod robots;
-pub mod scanning;
-pub mod search;
-pub mod security;
-mod shelf;
-mod statistics;
-mod summaries;
+pub mod replication_origin;
 mod tags;
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
-pub mod twins;
-mod undelete;
-mod undelete_copy;
-pub mod untagged;
 mod uploads;
-mod workloads;
 
 use std::sync::Arc;
 
-use protocol::ProjectName;
-use protocol::seam::{Clock, Entropy};
+use audit::AuditTrail;
+use base::config::ProjectCreation;
+use base::telemetry::Metrics;
+use base::workers::TaskScope;
+use cache::ProxyCache;
+use content::Content;
+use gates::Gates;
+use model::Model;
+use projects::Projects;
+use protocol::io::Clock;
+use protocol::{Digest, RepositoryName};
+use site::Site;
+use storage::{DiskSpace, Store};
+use tokio::sync::mpsc;
+use transfer::Transfers;
+use wiring::{Handles, Registrations};
 
-use crate::auth::Actor;
-use crate::directory::{Directory, DirectoryError};
-use crate::fetch::Fetch;
-use crate::mesh::Site;
-use ground::config::ProjectCreation;
-use ground::workers::{LostTask, TaskScope};
-use storage::Store;
-use storage::meta::{Act, MetaError, StoredProject};
-use storage::store::StoreError;
-
-use self::migration::Migration;
-use self::mirror::Mirror;
-use self::pulls::PullLog;
-use self::twins::TwinProjects;
-
-pub use artifacts::{Artifact, ArtifactExtras, Candidate, LIST_ARTIFACTS, MAX_LOOKED, READ_ARTIFACT, Survey};
-pub use audit::{AuditQuery, RefusedRequest};
-pub use blobs::{Blob, BlobError, ReadableBlob};
-pub use chart::ChartPart;
-pub use configuration::{ConfigurationError, Configured, configuration_items};
-pub use copy::{CopySource, PULL};
-pub use copy_plan::{CopiedParts, CopyError};
-pub use describe::{Child, Described, Platform, accessory_kind};
-pub use files::ArtifactText;
-pub use jobs::GcOptions;
-pub use maintenance::Upkeep;
-pub use manifests::{ManifestError, ManifestPush, PushedManifest};
-pub use members::{MemberSelector, ProjectMembership};
-pub use outage::LocalImage;
-pub use people::{NewPassword, NewPerson, PeopleError, RequestOrigin};
-pub use projects::{NewProject, ProjectDetails};
-pub use proxied::{MirrorProject, WhyPull};
-pub use records::RecordsError;
-pub use referrers::Referrers;
-pub use robots::{NewRobot, RequestedPermission, RobotWish, creator, gifts_of};
-pub use shelf::{LIST_REPOSITORIES, MAX_DESCRIPTION, RepositoryQuery, ShelfError};
-pub use statistics::Statistics;
-pub use tags::TagError;
-pub use undelete::Undeleted;
+pub use content::{ArtifactError, BlobError, CopyError, ManifestError, PullRefusal, ReadableBlob, TagError};
+pub use pull::MirrorProject;
+pub use push::{ManifestPush, PushedManifest};
+pub use replication_origin::{ChangeCameBack, FIRST_HAND, marked, of_actor, of_upstream};
 pub use uploads::{MountOutcome, ReceivedBlob, UploadError};
 
-pub use storage::blobs::OpenBlob;
-pub use storage::meta::{Listing, Page, Referrer, StoredManifest};
-pub use storage::uploads::{SessionInfo, UploadId, Writer};
+/// The scan requests that may wait for the scanning service.
+const SCAN_REQUESTS: usize = 1024;
 
+/// The services from which features pick those they use.
+#[derive(Debug)]
+pub struct Core {
+    /// Projects and their rules.
+    pub projects: Arc<Projects>,
+    /// Content before any gate.
+    pub content: Arc<Content>,
+    /// The gates.
+    pub gates: Arc<Gates>,
+    /// The OCI operations.
+    pub registry: Arc<Registry>,
+}
 
+impl Core {
+    /// Creates and registers the services. Also returns the images whose pulls found no scan verdict.
+    pub fn new(node: &Handles, registrations: &mut Registrations) -> (Self, mpsc::Receiver<(RepositoryName, Digest)>) {
+        let (scan_requests, unscanned) = mpsc::channel(SCAN_REQUESTS);
+        let projects = Projects::new(node);
+        let content = Content::new(node, &projects);
+        let gates = Gates::new(node, &projects, &content, scan_requests);
+        let registry = Registry::new(node, &projects, &content, &gates);
+        content.register(registrations);
+        gates.register(registrations);
+        (Self { projects, content, gates, registry }, unscanned)
+    }
+}
 
+/// The OCI operations of one node.
+#[derive(Clone, Debug)]
+pub struct Registry {
+    store: Arc<Store>,
+    disk: DiskSpace,
+    model: Arc<Model>,
+    site: Arc<Site>,
+    transfers: Transfers,
+    cache: ProxyCache,
+    audit: Arc<AuditTrail>,
+    projects: Arc<Projects>,
+    content: Arc<Content>,
+    gates: Arc<Gates>,
+    metrics: Arc<Metrics>,
+    clock: Arc<dyn Clock>,
+    scope: TaskScope,
+    project_creation: ProjectCreation,
+    /// The most items on a page.
+    max_page: usize,
+    pulls: Arc<pull_counts::PullLog>,
+    outage: Arc<outage::OutageState>,
+    damage: Arc<damage::DamageState>,
+}
 
-
-
-
-
-
-
-
-
-pub struct Registry;
+impl Registry {
+    /// Creates the service.
+    #[must_use]
+    pub fn new(node: &Handles, projects: &Arc<Projects>, content: &Arc<Content>, gates: &Arc<Gates>) -> Arc<Self> {
+        Arc::new(Self {
+            store: Arc::clone(&node.store),
+            disk: node.disk.clone(),
+            model: Arc::clone(&node.model),
+            site: Arc::clone(&node.site),
+            transfers: node.transfers.clone(),
+            cache: node.cache.clone(),
+            audit: Arc::clone(&node.audit),
+            projects: Arc::clone(projects),
+            content: Arc::clone(content),
+            gates: Arc::clone(gates),
+            metrics: Arc::clone(&node.metrics),
+            clock: Arc::clone(&node.clock),
+            scope: node.scope.clone(),
+            project_creation: node.config.projects.create,
+            max_page: node.config.limits.page as usize,
+            pulls: Arc::default(),
+            outage: Arc::new(outage::OutageState::new(&*node.entropy)),
+            damage: Arc::new(damage::DamageState::new(node)),
+        })
+    }
+}

@@ -1,37 +1,26 @@
 //! The path of a pull: the permit is given, the gates decide, and the content is read.
-//! 
+//!
 //! A tag whose newest version is unavailable falls back to an earlier one: see [`crate::outage`].
 
-
-use crate::registry::security::admit::PullRefusal;
-use serde_json::json;
-use storage::audit::AuditDraft;
-use storage::audit::AuditEvent;
-use crate::registry::blobs::Blob;
-use crate::registry::blobs::BlobError;
-use crate::registry::blobs::ReadableBlob;
-use protocol::Digest;
-use crate::directory::entry::ProjectEntry;
-use crate::directory::proxied::ProxySettings;
-use crate::fetch::FetchError;
-use crate::policy::Permit;
-use crate::policy::ProjectPermit;
-use crate::policy::PullRight;
-use crate::proxy::preset::RegistryVendor;
-use crate::registry::Registry;
-use crate::registry::manifests::ManifestError;
-use crate::registry::metadata::IN_PATH;
-use crate::registry::mirror::manifests::Served;
-use crate::registry::mirror::tags::Plan;
-use crate::registry::outage::fallback::TagAnswer;
-use crate::registry::outage::fallback::TagRequest;
-use protocol::ProjectName;
-use protocol::Reference;
-use protocol::RepositoryName;
-use protocol::Tag;
 use std::pin::pin;
 use std::sync::Arc;
-use storage::error::InternalFault;
+
+use auth::policy::{Permit, ProjectPermit, PullRight};
+use cache::{Plan, Served};
+use client::preset::RegistryVendor;
+use content::{Blob, BlobError, ManifestError, PullRefusal, ReadableBlob};
+use model::entry::ProjectEntry;
+use model::proxied::ProxySettings;
+use projects::IN_PATH;
+use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag};
+use serde_json::json;
+use storage::audit::{AuditDraft, AuditEvent};
+use storage::error::InternalError;
+use transfer::FetchError;
+
+use crate::Registry;
+use crate::outage::fallback::{TagAnswer, TagRequest};
+
 /// A proxy project that serves requests naming a registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorProject {
@@ -66,9 +55,8 @@ pub struct WhyPull {
     pub plan: Option<Plan>,
 }
 
-
 impl Registry {
-/// Returns the manifest that a client gets for a reference. `head`: only the digest, type and size are needed.
+    /// Returns the manifest that a client gets for a reference. `head`: only the digest, type and size are needed.
     ///
     /// A client that is about to push skips the push if the tag has its digest, so its `HEAD` gets no earlier version.
     /// A failure would abort its push, so an unreachable manifest is reported as unknown.
@@ -82,9 +70,9 @@ impl Registry {
         request: &Arc<str>,
         reserve: impl Fn(u64) -> Option<Share>,
     ) -> Result<Option<Served>, ManifestError> {
-        let place = self.proxied_for(permit);
-        let may_lack_parts = place.is_some() || self.mesh.member().is_some();
-        let needs_no_bytes = head && (place.is_none() || !self.is_gated(permit));
+        let place = self.content.proxied_for(permit);
+        let may_lack_parts = place.is_some() || self.site.member().is_some();
+        let needs_no_bytes = head && (place.is_none() || !self.gates.is_gated(permit));
         let is_before_push = head && permit.is_for_push();
         let request = match reference {
             Reference::Tag(tag) if !is_before_push => Some(TagRequest { permit, tag, id: request, reserve: &reserve }),
@@ -92,7 +80,7 @@ impl Registry {
         };
         // In a block, so that the two steps share their space in the request's future.
         let newest = {
-            let newest = pin!(self.read_manifest_in(permit, place, reference, needs_no_bytes));
+            let newest = pin!(self.content.read_manifest_in(permit, place, reference, needs_no_bytes));
             match &request {
                 None => newest.await,
                 Some(request) => match self.read_tag_in_time(request, newest).await {
@@ -110,7 +98,7 @@ impl Registry {
             Err(ManifestError::Fetch(FetchError::Unreachable(_))) if is_before_push => Err(ManifestError::Unknown),
             newest => newest,
         }?;
-        if !self.admit_manifest(permit, &mut served, &reserve).await? {
+        if !self.gates.admit_manifest(permit, &mut served, &reserve).await? {
             return Ok(None);
         }
         if !head
@@ -123,21 +111,22 @@ impl Registry {
         Ok(Some(served))
     }
 
-/// Reads a manifest for the node's internal use.
-    pub(super) async fn read_manifest(
+    /// Reads a manifest for the node's internal use.
+    pub async fn read_manifest(
         &self,
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<Served, ManifestError> {
-        let mut served = self.read_manifest_in(permit, self.proxied_for(permit), reference, false).await?;
-        self.admit_manifest(permit, &mut served, |_| Some(())).await?;
+        let mut served =
+            self.content.read_manifest_in(permit, self.content.proxied_for(permit), reference, false).await?;
+        self.gates.admit_manifest(permit, &mut served, |_| Some(())).await?;
         Ok(served)
     }
 
-/// Returns the proxy projects for the registry `ns`, ordered by upstream priority and then by age.
+    /// Returns the proxy projects for the registry `ns`, ordered by upstream priority and then by age.
     #[must_use]
     pub fn stand_ins(&self, ns: &str) -> Vec<MirrorProject> {
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let Some(upstream) = book.upstreams().meant_by(ns) else { return Vec::new() };
             let stands = book.projects().filter_map(|project| {
                 let at = ProxySettings::upstreams_of(&project.settings).iter().position(|id| *id == upstream.id)?;
@@ -158,7 +147,7 @@ impl Registry {
         })
     }
 
-/// Explains how a pull of a tag would be served.
+    /// Explains how a pull of a tag would be served.
     pub async fn why_pull(
         &self,
         _permit: &ProjectPermit,
@@ -166,53 +155,53 @@ impl Registry {
         tag: &Tag,
     ) -> Result<WhyPull, ManifestError> {
         let own =
-            self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).await.map_err(InternalFault::from)?;
-        let Some(place) = self.mirror.place(repository).filter(|_| own.is_none()) else {
+            self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).await.map_err(InternalError::from)?;
+        let Some(place) = self.cache.place(repository).filter(|_| own.is_none()) else {
             return own
                 .map(|_| WhyPull { upstreams: Vec::new(), failures: Vec::new(), plan: None })
                 .ok_or(ManifestError::Unknown);
         };
-        let standings = self.mirror.standings();
+        let standings = self.cache.standings();
         let rests = |id: u32| standings.iter().any(|(is, how)| is.id == id && how.resting);
         let upstreams = place.upstreams.iter().map(|is| (is.name.clone(), rests(is.id))).collect();
         let failures = place
             .upstreams
             .iter()
-            .filter_map(|is| Some((is.name.clone(), self.mirror.last_error(is)?.to_string())))
+            .filter_map(|is| Some((is.name.clone(), self.cache.last_error(is)?.to_string())))
             .collect();
-        Ok(WhyPull { upstreams, failures, plan: Some(self.mirror.plan(&place, tag).await?) })
+        Ok(WhyPull { upstreams, failures, plan: Some(self.cache.plan(&place, tag).await?) })
     }
 
-/// Opens a blob, or its download, for reading.
+    /// Opens a blob, or its download, for reading.
     ///
     /// A missing blob is fetched only if a manifest of this repository, or the record of one, names it
     /// (`Fetch::wanted`). `Fetch::from_sites` then checks the region, and starts or joins the single download of that
     /// digest from other sites (`fetch/peers.rs`). The client streams it as it arrives.
     pub async fn read_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
-        self.admit_blob(permit, digest).await?;
+        self.gates.admit_blob(permit, digest).await?;
         self.watch_blob(permit, digest);
-        let found = self.read_blob_in(permit, self.proxied_for(permit), digest).await;
+        let found = self.content.read_blob_in(permit, self.content.proxied_for(permit), digest).await;
         if found.as_ref().is_err_and(BlobError::is_unavailable) {
             self.recheck_images();
         }
         found
     }
 
-/// Finds a blob without opening it (HEAD). A blob that a read would fetch counts as present.
+    /// Finds a blob without opening it (HEAD). A blob that a read would fetch counts as present.
     pub async fn blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
-        self.admit_blob(permit, digest).await?;
-        let found = self.blob_by_name(permit, digest).await?;
-        self.if_permitted(permit, found).await?.ok_or(BlobError::Unknown)
+        self.gates.admit_blob(permit, digest).await?;
+        let found = self.content.blob_by_name(permit, digest).await?;
+        self.content.if_permitted(permit, found).await?.ok_or(BlobError::Unknown)
     }
 
-/// Counts a pull that served the manifest's content, not just its name.
+    /// Counts a pull that served the manifest's content, not just its name.
     pub fn count_pull(&self, permit: &Permit<PullRight>, reference: &Reference, digest: &Digest) {
         if !permit.ignores_pulls() {
             self.pulls.count(permit.repository(), *digest, reference, self.clock.now());
         }
     }
 
-/// Logs a pull that a gate or a denial rejected. Runtimes retry, so repeats are counted.
+    /// Logs a pull that a gate or a denial rejected. Runtimes retry, so repeats are counted.
     pub fn note_refused_pull(
         &self,
         permit: &Permit<PullRight>,
@@ -221,14 +210,22 @@ impl Registry {
         request: &Arc<str>,
     ) {
         let after = Some(json!({ "digest": refusal.digest(), "objection": refusal.reason() }));
-        let told = AuditEvent { after, ..self.pull_event(permit, reference).refused("DENIED") };
-        self.sink().note_repeated(AuditDraft { act: self.act(&self.puller(permit), request), told });
+        let told = AuditEvent { after, ..self.audit.pull_event(permit, reference).refused("DENIED") };
+        self.audit.sink().note_repeated(AuditDraft { act: self.audit.act(&self.audit.puller(permit), request), told });
     }
 }
 
+impl Registry {
+    /// Whether a tag was pushed and waits for the gates.
+    #[must_use]
+    pub fn is_tag_held(&self, permit: &Permit<PullRight>, tag: &Tag) -> bool {
+        self.gates.is_tag_held(permit, tag)
+    }
+}
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -3,15 +3,14 @@
 //! State: the unwritten counts, of which a crash loses a few seconds. If too many distinct manifests are pulled between
 //! two batches, the excess counts are dropped and their number is logged.
 
-use super::Registry;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
-
 use storage::meta::{ManifestPulls, MetaError, MetaStore};
+
+use crate::Registry;
 
 /// Most distinct entries between two batches: a few megabytes.
 const MAX_COUNTED: usize = 16_384;
@@ -84,7 +83,6 @@ impl PullLog {
     }
 }
 
-
 impl Registry {
     /// Stores the pulls counted since the last call, and returns their repositories. Counts that were not stored are
     /// retried by the next call.
@@ -95,9 +93,10 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
+
+    use storage::meta::{AuditContext, MetaStore, PublishManifest, PublishOutcome, StoredProject};
+
     use super::*;
-    use storage::meta::MetaStore;
-    use storage::meta::{Act, PublishManifest, PublishOutcome, StoredProject};
 
     fn repository() -> RepositoryName {
         "p/a".parse().unwrap()
@@ -105,7 +104,7 @@ mod tests {
 
     async fn with_manifest() -> (MetaStore, Digest) {
         let (meta, at) = (MetaStore::in_memory(), Timestamp(1));
-        let act = Act { actor: "tester".into(), at, request: "r".into(), via: Default::default() };
+        let act = AuditContext { actor: "tester".into(), at, request: "r".into(), via: Default::default() };
         let project = StoredProject { name: repository().project(), public: true, sparse: false, created: at };
         meta.create_project(project, act.clone()).await.unwrap();
         let body = br#"{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[]}"#;

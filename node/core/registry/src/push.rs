@@ -1,37 +1,24 @@
 //! The path of a manifest push: validation, the project, the quota, and publication through the gates. The blobs
 //! have arrived before, by [`crate::uploads`].
 
-
-use crate::registry::events::from_audit::NotedEvent;
-use protocol::RepositoryName;
-use serde_json::json;
-use wire::webhooks::RegistryEventType;
-use crate::policy::PushRight;
-use crate::registry::blobs::Blob;
-use crate::registry::blobs::BlobError;
-use crate::registry::remote::SMALL_BLOB;
-use crate::directory::DirectoryError;
-use crate::registry::projects::NewProject;
-use ground::config::ProjectCreation;
-use protocol::ProjectName;
-use storage::error::InternalFault;
-use storage::meta::Act;
-use storage::meta::MetaError;
-use storage::meta::StoredProject;
-use bytes::Bytes;
-use crate::policy::Permit;
-use crate::policy;
-use crate::proxy::source_time::SourceTime;
-use crate::registry::Registry;
-use crate::registry::errors::MAX_TAGS;
-use crate::registry::manifests::ManifestError;
-use protocol::Digest;
-use protocol::Manifest;
-use protocol::MediaType;
-use protocol::Reference;
-use protocol::Tag;
 use std::sync::Arc;
-use storage::meta::PublishManifest;
+
+use api_types::webhooks::RegistryEventType;
+use audit::SiteEvent;
+use auth::policy::{Permit, PushRight};
+use base::config::ProjectCreation;
+use bytes::Bytes;
+use client::source_time::SourceTime;
+use content::{Blob, BlobError, Content, MAX_TAGS, ManifestError, SMALL_BLOB};
+use model::ModelError;
+use projects::NewProject;
+use protocol::{Digest, Manifest, MediaType, ProjectName, Reference, RepositoryName, Tag};
+use serde_json::json;
+use storage::error::InternalError;
+use storage::meta::{AuditContext, MetaError, PublishManifest, StoredProject};
+
+use crate::Registry;
+
 /// A request to push a manifest.
 #[derive(Clone, Debug)]
 pub struct ManifestPush {
@@ -60,42 +47,41 @@ pub struct PushedManifest {
     pub is_held: bool,
 }
 
-
 /// From this share of its quota on, each tagged push to a project causes a warning, as in Harbor.
 const WARNING_PERCENT: u128 = 85;
 
 impl Registry {
-/// Publishes a manifest, which is validated, complete and durable when this returns. The work continues if the
+    /// Publishes a manifest, which is validated, complete and durable when this returns. The work continues if the
     /// client disconnects.
     ///
     /// # Errors
     /// [`ManifestError`]; nothing was written then.
     pub async fn push_manifest(
         &self,
-        permit: &Permit<policy::PushRight>,
+        permit: &Permit<PushRight>,
         push: ManifestPush,
         request: &Arc<str>,
     ) -> Result<PushedManifest, ManifestError> {
-        self.check_region(permit.repository())?;
+        self.projects.check_region(permit.repository())?;
         let parsed = Manifest::parse(&push.body, push.media_type.as_ref())?;
         let (digest, tags) = Self::name(&push)?;
-        let act = self.act(permit.actor(), request);
+        let act = self.audit.act(permit.actor(), request);
         let project = self.project_for_push(&permit.repository().project(), &act).await?;
         let project = project.ok_or(ManifestError::NoProject)?;
         let mut publish = PublishManifest::of(permit.repository(), digest, &parsed, push.body, self.store.due(), act);
         if let Some(source) = push.source_time {
-            let dated = Box::pin(self.time_of_copy((permit.repository(), &digest), &parsed, source));
+            let dated = Box::pin(self.content.time_of_copy((permit.repository(), &digest), &parsed, source));
             publish.source_pushed = Some(dated.await?);
         }
         let publish = PublishManifest {
             project: permit.project(),
             tags: tags.clone(),
             sparse: project.sparse,
-            quota: self.quota_of(&project.name),
+            quota: self.projects.quota_of(&project.name),
             ..publish
         };
         let (subject, quota) = (publish.subject, publish.quota);
-        let outcome = self.publish_or_hold(publish).await;
+        let outcome = self.gates.publish_or_hold(publish).await;
         if let Some(limit) = quota {
             let push = (tags.as_slice(), &*permit.actor().name);
             self.note_quota((permit.repository(), digest), push, limit, outcome.as_ref().err()).await;
@@ -103,7 +89,7 @@ impl Registry {
         Ok(PushedManifest { digest, subject, tags, is_held: outcome? })
     }
 
-/// Returns the digest that the body must have, and the push's tags without duplicates.
+    /// Returns the digest that the body must have, and the push's tags without duplicates.
     fn name(push: &ManifestPush) -> Result<(Digest, Vec<Tag>), ManifestError> {
         let mut tags = push.tags.clone();
         let digest = match &push.reference {
@@ -127,38 +113,42 @@ impl Registry {
         Ok((digest, tags))
     }
 
-/// Returns a push's project. A missing one is created as private, if the rules allow that.
-    async fn project_for_push(&self, name: &ProjectName, act: &Act) -> Result<Option<StoredProject>, InternalFault> {
+    /// Returns a push's project. A missing one is created as private, if the rules allow that.
+    pub(crate) async fn project_for_push(
+        &self,
+        name: &ProjectName,
+        act: &AuditContext,
+    ) -> Result<Option<StoredProject>, InternalError> {
         if let Some(project) = self.store.meta().project(name).await? {
             return Ok(Some(project));
         }
         if self.project_creation == ProjectCreation::Explicit {
             return Ok(None);
         }
-        let made = self.make_project(act, NewProject::named(name.clone()), None).await;
+        let made = self.projects.make_project(act, NewProject::named(name.clone()), None).await;
         match made {
             // A concurrent push may have created it.
-            Ok(_) | Err(DirectoryError::Exists(_)) => Ok(self.store.meta().project(name).await?),
+            Ok(_) | Err(ModelError::Exists(_)) => Ok(self.store.meta().project(name).await?),
             // It must be created at a site that may govern.
-            Err(DirectoryError::NotHere) => Ok(None),
-            Err(DirectoryError::Meta(error)) => Err(error.into()),
+            Err(ModelError::NotHere) => Ok(None),
+            Err(ModelError::Meta(error)) => Err(error.into()),
             Err(error) => Err(MetaError::Engine(error.to_string()).into()),
         }
     }
 
-/// Like [`Registry::blob`], for a client about to push: the blob is retained long enough for the manifest to
+    /// Like [`Registry::blob`], for a client about to push: the blob is retained long enough for the manifest to
     /// arrive.
     pub async fn blob_for_push(&self, permit: &Permit<PushRight>, digest: &Digest) -> Result<Blob, BlobError> {
-        self.check_region(permit.repository())?;
-        self.check_patterns(permit.repository(), digest).await?;
-        Box::pin(self.fetch.try_small_blob(permit.repository(), digest, SMALL_BLOB)).await;
-        let row = self.store.hold(permit.repository(), digest).await.map_err(InternalFault::from)?;
+        self.projects.check_region(permit.repository())?;
+        self.content.check_patterns(permit.repository(), digest).await?;
+        Box::pin(self.transfers.try_small_blob(permit.repository(), digest, SMALL_BLOB)).await;
+        let row = self.store.hold(permit.repository(), digest).await.map_err(InternalError::from)?;
         // A client that receives 404 uploads the blob again, which replaces a damaged copy.
-        Self::usable(digest, row.filter(|row| row.quarantined.is_none()))
+        Content::usable(digest, row.filter(|row| row.quarantined.is_none()))
     }
 
-/// Logs that a push was rejected by the project's quota, or has nearly exhausted it.
-    pub(in crate::registry) async fn note_quota(
+    /// Logs that a push was rejected by the project's quota, or has nearly exhausted it.
+    pub(crate) async fn note_quota(
         &self,
         image: (&RepositoryName, Digest),
         (tags, by): (&[Tag], &str),
@@ -177,8 +167,7 @@ impl Registry {
             }
             Some(_) | None => return,
         };
-        let event = NotedEvent::of_image(kind, image, json!({ "message": message }));
-        self.note_event(NotedEvent { tags: tags.iter().map(ToString::to_string).collect(), ..event }, Some(by));
+        let event = SiteEvent::of_image(kind, image, json!({ "message": message }));
+        self.audit.note_event(SiteEvent { tags: tags.iter().map(ToString::to_string).collect(), ..event }, Some(by));
     }
 }
-

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use auth::policy::{Permit, PullRight};
+use base::workers::slot_pools::wait_aside;
+use content::{ManifestError, manifests_unavailable};
 use protocol::{Digest, MediaType, Reference, RepositoryName};
-
-use super::remote::manifests_unavailable;
-use super::{InternalFault, ManifestError, Registry};
-use crate::fetch::FetchError;
-use crate::policy::{Permit, PullRight};
-use ground::workers::aside::wait_aside;
+use storage::error::InternalError;
 use storage::meta::{Listing, Page, Referrer};
+use transfer::FetchError;
+
+use crate::Registry;
 
 /// Most referrers that are fetched from other sites to filter them by artifact type.
 const MAX_FILTERED: usize = 10_000;
@@ -30,11 +31,11 @@ impl Registry {
     /// Whether the referrers of a repository must be fetched from an upstream.
     #[must_use]
     pub fn asks_for_referrers(&self, repository: &RepositoryName) -> bool {
-        self.mirror.place(repository).is_some()
+        self.cache.place(repository).is_some()
     }
 
     /// Whether a manifest has any pushed referrer. Most have none.
-    pub async fn is_spoken_about(&self, permit: &Permit<PullRight>, subject: &Digest) -> Result<bool, InternalFault> {
+    pub async fn is_spoken_about(&self, permit: &Permit<PullRight>, subject: &Digest) -> Result<bool, InternalError> {
         let first = Page { after: None, limit: 1 };
         Ok(!self.store.meta().referring(permit.repository(), subject, first).await?.items.is_empty())
     }
@@ -53,11 +54,11 @@ impl Registry {
     ) -> Result<Referrers, ManifestError> {
         let page = self.page(after, limit);
         let repository = permit.repository();
-        let listing = match self.mirrored_referrers(permit, subject, artifact_type, &page).await {
+        let listing = match self.content.mirrored_referrers(permit, subject, artifact_type, &page).await {
             Some(listing) => listing?,
             None => Box::pin(self.pushed_referrers(repository, subject, artifact_type, page)).await?,
         };
-        let listing = self.if_permitted(permit, listing).await?.ok_or(ManifestError::Unknown)?;
+        let listing = self.content.if_permitted(permit, listing).await?.ok_or(ManifestError::Unknown)?;
         Ok(Referrers { listing, filtered: artifact_type.is_some() })
     }
 
@@ -71,27 +72,27 @@ impl Registry {
         page: Page,
     ) -> Result<Listing<Referrer>, ManifestError> {
         // Without their manifests the list would lack types, and a client would conclude that there is no signature.
-        self.check_region(repository)?;
+        self.projects.check_region(repository)?;
         let (meta, mut remote) = (self.store.meta(), BTreeSet::new());
-        if meta.remote_count().await.map_err(InternalFault::from)? > 0 {
+        if meta.remote_count().await.map_err(InternalError::from)? > 0 {
             let limit = if artifact_type.is_some() { MAX_FILTERED } else { page.limit };
             let digests = meta.referring(repository, subject, Page { after: page.after.clone(), limit }).await;
-            let digests = digests.map_err(InternalFault::from)?.items;
-            self.fetch_for_page(repository, &digests).await?;
+            let digests = digests.map_err(InternalError::from)?.items;
+            self.content.fetch_for_page(repository, &digests).await?;
             for digest in digests {
                 let absent = meta.absent_manifest(repository, &Reference::Digest(digest)).await;
-                remote.extend(absent.map_err(InternalFault::from)?);
+                remote.extend(absent.map_err(InternalError::from)?);
             }
         }
         let again = Page { after: page.after.clone(), limit: page.limit };
-        let listing = meta.referrers(repository, subject, artifact_type, page).await.map_err(InternalFault::from)?;
+        let listing = meta.referrers(repository, subject, artifact_type, page).await.map_err(InternalError::from)?;
         if remote.is_empty() || listing.items.iter().any(|entry| !remote.contains(&entry.digest)) {
             return Ok(listing);
         }
         // As for a pull: do not wait after an earlier failure, and treat "no site has it" as a result.
         let (mut lost, is_partial) = (BTreeSet::new(), remote.len() > MAX_RETRIED);
         for digest in remote.into_iter().take(MAX_RETRIED) {
-            match wait_aside(Box::pin(self.fetch.manifest(repository, &digest))).await {
+            match wait_aside(Box::pin(self.transfers.manifest(repository, &digest))).await {
                 Ok(Ok(true)) => {}
                 Ok(Ok(false) | Err(FetchError::Absent)) => lost.extend([digest]),
                 Ok(Err(_)) | Err(_) => return Err(manifests_unavailable()),
@@ -101,7 +102,7 @@ impl Registry {
             return Err(manifests_unavailable());
         }
         let mut listing =
-            meta.referrers(repository, subject, artifact_type, again).await.map_err(InternalFault::from)?;
+            meta.referrers(repository, subject, artifact_type, again).await.map_err(InternalError::from)?;
         // The next page begins after the last entry of this one.
         if !listing.more {
             listing.items.retain(|entry| !lost.contains(&entry.digest));

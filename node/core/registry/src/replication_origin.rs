@@ -4,15 +4,15 @@
 //! actor of the change's record. A rule hands it on, and a Portolan refuses a change that bears its own name: it has
 //! had that change, and may have a newer one.
 
+use auth::Actor;
+use auth::policy::{Permit, RepositoryRight};
 use protocol::record::governed::Upstream;
 use storage::meta::REPLICATED_MARK;
 
-use crate::auth::Actor;
-use crate::policy::{Permit, RepositoryRight};
-use crate::registry::Registry;
+use crate::Registry;
 
 /// Follows the origin in the header when the sender is the origin. A mesh may copy images to itself under other names.
-pub(super) const FIRST_HAND: &str = "; first-hand";
+pub const FIRST_HAND: &str = "; first-hand";
 const LENGTH: usize = 12;
 
 /// A longer name gets no mark, so that it still fits into a record.
@@ -33,17 +33,18 @@ fn is_name(text: &str) -> bool {
 }
 
 /// The name under which an upstream's changes are written here.
-pub(super) fn of_upstream(upstream: &Upstream) -> String {
+pub fn of_upstream(upstream: &Upstream) -> String {
     name_of(upstream.url.as_bytes())
 }
 
 /// Returns the origin of this actor's change; `None`: this mesh.
-pub(super) fn of_actor(actor: &str) -> Option<String> {
+pub fn of_actor(actor: &str) -> Option<String> {
     let (_, rest) = actor.rsplit_once(REPLICATED_MARK)?;
     rest.split_once(')').map(|(name, _)| name).filter(|name| is_name(name)).map(str::to_owned)
 }
 
-pub(super) fn marked(actor: &Actor, origin: &str) -> Actor {
+/// Returns the actor with the mark of this origin.
+pub fn marked(actor: &Actor, origin: &str) -> Actor {
     if actor.name.len() > MAX_MARKED {
         return actor.clone();
     }
@@ -51,8 +52,9 @@ pub(super) fn marked(actor: &Actor, origin: &str) -> Actor {
 }
 
 impl Registry {
-    pub(super) fn own_origin(&self) -> String {
-        name_of(&self.directory.read(|book| book.mesh_wide()).0)
+    /// The name of this mesh as an origin.
+    pub fn own_origin(&self) -> String {
+        name_of(&self.model.read(|book| book.mesh_wide()).0)
     }
 
     /// The permit for a change that another registry's rule sends with this origin. A text that is no origin is ignored.

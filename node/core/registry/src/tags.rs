@@ -1,28 +1,24 @@
 //! Tags and the catalog: sorted, paged listings.
 
-use storage::meta::Page;
-use crate::registry::errors::TagError;
 use std::sync::Arc;
 
+use auth::policy::{CatalogPermit, DeleteRight, PULL, Permit, PullRight, VisibleRepositories};
+use base::workers::breathe;
+use content::TagError;
 use protocol::{RepositoryName, Tag};
+use storage::error::InternalError;
+use storage::meta::{DeletedTag, Listing, Page};
 
-use super::copy::PULL;
-use super::mirror::MirrorError;
-use super::{InternalFault, Registry};
-use crate::policy::{CatalogPermit, DeleteRight, Permit, PullRight, VisibleRepositories};
-use ground::workers::breathe;
-use storage::meta::{DeletedTag, Listing};
+use crate::Registry;
 
 /// Names read at once while a page of the catalog fills.
 const LOOKED_AT_ONCE: usize = 1000;
-
-
 
 impl Registry {
     /// A page of the tags of a repository, in ASCII order.
     ///
     /// # Errors
-    /// [`TagError::UnknownRepository`].
+    /// `TagError::UnknownRepository`.
     pub async fn tags(
         &self,
         permit: &Permit<PullRight>,
@@ -30,27 +26,27 @@ impl Registry {
         limit: Option<usize>,
     ) -> Result<Listing<Tag>, TagError> {
         let page = self.page(after, limit);
-        if let Some(tags) = self.mirrored_tags(permit, &page).await {
+        if let Some(tags) = self.content.mirrored_tags(permit, &page).await {
             return tags;
         }
-        let tags = self.store.meta().tags(permit.repository(), page).await.map_err(InternalFault::from)?;
-        self.if_permitted(permit, tags).await?.flatten().ok_or(TagError::UnknownRepository)
+        let tags = self.store.meta().tags(permit.repository(), page).await.map_err(InternalError::from)?;
+        self.content.if_permitted(permit, tags).await?.flatten().ok_or(TagError::UnknownRepository)
     }
 
     /// Removes a tag; the manifest it named stays.
     ///
     /// # Errors
-    /// [`TagError::Unknown`].
+    /// `TagError::Unknown`.
     pub async fn delete_tag(
         &self,
         permit: &Permit<DeleteRight>,
         tag: &Tag,
         request: &Arc<str>,
     ) -> Result<(), TagError> {
-        let act = self.act(permit.actor(), request);
+        let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
         let due = self.store.due();
-        match self.store.meta().delete_tag(permit.repository(), tag, due, act).await.map_err(InternalFault::from)? {
+        match self.store.meta().delete_tag(permit.repository(), tag, due, act).await.map_err(InternalError::from)? {
             DeletedTag::Done(_) => Ok(()),
             DeletedTag::Absent => Err(TagError::Unknown),
             DeletedTag::NotHome(site) => Err(TagError::NotHome(site)),
@@ -63,10 +59,10 @@ impl Registry {
         permit: &CatalogPermit,
         after: Option<String>,
         limit: Option<usize>,
-    ) -> Result<Listing<RepositoryName>, InternalFault> {
+    ) -> Result<Listing<RepositoryName>, InternalError> {
         let mut page = self.page(after, limit);
         let mut seen = Listing { items: Vec::new(), more: false };
-        let sight = self.directory.read(|book| permit.sight().repositories(book, PULL, None));
+        let sight = self.model.read(|book| permit.sight().repositories(book, PULL, None));
         match sight {
             VisibleRepositories::Nothing => return Ok(seen),
             VisibleRepositories::Everything => return Ok(self.store.meta().repositories(page).await?),
@@ -97,4 +93,3 @@ impl Registry {
         Page { after, limit: limit.unwrap_or(self.max_page).clamp(1, self.max_page) }
     }
 }
-

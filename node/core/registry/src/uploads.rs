@@ -4,15 +4,17 @@
 
 use std::sync::Arc;
 
+use auth::Principal;
+use auth::policy::{Authorizer, Permit, PullRight, PushRight};
 use protocol::{Algorithm, Digest, RepositoryName};
-
-use super::{InternalFault, Registry};
-use crate::auth::Principal;
-use crate::mesh::residency::ResidencyRefusal;
-use crate::policy::{Gate, Permit, PullRight, PushRight};
+use site::residency::ResidencyRefusal;
+use storage::error::InternalError;
 use storage::meta::MountBlob;
 use storage::store::StoreError;
-use storage::uploads::{self as staging, NewUpload, SessionInfo, UploadId, Writer};
+use storage::uploads as staging;
+use storage::uploads::{NewUpload, SessionInfo, UploadId, Writer};
+
+use crate::Registry;
 
 /// The failure of an upload.
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +46,7 @@ pub enum UploadError {
     Staging(#[from] staging::StagingError),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalFault),
+    Fault(#[from] InternalError),
 }
 
 impl From<StoreError> for UploadError {
@@ -100,8 +102,8 @@ impl Registry {
     }
 
     async fn check_project(&self, permit: &Permit<PushRight>, request: &Arc<str>) -> Result<(), UploadError> {
-        self.fetch.check_region(permit.repository())?;
-        let act = self.act(permit.actor(), request);
+        self.transfers.check_region(permit.repository())?;
+        let act = self.audit.act(permit.actor(), request);
         match self.project_for_push(&permit.repository().project(), &act).await? {
             Some(_) => Ok(()),
             None => Err(UploadError::NoProject),
@@ -123,7 +125,7 @@ impl Registry {
     pub async fn open_upload(&self, permit: &Permit<PushRight>, id: &UploadId) -> Result<Writer, UploadError> {
         // Check ownership first, so that other callers do not learn that the session is busy.
         self.upload(permit, id).await?;
-        self.fetch.check_region(permit.repository())?;
+        self.transfers.check_region(permit.repository())?;
         Ok(self.store.uploads().open(id).await?)
     }
 
@@ -157,12 +159,12 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<ReceivedBlob, UploadError> {
         let (store, repository, project) = (Arc::clone(&self.store), permit.repository().clone(), permit.project());
-        let (act, quota) = (self.act(permit.actor(), request), self.quota_of(&repository.project()));
+        let (act, quota) = (self.audit.act(permit.actor(), request), self.projects.quota_of(&repository.project()));
         let commit = async move {
             let staged = writer.finish(&expected).await?;
             store.commit_within(staged, (&repository, project), quota, act).await.map_err(UploadError::from)
         };
-        match self.scope.run("commit blob", commit).await.map_err(InternalFault::from)?? {
+        match self.scope.run("commit blob", commit).await.map_err(InternalError::from)?? {
             true => Ok(ReceivedBlob { digest: expected }),
             false => Err(UploadError::NoProject),
         }
@@ -176,7 +178,7 @@ impl Registry {
     pub async fn mount(
         &self,
         permit: &Permit<PushRight>,
-        gate: &Gate,
+        gate: &Authorizer,
         principal: &Principal,
         digest: &Digest,
         from: Option<&RepositoryName>,
@@ -185,9 +187,9 @@ impl Registry {
         self.check_project(permit, request).await?;
         if let Some(from) = from
             && let Some(from) = self.mount_source(gate, principal, digest, from).await
-            && self.check_copy_regions((from.project(), from.repository()), permit.repository()).is_ok()
+            && self.projects.check_copy_regions((from.project(), from.repository()), permit.repository()).is_ok()
         {
-            Box::pin(self.fetch.try_small_blob(from.repository(), digest, super::remote::SMALL_BLOB)).await;
+            Box::pin(self.transfers.try_small_blob(from.repository(), digest, content::SMALL_BLOB)).await;
             let mount = MountBlob {
                 from: from.repository().clone(),
                 from_project: from.project(),
@@ -195,10 +197,10 @@ impl Registry {
                 to_project: permit.project(),
                 digest: *digest,
                 lease: self.store.lease_end(),
-                act: self.act(permit.actor(), request),
-                quota: self.quota_of(&permit.repository().project()),
+                act: self.audit.act(permit.actor(), request),
+                quota: self.projects.quota_of(&permit.repository().project()),
             };
-            if self.store.meta().mount_blob(mount).await.map_err(InternalFault::from)?.is_some() {
+            if self.store.meta().mount_blob(mount).await.map_err(InternalError::from)?.is_some() {
                 return Ok(MountOutcome::Done(ReceivedBlob { digest: *digest }));
             }
         }
@@ -209,10 +211,10 @@ impl Registry {
     /// limit, the result would reveal how many hidden repositories sort before the caller's.
     pub async fn find_mount_source(
         &self,
-        gate: &Gate,
+        gate: &Authorizer,
         principal: &Principal,
         digest: &Digest,
-    ) -> Result<Option<RepositoryName>, InternalFault> {
+    ) -> Result<Option<RepositoryName>, InternalError> {
         for holder in self.store.meta().blob_repositories(digest, usize::MAX).await? {
             if self.mount_source(gate, principal, digest, &holder).await.is_some() {
                 return Ok(Some(holder));
@@ -224,13 +226,13 @@ impl Registry {
     /// Returns a permit to read the blob in its source repository. A token's scopes limit it as they limit a pull.
     async fn mount_source(
         &self,
-        gate: &Gate,
+        gate: &Authorizer,
         principal: &Principal,
         digest: &Digest,
         from: &RepositoryName,
     ) -> Option<Permit<PullRight>> {
         let allowed = gate.permit::<PullRight>(principal, from).ok()?;
-        self.check_patterns(from, digest).await.ok()?;
-        Box::pin(self.admit_blob(&allowed, digest)).await.is_ok().then_some(allowed)
+        self.content.check_patterns(from, digest).await.ok()?;
+        Box::pin(self.gates.admit_blob(&allowed, digest)).await.is_ok().then_some(allowed)
     }
 }

@@ -1,10 +1,12 @@
-//! Governed kinds: things that administrators list, create, change and delete. Here, a kind is one file that implements
-//! [`GovernedResource`], and its entry in the list below. Its routes, commands, section of `apply` and reference pages
-//! follow from that; see `docs/internals/extending.md`.
+//! Governed kinds: things that administrators list, create, change and delete.
+//!
+//! A kind is one file in the crate that owns it, which implements [`GovernedResource`], and a line in the list of the crate
+//! `features`. Its routes, commands, section of `apply` and reference pages follow from that: see
+//! `docs/internals/extending.md`. [`Resources`] checks the permit, unique names and limits, and stores secrets.
 
 mod operations;
 mod spec;
-pub(super) mod tag_selection;
+pub mod tag_selection;
 mod typed_size;
 mod typed_time;
 
@@ -12,51 +14,55 @@ use std::collections::BTreeMap;
 use std::future::{Future, ready};
 use std::sync::Arc;
 
+use audit::AuditTrail;
+use model::{Model, ModelError, ModelSnapshot, ModelTransaction, StoredItem, TextRules, check_pattern};
 use protocol::Timestamp;
+use protocol::io::{Clock, Entropy};
 use protocol::pattern::{NAME_ALPHABET, TAG_ALPHABET};
 use protocol::record::ScopeId;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use crate::mesh::Site;
-use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, StoredItem, Wording, check_pattern};
+use site::Site;
+use storage::Store;
 use storage::secrets::SecretSlot;
 
-pub use operations::{GovernedError, GovernedPermit};
-pub use placement_policy::PolicyChange;
+pub use operations::{GovernedError, GovernedPermit, secret_of};
 pub use spec::{FieldInput, FieldSpec, ItemPreset, KindAccess, KindCommands, KindRoutes, KindSpec, OperationSpec};
+pub use tag_selection::{
+    DISABLED, EXCEPT_REPOSITORIES, EXCEPT_TAGS, REPOSITORIES, TAGS, VERSIONS, assign_set, check, check_below_project,
+    check_total,
+};
 pub use typed_size::{read_rate, read_size, show_size};
-pub use typed_time::{read_date, read_period, read_retention_period, show_date, show_period, show_retention_period};
+pub use typed_time::{
+    read_date, read_period, read_retention_period, show_date, show_period, show_retention_period, spell_period,
+};
 
+/// The operations on items of any governed kind.
+#[derive(Debug)]
+pub struct Resources {
+    store: Arc<Store>,
+    model: Arc<Model>,
+    site: Arc<Site>,
+    audit: Arc<AuditTrail>,
+    clock: Arc<dyn Clock>,
+    entropy: Arc<dyn Entropy>,
+}
 
-mod exception;
-mod gate;
-mod immutable_rule;
-mod label;
-mod ldap_directory;
-mod oidc_provider;
-mod placement_policy;
-mod quota;
-mod replication_request;
-mod replication_rule;
-mod retention_rule;
-mod role;
-mod scanner;
-mod trust_entry;
-mod upstream;
-mod webhook;
-mod workload_trust;
-
-
-pub use replication_request::RuleChange;
-pub(super) use replication_request::trigger_word;
-pub use scanner::ScannerChange;
-pub use upstream::UpstreamLogin;
-pub use webhook::WebhookChange;
-pub(super) use webhook::WebhookSecrets;
-pub(super) use workload_trust::MAX_KEY_SET;
-
+impl Resources {
+    /// Creates the service.
+    #[must_use]
+    pub fn new(
+        store: Arc<Store>,
+        model: Arc<Model>,
+        site: Arc<Site>,
+        audit: Arc<AuditTrail>,
+        clock: Arc<dyn Clock>,
+        entropy: Arc<dyn Entropy>,
+    ) -> Arc<Self> {
+        Arc::new(Self { store, model, site, audit, clock, entropy })
+    }
+}
 
 /// A governed kind. Everything that is unsafe to forget has no default.
 pub trait GovernedResource: Sized + 'static {
@@ -91,26 +97,26 @@ pub trait GovernedResource: Sized + 'static {
     /// Applies a request to an item and checks the result. A new item starts as its default, with id 0.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] with the rule that is broken.
-    fn apply(change: &Self::Change, item: &mut Self::Item) -> Result<(), DirectoryError>;
+    /// `ModelError::Invalid` with the rule that is broken.
+    fn apply(change: &Self::Change, item: &mut Self::Item) -> Result<(), ModelError>;
 
     /// Validates an item against other items, the caller and the time, in the transaction that saves it.
     ///
     /// # Errors
-    /// [`DirectoryError`] with the rule that is broken.
-    fn check(_context: &ItemContext<'_>, _old: Option<&Self::Item>, _new: &Self::Item) -> Result<(), DirectoryError> {
+    /// [`ModelError`] with the rule that is broken.
+    fn check(_context: &ItemContext<'_>, _old: Option<&Self::Item>, _new: &Self::Item) -> Result<(), ModelError> {
         Ok(())
     }
 
     /// Returns the reason an item can't be deleted now; `None` if it can.
-    fn in_use(book: &DirectorySnapshot, item: &Self::Item) -> Option<String>;
+    fn in_use(book: &ModelSnapshot, item: &Self::Item) -> Option<String>;
 
     /// Builds the API response for an item. `project` is the id of the project it is listed in.
     fn show(
         service: &Self::Service,
         item: &Self::Item,
         project: Option<u32>,
-    ) -> impl Future<Output = Result<Self::Answer, DirectoryError>> + Send;
+    ) -> impl Future<Output = Result<Self::Answer, ModelError>> + Send;
 
     /// The value of a key of `q` and `sort`. Unknown keys are ignored.
     fn property<'a>(item: &'a Self::Item, key: &str) -> Option<ItemProperty<'a>>;
@@ -135,7 +141,7 @@ pub trait GovernedResource: Sized + 'static {
         _service: &Self::Service,
         items: &mut Vec<Self::Item>,
         filters: &ListFilters<'_>,
-    ) -> impl Future<Output = Result<(), DirectoryError>> + Send {
+    ) -> impl Future<Output = Result<(), ModelError>> + Send {
         if let Some(part) = filters.get("name").map(|part| part.to_lowercase()) {
             items.retain(|item| item.name().to_lowercase().contains(&part));
         }
@@ -153,19 +159,19 @@ pub trait GovernedResource: Sized + 'static {
 
     /// Writes dependent changes when the item's record is written, in the same transaction.
     fn with_record(
-        _draft: &mut DirectoryDraft<'_>,
+        _draft: &mut ModelTransaction<'_>,
         _old: Option<&Self::Item>,
         _new: &Self::Item,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         Ok(())
     }
 
     /// Writes a request's changes besides the item, in the same transaction. Returns whether it wrote a record.
     fn with_save(
-        _draft: &mut DirectoryDraft<'_>,
+        _draft: &mut ModelTransaction<'_>,
         _change: &Self::Change,
         _item: &Self::Item,
-    ) -> Result<bool, DirectoryError> {
+    ) -> Result<bool, ModelError> {
         Ok(false)
     }
 
@@ -175,12 +181,12 @@ pub trait GovernedResource: Sized + 'static {
         _permit: &GovernedPermit,
         _item: &Self::Item,
         _request: &Arc<str>,
-    ) -> impl Future<Output = Result<(), DirectoryError>> + Send {
+    ) -> impl Future<Output = Result<(), ModelError>> + Send {
         ready(Ok(()))
     }
 
     /// Deletes an item's dependent data, in the same transaction.
-    fn with_delete(_draft: &mut DirectoryDraft<'_>, _item: &Self::Item) {}
+    fn with_delete(_draft: &mut ModelTransaction<'_>, _item: &Self::Item) {}
 
     /// Runs after this node has created, updated or deleted an item.
     fn after_change(_service: &Self::Service, _id: u32) {}
@@ -199,16 +205,20 @@ pub trait GovernedResource: Sized + 'static {
 /// The context available to [`GovernedResource::check`].
 #[derive(Debug)]
 pub struct ItemContext<'a> {
-    book: &'a DirectorySnapshot,
+    /// The state in the transaction.
+    pub book: &'a ModelSnapshot,
     /// The item's project; `None` for the system.
-    scope: Option<ScopeId>,
-    is_administrator: bool,
+    pub scope: Option<ScopeId>,
+    /// Whether the caller is a system administrator.
+    pub is_administrator: bool,
     /// Whether the caller may pull from all projects and push to them.
-    reaches_all: bool,
-    site: &'a Site,
+    pub reaches_all: bool,
+    /// This site.
+    pub site: &'a Site,
     /// Whether this site may change governed state.
-    may_govern: bool,
-    now: Timestamp,
+    pub may_govern: bool,
+    /// The time of the transaction.
+    pub now: Timestamp,
 }
 
 /// The parameters of a list request that are set, by name.
@@ -239,11 +249,12 @@ pub struct SecretRules<K: GovernedResource> {
     pub bound_to: fn(&K::Item) -> String,
     /// Computes a request's effect on the secret. It is also called with a default item, to learn whether a request
     /// concerns the secret at all.
-    pub change: fn(SecretContext<'_, K>) -> Result<SecretChange, DirectoryError>,
+    pub change: fn(SecretContext<'_, K>) -> Result<SecretChange, ModelError>,
 }
 
 impl<K: GovernedResource> SecretRules<K> {
-    pub(in crate::registry) fn slot(&self, item: &K::Item) -> SecretSlot {
+    /// The place of an item's secret.
+    pub fn slot(&self, item: &K::Item) -> SecretSlot {
         let name = format!("{}.{}", (self.created)(item).0, item.id());
         SecretSlot::new(self.purpose, &name).bound_to((self.bound_to)(item))
     }
@@ -283,19 +294,19 @@ pub enum SecretChange {
 }
 
 /// The refusal for [`GovernedResource::REACHES_ALL_PROJECTS`].
-pub(super) const NEEDS_ALL_PROJECTS: &str = "replication rules reach all projects, so this account also needs \
+pub const NEEDS_ALL_PROJECTS: &str = "replication rules reach all projects, so this account also needs \
     repository:pull in all projects (*), and to change a rule repository:push";
 
 /// Shown in place of a secret. A client that sends it back leaves the secret unchanged.
-const SECRET_MASK: &str = "*****";
+pub const SECRET_MASK: &str = "*****";
 
 /// Rejects a short field that Harbor's form of the same value would override. Responses have both forms and clients
 /// send them back, so a value that is unchanged, or agrees with Harbor's form, is accepted.
-fn check_overridden<T: PartialEq>(
+pub fn check_overridden<T: PartialEq>(
     [field, by]: [&str; 2],
     sent: Option<T>,
     [before, after]: [T; 2],
-) -> Result<(), DirectoryError> {
+) -> Result<(), ModelError> {
     if sent.is_none_or(|sent| sent == before || sent == after) {
         return Ok(());
     }
@@ -303,27 +314,28 @@ fn check_overridden<T: PartialEq>(
 }
 
 /// Sets a field if the request has a value for it.
-fn assign<T: Clone>(field: &mut T, requested: &Option<T>) {
+pub fn assign<T: Clone>(field: &mut T, requested: &Option<T>) {
     if let Some(value) = requested {
         field.clone_from(value);
     }
 }
 
-pub(super) fn invalid(rule: impl Into<String>) -> DirectoryError {
-    DirectoryError::Invalid(rule.into())
+/// The error for a request that breaks this rule.
+pub fn invalid(rule: impl Into<String>) -> ModelError {
+    ModelError::Invalid(rule.into())
 }
 
 /// Validates a name that appears in commands and in rejection messages.
-fn check_short_name(what: &'static str, name: &str) -> Result<(), DirectoryError> {
+pub fn check_short_name(what: &'static str, name: &str) -> Result<(), ModelError> {
     let good = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    Wording { good, has: "letters, digits and - _ .", ..Wording::name(what, 64) }.check(name)
+    TextRules { good, has: "letters, digits and - _ .", ..TextRules::name(what, 64) }.check(name)
 }
 
 /// The patterns of a request as a gate or a policy stores them. `field` is its key in the request.
 ///
 /// # Errors
-/// [`DirectoryError::Invalid`].
-pub fn expand_patterns(field: &str, patterns: &[String]) -> Result<Vec<String>, DirectoryError> {
+/// `ModelError::Invalid`.
+pub fn expand_patterns(field: &str, patterns: &[String]) -> Result<Vec<String>, ModelError> {
     let alphabet = match field {
         "projects" | "repositories" => NAME_ALPHABET,
         "tags" | "except_tags" => TAG_ALPHABET,
@@ -333,13 +345,13 @@ pub fn expand_patterns(field: &str, patterns: &[String]) -> Result<Vec<String>, 
 }
 
 /// Checks a pattern of repositories below a project.
-fn check_repositories(context: &ItemContext<'_>, pattern: &str) -> Result<(), DirectoryError> {
+pub fn check_repositories(context: &ItemContext<'_>, pattern: &str) -> Result<(), ModelError> {
     check_pattern(pattern)?;
     check_can_match(context.scope.and_then(|scope| context.book.project_of(&scope)).map(|it| &it.name), pattern)
 }
 
 /// Refuses a pattern of repositories, without braces, that would silently match nothing below a project.
-fn check_can_match(project: Option<&protocol::ProjectName>, pattern: &str) -> Result<(), DirectoryError> {
+fn check_can_match(project: Option<&protocol::ProjectName>, pattern: &str) -> Result<(), ModelError> {
     if let Some(below) = project.and_then(|project| pattern.strip_prefix(project.as_str())?.strip_prefix('/')) {
         return Err(invalid(format!("name repositories without the project: {below}, not {pattern}")));
     }
@@ -353,11 +365,11 @@ fn check_can_match(project: Option<&protocol::ProjectName>, pattern: &str) -> Re
 }
 
 /// Refuses patterns of repositories that together would slow pulls, which compare them all.
-fn check_wildcards<'a>(
+pub fn check_wildcards<'a>(
     what: &str,
     most: usize,
     patterns: impl Iterator<Item = &'a String>,
-) -> Result<(), DirectoryError> {
+) -> Result<(), ModelError> {
     if patterns.map(|pattern| protocol::pattern::wildcard_length(pattern)).sum::<usize>() > most {
         return Err(invalid(format!(
             "the patterns of all {what} here may total {most} characters, counted from the first * to the last: use \
@@ -368,31 +380,12 @@ fn check_wildcards<'a>(
 }
 
 /// Reads a variant of an enum from its word, in any letter case.
-fn from_word<T: DeserializeOwned>(field: &str, word: &str, choices: &str) -> Result<T, DirectoryError> {
+pub fn from_word<T: DeserializeOwned>(field: &str, word: &str, choices: &str) -> Result<T, ModelError> {
     let variant = serde_json::from_value(word.trim().to_ascii_lowercase().into());
     variant.map_err(|_| invalid(format!("{field} must be one of {choices}, not {word:?}")))
 }
 
 /// The reverse of [`from_word`].
-fn word_of(variant: &impl Serialize) -> String {
+pub fn word_of(variant: &impl Serialize) -> String {
     serde_json::json!(variant).as_str().unwrap_or_default().to_owned()
 }
-pub use quota::QuotaKind;
-pub use label::LabelKind;
-pub use upstream::UpstreamKind;
-pub use role::RoleKind;
-pub use trust_entry::TrustEntryKind;
-pub use webhook::WebhookKind;
-pub use gate::GateKind;
-pub use exception::ExceptionKind;
-pub use placement_policy::PolicyKind;
-pub use retention_rule::RetentionRuleKind;
-pub use immutable_rule::ImmutableRuleKind;
-pub use scanner::ScannerKind;
-pub use oidc_provider::OidcProviderKind;
-pub use workload_trust::WorkloadTrustKind;
-pub use replication_rule::ReplicationRuleKind;
-pub use ldap_directory::LdapDirectoryKind;
-pub const GOVERNED_KINDS: () = ();
-pub fn visit_kinds() {}
-pub trait KindVisitor {}

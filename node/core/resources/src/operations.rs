@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use auth::Actor;
+use auth::policy::{
+    AdminPermit, Permission, ProjectPermit, Resource, SystemPermit, Verb, rights, still, still_administers,
+};
+use model::{ModelError, ModelSnapshot, ModelTransaction, ProjectEntry, StoredItem};
 use protocol::record::ScopeId;
-
-use super::{GovernedResource, ItemContext, KindAccess, KindSpec, ListFilters, SecretChange, SecretContext, invalid};
-use crate::auth::Actor;
-use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, ProjectEntry, StoredItem};
-use crate::policy::{AdminPermit, Permission, ProjectPermit, Resource, SystemPermit, Verb, rights};
-use crate::registry::Registry;
-use crate::registry::projects::{still, still_administers};
 use storage::Store;
 use storage::meta::MetaError;
+
+use crate::spec::{KindAccess, KindSpec};
+use crate::{GovernedResource, ItemContext, ListFilters, Resources, SecretChange, SecretContext, invalid};
 
 /// A failure to change an item.
 #[derive(Debug, thiserror::Error)]
@@ -21,7 +22,7 @@ pub enum GovernedError {
     BuiltIn(&'static str),
     /// Any other reason.
     #[error(transparent)]
-    Directory(#[from] DirectoryError),
+    Directory(#[from] ModelError),
 }
 
 /// The right to one operation on the items of the system, or of one project.
@@ -44,7 +45,8 @@ impl GovernedPermit {
         if let Self::Project(permit) = self { Some(permit.project()) } else { None }
     }
 
-    pub(super) const fn actor(&self) -> &Actor {
+    /// The holder.
+    pub const fn actor(&self) -> &Actor {
         match self {
             Self::Account(actor) => actor,
             Self::Administrator(permit) => permit.actor(),
@@ -54,7 +56,7 @@ impl GovernedPermit {
     }
 
     /// The scope of the permit, if it is the one that this operation needs.
-    fn scope_for(&self, spec: &KindSpec, verb: Verb) -> Result<Option<ScopeId>, DirectoryError> {
+    fn scope_for(&self, spec: &KindSpec, verb: Verb) -> Result<Option<ScopeId>, ModelError> {
         let fits = match (self, spec.access) {
             (Self::Account(_), access) => access.is_open_to_accounts(verb),
             (Self::Administrator(_), KindAccess::Administrator) => true,
@@ -67,12 +69,12 @@ impl GovernedPermit {
             (_, _) => false,
         };
         if !fits {
-            return Err(DirectoryError::Refused(format!("this account may not {verb} a {}", spec.noun)));
+            return Err(ModelError::Refused(format!("this account may not {verb} a {}", spec.noun)));
         }
         Ok(self.project().map(|project| project.scope))
     }
 
-    fn is_administrator(&self, book: &DirectorySnapshot) -> bool {
+    fn is_administrator(&self, book: &ModelSnapshot) -> bool {
         match self {
             Self::Account(_) | Self::System(_) => false,
             Self::Administrator(permit) => permit.holds_in(book),
@@ -81,7 +83,7 @@ impl GovernedPermit {
     }
 
     /// Whether the holder may pull from all projects and push to them.
-    fn reaches_all(&self, book: &DirectorySnapshot) -> bool {
+    fn reaches_all(&self, book: &ModelSnapshot) -> bool {
         match self {
             Self::System(permit) => permit.covers_all_projects(book, true),
             Self::Account(_) | Self::Administrator(_) | Self::Project(_) => self.is_administrator(book),
@@ -89,17 +91,18 @@ impl GovernedPermit {
     }
 
     /// Refuses a change in a project that the kind keeps for system administrators.
-    fn check_changes<K: GovernedResource>(&self, book: &DirectorySnapshot) -> Result<(), DirectoryError> {
+    fn check_changes<K: GovernedResource>(&self, book: &ModelSnapshot) -> Result<(), ModelError> {
         match K::ADMINISTRATORS_ONLY {
-            Some(why) if self.project().is_some() && !self.is_administrator(book) => Err(DirectoryError::Refused(
-                format!("only a system administrator may change a {}, because {why}", K::SPEC.noun),
-            )),
+            Some(why) if self.project().is_some() && !self.is_administrator(book) => Err(ModelError::Refused(format!(
+                "only a system administrator may change a {}, because {why}",
+                K::SPEC.noun
+            ))),
             _ => Ok(()),
         }
     }
 
     /// Checks the permit again before a write: rights may have changed since it was issued.
-    pub(super) fn recheck(&self, book: &DirectorySnapshot) -> Result<(), DirectoryError> {
+    pub fn recheck(&self, book: &ModelSnapshot) -> Result<(), ModelError> {
         match self {
             Self::Account(_) | Self::System(_) => Ok(()),
             Self::Administrator(permit) => still_administers(book, permit),
@@ -129,28 +132,21 @@ impl KindAccess {
 }
 
 /// The secret that this node keeps for an item at its present address.
-pub(super) async fn secret_of<K: GovernedResource>(
-    store: &Store,
-    item: &K::Item,
-) -> Result<Option<Vec<u8>>, MetaError> {
+pub async fn secret_of<K: GovernedResource>(store: &Store, item: &K::Item) -> Result<Option<Vec<u8>>, MetaError> {
     let Some(slot) = K::SECRET.map(|rules| rules.slot(item)) else { return Ok(None) };
     store.secrets().get(&slot).await
 }
 
-fn existing<K: GovernedResource>(
-    book: &DirectorySnapshot,
-    scope: Option<ScopeId>,
-    id: u32,
-) -> Result<K::Item, DirectoryError> {
-    K::Item::get(book, scope, id).ok_or(DirectoryError::Absent(K::SPEC.noun))
+fn existing<K: GovernedResource>(book: &ModelSnapshot, scope: Option<ScopeId>, id: u32) -> Result<K::Item, ModelError> {
+    K::Item::get(book, scope, id).ok_or(ModelError::Absent(K::SPEC.noun))
 }
 
 fn refuse_built_in<K: GovernedResource>(id: u32) -> Result<(), GovernedError> {
     K::built_in(id).map_or(Ok(()), |name| Err(GovernedError::BuiltIn(name)))
 }
 
-fn needs_two_requests(noun: &str) -> DirectoryError {
-    DirectoryError::Refused(format!(
+fn needs_two_requests(noun: &str) -> ModelError {
+    ModelError::Refused(format!(
         "nothing was changed: an authority saves the {noun}, but each site keeps its own credentials. First save the \
          {noun} without credentials, then send only the credentials to this site"
     ))
@@ -158,11 +154,11 @@ fn needs_two_requests(noun: &str) -> DirectoryError {
 
 /// Rejects a duplicate name, and an item beyond the limit.
 fn check_among_others<K: GovernedResource>(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     scope: Option<ScopeId>,
     old: Option<&K::Item>,
     new: &K::Item,
-) -> Result<(), DirectoryError> {
+) -> Result<(), ModelError> {
     if old.is_some_and(|old| old.name() == new.name()) {
         return Ok(());
     }
@@ -170,26 +166,26 @@ fn check_among_others<K: GovernedResource>(
     let mut others = K::Item::all(book, scope);
     others.retain(|other| other.id() != new.id() && K::built_in(other.id()).is_none());
     if others.iter().any(|other| K::same_name(other.name(), new.name())) {
-        return Err(DirectoryError::Exists(format!("{noun} {}", new.name())));
+        return Err(ModelError::Exists(format!("{noun} {}", new.name())));
     }
     if old.is_none() && others.len() >= limit {
-        return Err(DirectoryError::Refused(format!("the limit of {limit} is reached: delete another {noun} first")));
+        return Err(ModelError::Refused(format!("the limit of {limit} is reached: delete another {noun} first")));
     }
     Ok(())
 }
 
-impl Registry {
+impl Resources {
     /// The scope of the permit, if it is enough for this operation.
     fn scope_for<K: GovernedResource>(
         &self,
         permit: &GovernedPermit,
         verb: Verb,
-    ) -> Result<Option<ScopeId>, DirectoryError> {
+    ) -> Result<Option<ScopeId>, ModelError> {
         let writes = !matches!(verb, Verb::List | Verb::Read);
         if let (true, GovernedPermit::System(permit)) = (K::REACHES_ALL_PROJECTS, permit)
-            && !self.directory.read(|book| permit.covers_all_projects(book, writes))
+            && !self.model.read(|book| permit.covers_all_projects(book, writes))
         {
-            return Err(DirectoryError::Refused(super::NEEDS_ALL_PROJECTS.into()));
+            return Err(ModelError::Refused(crate::NEEDS_ALL_PROJECTS.into()));
         }
         permit.scope_for(K::SPEC, verb)
     }
@@ -198,7 +194,7 @@ impl Registry {
     /// (`Some(None)`).
     #[must_use]
     pub fn project_of_item(&self, spec: &KindSpec, id: u32) -> Option<Option<Arc<ProjectEntry>>> {
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let project =
                 |scope: Option<ScopeId>| scope.map_or(Some(None), |scope| book.project_of(&scope).cloned().map(Some));
             book.items().scopes_of(spec.record, id).find_map(project)
@@ -207,13 +203,14 @@ impl Registry {
 
     /// The items in the scope of the permit.
     pub async fn items<K: GovernedResource>(
-        &self, service: &K::Service,
+        &self,
+        service: &K::Service,
         permit: &GovernedPermit,
         filters: &ListFilters<'_>,
-    ) -> Result<Vec<K::Item>, DirectoryError> {
+    ) -> Result<Vec<K::Item>, ModelError> {
         const { assert!(K::SPEC.record.0 == K::Item::KIND.0, "a kind's spec names another record than its item") };
         let scope = self.scope_for::<K>(permit, Verb::List)?;
-        let mut items = self.directory.read(|book| K::Item::all(book, scope));
+        let mut items = self.model.read(|book| K::Item::all(book, scope));
         K::select(service, &mut items, filters).await?;
         Ok(items)
     }
@@ -221,16 +218,17 @@ impl Registry {
     /// One item.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`], also for an item outside the scope of the permit.
-    pub fn item<K: GovernedResource>(&self, permit: &GovernedPermit, id: u32) -> Result<K::Item, DirectoryError> {
+    /// `ModelError::Absent`, also for an item outside the scope of the permit.
+    pub fn item<K: GovernedResource>(&self, permit: &GovernedPermit, id: u32) -> Result<K::Item, ModelError> {
         let scope = self.scope_for::<K>(permit, Verb::Read)?;
-        self.directory.read(|book| existing::<K>(book, scope, id))
+        self.model.read(|book| existing::<K>(book, scope, id))
     }
 
     /// Updates the item with this id, or creates one. Returns its id. A request that sets or removes the secret is never
     /// forwarded to an authority, because each site keeps its own secret.
     pub async fn save_item<K: GovernedResource>(
-        &self, service: &K::Service,
+        &self,
+        service: &K::Service,
         permit: &GovernedPermit,
         id: Option<u32>,
         mut change: K::Change,
@@ -239,15 +237,15 @@ impl Registry {
         let scope = self.scope_for::<K>(permit, if id.is_some() { Verb::Update } else { Verb::Create })?;
         id.map_or(Ok(()), refuse_built_in::<K>)?;
         // An unknown id is refused only in the transaction: a site that forwards changes may not have the item yet.
-        let seen = self.directory.read(|book| K::Item::get(book, scope, id?));
+        let seen = self.model.read(|book| K::Item::get(book, scope, id?));
         K::before_save(service, seen.as_ref(), &mut change).await;
         let stored = match &seen {
-            Some(seen) => secret_of::<K>(&self.store, seen).await.map_err(DirectoryError::from)?,
+            Some(seen) => secret_of::<K>(&self.store, seen).await.map_err(ModelError::from)?,
             None => None,
         };
         let touches_secret = K::SECRET.is_some_and(|rules| rules.is_touched_by(&change, id.is_some()));
-        let is_local = touches_secret && !self.directory.may_govern();
-        let decide = |draft: &mut DirectoryDraft<'_>| -> Result<u32, DirectoryError> {
+        let is_local = touches_secret && !self.model.may_govern();
+        let decide = |draft: &mut ModelTransaction<'_>| -> Result<u32, ModelError> {
             permit.recheck(draft.book)?;
             permit.check_changes::<K>(draft.book)?;
             let old = id.map(|id| existing::<K>(draft.book, scope, id)).transpose()?;
@@ -257,7 +255,15 @@ impl Registry {
             check_among_others::<K>(draft.book, scope, old, &new)?;
             let (is_administrator, reaches_all) = (permit.is_administrator(draft.book), permit.reaches_all(draft.book));
             K::check(
-                &ItemContext { book: draft.book, scope, is_administrator, reaches_all, site: &self.mesh, may_govern: self.directory.may_govern(), now: draft.now },
+                &ItemContext {
+                    book: draft.book,
+                    scope,
+                    is_administrator,
+                    reaches_all,
+                    site: &self.site,
+                    may_govern: self.model.may_govern(),
+                    now: draft.now,
+                },
                 old,
                 &new,
             )?;
@@ -280,28 +286,33 @@ impl Registry {
             }
             Ok(new.id())
         };
-        let act = self.act(permit.actor(), request);
-        let id = if is_local {
-            self.directory.settle(&act, decide).await?
-        } else {
-            self.directory.change(&act, decide).await?
-        };
+        let act = self.audit.act(permit.actor(), request);
+        let id =
+            if is_local { self.model.settle(&act, decide).await? } else { self.model.change(&act, decide).await? };
         K::after_change(service, id);
         Ok(id)
     }
 
-    /// Checks and writes an item that one of Harbor's forms describes, by the same rules as [`Registry::save_item`].
-    pub(in crate::registry) fn save_in_draft<K: GovernedResource>(
+    /// Checks and writes an item that one of Harbor's forms describes, by the same rules as [`Resources::save_item`].
+    pub fn save_in_draft<K: GovernedResource>(
         &self,
-        draft: &mut DirectoryDraft<'_>,
+        draft: &mut ModelTransaction<'_>,
         scope: Option<ScopeId>,
         old: Option<&K::Item>,
         new: K::Item,
-    ) -> Result<K::Item, DirectoryError> {
+    ) -> Result<K::Item, ModelError> {
         let (book, now) = (draft.book, draft.now);
         check_among_others::<K>(book, scope, old, &new)?;
         K::check(
-            &ItemContext { book, scope, is_administrator: false, reaches_all: false, site: &self.mesh, may_govern: self.directory.may_govern(), now },
+            &ItemContext {
+                book,
+                scope,
+                is_administrator: false,
+                reaches_all: false,
+                site: &self.site,
+                may_govern: self.model.may_govern(),
+                now,
+            },
             old,
             &new,
         )?;
@@ -309,21 +320,28 @@ impl Registry {
         K::with_record(draft, old, &new).map(|()| new)
     }
 
-    /// The item that [`Registry::save_item`] would save, after the same checks. A new one has the id 0.
-    pub(in crate::registry) fn try_item<K: GovernedResource>(
+    /// The item that [`Resources::save_item`] would save, after the same checks. A new one has the id 0.
+    pub fn try_item<K: GovernedResource>(
         &self,
         _permit: &AdminPermit,
         scope: Option<ScopeId>,
         id: Option<u32>,
         change: &K::Change,
-    ) -> Result<K::Item, DirectoryError> {
-        self.directory.read(|book| {
+    ) -> Result<K::Item, ModelError> {
+        self.model.read(|book| {
             let old = id.map(|id| existing::<K>(book, scope, id)).transpose()?;
             let mut new = old.clone().unwrap_or_default();
             K::apply(change, &mut new)?;
             check_among_others::<K>(book, scope, old.as_ref(), &new)?;
-            let context =
-                ItemContext { book, scope, is_administrator: true, reaches_all: true, site: &self.mesh, may_govern: self.directory.may_govern(), now: self.now() };
+            let context = ItemContext {
+                book,
+                scope,
+                is_administrator: true,
+                reaches_all: true,
+                site: &self.site,
+                may_govern: self.model.may_govern(),
+                now: self.clock.now(),
+            };
             K::check(&context, old.as_ref(), &new).map(|()| new)
         })
     }
@@ -332,14 +350,14 @@ impl Registry {
     /// the word for the audit log, if the secret at the item's address changes.
     fn save_secret<K: GovernedResource>(
         &self,
-        draft: &mut DirectoryDraft<'_>,
+        draft: &mut ModelTransaction<'_>,
         seen: Option<&K::Item>,
         context: SecretContext<'_, K>,
-    ) -> Result<Option<&'static str>, DirectoryError> {
+    ) -> Result<Option<&'static str>, ModelError> {
         let Some(rules) = K::SECRET else { return Ok(None) };
         let (old_slot, slot) = (context.old.map(|old| rules.slot(old)), rules.slot(context.new));
         if seen.map(|seen| rules.slot(seen)) != old_slot {
-            return Err(DirectoryError::Contended);
+            return Err(ModelError::Contended);
         }
         let same_address = old_slot.as_ref() == Some(&slot);
         let stored = context.stored.filter(|_| same_address);
@@ -360,22 +378,23 @@ impl Registry {
 
     /// Deletes an item and its secret, and returns the item. The id is never used again.
     pub async fn delete_item<K: GovernedResource>(
-        &self, service: &K::Service,
+        &self,
+        service: &K::Service,
         permit: &GovernedPermit,
         id: u32,
         request: &Arc<str>,
     ) -> Result<K::Item, GovernedError> {
         let scope = self.scope_for::<K>(permit, Verb::Delete)?;
         refuse_built_in::<K>(id)?;
-        if let Some(item) = self.directory.read(|book| K::Item::get(book, scope, id)) {
+        if let Some(item) = self.model.read(|book| K::Item::get(book, scope, id)) {
             K::before_delete(service, permit, &item, request).await?;
         }
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+        let decide = |draft: &mut ModelTransaction<'_>| {
             permit.recheck(draft.book)?;
             permit.check_changes::<K>(draft.book)?;
             let item = existing::<K>(draft.book, scope, id)?;
             if let Some(reason) = K::in_use(draft.book, &item) {
-                return Err(DirectoryError::InUse(reason));
+                return Err(ModelError::InUse(reason));
             }
             if let Some(rules) = K::SECRET {
                 draft.write_secret(rules.slot(&item).removal());
@@ -384,7 +403,7 @@ impl Registry {
             draft.remove_item(scope, &item);
             Ok(item)
         };
-        let item = self.directory.change(&self.act(permit.actor(), request), decide).await?;
+        let item = self.model.change(&self.audit.act(permit.actor(), request), decide).await?;
         K::after_change(service, id);
         Ok(item)
     }

@@ -2,10 +2,9 @@
 
 use std::cmp::Ordering;
 
+use auth::policy::Resource;
 use protocol::record::RecordKind;
 use serde_json::Value;
-
-use crate::policy::Resource;
 
 /// Names, permission, limit, routes and commands of a kind.
 #[derive(Debug)]
@@ -176,19 +175,23 @@ pub struct FieldSpec {
 }
 
 impl FieldSpec {
-    pub(super) const fn new(key: &'static str, input: FieldInput, help: &'static str) -> Self {
+    /// An optional field whose flag has the name of its key.
+    pub const fn new(key: &'static str, input: FieldInput, help: &'static str) -> Self {
         Self { key, flag: key, input, help, required: false, fixed: None }
     }
 
-    pub(super) const fn flag(self, flag: &'static str) -> Self {
+    /// Gives the flag another name.
+    pub const fn flag(self, flag: &'static str) -> Self {
         Self { flag, ..self }
     }
 
-    pub(super) const fn required(self) -> Self {
+    /// Makes it necessary for creating an item.
+    pub const fn required(self) -> Self {
         Self { required: true, ..self }
     }
 
-    pub(super) const fn fixed(self, default: &'static str) -> Self {
+    /// Makes it unchangeable after creation, with this default.
+    pub const fn fixed(self, default: &'static str) -> Self {
         Self { fixed: Some(default), ..self }
     }
 }

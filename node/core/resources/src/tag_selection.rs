@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use model::{ModelError, ModelSnapshot};
 use protocol::doublestar::Doublestar;
 use protocol::record::ScopeId;
 use protocol::record::governed::TagSelection;
 use protocol::selection::TagSelector;
 
-use super::FieldInput::{Set, Switch, Text};
-use super::{FieldSpec, check_can_match, invalid};
-use crate::directory::{DirectoryError, DirectorySnapshot};
+use crate::spec::FieldInput::{Set, Switch, Text};
+use crate::spec::FieldSpec;
+use crate::{check_can_match, invalid};
 
 /// The most patterns of a rule, with those that braces give, and the most bytes of them all. Tag writes evaluate them.
 const MAX_PATTERNS: usize = 256;
@@ -17,24 +18,30 @@ const MAX_BYTES: usize = 4096;
 /// The most characters in the patterns of all rules of one kind in a project, with their braces expanded.
 const MAX_EXPANDED: usize = 8192;
 
-pub(super) const REPOSITORIES: FieldSpec =
+/// The repositories that a rule covers.
+pub const REPOSITORIES: FieldSpec =
     FieldSpec::new("repositories", Set("PATTERN"), "Repositories, without the project: app, 'team/**'. Default: all")
         .flag("repository");
-pub(super) const EXCEPT_REPOSITORIES: FieldSpec =
+/// The repositories that it leaves out.
+pub const EXCEPT_REPOSITORIES: FieldSpec =
     FieldSpec::new("except_repositories", Set("PATTERN"), "Repositories to leave out").flag("except-repository");
-pub(super) const TAGS: FieldSpec =
+/// The tags that it covers.
+pub const TAGS: FieldSpec =
     FieldSpec::new("tags", Set("PATTERN"), "Tags: 'v*', '{main,dev}-*'. Default: all").flag("tag");
-pub(super) const EXCEPT_TAGS: FieldSpec =
+/// The tags that it leaves out.
+pub const EXCEPT_TAGS: FieldSpec =
     FieldSpec::new("except_tags", Set("PATTERN"), "Tags to leave out").flag("except-tag");
-pub(super) const VERSIONS: FieldSpec = FieldSpec::new(
+/// The range of versions that it covers.
+pub const VERSIONS: FieldSpec = FieldSpec::new(
     "versions",
     Text("RANGE"),
     "Only tags that are versions in this range: '>=1.2 <2', or '*'; not 1.2.3-rc1 or 1.2.3-alpine",
 );
-pub(super) const DISABLED: FieldSpec = FieldSpec::new("disabled", Switch, "Switch the rule off");
+/// The switch that suspends it.
+pub const DISABLED: FieldSpec = FieldSpec::new("disabled", Switch, "Switch the rule off");
 
 /// Sets a set if the request has one. An empty text stands for no member, so that a flag can empty the set.
-pub(super) fn assign_set(field: &mut BTreeSet<String>, requested: &Option<Vec<String>>) {
+pub fn assign_set(field: &mut BTreeSet<String>, requested: &Option<Vec<String>>) {
     if let Some(texts) = requested {
         *field = texts.iter().map(|text| text.trim().to_owned()).filter(|text| !text.is_empty()).collect();
     }
@@ -46,7 +53,7 @@ fn patterns(selection: &TagSelection) -> impl Iterator<Item = &String> {
 }
 
 /// Refuses a selection that can't be parsed, is too large, or can never match.
-pub(in crate::registry) fn check(selection: &TagSelection) -> Result<(), DirectoryError> {
+pub fn check(selection: &TagSelection) -> Result<(), ModelError> {
     let too_large =
         || invalid(format!("a rule may have {MAX_PATTERNS} patterns of {MAX_BYTES} bytes in all: split it"));
     if patterns(selection).chain([&selection.versions]).map(String::len).sum::<usize>() > MAX_BYTES {
@@ -59,10 +66,7 @@ pub(in crate::registry) fn check(selection: &TagSelection) -> Result<(), Directo
 }
 
 /// Refuses a selection that makes a project's rules of one kind too costly to evaluate. `others`: those of its other rules.
-pub(in crate::registry) fn check_total(
-    others: impl Iterator<Item = TagSelection>,
-    new: &TagSelection,
-) -> Result<(), DirectoryError> {
+pub fn check_total(others: impl Iterator<Item = TagSelection>, new: &TagSelection) -> Result<(), ModelError> {
     let length = |selection: &TagSelection| TagSelector::parse(selection).map_or(0, |it| it.expanded_length());
     if others.map(|other| length(&other)).sum::<usize>() + length(new) > MAX_EXPANDED {
         return Err(invalid(format!(
@@ -74,11 +78,11 @@ pub(in crate::registry) fn check_total(
 }
 
 /// Refuses a new pattern of repositories that would silently match nothing.
-pub(in crate::registry) fn check_below_project(
-    (book, scope): (&DirectorySnapshot, Option<ScopeId>),
+pub fn check_below_project(
+    (book, scope): (&ModelSnapshot, Option<ScopeId>),
     old: Option<&TagSelection>,
     new: &TagSelection,
-) -> Result<(), DirectoryError> {
+) -> Result<(), ModelError> {
     let project = scope.and_then(|scope| book.project_of(&scope)).map(|project| &project.name);
     let is_new = |pattern: &&String| old.is_none_or(|old| patterns(old).all(|known| known != *pattern));
     for pattern in new.repositories.iter().chain(&new.except_repositories).filter(is_new) {

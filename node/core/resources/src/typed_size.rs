@@ -1,6 +1,6 @@
 //! Sizes and rates in the fields of governed kinds, as users type them.
 
-use ground::config::ByteSize;
+use base::config::ByteSize;
 
 /// A number of bytes: `1500`, `10G`, `1.5 GB`, `512KiB`.
 #[must_use]
@@ -47,6 +47,7 @@ pub fn show_size(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

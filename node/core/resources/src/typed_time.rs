@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use ground::config::Period;
+use base::config::Period;
+use model::ModelError;
 use protocol::Timestamp;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::invalid;
-use crate::directory::DirectoryError;
+use crate::invalid;
 
 /// The longest period: ten years.
 const LONGEST: u64 = 3660 * DAY;
@@ -36,8 +36,8 @@ fn split_period(text: &str) -> (String, String) {
 /// Parses a period such as `14d` or `2 weeks` into seconds. A month has 30 days. An empty text and `0` mean zero.
 ///
 /// # Errors
-/// [`DirectoryError::Invalid`], naming `field`.
-pub fn read_period(field: &str, text: &str) -> Result<u64, DirectoryError> {
+/// `ModelError::Invalid`, naming `field`.
+pub fn read_period(field: &str, text: &str) -> Result<u64, ModelError> {
     let (number, unit) = split_period(text);
     let is_unit = |name: &&str| unit == *name || (name.len() > 2 && unit.strip_suffix('s') == Some(*name));
     let scale = UNITS.iter().find(|(_, names)| names.iter().any(is_unit)).map(|(scale, _)| *scale);
@@ -58,8 +58,8 @@ pub fn read_period(field: &str, text: &str) -> Result<u64, DirectoryError> {
 /// minutes.
 ///
 /// # Errors
-/// [`DirectoryError::Invalid`], naming `field`.
-pub fn read_retention_period(field: &str, text: &str) -> Result<u64, DirectoryError> {
+/// `ModelError::Invalid`, naming `field`.
+pub fn read_retention_period(field: &str, text: &str) -> Result<u64, ModelError> {
     let (seconds, (number, unit)) = (read_period(field, text)?, split_period(text));
     if seconds > 0 && unit == "m" {
         let choices = format!("write {number}mo for months, or {number}min for minutes");
@@ -75,7 +75,7 @@ pub fn show_retention_period(seconds: u64) -> String {
 }
 
 /// A period in words, in days or a smaller unit: `90 days`.
-pub(super) fn spell_period(seconds: u64) -> String {
+pub fn spell_period(seconds: u64) -> String {
     let (number, unit) = split_period(&show_period(seconds));
     let name = UNITS.iter().find(|(_, names)| names.contains(&unit.as_str())).and_then(|(_, names)| names.last());
     format!("{number} {}{}", name.unwrap_or(&"second"), if number == "1" { "" } else { "s" })
@@ -90,8 +90,8 @@ pub fn show_period(seconds: u64) -> String {
 /// Reads a day, which begins at midnight UTC, or a time of RFC 3339.
 ///
 /// # Errors
-/// [`DirectoryError::Invalid`], naming `field`.
-pub fn read_date(field: &str, text: &str) -> Result<Timestamp, DirectoryError> {
+/// `ModelError::Invalid`, naming `field`.
+pub fn read_date(field: &str, text: &str) -> Result<Timestamp, ModelError> {
     let whole = text.trim().to_ascii_uppercase().replacen(' ', "T", 1);
     let whole = if whole.len() == 10 { format!("{whole}T00:00:00Z") } else { whole };
     let seconds = OffsetDateTime::parse(&whole, &Rfc3339).ok().and_then(|at| u64::try_from(at.unix_timestamp()).ok());
@@ -105,12 +105,13 @@ pub fn read_date(field: &str, text: &str) -> Result<Timestamp, DirectoryError> {
 /// The reverse of [`read_date`].
 #[must_use]
 pub fn show_date(at: Timestamp) -> String {
-    let text: String = wire::time(at).to_string().chars().take(19).collect();
+    let text: String = api_types::time(at).to_string().chars().take(19).collect();
     text.strip_suffix("T00:00:00").map_or_else(|| format!("{text}Z"), str::to_owned)
 }
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -12,15 +12,15 @@ use std::time::Duration;
 use mesh::link::Exchange;
 use mesh::member::MeshMember;
 use mesh::ports::RecordStore as _;
+use model::{Account, Model, ModelError, ModelSnapshot, SiteSelector, VerifierHolder};
 use protocol::canonical;
 use protocol::identity::NodeKey;
+use protocol::io::Clock;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
-use protocol::seam::Clock;
 
-use super::roster::SiteRoster;
-use super::site::Site;
-use crate::directory::{Account, Directory, DirectoryError, DirectorySnapshot, SiteSelector, VerifierHolder};
+use crate::membership::Site;
+use crate::roster::SiteRoster;
 
 /// The head of the verifier exchange.
 pub const HEAD: &[u8] = b"verifiers/1";
@@ -83,7 +83,7 @@ impl Site {
     /// Whether a user's access keys work here. As for passwords, but without the search for a role, which each request
     /// would pay for: without one, a key reaches no private project here.
     #[must_use]
-    pub fn takes_keys_of(&self, book: &DirectorySnapshot, user: &crate::directory::UserEntry) -> bool {
+    pub fn takes_keys_of(&self, book: &ModelSnapshot, user: &model::UserEntry) -> bool {
         let is_named = |sites| {
             let roster = self.records().present();
             roster.is_one_of(&roster.me(), sites)
@@ -93,7 +93,7 @@ impl Site {
 
     /// Whether a user may log in here.
     #[must_use]
-    pub fn takes_log_in(&self, book: &DirectorySnapshot, user: u32) -> bool {
+    pub fn takes_log_in(&self, book: &ModelSnapshot, user: u32) -> bool {
         let roster = self.records().present();
         book.user_by_id(user).is_some_and(|user| book.may_log_in_at(&At(&roster, roster.me()), user))
     }
@@ -101,16 +101,16 @@ impl Site {
 
 /// The service that fetches and serves password verifiers.
 #[derive(Debug)]
-pub struct Accounts {
+pub struct VerifierExchange {
     site: Arc<Site>,
-    directory: Arc<Directory>,
+    directory: Arc<Model>,
     clock: Arc<dyn Clock>,
 }
 
-impl Accounts {
+impl VerifierExchange {
     /// Creates the service for a site.
     #[must_use]
-    pub const fn new(site: Arc<Site>, directory: Arc<Directory>, clock: Arc<dyn Clock>) -> Self {
+    pub const fn new(site: Arc<Site>, directory: Arc<Model>, clock: Arc<dyn Clock>) -> Self {
         Self { site, directory, clock }
     }
 
@@ -120,7 +120,7 @@ impl Accounts {
         let (mut looked, mut lacking, mut again, mut round) = (None, 0, AGAIN.0, 0);
         loop {
             let roster = self.site.records().present();
-            let last = self.directory.read(DirectorySnapshot::last);
+            let last = self.directory.read(ModelSnapshot::last);
             let is_same = |(was, then): &(Arc<SiteRoster>, u64)| Arc::ptr_eq(was, &roster) && *then == last;
             let is_old = looked.as_ref().is_some_and(is_same);
             if !is_old || lacking > 0 {
@@ -142,7 +142,7 @@ impl Accounts {
     }
 
     /// Requests missing verifiers from other sites, and returns how many are still missing.
-    async fn catch_up(&self, roster: &SiteRoster, round: usize) -> Result<usize, DirectoryError> {
+    async fn catch_up(&self, roster: &SiteRoster, round: usize) -> Result<usize, ModelError> {
         let mut lacking = self.directory.lacking(&At(roster, roster.me())).await?;
         let Some(member) = self.site.member().filter(|_| !lacking.is_empty()) else { return Ok(0) };
         let mut peers = self.site.neighbours(|_| true).await;

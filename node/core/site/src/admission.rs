@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use mesh::hello::{Door, HelloVerdict};
+use mesh::hello::{Admission, HandshakeResult};
 use mesh::ports::{PortFuture, RecordStore as _};
-use protocol::allowance::RecordAllowance;
 use protocol::identity::NodeKey;
+use protocol::io::Clock;
 use protocol::record::{MeshId, StoredRecord};
-use protocol::seam::Clock;
+use protocol::record_rate::RecordAllowance;
 use protocol::trust::Handshake;
-
-use super::records::SiteRecords;
 use storage::Store;
+
+use crate::records::SiteRecords;
 
 /// The admission check for connecting peers.
 #[derive(Debug)]
-pub struct SiteDoor {
+pub struct SiteAdmission {
     /// The store.
     pub store: Arc<Store>,
     /// The records, and the roster built from them.
@@ -24,7 +24,7 @@ pub struct SiteDoor {
     pub clock: Arc<dyn Clock>,
 }
 
-impl Door for SiteDoor {
+impl Admission for SiteAdmission {
     fn mesh(&self) -> MeshId {
         MeshId::of(&self.store.meta().membership().root)
     }
@@ -33,7 +33,7 @@ impl Door for SiteDoor {
         self.store.meta().membership().chain.clone()
     }
 
-    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HelloVerdict> {
+    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
         Box::pin(async move {
             let meta = self.store.meta();
             // A self-consistent chain may be new here: another authority may have admitted the site a moment ago.
@@ -55,9 +55,9 @@ impl Door for SiteDoor {
                 }
             }
             Ok(match meta.trust().handshake(&peer, self.clock.now(), false) {
-                Handshake::Full(grant) => HelloVerdict::Full(grant),
-                Handshake::RenewOnly => HelloVerdict::RenewOnly,
-                Handshake::Refused => HelloVerdict::Refused("the peer has no valid grant"),
+                Handshake::Full(grant) => HandshakeResult::Full(grant),
+                Handshake::RenewOnly => HandshakeResult::RenewOnly,
+                Handshake::Refused => HandshakeResult::Refused("the peer has no valid grant"),
             })
         })
     }

@@ -3,24 +3,24 @@
 use std::io;
 use std::sync::Arc;
 
+use base::workers::{TaskScope, breathe};
 use bytes::Bytes;
 use mesh::exchange::PeerBlobRequest;
 use mesh::link::Link;
 use mesh::ports::{BlobArrival, BlobInfo, BlobRights, BlobSource, PortFuture};
+use model::Model;
 use protocol::identity::NodeKey;
+use protocol::io::File;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
-use protocol::seam::File;
 use protocol::transfer::TransferClass;
 use protocol::tree::{GROUP, outboard_len};
 use protocol::{Digest, RepositoryName};
-
-use super::residency::RepositoryResidency;
-use super::site::Site;
-use crate::directory::Directory;
-use ground::workers::{TaskScope, breathe};
 use storage::Store;
 use storage::blobs::OpenBlob;
+
+use crate::membership::Site;
+use crate::residency::RepositoryResidency;
 
 /// Most repositories of one blob that are read on the threads that serve pulls.
 const MOST_REPOSITORIES: usize = 1024;
@@ -39,7 +39,7 @@ pub struct SiteBlobs {
     /// The site, for access checks.
     pub site: Arc<Site>,
     /// The policies that keep bytes in their regions.
-    pub directory: Arc<Directory>,
+    pub directory: Arc<Model>,
     /// The task scope for reads that block on the disk.
     pub scope: TaskScope,
 }
@@ -85,7 +85,7 @@ impl SiteBlobs {
 }
 
 /// Reads `len` bytes, or up to the end of the file: inline if they are in memory, else on the blocking pool.
-pub(crate) async fn read_part(scope: &TaskScope, file: &Arc<dyn File>, offset: u64, len: usize) -> io::Result<Bytes> {
+pub async fn read_part(scope: &TaskScope, file: &Arc<dyn File>, offset: u64, len: usize) -> io::Result<Bytes> {
     let (mut part, file) = (vec![0; len], Arc::clone(file));
     match file.read_cached_at(&mut part, offset) {
         Ok(read) if read == part.len() => return Ok(part.into()),
@@ -119,7 +119,9 @@ impl BlobSource for SiteBlobs {
 
     fn arriving<'a>(&'a self, peer: NodeKey, request: &'a PeerBlobRequest) -> PortFuture<'a, BlobArrival> {
         Box::pin(async move {
-            let Some(downloads) = self.site.exchanges().and_then(|it| it.downloads.clone()) else { return Ok(BlobArrival::None) };
+            let Some(downloads) = self.site.exchanges().and_then(|it| it.downloads.clone()) else {
+                return Ok(BlobArrival::None);
+            };
             downloads.arriving(peer, request).await
         })
     }

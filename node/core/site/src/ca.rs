@@ -9,11 +9,12 @@
 use std::io;
 use std::sync::Arc;
 
+use base::config::HostPattern;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use protocol::Timestamp;
+use protocol::io::Entropy;
 use protocol::record::MeshId;
-use protocol::seam::Entropy;
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
     GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose, NameConstraints, PKCS_ECDSA_P256_SHA256, PublicKeyData,
@@ -24,8 +25,6 @@ use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
-
-use ground::config::HostPattern;
 
 /// The lifetime of a mesh's CA in days. It has no successor, so it outlives the machines.
 const CA_DAYS: u64 = 25 * 365;
@@ -349,8 +348,10 @@ fn pem(der: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+
     use std::time::Duration;
 
+    use base::os::RealEntropy;
     use rustls::RootCertStore;
     use rustls::client::WebPkiServerVerifier;
     use rustls::client::danger::ServerCertVerifier as _;
@@ -358,7 +359,6 @@ mod tests {
     use rustls_pki_types::{ServerName, UnixTime};
 
     use super::*;
-    use ground::world::RealEntropy;
 
     const NOW: Timestamp = Timestamp(1_795_000_000_000);
 

@@ -3,20 +3,20 @@
 //! State: the site's CA certificate and key, stored in `identity/ca`, and the server certificate in use. The first
 //! handshake after two thirds of its lifetime renews it, without the uplink or a restart.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
-use ground::cost::Mutex;
+use base::config::HostPattern;
+use base::cost::Mutex;
 use protocol::canonical;
+use protocol::io::{Clock, Entropy};
 use protocol::record::MeshId;
-use protocol::seam::{Clock, Entropy};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-
-use super::ca::{Authority, Certified, NotCertified, Shown};
-use crate::https::{CertificateSource, Status, validity_of};
-use ground::config::HostPattern;
 use storage::identity::{IdentityError, IdentityFiles};
+use tls::{CertificateSource, Status, validity_of};
+
+use crate::ca::{Authority, Certified, NotCertified, Shown};
 
 /// The site's CA and its current server certificate.
 #[derive(Debug)]

@@ -9,13 +9,13 @@ use std::time::Duration;
 use mesh::link::{Exchange, Link};
 use mesh::ports::BlobRights as _;
 use protocol::identity::NodeKey;
+use protocol::io::Clock;
 use protocol::record::ScopeId;
-use protocol::seam::Clock;
 use protocol::{Digest, canonical};
 use storage::recheck::Rechecks;
 use tokio::sync::Semaphore;
 
-use super::blobs::SiteBlobs;
+use crate::blobs::SiteBlobs;
 
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"damaged/1";
@@ -32,7 +32,7 @@ const AGAIN: Duration = Duration::from_secs(600);
 const MAX_WAITING: usize = 256;
 
 /// Reports to the peer of a link that its copy of a blob may be damaged.
-pub(crate) async fn report(link: Link, scope: ScopeId, digest: Digest) {
+pub async fn report(link: Link, scope: ScopeId, digest: Digest) {
     let sent = async {
         let (mut send, _recv) = link.open(HEAD).await?;
         send.send(canonical::encode(&(scope, digest)).into()).await?;

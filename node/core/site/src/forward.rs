@@ -4,11 +4,10 @@
 //! The receiver first confirms that it will serve a request, and only then gets the request and the caller's identity.
 //! So an undelivered request can be retried at another site, and one that may have been executed never is.
 
-use std::fmt;
 use std::future::Future;
-use std::io;
 use std::pin::Pin;
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use mesh::link::{Exchange, Recv, Send};
@@ -17,7 +16,7 @@ use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 use serde::{Deserialize, Serialize};
 
-use super::site::{Site, newest};
+use crate::membership::{Site, newest};
 
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"administration/1";
@@ -171,7 +170,7 @@ impl Site {
     }
 
     /// Describes the site that forwards a request.
-    pub(super) fn caller(&self, node: NodeKey) -> Caller {
+    pub fn caller(&self, node: NodeKey) -> Caller {
         Caller { node, site: self.name_of(&node), administers: self.records().present().administers(&node) }
     }
 
@@ -262,7 +261,7 @@ async fn exchange(mut send: Send, mut recv: Recv, request: Bytes) -> io::Result<
 ///
 /// # Errors
 /// A failure of the link.
-pub(super) async fn serve(administration: &dyn Administration, caller: Caller, exchange: Exchange) -> io::Result<()> {
+pub async fn serve(administration: &dyn Administration, caller: Caller, exchange: Exchange) -> io::Result<()> {
     let Exchange { mut send, mut recv, .. } = exchange;
     recv.allow(2 * MAX_REQUEST as u64);
     send.send(Bytes::from_static(&[1])).await.map_err(io::Error::other)?;

@@ -16,8 +16,8 @@ use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName, canonical};
 use serde::{Deserialize, Serialize};
 
-use super::keep::CopyKeeper;
-use super::site::Site;
+use crate::keep::CopyKeeper;
+use crate::membership::Site;
 
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"hand-over/1";
@@ -109,7 +109,7 @@ impl Site {
 }
 
 /// Answers a peer. The work ends when the peer hangs up.
-pub(super) async fn serve(keeper: &dyn CopyKeeper, site: &Site, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
+pub async fn serve(keeper: &dyn CopyKeeper, site: &Site, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
     let Exchange { mut send, mut recv, .. } = exchange;
     recv.allow(2 * MAX_FRAME as u64);
     let frame = tokio::select! {

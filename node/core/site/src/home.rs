@@ -3,11 +3,10 @@
 //! The image is stored whole where it was pushed, and its record replicates as usual. So the request is small, and the
 //! home fetches the bytes like any others.
 
-use std::fmt;
 use std::future::Future;
-use std::io;
 use std::pin::Pin;
 use std::time::Duration;
+use std::{fmt, io};
 
 use mesh::link::Exchange;
 use protocol::identity::NodeKey;
@@ -15,8 +14,8 @@ use protocol::record::ScopeId;
 use protocol::{Digest, ProjectName, RepositoryName, Tag, canonical};
 use serde::{Deserialize, Serialize};
 
-use super::forward::ForwardError;
-use super::site::Site;
+use crate::forward::ForwardError;
+use crate::membership::Site;
 
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"tags/1";
@@ -66,7 +65,7 @@ impl HomeTagRequest {
 
 /// The home's reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum HomeVerdict {
+pub enum HomeReply {
     /// The tags are committed durably.
     Done,
     /// The manifest or its content is not there yet: it is in transit, or will be requested again.
@@ -78,7 +77,7 @@ pub enum HomeVerdict {
 }
 
 /// The future of a home's reply.
-pub type HomeVerdictFuture<'a> = Pin<Box<dyn Future<Output = HomeVerdict> + Send + 'a>>;
+pub type HomeReplyFuture<'a> = Pin<Box<dyn Future<Output = HomeReply> + Send + 'a>>;
 
 /// The handler that commits tags here for other sites.
 pub trait Home: fmt::Debug + Send + Sync + 'static {
@@ -86,7 +85,7 @@ pub trait Home: fmt::Debug + Send + Sync + 'static {
     fn scope(&self, project: &ProjectName) -> Option<ScopeId>;
 
     /// Commits the tags in the project of this scope, or returns the reason for not doing so.
-    fn tag(&self, peer: NodeKey, project: ScopeId, tagging: HomeTagRequest) -> HomeVerdictFuture<'_>;
+    fn tag(&self, peer: NodeKey, project: ScopeId, tagging: HomeTagRequest) -> HomeReplyFuture<'_>;
 }
 
 impl Site {
@@ -96,12 +95,12 @@ impl Site {
         home: &str,
         project: Option<&ScopeId>,
         tagging: &HomeTagRequest,
-    ) -> Result<HomeVerdict, ForwardError> {
+    ) -> Result<HomeReply, ForwardError> {
         let away = || ForwardError::Unreachable(format!("the site {home}"));
         let node = self.node_let_in(home).ok_or_else(away)?;
         // Checked at each push, because the home's name can pass to a site with other projects.
         if !self.records().present().would_hold(&node, project, &tagging.repository.project()) {
-            return Ok(HomeVerdict::Refused("it was not invited for this project; change tag_home".into()));
+            return Ok(HomeReply::Refused("it was not invited for this project; change tag_home".into()));
         }
         let member = self.member().ok_or(ForwardError::Alone)?;
         let asked = async {
@@ -112,7 +111,7 @@ impl Site {
             let word = recv.next_within(MAX_WORD).await.map_err(io::Error::other)?;
             canonical::decode(&word.ok_or(io::ErrorKind::UnexpectedEof)?).map_err(io::Error::other)
         };
-        let answer: io::Result<HomeVerdict> = tokio::select! {
+        let answer: io::Result<HomeReply> = tokio::select! {
             answer = asked => answer,
             () = self.clock().sleep(ANSWER) => Err(io::ErrorKind::TimedOut.into()),
         };
@@ -129,7 +128,7 @@ impl Site {
 ///
 /// # Errors
 /// A failure of the link.
-pub(super) async fn serve(home: &dyn Home, site: &Site, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
+pub async fn serve(home: &dyn Home, site: &Site, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
     let Exchange { mut send, mut recv, .. } = exchange;
     recv.allow(2 * MAX_WORD as u64);
     let word = recv.next_within(MAX_WORD).await.map_err(io::Error::other)?;
@@ -142,7 +141,7 @@ pub(super) async fn serve(home: &dyn Home, site: &Site, peer: NodeKey, exchange:
         .filter(|scope| site.records().present().may_tag(&peer, scope, &name));
     let verdict = match may {
         Some(project) => home.tag(peer, project, tagging).await,
-        None => HomeVerdict::Refused(
+        None => HomeReply::Refused(
             "the name now belongs to a different project, or the forwarding site may not tag in this project".into(),
         ),
     };

@@ -2,12 +2,11 @@
 //!
 //! One question, one answer. A site that does not know the head drops the stream, which promises nothing.
 
-use std::fmt;
-use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
+use std::{fmt, io};
 
 use mesh::link::Exchange;
 use protocol::identity::NodeKey;
@@ -16,8 +15,8 @@ use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName, canonical};
 use serde::{Deserialize, Serialize};
 
-use super::hand_over::{HandOverFuture, HandOverRequest};
-use super::site::Site;
+use crate::hand_over::{HandOverFuture, HandOverRequest};
+use crate::membership::Site;
 
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"keep/1";
@@ -89,7 +88,7 @@ impl Site {
 }
 
 /// Serves a peer. A peer that may not hold the project gets the same response as for absent content.
-pub(super) async fn serve(keeper: &dyn CopyKeeper, site: &Site, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
+pub async fn serve(keeper: &dyn CopyKeeper, site: &Site, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
     let Exchange { mut send, mut recv, .. } = exchange;
     recv.allow(2 * MAX_QUESTION as u64);
     let question = tokio::select! {

@@ -3,8 +3,8 @@
 //! - [`roster`]: the sites, and the scopes that each may hold;
 //! - [`records`]: reading records for peers, and storing theirs;
 //! - [`blobs`]: serving blobs to authorised peers;
-//! - [`door`]: admitting or refusing a peer's connection;
-//! - [`invitation`], [`enrolment`] and [`site`]: adding and removing sites, and their status;
+//! - [`admission`]: admitting or refusing a peer's connection;
+//! - [`invitation`], [`enrolment`] and [`membership`]: adding and removing sites, and their status;
 //! - [`ca`] and [`certificates`]: HTTPS by the mesh's own CA;
 //! - [`accounts`]: sending password verifiers to the sites where a user may log in;
 //! - [`forward`]: forwarding administration requests to another site;
@@ -17,11 +17,12 @@
 //! - [`services`]: what this node does for peers beyond records.
 
 pub mod accounts;
+pub mod admission;
+mod attempt_limit;
 pub mod blobs;
 pub mod ca;
 pub mod certificates;
 pub mod damage;
-pub mod door;
 pub mod enrolment;
 pub mod forward;
 pub mod hand_over;
@@ -29,20 +30,18 @@ pub mod home;
 pub mod invitation;
 pub mod keep;
 pub mod logins;
+pub mod membership;
 pub mod records;
 pub mod residency;
 pub mod root;
 pub mod roster;
 mod saved_peers;
 pub mod services;
-pub mod site;
-mod tries;
 
-pub use site::conflicts::ConflictSummary;
-pub use site::ending::{LIKELY_SECONDS, SiteEndReason, VerdictSigner};
-pub use site::enrolment::NewEnrolmentKey;
-pub use site::renewal::Labels;
-pub use site::rooted::RootAct;
-pub use site::shown::taken_out;
-pub use site::shown::{before, period, some};
-pub use site::{MeshError, OpenSite, Site, SiteToInvite};
+pub use membership::conflicts::ConflictSummary;
+pub use membership::enrolment::NewEnrolmentKey;
+pub use membership::overview::{before, period, some, taken_out};
+pub use membership::renewal::Labels;
+pub use membership::revocation::{LIKELY_SECONDS, SiteEndReason, VerdictSigner};
+pub use membership::root_statements::RootAct;
+pub use membership::{MeshError, OpenSite, Site, SiteToInvite};

@@ -6,14 +6,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::workers::TaskScope;
-use ground::workers::places::WorkSlot;
+use base::workers::TaskScope;
+use base::workers::slots::WorkSlot;
 use mesh::link::Exchange;
 use mesh::ports::PortFuture;
 use protocol::identity::NodeKey;
-use protocol::seam::Clock;
+use protocol::io::Clock;
 
-use super::site::Site;
+use crate::membership::Site;
 
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"log-in/1";
@@ -41,7 +41,7 @@ impl Site {
     ///
     /// # Errors
     /// A failure of the link. A site of version 0.2 closes the exchange.
-    pub(crate) async fn ask_about_login(
+    pub async fn ask_about_login(
         &self,
         (authority, head): (NodeKey, &'static [u8]),
         question: Vec<u8>,
@@ -62,11 +62,13 @@ impl Site {
 
 /// A client's slot for requests to authorities.
 #[derive(Debug)]
-pub(crate) struct LoginTurn {
-    pub(crate) place: Arc<WorkSlot>,
-    pub(crate) tasks: TaskScope,
+pub struct LoginTurn {
+    /// The slot, held until the request has ended.
+    pub place: Arc<WorkSlot>,
+    /// The scope that owns the request.
+    pub tasks: TaskScope,
     /// The timeout for one authority.
-    pub(crate) patience: Duration,
+    pub patience: Duration,
 }
 
 impl LoginTurn {
@@ -88,7 +90,8 @@ impl LoginTurn {
     }
 }
 
-pub(super) async fn serve(checks: Arc<dyn LoginChecks>, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
+/// Answers one exchange of a peer.
+pub async fn serve(checks: Arc<dyn LoginChecks>, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
     let Exchange { mut send, mut recv, .. } = exchange;
     recv.allow(2 * MAX_MESSAGE as u64);
     let question = recv.next_within(MAX_MESSAGE).await.map_err(io::Error::other)?;
@@ -99,16 +102,17 @@ pub(super) async fn serve(checks: Arc<dyn LoginChecks>, peer: NodeKey, exchange:
 
 #[cfg(test)]
 mod tests {
-    use ground::workers::places::{Party, WorkLimits, WorkSlots};
-    use ground::world::RealClock;
-    use ground::world::until::until;
+
+    use base::os::RealClock;
+    use base::os::until::until;
+    use base::workers::slots::{Tenant, WorkLimits, WorkSlots};
 
     use super::*;
 
     #[tokio::test]
     async fn a_client_that_hangs_up_keeps_its_place_until_the_authority_answers() {
         let places = WorkSlots::new(WorkLimits { places: 1, places_each: 1, waiting: 0, waiting_each: 0 });
-        let place = Arc::new(places.take(Party::User(1)).await.unwrap());
+        let place = Arc::new(places.take(Tenant::User(1)).await.unwrap());
         let turn = LoginTurn { place, tasks: TaskScope::new(), patience: Duration::from_secs(3600) };
         let ((asked, is_asked), (answer, answered)) =
             (tokio::sync::oneshot::channel(), tokio::sync::oneshot::channel());
@@ -122,7 +126,7 @@ mod tests {
             _ = is_asked => {}
         }
         drop(turn);
-        assert!(places.take(Party::User(1)).await.is_err());
+        assert!(places.take(Tenant::User(1)).await.is_err());
         answer.send(Vec::new()).unwrap();
         until("the place is free", || places.load().0 == 0).await;
     }

@@ -2,8 +2,8 @@
 //!
 //! Owns the handle of the running member, once there is one. Grants and revocations are records, written through the
 //! store like everything else. The submodules cover invitations (`inviting`), admission (`welcome`), id blocks (`ids`),
-//! machines that ask to join ([`enrolment`]), grant renewal ([`renewal`]), revocation and departure ([`ending`],
-//! [`leaving`]), root statements ([`rooted`]), the status of all sites ([`shown`], [`ping`], [`links`]), clock
+//! machines that ask to join ([`enrolment`]), grant renewal ([`renewal`]), revocation and departure ([`revocation`],
+//! [`leaving`]), root statements ([`root_statements`]), the status of all sites ([`overview`], [`ping`], [`links`]), clock
 //! correction ([`time`]), and a site's CA certificate ([`certify`]).
 
 mod absence;
@@ -12,7 +12,6 @@ mod catch_up;
 pub mod certify;
 pub mod conflicts;
 mod delete_right;
-pub mod ending;
 pub mod enrolment;
 mod ids;
 mod inviting;
@@ -21,42 +20,43 @@ mod level;
 mod limits;
 pub mod links;
 pub mod names;
-mod outlook;
+pub mod overview;
 pub mod ping;
 pub mod positions;
 mod reachability;
 pub mod renewal;
 mod replacing;
-pub mod rooted;
-pub mod shown;
+pub mod revocation;
+mod revocation_preview;
+pub mod root_statements;
 pub mod time;
 mod welcome;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use base::os::CorrectedClock;
 use mesh::endpoint::PeerAddress;
 use mesh::member::MeshMember;
 use protocol::identity::NodeKey;
+use protocol::io::{Clock, Entropy};
 use protocol::record::{GrantAction, RecordId, RecordKey, RecordKind, ScopeId, ValueLayout as _};
-use protocol::seam::{Clock, Entropy};
 use protocol::trust::{Grant, MeshTrust, RightExtent};
 use protocol::view::Topic;
 use serde_json::{Value, json};
-use tokio::sync::Notify;
-
-use super::certificates::Certificates;
-use super::records::SiteRecords;
-use super::services::Exchanges;
-use super::tries::Tries;
-use ground::world::CorrectedClock;
 use storage::Store;
 use storage::identity::{IdentityError, IdentityFiles};
-use storage::meta::{Act, ActorOrigin, EventDetail, GovernedChange, GovernedKind, MetaError, Operation};
+use storage::meta::{ActorOrigin, AuditContext, EventDetail, GovernedChange, GovernedKind, MetaError, Operation};
+use tokio::sync::Notify;
 
+use crate::attempt_limit::Tries;
+use crate::certificates::Certificates;
+use crate::records::SiteRecords;
+use crate::services::PeerProtocols;
 use inviting::MAX_INVITATIONS;
+
 pub use inviting::SiteToInvite;
 
 /// The shortest key prefix that selects a site.
@@ -162,11 +162,11 @@ pub struct Site {
     named: Mutex<Vec<PeerAddress>>,
     member: OnceLock<Arc<MeshMember>>,
     /// The source of the main listener's certificate, if it has TLS.
-    https: OnceLock<Arc<dyn crate::https::CertificateSource>>,
+    https: OnceLock<Arc<dyn tls::CertificateSource>>,
     /// The reason that it has not joined the mesh, although it should.
     kept_out: Mutex<Option<String>>,
     /// The handlers for peers. The reference is weak because they hold this site.
-    exchanges: OnceLock<Weak<Exchanges>>,
+    exchanges: OnceLock<Weak<PeerProtocols>>,
     /// One change of invitations and grants at a time.
     turn: tokio::sync::Mutex<()>,
     /// One renewal of this site's own grant at a time.
@@ -225,12 +225,12 @@ impl Site {
     }
 
     /// Sets the handlers for peers. Called once, before the node joins the mesh.
-    pub fn does(&self, exchanges: &Arc<Exchanges>) {
+    pub fn does(&self, exchanges: &Arc<PeerProtocols>) {
         drop(self.exchanges.set(Arc::downgrade(exchanges)));
     }
 
     /// The handlers for peers.
-    pub(super) fn exchanges(&self) -> Option<Arc<Exchanges>> {
+    pub(super) fn exchanges(&self) -> Option<Arc<PeerProtocols>> {
         self.exchanges.get()?.upgrade()
     }
 
@@ -275,7 +275,7 @@ impl Site {
     }
 
     /// Names the source of the certificate that this site serves, for its status.
-    pub fn serves_https(&self, source: Arc<dyn crate::https::CertificateSource>) {
+    pub fn serves_https(&self, source: Arc<dyn tls::CertificateSource>) {
         let _ = self.https.set(source);
     }
 
@@ -322,7 +322,7 @@ impl Site {
 
     /// Returns the node of a site, by its name or a prefix of its key. Current members take precedence over former
     /// ones.
-    pub(crate) fn node_of(&self, trust: &MeshTrust, site: &str) -> Result<NodeKey, MeshError> {
+    pub fn node_of(&self, trust: &MeshTrust, site: &str) -> Result<NodeKey, MeshError> {
         let is_key = |node: &NodeKey| site.len() >= MIN_KEY && node.to_string().starts_with(site);
         let named = names(trust).into_iter().filter(|(node, name)| name == site || is_key(node)).map(|(node, _)| node);
         let (mut there, gone): (Vec<NodeKey>, Vec<NodeKey>) = named.partition(|node| trust.lasting(node).is_some());
@@ -372,8 +372,13 @@ impl Site {
         Topic { scope: ScopeId::trust(self.records.trust().mesh()), kind, key: RecordKey::hash(&node.0) }
     }
 
-    fn own_act(&self, request: &str) -> Act {
-        Act { actor: "portolan".into(), at: self.clock.now(), request: request.into(), via: ActorOrigin::default() }
+    fn own_act(&self, request: &str) -> AuditContext {
+        AuditContext {
+            actor: "portolan".into(),
+            at: self.clock.now(),
+            request: request.into(),
+            via: ActorOrigin::default(),
+        }
     }
 
     fn random(&self) -> u64 {
@@ -392,7 +397,7 @@ impl Site {
         let mut had = Vec::with_capacity(digests.len());
         for digest in digests {
             let is_here = self.store.meta().held(digest).await?.is_some_and(|row| row.quarantined.is_none());
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
             had.push(is_here && self.is_in(scope, digest).await?);
         }
         Ok(had)
@@ -400,7 +405,7 @@ impl Site {
 }
 
 /// The site name of each node, by its newest grant.
-fn names(trust: &MeshTrust) -> BTreeMap<NodeKey, String> {
+pub fn names(trust: &MeshTrust) -> BTreeMap<NodeKey, String> {
     trust.nodes().filter_map(|node| Some((node, newest(trust, &node)?.site.clone()))).collect()
 }
 

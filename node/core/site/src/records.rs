@@ -3,23 +3,23 @@
 //! Records from other sites are in the metadata and in the directory before the mesh learns that they are stored. So
 //! once a peer reports that an account is disabled, it is disabled here.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 use mesh::ports::{IntakeOutcome, PortFuture, RecordInfo, RecordStore, SavedPeers};
+use model::Model;
 use protocol::ProjectName;
 use protocol::broadcast::EncodedRecord;
+use protocol::io::Clock;
 use protocol::record::{RecordId, ScopeId, StoredRecord};
 use protocol::roster::Roster;
-use protocol::seam::Clock;
 use protocol::trust::MeshTrust;
-use tokio::sync::watch;
-
-use super::roster::SiteRoster;
-use crate::directory::Directory;
 use storage::Store;
 use storage::meta::MetaError;
+use tokio::sync::watch;
+
+use crate::roster::SiteRoster;
 
 /// The setting that stores the peers to try after a restart.
 const MEMORY: &str = "mesh.memory";
@@ -31,7 +31,7 @@ const LOOK: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 pub struct SiteRecords {
     store: Arc<Store>,
-    directory: Arc<Directory>,
+    directory: Arc<Model>,
     clock: Arc<dyn Clock>,
     roster: Mutex<Arc<SiteRoster>>,
     /// Also signals changes of the roster, which changes with time alone when a grant lapses.
@@ -44,11 +44,7 @@ fn io(error: MetaError) -> std::io::Error {
 
 impl SiteRecords {
     /// The records of a store.
-    pub async fn open(
-        store: Arc<Store>,
-        directory: Arc<Directory>,
-        clock: Arc<dyn Clock>,
-    ) -> Result<Arc<Self>, MetaError> {
+    pub async fn open(store: Arc<Store>, directory: Arc<Model>, clock: Arc<dyn Clock>) -> Result<Arc<Self>, MetaError> {
         let (trust, me) = (store.meta().trust(), store.meta().author());
         let scopes = store.meta().scopes().await?;
         let roster = Mutex::new(Arc::new(SiteRoster::new(me, trust, &scopes, clock.now())));
@@ -156,7 +152,7 @@ impl RecordStore for SiteRecords {
 
     fn remember(&self, memory: SavedPeers) -> PortFuture<'_, ()> {
         Box::pin(async move {
-            if !super::saved_peers::is_worth_saving(&self.recall().await?, &memory) {
+            if !crate::saved_peers::is_worth_saving(&self.recall().await?, &memory) {
                 return Ok(());
             }
             let bytes = postcard::to_allocvec(&memory).map_err(std::io::Error::other)?;

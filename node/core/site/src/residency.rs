@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use model::ModelSnapshot;
 use protocol::RepositoryName;
 use protocol::identity::NodeKey;
 use protocol::placement::Residency;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 
-use super::site::{Site, newest};
-use crate::directory::DirectorySnapshot;
+use crate::membership::{Site, newest};
 
 /// A transfer forbidden by a residency policy. It names a repository, so it is only for callers who may see that.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,7 +55,7 @@ pub struct RepositoryResidency {
 impl RepositoryResidency {
     /// Returns the residency of a repository in the project that has its name, or that a push would create.
     #[must_use]
-    pub fn of(book: &DirectorySnapshot, repository: &RepositoryName) -> Option<Self> {
+    pub fn of(book: &ModelSnapshot, repository: &RepositoryName) -> Option<Self> {
         if book.placement_rules().is_empty() {
             return None;
         }
@@ -65,7 +65,7 @@ impl RepositoryResidency {
     /// Returns the residency of a repository in the project of this scope, which may be deleted. `None`: its bytes may
     /// be anywhere.
     #[must_use]
-    pub fn in_scope(book: &DirectorySnapshot, scope: Option<ScopeId>, repository: &RepositoryName) -> Option<Self> {
+    pub fn in_scope(book: &ModelSnapshot, scope: Option<ScopeId>, repository: &RepositoryName) -> Option<Self> {
         if scope.and_then(|scope| book.project_of(&scope)).is_some_and(|project| project.proxied.is_some()) {
             return None;
         }
@@ -99,7 +99,7 @@ impl RepositoryResidency {
 
 impl Site {
     /// The region of a site by its grant, also if that has lapsed; empty without the label.
-    pub(crate) fn region_of(&self, site: &NodeKey) -> String {
+    pub fn region_of(&self, site: &NodeKey) -> String {
         if let Some(place) = self.records().present().place(site) {
             return place.region.to_string();
         }

@@ -11,14 +11,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use protocol::broadcast::EncodedRecord;
 use protocol::identity::{NodeKey, NodeSecret};
+use protocol::io::Entropy;
 use protocol::record::value::Value;
 use protocol::record::{Incarnation, MalformedRecord, MeshId, RecordKind, ScopeId, StoredRecord, UnverifiedRecord};
-use protocol::seam::Entropy;
 use protocol::trust::{Revocation, RevocationVerdict, RootStatement, Target};
 use protocol::{Timestamp, canonical};
 use serde::{Deserialize, Serialize};
 
-use super::enrolment::fingerprint;
+use crate::enrolment::fingerprint;
 
 /// The prefix of a request.
 const ASKED: &str = "portolan-root-request-1.";
@@ -194,10 +194,11 @@ fn day(at: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::RealEntropy;
     use protocol::trust::{Grant, Handshake, MeshTrust, Suspension};
 
     use super::*;
-    use ground::world::RealEntropy;
 
     const NOW: Timestamp = Timestamp(1_795_000_000_000);
 

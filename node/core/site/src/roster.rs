@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use protocol::allowance::RecordAllowance;
 use protocol::identity::NodeKey;
 use protocol::record::value::Value;
 use protocol::record::{GrantAction, RecordId, ScopeId, StoredRecord};
+use protocol::record_rate::RecordAllowance;
 use protocol::roster::{Audience, Roster, SitePlacement};
 use protocol::trust::{GrantRight, Handshake, MeshTrust, RightExtent};
 use protocol::{ProjectName, Timestamp};

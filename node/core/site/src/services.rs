@@ -13,14 +13,9 @@ use protocol::record::ScopeId;
 use protocol::transfer::TransferClass;
 use protocol::{Digest, presence};
 
-use super::accounts::{self, Accounts};
-use super::damage::{self, DamageChecks};
-use super::forward::{self, Administration};
-use super::hand_over;
-use super::home::{self, Home};
-use super::keep::{self, CopyKeeper};
-use super::logins::{self, LoginChecks};
-use super::site::{Site, certify, leaving, links, ping, positions, time};
+use crate::damage;
+use crate::damage::DamageChecks;
+use crate::membership::{Site, certify, leaving, links, ping, positions, time};
 
 /// The callback for this node's status, polled each second.
 pub type Condition = Arc<dyn Fn() -> presence::PresenceFields + Send + Sync>;
@@ -28,12 +23,8 @@ pub type Condition = Arc<dyn Fn() -> presence::PresenceFields + Send + Sync>;
 /// The head of the exchange about the progress of replication policies.
 pub const PLACEMENT_HEAD: &[u8] = b"placement/1";
 
-
-
 /// The head of the exchange in which a site reports when the images of a project were last pulled there.
 pub const PULLS_HEAD: &[u8] = b"pulls/1";
-
-
 
 /// This site's downloads, as a source for other sites.
 pub trait SharedDownloads: fmt::Debug + Send + Sync + 'static {
@@ -54,26 +45,24 @@ pub struct SiteServices {
     pub damage: Arc<DamageChecks>,
 }
 
-
-
 type Handler = Box<dyn Fn(NodeKey, Exchange) -> PortFuture<'static, ()> + Send + Sync>;
 
 /// The protocols that the services above the site offer to peers with a valid grant.
 #[derive(Default)]
-pub struct Exchanges {
+pub struct PeerProtocols {
     handlers: BTreeMap<&'static [u8], Handler>,
     /// The downloads that peers follow or order.
     pub downloads: Option<Arc<dyn SharedDownloads>>,
 }
 
-impl Exchanges {
+impl PeerProtocols {
     /// Sets the handler for the exchanges with this head.
     pub fn add(&mut self, head: &'static [u8], handler: Handler) {
         self.handlers.insert(head, handler);
     }
 }
 
-impl fmt::Debug for Exchanges {
+impl fmt::Debug for PeerProtocols {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.handlers.keys().map(|head| head.escape_ascii().to_string())).finish()
     }

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use api_types::inspect::TransferKind;
 use mesh::exchange::{MAX_ASKED, have};
 use mesh::member::MeshMember;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
 use tokio::sync::mpsc;
-use wire::inspect::TransferKind;
 
-use super::candidates::ASKED;
-use super::search::{DOUBT, HEDGE};
-use super::{Fetch, TransferSubject};
+use crate::candidates::ASKED;
+use crate::search::{DOUBT, HEDGE};
+use crate::{TransferSubject, Transfers};
 
-impl Fetch {
+impl Transfers {
     /// Whether each of these blobs is at a reachable site. It queries the sites that a download would, in the same
     /// order. The caller bounds the time.
     pub async fn are_available(&self, repository: &RepositoryName, mut blobs: Vec<Digest>) -> bool {

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::config::KeptManifests;
+use base::workers::breathe;
 use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, ScopeId};
 use protocol::trust::MeshTrust;
+use storage::meta::MetaError;
 use tokio::sync::Semaphore;
 
-use super::Fetch;
-use ground::config::KeptManifests;
-use ground::workers::breathe;
-use storage::meta::MetaError;
+use crate::Transfers;
 
 /// Manifests fetched at the same time.
 const AT_ONCE: usize = 8;
@@ -27,7 +27,7 @@ pub(super) fn is_authority(trust: &MeshTrust, node: &NodeKey) -> bool {
     trust.sound_grants(node).any(|grant| trust.allows(&grant, GrantAction::Issue, &ScopeId::trust(trust.mesh()), None))
 }
 
-impl Fetch {
+impl Transfers {
     /// Fetches the manifests that this site keeps, as long as it is polled.
     pub async fn follow(&self, kept: KeptManifests) {
         let meta = self.0.parts.store.meta();

@@ -8,8 +8,8 @@ use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 
-use super::background::is_authority;
-use super::{DownloadPace, Fetch, SourceGround, SourceReply, TransferTrail, WantedContent};
+use crate::background::is_authority;
+use crate::{DownloadPace, SourceGround, SourceReply, TransferTrail, Transfers, WantedContent};
 
 /// Most sites asked for one blob.
 pub(super) const ASKED: usize = 16;
@@ -36,7 +36,7 @@ fn put_forward(candidates: &mut Vec<NodeKey>, hinted: usize, keepers: Vec<NodeKe
     }
 }
 
-impl Fetch {
+impl Transfers {
     /// The sites to ask, best first and suspects last. `trail` gets the reason for each, and the sites that are passed over.
     pub(super) async fn sites_to_ask(
         &self,

@@ -6,22 +6,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::inspect::TransferKind;
+use base::workers::slots::Tenant;
 use bytes::Bytes;
 use protocol::Digest;
-use protocol::seam::File;
+use protocol::io::File;
 use protocol::tree::GROUP;
-use tokio::sync::{mpsc, watch};
-use wire::inspect::TransferKind;
-
-use super::paced::CurrentPace;
-use super::sharing::Sharing;
-use super::source::{ContentSource, ContentStream, Pieces, Proof, SourceError, WantedContent};
-use super::{FetchBasis, FetchError, Inner, TransferSubject, TransferTrail};
-use ground::workers::places::Party;
 use storage::blobs::OpenBlob;
-use storage::meta::{Act, ActorOrigin};
+use storage::meta::{ActorOrigin, AuditContext};
 use storage::store::StoreError;
 use storage::uploads::{NewUpload, StagedBlob, StagingError, Writer};
+use tokio::sync::{mpsc, watch};
+
+use crate::rate_limited::CurrentPace;
+use crate::sharing::Sharing;
+use crate::source::{ContentSource, ContentStream, Pieces, Proof, SourceError, WantedContent};
+use crate::{FetchBasis, FetchError, Inner, TransferSubject, TransferTrail};
 
 /// Most bytes fetched again after the process was killed.
 const SAVED_EVERY: u64 = 1 << 20;
@@ -84,7 +84,7 @@ impl State {
 }
 
 /// The writer of a download, and the file from which its bytes can be read.
-struct Desk {
+struct DownloadSink {
     writer: Writer,
     file: Arc<dyn File>,
 }
@@ -132,8 +132,8 @@ impl Inner {
     ) -> Result<OpenBlob, FetchError> {
         // Replication has many small downloads at once, and must not use up the share of a project's pulls.
         let (tell, project) = (&progress.state, wanted.project.filter(|_| pace.borrow().is_none()));
-        let party = sources.iter().find_map(|source| source.party()).or(project.map(Party::Project));
-        let place = self.places(&wanted.ground).take(party.unwrap_or(Party::Operator)).await;
+        let party = sources.iter().find_map(|source| source.party()).or(project.map(Tenant::Project));
+        let place = self.places(&wanted.ground).take(party.unwrap_or(Tenant::Operator)).await;
         let _place = place.map_err(|full| FetchError::Unreachable(full.to_string()))?;
         if let Some(blob) = self.ended(wanted).await? {
             trail.forget();
@@ -158,7 +158,7 @@ impl Inner {
             let blob = OpenBlob { file: Arc::clone(&desk.file), size: desk.writer.info().offset };
             tell.send_replace(State::Verified(blob));
         }
-        let Desk { writer, file } = desk;
+        let DownloadSink { writer, file } = desk;
         let id = writer.info().id.clone();
         match writer.finish(&wanted.digest).await {
             Ok(staged) => {
@@ -189,13 +189,13 @@ impl Inner {
     }
 
     /// Resumes the session that an earlier download left, or starts a new one.
-    async fn desk(&self, wanted: &WantedContent) -> Result<Desk, FetchError> {
+    async fn desk(&self, wanted: &WantedContent) -> Result<DownloadSink, FetchError> {
         let uploads = self.parts.store.uploads();
         loop {
             let mut writer = uploads.take_up(begin(wanted)).await?.saved_every(SAVED_EVERY);
             let had = writer.info().offset;
             match writer.share().await {
-                Ok(file) => return Ok(Desk { writer, file }),
+                Ok(file) => return Ok(DownloadSink { writer, file }),
                 // A crash left the session incomplete. It is gone now, and the next attempt starts a new one.
                 Err(StagingError::Unknown) if had > 0 => {}
                 Err(error) => return Err(error.into()),
@@ -206,7 +206,7 @@ impl Inner {
     /// Reads from the sources, one after the other, until the blob is complete.
     async fn fill(
         &self,
-        desk: &mut Desk,
+        desk: &mut DownloadSink,
         wanted: &WantedContent,
         sources: &[Arc<dyn ContentSource>],
         progress: &Progress,
@@ -257,7 +257,7 @@ impl Inner {
     /// Writes the data from one source. The outer error is local, the inner one the source's.
     async fn take(
         &self,
-        desk: &mut Desk,
+        desk: &mut DownloadSink,
         wanted: &WantedContent,
         opened: ContentStream,
         progress: &Progress,
@@ -374,8 +374,8 @@ impl Inner {
         }
     }
 
-    pub(super) fn act(&self) -> Act {
-        Act {
+    pub(super) fn act(&self) -> AuditContext {
+        AuditContext {
             actor: "portolan".into(),
             at: self.parts.clock.now(),
             request: "fetch".into(),

@@ -3,19 +3,19 @@
 
 use std::sync::Arc;
 
-use protocol::seam::File;
+use protocol::io::File;
 use protocol::tree::GROUP;
-
-use super::download::State;
-use super::{ContentSource, Download, Fetch, FetchError};
 use storage::blobs::OpenBlob;
+
+use crate::download::State;
+use crate::{ContentSource, Download, FetchError, Transfers};
 
 /// A reader of a blob that is being downloaded. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct DownloadReader {
     download: Download,
     /// The sources of this reader, for ranges that it wants ahead of the download.
-    sources: Option<(Fetch, Vec<Arc<dyn ContentSource>>)>,
+    sources: Option<(Transfers, Vec<Arc<dyn ContentSource>>)>,
     size: u64,
     /// The file its bytes are in, once there is one.
     file: Option<Arc<dyn File>>,
@@ -44,11 +44,11 @@ impl DownloadReader {
         Self { download, sources: None, size, file: None }
     }
 
-    pub(super) fn with_sources(self, fetch: &Fetch, sources: Vec<Arc<dyn ContentSource>>) -> Self {
+    pub(super) fn with_sources(self, fetch: &Transfers, sources: Vec<Arc<dyn ContentSource>>) -> Self {
         Self { sources: Some((fetch.clone(), sources)), ..self }
     }
 
-    pub(super) const fn sources(&self) -> Option<&(Fetch, Vec<Arc<dyn ContentSource>>)> {
+    pub(super) const fn sources(&self) -> Option<&(Transfers, Vec<Arc<dyn ContentSource>>)> {
         self.sources.as_ref()
     }
 

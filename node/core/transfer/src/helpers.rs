@@ -5,7 +5,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use mesh::exchange::{FetchOrder, MAX_HOPS, PeerBlobAnswer, PeerBlobRequest, SWARM_VERSION, Supply};
@@ -16,10 +15,10 @@ use protocol::transfer::uplink_rank;
 use protocol::tree::GROUP;
 use tokio::sync::mpsc;
 
-use super::background::is_authority;
-use super::candidates::ASKED;
-use super::peers::{Found, Peers, Search};
-use super::{Fetch, FetchBasis, SourceError, SourceGround, SourceReply, TrafficLink};
+use crate::background::is_authority;
+use crate::candidates::ASKED;
+use crate::peers::{Found, Peers, Search};
+use crate::{FetchBasis, SourceError, SourceGround, SourceReply, TrafficLink, Transfers};
 
 /// The longest wait for the sites behind the same uplink.
 const LAN_ANSWERS: Duration = Duration::from_secs(2);
@@ -33,7 +32,7 @@ const MAX_BETWEEN: usize = 3;
 
 /// Marks that a download waits for a helper, which must then not wait for this site. Dropping it removes the mark.
 #[derive(Debug)]
-pub(super) struct AwaitedHelper(Fetch, (Digest, NodeKey));
+pub(super) struct AwaitedHelper(Transfers, (Digest, NodeKey));
 
 impl Drop for AwaitedHelper {
     fn drop(&mut self) {

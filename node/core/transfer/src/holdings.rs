@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base::workers::breathe;
 use mesh::member::MeshMember;
 use protocol::holdings::HoldingState;
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName};
-
-use super::Fetch;
-use ground::workers::breathe;
 use storage::meta::{Listing, ManifestLocation, MetaError, Page};
+
+use crate::Transfers;
 
 /// Changes are gathered for this long.
 const GATHER: Duration = Duration::from_secs(2);
@@ -27,7 +27,7 @@ const PAGE: usize = 256;
 /// For each announced image, the repositories that hold it. Other sites receive the best state in a project.
 type Told = BTreeMap<Digest, Vec<(RepositoryName, ScopeId, HoldingState)>>;
 
-impl Fetch {
+impl Transfers {
     /// Announces the stored images, as long as it is polled.
     pub async fn tell_holdings(&self) {
         let (mut told, mut is_current) = (Told::new(), false);

@@ -1,6 +1,6 @@
 //! Fetches content that is not stored at this node.
 //!
-//! A caller joins the running download of a blob, or starts one ([`Fetch::blob`]). The bytes go to an upload session
+//! A caller joins the running download of a blob, or starts one ([`Transfers::blob`]). The bytes go to an upload session
 //! and to every [`DownloadReader`], each at its own pace. Once the digest is verified, the blob is linked into every
 //! repository that asked for it. A [`ContentSource`] supplies the bytes: other sites (`peers`) or upstream registries
 //! (`proxy`), and for a damaged blob its own sound parts (`repair`). Other sites follow a download too, and may order one
@@ -8,7 +8,7 @@
 //! (`background`). Replication downloads at a pace (`paced`). `holdings` tells other sites which images are stored here,
 //! `transfers` remembers where recent downloads came from, and `traffic` counts the bytes.
 //!
-//! State: [`Fetch`] owns the table of running downloads. After a crash, the next download of a digest resumes its
+//! State: [`Transfers`] owns the table of running downloads. After a crash, the next download of a digest resumes its
 //! upload session.
 
 mod available;
@@ -19,9 +19,9 @@ mod follower;
 mod helpers;
 mod holdings;
 mod manifests;
-mod paced;
 mod pages;
 mod peers;
+mod rate_limited;
 mod read_ahead;
 mod repair;
 mod request;
@@ -30,35 +30,36 @@ mod sharing;
 mod source;
 mod stripes;
 mod suspects;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod traffic;
 mod trail;
 mod transfers;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use base::workers::slots::{WorkLimits, WorkSlots};
+use base::workers::{LostTask, TaskScope};
+use model::Model;
 use protocol::identity::NodeKey;
+use protocol::io::Clock;
 use protocol::record::ScopeId;
-use protocol::seam::Clock;
 use protocol::{Digest, RepositoryName};
-use tokio::sync::{Semaphore, watch};
-
-use crate::directory::Directory;
-use crate::mesh::Site;
-use crate::mesh::residency::{RepositoryResidency, ResidencyRefusal};
-use ground::workers::places::{WorkLimits, WorkSlots};
-use ground::workers::{LostTask, TaskScope};
+use site::Site;
+use site::residency::{RepositoryResidency, ResidencyRefusal};
 use storage::Store;
 use storage::store::StoreError;
 use storage::uploads::StagingError;
+use tokio::sync::{Semaphore, watch};
 
 pub use follower::DownloadReader;
-pub use paced::DownloadPace;
+pub use rate_limited::DownloadPace;
 pub use source::{ContentSource, ContentStream, FetchBasis, Pieces, Proof, SourceError, SourceFuture, WantedContent};
 pub use traffic::{TrafficCount, TrafficDirection, TrafficLink};
 pub use trail::{SourceGround, SourceReply, TransferRecord, TransferSubject};
@@ -123,11 +124,11 @@ impl From<LostTask> for FetchError {
 
 /// The dependencies of the fetch service.
 #[derive(Debug)]
-pub struct OpenFetch {
+pub struct OpenTransfers {
     /// The store for fetched content.
     pub store: Arc<Store>,
     /// The directory of projects.
-    pub directory: Arc<Directory>,
+    pub directory: Arc<Model>,
     /// The access to other sites.
     pub site: Arc<Site>,
     /// The task scope in which downloads run.
@@ -138,11 +139,11 @@ pub struct OpenFetch {
 
 /// The service that fetches content not stored at this node. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Fetch(Arc<Inner>);
+pub struct Transfers(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    parts: OpenFetch,
+    parts: OpenTransfers,
     downloads: Mutex<BTreeMap<Key, Running>>,
     places: WorkSlots,
     places_outside: WorkSlots,
@@ -179,15 +180,15 @@ struct Running {
     download: Download,
     /// The repositories that get the blob once it is complete.
     repositories: BTreeSet<Whose>,
-    pace: watch::Sender<paced::CurrentPace>,
+    pace: watch::Sender<rate_limited::CurrentPace>,
     /// Whether paced downloads leave the link to it while it has no pace.
     is_large_from_site: bool,
 }
 
-impl Fetch {
+impl Transfers {
     /// Creates the service, with no downloads.
     #[must_use]
-    pub fn new(parts: OpenFetch) -> Self {
+    pub fn new(parts: OpenTransfers) -> Self {
         Self(Arc::new(Inner {
             transfers: transfers::TransferLog::new(Arc::clone(&parts.clock)),
             started: parts.clock.monotonic(),
@@ -260,7 +261,7 @@ impl Fetch {
         &self,
         wanted: WantedContent,
         sources: Vec<Arc<dyn ContentSource>>,
-        pace: watch::Sender<paced::CurrentPace>,
+        pace: watch::Sender<rate_limited::CurrentPace>,
     ) -> Download {
         let (key, wanted) = ((wanted.ground.clone(), wanted.digest), Arc::new(wanted));
         let whose = (wanted.repository.clone(), wanted.project);
@@ -269,7 +270,7 @@ impl Fetch {
         if let Some(running) = downloads.get_mut(&key).filter(|running| running.download.state.has_changed().is_ok()) {
             running.repositories.insert(whose);
             let joining = pace.borrow().clone();
-            if paced::outranks(&joining, &running.pace.borrow()) {
+            if rate_limited::outranks(&joining, &running.pace.borrow()) {
                 running.pace.send_replace(joining);
             }
             return Download { wanted, ..running.download.clone() };
@@ -297,7 +298,7 @@ impl Fetch {
 
     /// Whether the bytes of a repository may be at this site.
     pub fn check_region(&self, repository: &RepositoryName) -> Result<(), Box<ResidencyRefusal>> {
-        let OpenFetch { directory, site, store, .. } = &self.0.parts;
+        let OpenTransfers { directory, site, store, .. } = &self.0.parts;
         let Some(residency) = directory.read(|book| RepositoryResidency::of(book, repository)) else { return Ok(()) };
         site.check_residency(Some(&residency), &store.meta().author())
     }

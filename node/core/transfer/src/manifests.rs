@@ -4,22 +4,22 @@
 //! State: [`ManifestDownloads`]. A crash loses nothing: the store knows which manifests are absent.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use api_types::inspect::TransferKind;
+use base::cost::Mutex;
+use base::workers::slots::{Tenant, WorkLimits, WorkSlots};
 use bytes::{Bytes, BytesMut};
-use ground::cost::Mutex;
-use ground::workers::places::{Party, WorkLimits, WorkSlots};
 use protocol::manifest::MAX_BYTES;
 use protocol::tree::GROUP;
 use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use wire::inspect::TransferKind;
-
-use super::paced::Throttle;
-use super::source::{ContentSource, ContentStream, SourceError, WantedContent};
-use super::{BEGINS, Fetch, FetchBasis, FetchError, TransferSubject, TransferTrail};
 use storage::meta::PublishManifest;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+use crate::rate_limited::Throttle;
+use crate::source::{ContentSource, ContentStream, SourceError, WantedContent};
+use crate::{BEGINS, FetchBasis, FetchError, TransferSubject, TransferTrail, Transfers};
 
 /// Downloads for pulls at the same time. Lists and the background have slots of their own.
 const AT_ONCE: usize = 64;
@@ -94,14 +94,14 @@ impl ManifestDownloads {
     }
 }
 
-impl Fetch {
+impl Transfers {
     /// Makes sure that a manifest is stored here; `false` when no record keeps it alive.
     pub async fn manifest(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool, FetchError> {
         let item = (repository.clone(), *digest);
         if self.is_absent(&item).await? {
             self.check_region(repository)?;
             let arrival = async {
-                let party = self.scope_of(repository).map_or(Party::Operator, Party::Project);
+                let party = self.scope_of(repository).map_or(Tenant::Operator, Tenant::Project);
                 let turn = match self.0.manifests.running(&item) {
                     None => Some(self.0.manifests.pull_turns.take(party).await.ok()?),
                     Some(_) => None,

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::workers::slot_pools::wait_aside;
 use protocol::{Digest, RepositoryName};
 
-use super::manifests::Outcome;
-use super::{Fetch, FetchError};
-use ground::workers::aside::wait_aside;
+use crate::manifests::Outcome;
+use crate::{FetchError, Transfers};
 
 /// Manifests fetched at the same time for all lists. Lists take turns, manifest by manifest.
 pub(super) const AT_ONCE: usize = 16;
@@ -25,7 +25,7 @@ async fn ended(mut outcome: Outcome) {
     while outcome.changed().await.is_ok() {}
 }
 
-impl Fetch {
+impl Transfers {
     /// Fetches the absent ones among these manifests, with their small blobs. One that failed last time is retried without
     /// waiting for it. Returns `false` if other sites could not be asked for all of them.
     ///

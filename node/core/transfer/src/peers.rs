@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use ground::workers::places::WorkSlot;
+use base::cost::Mutex;
+use base::workers::slots::WorkSlot;
 use mesh::exchange::{BlobOffer, PeerBlobRequest, PeerBlobStream, Supply, SwarmTerms};
 use mesh::link::Link;
 use mesh::member::MeshMember;
@@ -19,19 +19,19 @@ use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::transfer::{FIRST_RANGE, ReceiverState, Referral, SMALL_BLOB};
 use protocol::tree::GROUP;
+use site::blobs::repository_scope;
 
-use super::helpers::AwaitedHelper;
-use super::paced::Throttle;
-use super::request::PeerSource;
-use super::source::{ContentSource, ContentStream, SourceError, SourceFuture, WantedContent};
-use super::stripes::Stripes;
-use super::{Fetch, FetchBasis, TrafficLink, TransferTrail};
-use crate::mesh::blobs::repository_scope;
+use crate::helpers::AwaitedHelper;
+use crate::rate_limited::Throttle;
+use crate::request::PeerSource;
+use crate::source::{ContentSource, ContentStream, SourceError, SourceFuture, WantedContent};
+use crate::stripes::Stripes;
+use crate::{FetchBasis, TrafficLink, TransferTrail, Transfers};
 
 /// The sites of a project. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Peers {
-    pub(super) fetch: Fetch,
+    pub(super) fetch: Transfers,
     pub(super) member: Arc<MeshMember>,
     pub(super) throttle: Throttle,
     /// The sites for which this download runs. They are not asked to fetch.
@@ -102,7 +102,7 @@ impl Found {
     }
 }
 
-impl Fetch {
+impl Transfers {
     /// Other sites, when this one takes part in a mesh.
     pub(super) fn peers(&self, throttle: Throttle, passed: Vec<NodeKey>) -> Option<Peers> {
         let member = Arc::clone(self.0.parts.site.member()?);

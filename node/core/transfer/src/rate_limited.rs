@@ -15,8 +15,8 @@ use protocol::tree::GROUP;
 use protocol::{Digest, RepositoryName};
 use tokio::sync::watch;
 
-use super::source::{SourceError, SourceFuture, WantedContent};
-use super::{DownloadReader, Fetch, FetchError, Inner, download};
+use crate::source::{SourceError, SourceFuture, WantedContent};
+use crate::{DownloadReader, FetchError, Inner, Transfers, download};
 
 /// While clients wait for downloads from other sites, a paced download rests this many times, and then gets one group.
 const RESTS: usize = 20;
@@ -117,7 +117,7 @@ impl Throttle {
     /// Waits until the first bytes of a range may be requested. `size` is that of the content.
     pub(super) async fn allow(
         &self,
-        fetch: &Fetch,
+        fetch: &Transfers,
         range: Range<u64>,
         size: Option<u64>,
     ) -> Result<AllowedRange, SourceError> {
@@ -184,7 +184,7 @@ impl Inner {
     }
 }
 
-impl Fetch {
+impl Transfers {
     /// Fetches a blob of an image from other sites under a rate limit, unless the repository has it undamaged.
     ///
     /// # Errors

@@ -4,14 +4,14 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use api_types::inspect::TransferKind;
 use bytes::Bytes;
+use site::blobs::read_part;
 use tokio::sync::OwnedSemaphorePermit;
-use wire::inspect::TransferKind;
 
-use super::paced::Throttle;
-use super::source::{ContentSource, ContentStream, SourceError};
-use super::{DownloadReader, Fetch, FetchBasis, TransferSubject};
-use crate::mesh::blobs::read_part;
+use crate::rate_limited::Throttle;
+use crate::source::{ContentSource, ContentStream, SourceError};
+use crate::{DownloadReader, FetchBasis, TransferSubject, Transfers};
 
 /// The longest such range, and the smallest blob for which one is worth a request of its own.
 const MAX_PART: u64 = 5 << 20;
@@ -55,7 +55,7 @@ impl DownloadReader {
     }
 }
 
-impl Fetch {
+impl Transfers {
     async fn read_range(
         &self,
         reader: &DownloadReader,

@@ -11,10 +11,10 @@ use protocol::slice::{SliceStep, SliceSteps, SliceVerifier};
 use protocol::tree::{GROUP, NODE};
 use storage::blobs::DamagedBlob;
 
-use super::paced::Throttle;
-use super::peers::Peers;
-use super::source::{ContentSource, ContentStream, Pieces, SourceError, SourceFuture, WantedContent};
-use super::{Fetch, TransferTrail};
+use crate::peers::Peers;
+use crate::rate_limited::Throttle;
+use crate::source::{ContentSource, ContentStream, Pieces, SourceError, SourceFuture, WantedContent};
+use crate::{TransferTrail, Transfers};
 
 /// Bytes that are checked at once.
 const BATCH: u64 = 16 * GROUP as u64;
@@ -29,7 +29,7 @@ struct Repair {
     is_given_up: Arc<AtomicBool>,
 }
 
-impl Fetch {
+impl Transfers {
     /// The sources of a blob that was pushed to the mesh.
     pub(super) fn site_sources(
         &self,

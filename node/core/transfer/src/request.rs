@@ -1,17 +1,17 @@
 //! Requests to one site: the link to it, the detection of a dead link, and the blame for bad answers.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 use mesh::exchange::{self, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, Supply};
 use mesh::link::{Lane, Link, LinkTransport};
 use mesh::member::MeshMember;
 use protocol::identity::NodeKey;
+use site::damage;
 
-use super::{Fetch, SourceError};
-use crate::mesh::damage;
+use crate::{SourceError, Transfers};
 
 /// The timeout for connecting to a site, including an introduction or a relay.
 const REACH: Duration = Duration::from_secs(6);
@@ -50,7 +50,7 @@ impl From<RequestError> for SourceError {
 /// A site that is asked for one blob.
 #[derive(Debug)]
 pub(super) struct PeerSource {
-    fetch: Fetch,
+    fetch: Transfers,
     member: Arc<MeshMember>,
     pub(super) site: NodeKey,
     pub(super) name: String,
@@ -62,7 +62,7 @@ pub(super) struct PeerSource {
 }
 
 impl PeerSource {
-    pub(super) fn new(fetch: &Fetch, member: &Arc<MeshMember>, site: NodeKey, supply: Supply) -> Arc<Self> {
+    pub(super) fn new(fetch: &Transfers, member: &Arc<MeshMember>, site: NodeKey, supply: Supply) -> Arc<Self> {
         let (name, link, redials) = (fetch.0.parts.site.name_of(&site), Mutex::default(), AtomicU32::default());
         Arc::new(Self { fetch: fetch.clone(), member: Arc::clone(member), site, name, supply, link, redials })
     }

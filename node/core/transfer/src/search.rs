@@ -4,11 +4,11 @@
 //! State: [`LinkShares`] owns the slots for each site.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
+use base::cost::Mutex;
+use base::workers::slots::{Tenant, WorkLimits, WorkSlot, WorkSlots};
 use mesh::exchange::{self, PeerBlobAnswer, PeerBlobRequest, Supply};
 use mesh::member::SitePresence;
 use protocol::RepositoryName;
@@ -17,13 +17,13 @@ use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::transfer::SMALL_BLOB;
 use protocol::tree::GROUP;
+use site::some;
 use tokio::sync::mpsc;
 
-use super::candidates::ASKED;
-use super::peers::{FirstRange, Found, Peers, Search};
-use super::request::PeerSource;
-use super::{Fetch, SourceError, SourceReply};
-use crate::mesh::some;
+use crate::candidates::ASKED;
+use crate::peers::{FirstRange, Found, Peers, Search};
+use crate::request::PeerSource;
+use crate::{SourceError, SourceReply, Transfers};
 
 /// The time to wait for one site before also asking the next.
 pub(super) const HEDGE: Duration = Duration::from_millis(400);
@@ -54,14 +54,14 @@ impl LinkShares {
             let mut by_site = self.0.lock();
             by_site.entry(peer).or_insert_with(|| WorkSlots::new(FROM_SITE)).clone()
         };
-        places.take(Party::Project(project)).await.map(Some).map_err(|full| SourceError::Unreachable(full.to_string()))
+        places.take(Tenant::Project(project)).await.map(Some).map_err(|full| SourceError::Unreachable(full.to_string()))
     }
 }
 
 /// The answer of one site.
 pub(super) type Answer = (NodeKey, Result<Found, SourceError>);
 
-impl Fetch {
+impl Transfers {
     /// Whether a site that may hold this repository's images is known to be offline.
     pub async fn misses_a_site(&self, repository: &RepositoryName) -> bool {
         let Some(scope) = self.scope_of(repository) else { return false };

@@ -3,28 +3,28 @@
 use std::io;
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::{Arc, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
+use base::cost::Mutex;
+use base::workers::TaskScope;
 use bytes::Bytes;
-use ground::cost::Mutex;
-use ground::workers::TaskScope;
 use mesh::exchange::{BlobOffer, PeerBlobRequest};
 use mesh::ports::{ArrivingBlob, PortFuture};
 use protocol::identity::NodeKey;
+use protocol::io::{Clock, File};
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
-use protocol::seam::{Clock, File};
 use protocol::transfer::{FIRST_RANGE, TransferClass};
 use protocol::tree::NODE;
 use protocol::{Digest, RepositoryName};
+use site::blobs::{read_part, repository_scope};
+use site::residency::RepositoryResidency;
 use tokio::sync::watch;
 
-use super::paced::Throttle;
-use super::source::{Proof, SourceError, SourceFuture, WantedContent};
-use super::{Download, DownloadPace, DownloadReader, Fetch, FetchBasis, OpenFetch};
-use crate::mesh::blobs::{read_part, repository_scope};
-use crate::mesh::residency::RepositoryResidency;
+use crate::rate_limited::Throttle;
+use crate::source::{Proof, SourceError, SourceFuture, WantedContent};
+use crate::{Download, DownloadPace, DownloadReader, FetchBasis, OpenTransfers, Transfers};
 
 /// A download for replication at other sites ends when none has asked for this long.
 const DEMAND_LASTS: Duration = Duration::from_secs(60);
@@ -111,10 +111,10 @@ impl DownloadPace for DemandPace {
     }
 }
 
-impl Fetch {
+impl Transfers {
     /// Whether a site may hold the bytes of a repository, by its rights and its region.
     pub(super) fn may_hold(&self, site: &NodeKey, project: &ScopeId, repository: &RepositoryName) -> bool {
-        let OpenFetch { directory, site: here, .. } = &self.0.parts;
+        let OpenTransfers { directory, site: here, .. } = &self.0.parts;
         let residency = directory.read(|book| RepositoryResidency::in_scope(book, Some(*project), repository));
         here.records().present().may_hold(site, project) && here.check_residency(residency.as_ref(), site).is_ok()
     }
@@ -137,7 +137,7 @@ impl Fetch {
     pub fn download_for(&self, site: &NodeKey, request: &PeerBlobRequest, is_ordered: bool) -> Option<Download> {
         let downloads = self.0.downloads();
         let mut running = downloads.iter().filter(|((_, digest), _)| *digest == request.digest).map(|(_, it)| it);
-        let may_serve = |(name, project): &super::Whose| {
+        let may_serve = |(name, project): &crate::Whose| {
             *project == self.scope_of(name) && self.may_serve(site, &request.scope, name)
         };
         let running =

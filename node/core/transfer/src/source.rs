@@ -6,13 +6,13 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use base::workers::slots::Tenant;
 use bytes::Bytes;
-use ground::workers::places::Party;
 use protocol::record::ScopeId;
 use protocol::slice::TreeNode;
 use protocol::{ContentRoot, Digest, RepositoryName};
 
-use super::TransferTrail;
+use crate::TransferTrail;
 
 /// The future that a source returns.
 pub type SourceFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, SourceError>> + Send + 'a>>;
@@ -131,7 +131,7 @@ pub trait ContentSource: Debug + Send + Sync + 'static {
     }
 
     /// The tenant whose share the download uses; `None`: its project.
-    fn party(&self) -> Option<Party> {
+    fn party(&self) -> Option<Tenant> {
         None
     }
 

@@ -5,25 +5,25 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::workers::slots::WorkSlot;
 use bytes::Bytes;
-use ground::workers::places::WorkSlot;
 use mesh::exchange::{BlobOffer, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, PeerBlobStream, Piece, Supply};
 use mesh::link::Link;
 use protocol::ContentRoot;
 use protocol::identity::NodeKey;
-use protocol::seam::Sleep;
+use protocol::io::Sleep;
 use protocol::slice::TreeNode;
 use protocol::transfer::{RangeEnd, RangeRequest, RangeScheduler, Referral};
 use protocol::tree::GROUP;
 use tokio::sync::{mpsc, oneshot};
 
-use super::helpers::AwaitedHelper;
-use super::paced::AllowedRange;
-use super::peers::{FirstRange, Found, Peers, Search};
-use super::request::{PeerSource, RequestError};
-use super::search::Answer;
-use super::source::{Pieces, Proof, SourceError, SourceFuture, WantedContent};
-use super::{FetchBasis, SourceGround, SourceReply, TrafficLink, TransferTrail};
+use crate::helpers::AwaitedHelper;
+use crate::peers::{FirstRange, Found, Peers, Search};
+use crate::rate_limited::AllowedRange;
+use crate::request::{PeerSource, RequestError};
+use crate::search::Answer;
+use crate::source::{Pieces, Proof, SourceError, SourceFuture, WantedContent};
+use crate::{FetchBasis, SourceGround, SourceReply, TrafficLink, TransferTrail};
 
 /// The interval between scheduler ticks.
 const TICK: Duration = Duration::from_millis(100);

@@ -4,10 +4,9 @@
 //! the site.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 use protocol::Digest;
 use protocol::identity::NodeKey;
 

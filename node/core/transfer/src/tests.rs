@@ -3,24 +3,15 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use base::os::faulty::Call;
 use bytes::Bytes;
-use protocol::Timestamp;
 use protocol::record::ScopeId;
-use protocol::seam::Entropy;
 use protocol::tree::GROUP;
+use storage::uploads::testing::content;
 use tokio::sync::Notify;
 
-use super::*;
-use crate::mesh::OpenSite;
-use crate::mesh::certificates::Certificates;
-use crate::mesh::records::SiteRecords;
-use ground::world::faulty::Call;
-use ground::world::{RealClock, RealDisk, RealEntropy};
-use storage::blobs::memory::MemoryBlobs;
-use storage::identity::IdentityFiles;
-use storage::meta::MetaStore;
-use storage::meta::{Act, StoredProject};
-use storage::uploads::testing::{Yard, content};
+use crate::testing::place;
+use crate::*;
 
 /// A step in a source's scripted response.
 #[derive(Clone, Debug)]
@@ -91,44 +82,6 @@ impl ContentSource for Scripted {
     fn misled(&self, _: &WantedContent) {
         self.blamed.fetch_add(1, Ordering::SeqCst);
     }
-}
-
-/// A standalone site with a fetch service.
-pub(crate) struct Place {
-    pub(crate) fetch: Fetch,
-    pub(crate) store: Arc<Store>,
-    pub(crate) directory: Arc<Directory>,
-    pub(crate) yard: Yard,
-}
-
-pub(crate) async fn place() -> Place {
-    let yard = Yard::new();
-    let blobs = MemoryBlobs::new(Arc::new(RealClock::new()));
-    let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::new(blobs));
-    place_over(yard, store).await
-}
-
-/// The same over a store without projects.
-pub(crate) async fn place_over(yard: Yard, store: Arc<Store>) -> Place {
-    let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
-    let act = Act { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Default::default() };
-    for name in ["a", "b"] {
-        let project = StoredProject { name: name.parse().unwrap(), public: true, sparse: true, created: Timestamp(1) };
-        assert!(store.meta().create_project(project, act.clone()).await.unwrap());
-    }
-    let directory = Directory::open(Arc::clone(&store), yard.scope.clone()).await.unwrap();
-    let records = SiteRecords::open(Arc::clone(&store), Arc::clone(&directory), Arc::clone(&clock)).await.unwrap();
-    let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
-    let papers = IdentityFiles { fs: Arc::new(RealDisk), data: yard.dir.root().into(), entropy: Arc::clone(&entropy) };
-    let (time, kept) = (Arc::new(ground::world::CorrectedClock::new(Arc::clone(&clock))), Arc::clone(&store));
-    let certificates =
-        Certificates::open(papers.clone(), Vec::new(), None, Arc::clone(&clock), Arc::clone(&entropy)).unwrap();
-    let advertised = Vec::new();
-    let site = Site::new(OpenSite { store: kept, records, papers, time, entropy, certificates, advertised });
-    let (scope, parts) = (yard.scope.clone(), Arc::clone(&store));
-    let (book, directory) = (Arc::clone(&directory), directory);
-    let fetch = Fetch::new(OpenFetch { store: parts, directory: book, site, scope, clock });
-    Place { fetch, store, directory, yard }
 }
 
 fn wanted(repository: &str, bytes: &[u8], ground: u8) -> WantedContent {

@@ -1,15 +1,15 @@
 //! The bytes of content that this site has received and sent since it started, by peer, link and class.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 
-use ground::cost::Mutex;
+use api_types::traffic::SiteTraffic;
+use base::cost::Mutex;
 use mesh::link::{Link, LinkTransport};
 use protocol::transfer::TransferClass;
-use wire::traffic::SiteTraffic;
-pub use wire::traffic::{TrafficCount, TrafficDirection, TrafficLink};
 
-use super::Fetch;
+use crate::Transfers;
+
+pub use api_types::traffic::{TrafficCount, TrafficDirection, TrafficLink};
 
 /// Most peers that are counted by name.
 const MAX_PEERS: usize = 256;
@@ -32,7 +32,7 @@ impl Traffic {
     }
 }
 
-impl Fetch {
+impl Transfers {
     pub(super) fn traffic_link(&self, link: &Link) -> TrafficLink {
         if link.path() == LinkTransport::Relay { TrafficLink::Relay } else { self.link_to(&link.peer()) }
     }

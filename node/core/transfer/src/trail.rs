@@ -3,12 +3,12 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use api_types::inspect::{ContentOrigin, OriginKind, Transfer, TransferKind, TransferOutcome, TriedSource};
 use protocol::record::ScopeId;
 use protocol::transfer::TransferClass;
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
-use wire::inspect::{ContentOrigin, OriginKind, Transfer, TransferKind, TransferOutcome, TriedSource};
 
-use super::{FetchBasis, SourceError, TrafficLink, WantedContent};
+use crate::{FetchBasis, SourceError, TrafficLink, WantedContent};
 
 /// Most sources that are remembered of a download.
 const MAX_STEPS: usize = 32;

@@ -5,19 +5,19 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use protocol::seam::Clock;
+use api_types::inspect::TransferKind;
+use base::cost::Mutex;
+use protocol::io::Clock;
 use protocol::transfer::TransferClass;
 use protocol::{Digest, Timestamp};
-use wire::inspect::TransferKind;
 
-use super::traffic::Traffic;
-use super::trail::cut;
-use super::{
-    Fetch, SourceError, SourceGround, SourceReply, TrafficDirection, TrafficLink, TransferRecord, TransferSubject,
+use crate::traffic::Traffic;
+use crate::trail::cut;
+use crate::{
+    SourceError, SourceGround, SourceReply, TrafficDirection, TrafficLink, TransferRecord, TransferSubject, Transfers,
 };
 
 /// Most downloads that are remembered: half of them manifests, half blobs.
@@ -188,7 +188,7 @@ impl Drop for TransferTrail {
     }
 }
 
-impl Fetch {
+impl Transfers {
     /// Begins the entry of a download that the caller carries out itself.
     #[must_use]
     pub fn begin_transfer(&self, subject: TransferSubject) -> TransferTrail {
@@ -203,8 +203,9 @@ impl Fetch {
 
 #[cfg(test)]
 mod tests {
-    use ground::world::RealClock;
-    use wire::inspect::{OriginKind, TransferOutcome};
+
+    use api_types::inspect::{OriginKind, TransferOutcome};
+    use base::os::RealClock;
 
     use super::*;
 

@@ -1,15 +1,15 @@
 //! Selection of the blobs that may be fetched from other sites: those that a stored manifest or the record of a remote
 //! one names.
 
+use base::workers::slots::Tenant;
 use protocol::identity::NodeKey;
 use protocol::record::value::{BlobClaim, Value};
 use protocol::record::{KindValue as _, ScopeId};
 use protocol::view::Topic;
 use protocol::{ContentRoot, Digest, Manifest, MediaType, Reference, RepositoryName};
-
-use super::{DownloadReader, Fetch, FetchBasis, FetchError, WantedContent};
-use ground::workers::places::Party;
 use storage::meta::MetaError;
+
+use crate::{DownloadReader, FetchBasis, FetchError, Transfers, WantedContent};
 
 /// A manifest of this size is not parsed on the threads that serve pulls: any HEAD of a missing layer would stall them.
 const LARGE: usize = 32 << 10;
@@ -31,9 +31,9 @@ pub(super) struct Said {
     pub(super) root: Option<ContentRoot>,
 }
 
-impl Fetch {
+impl Transfers {
     /// Runs `parse` on the bytes of a manifest. A large one waits for its project's turn on the blocking pool.
-    pub(crate) async fn parse_in_turn<T: Send + 'static>(
+    pub async fn parse_in_turn<T: Send + 'static>(
         &self,
         repository: &RepositoryName,
         bytes: bytes::Bytes,
@@ -42,7 +42,7 @@ impl Fetch {
         if bytes.len() < LARGE {
             return Ok(parse(&bytes));
         }
-        let turn = self.0.parsing.take(self.scope_of(repository).map_or(Party::Operator, Party::Project)).await;
+        let turn = self.0.parsing.take(self.scope_of(repository).map_or(Tenant::Operator, Tenant::Project)).await;
         let turn = turn.map_err(|full| FetchError::Unreachable(full.to_string()))?;
         Ok(self.0.parts.scope.run_blocking("parse a large manifest", move || (parse(&bytes), turn)).await?.0)
     }
@@ -131,7 +131,7 @@ impl Fetch {
             } else {
                 // It is read again in its turn, so that waiting requests hold no copies.
                 drop(by);
-                let turn = self.0.parsing.take(Party::Project(scope)).await;
+                let turn = self.0.parsing.take(Tenant::Project(scope)).await;
                 let turn = turn.map_err(|full| FetchError::Unreachable(full.to_string()))?;
                 let Some(by) = meta.manifest(repository, &Reference::Digest(image)).await? else { return Ok(None) };
                 let parse = move || (Manifest::parse(&by.bytes, Some(&by.media_type)).ok(), turn);
@@ -165,7 +165,7 @@ impl Fetch {
         Ok(Some(WantedContent { repository, project: Some(scope), digest, size, root, image, ground }))
     }
 
-    /// As [`Fetch::wanted`], and `None` if the repository has the blob.
+    /// As [`Transfers::wanted`], and `None` if the repository has the blob.
     pub(super) async fn missing(
         &self,
         repository: &RepositoryName,
@@ -188,6 +188,6 @@ impl Fetch {
     /// Obtains such a blob from other sites.
     pub async fn from_sites(&self, wanted: WantedContent) -> Result<DownloadReader, FetchError> {
         self.check_region(&wanted.repository)?;
-        self.blob(wanted, self.site_sources(super::paced::Throttle::default(), Vec::new())).await
+        self.blob(wanted, self.site_sources(crate::rate_limited::Throttle::default(), Vec::new())).await
     }
 }

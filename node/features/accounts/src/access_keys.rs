@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::access_keys::{AccessKeyCreated, AccessKeyInfo, AccessKeyReq};
+use auth::policy::{KeyPermit, PersonPermit, rights};
+use auth::{ClientSecret, PrincipalKind, SHORTEST_KEY, new_access_key, robot_secret_kept};
+use model::{ModelError, ModelSnapshot, ModelTransaction, UserEntry};
 use protocol::record::ScopeId;
 use protocol::record::governed::{AccessKey, KeyAccess, SourceId};
-use wire::access_keys::{AccessKeyCreated, AccessKeyInfo, AccessKeyReq};
+use resources::{invalid, read_period};
 
-use super::Registry;
-use super::governed::{invalid, read_period};
-use crate::auth::{ClientSecret, PrincipalKind, SHORTEST_KEY, new_access_key, robot_secret_kept};
-use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, UserEntry};
-use crate::policy::{KeyPermit, PersonPermit, rights};
+use crate::Accounts;
 
 pub(super) const DAY: Duration = Duration::from_secs(86_400);
 const DEFAULT_DAYS: u32 = 90;
@@ -33,11 +33,11 @@ const WORDS: [(KeyAccess, &str); 5] = [
 /// Whether a response may name the project with this scope.
 type MayName<'a> = &'a (dyn Fn(Option<&ScopeId>) -> bool + Sync);
 
-fn account(book: &DirectorySnapshot, user: u32) -> Result<&UserEntry, DirectoryError> {
-    book.user_by_id(user).ok_or(DirectoryError::Absent("user"))
+fn account(book: &ModelSnapshot, user: u32) -> Result<&UserEntry, ModelError> {
+    book.user_by_id(user).ok_or(ModelError::Absent("user"))
 }
 
-fn read_access(word: Option<&str>) -> Result<KeyAccess, DirectoryError> {
+fn read_access(word: Option<&str>) -> Result<KeyAccess, ModelError> {
     let Some(word) = word else { return Ok(KeyAccess::Push) };
     let found = WORDS.iter().find(|(access, known)| *access < KeyAccess::Session && known.eq_ignore_ascii_case(word));
     found
@@ -45,7 +45,7 @@ fn read_access(word: Option<&str>) -> Result<KeyAccess, DirectoryError> {
         .ok_or_else(|| invalid(format!("access must be pull, push, delete or api, not {word:?}")))
 }
 
-fn read_life(text: Option<&str>) -> Result<Duration, DirectoryError> {
+fn read_life(text: Option<&str>) -> Result<Duration, ModelError> {
     let Some(text) = text else { return Ok(DAY * DEFAULT_DAYS) };
     let life = Duration::from_secs(read_period("expires_in", text)?);
     if life.is_zero() || life > DAY * MOST_DAYS {
@@ -56,11 +56,11 @@ fn read_life(text: Option<&str>) -> Result<Duration, DirectoryError> {
 
 /// Resolves project names to scopes. A project hidden from the owner is rejected like a missing one.
 fn read_projects(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     owner: u32,
     names: &[String],
     may_name: MayName<'_>,
-) -> Result<BTreeSet<ScopeId>, DirectoryError> {
+) -> Result<BTreeSet<ScopeId>, ModelError> {
     if names.len() > MAX_PROJECTS {
         return Err(invalid(format!("a key may name at most {MAX_PROJECTS} projects: name none for all")));
     }
@@ -87,30 +87,26 @@ pub(super) struct NewKey {
 impl NewKey {
     pub(super) fn store(
         &self,
-        draft: &mut DirectoryDraft<'_>,
+        draft: &mut ModelTransaction<'_>,
         owner: u32,
         (projects, replaces): (BTreeSet<ScopeId>, bool),
-    ) -> Result<AccessKeyCreated, DirectoryError> {
+    ) -> Result<AccessKeyCreated, ModelError> {
         let (user, name, expires) = (account(draft.book, owner)?, self.name.clone(), draft.now.plus(self.life));
         let (secret, access) = (robot_secret_kept(&self.secret), self.access);
         let key = AccessKey { name: name.clone(), secret, access, projects, expires, ..AccessKey::default() };
         let id = draft.create_access_key(user, key, replaces)?;
         let (username, secret) = (user.name.to_string(), self.secret.reveal().to_owned());
-        Ok(AccessKeyCreated { id, name, username, secret, expires_at: wire::time(expires) })
+        Ok(AccessKeyCreated { id, name, username, secret, expires_at: api_types::time(expires) })
     }
 }
 
-impl Registry {
+impl Accounts {
     /// Lists a user's keys.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`].
-    pub fn access_keys(
-        &self,
-        permit: &PersonPermit,
-        may_name: MayName<'_>,
-    ) -> Result<Vec<AccessKeyInfo>, DirectoryError> {
-        self.directory.read(|book| {
+    /// `ModelError::Absent`.
+    pub fn access_keys(&self, permit: &PersonPermit, may_name: MayName<'_>) -> Result<Vec<AccessKeyInfo>, ModelError> {
+        self.model.read(|book| {
             let project = |scope: &ScopeId| {
                 let project = book.project_of(scope).filter(|_| may_name(Some(scope)));
                 project.map_or_else(|| "(unknown)".to_owned(), |project| project.name.to_string())
@@ -120,9 +116,9 @@ impl Registry {
                 name: key.name.clone(),
                 access: WORDS.iter().filter(|(access, _)| *access == key.access).map(|(_, word)| *word).collect(),
                 projects: key.projects.iter().map(project).collect(),
-                expires_at: wire::time(key.expires),
-                expired: key.expires <= self.now(),
-                creation_time: wire::time(key.created),
+                expires_at: api_types::time(key.expires),
+                expired: key.expires <= self.clock.now(),
+                creation_time: api_types::time(key.created),
             });
             Ok(keys.collect())
         })
@@ -135,18 +131,18 @@ impl Registry {
         asked: &AccessKeyReq,
         may_name: MayName<'_>,
         request: &Arc<str>,
-    ) -> Result<AccessKeyCreated, DirectoryError> {
+    ) -> Result<AccessKeyCreated, ModelError> {
         let (access, life) = (read_access(asked.access.as_deref())?, read_life(asked.expires_in.as_deref())?);
         if access == KeyAccess::Api && !asked.projects.is_empty() {
             return Err(invalid("a key for the API can't be limited to projects: use a robot of the project for that"));
         }
         let key = NewKey { name: asked.name.clone(), access, life, secret: new_access_key(&*self.entropy) };
-        let create = |draft: &mut DirectoryDraft<'_>| {
+        let create = |draft: &mut ModelTransaction<'_>| {
             let owner = permit.owner(draft.book)?;
             let projects = read_projects(draft.book, owner, &asked.projects, may_name)?;
             key.store(draft, owner, (projects, false))
         };
-        self.directory.change(&self.act(permit.actor(), request), create).await
+        self.model.change(&self.audit.act(permit.actor(), request), create).await
     }
 
     /// Deletes a key, which also invalidates the registry tokens issued for it.
@@ -155,15 +151,16 @@ impl Registry {
         permit: &PersonPermit,
         id: u32,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
-        let delete = |draft: &mut DirectoryDraft<'_>| draft.delete_access_key(account(draft.book, permit.user())?, id);
-        self.directory.change(&self.act(permit.actor(), request), delete).await
+    ) -> Result<(), ModelError> {
+        let delete =
+            |draft: &mut ModelTransaction<'_>| draft.delete_access_key(account(draft.book, permit.user())?, id);
+        self.model.change(&self.audit.act(permit.actor(), request), delete).await
     }
 
     /// Whether an account can have a CLI secret. As in Harbor, only OIDC users can.
     #[must_use]
     pub fn has_cli_secret(&self, permit: &PersonPermit) -> bool {
-        let source = self.directory.read(|book| Some(book.user_by_id(permit.user())?.is.outside.as_ref()?.source));
+        let source = self.model.read(|book| Some(book.user_by_id(permit.user())?.is.outside.as_ref()?.source));
         matches!(source, Some(SourceId::Oidc(_)))
     }
 
@@ -173,9 +170,9 @@ impl Registry {
         permit: &KeyPermit,
         secret: ClientSecret,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let key = NewKey { name: CLI_SECRET.into(), access: KeyAccess::Delete, life: DAY * MOST_DAYS, secret };
-        let replace = |draft: &mut DirectoryDraft<'_>| {
+        let replace = |draft: &mut ModelTransaction<'_>| {
             let owner = permit.owner(draft.book)?;
             if !(SHORTEST_KEY..=128).contains(&key.secret.reveal().len()) || key.secret.is_jwt() {
                 return Err(invalid(format!(
@@ -184,6 +181,6 @@ impl Registry {
             }
             key.store(draft, owner, (BTreeSet::new(), true)).map(drop)
         };
-        self.directory.change(&self.act(permit.actor(), request), replace).await
+        self.model.change(&self.audit.act(permit.actor(), request), replace).await
     }
 }

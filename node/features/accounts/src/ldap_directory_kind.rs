@@ -3,26 +3,24 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use api_types::identity::{LdapDirectoryReq, LdapDirectoryResp};
+use auth::Authenticator;
+use auth::ldap::{LdapServer, is_filter};
+use auth::policy::Resource;
+use model::dn::{is_attribute, normal_dn};
+use model::{LOCAL_SOURCE, ModelError, ModelSnapshot, ModelTransaction, TextRules};
 use protocol::record::RecordKind;
 use protocol::record::governed::{LdapDirectory, SourceId};
+use resources::FieldInput::{Period, Secret, Set, Switch, Text, TextFile, Word};
+use resources::{
+    FieldSpec, GovernedResource, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SECRET_MASK,
+    SecretChange, SecretRules, assign, check_short_name, from_word, invalid, read_period, secret_of, show_period,
+    word_of,
+};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
-use wire::identity::{LdapDirectoryReq, LdapDirectoryResp};
 
-use super::FieldInput::{Period, Secret, Set, Switch, Text, TextFile, Word};
-use super::operations::secret_of;
-use super::{
-    FieldSpec, GovernedResource, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SECRET_MASK,
-    SecretChange, SecretRules, assign, check_short_name, from_word, invalid, read_period, show_period, word_of,
-};
-use crate::auth::Authenticator;
-use crate::auth::ldap::{LdapServer, is_filter};
-use crate::directory::dn::{is_attribute, normal_dn};
-use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, LOCAL_SOURCE, Wording, stored_by_id};
-use crate::policy::Resource;
-use crate::registry::Registry;
-
-stored_by_id!(LdapDirectory, LDAP_DIRECTORY);
+use crate::Accounts;
 
 /// The most servers, and the most administrators' groups.
 const MAX_LISTED: usize = 16;
@@ -115,51 +113,51 @@ impl GovernedResource for LdapDirectoryKind {
         purpose: Authenticator::SEARCH_PASSWORD,
         created: |directory| directory.created,
         bound_to: Authenticator::search_password_binding,
-        change: |context| match context.change.bind_password.as_ref().map(wire::Hidden::reveal) {
+        change: |context| match context.change.bind_password.as_ref().map(api_types::Hidden::reveal) {
             None => Ok(SecretChange::Keep),
             Some(SECRET_MASK) if context.old.is_some() => Ok(SecretChange::Keep),
             Some("") => Ok(SecretChange::Remove),
             Some(password) => {
-                Wording::text("bind_password", 1024).check(password).map(|()| SecretChange::Set(password.into()))
+                TextRules::text("bind_password", 1024).check(password).map(|()| SecretChange::Set(password.into()))
             }
         },
     });
     const WRITES_UNCHANGED: bool = false;
 
-    type Service = Registry;
+    type Service = Accounts;
     type Item = LdapDirectory;
     type Create = LdapDirectoryReq;
     type Update = LdapDirectoryReq;
     type Change = LdapDirectoryReq;
     type Answer = LdapDirectoryResp;
 
-    fn apply(change: &LdapDirectoryReq, directory: &mut LdapDirectory) -> Result<(), DirectoryError> {
+    fn apply(change: &LdapDirectoryReq, directory: &mut LdapDirectory) -> Result<(), ModelError> {
         merge(change, directory)?;
         check_short_name("a directory's name", &directory.name)?;
         if directory.name.eq_ignore_ascii_case(LOCAL_SOURCE) {
             return Err(invalid("local is the name of Portolan's own accounts: choose another"));
         }
-        Wording::text("a directory's description", 1024).check(&directory.description)?;
+        TextRules::text("a directory's description", 1024).check(&directory.description)?;
         check_connection(directory)?;
         check_searches(directory)
     }
 
     fn with_record(
-        draft: &mut DirectoryDraft<'_>,
+        draft: &mut ModelTransaction<'_>,
         old: Option<&LdapDirectory>,
         new: &LdapDirectory,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let lost_group = old.is_some_and(|old| !old.admin_groups.is_subset(&new.admin_groups));
         draft.follow_source(SourceId::Ldap(new.id), (&new.name, new.disabled), lost_group.then_some(&new.admin_groups))
     }
 
-    fn in_use(book: &DirectorySnapshot, directory: &LdapDirectory) -> Option<String> {
+    fn in_use(book: &ModelSnapshot, directory: &LdapDirectory) -> Option<String> {
         book.source_in_use(SourceId::Ldap(directory.id), directory.disabled)
     }
 
-    async fn show(registry: &Registry, it: &LdapDirectory, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {
-        let has_password = secret_of::<Self>(&registry.store, it).await?.is_some();
-        let time = |at: protocol::Timestamp| wire::Time::at(Duration::from_millis(at.0));
+    async fn show(accounts: &Accounts, it: &LdapDirectory, _: Option<u32>) -> Result<Self::Answer, ModelError> {
+        let has_password = secret_of::<Self>(&accounts.store, it).await?.is_some();
+        let time = |at: protocol::Timestamp| api_types::Time::at(Duration::from_millis(at.0));
         let (refresh, timeout) = (Authenticator::refresh_period(it), Authenticator::directory_patience(it));
         let it = it.clone();
         Ok(LdapDirectoryResp {
@@ -210,7 +208,7 @@ impl GovernedResource for LdapDirectoryKind {
     }
 }
 
-fn merge(change: &LdapDirectoryReq, it: &mut LdapDirectory) -> Result<(), DirectoryError> {
+fn merge(change: &LdapDirectoryReq, it: &mut LdapDirectory) -> Result<(), ModelError> {
     assign(&mut it.name, &change.name);
     assign(&mut it.description, &change.description);
     assign(&mut it.disabled, &change.disabled);
@@ -254,7 +252,7 @@ fn merge(change: &LdapDirectoryReq, it: &mut LdapDirectory) -> Result<(), Direct
     Ok(())
 }
 
-fn check_connection(directory: &LdapDirectory) -> Result<(), DirectoryError> {
+fn check_connection(directory: &LdapDirectory) -> Result<(), ModelError> {
     let LdapDirectory { servers, referral_servers, certificates, .. } = directory;
     // Harbor's clients send their settings one by one, and switch the directory on last.
     if !directory.disabled && (servers.is_empty() || directory.base_dn.is_empty()) {
@@ -266,7 +264,7 @@ fn check_connection(directory: &LdapDirectory) -> Result<(), DirectoryError> {
         return Err(invalid(format!("servers, referral_servers and admin_groups may each have {MAX_LISTED} entries")));
     }
     for url in servers.iter().chain(referral_servers) {
-        Wording::name("a server's URL", 280).check(url)?;
+        TextRules::name("a server's URL", 280).check(url)?;
         url.parse::<LdapServer>().map_err(invalid)?;
     }
     let mut pem = CertificateDer::pem_slice_iter(certificates.as_bytes()).peekable();
@@ -286,13 +284,13 @@ fn check_connection(directory: &LdapDirectory) -> Result<(), DirectoryError> {
         return Err(invalid("timeout may be 60s at most"));
     }
     // Active Directory also takes NAME@DOMAIN and DOMAIN\NAME here.
-    Wording { may_be_empty: true, ..Wording::name("bind_dn", 512) }.check(&directory.bind_dn)
+    TextRules { may_be_empty: true, ..TextRules::name("bind_dn", 512) }.check(&directory.bind_dn)
 }
 
-fn check_searches(it: &LdapDirectory) -> Result<(), DirectoryError> {
+fn check_searches(it: &LdapDirectory) -> Result<(), ModelError> {
     let admins = it.admin_groups.iter().map(|dn| ("admin_groups", dn));
     for (field, dn) in [("base_dn", &it.base_dn), ("group_base_dn", &it.group_base_dn)].into_iter().chain(admins) {
-        Wording { may_be_empty: true, ..Wording::name(field, 512) }.check(dn)?;
+        TextRules { may_be_empty: true, ..TextRules::name(field, 512) }.check(dn)?;
         if !dn.is_empty() && normal_dn(dn).is_none() {
             return Err(invalid(format!(
                 "{field} takes a distinguished name such as cn=staff,dc=example,dc=org, not {dn:?}"
@@ -300,7 +298,7 @@ fn check_searches(it: &LdapDirectory) -> Result<(), DirectoryError> {
         }
     }
     for (field, filter) in [("filter", &it.filter), ("group_filter", &it.group_filter)] {
-        Wording::text(field, 4096).check(filter)?;
+        TextRules::text(field, 4096).check(filter)?;
         if ["%s", "{0}", "{{", "{username}"].iter().any(|placeholder| filter.contains(placeholder)) {
             return Err(invalid(format!("{field} takes no placeholder: the name is compared with name_attribute")));
         }

@@ -2,19 +2,15 @@
 //! pattern. A lookup of one kind never finds the other kind, nor a membership of another project (CVE-2022-31667 and
 //! the like).
 
-use crate::policy::roles::place;
-use crate::policy::roles::roles_of;
-use crate::policy::roles::weakest;
 use std::sync::Arc;
 
+use auth::policy::roles::{role_name, role_permissions, weakest};
+use auth::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights, still};
+use model::{GroupEntry, LDAP_GROUP, ModelError, ModelSnapshot, ModelTransaction, group_key};
 use protocol::Timestamp;
 use protocol::record::governed::{Entity, Member, MemberKey, SourceId};
 
-use super::Registry;
-use super::projects::still;
-use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, GroupEntry, LDAP_GROUP, group_key};
-use crate::policy::roles::{ROLES, role_name, role_permissions};
-use crate::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights};
+use crate::Accounts;
 
 /// A membership as the API shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,14 +49,14 @@ pub enum MemberSelector {
 }
 
 impl MemberSelector {
-    pub(super) fn find(&self, book: &DirectorySnapshot) -> Result<Entity, DirectoryError> {
-        let absent = |what: &str, id: &u32| DirectoryError::Invalid(format!("there is no {what} {id}"));
+    pub(super) fn find(&self, book: &ModelSnapshot) -> Result<Entity, ModelError> {
+        let absent = |what: &str, id: &u32| ModelError::Invalid(format!("there is no {what} {id}"));
         match self {
             Self::User(id) => book.user_by_id(*id).map(|_| Entity::User(*id)).ok_or_else(|| absent("user", id)),
             Self::Group(id) => book.group_by_id(*id).map(|_| Entity::Group(*id)).ok_or_else(|| absent("group", id)),
-            Self::UserNamed(name) => book.person_meant(name)?.map(Entity::User).ok_or(DirectoryError::Absent("user")),
+            Self::UserNamed(name) => book.person_meant(name)?.map(Entity::User).ok_or(ModelError::Absent("user")),
             Self::GroupNamed(name) => {
-                book.group(name).map(|group| Entity::Group(group.is.id)).ok_or(DirectoryError::Absent("group"))
+                book.group(name).map(|group| Entity::Group(group.is.id)).ok_or(ModelError::Absent("group"))
             }
             Self::GroupOf(dn) => {
                 let source = book.implied_source(LDAP_GROUP, dn).unwrap_or_default();
@@ -71,19 +67,13 @@ impl MemberSelector {
                         && (group.is.outside.is_none() || group.is.origin == LDAP_GROUP)
                 };
                 let group = mapped.or_else(|| book.groups().find(is_named));
-                group.map(|group| Entity::Group(group.is.id)).ok_or(DirectoryError::Absent("group"))
+                group.map(|group| Entity::Group(group.is.id)).ok_or(ModelError::Absent("group"))
             }
         }
     }
 }
 
-
-
-
-
-
-
-fn shown(book: &DirectorySnapshot, key: &MemberKey, member: &Member) -> Option<ProjectMembership> {
+fn shown(book: &ModelSnapshot, key: &MemberKey, member: &Member) -> Option<ProjectMembership> {
     let name = match key.entity {
         Entity::User(id) => book.user_by_id(id).map(|user| &user.name),
         Entity::Group(id) => book.group_by_id(id).map(|group| &group.name),
@@ -107,12 +97,12 @@ fn shown(book: &DirectorySnapshot, key: &MemberKey, member: &Member) -> Option<P
 }
 
 /// Checks that a role exists and that the permit's holder may assign it.
-pub(super) fn check_role(book: &DirectorySnapshot, permit: &ProjectPermit, role: u32) -> Result<(), DirectoryError> {
+pub(super) fn check_role(book: &ModelSnapshot, permit: &ProjectPermit, role: u32) -> Result<(), ModelError> {
     if role_name(role).is_none() && book.role_by_id(role).is_none() {
-        return Err(DirectoryError::Invalid(format!("there is no role {role}")));
+        return Err(ModelError::Invalid(format!("there is no role {role}")));
     }
     if !rights::may_appoint(book, permit.holder(), role, permit.name()) {
-        return Err(DirectoryError::Refused(
+        return Err(ModelError::Refused(
             "this role has permissions that the account lacks: ask a project administrator. A robot needs the role's \
              permissions too: `portolan robot edit` takes --permission ROLE,member:create"
                 .into(),
@@ -124,7 +114,7 @@ pub(super) fn check_role(book: &DirectorySnapshot, permit: &ProjectPermit, role:
 /// The name for a source's group that a member request creates. Only callers who may create groups choose a bare name:
 /// others could plant their own group under a name to which an administrator later gives roles.
 pub(super) fn onboarded_group_name(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     permit: &ProjectPermit,
     name: &str,
     source: SourceId,
@@ -138,34 +128,29 @@ pub(super) fn onboarded_group_name(
 
 /// Checks that the permit's holder may change or end a membership: callers can't revoke a role that they could not
 /// assign.
-fn check_held(draft: &DirectoryDraft<'_>, permit: &ProjectPermit, id: u32) -> Result<(), DirectoryError> {
+fn check_held(draft: &ModelTransaction<'_>, permit: &ProjectPermit, id: u32) -> Result<(), ModelError> {
     let Some((_, member)) = draft.book.member_by_id(&permit.project().scope, id) else { return Ok(()) };
     let may = |role: &u32| rights::may_unseat(draft.book, permit.holder(), *role, permit.name());
     if member.roles.iter().all(may) {
         return Ok(());
     }
-    Err(DirectoryError::Refused(
+    Err(ModelError::Refused(
         "only a project administrator may change a member with more permissions than their own".into(),
     ))
 }
 
 /// Returns the membership `id` of a project if it is of the requested kind.
-fn find(
-    book: &DirectorySnapshot,
-    permit: &ProjectPermit,
-    id: u32,
-    limited: bool,
-) -> Result<ProjectMembership, DirectoryError> {
+fn find(book: &ModelSnapshot, permit: &ProjectPermit, id: u32, limited: bool) -> Result<ProjectMembership, ModelError> {
     let found = book.member_by_id(&permit.project().scope, id);
     let found = found.filter(|(key, _)| key.repositories.is_some() == limited);
-    found.and_then(|(key, member)| shown(book, key, member)).ok_or(DirectoryError::Absent("member"))
+    found.and_then(|(key, member)| shown(book, key, member)).ok_or(ModelError::Absent("member"))
 }
 
-impl Registry {
+impl Accounts {
     /// Lists a project's members, or with `limited` the holders of rights over some repositories, sorted by name.
     #[must_use]
     pub fn memberships(&self, permit: &ProjectPermit, limited: bool) -> Vec<ProjectMembership> {
-        let mut all: Vec<_> = self.directory.read(|book| {
+        let mut all: Vec<_> = self.model.read(|book| {
             let members = book.members(&permit.project().scope);
             let members = members.filter(|(key, _)| key.repositories.is_some() == limited);
             members.filter_map(|(key, member)| shown(book, key, member)).collect()
@@ -177,15 +162,15 @@ impl Registry {
     /// A member by id.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`].
-    pub fn membership(&self, permit: &ProjectPermit, id: u32) -> Result<ProjectMembership, DirectoryError> {
-        self.directory.read(|book| find(book, permit, id, false))
+    /// `ModelError::Absent`.
+    pub fn membership(&self, permit: &ProjectPermit, id: u32) -> Result<ProjectMembership, ModelError> {
+        self.model.read(|book| find(book, permit, id, false))
     }
 
     /// Adds a member, or assigns a role in the repositories that match a pattern. Returns the id.
     ///
     /// # Errors
-    /// [`DirectoryError`]; [`DirectoryError::Refused`] for a role that allows more than the caller may do, unless the
+    /// [`ModelError`]; `ModelError::Refused` for a role that allows more than the caller may do, unless the
     /// caller administers the project.
     pub async fn add_member(
         &self,
@@ -194,58 +179,58 @@ impl Registry {
         repositories: Option<String>,
         role: u32,
         request: &Arc<str>,
-    ) -> Result<u32, DirectoryError> {
-        let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+    ) -> Result<u32, ModelError> {
+        let act = self.audit.act(permit.actor(), request);
+        let decide = |draft: &mut ModelTransaction<'_>| {
             still(draft.book, permit)?;
             let key = MemberKey { entity: who.find(draft.book)?, repositories: repositories.clone() };
             let id = draft.add_member(permit.name(), &key, role)?;
             check_role(draft.book, permit, role)?;
             Ok(id)
         };
-        self.directory.change(&act, decide).await
+        self.model.change(&act, decide).await
     }
 
     /// Changes a member's role.
     ///
     /// # Errors
-    /// As [`Registry::add_member`]; [`DirectoryError::Refused`] also for a member who may do more than the caller.
+    /// As [`Accounts::add_member`]; `ModelError::Refused` also for a member who may do more than the caller.
     pub async fn change_member(
         &self,
         permit: &ProjectPermit,
         id: u32,
         role: u32,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
-        let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+    ) -> Result<(), ModelError> {
+        let act = self.audit.act(permit.actor(), request);
+        let decide = |draft: &mut ModelTransaction<'_>| {
             still(draft.book, permit)?;
             find(draft.book, permit, id, false)?;
             check_held(draft, permit, id)?;
             check_role(draft.book, permit, role)?;
             draft.change_member(permit.name(), id, role)
         };
-        self.directory.change(&act, decide).await
+        self.model.change(&act, decide).await
     }
 
     /// Removes a membership, or with `limited` a right over some repositories.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`]; [`DirectoryError::Refused`] for a member who may do more than the caller.
+    /// `ModelError::Absent`; `ModelError::Refused` for a member who may do more than the caller.
     pub async fn remove_member(
         &self,
         permit: &ProjectPermit,
         id: u32,
         limited: bool,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
-        let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+    ) -> Result<(), ModelError> {
+        let act = self.audit.act(permit.actor(), request);
+        let decide = |draft: &mut ModelTransaction<'_>| {
             still(draft.book, permit)?;
             find(draft.book, permit, id, limited)?;
             check_held(draft, permit, id)?;
             draft.remove_member(permit.name(), id)
         };
-        self.directory.change(&act, decide).await
+        self.model.change(&act, decide).await
     }
 }

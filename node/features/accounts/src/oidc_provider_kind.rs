@@ -3,23 +3,22 @@
 
 use std::collections::BTreeSet;
 
+use api_types::Hidden;
+use api_types::oidc::{OidcProviderInfo, OidcProviderReq};
+use auth::policy::Resource;
+use model::{ModelError, ModelSnapshot, ModelTransaction, TextRules};
 use protocol::record::RecordKind;
 use protocol::record::governed::{OidcProvider, SourceId};
-use wire::Hidden;
-use wire::oidc::{OidcProviderInfo, OidcProviderReq};
-
-use super::FieldInput::{Period, Secret, Set, Switch, Text, TextFile};
-use super::operations::secret_of;
-use super::{
+use resources::FieldInput::{Period, Secret, Set, Switch, Text, TextFile};
+use resources::{
     FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
-    SECRET_MASK, SecretChange, SecretRules, assign, check_short_name, invalid, read_period, show_period,
+    SECRET_MASK, SecretChange, SecretRules, assign, check_short_name, invalid, read_period, secret_of, show_period,
 };
-use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, Wording, stored_by_id};
-use crate::policy::Resource;
-use crate::registry::Registry;
-use crate::registry::oidc::issuer::{check_certificates, check_issuer_url};
-use crate::registry::oidc::person::{group_filter, groups_claim};
-use crate::registry::oidc::refresh::period as refresh_period;
+
+use crate::Accounts;
+use crate::oidc::claims::{group_filter, groups_claim};
+use crate::oidc::issuer::{check_certificates, check_issuer_url};
+use crate::oidc::refresh::period as refresh_period;
 
 /// The most administrator groups, and the most further parameters.
 const MAX_LISTED: usize = 32;
@@ -41,8 +40,6 @@ const OWN_PARAMETERS: [&str; 11] = [
 /// `OpenID` Connect providers.
 #[derive(Debug)]
 pub struct OidcProviderKind;
-
-stored_by_id!(OidcProvider, OIDC_PROVIDER);
 
 const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("issuer", Text("URL"), "URL of the issuer. Changing it removes the secret").required(),
@@ -114,14 +111,14 @@ impl GovernedResource for OidcProviderKind {
     const SECRET: Option<SecretRules<Self>> = Some(Self::SECRET_RULES);
     const WRITES_UNCHANGED: bool = false;
 
-    type Service = Registry;
+    type Service = Accounts;
     type Item = OidcProvider;
     type Create = OidcProviderReq;
     type Update = OidcProviderReq;
     type Change = OidcProviderReq;
     type Answer = OidcProviderInfo;
 
-    fn apply(change: &OidcProviderReq, provider: &mut OidcProvider) -> Result<(), DirectoryError> {
+    fn apply(change: &OidcProviderReq, provider: &mut OidcProvider) -> Result<(), ModelError> {
         assign(&mut provider.name, &change.name);
         assign(&mut provider.description, &change.description);
         assign(&mut provider.issuer, &change.issuer);
@@ -142,26 +139,26 @@ impl GovernedResource for OidcProviderKind {
         check(provider)
     }
 
-    fn check(context: &ItemContext<'_>, old: Option<&OidcProvider>, new: &OidcProvider) -> Result<(), DirectoryError> {
+    fn check(context: &ItemContext<'_>, old: Option<&OidcProvider>, new: &OidcProvider) -> Result<(), ModelError> {
         // Unlike other secrets, a provider's is of use only at an authority.
         if !context.may_govern {
-            return Err(DirectoryError::NotHere);
+            return Err(ModelError::NotHere);
         }
         Self::check_issuer_stays(context.book, old, new)
     }
 
-    async fn before_save(registry: &Registry, old: Option<&OidcProvider>, change: &mut OidcProviderReq) {
+    async fn before_save(accounts: &Accounts, old: Option<&OidcProvider>, change: &mut OidcProviderReq) {
         if old.is_none() {
-            let is_taken = registry.directory.read(|book| book.oidc_providers().any(|other| !other.own_redirect_uri));
+            let is_taken = accounts.model.read(|book| book.oidc_providers().any(|other| !other.own_redirect_uri));
             change.own_redirect_uri.get_or_insert(is_taken);
         }
     }
 
     fn with_record(
-        draft: &mut DirectoryDraft<'_>,
+        draft: &mut ModelTransaction<'_>,
         old: Option<&OidcProvider>,
         new: &OidcProvider,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let is_other_claim = old.is_some_and(|old| groups_claim(old) != groups_claim(new));
         let lost_group = old.is_some_and(|old| !old.admin_groups.is_subset(&new.admin_groups));
         let none = BTreeSet::new();
@@ -169,19 +166,15 @@ impl GovernedResource for OidcProviderKind {
         draft.follow_source(SourceId::Oidc(new.id), (&new.name, new.disabled), remaining)
     }
 
-    fn in_use(book: &DirectorySnapshot, provider: &OidcProvider) -> Option<String> {
+    fn in_use(book: &ModelSnapshot, provider: &OidcProvider) -> Option<String> {
         book.source_in_use(SourceId::Oidc(provider.id), provider.disabled)
     }
 
-    async fn show(
-        registry: &Registry,
-        provider: &OidcProvider,
-        _: Option<u32>,
-    ) -> Result<Self::Answer, DirectoryError> {
-        let has_secret = registry.client_secret(provider).await?.is_some();
+    async fn show(accounts: &Accounts, provider: &OidcProvider, _: Option<u32>) -> Result<Self::Answer, ModelError> {
+        let has_secret = accounts.client_secret(provider).await?.is_some();
         let (refresh, provider) = (show_period(refresh_period(provider).as_secs()), provider.clone());
         Ok(OidcProviderInfo {
-            people: registry.directory.read(|book| book.people_of(SourceId::Oidc(provider.id)).count()) as u64,
+            people: accounts.model.read(|book| book.people_of(SourceId::Oidc(provider.id)).count()) as u64,
             id: provider.id,
             name: provider.name,
             description: provider.description,
@@ -201,8 +194,8 @@ impl GovernedResource for OidcProviderKind {
             own_redirect_uri: provider.own_redirect_uri,
             refresh,
             disabled: provider.disabled,
-            creation_time: wire::time(provider.created),
-            update_time: wire::time(provider.updated),
+            creation_time: api_types::time(provider.created),
+            update_time: api_types::time(provider.updated),
         })
     }
 
@@ -224,7 +217,7 @@ impl GovernedResource for OidcProviderKind {
 }
 
 impl OidcProviderKind {
-    pub(in crate::registry) const SECRET_RULES: SecretRules<Self> = SecretRules {
+    pub(crate) const SECRET_RULES: SecretRules<Self> = SecretRules {
         purpose: "oidc-client",
         created: |provider| provider.created,
         bound_to: destination,
@@ -232,16 +225,16 @@ impl OidcProviderKind {
             None | Some(SECRET_MASK) => Ok(SecretChange::Keep),
             Some("") => Ok(SecretChange::Remove),
             Some(secret) => {
-                Wording::name("client_secret", 4096).check(secret).map(|()| SecretChange::Set(secret.into()))
+                TextRules::name("client_secret", 4096).check(secret).map(|()| SecretChange::Set(secret.into()))
             }
         },
     };
 
     fn check_issuer_stays(
-        book: &DirectorySnapshot,
+        book: &ModelSnapshot,
         old: Option<&OidcProvider>,
         new: &OidcProvider,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let moves = old.is_some_and(|old| old.issuer.trim_end_matches('/') != new.issuer.trim_end_matches('/'));
         if moves && book.people_of(SourceId::Oidc(new.id)).next().is_some() {
             return Err(invalid(
@@ -253,12 +246,9 @@ impl OidcProviderKind {
     }
 }
 
-impl Registry {
+impl Accounts {
     /// This node's client secret for a provider.
-    pub(in crate::registry) async fn client_secret(
-        &self,
-        provider: &OidcProvider,
-    ) -> Result<Option<String>, DirectoryError> {
+    pub(crate) async fn client_secret(&self, provider: &OidcProvider) -> Result<Option<String>, ModelError> {
         Ok(secret_of::<OidcProviderKind>(&self.store, provider).await?.and_then(|bytes| String::from_utf8(bytes).ok()))
     }
 }
@@ -269,13 +259,13 @@ fn destination(provider: &OidcProvider) -> String {
     format!("send to {} as {}{check}", provider.issuer.trim_end_matches('/'), provider.client_id)
 }
 
-fn check(provider: &OidcProvider) -> Result<(), DirectoryError> {
-    let optional = |what, most| Wording { may_be_empty: true, ..Wording::name(what, most) };
+fn check(provider: &OidcProvider) -> Result<(), ModelError> {
+    let optional = |what, most| TextRules { may_be_empty: true, ..TextRules::name(what, most) };
     check_short_name("a provider's name", &provider.name)?;
-    Wording::text("description", 1024).check(&provider.description)?;
+    TextRules::text("description", 1024).check(&provider.description)?;
     // Harbor's settings arrive one by one, so a disabled provider may be incomplete.
-    Wording { may_be_empty: provider.disabled, ..Wording::name("issuer", 512) }.check(&provider.issuer)?;
-    Wording { may_be_empty: provider.disabled, ..Wording::name("client_id", 512) }.check(&provider.client_id)?;
+    TextRules { may_be_empty: provider.disabled, ..TextRules::name("issuer", 512) }.check(&provider.issuer)?;
+    TextRules { may_be_empty: provider.disabled, ..TextRules::name("client_id", 512) }.check(&provider.client_id)?;
     if !provider.issuer.is_empty() {
         check_issuer_url(&provider.issuer, provider.insecure).map_err(|why| invalid(why.to_string()))?;
     }
@@ -289,9 +279,9 @@ fn check(provider: &OidcProvider) -> Result<(), DirectoryError> {
             "a provider may have at most {MAX_LISTED} admin_groups and {MAX_LISTED} parameters"
         )));
     }
-    provider.admin_groups.iter().try_for_each(|group| Wording::name("an admin group", 512).check(group))?;
+    provider.admin_groups.iter().try_for_each(|group| TextRules::name("an admin group", 512).check(group))?;
     provider.parameters.iter().try_for_each(|parameter| {
-        Wording::name("a parameter", 512).check(parameter)?;
+        TextRules::name("a parameter", 512).check(parameter)?;
         match parameter.split_once('=') {
             None | Some(("", _)) => Err(invalid(format!("write a parameter as NAME=VALUE, not {parameter:?}"))),
             Some((name, _)) if OWN_PARAMETERS.contains(&name) => {

@@ -5,16 +5,15 @@
 
 use std::sync::Arc;
 
+use auth::policy::rights::{AccessTarget, EVERYWHERE, SYSTEM, allows, may_hand_on, robot_permission};
+use auth::policy::roles::{PROJECT_VOCABULARY, SYSTEM_VOCABULARY};
+use auth::policy::{Permission, Resource, RobotPermit, Verb, Visibility, still};
+use auth::{Authenticator, ClientSecret, PrincipalKind, full_name};
+use model::{ModelError, ModelSnapshot, RobotChange, RobotEntry};
 use protocol::ProjectName;
 use protocol::record::ScopeId;
 
-use super::Registry;
-use super::projects::still;
-use crate::auth::{Authenticator, ClientSecret, PrincipalKind, full_name};
-use crate::directory::{self, DirectoryError, DirectorySnapshot, RobotChange, RobotEntry};
-use crate::policy::rights::{AccessTarget, EVERYWHERE, SYSTEM, allows, may_hand_on, robot_permission};
-use crate::policy::roles::{PROJECT_VOCABULARY, SYSTEM_VOCABULARY};
-use crate::policy::{Permission, Resource, RobotPermit, Sight, Verb};
+use crate::Accounts;
 
 /// A permission requested for a robot, in a namespace of its record: `/`, `*`, or a project's name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +43,7 @@ pub struct NewRobot {
 
 /// A request to change a robot.
 #[derive(Clone, Debug, Default)]
-pub struct RobotWish {
+pub struct RobotUpdate {
     /// The new permissions; `None`: unchanged.
     pub gifts: Option<Vec<RequestedPermission>>,
     /// The lifetime in days.
@@ -63,7 +62,7 @@ fn creator_word(kind: PrincipalKind) -> String {
         PrincipalKind::User(id) => format!("u{id}"),
         PrincipalKind::Robot(id) => format!("r{id}"),
         // The operator acts as the administrator; anonymous clients never create robots.
-        PrincipalKind::Operator | PrincipalKind::Anonymous => format!("u{}", directory::USER_ADMIN),
+        PrincipalKind::Operator | PrincipalKind::Anonymous => format!("u{}", model::USER_ADMIN),
     }
 }
 
@@ -80,8 +79,8 @@ pub fn creator(robot: &RobotEntry) -> Option<PrincipalKind> {
 }
 
 /// Checks that these permissions are valid for a robot of `project`, or of the system.
-fn check_gifts(project: Option<&ProjectName>, gifts: &[RequestedPermission]) -> Result<(), DirectoryError> {
-    let invalid = |text: String| Err(DirectoryError::Invalid(text));
+fn check_gifts(project: Option<&ProjectName>, gifts: &[RequestedPermission]) -> Result<(), ModelError> {
+    let invalid = |text: String| Err(ModelError::Invalid(text));
     for RequestedPermission { namespace, permission } in gifts {
         let vocabulary = if namespace == SYSTEM { SYSTEM_VOCABULARY } else { PROJECT_VOCABULARY };
         if !vocabulary.contains(permission) {
@@ -98,21 +97,21 @@ fn check_gifts(project: Option<&ProjectName>, gifts: &[RequestedPermission]) -> 
 
 /// Checks that `giver` may delegate all these permissions, and that each project exists.
 fn check_giver<'g>(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     giver: PrincipalKind,
     gifts: impl IntoIterator<Item = &'g RequestedPermission>,
-) -> Result<(), DirectoryError> {
+) -> Result<(), ModelError> {
     // A body can repeat one permission a thousand times, and all other changes wait for this check.
     let mut seen = std::collections::BTreeSet::new();
     for RequestedPermission { namespace, permission } in gifts.into_iter().filter(|gift| seen.insert(*gift)) {
         if !may_hand_on(book, giver, *permission, namespace) {
-            return Err(DirectoryError::Refused(format!(
+            return Err(ModelError::Refused(format!(
                 "this account can't grant {permission} in {namespace}, because it does not hold that permission itself"
             )));
         }
         if namespace != SYSTEM && namespace != EVERYWHERE {
             let name = namespace.parse::<ProjectName>().ok();
-            name.and_then(|name| book.project(&name)).ok_or(DirectoryError::Absent("project"))?;
+            name.and_then(|name| book.project(&name)).ok_or(ModelError::Absent("project"))?;
         }
     }
     Ok(())
@@ -135,14 +134,14 @@ fn record(gifts: &[RequestedPermission]) -> Vec<String> {
 }
 
 /// Looks up a robot by id, if it belongs to the permit's project or to the system as the permit does.
-fn robot_of<'b>(book: &'b DirectorySnapshot, permit: &RobotPermit, id: u32) -> Result<&'b RobotEntry, DirectoryError> {
+fn robot_of<'b>(book: &'b ModelSnapshot, permit: &RobotPermit, id: u32) -> Result<&'b RobotEntry, ModelError> {
     permit.within().map_or(Ok(()), |within| still(book, within))?;
     let scope = permit.project().map(|project| project.scope);
-    book.robot_by_id(id).filter(|robot| robot.scope == scope).ok_or(DirectoryError::Absent("robot"))
+    book.robot_by_id(id).filter(|robot| robot.scope == scope).ok_or(ModelError::Absent("robot"))
 }
 
 /// Whether the caller may see a robot in a list.
-fn is_listed(book: &DirectorySnapshot, sight: &Sight, robot: &RobotEntry) -> bool {
+fn is_listed(book: &ModelSnapshot, sight: &Visibility, robot: &RobotEntry) -> bool {
     const LIST: Permission = Permission::new(Resource::Robot, Verb::List);
     match robot.scope {
         None => allows(book, sight.holder(), LIST, AccessTarget::System),
@@ -150,17 +149,17 @@ fn is_listed(book: &DirectorySnapshot, sight: &Sight, robot: &RobotEntry) -> boo
     }
 }
 
-impl Registry {
+impl Accounts {
     /// Returns the full names of the visible robots that keep working after an account is deleted: those it created,
     /// directly or through other robots. `wants` filters them by scope.
     #[must_use]
     pub fn robots_made_by(
         &self,
-        sight: &Sight,
+        sight: &Visibility,
         maker: PrincipalKind,
         wants: impl Fn(Option<&ScopeId>) -> bool,
     ) -> Vec<String> {
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let (mut robots, mut by_maker) = (Vec::new(), std::collections::BTreeMap::<u32, Vec<_>>::new());
             for robot in book.robots() {
                 match creator(robot) {
@@ -188,14 +187,14 @@ impl Registry {
         auth: &Authenticator,
         new: NewRobot,
         request: &Arc<str>,
-    ) -> Result<(u32, ClientSecret), DirectoryError> {
+    ) -> Result<(u32, ClientSecret), ModelError> {
         let project = permit.project().map(|project| project.name.clone());
         let NewRobot { name, gifts, days, description, disabled, ignore_pulls } = new;
         check_gifts(project.as_ref(), &gifts)?;
         let (secret, kept) = auth.new_robot_secret();
         let permissions = record(&gifts);
         let creator = creator_word(permit.holder());
-        let asked = directory::NewRobotEntry {
+        let asked = model::NewRobotEntry {
             name,
             project,
             permissions,
@@ -206,8 +205,8 @@ impl Registry {
             creator,
             secret: kept,
         };
-        let act = self.act(permit.actor(), request);
-        let make = self.directory.change(&act, |draft| {
+        let act = self.audit.act(permit.actor(), request);
+        let make = self.model.change(&act, |draft| {
             permit.within().map_or(Ok(()), |within| still(draft.book, within))?;
             check_giver(draft.book, permit.holder(), &gifts)?;
             draft.create_robot(&asked)
@@ -220,17 +219,17 @@ impl Registry {
         &self,
         permit: &RobotPermit,
         id: u32,
-        wish: &RobotWish,
+        wish: &RobotUpdate,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let project = permit.project().map(|project| &project.name);
         let gifts = wish.gifts.as_deref();
         gifts.map_or(Ok(()), |gifts| check_gifts(project, gifts))?;
-        let RobotWish { days, description, disabled, ignore_pulls, .. } = wish.clone();
+        let RobotUpdate { days, description, disabled, ignore_pulls, .. } = wish.clone();
         let change =
             RobotChange { permissions: gifts.map(record), days, description, disabled, ignore_pulls, secret: None };
-        let act = self.act(permit.actor(), request);
-        let change = self.directory.change(&act, |draft| {
+        let act = self.audit.act(permit.actor(), request);
+        let change = self.model.change(&act, |draft| {
             let robot = robot_of(draft.book, permit, id)?;
             let (held, was) = (gifts_of(robot), &robot.is.is);
             // Enabling a robot or extending its lifetime counts as granting all its permissions again.
@@ -243,18 +242,18 @@ impl Registry {
         change.await
     }
 
-    /// Replaces a robot's secret, either with a chosen one in the form from [`Authenticator::keep_robot_secret`], or
+    /// Replaces a robot's secret, either with a chosen one in the form from `Authenticator::keep_robot_secret`, or
     /// with a generated one that is returned.
     ///
     /// # Errors
-    /// [`DirectoryError`]; [`DirectoryError::Refused`] if the caller has fewer permissions than the robot.
+    /// [`ModelError`]; `ModelError::Refused` if the caller has fewer permissions than the robot.
     pub async fn refresh_robot(
         &self,
         permit: &RobotPermit,
         auth: &Authenticator,
         (id, chosen): (u32, Option<[u8; 32]>),
         request: &Arc<str>,
-    ) -> Result<Option<ClientSecret>, DirectoryError> {
+    ) -> Result<Option<ClientSecret>, ModelError> {
         let (made, kept) = match chosen {
             Some(kept) => (None, kept),
             None => {
@@ -263,14 +262,14 @@ impl Registry {
             }
         };
         let change = RobotChange { secret: Some(kept), ..RobotChange::default() };
-        let act = self.act(permit.actor(), request);
-        let refresh = self.directory.change(&act, |draft| {
+        let act = self.audit.act(permit.actor(), request);
+        let refresh = self.model.change(&act, |draft| {
             let robot = robot_of(draft.book, permit, id)?;
             // Anyone with the secret can act as the robot.
             let gifts = gifts_of(robot);
             gifts.iter().try_for_each(|RequestedPermission { namespace, permission }| {
                 let may = may_hand_on(draft.book, permit.holder(), *permission, namespace);
-                let why = || DirectoryError::Refused("this robot has permissions that this account lacks".into());
+                let why = || ModelError::Refused("this robot has permissions that this account lacks".into());
                 if may { Ok(()) } else { Err(why()) }
             })?;
             draft.change_robot(id, &change)
@@ -280,9 +279,9 @@ impl Registry {
     }
 
     /// Deletes a robot.
-    pub async fn delete_robot(&self, permit: &RobotPermit, id: u32, request: &Arc<str>) -> Result<(), DirectoryError> {
-        let act = self.act(permit.actor(), request);
-        let delete = self.directory.change(&act, |draft| {
+    pub async fn delete_robot(&self, permit: &RobotPermit, id: u32, request: &Arc<str>) -> Result<(), ModelError> {
+        let act = self.audit.act(permit.actor(), request);
+        let delete = self.model.change(&act, |draft| {
             robot_of(draft.book, permit, id)?;
             draft.delete_robot(id)
         });

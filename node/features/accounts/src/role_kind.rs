@@ -1,20 +1,18 @@
 //! Roles: the built-in ones, and custom sets of permissions. The name of a role is the key of its record.
 
-use protocol::Timestamp;
+use api_types::mesh::{PairReq, RoleReq};
+use api_types::users::PermissionPair;
+use auth::policy::Permission;
+use auth::policy::roles::{PROJECT_VOCABULARY, ROLES, role_name, role_permissions};
+use model::{ModelError, ModelSnapshot, NamedValue, TextRules};
+use protocol::record::RecordKind;
 use protocol::record::governed::CustomRole;
-use protocol::record::value::Value;
-use protocol::record::{RecordKey, RecordKind, ScopeId};
-use wire::mesh::{PairReq, RoleReq};
-use wire::people::PermissionPair;
-
-use super::FieldInput::{Permissions, Text};
-use super::{
+use resources::FieldInput::{Permissions, Text};
+use resources::{
     FieldSpec, GovernedResource, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules, invalid,
 };
-use crate::directory::{DirectoryError, DirectorySnapshot, NamedValue, StoredItem, Wording};
-use crate::policy::Permission;
-use crate::policy::roles::{PROJECT_VOCABULARY, ROLES, role_name, role_permissions};
-use crate::registry::Registry;
+
+use crate::Accounts;
 
 /// Roles.
 #[derive(Debug)]
@@ -58,14 +56,14 @@ impl GovernedResource for RoleKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
-    type Service = Registry;
+    type Service = Accounts;
     type Item = NamedRole;
     type Create = RoleReq;
     type Update = RoleReq;
     type Change = RoleReq;
-    type Answer = wire::mesh::Role;
+    type Answer = api_types::mesh::Role;
 
-    fn apply(change: &RoleReq, role: &mut NamedRole) -> Result<(), DirectoryError> {
+    fn apply(change: &RoleReq, role: &mut NamedRole) -> Result<(), ModelError> {
         match change.name.as_deref() {
             Some(name) if role.is.id == 0 => role.name = name.into(),
             Some(name) if *name != *role.name => return Err(invalid("a role can't be renamed")),
@@ -75,8 +73,8 @@ impl GovernedResource for RoleKind {
         role.is.permissions = change.permissions.iter().flatten().map(permission).collect::<Result<_, _>>()?;
         let good: fn(char) -> bool = |c| c.is_ascii_alphanumeric() || "._- ".contains(c);
         let has = "letters, digits, spaces, . _ -";
-        Wording { good, has, ..Wording::name("a role's name", 128) }.check(&role.name)?;
-        Wording::text("a role's description", 1024).check(&role.is.description)?;
+        TextRules { good, has, ..TextRules::name("a role's name", 128) }.check(&role.name)?;
+        TextRules::text("a role's description", 1024).check(&role.is.description)?;
         if ROLES.into_iter().filter_map(role_name).any(|name| Self::same_name(name, &role.name)) {
             return Err(invalid(format!("{} is the name of a built-in role", role.name)));
         }
@@ -86,21 +84,21 @@ impl GovernedResource for RoleKind {
         Ok(())
     }
 
-    fn in_use(book: &DirectorySnapshot, role: &NamedRole) -> Option<String> {
+    fn in_use(book: &ModelSnapshot, role: &NamedRole) -> Option<String> {
         // The message has no count, since a site that forwards the request may hold only some projects.
         let mut members = book.projects().flat_map(|project| book.members(&project.scope));
         let is_held = members.any(|(_, member)| member.roles.contains(&role.is.id));
         is_held.then(|| "some member has this role: give them another role first".to_owned())
     }
 
-    async fn show(_: &Registry, role: &NamedRole, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {
+    async fn show(_: &Accounts, role: &NamedRole, _: Option<u32>) -> Result<Self::Answer, ModelError> {
         let built_in = role_name(role.is.id).is_some();
         let words = role.is.permissions.iter().filter_map(|word| word.split_once(':'));
         let custom = words.filter_map(|(resource, action)| Permission::from_words(resource, action));
         let pair =
             |one: Permission| PermissionPair { resource: one.resource.to_string(), action: one.action.to_string() };
-        let time = |at| if built_in { wire::Time::NEVER } else { wire::time(at) };
-        Ok(wire::mesh::Role {
+        let time = |at| if built_in { api_types::Time::NEVER } else { api_types::time(at) };
+        Ok(api_types::mesh::Role {
             id: role.is.id.into(),
             name: role.name.to_string(),
             description: role.is.description.clone(),
@@ -130,50 +128,11 @@ impl GovernedResource for RoleKind {
 }
 
 /// A permission as it is stored. A role may have those of project robots and of the built-in roles.
-fn permission(PairReq { resource, action }: &PairReq) -> Result<String, DirectoryError> {
+fn permission(PairReq { resource, action }: &PairReq) -> Result<String, ModelError> {
     let mut allowed = PROJECT_VOCABULARY.iter().chain(ROLES.into_iter().flat_map(role_permissions));
     match Permission::from_words(resource, action) {
         Some(permission) if allowed.any(|known| *known == permission) => Ok(permission.to_string()),
         Some(permission) => Err(invalid(format!("a role can't have {permission}: it is not a project permission"))),
         None => Err(invalid(format!("there is no permission {resource}:{action}"))),
-    }
-}
-
-fn built_in_role(id: u32) -> Option<NamedRole> {
-    Some(NamedValue { name: role_name(id)?.into(), is: CustomRole { id, ..CustomRole::default() } })
-}
-
-impl StoredItem for NamedRole {
-    const KIND: RecordKind = RecordKind::ROLE;
-
-    fn id(&self) -> u32 {
-        self.is.id
-    }
-
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn all(book: &DirectorySnapshot, _: Option<ScopeId>) -> Vec<Self> {
-        ROLES.into_iter().filter_map(built_in_role).chain(book.roles().map(|role| Self::clone(role))).collect()
-    }
-
-    fn get(book: &DirectorySnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
-        built_in_role(id).or_else(|| book.role_by_id(id).map(|role| Self::clone(role)))
-    }
-
-    fn stamp(&mut self, new_id: Option<u32>, now: Timestamp) {
-        if let Some(id) = new_id {
-            (self.is.id, self.is.created) = (id, now);
-        }
-        self.is.updated = now;
-    }
-
-    fn record(&self) -> (RecordKey, Value) {
-        (RecordKey::named(&self.name), Value::Role(self.is.clone()))
-    }
-
-    fn audited(&self) -> serde_json::Value {
-        serde_json::json!(self.is)
     }
 }

@@ -4,20 +4,21 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::Registry;
-use crate::auth::{AuthError, Authenticator, ClientSecret, WeakPassword, check_rules};
-use crate::directory::{DirectoryError, Profile, SiteSelector};
-use crate::policy::{AdminPermit, CreateUser, PersonPermit, SystemPermit, rights};
+use auth::policy::{AdminPermit, CreateUser, PersonPermit, SystemPermit, rights};
+use auth::{AuthError, Authenticator, ClientSecret, WeakPassword, check_rules};
+use model::{ModelError, Profile, SiteSelector};
+
+use crate::Accounts;
 
 /// Most characters of a comment, as Harbor has it.
 const MAX_COMMENT: usize = 30;
 
 /// A failure to create or change an account.
 #[derive(Debug, thiserror::Error)]
-pub enum PeopleError {
+pub enum UserError {
     /// The directory rejected the change.
     #[error(transparent)]
-    Directory(#[from] DirectoryError),
+    Directory(#[from] ModelError),
     /// The password is too weak.
     #[error(transparent)]
     Weak(#[from] WeakPassword),
@@ -32,7 +33,7 @@ pub enum PeopleError {
     Auth(AuthError),
 }
 
-impl From<AuthError> for PeopleError {
+impl From<AuthError> for UserError {
     fn from(error: AuthError) -> Self {
         match error {
             AuthError::Invalid => Self::WrongPassword,
@@ -45,7 +46,7 @@ impl From<AuthError> for PeopleError {
 
 /// A request to create a user.
 #[derive(Clone, Debug)]
-pub struct NewPerson {
+pub struct NewUser {
     /// The name.
     pub name: String,
     /// The user's profile.
@@ -74,32 +75,32 @@ pub struct RequestOrigin<'a> {
     pub request: &'a Arc<str>,
 }
 
-fn check_profile(profile: &Profile) -> Result<(), DirectoryError> {
+fn check_profile(profile: &Profile) -> Result<(), ModelError> {
     if profile.real_name.is_empty() {
-        return Err(DirectoryError::Invalid("realname is missing".into()));
+        return Err(ModelError::Invalid("realname is missing".into()));
     }
     if profile.comment.chars().count() > MAX_COMMENT {
-        return Err(DirectoryError::Invalid(format!("comment may have at most {MAX_COMMENT} characters")));
+        return Err(ModelError::Invalid(format!("comment may have at most {MAX_COMMENT} characters")));
     }
     Ok(())
 }
 
-impl Registry {
+impl Accounts {
     /// Creates a user without administrator rights. Returns the id.
     pub async fn create_person(
         &self,
         permit: &CreateUser,
-        new: &NewPerson,
+        new: &NewUser,
         asker: RequestOrigin<'_>,
-    ) -> Result<u32, PeopleError> {
+    ) -> Result<u32, UserError> {
         check_profile(&new.profile)?;
         check_rules(&new.password)?;
         // Hashing is expensive, so reject an invalid request first.
-        self.directory.consider(|draft| draft.create_user(&new.name, &new.profile, false, Vec::new()))?;
+        self.model.consider(|draft| draft.create_user(&new.name, &new.profile, false, Vec::new()))?;
         let verifier = asker.auth.new_verifier(&new.password, asker.party).await?;
-        let act = self.act(permit.actor(), asker.request);
-        let make = self.directory.change(&act, |draft| {
-            draft.create_user(&new.name, &new.profile, false, verifier.clone()).map_err(PeopleError::from)
+        let act = self.audit.act(permit.actor(), asker.request);
+        let make = self.model.change(&act, |draft| {
+            draft.create_user(&new.name, &new.profile, false, verifier.clone()).map_err(UserError::from)
         });
         make.await
     }
@@ -110,10 +111,10 @@ impl Registry {
         permit: &PersonPermit,
         profile: &Profile,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         check_profile(profile)?;
-        let act = self.act(permit.actor(), request);
-        self.directory.change(&act, |draft| draft.describe_user(permit.user(), profile)).await
+        let act = self.audit.act(permit.actor(), request);
+        self.model.change(&act, |draft| draft.describe_user(permit.user(), profile)).await
     }
 
     /// Sets whether a user's pulls are ignored as uses of the image. Only an administrator may change that.
@@ -122,13 +123,13 @@ impl Registry {
         permit: &PersonPermit,
         ignore_pulls: bool,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
-        let act = self.act(permit.actor(), request);
-        let change = self.directory.change(&act, |draft| {
+    ) -> Result<(), ModelError> {
+        let act = self.audit.act(permit.actor(), request);
+        let change = self.model.change(&act, |draft| {
             let is_change =
                 draft.book.user_by_id(permit.user()).is_some_and(|user| user.is.ignore_pulls != ignore_pulls);
             if is_change && !rights::is_administrator(draft.book, permit.holder()) {
-                return Err(DirectoryError::Refused("only an administrator can change ignore_pulls".into()));
+                return Err(ModelError::Refused("only an administrator can change ignore_pulls".into()));
             }
             draft.set_ignore_pulls(permit.user(), ignore_pulls)
         });
@@ -136,12 +137,12 @@ impl Registry {
     }
 
     /// Deletes another user's account.
-    pub async fn delete_person(&self, permit: &PersonPermit, request: &Arc<str>) -> Result<(), DirectoryError> {
+    pub async fn delete_person(&self, permit: &PersonPermit, request: &Arc<str>) -> Result<(), ModelError> {
         if permit.is_own() {
-            return Err(DirectoryError::Refused("you can't delete your own account: ask another administrator".into()));
+            return Err(ModelError::Refused("you can't delete your own account: ask another administrator".into()));
         }
-        let act = self.act(permit.actor(), request);
-        self.directory.change(&act, |draft| draft.delete_user(permit.user())).await
+        let act = self.audit.act(permit.actor(), request);
+        self.model.change(&act, |draft| draft.delete_user(permit.user())).await
     }
 
     /// Grants or revokes a user's system administrator role.
@@ -151,9 +152,9 @@ impl Registry {
         user: u32,
         administrator: bool,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
-        let act = self.act(permit.actor(), request);
-        self.directory.change(&act, |draft| draft.set_administrator(user, administrator)).await
+    ) -> Result<(), ModelError> {
+        let act = self.audit.act(permit.actor(), request);
+        self.model.change(&act, |draft| draft.set_administrator(user, administrator)).await
     }
 
     /// Sets the sites at which a user logs in.
@@ -163,9 +164,9 @@ impl Registry {
         user: u32,
         sites: &SiteSelector,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
-        let act = self.act(permit.actor(), request);
-        self.directory.change(&act, |draft| draft.set_login_at(user, sites)).await
+    ) -> Result<(), ModelError> {
+        let act = self.audit.act(permit.actor(), request);
+        self.model.change(&act, |draft| draft.set_login_at(user, sites)).await
     }
 
     /// Disables or re-enables another user.
@@ -174,14 +175,12 @@ impl Registry {
         permit: &PersonPermit,
         disabled: bool,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         if permit.is_own() {
-            return Err(DirectoryError::Refused(
-                "you can't disable your own account: ask another administrator".into(),
-            ));
+            return Err(ModelError::Refused("you can't disable your own account: ask another administrator".into()));
         }
-        let act = self.act(permit.actor(), request);
-        self.directory.change(&act, |draft| draft.set_disabled(permit.user(), disabled)).await
+        let act = self.audit.act(permit.actor(), request);
+        self.model.change(&act, |draft| draft.set_disabled(permit.user(), disabled)).await
     }
 
     /// Sets a password, which ends all earlier log-ins. Users who set their own must present the old one.
@@ -190,31 +189,30 @@ impl Registry {
         permit: &PersonPermit,
         password: &NewPassword,
         asker: RequestOrigin<'_>,
-    ) -> Result<(), PeopleError> {
+    ) -> Result<(), UserError> {
         let (user, NewPassword { old, new }) = (permit.user(), password);
         check_rules(new)?;
         // Check this before any comparison, which would reveal the password at the source.
-        self.directory.read(|book| book.check_is_local(user, "the password"))?;
-        let generation =
-            |book: &crate::directory::DirectorySnapshot| book.user_by_id(user).map(|user| user.is.generation);
-        let before = self.directory.read(generation).ok_or(DirectoryError::Absent("user"))?;
+        self.model.read(|book| book.check_is_local(user, "the password"))?;
+        let generation = |book: &model::ModelSnapshot| book.user_by_id(user).map(|user| user.is.generation);
+        let before = self.model.read(generation).ok_or(ModelError::Absent("user"))?;
         if permit.is_own() {
-            let old = old.as_ref().ok_or(PeopleError::WrongPassword)?;
+            let old = old.as_ref().ok_or(UserError::WrongPassword)?;
             asker.auth.check_password(user, old, asker.party).await?;
             if old == new {
-                return Err(PeopleError::Same);
+                return Err(UserError::Same);
             }
         } else if asker.auth.is_password(user, new, asker.party).await? {
-            return Err(PeopleError::Same);
+            return Err(UserError::Same);
         }
         let verifier = asker.auth.new_verifier(new, asker.party).await?;
-        let act = self.act(permit.actor(), asker.request);
-        let set = self.directory.change(&act, |draft| {
+        let act = self.audit.act(permit.actor(), asker.request);
+        let set = self.model.change(&act, |draft| {
             // The old password was verified against the account's earlier state.
             if permit.is_own() && generation(draft.book).is_some_and(|now| now != before) {
-                return Err(PeopleError::WrongPassword);
+                return Err(UserError::WrongPassword);
             }
-            draft.set_verifier(user, verifier.clone()).map_err(PeopleError::from)
+            draft.set_verifier(user, verifier.clone()).map_err(UserError::from)
         });
         set.await
     }
@@ -226,9 +224,9 @@ impl Registry {
         name: &str,
         (origin, dn): (u8, &str),
         request: &Arc<str>,
-    ) -> Result<u32, DirectoryError> {
-        let act = self.act(permit.actor(), request);
-        self.directory.change(&act, |draft| draft.create_group(name, origin, dn)).await
+    ) -> Result<u32, ModelError> {
+        let act = self.audit.act(permit.actor(), request);
+        self.model.change(&act, |draft| draft.create_group(name, origin, dn)).await
     }
 
     /// Renames a group.
@@ -238,26 +236,21 @@ impl Registry {
         group: u32,
         name: &str,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
-        let act = self.act(permit.actor(), request);
-        self.directory.change(&act, |draft| draft.rename_group(group, name)).await
+    ) -> Result<(), ModelError> {
+        let act = self.audit.act(permit.actor(), request);
+        self.model.change(&act, |draft| draft.rename_group(group, name)).await
     }
 
     /// Deletes a group, with its memberships.
-    pub async fn delete_group(
-        &self,
-        permit: &SystemPermit,
-        group: u32,
-        request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
-        let act = self.act(permit.actor(), request);
-        self.directory.change(&act, |draft| draft.delete_group(group)).await
+    pub async fn delete_group(&self, permit: &SystemPermit, group: u32, request: &Arc<str>) -> Result<(), ModelError> {
+        let act = self.audit.act(permit.actor(), request);
+        self.model.change(&act, |draft| draft.delete_group(group)).await
     }
 
     /// Sets a group's members by name. New members get its roles, so the caller needs the right to assign those.
     ///
     /// # Errors
-    /// [`DirectoryError`]; [`DirectoryError::Invalid`] lists the names without an account; [`DirectoryError::Refused`]
+    /// [`ModelError`]; `ModelError::Invalid` lists the names without an account; `ModelError::Refused`
     /// if the caller could not assign the group's roles to a new member.
     pub async fn set_group_members(
         &self,
@@ -265,21 +258,21 @@ impl Registry {
         group: u32,
         names: &[String],
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
-        let act = self.act(permit.actor(), request);
-        let set = self.directory.change(&act, |draft| {
+    ) -> Result<(), ModelError> {
+        let act = self.audit.act(permit.actor(), request);
+        let set = self.model.change(&act, |draft| {
             let before = draft.book.group_by_id(group).map(|group| &group.is.members);
             let id = |name: &String| {
                 // Clients send the present members back by the names of their accounts.
                 let stays =
                     draft.book.user(name).map(|user| user.is.id).filter(|id| before.is_some_and(|it| it.contains(id)));
                 let id = if stays.is_some() { stays } else { draft.book.person_meant(name)? };
-                id.ok_or_else(|| DirectoryError::Invalid(format!("there is no user {name}")))
+                id.ok_or_else(|| ModelError::Invalid(format!("there is no user {name}")))
             };
             let members = names.iter().map(id).collect::<Result<BTreeSet<_>, _>>()?;
             let joins = before.is_some_and(|before| !members.is_subset(before));
             if joins && !rights::may_fill(draft.book, permit.holder(), group) {
-                return Err(DirectoryError::Refused(
+                return Err(ModelError::Refused(
                     "this group has project roles that this account may not assign: ask an administrator of the system"
                         .into(),
                 ));

@@ -1,25 +1,25 @@
 //! Workload trusts: which tokens of CI systems and clusters log in as which robots. Only administrators see or change them.
 
+use api_types::workloads::{WorkloadTrustInfo, WorkloadTrustReq};
+use auth::jwt::KeySet;
+use auth::policy::Resource;
+use auth::workload;
+use model::{ModelError, ModelSnapshot, ModelTransaction, TextRules};
 use protocol::record::RecordKind;
 use protocol::record::governed::WorkloadTrust;
-use wire::workloads::{WorkloadTrustInfo, WorkloadTrustReq};
-
-use super::FieldInput::{Set, Switch, Text, TextFile};
-use super::{
+use resources::FieldInput::{Set, Switch, Text, TextFile};
+use resources::{
     FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
     SecretRules, assign, check_short_name, invalid,
 };
-use crate::auth::jwt::KeySet;
-use crate::auth::workload;
-use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, Wording};
-use crate::policy::Resource;
-use crate::registry::Registry;
-use crate::registry::oidc::issuer::{check_certificates, check_issuer_url};
+
+use crate::Accounts;
+use crate::oidc::issuer::{check_certificates, check_issuer_url};
 
 /// The most claims of one trust.
 const MAX_CLAIMS: usize = 16;
 /// The most bytes of a key set, so that it fits into its record.
-pub(in crate::registry) const MAX_KEY_SET: usize = 32 * 1024;
+pub(crate) const MAX_KEY_SET: usize = 32 * 1024;
 /// Claims that every token of an issuer can have, and that so identify nobody.
 const COMMON_CLAIMS: [&str; 5] = ["iss", "aud", "exp", "nbf", "iat"];
 
@@ -74,14 +74,14 @@ impl GovernedResource for WorkloadTrustKind {
     const SECRET: Option<SecretRules<Self>> = None;
     const WRITES_UNCHANGED: bool = false;
 
-    type Service = Registry;
+    type Service = Accounts;
     type Item = WorkloadTrust;
     type Create = WorkloadTrustReq;
     type Update = WorkloadTrustReq;
     type Change = WorkloadTrustReq;
     type Answer = WorkloadTrustInfo;
 
-    fn apply(change: &WorkloadTrustReq, trust: &mut WorkloadTrust) -> Result<(), DirectoryError> {
+    fn apply(change: &WorkloadTrustReq, trust: &mut WorkloadTrust) -> Result<(), ModelError> {
         let trimmed = |text: &Option<String>| text.as_deref().map(|text| text.trim().to_owned());
         assign(&mut trust.name, &change.name);
         assign(&mut trust.description, &change.description);
@@ -93,11 +93,11 @@ impl GovernedResource for WorkloadTrustKind {
         assign(&mut trust.certificates, &trimmed(&change.certificates));
         assign(&mut trust.disabled, &change.disabled);
         check_short_name("a workload trust's name", &trust.name)?;
-        Wording::text("description", 1024).check(&trust.description)?;
-        Wording::name("issuer", 512).check(&trust.issuer)?;
-        Wording::name("audience", 512).check(&trust.audience)?;
-        Wording::name("robot", 512).check(&trust.robot)?;
-        Wording::text("keys", MAX_KEY_SET).check(&trust.keys)?;
+        TextRules::text("description", 1024).check(&trust.description)?;
+        TextRules::name("issuer", 512).check(&trust.issuer)?;
+        TextRules::name("audience", 512).check(&trust.audience)?;
+        TextRules::name("robot", 512).check(&trust.robot)?;
+        TextRules::text("keys", MAX_KEY_SET).check(&trust.keys)?;
         check_certificates(&trust.certificates)?;
         check_claims(trust)?;
         if trust.keys.is_empty() {
@@ -106,11 +106,7 @@ impl GovernedResource for WorkloadTrustKind {
         KeySet::parse(&trust.keys).map(drop).map_err(|why| invalid(format!("keys can't be used: {why}")))
     }
 
-    fn check(
-        context: &ItemContext<'_>,
-        old: Option<&WorkloadTrust>,
-        new: &WorkloadTrust,
-    ) -> Result<(), DirectoryError> {
+    fn check(context: &ItemContext<'_>, old: Option<&WorkloadTrust>, new: &WorkloadTrust) -> Result<(), ModelError> {
         let (book, robot) = (context.book, &new.robot);
         let is_new_robot = old.is_none_or(|old| old.robot != *robot || old.disabled);
         if book.scope_of_trust(new).is_none() || (is_new_robot && !new.disabled && book.robot_of(robot).is_none()) {
@@ -125,17 +121,17 @@ impl GovernedResource for WorkloadTrustKind {
         Ok(())
     }
 
-    fn in_use(_: &DirectorySnapshot, _: &WorkloadTrust) -> Option<String> {
+    fn in_use(_: &ModelSnapshot, _: &WorkloadTrust) -> Option<String> {
         None
     }
 
-    async fn show(registry: &Registry, trust: &WorkloadTrust, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {
-        let (key_ids, ready) = registry.directory.read(|book| {
+    async fn show(accounts: &Accounts, trust: &WorkloadTrust, _: Option<u32>) -> Result<Self::Answer, ModelError> {
+        let (key_ids, ready) = accounts.model.read(|book| {
             let keys = book.keys_of_trust(trust).and_then(|keys| KeySet::parse(keys).ok());
-            (keys.unwrap_or_default().ids(), workload::readiness(book, trust, registry.now()).map(drop))
+            (keys.unwrap_or_default().ids(), workload::readiness(book, trust, accounts.clock.now()).map(drop))
         });
         let status = ready.map_or_else(|refusal| refusal.to_string(), |()| "ready".to_owned());
-        let failure = registry.key_fetch_failure(trust).map(|why| format!("; the last fetch of keys failed: {why}"));
+        let failure = accounts.key_fetch_failure(trust).map(|why| format!("; the last fetch of keys failed: {why}"));
         let WorkloadTrust {
             id, name, description, disabled, issuer, audience, claims, robot, keys, certificates, ..
         } = trust.clone();
@@ -152,8 +148,8 @@ impl GovernedResource for WorkloadTrustKind {
             disabled,
             key_ids,
             status: status + &failure.unwrap_or_default(),
-            creation_time: wire::time(trust.created),
-            update_time: wire::time(trust.updated),
+            creation_time: api_types::time(trust.created),
+            update_time: api_types::time(trust.updated),
         })
     }
 
@@ -170,12 +166,12 @@ impl GovernedResource for WorkloadTrustKind {
         })
     }
 
-    fn with_delete(draft: &mut DirectoryDraft<'_>, trust: &WorkloadTrust) {
+    fn with_delete(draft: &mut ModelTransaction<'_>, trust: &WorkloadTrust) {
         draft.forget_fetched_keys(trust);
     }
 }
 
-fn check_claims(trust: &WorkloadTrust) -> Result<(), DirectoryError> {
+fn check_claims(trust: &WorkloadTrust) -> Result<(), ModelError> {
     if !(1..=MAX_CLAIMS).contains(&trust.claims.len()) {
         return Err(invalid(format!(
             "a workload trust needs 1 to {MAX_CLAIMS} claims, such as repository_id=123: without one, every token of \
@@ -183,7 +179,7 @@ fn check_claims(trust: &WorkloadTrust) -> Result<(), DirectoryError> {
         )));
     }
     for claim in &trust.claims {
-        Wording::name("a claim", 512).check(claim)?;
+        TextRules::name("a claim", 512).check(claim)?;
         let parts = claim.split_once('=').filter(|(name, value)| !name.is_empty() && !value.is_empty());
         let (name, value) = parts.ok_or_else(|| invalid(format!("write a claim as NAME=VALUE, not {claim:?}")))?;
         if COMMON_CLAIMS.contains(&name) {

@@ -2,20 +2,21 @@
 //! carry them to the other sites. State: the time and error of each issuer's last fetch.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use api_types::workloads::{WorkloadTest, WorkloadVerdict};
+use auth::jwt::Jwt;
+use auth::policy::AdminPermit;
+use auth::{UnknownIssuerKeys, full_name, workload};
+use base::cost::Mutex;
+use model::{ModelError, ModelTransaction};
 use protocol::record::governed::WorkloadTrust;
-use wire::workloads::{WorkloadTest, WorkloadVerdict};
+use resources::invalid;
 
-use super::Registry;
-use super::governed::{MAX_KEY_SET, invalid};
-use super::oidc::issuer::IssuerClient;
-use crate::auth::jwt::Jwt;
-use crate::auth::{UnknownIssuerKeys, full_name, workload};
-use crate::directory::{DirectoryDraft, DirectoryError};
-use crate::policy::AdminPermit;
+use crate::Accounts;
+use crate::oidc::issuer::IssuerClient;
+use crate::workload_trust_kind::MAX_KEY_SET;
 
 /// The interval between fetches of an issuer's keys.
 const EVERY: Duration = Duration::from_secs(300);
@@ -49,14 +50,14 @@ fn origin_of(trust: &WorkloadTrust) -> Option<KeyOrigin> {
     (trust.keys.is_empty() && !trust.disabled).then(|| (trust.issuer.clone(), trust.certificates.clone()))
 }
 
-impl Registry {
+impl Accounts {
     /// Fetches the key sets that are due. Without trusts that need it, or at a site that is no authority, it does nothing.
     pub async fn fetch_issuer_keys(&self, unknown: &UnknownIssuerKeys) {
-        if !self.directory.may_govern() {
+        if !self.model.may_govern() {
             return;
         }
         let mut origins: BTreeMap<KeyOrigin, Vec<u32>> = BTreeMap::new();
-        self.directory.read(|book| {
+        self.model.read(|book| {
             for (origin, id) in book.workload_trusts().filter_map(|trust| Some((origin_of(trust)?, trust.id))) {
                 origins.entry(origin).or_default().push(id);
             }
@@ -91,17 +92,14 @@ impl Registry {
         if text.len() > MAX_KEY_SET {
             return Err(format!("its key set has {} bytes, and at most {MAX_KEY_SET} are accepted", text.len()));
         }
-        let store = |draft: &mut DirectoryDraft<'_>| {
+        let store = |draft: &mut ModelTransaction<'_>| {
             let book = draft.book;
             for trust in book.workload_trusts().filter(|trust| origin_of(trust).as_ref() == Some(origin)) {
                 draft.set_fetched_keys(trust, &text, &ids);
             }
-            Ok::<_, DirectoryError>(())
+            Ok::<_, ModelError>(())
         };
-        self.directory
-            .change(&self.directory.own_act("issuer keys"), store)
-            .await
-            .map_err(|error| error.to_string())?;
+        self.model.change(&self.model.own_act("issuer keys"), store).await.map_err(|error| error.to_string())?;
         // Discovery ignores a final slash, but the issuer of a token is compared exactly.
         if discovery.issuer != origin.0 {
             return Err(format!(
@@ -120,15 +118,15 @@ impl Registry {
     /// Evaluates a token against each trust. Trusts of other issuers are listed only if none has the token's issuer.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] for a text that is not a token.
-    pub fn test_workload(&self, _: &AdminPermit, token: &str) -> Result<WorkloadTest, DirectoryError> {
+    /// `ModelError::Invalid` for a text that is not a token.
+    pub fn test_workload(&self, _: &AdminPermit, token: &str) -> Result<WorkloadTest, ModelError> {
         let token = Jwt::parse(token.trim()).map_err(|why| invalid(format!("the token can't be read: {why}")))?;
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let is_of_issuer = |trust: &WorkloadTrust| token.check_issuer(&trust.issuer).is_ok();
             let is_known = book.workload_trusts().any(is_of_issuer);
             let (mut admitting, mut trusts) = (Vec::new(), Vec::new());
             for trust in book.workload_trusts().filter(|trust| !is_known || is_of_issuer(trust)) {
-                let outcome = workload::admit(book, trust, &token, self.now());
+                let outcome = workload::admit(book, trust, &token, self.clock.now());
                 admitting.extend(outcome.as_ref().ok().map(|robot| (trust, *robot)));
                 let accepts = outcome.is_ok();
                 let reason = outcome

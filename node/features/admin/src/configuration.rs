@@ -4,25 +4,20 @@
 //! Harbor's items that this node does not use (UAA, the authentication proxy) are shown with fixed values and can't be
 //! changed.
 
-use crate::registry::events::networks;
-use crate::directory::settings::REPLICATION_GRACE;
-use crate::directory::settings::tagged_artifact;
-use crate::directory::settings::READ_ONLY;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::settings::FIXED_IN_0_2;
+use auth::policy::SystemPermit;
+use gates::{KeptAllowlist, SYSTEM_ALLOWLIST};
+use model::settings::{READ_ONLY, REPLICATION_GRACE, tagged_artifact};
+use model::{ModelError, ModelSnapshot, OFFLINE_SECONDS, OFFLINE_SETTING};
 use protocol::record::RecordKind;
 use serde_json::{Value, json};
-use wire::settings::FIXED_IN_0_2;
-
-use super::events::{ALLOWED_NETWORKS, SyslogEndpoint};
-use super::identity::harbor_settings;
-use super::security::{KeptAllowlist, SYSTEM_ALLOWLIST};
-use super::{Registry, oidc};
-use crate::directory::{DirectoryError, DirectorySnapshot, OFFLINE_SECONDS, OFFLINE_SETTING};
-use crate::policy::SystemPermit;
-use crate::proxy::AddressBlock;
 use storage::audit::EventType;
+use webhooks::{ALLOWED_NETWORKS, SyslogEndpoint, networks};
+
+use crate::Admin;
 
 /// An item's value while it is unset.
 #[derive(Clone, Copy, Debug)]
@@ -79,7 +74,6 @@ const fn none(name: &'static str) -> Item {
     item(name, Default::Text(""), Range::Fixed)
 }
 
-
 /// The setting that lists the entry types which the audit log omits.
 const EVENTS_OFF: &str = "disabled_audit_log_event_types";
 /// The maximum lifetime of a token in minutes. Each node's `auth.token_ttl` also limits it, and is shown while this is
@@ -94,8 +88,6 @@ const SCAN_ALL: &str = "scan_all_policy";
 const WEBHOOKS_ON: &str = "notification_enable";
 
 const NO_FEATURE: &str = "it can't be changed here: Portolan does not have the feature it belongs to";
-
-
 
 /// Minutes of a year.
 const YEAR: i64 = 365 * 24 * 60;
@@ -147,7 +139,7 @@ const ITEMS: [Item; 59] = [
     item("quota_per_project_enable", Default::Flag(true), Range::Flag),
     item(READ_ONLY, Default::Flag(false), Range::Flag),
     item("replication_grace_seconds", Default::Number(REPLICATION_GRACE), Range::Number(1, 60 * YEAR)),
-    item("robot_name_prefix", Default::Text(crate::directory::ROBOT_PREFIX), Range::Prefix),
+    item("robot_name_prefix", Default::Text(model::ROBOT_PREFIX), Range::Prefix),
     item("robot_token_duration", Default::Number(30), Range::Number(1, 36_500)),
     item("scanner_database", Default::Text(""), Range::Artifact),
     item("scanner_java_database", Default::Text(""), Range::Artifact),
@@ -195,7 +187,7 @@ pub enum ConfigurationError {
     },
     /// A directory error.
     #[error(transparent)]
-    Directory(#[from] DirectoryError),
+    Directory(#[from] ModelError),
 }
 
 impl Default {
@@ -209,12 +201,12 @@ impl Default {
 }
 
 /// Returns a setting of the directory or provider that Harbor's settings map to, if that exists.
-fn of_source(book: &DirectorySnapshot, name: &str) -> Option<Value> {
-    harbor_settings::shown(book, name).or_else(|| oidc::harbor::shown(book, name))
+fn of_source(book: &ModelSnapshot, name: &str) -> Option<Value> {
+    accounts::shown(book, name).or_else(|| accounts::shown(book, name))
 }
 
 impl Item {
-    fn value(&self, book: &DirectorySnapshot, token_minutes: i64) -> Value {
+    fn value(&self, book: &ModelSnapshot, token_minutes: i64) -> Value {
         let unset = || if self.name == TOKEN_MINUTES { json!(token_minutes) } else { self.default.value() };
         match self.range {
             Range::Fixed => unset(),
@@ -286,13 +278,9 @@ impl Range {
     }
 }
 
-
-
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|word| !word.is_empty())
 }
-
-
 
 fn unknown_type(text: &str) -> Option<&str> {
     words(text).find(|name| EventType::parse(name).is_none())
@@ -307,14 +295,14 @@ fn is_empty(value: &Value) -> bool {
 
 /// Validates the requested settings and returns only those that change.
 fn decide(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     token_minutes: i64,
     wanted: &BTreeMap<String, Value>,
 ) -> Result<BTreeMap<String, String>, ConfigurationError> {
     let mut settings = BTreeMap::new();
     // Generated clients send `null` for each item that they leave alone.
     for (name, value) in wanted.iter().filter(|(_, value)| !value.is_null()) {
-        if name == harbor_settings::SEARCH_PASSWORD || name == oidc::harbor::CLIENT_SECRET {
+        if name == accounts::SEARCH_PASSWORD || name == accounts::CLIENT_SECRET {
             continue;
         }
         if let Some(name) = UNSHOWN.into_iter().find(|unshown| unshown == name) {
@@ -343,11 +331,11 @@ fn decide(
     Ok(settings)
 }
 
-impl Registry {
+impl Admin {
     /// Returns every item. `token_minutes`: the lifetime of this node's tokens.
     #[must_use]
     pub fn configuration(&self, _permit: &SystemPermit, token_minutes: i64) -> Vec<Configured> {
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let shown = |item: &Item| {
                 let is_set = book.configured(item.name).is_some() || of_source(book, item.name).is_some();
                 let editable = (is_set || !FIXED_IN_0_2.contains(&item.name)) && !matches!(item.range, Range::Fixed);
@@ -371,12 +359,12 @@ impl Registry {
         wanted: &BTreeMap<String, Value>,
         request: &Arc<str>,
     ) -> Result<(), ConfigurationError> {
-        let act = self.act(permit.actor(), request);
-        self.directory
+        let act = self.audit.act(permit.actor(), request);
+        self.model
             .change(&act, |draft| {
                 let settings = decide(draft.book, token_minutes, wanted)?;
-                self.configure_directory(draft, wanted)?;
-                self.configure_provider(draft, wanted)?;
+                self.accounts.configure_directory(draft, wanted)?;
+                self.accounts.configure_provider(draft, wanted)?;
                 Ok::<_, ConfigurationError>(draft.configure(&settings)?)
             })
             .await?;
@@ -387,7 +375,7 @@ impl Registry {
     /// The system's list of ignored vulnerabilities.
     #[must_use]
     pub fn system_allowlist(&self) -> KeptAllowlist {
-        self.directory.read(|book| serde_json::from_str(book.configured(SYSTEM_ALLOWLIST)?).ok()).unwrap_or_default()
+        self.model.read(|book| serde_json::from_str(book.configured(SYSTEM_ALLOWLIST)?).ok()).unwrap_or_default()
     }
 
     /// Replaces that list by one in JSON.
@@ -396,41 +384,40 @@ impl Registry {
         permit: &SystemPermit,
         list: String,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let setting = BTreeMap::from([(SYSTEM_ALLOWLIST.to_owned(), list)]);
-        self.directory.change(&self.act(permit.actor(), request), |draft| draft.configure(&setting)).await
+        self.model.change(&self.audit.act(permit.actor(), request), |draft| draft.configure(&setting)).await
     }
 
     /// Returns one public item, for the node's description of itself.
     #[must_use]
     pub fn configured(&self, name: &str) -> Option<Value> {
         let item = ITEMS.iter().find(|item| item.name == name)?;
-        Some(self.directory.read(|book| item.value(book, 0)))
+        Some(self.model.read(|book| item.value(book, 0)))
     }
-
-    
 
     /// Applies the settings to in-memory state: the entry types that the audit log writes. Call it at startup and after
     /// every directory change, which includes changes by other sites.
     pub fn obey_configuration(&self) {
-        let off = self.directory.read(|book| book.configured_text(EVENTS_OFF)).unwrap_or_default();
+        let off = self.model.read(|book| book.configured_text(EVENTS_OFF)).unwrap_or_default();
         let off: BTreeSet<EventType> = words(&off).filter_map(EventType::parse).collect();
-        if off != self.sink().switched_off() {
-            self.sink().switch_off(off);
+        if off != self.audit.sink().switched_off() {
+            self.audit.sink().switch_off(off);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+
+    use model::ModelSnapshot;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::directory::DirectorySnapshot;
 
-    fn book() -> DirectorySnapshot {
+    fn book() -> ModelSnapshot {
         let author = storage::meta::tests_author();
-        DirectorySnapshot::new(protocol::record::MeshId::of(&author.key()))
+        ModelSnapshot::new(protocol::record::MeshId::of(&author.key()))
     }
 
     fn set(name: &str, value: Value) -> Result<BTreeMap<String, String>, String> {
@@ -448,29 +435,29 @@ mod tests {
 
     /// The reader of each settable item. Those of system.rs and a robot's days are for clients to read.
     const READERS: [(&str, &str); 23] = [
-        ("audit_log_forward_endpoint", include_str!("events/syslog.rs")),
-        ("auth_mode", include_str!("identity/harbor_settings.rs")),
-        ("banner_message", include_str!("../../../src/http/api/system.rs")),
+        ("audit_log_forward_endpoint", include_str!("../../webhooks/src/syslog.rs")),
+        ("auth_mode", include_str!("../../accounts/src/identity/harbor_settings.rs")),
+        ("banner_message", include_str!("../../../rest/src/system.rs")),
         (EVENTS_OFF, "obey_configuration"),
-        ("ldap_group_attach_parallel", include_str!("../../../wire/src/settings.rs")),
-        (OFFLINE_SETTING, include_str!("../directory/outside.rs")),
-        ("notification_enable", include_str!("events/collect.rs")),
-        ("oidc_auto_onboard", include_str!("../../../wire/src/settings.rs")),
-        ("primary_auth_mode", include_str!("../../../src/http/api/system.rs")),
-        ("project_creation_restriction", include_str!("../policy/gate.rs")),
-        ("quota_per_project_enable", include_str!("governed/quota.rs")),
+        ("ldap_group_attach_parallel", include_str!("../../../api-types/src/settings.rs")),
+        (OFFLINE_SETTING, include_str!("../../../core/model/src/external.rs")),
+        ("notification_enable", include_str!("../../webhooks/src/collect.rs")),
+        ("oidc_auto_onboard", include_str!("../../../api-types/src/settings.rs")),
+        ("primary_auth_mode", include_str!("../../../rest/src/system.rs")),
+        ("project_creation_restriction", include_str!("../../../core/auth/src/policy/authorizer.rs")),
+        ("quota_per_project_enable", include_str!("../../../core/projects/src/quota_kind.rs")),
         (READ_ONLY, "is_read_only"),
-        ("replication_grace_seconds", include_str!("placement/view.rs")),
-        ("robot_name_prefix", include_str!("../directory/id_shares.rs")),
-        ("robot_token_duration", include_str!("../../../wire/src/settings.rs")),
-        ("scanner_database", include_str!("scanning/built_in.rs")),
-        ("scanner_java_database", include_str!("scanning/built_in.rs")),
-        ("scanner_skip_update_pulltime", include_str!("../policy/gate.rs")),
-        ("self_registration", include_str!("../policy/accounts.rs")),
-        ("session_timeout", include_str!("../auth/authenticator.rs")),
-        ("storage_per_project", include_str!("governed/quota.rs")),
-        (TOKEN_MINUTES, include_str!("../auth/authenticator.rs")),
-        (ALLOWED_NETWORKS, include_str!("events/mod.rs")),
+        ("replication_grace_seconds", include_str!("../../../core/content/src/placement_view.rs")),
+        ("robot_name_prefix", include_str!("../../../core/model/src/id_shares.rs")),
+        ("robot_token_duration", include_str!("../../../api-types/src/settings.rs")),
+        ("scanner_database", include_str!("../../scanning/src/built_in.rs")),
+        ("scanner_java_database", include_str!("../../scanning/src/built_in.rs")),
+        ("scanner_skip_update_pulltime", include_str!("../../../core/auth/src/policy/authorizer.rs")),
+        ("self_registration", include_str!("../../../core/auth/src/policy/accounts.rs")),
+        ("session_timeout", include_str!("../../../core/auth/src/authenticator.rs")),
+        ("storage_per_project", include_str!("../../../core/projects/src/quota_kind.rs")),
+        (TOKEN_MINUTES, include_str!("../../../core/auth/src/authenticator.rs")),
+        (ALLOWED_NETWORKS, include_str!("../../webhooks/src/lib.rs")),
     ];
 
     #[test]

@@ -2,29 +2,23 @@
 //!
 //! Only fields listed here are shown, so a new field of a record can't leak a secret.
 
-use crate::policy::AdminPermit;
-use crate::registry::Registry;
-use crate::registry::records::MOST;
-use crate::registry::records::history_entry;
-use protocol::record::ValueLayout as _;
-use protocol::trust::Judge as _;
-use protocol::trust::MeshTrust;
-use storage::error::InternalFault;
-use storage::meta::Conflict;
-use wire::history::HistoryEntry;
-use wire::history::OpenConflict;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use protocol::record::governed::{Entity, MemberKey, ParticularsKey};
+use api_types::history::{DifferingField, HistoryEntry, OpenConflict};
+use artifacts::{MOST, history_entry};
+use auth::policy::AdminPermit;
+use auth::policy::roles::role_name;
+use model::ModelSnapshot;
+use protocol::record::governed::{AccountDetailsKey, Entity, MemberKey};
 use protocol::record::value::{ProjectLife, TagMode, Value};
 use protocol::record::{RecordKind, StoredRecord};
-use storage::meta::{Topic, called};
-use wire::history::DifferingField;
+use protocol::trust::MeshTrust;
+use storage::error::InternalError;
+use storage::meta::{Conflict, Topic, called};
 
-use super::configuration::configuration_items;
-use crate::directory::DirectorySnapshot;
-use crate::policy::roles::role_name;
+use crate::Admin;
+use crate::configuration::configuration_items;
 
 /// Most fields of one version, and most characters of a name or value.
 const MAX_FIELDS: usize = 20;
@@ -69,12 +63,12 @@ impl Fields {
     }
 }
 
-fn user_name(book: &DirectorySnapshot, id: u32) -> String {
+fn user_name(book: &ModelSnapshot, id: u32) -> String {
     book.user_by_id(id).map_or_else(|| id.to_string(), |user| user.name.to_string())
 }
 
 /// Returns the fields of the kinds that users edit; none for other kinds.
-fn fields(book: &DirectorySnapshot, topic: &Topic, value: &Value) -> Fields {
+fn fields(book: &ModelSnapshot, topic: &Topic, value: &Value) -> Fields {
     let mut all = Fields::default();
     if let Value::Label(it) = value {
         all.text("name", Some(&it.name)).text("description", Some(&it.description)).text("colour", Some(&it.color));
@@ -101,7 +95,7 @@ fn fields(book: &DirectorySnapshot, topic: &Topic, value: &Value) -> Fields {
         all.text("role", Some(roles.join(", ")));
     } else if let Value::Robot(it) = value {
         all.flag("disabled", it.disabled).each("permission", &it.permissions).hidden("secret", &it.secret);
-        all.text("expires", it.expires.map(|at| wire::Time::at(Duration::from_millis(at.0))));
+        all.text("expires", it.expires.map(|at| api_types::Time::at(Duration::from_millis(at.0))));
         all.text("description", Some(&it.description));
     } else if let Value::RobotRights(it) = value {
         all.each("permission", &it.permissions);
@@ -156,7 +150,7 @@ impl Version {
 }
 
 /// Returns the name of a conflict's subject, and its project.
-pub(super) fn subject(book: &DirectorySnapshot, topic: &Topic, versions: &[Version]) -> (String, Option<String>) {
+pub(super) fn subject(book: &ModelSnapshot, topic: &Topic, versions: &[Version]) -> (String, Option<String>) {
     let own_name = versions.iter().filter_map(Version::value).find_map(|value| {
         if let Value::Label(it) = value {
             Some(it.name.clone())
@@ -177,7 +171,7 @@ pub(super) fn subject(book: &DirectorySnapshot, topic: &Topic, versions: &[Versi
     };
     let by_key = match topic.kind {
         RecordKind::MEMBER => MemberKey::read(&topic.key).map(member),
-        RecordKind::PARTICULARS => ParticularsKey::read(&topic.key).map(|key| format!("{} {}", key.of, key.name)),
+        RecordKind::PARTICULARS => AccountDetailsKey::read(&topic.key).map(|key| format!("{} {}", key.of, key.name)),
         RecordKind::USER | RecordKind::GROUP | RecordKind::ROLE => {
             String::from_utf8(topic.key.as_bytes().to_vec()).ok()
         }
@@ -188,7 +182,7 @@ pub(super) fn subject(book: &DirectorySnapshot, topic: &Topic, versions: &[Versi
 }
 
 /// Returns each version's values for the fields in which the versions differ.
-pub(super) fn differences(book: &DirectorySnapshot, topic: &Topic, versions: &[Version]) -> Vec<Vec<DifferingField>> {
+pub(super) fn differences(book: &ModelSnapshot, topic: &Topic, versions: &[Version]) -> Vec<Vec<DifferingField>> {
     let said: Vec<_> = versions.iter().map(|version| Some(fields(book, topic, version.value()?).0)).collect();
     let known = || said.iter().flatten();
     let names: BTreeSet<&String> = known().flat_map(BTreeMap::keys).collect();
@@ -215,12 +209,11 @@ fn cut(text: &str) -> String {
     text.chars().take(MAX_CHARS).chain(text.chars().nth(MAX_CHARS).map(|_| '…')).collect()
 }
 
-
-fn open_conflict(trust: &MeshTrust, book: &DirectorySnapshot, conflict: &Conflict) -> OpenConflict {
+fn open_conflict(trust: &MeshTrust, book: &ModelSnapshot, conflict: &Conflict) -> OpenConflict {
     let topic = &conflict.topic;
     let versions: Vec<_> = conflict.heads.iter().map(|head| Version::of(topic.kind, head)).collect();
-    let (subject, project) = conflict_words::subject(book, topic, &versions);
-    let heads = conflict.heads.iter().zip(conflict_words::differences(book, topic, &versions));
+    let (subject, project) = subject(book, topic, &versions);
+    let heads = conflict.heads.iter().zip(differences(book, topic, &versions));
     OpenConflict {
         kind: conflict.topic.kind.to_string(),
         what: called(&conflict.topic),
@@ -231,17 +224,17 @@ fn open_conflict(trust: &MeshTrust, book: &DirectorySnapshot, conflict: &Conflic
     }
 }
 
-
-impl Registry {
-/// Lists unresolved conflicts.
-    pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, InternalFault> {
+impl Admin {
+    /// Lists unresolved conflicts.
+    pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, InternalError> {
         let (conflicts, trust) = (self.store.meta().conflicts(MOST).await?, self.store.meta().trust());
-        Ok(conflicts.iter().map(|conflict| self.directory.read(|book| open_conflict(&trust, book, conflict))).collect())
+        Ok(conflicts.iter().map(|conflict| self.model.read(|book| open_conflict(&trust, book, conflict))).collect())
     }
 }
 
 #[cfg(test)]
 mod tests {
+
     use protocol::identity::NodeKey;
     use protocol::record::governed::{Label, Robot, SettingValue};
     use protocol::record::{MeshId, RecordKey};
@@ -250,7 +243,7 @@ mod tests {
 
     /// The subject, and a line for each version. `None` is a delete.
     fn told(kind: RecordKind, key: &str, values: Vec<Option<Value>>) -> (String, Vec<String>) {
-        let book = DirectorySnapshot::new(MeshId::of(&NodeKey([1; 32])));
+        let book = ModelSnapshot::new(MeshId::of(&NodeKey([1; 32])));
         let topic = Topic { scope: book.mesh_wide(), kind, key: RecordKey::named(key) };
         let version = |value: Option<Value>| value.map_or(Version::Deleted, |it| Version::Exists(Box::new(it)));
         let versions: Vec<_> = values.into_iter().map(version).collect();

@@ -2,30 +2,29 @@
 //! each site replays into it the records it wrote in the later, so that no acknowledged write disappears.
 //!
 //! A merge must not reveal content to users who could not see it. If it would, it waits for the approval of a system
-//! administrator ([`Registry::merge_project`]). State: the duplicates that this site has finished, in a setting.
+//! administrator ([`Admin::merge_project`]). State: the duplicates that this site has finished, in a setting.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use auth::policy::{AdminPermit, still_administers};
+use base::cost::Mutex;
+use model::{BUILT_IN, MERGE, Model, ModelError, ModelSnapshot, ProjectChange, ProjectEntry};
 use protocol::identity::NodeSecret;
+use protocol::io::Clock;
 use protocol::record::governed::{Entity, Member};
 use protocol::record::value::{ProjectLife, ProjectSettings, TagMode, Value};
 use protocol::record::{GrantAction, HybridTime, RecordId, RecordKind, ScopeId, StoredRecord};
-use protocol::seam::Clock;
 use protocol::trust::MeshTrust;
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, RepositoryName};
-
-use super::Registry;
-use super::projects::still_administers;
-use super::repeated::Voice;
-use crate::directory::{BUILT_IN, Directory, DirectoryError, DirectorySnapshot, MERGE, ProjectChange, ProjectEntry};
-use crate::mesh::Site;
-use crate::policy::AdminPermit;
+use site::Site;
 use storage::Store;
-use storage::meta::{Act, ActorOrigin, BringOver, MetaError, RecordAt};
+use storage::meta::{ActorOrigin, AdoptManifest, AuditContext, MetaError, RecordAt};
+
+use crate::Admin;
+use crate::replay::ReplaySource;
 
 /// The setting that lists the finished duplicates.
 const DONE: &str = "twins";
@@ -47,9 +46,9 @@ type Pair = (ScopeId, ScopeId);
 
 /// The worker that merges duplicate projects.
 #[derive(Debug)]
-pub struct TwinProjects {
+pub(crate) struct DuplicateProjects {
     store: Arc<Store>,
-    directory: Arc<Directory>,
+    directory: Arc<Model>,
     site: Arc<Site>,
     secret: NodeSecret,
     clock: Arc<dyn Clock>,
@@ -57,12 +56,12 @@ pub struct TwinProjects {
     waits: Mutex<BTreeMap<ProjectName, String>>,
 }
 
-impl TwinProjects {
+impl DuplicateProjects {
     /// Creates the worker. Nothing is checked yet.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         store: Arc<Store>,
-        directory: Arc<Directory>,
+        directory: Arc<Model>,
         site: Arc<Site>,
         secret: NodeSecret,
         clock: Arc<dyn Clock>,
@@ -71,11 +70,11 @@ impl TwinProjects {
     }
 
     /// Merges duplicates for as long as it is polled.
-    pub async fn follow(self: Arc<Self>) {
+    pub(crate) async fn follow(self: Arc<Self>) {
         let mut seen: Option<(_, Arc<MeshTrust>)> = None;
         loop {
             // Records about projects and their members change the directory; this site's rights follow from trust.
-            let (last, trust) = (self.directory.read(DirectorySnapshot::last), self.store.meta().trust());
+            let (last, trust) = (self.directory.read(ModelSnapshot::last), self.store.meta().trust());
             let is_same = seen.as_ref().is_some_and(|(seen, by)| *seen == last && Arc::ptr_eq(by, &trust));
             if !is_same && self.site.member().is_some() && !self.site.is_leaving() {
                 match self.look().await {
@@ -91,7 +90,7 @@ impl TwinProjects {
 
     /// Returns a message for each blocked merge.
     #[must_use]
-    pub fn waiting(&self) -> Vec<String> {
+    pub(crate) fn waiting(&self) -> Vec<String> {
         let waits = self.waits.lock();
         waits.iter().map(|(name, why)| format!("project {name} was made twice: {why}")).collect()
     }
@@ -190,8 +189,8 @@ impl TwinProjects {
             let there: Vec<&StoredRecord> =
                 page.items.iter().take_while(|held| held.record.scope() == *scope).collect();
             let own: Vec<&StoredRecord> = there.iter().copied().filter(|held| held.record.author() == me).collect();
-            let immutable = self.directory.read(|book| super::immutable::immutable_in(book, &meant.name));
-            let voice = Voice { from: meta, into: meta, secret: &self.secret, now: self.clock.now(), immutable };
+            let immutable = self.directory.read(|book| projects::immutable_in(book, &meant.name));
+            let voice = ReplaySource { from: meta, into: meta, secret: &self.secret, now: self.clock.now(), immutable };
             let said = voice.repeat(meant, &own, str::to_owned).await?;
             count += said.len();
             if !said.is_empty() {
@@ -200,13 +199,13 @@ impl TwinProjects {
             // Including records that were replayed before a crash.
             for (repository, digest) in own.iter().filter_map(|held| manifest_of(held)) {
                 let (from, due) = (*scope, self.store.due());
-                let act = Act {
+                let act = AuditContext {
                     actor: "portolan".into(),
                     at: self.clock.now(),
                     request: "project made twice".into(),
                     via: ActorOrigin::default(),
                 };
-                meta.bring_over(BringOver { repository, digest, from, due, act }).await?;
+                meta.bring_over(AdoptManifest { repository, digest, from, due, act }).await?;
             }
             match there.last() {
                 Some(last) if page.more && there.len() == page.items.len() => after = RecordAt::of(last),
@@ -235,7 +234,7 @@ fn manifest_of(held: &StoredRecord) -> Option<(RepositoryName, Digest)> {
     topic.key.as_manifest()
 }
 
-impl Registry {
+impl Admin {
     /// Approves merging all content of other projects of this name into the one that won it, whoever can see it then.
     /// With `merges` false, withdraws the approval for further content.
     pub async fn merge_project(
@@ -244,15 +243,15 @@ impl Registry {
         name: &ProjectName,
         merges: bool,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let metadata = vec![(MERGE.to_owned(), merges.then(|| "true".to_owned()))];
         let change = ProjectChange { metadata, ..ProjectChange::default() };
-        let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut crate::directory::DirectoryDraft<'_>| {
+        let act = self.audit.act(permit.actor(), request);
+        let decide = |draft: &mut model::ModelTransaction<'_>| {
             still_administers(draft.book, permit)?;
             draft.change_project(name, &change)
         };
-        self.directory.change(&act, decide).await
+        self.model.change(&act, decide).await
     }
 }
 
@@ -264,7 +263,7 @@ pub(super) fn is_merged(project: &ProjectEntry) -> bool {
 /// Returns the reason why the later project's images need approval to appear in the earlier; `None`: everybody who
 /// would see them there could already see them.
 fn withheld(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     meant: &ProjectEntry,
     later: &ScopeId,
     settings: &ProjectSettings,
@@ -291,7 +290,7 @@ fn withheld(
 }
 
 /// Whether a project has robots of its own, or members other than the expected ones and system administrators.
-pub(super) fn has_others(book: &DirectorySnapshot, scope: &ScopeId, expected: impl Fn(Entity) -> bool) -> bool {
+pub(super) fn has_others(book: &ModelSnapshot, scope: &ScopeId, expected: impl Fn(Entity) -> bool) -> bool {
     let administers = |entity| match entity {
         Entity::User(id) => book.user_by_id(id).is_some_and(|user| user.is.administrator),
         Entity::Group(_) => false,

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::membership::{AffectedItem, RemovalPreview};
+use base::workers::breathe;
 use protocol::delete_hold::ForwardingSite;
 use protocol::identity::NodeKey;
 use protocol::record::value::{TagMode, TagValue, Value};
@@ -14,11 +16,9 @@ use protocol::record::{RecordId, RecordKind, StoredRecord, ValueLayout as _};
 use protocol::trust::MeshTrust;
 use protocol::view::Topic;
 use protocol::{Digest, Timestamp};
-use wire::membership::{AffectedItem, RemovalPreview};
+use storage::meta::{ActorOrigin, AuditContext, MetaError, VIA_MARK, called};
 
-use super::Registry;
-use ground::workers::breathe;
-use storage::meta::{Act, ActorOrigin, MetaError, VIA_MARK, called};
+use crate::Admin;
 
 /// The actor of the records that undo a change.
 const UNDO_ACTOR: &str = "portolan via:revocation";
@@ -40,9 +40,9 @@ const RETRY: Duration = Duration::from_secs(10);
 
 /// The stolen sites, each with the time of its theft.
 #[derive(Default, PartialEq, Eq)]
-struct Thefts(BTreeMap<NodeKey, Timestamp>);
+struct CompromisedSites(BTreeMap<NodeKey, Timestamp>);
 
-impl Thefts {
+impl CompromisedSites {
     fn of(trust: &MeshTrust) -> Self {
         Self(trust.nodes().filter_map(|node| Some((node, trust.compromised_since(&node)?))).collect())
     }
@@ -65,7 +65,7 @@ impl Thefts {
 #[derive(Default)]
 pub(super) struct UndoProgress {
     trust: Option<Arc<MeshTrust>>,
-    thefts: Thefts,
+    thefts: CompromisedSites,
     read_to: u64,
     topics: BTreeSet<Topic>,
 }
@@ -79,7 +79,7 @@ struct Reversal {
     is_for_this_site: bool,
 }
 
-impl Registry {
+impl Admin {
     /// Undoes forwarded changes as revocations arrive, for as long as it is polled.
     pub async fn follow_thefts(&self) {
         let (mut commits, mut progress) = (self.store.meta().commits(), UndoProgress::default());
@@ -101,8 +101,8 @@ impl Registry {
 
     /// Adds the changes that this site and others would undo to a preview.
     pub(super) async fn preview_forwarded(&self, site: &str, preview: &mut RemovalPreview) -> Result<(), MetaError> {
-        let Some((node, since)) = self.mesh.key_of(site).zip(preview.since) else { return Ok(()) };
-        let mut thefts = Thefts::of(&self.store.meta().trust());
+        let Some((node, since)) = self.site.key_of(site).zip(preview.since) else { return Ok(()) };
+        let mut thefts = CompromisedSites::of(&self.store.meta().trust());
         thefts.0.insert(node, Timestamp(since));
         for topic in self.marked_topics(&thefts, 0).await?.0 {
             let (kind, name) = match topic.key.as_manifest().filter(|_| topic.kind == RecordKind::MANIFEST) {
@@ -129,7 +129,7 @@ impl Registry {
         let meta = self.store.meta();
         let (trust, mut topics) = (meta.trust(), BTreeSet::new());
         if !progress.trust.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, &trust)) {
-            let thefts = Thefts::of(&trust);
+            let thefts = CompromisedSites::of(&trust);
             if thefts != progress.thefts {
                 (progress.thefts, progress.read_to) = (thefts, 0);
             }
@@ -153,7 +153,8 @@ impl Registry {
                     continue;
                 }
                 let (name, via) = (called(&topic), ActorOrigin::default());
-                let act = Act { actor: UNDO_ACTOR.into(), at: self.clock.now(), request: "revocation".into(), via };
+                let act =
+                    AuditContext { actor: UNDO_ACTOR.into(), at: self.clock.now(), request: "revocation".into(), via };
                 match meta.restate(topic.clone(), value, vec![head.record.id()], self.store.due(), act).await {
                     Ok(Some(_)) => tracing::info!(name, "a tag or image was put back after a revocation"),
                     Ok(None) => {}
@@ -169,7 +170,7 @@ impl Registry {
     }
 
     /// Returns the topics of the marked records that arrived after a sequence number, and the last sequence number.
-    async fn marked_topics(&self, thefts: &Thefts, from: u64) -> Result<(BTreeSet<Topic>, u64), MetaError> {
+    async fn marked_topics(&self, thefts: &CompromisedSites, from: u64) -> Result<(BTreeSet<Topic>, u64), MetaError> {
         let (mut topics, mut after) = (BTreeSet::new(), from);
         loop {
             let (page, last) = self.store.meta().kept(after, PAGE).await?;
@@ -188,14 +189,14 @@ impl Registry {
     }
 
     /// The marked heads of a topic that differ from the last honest version.
-    async fn reversals(&self, topic: &Topic, thefts: &Thefts) -> Result<Vec<Reversal>, MetaError> {
+    async fn reversals(&self, topic: &Topic, thefts: &CompromisedSites) -> Result<Vec<Reversal>, MetaError> {
         let (meta, mut found) = (self.store.meta(), Vec::new());
         let name = match topic.kind {
             RecordKind::TAG => topic.key.as_tag().map(|(repository, _)| repository.project()),
             RecordKind::MANIFEST => topic.key.as_manifest().map(|(repository, _)| repository.project()),
             _ => None,
         };
-        let mode = self.directory.read(|book| {
+        let mode = self.model.read(|book| {
             let project = book.project(name.as_ref()?).filter(|project| project.scope == topic.scope)?;
             Some((project.settings.mode.clone(), project.settings.epoch))
         });
@@ -222,7 +223,7 @@ impl Registry {
             let is_signer = head.record.author() == meta.author();
             let tag = |home| Some(TagValue::new(digest, epoch, home).to_bytes());
             let (value, is_for_this_site) = match (topic.kind == RecordKind::TAG, &mode) {
-                (true, TagMode::Home(site)) => (tag(true), *site == self.mesh.name()),
+                (true, TagMode::Home(site)) => (tag(true), *site == self.site.name()),
                 (true, TagMode::Converge) => (tag(false), is_signer),
                 (false, _) => (digest.and(before).and_then(|before| Some(before.value?.to_vec())), is_signer),
             };

@@ -1,10 +1,10 @@
 //! The job `import`. `portolan import` does the work, so the operator's files and credentials never reach the node.
 
+use jobs::{JobHandle, JobKind, JobRules};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::jobs::{JobHandle, JobKind, JobRules};
-use crate::registry::Registry;
+use crate::Admin;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -14,7 +14,7 @@ pub(super) struct ImportJob {
 }
 
 impl JobKind for ImportJob {
-    type Service = Registry;
+    type Service = Admin;
     type Output = Value;
     type Error = String;
 
@@ -28,7 +28,7 @@ impl JobKind for ImportJob {
         ..JobRules::new("import", "Copy content from another registry or an image layout")
     };
 
-    async fn run(&self, _registry: &Registry, job: &JobHandle) -> Result<Value, String> {
+    async fn run(&self, _admin: &Admin, job: &JobHandle) -> Result<Value, String> {
         job.reported_outcome().await
     }
 }

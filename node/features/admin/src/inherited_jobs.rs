@@ -1,15 +1,14 @@
 //! Jobs and schedules that a node imports once: the purge settings that version 0.2 stored, and the schedules and
 //! history of a node that joins a mesh with its data.
 
+use api_types::jobs::{JobInfo, JobLog, JobLogLine, JobState, JobTrigger};
+use jobs::{JobKind, JobRows, JobTiming, StoredJob, StoredSchedule, parameters_of, stored_rows};
+use lifecycle::{AuditPurgeJob, describe_report};
 use protocol::Timestamp;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use storage::audit::PurgeReport;
-use storage::meta::{Act, ActorOrigin, MetaError, MetaStore};
-use wire::jobs::{JobInfo, JobLog, JobLogLine, JobState, JobTrigger};
-
-use super::audit_purge::{AuditPurgeJob, describe_report};
-use crate::jobs::{JobKind, JobRows, JobTiming, StoredJob, StoredSchedule, parameters_of, stored_rows};
+use storage::meta::{ActorOrigin, AuditContext, MetaError, MetaStore};
 
 const OLD_SCHEDULE: &str = "audit.purge.schedule";
 const OLD_HISTORY: &str = "audit.purge.history";
@@ -125,13 +124,15 @@ impl OldPurge {
             JobLogLine { at: self.begun.0, text: self.parameters.describe() },
             JobLogLine { at: self.ended.0, text: last_line },
         ];
-        let act = Act { actor: self.by.into(), at: self.begun, request: "".into(), via: ActorOrigin::default() };
+        let act =
+            AuditContext { actor: self.by.into(), at: self.begun, request: "".into(), via: ActorOrigin::default() };
         StoredJob { info, act, log: JobLog { dropped: 0, lines }, failures: 0, crashes: 0 }
     }
 }
 
 #[cfg(test)]
 mod tests {
+
     use serde_json::{Value, json};
     use storage::meta::MetaStore;
 

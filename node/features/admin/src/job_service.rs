@@ -1,19 +1,19 @@
 //! The jobs of all kinds as Harbor's job service shows them. It names no parameters and no logs, which can be private.
 
-use crate::jobs::kind::JobKind as _;
-use crate::registry::jobs::gc::GcJob;
 use std::sync::Arc;
 
+use api_types::job_service::{JobQueue, JobWorker, QueueAction, ScheduleTask, WorkerPool};
+use api_types::jobs::{JobInfo, JobState};
+use auth::policy::SystemPermit;
+use jobs::kind::JobKind as _;
+use jobs::{JobError, JobRules, JobTiming, SCHEDULER};
+use lifecycle::GcJob;
 use protocol::Timestamp;
 use serde_json::json;
 use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::Operation;
-use wire::job_service::{JobQueue, JobWorker, QueueAction, ScheduleTask, WorkerPool};
-use wire::jobs::{JobInfo, JobState};
 
-use crate::jobs::{JobError, JobRules, JobTiming, SCHEDULER};
-use crate::policy::SystemPermit;
-use crate::registry::Registry;
+use crate::Admin;
 
 /// Harbor's name of a kind of job.
 fn job_type(kind: &str) -> String {
@@ -24,16 +24,16 @@ fn job_type(kind: &str) -> String {
     }
 }
 
-impl Registry {
+impl Admin {
     /// This site as a pool of workers.
     #[must_use]
     pub fn worker_pool(&self, _permit: &SystemPermit) -> WorkerPool {
-        let (jobs, site) = (self.jobs, self.mesh.name());
+        let (jobs, site) = (&self.jobs, self.site.name());
         WorkerPool {
             pid: std::process::id(),
             worker_pool_id: site.clone(),
-            start_at: wire::time(jobs.started()),
-            heartbeat_at: wire::time(self.now()),
+            start_at: api_types::time(jobs.started()),
+            heartbeat_at: api_types::time(self.clock.now()),
             concurrency: jobs.kinds().map(|rules| rules.at_once as u64).sum(),
             host: site,
         }
@@ -50,10 +50,10 @@ impl Registry {
     pub fn job_workers(&self, _permit: &SystemPermit) -> Vec<JobWorker> {
         let worker = |job: JobInfo| JobWorker {
             id: job.id.clone(),
-            pool_id: self.mesh.name(),
+            pool_id: self.site.name(),
             job_name: job_type(&job.kind),
             job_id: job.id,
-            start_at: wire::time(Timestamp(job.created)),
+            start_at: api_types::time(Timestamp(job.created)),
             check_in: job.progress.map(|progress| progress.to_string()).unwrap_or_default(),
         };
         self.jobs_in(JobState::Running, None).into_iter().map(worker).collect()
@@ -73,7 +73,7 @@ impl Registry {
             JobQueue {
                 job_type: job_type(kind),
                 count: waiting.len() as u64,
-                latency: oldest.map_or(0, |created| self.now().since(created).as_secs()),
+                latency: oldest.map_or(0, |created| self.clock.now().since(created).as_secs()),
                 paused: self.jobs.is_paused(kind),
             }
         };
@@ -99,7 +99,7 @@ impl Registry {
         action: QueueAction,
         request: &Arc<str>,
     ) -> Result<(), JobError> {
-        let (jobs, queues) = (self.jobs, self.queues_named(name)?);
+        let (jobs, queues) = (&self.jobs, self.queues_named(name)?);
         let resource = format!("job_queue/{}", if let [one] = queues[..] { one } else { "all" });
         match action {
             QueueAction::Pause | QueueAction::Resume => jobs.set_paused(queues, action == QueueAction::Pause).await?,
@@ -114,14 +114,14 @@ impl Registry {
             }
         }
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, resource);
-        self.note(permit.actor(), request, AuditEvent { after: Some(json!({ "action": action })), ..event });
+        self.audit.note(permit.actor(), request, AuditEvent { after: Some(json!({ "action": action })), ..event });
         Ok(())
     }
 
     /// Asks one job to stop, or with `all` every running one.
     ///
     /// # Errors
-    /// [`JobError::Unknown`].
+    /// `JobError::Unknown`.
     pub async fn stop_running(&self, permit: &SystemPermit, id: &str, request: &Arc<str>) -> Result<(), JobError> {
         let meant = if id == "all" { self.jobs_in(JobState::Running, None) } else { vec![self.jobs.get(id)?] };
         for job in meant {
@@ -141,7 +141,7 @@ impl Registry {
                 vendor_type: job_type(kind),
                 vendor_id: -1,
                 cron: schedule.as_harbor().1,
-                update_time: wire::time(schedule.updated),
+                update_time: api_types::time(schedule.updated),
             })
         };
         self.queued_kinds().zip(1..).filter_map(task).collect()
@@ -150,16 +150,16 @@ impl Registry {
     /// Whether the schedule of a kind starts no jobs; with `all`, whether none does.
     ///
     /// # Errors
-    /// [`JobError::Unknown`].
+    /// `JobError::Unknown`.
     pub fn is_schedule_paused(&self, _permit: &SystemPermit, name: &str) -> Result<bool, JobError> {
-        let (jobs, queues) = (self.jobs, self.queues_named(name)?);
+        let (jobs, queues) = (&self.jobs, self.queues_named(name)?);
         Ok(jobs.is_paused(SCHEDULER) || queues.iter().all(|queue| jobs.is_paused(queue)))
     }
 
-/// Asks a garbage collection to stop.
+    /// Asks a garbage collection to stop.
     ///
     /// # Errors
-    /// [`JobError::Unknown`].
+    /// `JobError::Unknown`.
     pub async fn stop_gc(&self, permit: &SystemPermit, number: u64, request: &Arc<str>) -> Result<(), JobError> {
         self.stop_job_as(permit.actor(), &GcJob::RULES.id(number), request).await.map(drop)
     }

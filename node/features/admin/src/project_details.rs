@@ -1,13 +1,13 @@
 //! A project as lists show it, with facts from the features that concern it.
 
+use auth::PrincipalKind;
+use auth::policy::visibility::Visibility;
+use model::entry::ProjectEntry;
+use model::proxied::ProxySettings;
+use storage::error::InternalError;
 
-use crate::auth::PrincipalKind;
-use crate::directory::entry::ProjectEntry;
-use crate::directory::proxied::ProxySettings;
-use crate::policy::sight::Sight;
-use crate::registry::Registry;
-use crate::registry::members;
-use storage::error::InternalFault;
+use crate::Admin;
+
 /// Information about a project beyond its settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProjectDetails {
@@ -31,15 +31,18 @@ pub struct ProjectDetails {
     pub is_for_account: bool,
 }
 
-
-impl Registry {
-/// Returns information about a project beyond its settings.
-    pub async fn about_project(&self, sight: &Sight, project: &ProjectEntry) -> Result<ProjectDetails, InternalFault> {
-        let repositories = self.count_repositories(sight, project).await?;
-        Ok(self.directory.read(|book| ProjectDetails {
+impl Admin {
+    /// Returns information about a project beyond its settings.
+    pub async fn about_project(
+        &self,
+        sight: &Visibility,
+        project: &ProjectEntry,
+    ) -> Result<ProjectDetails, InternalError> {
+        let repositories = self.artifacts.count_repositories(sight, project).await?;
+        Ok(self.model.read(|book| ProjectDetails {
             owner: book.owner_of(project).map(|owner| owner.is.id),
             roles: match sight.holder() {
-                PrincipalKind::User(id) => members::roles_of(book, &project.scope, id),
+                PrincipalKind::User(id) => auth::policy::roles::roles_of(book, &project.scope, id),
                 PrincipalKind::Anonymous | PrincipalKind::Robot(_) | PrincipalKind::Operator => Vec::new(),
             },
             repositories,
@@ -49,8 +52,8 @@ impl Registry {
                 .collect(),
             is_seen_whole: sight.sees_whole(book, project),
             is_for_account: sight.holder() != PrincipalKind::Anonymous,
-            has_retention: crate::registry::retention::has_policy(book, project),
-            is_gated: project.proxied.is_some() && crate::registry::security::rules::enforces_gates(book, project),
+            has_retention: lifecycle::has_policy(book, project),
+            is_gated: project.proxied.is_some() && gates::enforces_gates(book, project),
             mirror_of: ProxySettings::upstreams_of(&project.settings)
                 .first()
                 .and_then(|id| book.upstreams().get(*id))
@@ -59,4 +62,3 @@ impl Registry {
         }))
     }
 }
-

@@ -8,20 +8,19 @@
 
 use std::sync::Arc;
 
+use model::ProjectEntry;
 use protocol::Timestamp;
 use protocol::identity::NodeSecret;
 use protocol::record::value::{ManifestValue, TagMode, TagValue, Value};
 use protocol::record::{HybridTime, Incarnation, Position, RecordDraft, RecordKind, StoredRecord, ValueLayout as _};
 use protocol::view::{ImmutableTags, Topic};
-
-use crate::directory::ProjectEntry;
 use storage::meta::{MetaError, MetaStore, TagVersion, pushed_as};
 
 /// Most versions of a tag that are searched for an existing one.
 const HISTORY: usize = 1000;
 
 /// The source, target and signer of a replay.
-pub(super) struct Voice<'a> {
+pub(super) struct ReplaySource<'a> {
     /// The source store.
     pub(super) from: &'a MetaStore,
     /// The target store.
@@ -34,7 +33,7 @@ pub(super) struct Voice<'a> {
     pub(super) immutable: ImmutableTags,
 }
 
-impl Voice<'_> {
+impl ReplaySource<'_> {
     /// Replays these records into `project`, skipping those that are obsolete or already there. `actor` maps the
     /// original actor's name.
     pub(super) async fn repeat(

@@ -1,39 +1,32 @@
 //! Mesh administration: sites, invitations and revocations. The site owns all state.
 
-use protocol::roster::Roster as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::membership::{PendingJoins, RemovalPreview, RemovedSite, SecretsToRotate};
+use api_types::sites::{CongestionControl, MeshOverview, SitePing, SiteReachability};
+use auth::full_name;
+use auth::policy::AdminPermit;
+use model::ModelSnapshot;
 use protocol::Timestamp;
 use protocol::record::governed::Entity;
 use protocol::record::{GrantAction, ScopeId};
 use serde_json::json;
-use wire::membership::{PendingJoins, RemovalPreview, RemovedSite, SecretsToRotate};
-use wire::sites::{CongestionControl, MeshOverview, SitePing, SiteReachability};
+use site::root::{SignedRootStatements, UnsignedRootStatements};
+use site::{Labels, MeshError, NewEnrolmentKey, RootAct, SiteEndReason, SiteToInvite, VerdictSigner};
 
-use super::Registry;
-use super::forwarded_changes::UndoProgress;
-use crate::auth::full_name;
-use crate::directory::DirectorySnapshot;
-use crate::mesh::root::{SignedRootStatements, UnsignedRootStatements};
-use crate::mesh::{Labels, MeshError, NewEnrolmentKey, RootAct, Site, SiteEndReason, SiteToInvite, VerdictSigner};
-use crate::policy::AdminPermit;
-use storage::audit::{AuditDraft, AuditEvent, AuditResource};
-use storage::meta::Operation;
+use crate::Admin;
+use crate::forwarded_changes::UndoProgress;
 
 /// The most names in a list of secrets.
 const MAX_NAMED: usize = 1000;
 
-impl Registry {
-    
-
+impl Admin {
     /// The mesh as this site sees it.
     pub async fn mesh(&self, _permit: &AdminPermit) -> MeshOverview {
         let control = CongestionControl { quic: mesh::link::QUIC_CONTROLLER.into(), tcp: mesh::tcp_controller() };
-        MeshOverview { congestion_control: Some(control), ..self.mesh.shown().await }
+        MeshOverview { congestion_control: Some(control), ..self.site.shown().await }
     }
-
-    
 
     /// Invites a site. Returns the token for its machine.
     pub async fn invite(
@@ -43,8 +36,8 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<String, MeshError> {
         let (site, terms) = audited(&invite);
-        let token = self.mesh.invite(invite).await?;
-        self.note_site(permit, &site, terms, request);
+        let token = self.site.invite(invite).await?;
+        self.audit.note_site(permit, &site, terms, request);
         Ok(token.to_string())
     }
 
@@ -56,11 +49,11 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<String, MeshError> {
         let site = asked.site.clone();
-        let (invite, lost) = Box::pin(self.mesh.replacement(asked)).await?;
+        let (invite, lost) = Box::pin(self.site.replacement(asked)).await?;
         if lost.is_some() {
             Box::pin(self.end_site(permit, &site, SiteEndReason::Retired, request)).await?;
         }
-        self.mesh.withdraw_invitation(&invite.site).await?;
+        self.site.withdraw_invitation(&invite.site).await?;
         self.invite(permit, invite, request).await
     }
 
@@ -72,9 +65,9 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<Vec<(String, String)>, MeshError> {
         let entries: Vec<_> = invites.iter().map(audited).collect();
-        let tokens = self.mesh.invite_all(invites).await?;
+        let tokens = self.site.invite_all(invites).await?;
         for (site, terms) in entries {
-            self.note_site(permit, &site, terms, request);
+            self.audit.note_site(permit, &site, terms, request);
         }
         Ok(tokens.into_iter().map(|(site, token)| (site, token.to_string())).collect())
     }
@@ -90,14 +83,14 @@ impl Registry {
             enrol.name.clone(),
             json!({ "enrolment_key": { "projects": enrol.projects, "may_delete": enrol.may_delete } }),
         );
-        let token = self.mesh.enrol(enrol).await?;
-        self.note_site(permit, &name, terms, request);
+        let token = self.site.enrol(enrol).await?;
+        self.audit.note_site(permit, &name, terms, request);
         Ok(token.to_string())
     }
 
     /// Lists pending join requests, and the invitations and keys that admit other machines.
     pub async fn pending(&self, _permit: &AdminPermit) -> Result<PendingJoins, MeshError> {
-        self.mesh.pending().await
+        self.site.pending().await
     }
 
     /// Approves a machine's join request. Returns its site's name.
@@ -109,22 +102,22 @@ impl Registry {
         labels: BTreeMap<String, String>,
         request: &Arc<str>,
     ) -> Result<String, MeshError> {
-        let site = self.mesh.approve(machine, site, labels).await?;
-        self.note_site(permit, &site, json!({ "approved": machine }), request);
+        let site = self.site.approve(machine, site, labels).await?;
+        self.audit.note_site(permit, &site, json!({ "approved": machine }), request);
         Ok(site)
     }
 
     /// Denies a machine's join request.
     pub async fn deny(&self, permit: &AdminPermit, machine: &str, request: &Arc<str>) -> Result<(), MeshError> {
-        self.mesh.deny(machine).await?;
-        self.note_site(permit, machine, json!({ "denied": true }), request);
+        self.site.deny(machine).await?;
+        self.audit.note_site(permit, machine, json!({ "denied": true }), request);
         Ok(())
     }
 
     /// Withdraws an invitation or an enrolment key.
     pub async fn withdraw(&self, permit: &AdminPermit, name: &str, request: &Arc<str>) -> Result<(), MeshError> {
-        self.mesh.withdraw(name).await?;
-        self.note_site(permit, name, json!({ "withdrawn": true }), request);
+        self.site.withdraw(name).await?;
+        self.audit.note_site(permit, name, json!({ "withdrawn": true }), request);
         Ok(())
     }
 
@@ -136,15 +129,15 @@ impl Registry {
         ending: SiteEndReason,
         request: &Arc<str>,
     ) -> Result<RemovedSite, MeshError> {
-        let ended = self.mesh.end(site, ending, self.act(permit.actor(), request)).await?;
-        self.hear_of_accounts().await;
+        let ended = self.site.end(site, ending, self.audit.act(permit.actor(), request)).await?;
+        self.artifacts.hear_of_accounts().await;
         Box::pin(self.undo_forwarded(&mut UndoProgress::default())).await?;
         let had = self.scopes_of(&ended.node);
         let trust = self.store.meta().trust();
-        let was_authority = self.mesh.key_of(&ended.node).is_some_and(|node| trust.may_admit(&node));
+        let was_authority = self.site.key_of(&ended.node).is_some_and(|node| trust.may_admit(&node));
         let rotate = match ending {
             SiteEndReason::Retired => SecretsToRotate::default(),
-            SiteEndReason::Compromised { .. } => self.directory.read(|book| to_rotate(book, &had, was_authority)),
+            SiteEndReason::Compromised { .. } => self.model.read(|book| to_rotate(book, &had, was_authority)),
         };
         Ok(RemovedSite { rotate, ..ended })
     }
@@ -157,17 +150,17 @@ impl Registry {
         since: Option<Timestamp>,
         signer: VerdictSigner,
     ) -> Result<RemovalPreview, MeshError> {
-        let mut preview = self.mesh.outlook(site, since, signer).await?;
+        let mut preview = self.site.outlook(site, since, signer).await?;
         Box::pin(self.preview_forwarded(site, &mut preview)).await?;
         Ok(preview)
     }
 
     /// Returns the projects that any grant of a site let it hold, even after its revocation.
     fn scopes_of(&self, site: &str) -> BTreeSet<ScopeId> {
-        let Some(node) = self.mesh.key_of(site) else { return BTreeSet::new() };
+        let Some(node) = self.site.key_of(site) else { return BTreeSet::new() };
         let trust = self.store.meta().trust();
         let grants: Vec<_> = trust.grants_of(&node).collect();
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let held = book.projects().filter(|project| {
                 grants.iter().any(|grant| trust.allows(grant, GrantAction::Hold, &project.scope, Some(&project.name)))
             });
@@ -177,22 +170,22 @@ impl Registry {
 
     /// Changes a site's labels.
     pub async fn label_site(&self, _permit: &AdminPermit, site: &str, labels: Labels) -> Result<Labels, MeshError> {
-        self.mesh.label(site, labels).await
+        self.site.label(site, labels).await
     }
 
     /// Suspends another authority until the root decides.
     pub async fn suspend_site(&self, permit: &AdminPermit, site: &str, request: &Arc<str>) -> Result<(), MeshError> {
-        self.mesh.suspend(site, self.act(permit.actor(), request)).await
+        self.site.suspend(site, self.audit.act(permit.actor(), request)).await
     }
 
     /// Pings a site.
     pub async fn ping_site(&self, _permit: &AdminPermit, site: &str) -> Result<SitePing, MeshError> {
-        self.mesh.ping(site).await
+        self.site.ping(site).await
     }
 
     /// Has neighbours dial this site back.
     pub async fn reachability(&self, _permit: &AdminPermit) -> Result<SiteReachability, MeshError> {
-        self.mesh.reachability().await
+        self.site.reachability().await
     }
 
     /// Builds a signing request for the machine that has the root key.
@@ -203,7 +196,7 @@ impl Registry {
         site: &str,
         request: &Arc<str>,
     ) -> Result<UnsignedRootStatements, MeshError> {
-        self.mesh.request(what, site, self.act(permit.actor(), request)).await
+        self.site.request(what, site, self.audit.act(permit.actor(), request)).await
     }
 
     /// Ingests the root's signed statements. Returns their descriptions.
@@ -213,14 +206,12 @@ impl Registry {
         signed: SignedRootStatements,
         request: &Arc<str>,
     ) -> Result<Vec<String>, MeshError> {
-        let said = self.mesh.hear_root(signed).await?;
-        self.note_site(permit, "root", json!({ "said": said }), request);
+        let said = self.site.hear_root(signed).await?;
+        self.audit.note_site(permit, "root", json!({ "said": said }), request);
         Ok(said)
     }
 
-    
-
-/// Removes a site that was shut down. Without `force`, it must respond and hold no last copy.
+    /// Removes a site that was shut down. Without `force`, it must respond and hold no last copy.
     pub async fn retire_site(
         &self,
         permit: &AdminPermit,
@@ -228,11 +219,11 @@ impl Registry {
         force: bool,
         request: &Arc<str>,
     ) -> Result<RemovedSite, MeshError> {
-        let _turn = self.lock_departures().await;
-        self.allow_departure(self.departing_node(Some(site))?, force).await?;
+        let _turn = self.placement.lock_departures().await;
+        self.placement.allow_departure(self.placement.departing_node(Some(site))?, force).await?;
         let removed = Box::pin(self.end_site(permit, site, SiteEndReason::Retired, request)).await?;
         if force {
-            self.note_site(permit, site, json!({ "forced": true }), request);
+            self.audit.note_site(permit, site, json!({ "forced": true }), request);
         }
         Ok(removed)
     }
@@ -245,7 +236,7 @@ fn audited(invite: &SiteToInvite) -> (String, serde_json::Value) {
 }
 
 /// Lists the accounts whose secrets a site with these projects may know.
-fn to_rotate(book: &DirectorySnapshot, had: &BTreeSet<ScopeId>, was_authority: bool) -> SecretsToRotate {
+fn to_rotate(book: &ModelSnapshot, had: &BTreeSet<ScopeId>, was_authority: bool) -> SecretsToRotate {
     let robots = book.robots().filter(|robot| robot.scope.is_none_or(|scope| had.contains(&scope)));
     let members: BTreeSet<u32> = had
         .iter()

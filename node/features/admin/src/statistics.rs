@@ -1,9 +1,11 @@
 //! Totals of the content that a caller may see.
 
-use super::{InternalFault, Registry};
-use crate::policy::{Sight, SystemPermit};
-use crate::registry::maintenance::DiskStatus;
-use ground::workers::breathe;
+use api_types::node::DiskStatus;
+use auth::policy::{SystemPermit, Visibility};
+use base::workers::breathe;
+use storage::error::InternalError;
+
+use crate::Admin;
 
 /// Numbers of projects and repositories, and of bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,20 +22,20 @@ pub struct Statistics {
     pub bytes: u64,
 }
 
-impl Registry {
+impl Admin {
     /// Returns the totals of the visible content.
-    pub async fn statistics(&self, sight: &Sight) -> Result<Statistics, InternalFault> {
+    pub async fn statistics(&self, sight: &Visibility) -> Result<Statistics, InternalError> {
         let mut found = Statistics::default();
-        for project in self.seen_projects(sight, |_, _| true) {
+        for project in self.projects.seen_projects(sight, |_, _| true) {
             let (projects, repositories) = match project.settings.public {
                 true => (&mut found.public_projects, &mut found.public_repositories),
                 false => (&mut found.private_projects, &mut found.private_repositories),
             };
             *projects += 1;
-            *repositories += self.count_repositories(sight, &project).await?;
+            *repositories += self.artifacts.count_repositories(sight, &project).await?;
             breathe().await;
         }
-        if self.directory.read(|book| sight.sees_all(book)) {
+        if self.model.read(|book| sight.sees_all(book)) {
             found.bytes = self.store.meta().counts().await?.bytes;
         }
         Ok(found)
@@ -42,11 +44,11 @@ impl Registry {
     /// Returns the node's public condition: whether it lacks space for uploads, and whether the audit log can't be
     /// written.
     pub fn condition(&self) -> (bool, bool) {
-        (self.room.is_refusing_uploads(), self.audit.log().is_failing())
+        (self.disk.is_refusing_uploads(), self.audit.log().is_failing())
     }
 
     /// Returns the disk status.
-    pub async fn volumes(&self, _permit: &SystemPermit) -> Result<DiskStatus, InternalFault> {
+    pub async fn volumes(&self, _permit: &SystemPermit) -> Result<DiskStatus, InternalError> {
         Ok(self.local_status().await?.disk)
     }
 }

@@ -1,36 +1,23 @@
 //! The status of a node.
 
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::Arc;
 
-use protocol::Timestamp;
-use protocol::seam::Clock;
-
-use super::jobs::{GcJob, ScrubJob};
-use super::{InternalFault, Registry};
-use crate::jobs::Jobs;
-use crate::policy::AdminPermit;
-use ground::telemetry::Metrics;
-use ground::workers::TaskScope;
-use ground::workers::places::WorkSlots;
-use storage::audit::{Audit, AuditChainReport, AuditError, AuditSink};
-use storage::room::Room;
-use storage::snapshots::Snapshots;
+use api_types::node::{DiskStatus, LastRun, NodeStatus as Status};
+use auth::policy::AdminPermit;
+use lifecycle::{GcJob, ScrubJob};
+use storage::audit::Audit;
+use storage::disk_space;
+use storage::error::InternalError;
 use storage::store::StoreError;
-use storage::{Store, room};
 
-pub use storage::scrub::ScrubReport;
-pub use storage::store::{Coming, GcMode, GcReport};
-pub use wire::node::{DiskStatus, LastRun, NodeStatus as Status};
+use crate::Admin;
 
-fn disk_status(room: room::RoomStatus) -> DiskStatus {
-    let room::RoomStatus { total, available, refusing_uploads, ballast } = room;
+fn disk_status(room: disk_space::DiskUsage) -> DiskStatus {
+    let disk_space::DiskUsage { total, available, refusing_uploads, ballast } = room;
     DiskStatus { total, available, refusing_uploads, ballast, coming: None }
 }
 
-
-
-impl Registry {
+impl Admin {
     /// Records the addresses the node listens on. Only the first call has an effect.
     pub fn listens_on(&self, addresses: Vec<String>) {
         let _ = self.listen.set(addresses);
@@ -48,7 +35,7 @@ impl Registry {
             data: self.data.clone(),
             read_only: self.store.health().read_only().map(|fallen| fallen.cause.clone()),
             counts: self.store.meta().counts().await?,
-            disk: DiskStatus { coming, ..self.room.status().map(disk_status).unwrap_or_default() },
+            disk: DiskStatus { coming, ..self.disk.status().map(disk_status).unwrap_or_default() },
             uploads: self.store.uploads().count(),
             gc: self.jobs.latest::<GcJob>().map(|(ended, outcome)| LastRun { ended, outcome }),
             scrub: self.jobs.latest::<ScrubJob>().map(|(ended, outcome)| LastRun { ended, outcome }),
@@ -61,8 +48,8 @@ impl Registry {
             held: Default::default(),
             deleted_unseen: Vec::new(),
             unscanned: 0,
-            scanning: wire::scanning::ScanningStatus::default(),
-            replication: self.replication_troubles(),
+            scanning: api_types::scanning::ScanningStatus::default(),
+            replication: self.placement.replication_troubles(),
             copies: None,
             silent_proxy: None,
             outbound_proxy: None,
@@ -72,16 +59,17 @@ impl Registry {
     }
 
     /// Returns the node's status.
-    pub async fn status(&self, _permit: &AdminPermit) -> Result<Status, InternalFault> {
-        let contested = self.directory.read(crate::directory::DirectorySnapshot::contested);
+    pub async fn status(&self, _permit: &AdminPermit) -> Result<Status, InternalError> {
+        let contested = self.model.read(model::ModelSnapshot::contested);
         let contested_ids = contested.iter().map(ToString::to_string).collect();
-        let (shown, made_twice) = (self.mesh.shown().await, self.twins.waiting());
-        let taken_out = crate::mesh::taken_out(&shown);
+        let (shown, made_twice) = (self.site.shown().await, self.twins.waiting());
+        let taken_out = site::taken_out(&shown);
         let other_sites = if taken_out.is_none() { shown.notes } else { Vec::new() };
-        let out_of_mesh = self.mesh.kept_out().or(taken_out);
-        let (scanning, unscanned) = Box::pin(self.scanning_status()).await;
-        let (held, deleted_unseen) = (self.store.on_hold().await?, self.deleted_unseen().await?);
-        let (catching_up, outage, copies) = (self.mesh.is_catching_up(), self.outage_status(), self.copy_counts());
+        let out_of_mesh = self.site.kept_out().or(taken_out);
+        let (scanning, unscanned) = Box::pin(self.scanning.scanning_status()).await;
+        let (held, deleted_unseen) = (self.store.on_hold().await?, self.lifecycle.deleted_unseen().await?);
+        let (catching_up, outage, copies) =
+            (self.site.is_catching_up(), self.registry.outage_status(), self.placement.copy_counts());
         let status = Status { held, deleted_unseen, catching_up, outage, copies, ..self.local_status().await? };
         Ok(Status { out_of_mesh, other_sites, contested_ids, made_twice, unscanned, scanning, ..status })
     }
@@ -91,16 +79,17 @@ impl Registry {
     pub fn audit(&self, _permit: &AdminPermit) -> &Arc<Audit> {
         self.audit.log()
     }
-
-    
-
-    
 }
 
 #[cfg(test)]
 mod tests {
+
+    use protocol::Timestamp;
+
+    use storage::scrub::ScrubReport;
+
     use super::*;
-    use crate::registry::testing::healthy;
+    use crate::testing::healthy;
 
     #[test]
     fn others_hear_the_worst_first_and_no_name_of_what_is_kept_here() {

@@ -1,13 +1,9 @@
 //! For tests: the status of a healthy node, and chart archives.
 #![allow(missing_docs, clippy::unwrap_used, clippy::new_without_default, reason = "for tests only")]
 
-use crate::registry::chart_testing::packed;
-use flate2::Compression;
-use flate2::write::GzEncoder;
+use api_types::node::{DiskStatus, NodeStatus as Status};
 use protocol::Timestamp;
 use storage::meta::Counts;
-
-use super::maintenance::{DiskStatus, Status};
 
 pub fn healthy() -> Status {
     Status {
@@ -31,7 +27,7 @@ pub fn healthy() -> Status {
         held: Default::default(),
         deleted_unseen: Vec::new(),
         unscanned: 0,
-        scanning: wire::scanning::ScanningStatus::default(),
+        scanning: api_types::scanning::ScanningStatus::default(),
         replication: Vec::new(),
         copies: None,
         silent_proxy: None,
@@ -41,4 +37,8 @@ pub fn healthy() -> Status {
     }
 }
 
-
+impl crate::Admin {
+    pub fn migration_for_tests(&self) -> Option<std::sync::Arc<crate::Migration>> {
+        self.migration.clone()
+    }
+}

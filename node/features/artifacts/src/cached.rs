@@ -2,19 +2,18 @@
 //!
 //! It has no records, so its ids derive from names and digests instead of a counter.
 
-use std::sync::Arc;
-
-use ground::workers::breathe;
+use auth::policy::VisibleRepositories;
+use base::workers::breathe;
+use cache::Image;
+use content::{ArtifactError, MAX_LOOKED, ManifestError};
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
-
-use super::artifacts::MAX_LOOKED;
-use super::mirror::Image;
-use super::{InternalFault, ManifestError, Registry, RepositoryQuery, ShelfError};
-use crate::auth::Actor;
-use crate::policy::VisibleRepositories;
+use storage::error::InternalError;
 use storage::meta::{
     ArtifactView, CountedPage, ListingRange, MAX_ID, Page, RepositoryKey, RepositoryView, StoredManifest, TagView,
 };
+
+use crate::Artifacts;
+use crate::repositories::RepositoryQuery;
 
 /// The most images of one repository that are read for a list, taking the newest.
 const MAX_IMAGES: usize = 2000;
@@ -70,27 +69,23 @@ pub(super) fn tags(image: &Image) -> impl Iterator<Item = TagView> + '_ {
     })
 }
 
-impl Registry {
-    
-
+impl Artifacts {
     /// Rejects writes to a repository of a proxy project.
-    pub(super) fn is_own(&self, repository: &RepositoryName) -> Result<(), ShelfError> {
-        if self.stands_for_others(&repository.project()) { Err(ShelfError::OfAnother) } else { Ok(()) }
+    pub(super) fn is_own(&self, repository: &RepositoryName) -> Result<(), ArtifactError> {
+        if self.content.stands_for_others(&repository.project()) { Err(ArtifactError::OfAnother) } else { Ok(()) }
     }
 
     /// Returns a repository's cached images; none unless it is in a proxy project.
-    pub(super) fn images(&self, name: &RepositoryName) -> Vec<Image> {
-        if self.stands_for_others(&name.project()) { self.mirror.images(name) } else { Vec::new() }
+    pub fn images(&self, name: &RepositoryName) -> Vec<Image> {
+        if self.content.stands_for_others(&name.project()) { self.cache.images(name) } else { Vec::new() }
     }
-
-    
 
     /// Returns a repository's view, including its cached content.
     pub(super) fn with_cached(&self, name: &RepositoryName, own: Option<RepositoryView>) -> Option<RepositoryView> {
-        if !self.stands_for_others(&name.project()) {
+        if !self.content.stands_for_others(&name.project()) {
             return own;
         }
-        let images = self.mirror.images(name);
+        let images = self.cache.images(name);
         // A repository that only ever had cached content has a row too, even after all of it was evicted.
         let own = own.filter(|own| own.manifests > 0 || !images.is_empty());
         if images.is_empty() {
@@ -110,11 +105,11 @@ impl Registry {
         project: &ProjectName,
         asked: &RepositoryQuery,
         slice: ListingRange,
-    ) -> Result<Option<CountedPage<RepositoryView>>, InternalFault> {
-        if !self.stands_for_others(project) {
+    ) -> Result<Option<CountedPage<RepositoryView>>, InternalError> {
+        if !self.content.stands_for_others(project) {
             return Ok(None);
         }
-        let mut names = self.mirror.repositories(project);
+        let mut names = self.cache.repositories(project);
         names.extend(self.stored_repositories(project).await?);
         let is_wanted = |name: &RepositoryName| {
             let text = name.as_str();
@@ -122,7 +117,7 @@ impl Registry {
                 && text.contains(&asked.contains)
                 && asked.wanted.as_ref().is_none_or(|wanted| wanted.wants(text))
         };
-        let has_images = |name: &RepositoryName| !self.mirror.images(name).is_empty();
+        let has_images = |name: &RepositoryName| !self.cache.images(name).is_empty();
         let read = |name: RepositoryName| async move {
             let own = self.store.meta().repository(&name).await?;
             Ok(self.with_cached(&name, own))
@@ -132,7 +127,7 @@ impl Registry {
     }
 
     /// The names of a project's repositories in the store, without their rows.
-    async fn stored_repositories(&self, project: &ProjectName) -> Result<Vec<RepositoryName>, InternalFault> {
+    async fn stored_repositories(&self, project: &ProjectName) -> Result<Vec<RepositoryName>, InternalError> {
         let (below, mut names) = (format!("{project}/"), Vec::new());
         let mut after = Some(below.clone());
         while after.is_some() && names.len() < MAX_LOOKED {
@@ -149,9 +144,9 @@ impl Registry {
         &self,
         name: &RepositoryName,
         image: &Image,
-    ) -> Result<Option<ArtifactView>, ShelfError> {
+    ) -> Result<Option<ArtifactView>, ArtifactError> {
         breathe().await;
-        let shown = self.mirror.shown(name, &image.digest).await.map_err(ManifestError::from)?;
+        let shown = self.cache.shown(name, &image.digest).await.map_err(ManifestError::from)?;
         Ok(shown.map(|shown| ArtifactView {
             id: number(&image.digest.to_string()),
             digest: image.digest,
@@ -159,7 +154,7 @@ impl Registry {
             artifact_type: shown.artifact_type,
             subject: image.subject,
             size: image.size,
-            total: self.mirror.total(&name.project(), &image.digest),
+            total: self.cache.total(&name.project(), &image.digest),
             pushed: image.since,
             pulled: Some(image.used),
         }))
@@ -170,7 +165,7 @@ impl Registry {
         &self,
         name: &RepositoryName,
         all: bool,
-    ) -> Result<Vec<ArtifactView>, ShelfError> {
+    ) -> Result<Vec<ArtifactView>, ArtifactError> {
         let mut views = Vec::new();
         for image in self.images(name).iter().filter(|image| all || image.is_listed).take(MAX_IMAGES) {
             views.extend(self.cached_view(name, image).await?);
@@ -184,7 +179,7 @@ impl Registry {
         name: &RepositoryName,
         subject: &Digest,
         images: &[Image],
-    ) -> Result<Vec<ArtifactView>, ShelfError> {
+    ) -> Result<Vec<ArtifactView>, ArtifactError> {
         let mut views = Vec::new();
         for image in images.iter().filter(|image| image.subject.as_ref() == Some(subject)).take(MAX_IMAGES) {
             views.extend(self.cached_view(name, image).await?);
@@ -193,16 +188,12 @@ impl Registry {
     }
 
     /// Looks up a pushed or cached artifact by reference.
-    pub(super) async fn look_up(
-        &self,
-        name: &RepositoryName,
-        reference: &Reference,
-    ) -> Result<ArtifactView, ShelfError> {
+    pub async fn look_up(&self, name: &RepositoryName, reference: &Reference) -> Result<ArtifactView, ArtifactError> {
         let why = match self.resolve(name, reference).await {
-            Err(why @ ShelfError::UnknownArtifact) => why,
+            Err(why @ ArtifactError::UnknownArtifact) => why,
             found => return found,
         };
-        let Some(image) = self.cached_image(name, reference) else { return Err(why) };
+        let Some(image) = self.content.cached_image(name, reference) else { return Err(why) };
         self.cached_view(name, &image).await?.ok_or(why)
     }
 
@@ -211,31 +202,29 @@ impl Registry {
         &self,
         name: &RepositoryName,
         reference: &Reference,
-    ) -> Result<Option<StoredManifest>, ShelfError> {
-        if self.check_region(name).is_err() {
+    ) -> Result<Option<StoredManifest>, ArtifactError> {
+        if self.projects.check_region(name).is_err() {
             return Ok(None);
         }
-        if let Some(own) = self.store.meta().manifest(name, reference).await.map_err(InternalFault::from)? {
+        if let Some(own) = self.store.meta().manifest(name, reference).await.map_err(InternalError::from)? {
             return Ok(Some(own));
         }
-        let Some(image) = self.cached_image(name, reference) else { return Ok(None) };
-        let shown = self.mirror.shown(name, &image.digest).await.map_err(ManifestError::from)?;
+        let Some(image) = self.content.cached_image(name, reference) else { return Ok(None) };
+        let shown = self.cache.shown(name, &image.digest).await.map_err(ManifestError::from)?;
         Ok(shown.map(|shown| shown.manifest))
     }
-
-    
 }
 
 /// Returns a page of the wanted repositories among the sorted `names`. A row can have a long description, so only the
 /// page's rows are kept. Other rows are read only for their time, or to learn whether a repository without cached
 /// images is listed.
-async fn repository_page<F: Future<Output = Result<Option<RepositoryView>, InternalFault>>>(
+async fn repository_page<F: Future<Output = Result<Option<RepositoryView>, InternalError>>>(
     names: Vec<RepositoryName>,
     (is_wanted, has_images): (impl Fn(&RepositoryName) -> bool, impl Fn(&RepositoryName) -> bool),
     read: impl Fn(RepositoryName) -> F,
     (by, descending): (RepositoryKey, bool),
     slice: ListingRange,
-) -> Result<CountedPage<RepositoryView>, InternalFault> {
+) -> Result<CountedPage<RepositoryView>, InternalError> {
     let mut found = Vec::new();
     for name in names {
         breathe().await;
@@ -270,6 +259,7 @@ pub(super) fn page<T>(all: Vec<T>, slice: ListingRange) -> CountedPage<T> {
 
 #[cfg(test)]
 mod tests {
+
     use std::cell::Cell;
 
     use super::*;

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use auth::policy::{Permission, ProjectPermit, Resource, Verb};
+use client::SourceTime;
+use content::{ArtifactError, ManifestError, proven};
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
-
-use super::artifacts::{MAX_ACCESSORIES, parse};
-use super::shelf::proven;
-use super::{InternalFault, ManifestError, Registry, ShelfError};
-use crate::policy::{Permission, ProjectPermit, Resource, Verb};
-use crate::proxy::SourceTime;
+use storage::error::InternalError;
 use storage::meta::{DeletedManifest, DeletedTag, PublishManifest, StoredManifest};
+
+use crate::Artifacts;
+use crate::listing::{MAX_ACCESSORIES, parse};
 
 const DELETE: Permission = Permission::new(Resource::Artifact, Verb::Delete);
 const CREATE_TAG: Permission = Permission::new(Resource::Tag, Verb::Create);
@@ -19,11 +20,11 @@ const DELETE_TAG: Permission = Permission::new(Resource::Tag, Verb::Delete);
 /// The maximum depth to which nested accessories are followed.
 const MAX_DEPTH: usize = 4;
 
-impl Registry {
+impl Artifacts {
     /// Creates a tag for an artifact: fetches its parts and republishes its manifest under the new tag.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::TagExists`], whatever the tag names; [`ShelfError::OfAnother`].
+    /// `ArtifactError::UnknownArtifact`; `ArtifactError::TagExists`, whatever the tag names; `ArtifactError::OfAnother`.
     pub async fn create_tag(
         &self,
         permit: &ProjectPermit,
@@ -31,13 +32,13 @@ impl Registry {
         reference: &Reference,
         tag: Tag,
         request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         proven(permit, CREATE_TAG, name)?;
         self.is_own(name)?;
-        let stored = self.pushed_manifest(name, reference).await?.ok_or(ShelfError::UnknownArtifact)?;
+        let stored = self.content.pushed_manifest(name, reference).await?.ok_or(ArtifactError::UnknownArtifact)?;
         // Only one of two concurrent requests succeeds: the transaction that writes the tag checks whether it exists.
         match self.publish_stored(permit, name, stored, (vec![tag], true), None, request).await {
-            Err(ShelfError::Manifest(ManifestError::TagExists(tag))) => Err(ShelfError::TagExists(tag)),
+            Err(ArtifactError::Manifest(ManifestError::TagExists(tag))) => Err(ArtifactError::TagExists(tag)),
             done => done,
         }
     }
@@ -45,7 +46,7 @@ impl Registry {
     /// Atomically points a tag at a manifest of the repository, as a push of that manifest under the tag would.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::OfAnother`]; any error of a push.
+    /// `ArtifactError::UnknownArtifact`; `ArtifactError::OfAnother`; any error of a push.
     pub async fn set_tag(
         &self,
         permit: &ProjectPermit,
@@ -53,12 +54,19 @@ impl Registry {
         digest: Digest,
         tag: Tag,
         request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         proven(permit, PUSH, name)?;
         self.is_own(name)?;
-        let stored = self.pushed_manifest(name, &Reference::Digest(digest)).await?;
-        self.publish_stored(permit, name, stored.ok_or(ShelfError::UnknownArtifact)?, (vec![tag], false), None, request)
-            .await
+        let stored = self.content.pushed_manifest(name, &Reference::Digest(digest)).await?;
+        self.publish_stored(
+            permit,
+            name,
+            stored.ok_or(ArtifactError::UnknownArtifact)?,
+            (vec![tag], false),
+            None,
+            request,
+        )
+        .await
     }
 
     /// Publishes a stored manifest of this or another repository in `name`, optionally requiring the tags to be new.
@@ -71,32 +79,33 @@ impl Registry {
         (tags, tags_are_new): (Vec<Tag>, bool),
         source_pushed: Option<Timestamp>,
         request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         let StoredManifest { digest, media_type, bytes } = stored;
         let parsed = parse(&bytes, &media_type)?;
-        let act = self.act(permit.actor(), request);
+        let act = self.audit.act(permit.actor(), request);
         let mut publish = PublishManifest::of(name, digest, &parsed, bytes, self.store.due(), act);
         if let Some(at) = source_pushed {
             publish.source_pushed =
-                Some(Box::pin(self.time_of_copy((name, &digest), &parsed, SourceTime::Pushed(at))).await?);
+                Some(Box::pin(self.content.time_of_copy((name, &digest), &parsed, SourceTime::Pushed(at))).await?);
         }
-        let (sparse, quota) = (permit.project().settings.sparse, self.quota_of(permit.name()));
-        self.publish_or_hold(PublishManifest {
-            project: Some(permit.project().scope),
-            tags,
-            tags_are_new,
-            sparse,
-            quota,
-            ..publish
-        })
-        .await?;
+        let (sparse, quota) = (permit.project().settings.sparse, self.projects.quota_of(permit.name()));
+        self.gates
+            .publish_or_hold(PublishManifest {
+                project: Some(permit.project().scope),
+                tags,
+                tags_are_new,
+                sparse,
+                quota,
+                ..publish
+            })
+            .await?;
         Ok(())
     }
 
     /// Removes a tag of an artifact; the artifact stays.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::UnknownTag`], also for a tag of another artifact.
+    /// `ArtifactError::UnknownArtifact`; `ArtifactError::UnknownTag`, also for a tag of another artifact.
     pub async fn remove_tag(
         &self,
         permit: &ProjectPermit,
@@ -104,27 +113,27 @@ impl Registry {
         reference: &Reference,
         tag: &Tag,
         request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         proven(permit, DELETE_TAG, name)?;
         let artifact = match self.resolve(name, reference).await {
-            Err(ShelfError::UnknownArtifact) => {
+            Err(ArtifactError::UnknownArtifact) => {
                 self.is_own(name)?;
-                return Err(ShelfError::UnknownArtifact);
+                return Err(ArtifactError::UnknownArtifact);
             }
             found => found?,
         };
         let named = self.resolve(name, &Reference::Tag(tag.clone())).await;
         match named {
             Ok(named) if named.digest == artifact.digest => {}
-            Ok(_) | Err(ShelfError::UnknownArtifact) => return Err(ShelfError::UnknownTag),
+            Ok(_) | Err(ArtifactError::UnknownArtifact) => return Err(ArtifactError::UnknownTag),
             Err(error) => return Err(error),
         }
-        let act = self.act(permit.actor(), request);
+        let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
-        match self.store.meta().delete_tag(name, tag, self.store.due(), act).await.map_err(InternalFault::from)? {
+        match self.store.meta().delete_tag(name, tag, self.store.due(), act).await.map_err(InternalError::from)? {
             DeletedTag::Done(_) => Ok(()),
-            DeletedTag::Absent => Err(ShelfError::UnknownTag),
-            DeletedTag::NotHome(site) => Err(ShelfError::NotHome(site)),
+            DeletedTag::Absent => Err(ArtifactError::UnknownTag),
+            DeletedTag::NotHome(site) => Err(ArtifactError::NotHome(site)),
         }
     }
 
@@ -133,58 +142,59 @@ impl Registry {
     /// again.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Needed`] for the child of an index; [`ShelfError::NotHome`].
+    /// `ArtifactError::UnknownArtifact`; `ArtifactError::Needed` for the child of an index; `ArtifactError::NotHome`.
     pub async fn delete_artifact(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         reference: &Reference,
         request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         proven(permit, DELETE, name)?;
         let root = match self.resolve(name, reference).await {
-            Err(ShelfError::UnknownArtifact) => {
-                let was_cached = self.delete_cached(permit.actor(), name, Some(reference), request).await?;
-                return if was_cached { Ok(()) } else { Err(ShelfError::UnknownArtifact) };
+            Err(ArtifactError::UnknownArtifact) => {
+                let was_cached = self.registry.delete_cached(permit.actor(), name, Some(reference), request).await?;
+                return if was_cached { Ok(()) } else { Err(ArtifactError::UnknownArtifact) };
             }
             found => found?,
         };
-        if let Some(index) = self.store.meta().named_by(name, &root.digest).await.map_err(InternalFault::from)? {
-            return Err(ShelfError::Needed(index));
+        if let Some(index) = self.store.meta().named_by(name, &root.digest).await.map_err(InternalError::from)? {
+            return Err(ArtifactError::Needed(index));
         }
         self.store.make_room();
         let mut doomed = vec![(root.digest, 0_usize)];
         while let Some((digest, depth)) = doomed.pop() {
-            if !self.keeps_name(permit.project().scope, permit.name()).await? {
-                return Err(ShelfError::UnknownArtifact);
+            if !self.projects.keeps_name(permit.project().scope, permit.name()).await? {
+                return Err(ArtifactError::UnknownArtifact);
             }
             let goes_along = if depth < MAX_DEPTH { self.goes_along(name, &digest).await? } else { Vec::new() };
-            let act = self.act(permit.actor(), request);
+            let act = self.audit.act(permit.actor(), request);
             let gone = self.store.meta().delete_manifest(name, &digest, self.store.due(), act.clone()).await;
-            let gone = if depth > 0 { super::deleted::or_skipped(gone, DeletedManifest::Absent) } else { gone };
-            let gone = gone.map_err(InternalFault::from)?;
+            let gone = if depth > 0 { projects::or_skipped(gone, DeletedManifest::Absent) } else { gone };
+            let gone = gone.map_err(InternalError::from)?;
             if matches!(gone, DeletedManifest::Done { .. }) {
-                self.forget_labels(name, &digest, &act).await;
+                self.registry.forget_labels(name, &digest, &act).await;
             }
             match gone {
                 DeletedManifest::Done { kept_by: None, .. } => {
-                    let detached = if depth < MAX_DEPTH { self.detach(name, &digest, &act).await? } else { Vec::new() };
+                    let detached =
+                        if depth < MAX_DEPTH { self.content.detach(name, &digest, &act).await? } else { Vec::new() };
                     doomed.extend(goes_along.into_iter().chain(detached).map(|digest| (digest, depth + 1)));
                 }
                 DeletedManifest::Done { kept_by: Some(_), .. } => {}
                 DeletedManifest::Absent if depth > 0 => {}
-                DeletedManifest::Absent => return Err(ShelfError::UnknownArtifact),
-                DeletedManifest::NotHome(site) => return Err(ShelfError::NotHome(site)),
+                DeletedManifest::Absent => return Err(ArtifactError::UnknownArtifact),
+                DeletedManifest::NotHome(site) => return Err(ArtifactError::NotHome(site)),
             }
         }
         Ok(())
     }
 
     /// Returns the manifests to delete with an artifact: its accessories and its untagged children.
-    async fn goes_along(&self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Digest>, ShelfError> {
+    async fn goes_along(&self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Digest>, ArtifactError> {
         let mut goes = self.about(name, digest, MAX_ACCESSORIES).await?;
-        for child in self.parts_named(name, digest).await?.1 {
-            if self.store.meta().tags_of(name, &child, 1).await.map_err(InternalFault::from)?.is_empty() {
+        for child in self.content.parts_named(name, digest).await?.1 {
+            if self.store.meta().tags_of(name, &child, 1).await.map_err(InternalError::from)?.is_empty() {
                 goes.push(child);
             }
         }

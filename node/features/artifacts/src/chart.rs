@@ -3,17 +3,19 @@
 
 use std::io::{self, Read};
 
+use auth::policy::ProjectPermit;
 use bytes::Bytes;
+use content::ArtifactError;
 use flate2::read::MultiGzDecoder;
 use protocol::{Digest, Reference, RepositoryName};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-
-use super::describe::Described;
-use super::{InternalFault, Registry, ShelfError};
-use crate::policy::ProjectPermit;
+use storage::error::InternalError;
 use storage::meta::StoredManifest;
 use storage::store::SmallBlobRead;
+
+use crate::Artifacts;
+use crate::describe::Described;
 
 /// The layer that is a chart's archive.
 const LAYER: &str = "application/vnd.cncf.helm.chart.content.v1.tar+gzip";
@@ -76,11 +78,11 @@ struct Layer {
     digest: Digest,
 }
 
-impl Registry {
+impl Artifacts {
     /// Returns a part of a chart. A missing file is returned as empty.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::NoAddition`] if it is not a chart; [`ShelfError::Unreadable`] for
+    /// `ArtifactError::UnknownArtifact`; `ArtifactError::NoAddition` if it is not a chart; `ArtifactError::Unreadable` for
     /// an archive that is too large, unpacks to too much, or is invalid.
     pub async fn chart_part(
         &self,
@@ -88,15 +90,19 @@ impl Registry {
         name: &RepositoryName,
         reference: &Reference,
         part: ChartPart,
-    ) -> Result<Bytes, ShelfError> {
+    ) -> Result<Bytes, ArtifactError> {
         let stored = self.manifest_for_addition(permit, name, reference).await?;
         let described = Described::read(&stored);
         let (true, Some((config, _))) = (described.is_chart(), described.config) else {
-            return Err(ShelfError::NoAddition(described.kind));
+            return Err(ArtifactError::NoAddition(described.kind));
         };
         if part == ChartPart::Dependencies {
-            self.fetch.try_small_blob(name, &config, super::describe::MAX_CONFIG).await;
-            let config = self.config(name, &config).await?.ok_or(ShelfError::Unreadable("its config can't be read"))?;
+            self.transfers.try_small_blob(name, &config, content::MAX_CONFIG).await;
+            let config = self
+                .content
+                .config(name, &config)
+                .await?
+                .ok_or(ArtifactError::Unreadable("its config can't be read"))?;
             return Ok(dependencies(&config).into());
         }
         let found =
@@ -111,38 +117,38 @@ impl Registry {
         manifest: &StoredManifest,
         layer: &Digest,
         read: impl FnOnce(&[u8]) -> io::Result<T> + Send + 'static,
-    ) -> Result<T, ShelfError> {
-        if self.is_denied(&manifest.digest) || self.is_denied(layer) {
-            return Err(ShelfError::Unreadable("an administrator has denied its digest"));
+    ) -> Result<T, ArtifactError> {
+        if self.gates.is_denied(&manifest.digest) || self.gates.is_denied(layer) {
+            return Err(ArtifactError::Unreadable("an administrator has denied its digest"));
         }
-        self.fetch.try_small_blob(name, layer, MAX_ARCHIVE).await;
-        let row = self.store.meta().blob(name, layer).await.map_err(InternalFault::from)?;
-        if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, layer).await.is_err() {
-            return Err(ShelfError::Unreadable("its archive is not here"));
+        self.transfers.try_small_blob(name, layer, MAX_ARCHIVE).await;
+        let row = self.store.meta().blob(name, layer).await.map_err(InternalError::from)?;
+        if row.is_none_or(|row| row.quarantined.is_some()) || self.content.check_patterns(name, layer).await.is_err() {
+            return Err(ArtifactError::Unreadable("its archive is not here"));
         }
         // A caller that waits here holds no resources.
-        let _turn = self.unpacking.acquire().await.map_err(|_| ShelfError::Unreadable("this node is stopping"))?;
-        let archive = match self.store.read_small(layer, MAX_ARCHIVE, &self.scope).await.map_err(InternalFault::from)? {
+        let _turn = self.unpacking.acquire().await.map_err(|_| ArtifactError::Unreadable("this node is stopping"))?;
+        let archive = match self.store.read_small(layer, MAX_ARCHIVE, &self.scope).await.map_err(InternalError::from)? {
             SmallBlobRead::Whole(archive) => archive,
-            SmallBlobRead::TooLarge => return Err(ShelfError::Unreadable("its archive is larger than 4 MiB")),
+            SmallBlobRead::TooLarge => return Err(ArtifactError::Unreadable("its archive is larger than 4 MiB")),
             SmallBlobRead::Damaged | SmallBlobRead::Absent => {
-                return Err(ShelfError::Unreadable("its archive can't be read"));
+                return Err(ArtifactError::Unreadable("its archive can't be read"));
             }
         };
-        let work = move || Ok::<_, ShelfError>(read(&archive));
-        let found = self.scope.run_blocking("unpack a chart", work).await.map_err(InternalFault::from)??;
+        let work = move || Ok::<_, ArtifactError>(read(&archive));
+        let found = self.scope.run_blocking("unpack a chart", work).await.map_err(InternalError::from)??;
         found.map_err(|error| {
             tracing::debug!(%name, %error, "a layer can't be unpacked");
-            ShelfError::Unreadable("its archive is damaged or too large to unpack")
+            ArtifactError::Unreadable("its archive is damaged or too large to unpack")
         })
     }
 }
 
 /// The layer that is the archive of a chart.
-pub(super) fn archive_of(chart: &StoredManifest) -> Result<Digest, ShelfError> {
+pub(super) fn archive_of(chart: &StoredManifest) -> Result<Digest, ArtifactError> {
     let body: Body = serde_json::from_slice(&chart.bytes).unwrap_or_default();
     let layer = body.layers.into_iter().find(|layer| layer.media_type == LAYER);
-    layer.map(|layer| layer.digest).ok_or(ShelfError::Unreadable("it has no archive"))
+    layer.map(|layer| layer.digest).ok_or(ArtifactError::Unreadable("it has no archive"))
 }
 
 /// Extracts a chart's dependencies from its config.
@@ -222,6 +228,7 @@ impl<R: Read> Read for Bounded<R> {
 
 #[cfg(test)]
 mod tests {
+
     use std::io::Write;
 
     use flate2::Compression;
@@ -229,7 +236,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::registry::testing::packed;
+    use crate::testing::packed;
 
     #[test]
     fn a_file_is_the_charts_own_whatever_its_letters() {

@@ -1,22 +1,20 @@
 //! Copies artifacts between repositories of this node: content by reference, then each manifest through the normal
 //! publishing path. Stateless: a copy that failed half-way is restarted and reuses the parts already there.
 
-use crate::policy::permission::PULL;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
+use auth::policy::{PULL, Permission, ProjectPermit, Resource, Verb};
+use content::{ArtifactError, CopyError, CopyPlan, ManifestError, proven};
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
-
-use super::artifacts::parse;
-use super::copy_plan::{CopyError, CopyPlan};
-use super::shelf::proven;
-use super::{InternalFault, ManifestError, Registry, ShelfError};
-use crate::fetch::FetchError;
-use crate::policy::{Permission, ProjectPermit, Resource, Verb};
+use storage::error::InternalError;
 use storage::meta::{MountBlob, StoredManifest};
+use transfer::FetchError;
+
+use crate::Artifacts;
+use crate::listing::parse;
 
 const CREATE: Permission = Permission::new(Resource::Artifact, Verb::Create);
-
 
 /// The most manifests of one copy: an index, its children, and all their accessories.
 const MAX_COPIED: usize = 2000;
@@ -38,12 +36,12 @@ pub struct CopySource<'a> {
     pub reference: &'a Reference,
 }
 
-impl Registry {
+impl Artifacts {
     /// Copies an artifact with its children, their accessories, and its tags. The requested tag is overwritten in `to`;
     /// the other tags are copied only where they are free. Returns the tags that were not.
     ///
     /// # Errors
-    /// [`ShelfError::OfAnother`]; [`ShelfError::UnknownArtifact`]; [`ShelfError::Accessory`]; [`ShelfError::TooMany`];
+    /// `ArtifactError::OfAnother`; `ArtifactError::UnknownArtifact`; `ArtifactError::Accessory`; `ArtifactError::TooMany`;
     /// any error of publishing. See [`CopyError`] for what is copied then.
     pub async fn copy_artifact(
         &self,
@@ -51,14 +49,14 @@ impl Registry {
         to: &RepositoryName,
         source: CopySource<'_>,
         request: &Arc<str>,
-    ) -> Result<Vec<Tag>, CopyError<ShelfError>> {
+    ) -> Result<Vec<Tag>, CopyError<ArtifactError>> {
         let (plan, order, taken) = Box::pin(self.plan_copy(permit, to, &source)).await.map_err(CopyError::Refused)?;
         let sets_tags = order.iter().any(|(_, tags)| !tags.is_empty());
         let copy = async {
             for (digest, mut tags) in order {
                 let stored = self.in_source(&source, digest).await?;
                 self.mount_blobs(permit, &source, to, &stored, request).await?;
-                let pushed = self.first_pushed(source.repository, &digest).await?;
+                let pushed = self.content.first_pushed(source.repository, &digest).await?;
                 while tags.len() > TAGS_AT_ONCE {
                     let batch = tags.split_off(tags.len() - TAGS_AT_ONCE);
                     self.publish_stored(permit, to, stored.clone(), (batch, false), pushed, request).await?;
@@ -66,10 +64,10 @@ impl Registry {
                 self.publish_stored(permit, to, stored, (tags, false), pushed, request).await?;
             }
             // Signatures are copied after their image, whose tag a gate has held meanwhile.
-            Box::pin(self.promote_held_tags(Some(to))).await;
+            Box::pin(self.gates.promote_held_tags(Some(to))).await;
             Ok(())
         };
-        self.carry_out(plan, sets_tags, Box::pin(copy)).await.map(|()| taken)
+        self.content.carry_out(plan, sets_tags, Box::pin(copy)).await.map(|()| taken)
     }
 
     /// Fetches the source's content from other sites, and validates the copy. Returns its manifests in order, with
@@ -79,37 +77,38 @@ impl Registry {
         permit: &ProjectPermit,
         to: &RepositoryName,
         source: &CopySource<'_>,
-    ) -> Result<(CopyPlan, Vec<(Digest, Vec<Tag>)>, Vec<Tag>), ShelfError> {
+    ) -> Result<(CopyPlan, Vec<(Digest, Vec<Tag>)>, Vec<Tag>), ArtifactError> {
         proven(permit, CREATE, to)?;
         self.is_own(to)?;
         proven(source.permit, PULL, source.repository)?;
-        let regions = self.check_copy_regions((Some(source.permit.project().scope), source.repository), to);
+        let regions = self.projects.check_copy_regions((Some(source.permit.project().scope), source.repository), to);
         regions.map_err(ManifestError::from)?;
         let (from, sparse) = (source.repository, permit.project().settings.sparse);
         let root = self.resolve(from, source.reference).await?;
         if root.subject.is_some() {
-            return Err(ShelfError::Accessory);
+            return Err(ArtifactError::Accessory);
         }
         let (free, taken) = self.tags_for(to, source, &root.digest).await?;
         let mut tags = HashMap::from([(root.digest, free)]);
         let (mut plan, mut order) = (CopyPlan::new(to, sparse), Vec::new());
         for digest in self.in_order(from, to, root.digest, &mut tags).await? {
             let stored = self.in_source(source, digest).await?;
-            Box::pin(self.admit_copy((source.permit.holder(), source.permit.project().scope), from, &stored)).await?;
+            Box::pin(self.gates.admit_copy((source.permit.holder(), source.permit.project().scope), from, &stored))
+                .await?;
             let parsed = parse(&stored.bytes, &stored.media_type)?;
             let offered = self.fetch_blobs(from, &parsed, sparse).await?;
-            self.plan_manifest(&mut plan, (digest, stored.bytes.len() as u64), &parsed, &offered).await?;
+            self.content.plan_manifest(&mut plan, (digest, stored.bytes.len() as u64), &parsed, &offered).await?;
             order.push((digest, tags.remove(&digest).unwrap_or_default()));
         }
         Ok((plan, order, taken))
     }
 
-    async fn in_source(&self, source: &CopySource<'_>, digest: Digest) -> Result<StoredManifest, ShelfError> {
+    async fn in_source(&self, source: &CopySource<'_>, digest: Digest) -> Result<StoredManifest, ArtifactError> {
         let meta = self.store.meta();
-        let found = meta.manifest(source.repository, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
+        let found = meta.manifest(source.repository, &Reference::Digest(digest)).await.map_err(InternalError::from)?;
         // During a download, the source's name may have passed to another project.
-        let named = meta.scope(source.permit.name()).await.map_err(InternalFault::from)?;
-        found.filter(|_| named == Some(source.permit.project().scope)).ok_or(ShelfError::UnknownArtifact)
+        let named = meta.scope(source.permit.name()).await.map_err(InternalError::from)?;
+        found.filter(|_| named == Some(source.permit.project().scope)).ok_or(ArtifactError::UnknownArtifact)
     }
 
     /// Returns the artifact's tags that are copied, and those that name another artifact in `to`.
@@ -118,7 +117,7 @@ impl Registry {
         to: &RepositoryName,
         source: &CopySource<'_>,
         root: &Digest,
-    ) -> Result<(Vec<Tag>, Vec<Tag>), ShelfError> {
+    ) -> Result<(Vec<Tag>, Vec<Tag>), ArtifactError> {
         let tags = self.tags_by_digest(source.repository).await?.remove(root).unwrap_or_default();
         let there = self.tags_by_digest(to).await?;
         let taken: HashSet<_> = there.iter().filter(|(digest, _)| *digest != root).flat_map(|(_, tags)| tags).collect();
@@ -134,7 +133,7 @@ impl Registry {
         to: &RepositoryName,
         root: Digest,
         tags: &mut HashMap<Digest, Vec<Tag>>,
-    ) -> Result<Vec<Digest>, ShelfError> {
+    ) -> Result<Vec<Digest>, ArtifactError> {
         enum Step {
             Look(Digest),
             Take(Digest),
@@ -149,16 +148,16 @@ impl Registry {
                 Step::Look(digest) if seen.insert(digest) => digest,
                 Step::Look(_) => continue,
             };
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
             if seen.len() > MAX_COPIED {
-                return Err(ShelfError::TooMany { what: "manifests", most: MAX_COPIED });
+                return Err(ArtifactError::TooMany { what: "manifests", most: MAX_COPIED });
             }
-            let found = self.pushed_manifest(from, &Reference::Digest(digest)).await?;
+            let found = self.content.pushed_manifest(from, &Reference::Digest(digest)).await?;
             // A sparse index names children that are absent; publishing decides whether that is allowed.
             let Some(stored) = found else { continue };
             steps.extend(self.about(from, &digest, MAX_ACCESSORIES).await?.into_iter().map(Step::Look));
-            let there = self.attached(to, &digest).await?;
-            for (tag, view) in self.attached(from, &digest).await? {
+            let there = self.content.attached(to, &digest).await?;
+            for (tag, view) in self.content.attached(from, &digest).await? {
                 if view.digest != root && there.iter().all(|(taken, by)| *taken != tag || by.digest == view.digest) {
                     tags.entry(view.digest).or_default().push(tag);
                     steps.push(Step::Look(view.digest));
@@ -177,9 +176,9 @@ impl Registry {
         from: &RepositoryName,
         manifest: &Manifest,
         sparse: bool,
-    ) -> Result<BTreeMap<Digest, u64>, ShelfError> {
+    ) -> Result<BTreeMap<Digest, u64>, ArtifactError> {
         for digest in manifest.required_blobs().map(|blob| blob.digest).collect::<HashSet<_>>() {
-            match Box::pin(self.fetch.whole_blob(from, &digest)).await {
+            match Box::pin(self.transfers.whole_blob(from, &digest)).await {
                 Ok(()) | Err(FetchError::Absent) => {}
                 Err(_) if sparse => {}
                 Err(error) => return Err(ManifestError::from(error).into()),
@@ -187,7 +186,7 @@ impl Registry {
         }
         let mut sizes = BTreeMap::new();
         for blob in manifest.blobs() {
-            let size = self.blob_size(from, &blob.digest).await.map_err(InternalFault::from)?;
+            let size = self.content.blob_size(from, &blob.digest).await.map_err(InternalError::from)?;
             sizes.extend(size.map(|size| (blob.digest, size)));
         }
         Ok(sizes)
@@ -201,15 +200,15 @@ impl Registry {
         to: &RepositoryName,
         stored: &StoredManifest,
         request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         let parsed = parse(&stored.bytes, &stored.media_type)?;
         let (from_project, to_project) = (Some(source.permit.project().scope), Some(permit.project().scope));
-        let quota = self.quota_of(permit.name());
+        let quota = self.projects.quota_of(permit.name());
         for digest in parsed.blobs().map(|blob| blob.digest).collect::<HashSet<_>>() {
             let (from, to) = (source.repository.clone(), to.clone());
-            let (act, lease) = (self.act(permit.actor(), request), self.store.lease_end());
+            let (act, lease) = (self.audit.act(permit.actor(), request), self.store.lease_end());
             let mount = MountBlob { from, from_project, to, to_project, digest, lease, quota, act };
-            self.store.meta().mount_blob(mount).await.map_err(InternalFault::from)?;
+            self.store.meta().mount_blob(mount).await.map_err(InternalError::from)?;
         }
         Ok(())
     }

@@ -6,18 +6,14 @@
 //! `arm64be`, `History` drops unknown members, and `ImageConfiguration` refuses a config without `rootfs` or with one
 //! mistyped member.
 
-use crate::registry::stored::MAX_CONFIG;
-use crate::registry::attached::COSIGN_SIGNATURE;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use content::COSIGN_SIGNATURE;
 use protocol::{Digest, media_type};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-
 use storage::meta::StoredManifest;
-
-
 
 /// The bytes of manifests and configs read for one response.
 const MAX_READ: u64 = 8 << 20;
@@ -33,7 +29,7 @@ const MAX_TAGS: (usize, usize) = (10_000, 100);
 
 /// The remaining read budget of a response.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct ReadBudget {
     bytes: u64,
     parsed: u64,
     children: usize,
@@ -42,7 +38,7 @@ pub(super) struct Room {
     pub(super) immutable: Option<(protocol::ProjectName, protocol::view::ImmutableTags)>,
 }
 
-impl Default for Room {
+impl Default for ReadBudget {
     fn default() -> Self {
         Self { bytes: MAX_READ, parsed: MAX_PARSED, children: MAX_CHILDREN, tags: MAX_TAGS.0, immutable: None }
     }
@@ -64,7 +60,7 @@ fn parsed_size(json: &[u8]) -> u64 {
     size
 }
 
-impl Room {
+impl ReadBudget {
     /// Whether this manifest or config, which was read, may also be parsed.
     pub(super) fn takes_parsed(&mut self, json: &[u8]) -> bool {
         self.parsed.checked_sub(parsed_size(json)).map(|left| self.parsed = left).is_some()
@@ -200,7 +196,7 @@ impl Described {
         let (media_type, kind) = media_type_and_kind(own, of_config, body.artifact_type.as_deref());
         let children = body.manifests.into_iter().filter_map(|child| serde_json::from_value(child).ok());
         Self {
-            file_additions: if kind == "IMAGE" { Vec::new() } else { super::files::additions(&stored.bytes) },
+            file_additions: if kind == "IMAGE" { Vec::new() } else { crate::files::additions(&stored.bytes) },
             kind,
             children: children.collect(),
             media_type,
@@ -312,8 +308,6 @@ pub(super) fn history(config: &[u8]) -> Option<Value> {
     Some(config.remove("history").filter(Value::is_array).unwrap_or_else(|| Value::Array(Vec::new())))
 }
 
-
-
 /// Returns Harbor's type name for an accessory.
 #[must_use]
 pub fn accessory_kind(artifact_type: Option<&str>) -> &'static str {
@@ -325,16 +319,15 @@ pub fn accessory_kind(artifact_type: Option<&str>) -> &'static str {
     }
 }
 
-
 /// The annotation of an SBOM that a site made.
-pub(super) const MADE_BY: &str = "dev.portolan.scanner";
-
+pub const MADE_BY: &str = "dev.portolan.scanner";
 
 /// The formats of SBOMs, the preferred first.
-pub(in crate::registry) const SBOM_TYPES: [&str; 2] = ["application/vnd.cyclonedx+json", "application/spdx+json"];
+pub const SBOM_TYPES: [&str; 2] = ["application/vnd.cyclonedx+json", "application/spdx+json"];
 
 #[cfg(test)]
 mod tests {
+
     use bytes::Bytes;
     use proptest::prelude::*;
     use serde_json::json;
@@ -429,7 +422,7 @@ mod tests {
 
     #[test]
     fn an_answer_reads_no_more_than_it_has_room_for() {
-        let mut room = Room::default();
+        let mut room = ReadBudget::default();
         assert!(room.takes(MAX_READ) && !room.takes(1) && room.takes(0));
         room.has_tags(MAX_TAGS.0 - 1);
         assert_eq!(room.tags(), MAX_TAGS.1);

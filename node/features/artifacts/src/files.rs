@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use api_types::search::ArtifactFile;
+use auth::policy::ProjectPermit;
 use bytes::Bytes;
+use content::ArtifactError;
 use protocol::{Digest, Reference, RepositoryName};
 use serde::Deserialize;
-use wire::search::ArtifactFile;
 
-use super::describe::Described;
-use super::{Registry, ShelfError, chart};
-use crate::policy::ProjectPermit;
+use crate::describe::Described;
+use crate::{Artifacts, chart};
 
 /// The annotations that hold the path of a layer: those of models, then that of ORAS.
 const PATHS: [&str; 3] = ["org.cncf.model.filepath", "org.cnai.model.filepath", "org.opencontainers.image.title"];
@@ -110,7 +111,7 @@ impl Folder {
 }
 
 /// Paths with sizes as a tree: by name, folders first.
-fn tree(files: impl IntoIterator<Item = (String, u64)>) -> Result<Vec<ArtifactFile>, ShelfError> {
+fn tree(files: impl IntoIterator<Item = (String, u64)>) -> Result<Vec<ArtifactFile>, ArtifactError> {
     let (mut root, mut count) = (Folder::default(), 0);
     for (path, size) in files {
         let mut parts: Vec<_> = path.splitn(MAX_DEPTH, '/').filter(|part| !matches!(*part, "" | ".")).collect();
@@ -123,41 +124,41 @@ fn tree(files: impl IntoIterator<Item = (String, u64)>) -> Result<Vec<ArtifactFi
         folder.files.insert(name.to_owned(), size);
         count += 1;
         if count > MAX_LISTED {
-            return Err(ShelfError::Unreadable("it has more than 50,000 files and folders"));
+            return Err(ArtifactError::Unreadable("it has more than 50,000 files and folders"));
         }
     }
     Ok(root.listed())
 }
 
-impl Registry {
+impl Artifacts {
     /// Returns the readme or licence of an artifact that is not an image. A chart without a readme has an empty one, as
     /// in Harbor.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`], [`ShelfError::NoAddition`], [`ShelfError::Unreadable`].
+    /// `ArtifactError::UnknownArtifact`, `ArtifactError::NoAddition`, `ArtifactError::Unreadable`.
     pub async fn artifact_text(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         reference: &Reference,
         text: ArtifactText,
-    ) -> Result<Bytes, ShelfError> {
+    ) -> Result<Bytes, ArtifactError> {
         let stored = self.manifest_for_addition(permit, name, reference).await?;
         let described = Described::read(&stored);
         if described.is_chart() {
             let read = move |archive: &[u8]| chart::own_file(archive, |path| text.is_at(path));
             return match self.unpack(name, &stored, &chart::archive_of(&stored)?, read).await? {
-                None if text == ArtifactText::License => Err(ShelfError::Unreadable("it has no such file")),
+                None if text == ArtifactText::License => Err(ArtifactError::Unreadable("it has no such file")),
                 found => Ok(found.unwrap_or_default().into()),
             };
         }
         if described.file_additions.is_empty() {
-            return Err(ShelfError::NoAddition(described.kind));
+            return Err(ArtifactError::NoAddition(described.kind));
         }
         let layer = named_layers(&stored.bytes).into_iter().find(|(path, _)| text.is_at(path));
-        let (_, layer) = layer.ok_or(ShelfError::Unreadable("it has no such file"))?;
+        let (_, layer) = layer.ok_or(ArtifactError::Unreadable("it has no such file"))?;
         if layer.media_type.ends_with("zstd") {
-            return Err(ShelfError::Unreadable("the file is packed with zstd: pull it with a client"));
+            return Err(ArtifactError::Unreadable("the file is packed with zstd: pull it with a client"));
         }
         Ok(self.unpack(name, &stored, &layer.digest, text_in).await?.into())
     }
@@ -165,20 +166,20 @@ impl Registry {
     /// Lists the files of an artifact that is not an image.
     ///
     /// # Errors
-    /// As [`Registry::artifact_text`].
+    /// As [`Artifacts::artifact_text`].
     pub async fn artifact_files(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         reference: &Reference,
-    ) -> Result<Vec<ArtifactFile>, ShelfError> {
+    ) -> Result<Vec<ArtifactFile>, ArtifactError> {
         let stored = self.manifest_for_addition(permit, name, reference).await?;
         let described = Described::read(&stored);
         if described.is_chart() {
             return tree(self.unpack(name, &stored, &chart::archive_of(&stored)?, chart::paths).await?);
         }
         if described.kind == "IMAGE" {
-            return Err(ShelfError::NoAddition(described.kind));
+            return Err(ArtifactError::NoAddition(described.kind));
         }
         tree(named_layers(&stored.bytes).into_iter().map(|(path, layer)| (path, layer.size)))
     }
@@ -186,6 +187,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

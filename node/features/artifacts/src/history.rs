@@ -1,26 +1,25 @@
 //! The user's view of records: tag history, conflicts, and the operations that resolve them.
 
-use crate::registry::conflict_words::open_conflict;
 use std::sync::Arc;
 
+use api_types::history::HistoryEntry;
+use auth::policy::AdminPermit;
+use content::ManifestError;
 use protocol::delete_hold::ForwardingSite;
 use protocol::record::value::ManifestValue;
 use protocol::record::{MAX_PREV, RecordId, StoredRecord, ValueLayout as _};
 use protocol::trust::{Judge as _, MeshTrust};
 use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, Tag, manifest};
-use wire::history::{HistoryEntry, OpenConflict};
-
-use super::conflict_words::{self, Version};
-use super::{InternalFault, ManifestError, Registry};
-use crate::directory::DirectorySnapshot;
-use crate::policy::AdminPermit;
+use storage::error::InternalError;
 use storage::meta::{
-    Act, Choice, ChooseHead, ChooseHeadOutcome, Conflict, DecideTag, DecideTagOutcome, LinkOf, MetaError,
-    PublishManifest, TagVersion, Topic, called,
+    AuditContext, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, LinkOf, MetaError,
+    PublishManifest, TagVersion, Topic,
 };
 
+use crate::Artifacts;
+
 /// Most versions, or conflicts, in one response.
-const MOST: usize = 1000;
+pub const MOST: usize = 1000;
 
 /// An error in reading history or resolving a conflict.
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +56,7 @@ pub enum RecordsError {
     Refused(ManifestError),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalFault),
+    Fault(#[from] InternalError),
 }
 
 impl From<ManifestError> for RecordsError {
@@ -91,7 +90,7 @@ impl From<MetaError> for RecordsError {
 }
 
 /// Converts a record to a history entry, with the names of its sites.
-pub(super) fn history_entry(trust: &MeshTrust, held: &StoredRecord) -> HistoryEntry {
+pub fn history_entry(trust: &MeshTrust, held: &StoredRecord) -> HistoryEntry {
     let (record, body) = (&held.record, held.record.body());
     let signed = body.map_or("", |body| body.actor.as_str());
     let (actor, via) = forwarded_by(trust, signed).unzip();
@@ -115,9 +114,7 @@ fn forwarded_by<'a>(trust: &MeshTrust, actor: &'a str) -> Option<(&'a str, Strin
     Some((account, grant.site.clone()))
 }
 
-
-
-impl Registry {
+impl Artifacts {
     /// Returns at most `limit` versions of a tag, newest first.
     ///
     /// # Errors
@@ -137,7 +134,7 @@ impl Registry {
     }
 
     /// The newest versions of a tag, including void ones.
-    pub(super) async fn tag_versions(
+    pub async fn tag_versions(
         &self,
         repository: &RepositoryName,
         tag: &Tag,
@@ -148,8 +145,6 @@ impl Registry {
         let (records, trust) = (meta.held_records(ids).await?, meta.trust());
         Ok(records.iter().map(|held| history_entry(&trust, held)).collect())
     }
-
-    
 
     /// Decides the digest that a tag points to, and returns it.
     ///
@@ -163,7 +158,7 @@ impl Registry {
         choice: Choice,
         request: &Arc<str>,
     ) -> Result<Digest, RecordsError> {
-        let act = self.act(permit.actor(), request);
+        let act = self.audit.act(permit.actor(), request);
         let due = self.store.due();
         let decide = DecideTag { repository, tag, choice, due, act };
         let mut decided = self.store.meta().decide_tag(decide.clone()).await?;
@@ -195,7 +190,7 @@ impl Registry {
         record: RecordId,
         request: &Arc<str>,
     ) -> Result<(), RecordsError> {
-        let (act, due) = (self.act(permit.actor(), request), self.store.due());
+        let (act, due) = (self.audit.act(permit.actor(), request), self.store.due());
         match self.store.meta().choose_head(ChooseHead { record, due, act }).await? {
             ChooseHeadOutcome::Done => {
                 self.hear_of_accounts().await;
@@ -208,8 +203,8 @@ impl Registry {
     }
 
     /// Refreshes the directory, so that accounts reflect a decision before the caller gets the response.
-    pub(super) async fn hear_of_accounts(&self) {
-        if let Err(error) = self.directory.refresh().await {
+    pub async fn hear_of_accounts(&self) {
+        if let Err(error) = self.model.refresh().await {
             tracing::warn!(%error, "account changes can't be read yet");
         }
     }
@@ -228,14 +223,14 @@ impl Registry {
     ) -> Result<(), RecordsError> {
         /// Levels of nested indexes restored in one call.
         const LEVELS: u8 = 4;
-        self.publish_again(repository, digest, self.act(permit.actor(), request), LEVELS).await
+        self.publish_again(repository, digest, self.audit.act(permit.actor(), request), LEVELS).await
     }
 
     async fn publish_again(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
-        act: Act,
+        act: AuditContext,
         levels: u8,
     ) -> Result<(), RecordsError> {
         let meta = self.store.meta();
@@ -253,9 +248,9 @@ impl Registry {
         self.store
             .take_from_trash((repository, scope, scope), digest, &act, &self.scope)
             .await
-            .map_err(InternalFault::from)?;
+            .map_err(InternalError::from)?;
         let body = self.store.read_whole(digest, manifest::MAX_BYTES as u64, &self.scope).await;
-        let body = body.map_err(InternalFault::from)?.ok_or(RecordsError::BytesGone)?;
+        let body = body.map_err(InternalError::from)?.ok_or(RecordsError::BytesGone)?;
         let parsed = Manifest::parse(&body, Some(&media_type)).map_err(ManifestError::from)?;
         for child in parsed.children().iter().filter(|_| levels > 0) {
             match Box::pin(self.publish_again(repository, &child.digest, act.clone(), levels - 1)).await {
@@ -268,7 +263,10 @@ impl Registry {
         if !is_held && !self.was_pushed(&Topic::manifest(scope, repository, digest), &publish).await? {
             return Err(RecordsError::BytesGone);
         }
-        Ok(self.publish(PublishManifest { project: Some(scope), sparse: project.sparse || is_held, ..publish }).await?)
+        Ok(self
+            .content
+            .publish(PublishManifest { project: Some(scope), sparse: project.sparse || is_held, ..publish })
+            .await?)
     }
 
     /// Whether a recent version names the root of these bytes. A forged one could name the digest of a private manifest.

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use api_types::content::LabelReq;
+use auth::policy::Resource;
+use model::replication_selection::rule_that_needs;
+use model::{ModelError, ModelSnapshot, ModelTransaction, StoredItem as _, TextRules};
 use protocol::record::governed::{Label, RetentionRule};
 use protocol::record::{RecordKind, ScopeId};
-use wire::content::LabelReq;
-
-use super::FieldInput::Text;
-use super::replication_rule::rule_that_needs;
-use super::{
+use resources::FieldInput::Text;
+use resources::{
     FieldSpec, GovernedPermit, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes,
     KindSpec, SecretRules, assign, invalid,
 };
-use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, StoredItem as _, Wording, stored_by_id};
-use crate::policy::Resource;
-use crate::registry::Registry;
+
+use crate::Artifacts;
 
 /// The number of manifests from which a deleted label is removed in one transaction.
 const BATCH: usize = 500;
@@ -22,8 +22,6 @@ const BATCH: usize = 500;
 /// Labels.
 #[derive(Debug)]
 pub struct LabelKind;
-
-stored_by_id!(Label, LABEL);
 
 impl GovernedResource for LabelKind {
     const SPEC: &'static KindSpec = &KindSpec {
@@ -59,19 +57,19 @@ impl GovernedResource for LabelKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
-    type Service = Registry;
+    type Service = Artifacts;
     type Item = Label;
     type Create = LabelReq;
     type Update = LabelReq;
     type Change = LabelReq;
-    type Answer = wire::content::Label;
+    type Answer = api_types::content::Label;
 
-    fn apply(change: &LabelReq, label: &mut Label) -> Result<(), DirectoryError> {
+    fn apply(change: &LabelReq, label: &mut Label) -> Result<(), ModelError> {
         label.name = change.name.clone().unwrap_or_default();
         assign(&mut label.description, &change.description);
         assign(&mut label.color, &change.color);
-        Wording::name("a label's name", 128).check(&label.name)?;
-        Wording::text("a label's description", 1024).check(&label.description)?;
+        TextRules::name("a label's name", 128).check(&label.name)?;
+        TextRules::text("a label's description", 1024).check(&label.description)?;
         let is_hex = |hex: &str| matches!(hex.len(), 3 | 6) && hex.bytes().all(|b| b.is_ascii_hexdigit());
         // Harbor's Terraform provider sends "false" for a label without a colour, and expects to read it back.
         if !matches!(label.color.as_str(), "" | "false") && !label.color.strip_prefix('#').is_some_and(is_hex) {
@@ -80,17 +78,17 @@ impl GovernedResource for LabelKind {
         Ok(())
     }
 
-    fn check(context: &ItemContext<'_>, old: Option<&Label>, new: &Label) -> Result<(), DirectoryError> {
+    fn check(context: &ItemContext<'_>, old: Option<&Label>, new: &Label) -> Result<(), ModelError> {
         let needed =
             old.filter(|old| old.name != new.name).and_then(|old| why_needed(context.book, context.scope, old));
-        needed.map_or(Ok(()), |why| Err(DirectoryError::InUse(why)))
+        needed.map_or(Ok(()), |why| Err(ModelError::InUse(why)))
     }
 
-    fn in_use(book: &DirectorySnapshot, label: &Label) -> Option<String> {
+    fn in_use(book: &ModelSnapshot, label: &Label) -> Option<String> {
         why_needed(book, book.items().scopes_of(RecordKind::LABEL, label.id).next()?, label)
     }
 
-    async fn show(_: &Registry, label: &Label, project: Option<u32>) -> Result<Self::Answer, DirectoryError> {
+    async fn show(_: &Artifacts, label: &Label, project: Option<u32>) -> Result<Self::Answer, ModelError> {
         Ok(Self::answer(label, project))
     }
 
@@ -111,25 +109,25 @@ impl GovernedResource for LabelKind {
     }
 
     async fn before_delete(
-        registry: &Registry,
+        artifacts: &Artifacts,
         permit: &GovernedPermit,
         label: &Label,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
-        let act = registry.act(permit.actor(), request);
-        let batch = |draft: &mut DirectoryDraft<'_>| {
+    ) -> Result<(), ModelError> {
+        let act = artifacts.audit.act(permit.actor(), request);
+        let batch = |draft: &mut ModelTransaction<'_>| {
             permit.recheck(draft.book)?;
-            Self::in_use(draft.book, label).map_or(Ok(()), |why| Err(DirectoryError::InUse(why)))?;
-            Ok::<_, DirectoryError>(draft.forget_places_of(label.id, BATCH))
+            Self::in_use(draft.book, label).map_or(Ok(()), |why| Err(ModelError::InUse(why)))?;
+            Ok::<_, ModelError>(draft.forget_places_of(label.id, BATCH))
         };
-        while registry.directory.change(&act, batch).await? > 0 {}
+        while artifacts.model.change(&act, batch).await? > 0 {}
         Ok(())
     }
 }
 
 /// Returns the reason a label must keep its name. Rules select by name: without the label, or with another one under
 /// that name, they would send, drop or delete the images that have it.
-fn why_needed(book: &DirectorySnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
+fn why_needed(book: &ModelSnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
     let name = &label.name;
     let in_scope = |scope: Option<ScopeId>| {
         let retains = RetentionRule::all(book, scope).iter().any(|rule| rule.labels.contains(name));
@@ -153,16 +151,16 @@ fn why_needed(book: &DirectorySnapshot, scope: Option<ScopeId>, label: &Label) -
 impl LabelKind {
     /// A label as the API shows it, also within an artifact. `project` is the id of its project.
     #[must_use]
-    pub fn answer(label: &Label, project: Option<u32>) -> wire::content::Label {
-        wire::content::Label {
+    pub fn answer(label: &Label, project: Option<u32>) -> api_types::content::Label {
+        api_types::content::Label {
             id: label.id.into(),
             name: label.name.clone(),
             description: label.description.clone(),
             color: label.color.clone(),
             scope: if project.is_some() { "p" } else { "g" }.into(),
             project_id: project.map_or(0, i64::from),
-            creation_time: wire::time(label.created),
-            update_time: wire::time(label.updated),
+            creation_time: api_types::time(label.created),
+            update_time: api_types::time(label.updated),
         }
     }
 }

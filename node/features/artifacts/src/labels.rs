@@ -2,23 +2,22 @@
 
 use std::sync::Arc;
 
+use auth::policy::{Permission, ProjectPermit, Resource, Verb, still};
+use content::{ArtifactError, proven};
+use model::ModelTransaction;
 use protocol::{Digest, Reference, RepositoryName};
+use storage::meta::AuditContext;
 
-use super::projects::still;
-use super::shelf::proven;
-use super::{Registry, ShelfError};
-use crate::directory::{DirectoryDraft, DirectoryError};
-use crate::policy::{Permission, ProjectPermit, Resource, Verb};
-use storage::meta::Act;
+use crate::Artifacts;
 
 const PUT_ON: Permission = Permission::new(Resource::ArtifactLabel, Verb::Create);
 const TAKE_OFF: Permission = Permission::new(Resource::ArtifactLabel, Verb::Delete);
 
-impl Registry {
+impl Artifacts {
     /// Adds a label to an artifact.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Directory`] if the label does not exist, or the artifact already
+    /// `ArtifactError::UnknownArtifact`; `ArtifactError::Directory` if the label does not exist, or the artifact already
     /// has it.
     pub async fn add_label(
         &self,
@@ -26,48 +25,46 @@ impl Registry {
         (repository, reference): (&RepositoryName, &Reference),
         label: u32,
         request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         proven(permit, PUT_ON, repository)?;
         let digest = self.resolve(repository, reference).await?.digest;
-        let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+        let act = self.audit.act(permit.actor(), request);
+        let decide = |draft: &mut ModelTransaction<'_>| {
             still(draft.book, permit)?;
             draft.put_label_on(repository, &digest, label)
         };
-        Ok(self.directory.change(&act, decide).await?)
+        Ok(self.model.change(&act, decide).await?)
     }
 
     /// Removes a label from an artifact.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Directory`] if the artifact does not have it.
+    /// `ArtifactError::UnknownArtifact`; `ArtifactError::Directory` if the artifact does not have it.
     pub async fn remove_label(
         &self,
         permit: &ProjectPermit,
         (repository, reference): (&RepositoryName, &Reference),
         label: u32,
         request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         proven(permit, TAKE_OFF, repository)?;
         let digest = self.resolve(repository, reference).await?.digest;
-        let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+        let act = self.audit.act(permit.actor(), request);
+        let decide = |draft: &mut ModelTransaction<'_>| {
             still(draft.book, permit)?;
             draft.take_label_off(repository, &digest, label)
         };
-        Ok(self.directory.change(&act, decide).await?)
+        Ok(self.model.change(&act, decide).await?)
     }
 
-    
-
-    /// As [`Registry::forget_labels`], for all manifests of a repository.
-    pub(super) async fn forget_all_labels(&self, repository: &RepositoryName, act: &Act) {
-        let digests: Vec<Digest> = self.directory.read(|book| {
+    /// As `Registry::forget_labels`, for all manifests of a repository.
+    pub(super) async fn forget_all_labels(&self, repository: &RepositoryName, act: &AuditContext) {
+        let digests: Vec<Digest> = self.model.read(|book| {
             let scope = book.project(&repository.project()).map(|project| project.scope);
             scope.iter().flat_map(|scope| book.labelled().manifests(scope, repository)).copied().collect()
         });
         for digest in digests {
-            self.forget_labels(repository, &digest, act).await;
+            self.registry.forget_labels(repository, &digest, act).await;
         }
     }
 }

@@ -1,37 +1,30 @@
 //! Artifact listings, with details from manifests and configs, tags and accessories.
 
-use crate::policy::permission::LIST_ARTIFACTS;
-use crate::registry::findings::overview::MADE_BY;
-use crate::registry::scanning::adapter::SBOM_TYPES;
-use crate::registry::remote::manifests_unavailable;
-use storage::meta::ManifestLocation;
-use crate::registry::attached::MAX_LOOKED;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use auth::policy::{LIST_ARTIFACTS, Permission, ProjectPermit, Resource, Verb, Visibility};
+use base::workers::breathe;
+use cache::Image;
+use content::{ArtifactError, MAX_LOOKED, ManifestError, manifests_unavailable, proven};
+use model::LabelEntry;
 use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
-
-use super::describe::{self, Described, Room};
-use super::mirror::Image;
-use super::shelf::{MAX_PAGE, part, proven};
-use super::{InternalFault, ManifestError, Registry, ShelfError, cached};
-use crate::directory::LabelEntry;
-use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb};
-use ground::workers::breathe;
+use storage::error::InternalError;
 use storage::meta::{
-    ArtifactOrder, ArtifactView, CountedPage, ListingRange, Page, RepositoryKey, RepositoryView, StoredManifest,
-    TagView,
+    ArtifactOrder, ArtifactView, CountedPage, ListingRange, ManifestLocation, Page, RepositoryKey, RepositoryView,
+    StoredManifest, TagView,
 };
-use storage::store::SmallBlobRead;
 
+use crate::describe::{Described, MADE_BY, ReadBudget, SBOM_TYPES};
+use crate::repositories::{MAX_PAGE, part};
+use crate::{Artifacts, cached, describe};
 
 /// The permission to read one artifact.
 pub const READ_ARTIFACT: Permission = Permission::new(Resource::Artifact, Verb::Read);
-pub(super) const LIST_TAGS: Permission = Permission::new(Resource::Tag, Verb::List);
+/// The permission to list tags.
+pub const LIST_TAGS: Permission = Permission::new(Resource::Tag, Verb::List);
 const LIST_ACCESSORIES: Permission = Permission::new(Resource::Accessory, Verb::List);
 const READ_ADDITION: Permission = Permission::new(Resource::ArtifactAddition, Verb::Read);
-
-
 
 /// The most accessories of one artifact that are listed, or deleted with it.
 pub(super) const MAX_ACCESSORIES: usize = 1000;
@@ -70,7 +63,7 @@ pub struct Artifact {
 
 /// A list query: the artifacts to scan and the fields to load for each.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Survey {
+pub struct SearchedFields {
     /// Whether to include every manifest, or only top-level artifacts.
     pub all: bool,
     /// Whether to load tags.
@@ -98,9 +91,9 @@ pub struct Candidate {
 const ROUND: usize = 256;
 
 /// The artifact type of an SBOM that Harbor made.
-const HARBOR_SBOM: &str = "application/vnd.goharbor.harbor.sbom.v1";
+pub const HARBOR_SBOM: &str = "application/vnd.goharbor.harbor.sbom.v1";
 
-impl Registry {
+impl Artifacts {
     /// Returns a page of a repository's top-level artifacts, newest push first. An unknown repository has none.
     pub async fn artifacts(
         &self,
@@ -108,15 +101,15 @@ impl Registry {
         name: &RepositoryName,
         page: u64,
         size: usize,
-    ) -> Result<CountedPage<Candidate>, ShelfError> {
+    ) -> Result<CountedPage<Candidate>, ArtifactError> {
         proven(permit, LIST_ARTIFACTS, name)?;
         let repository = match self.repository_view(name).await {
-            Err(ShelfError::UnknownRepository) => return Ok(CountedPage { items: Vec::new(), total: 0 }),
+            Err(ArtifactError::UnknownRepository) => return Ok(CountedPage { items: Vec::new(), total: 0 }),
             found => Arc::new(found?),
         };
         let cached = self.cached_artifacts(name, false).await?;
         let slice = if cached.is_empty() { part(page, size) } else { ListingRange { offset: 0, limit: MAX_LOOKED } };
-        let shown = self.listed_artifacts(name, slice).await?;
+        let shown = self.content.listed_artifacts(name, slice).await?;
         let CountedPage { items, total } = match shown {
             Some(shown) if cached.is_empty() => shown,
             // Artifacts pushed before the project became a proxy come last.
@@ -132,16 +125,16 @@ impl Registry {
     /// Returns all artifacts of a repository for filtering, newest push first.
     ///
     /// # Errors
-    /// [`ShelfError::TooMany`].
+    /// `ArtifactError::TooMany`.
     pub async fn survey(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
-        survey: Survey,
-    ) -> Result<Vec<Candidate>, ShelfError> {
+        survey: SearchedFields,
+    ) -> Result<Vec<Candidate>, ArtifactError> {
         proven(permit, LIST_ARTIFACTS, name)?;
         let repository = match self.repository_view(name).await {
-            Err(ShelfError::UnknownRepository) => return Ok(Vec::new()),
+            Err(ArtifactError::UnknownRepository) => return Ok(Vec::new()),
             found => Arc::new(found?),
         };
         self.fetch_for_survey(&repository, survey).await?;
@@ -153,14 +146,14 @@ impl Registry {
     /// Returns all visible artifacts of a project for filtering, grouped by repository, newest push first in each.
     ///
     /// # Errors
-    /// [`ShelfError::TooMany`].
+    /// `ArtifactError::TooMany`.
     pub async fn survey_project(
         &self,
         permit: &ProjectPermit,
-        sight: &Sight,
-        survey: Survey,
-    ) -> Result<Vec<Candidate>, ShelfError> {
-        let seen = self.directory.read(|book| sight.repositories(book, LIST_ARTIFACTS, Some(permit.name())));
+        sight: &Visibility,
+        survey: SearchedFields,
+    ) -> Result<Vec<Candidate>, ArtifactError> {
+        let seen = self.model.read(|book| sight.repositories(book, LIST_ARTIFACTS, Some(permit.name())));
         if seen.is_nothing() {
             return Ok(Vec::new());
         }
@@ -174,7 +167,7 @@ impl Registry {
             let find = storage::meta::FindRepositories { slice, ..find.clone() };
             async move { Ok(self.store.meta().find_repositories(find).await?) }
         };
-        let items = super::shelf::survey(read, |_| true).await?;
+        let items = crate::repositories::survey(read, |_| true).await?;
         for repository in &items {
             self.fetch_for_survey(repository, survey).await?;
         }
@@ -188,21 +181,21 @@ impl Registry {
     async fn look_through(
         &self,
         repository: &Arc<RepositoryView>,
-        survey: Survey,
+        survey: SearchedFields,
         found: &mut Vec<Candidate>,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         let (meta, name) = (self.store.meta(), &repository.name);
         let room = ListingRange { offset: 0, limit: MAX_LOOKED - found.len() };
         let shown = if survey.all {
-            meta.artifacts(name, ArtifactOrder::Digest, room).await.map_err(InternalFault::from)?
+            meta.artifacts(name, ArtifactOrder::Digest, room).await.map_err(InternalError::from)?
         } else {
-            self.listed_artifacts(name, room).await?
+            self.content.listed_artifacts(name, room).await?
         };
         // The repository may have been deleted since it was listed.
         let CountedPage { items: mut views, total } = shown.unwrap_or(CountedPage { items: Vec::new(), total: 0 });
         views.extend(self.cached_artifacts(name, survey.all).await?);
         if total > views.len() as u64 || views.len() > room.limit {
-            return Err(ShelfError::TooMany { what: "artifacts", most: MAX_LOOKED });
+            return Err(ArtifactError::TooMany { what: "artifacts", most: MAX_LOOKED });
         }
         if survey.all {
             views.sort_unstable_by_key(|view| std::cmp::Reverse((view.pushed, view.id)));
@@ -217,7 +210,10 @@ impl Registry {
         Ok(())
     }
 
-    pub(super) async fn tags_by_digest(&self, name: &RepositoryName) -> Result<HashMap<Digest, Vec<Tag>>, ShelfError> {
+    pub(super) async fn tags_by_digest(
+        &self,
+        name: &RepositoryName,
+    ) -> Result<HashMap<Digest, Vec<Tag>>, ArtifactError> {
         let mut tags: HashMap<_, Vec<_>> = HashMap::new();
         for image in self.images(name) {
             tags.insert(image.digest, image.tags);
@@ -229,12 +225,12 @@ impl Registry {
     }
 
     /// Returns all tags pushed to a repository, sorted by name.
-    pub(super) async fn pushed_tags(&self, name: &RepositoryName) -> Result<Vec<TagView>, ShelfError> {
+    pub(super) async fn pushed_tags(&self, name: &RepositoryName) -> Result<Vec<TagView>, ArtifactError> {
         let all = ListingRange { offset: 0, limit: MAX_LOOKED };
-        let shown = self.store.meta().shown_tags(name, all).await.map_err(InternalFault::from)?;
+        let shown = self.store.meta().shown_tags(name, all).await.map_err(InternalError::from)?;
         let Some(shown) = shown else { return Ok(Vec::new()) };
         if shown.total > shown.items.len() as u64 {
-            return Err(ShelfError::TooMany { what: "tags", most: MAX_LOOKED });
+            return Err(ArtifactError::TooMany { what: "tags", most: MAX_LOOKED });
         }
         Ok(shown.items)
     }
@@ -243,7 +239,7 @@ impl Registry {
         &self,
         name: &RepositoryName,
         view: &ArtifactView,
-    ) -> Result<(String, String), ShelfError> {
+    ) -> Result<(String, String), ArtifactError> {
         let stored = self.stored(name, &Reference::Digest(view.digest)).await?;
         Ok(stored.map(|stored| describe::types(&stored)).unwrap_or_default())
     }
@@ -255,14 +251,14 @@ impl Registry {
         permit: &ProjectPermit,
         candidates: Vec<Candidate>,
         with: ArtifactExtras,
-    ) -> Result<Vec<Artifact>, ShelfError> {
+    ) -> Result<Vec<Artifact>, ArtifactError> {
         self.fetch_for_details(&candidates, with).await?;
-        let mut room = Room::default();
+        let mut room = ReadBudget::default();
         let mut artifacts = Vec::with_capacity(candidates.len());
         let mut cached = (None, Vec::new());
         for Candidate { view, repository, .. } in candidates {
             if permit.name().as_str() != repository.name.project_str() {
-                return Err(ShelfError::Unproven(permit.permission()));
+                return Err(ArtifactError::Unproven(permit.permission()));
             }
             if cached.0.as_ref() != Some(&repository.name) {
                 cached = (Some(repository.name.clone()), self.images(&repository.name));
@@ -276,30 +272,30 @@ impl Registry {
     /// Looks up an artifact by reference.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`].
+    /// `ArtifactError::UnknownArtifact`.
     pub async fn artifact(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         reference: &Reference,
         with: ArtifactExtras,
-    ) -> Result<Artifact, ShelfError> {
+    ) -> Result<Artifact, ArtifactError> {
         proven(permit, READ_ARTIFACT, name)?;
         let view = self.look_up(name, reference).await?;
         let repository = Arc::new(self.repository_view(name).await?);
         let candidate = [Candidate { view, repository, tags: Vec::new(), types: None }];
         self.fetch_for_details(&candidate, with).await?;
         let [Candidate { view, repository, .. }] = candidate;
-        self.detailed(view, repository, with, (&mut Room::default(), &self.images(name))).await
+        self.detailed(view, repository, with, (&mut ReadBudget::default(), &self.images(name))).await
     }
 
     pub(super) async fn resolve(
         &self,
         name: &RepositoryName,
         reference: &Reference,
-    ) -> Result<ArtifactView, ShelfError> {
-        let found = self.store.meta().artifact(name, reference).await.map_err(InternalFault::from)?;
-        found.ok_or(ShelfError::UnknownArtifact)
+    ) -> Result<ArtifactView, ArtifactError> {
+        let found = self.store.meta().artifact(name, reference).await.map_err(InternalError::from)?;
+        found.ok_or(ArtifactError::UnknownArtifact)
     }
 
     async fn detailed(
@@ -307,30 +303,30 @@ impl Registry {
         mut view: ArtifactView,
         repository: Arc<RepositoryView>,
         with: ArtifactExtras,
-        (room, cached): (&mut Room, &[Image]),
-    ) -> Result<Artifact, ShelfError> {
+        (room, cached): (&mut ReadBudget, &[Image]),
+    ) -> Result<Artifact, ArtifactError> {
         let (meta, name) = (self.store.meta(), &repository.name);
         // Its manifest may have been fetched since it was listed.
         if view.artifact_type.is_none() {
             view = meta
                 .artifact(name, &Reference::Digest(view.digest))
                 .await
-                .map_err(InternalFault::from)?
+                .map_err(InternalError::from)?
                 .unwrap_or(view);
         }
         let (mut tags, mut accessories) = (Vec::new(), Vec::new());
         if with.tags {
-            tags = meta.tags_of(name, &view.digest, room.tags()).await.map_err(InternalFault::from)?;
+            tags = meta.tags_of(name, &view.digest, room.tags()).await.map_err(InternalError::from)?;
             room.has_tags(tags.len());
             tags.extend(cached.iter().filter(|image| image.digest == view.digest).flat_map(cached::tags));
         }
         if with.accessories {
             accessories = self.accessory_views(name, &self.about(name, &view.digest, MAX_PAGE).await?).await?;
-            accessories.extend(self.attached_accessories(name, &view.digest).await?);
+            accessories.extend(self.content.attached_accessories(name, &view.digest).await?);
             accessories.extend(self.cached_accessories(name, &view.digest, cached).await?);
         }
         let labels = if with.labels {
-            self.directory.read(|book| {
+            self.model.read(|book| {
                 book.labels_on(name, &view.digest)
                     .map(|label| LabelEntry { scope: label.scope, is: label.is.clone() })
                     .collect()
@@ -346,13 +342,14 @@ impl Registry {
             described = Described::read(&stored);
             self.add_config(name, &mut described, room).await?;
             for child in described.children.iter_mut().filter(|_| room.takes_child()) {
-                let view = meta.artifact(name, &Reference::Digest(child.digest)).await.map_err(InternalFault::from)?;
+                let view = meta.artifact(name, &Reference::Digest(child.digest)).await.map_err(InternalError::from)?;
                 child.id = view.map_or(0, |view| view.id);
             }
         }
         room.immutable.take_if(|(project, _)| project.as_str() != name.project_str());
-        let immutable = room.immutable.get_or_insert_with(|| (name.project(), self.immutable_tags(name))).1.clone();
-        let source_pushed = self.source_pushed(name, &view.digest).await?;
+        let immutable =
+            room.immutable.get_or_insert_with(|| (name.project(), self.projects.immutable_tags(name))).1.clone();
+        let source_pushed = self.content.source_pushed(name, &view.digest).await?;
         Ok(Artifact { view, repository, tags, immutable, described, accessories, labels, source_pushed })
     }
 
@@ -361,12 +358,12 @@ impl Registry {
         &self,
         name: &RepositoryName,
         described: &mut Described,
-        room: &mut Room,
-    ) -> Result<(), ShelfError> {
+        room: &mut ReadBudget,
+    ) -> Result<(), ArtifactError> {
         let Some((digest, size)) = described.config.filter(|_| described.shows_config()) else { return Ok(()) };
-        if size <= describe::MAX_CONFIG
+        if size <= content::MAX_CONFIG
             && room.takes(size)
-            && let Some(bytes) = self.config(name, &digest).await?
+            && let Some(bytes) = self.content.config(name, &digest).await?
             && room.takes_parsed(&bytes)
         {
             described.extra = describe::extra(&described.kind, &bytes);
@@ -374,68 +371,67 @@ impl Registry {
         Ok(())
     }
 
-    
-
     /// Returns an image's build history from its config.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::NoAddition`] if it is not an image.
+    /// `ArtifactError::UnknownArtifact`; `ArtifactError::NoAddition` if it is not an image.
     pub async fn build_history(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         reference: &Reference,
-    ) -> Result<serde_json::Value, ShelfError> {
+    ) -> Result<serde_json::Value, ArtifactError> {
         let described = self.described(permit, name, reference).await?;
-        let no_addition = || ShelfError::NoAddition(described.kind.clone());
+        let no_addition = || ArtifactError::NoAddition(described.kind.clone());
         let (digest, _) = described.config.filter(|_| described.is_image()).ok_or_else(no_addition)?;
-        self.fetch.try_small_blob(name, &digest, describe::MAX_CONFIG).await;
-        let bytes = self.config(name, &digest).await?;
+        self.transfers.try_small_blob(name, &digest, content::MAX_CONFIG).await;
+        let bytes = self.content.config(name, &digest).await?;
         bytes.and_then(|bytes| describe::history(&bytes)).ok_or_else(no_addition)
     }
 
     /// Returns the details from an artifact's manifest.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`].
+    /// `ArtifactError::UnknownArtifact`.
     pub async fn described(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         reference: &Reference,
-    ) -> Result<Described, ShelfError> {
+    ) -> Result<Described, ArtifactError> {
         Ok(Described::read(&self.manifest_for_addition(permit, name, reference).await?))
     }
 
-    pub(super) async fn manifest_for_addition(
+    /// Returns the manifest whose addition, such as its SBOM, the permit's holder may read.
+    pub async fn manifest_for_addition(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         reference: &Reference,
-    ) -> Result<StoredManifest, ShelfError> {
+    ) -> Result<StoredManifest, ArtifactError> {
         proven(permit, READ_ADDITION, name)?;
-        if let Some(pushed) = self.pushed_manifest(name, reference).await? {
+        if let Some(pushed) = self.content.pushed_manifest(name, reference).await? {
             return Ok(pushed);
         }
-        self.stored(name, reference).await?.ok_or(ShelfError::UnknownArtifact)
+        self.stored(name, reference).await?.ok_or(ArtifactError::UnknownArtifact)
     }
 
     /// Returns an artifact and its accessories: all of them, or one `page` (number from 1, and size) ordered by digest.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`].
+    /// `ArtifactError::UnknownArtifact`.
     pub async fn accessories(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         subject: &Reference,
         page: Option<(u64, usize)>,
-    ) -> Result<(ArtifactView, CountedPage<ArtifactView>), ShelfError> {
+    ) -> Result<(ArtifactView, CountedPage<ArtifactView>), ArtifactError> {
         proven(permit, LIST_ACCESSORIES, name)?;
         let subject = self.look_up(name, subject).await?;
         let own = self.about(name, &subject.digest, MAX_ACCESSORIES).await?;
-        self.fetch_for_page(name, &self.attached_digests(name, &subject.digest).await?).await?;
-        let mut others = self.attached_accessories(name, &subject.digest).await?;
+        self.content.fetch_for_page(name, &self.content.attached_digests(name, &subject.digest).await?).await?;
+        let mut others = self.content.attached_accessories(name, &subject.digest).await?;
         others.extend(self.cached_accessories(name, &subject.digest, &self.images(name)).await?);
         let total = own.len() + others.len();
         let all = ListingRange { offset: 0, limit: total };
@@ -443,7 +439,7 @@ impl Registry {
         let offset = usize::try_from(offset).unwrap_or(usize::MAX);
         let shown = own.get(offset..).unwrap_or_default();
         let shown = &shown[..limit.min(shown.len())];
-        self.fetch_for_page(name, shown).await?;
+        self.content.fetch_for_page(name, shown).await?;
         let mut items = self.accessory_views(name, shown).await?;
         // Accessories that are attached by a tag, or cached, come last.
         items.extend(others.into_iter().skip(offset.saturating_sub(own.len())).take(limit - shown.len()));
@@ -456,11 +452,11 @@ impl Registry {
         name: &RepositoryName,
         subject: &Digest,
         most: usize,
-    ) -> Result<Vec<Digest>, ShelfError> {
+    ) -> Result<Vec<Digest>, ArtifactError> {
         let (mut about, mut after) = (Vec::new(), None);
         loop {
             let page = Page { after, limit: most - about.len() };
-            let listing = self.store.meta().referring(name, subject, page).await.map_err(InternalFault::from)?;
+            let listing = self.store.meta().referring(name, subject, page).await.map_err(InternalError::from)?;
             after = listing.items.last().map(ToString::to_string);
             about.extend(listing.items);
             if !listing.more || after.is_none() || about.len() >= most {
@@ -474,12 +470,12 @@ impl Registry {
         &self,
         name: &RepositoryName,
         digests: &[Digest],
-    ) -> Result<Vec<ArtifactView>, ShelfError> {
+    ) -> Result<Vec<ArtifactView>, ArtifactError> {
         let mut views = Vec::with_capacity(digests.len());
         for digest in digests {
             // It may have been deleted since its digest was read.
             views.extend(
-                self.store.meta().artifact(name, &Reference::Digest(*digest)).await.map_err(InternalFault::from)?,
+                self.store.meta().artifact(name, &Reference::Digest(*digest)).await.map_err(InternalError::from)?,
             );
             breathe().await;
         }
@@ -489,44 +485,48 @@ impl Registry {
     /// The tags of an artifact, at most [`MAX_LOOKED`], by name.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`].
+    /// `ArtifactError::UnknownArtifact`.
     pub async fn tags_of(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         reference: &Reference,
-    ) -> Result<(Arc<RepositoryView>, ArtifactView, Vec<TagView>), ShelfError> {
+    ) -> Result<(Arc<RepositoryView>, ArtifactView, Vec<TagView>), ArtifactError> {
         proven(permit, LIST_TAGS, name)?;
         let artifact = self.look_up(name, reference).await?;
         let repository = Arc::new(self.repository_view(name).await?);
         let mut tags =
-            self.store.meta().tags_of(name, &artifact.digest, MAX_LOOKED).await.map_err(InternalFault::from)?;
+            self.store.meta().tags_of(name, &artifact.digest, MAX_LOOKED).await.map_err(InternalError::from)?;
         tags.extend(self.images(name).iter().filter(|image| image.digest == artifact.digest).flat_map(cached::tags));
         Ok((repository, artifact, tags))
     }
 
-/// Fetches the manifests of a page of artifacts, and of their accessories if those are shown.
-    pub(super) async fn fetch_for_details(&self, page: &[Candidate], with: ArtifactExtras) -> Result<(), ShelfError> {
-        if self.mesh.member().is_none() {
+    /// Fetches the manifests of a page of artifacts, and of their accessories if those are shown.
+    pub(super) async fn fetch_for_details(
+        &self,
+        page: &[Candidate],
+        with: ArtifactExtras,
+    ) -> Result<(), ArtifactError> {
+        if self.site.member().is_none() {
             return Ok(());
         }
         let mut items: Vec<_> = page.iter().map(|one| (one.repository.name.clone(), one.view.digest)).collect();
         if with.accessories {
             for Candidate { view, repository, .. } in page {
                 let mut accessories = self.about(&repository.name, &view.digest, MAX_PAGE).await?;
-                accessories.extend(self.attached_digests(&repository.name, &view.digest).await?);
+                accessories.extend(self.content.attached_digests(&repository.name, &view.digest).await?);
                 items.extend(accessories.into_iter().map(|digest| (repository.name.clone(), digest)));
             }
         }
-        self.fetch.manifests_for_page(items).await.map_err(ManifestError::from)?;
+        self.transfers.manifests_for_page(items).await.map_err(ManifestError::from)?;
         Ok(())
     }
 
-/// Fetches all remote manifests of a repository, for a search by type: records do not have it.
+    /// Fetches all remote manifests of a repository, for a search by type: records do not have it.
     pub(super) async fn fetch_for_survey(
         &self,
         repository: &RepositoryView,
-        survey: Survey,
+        survey: SearchedFields,
     ) -> Result<(), ManifestError> {
         // A search through more artifacts is rejected.
         if !(survey.types || survey.artifact_types) || repository.artifacts > MAX_LOOKED as u64 {
@@ -535,8 +535,8 @@ impl Registry {
         let (name, mut after) = (&repository.name, None);
         loop {
             let remote = self.store.meta().manifests_in(name, ManifestLocation::Remote, after, ROUND).await;
-            let remote = remote.map_err(InternalFault::from)?;
-            if !self.fetch_for_page(name, &remote.items).await? {
+            let remote = remote.map_err(InternalError::from)?;
+            if !self.content.fetch_for_page(name, &remote.items).await? {
                 return Err(manifests_unavailable());
             }
             if !remote.more {
@@ -546,16 +546,17 @@ impl Registry {
         }
     }
 
-/// The rows of referrers that are shown as accessories. An SBOM that a scan made gets the type of Harbor's own.
-    pub(in crate::registry) async fn accessory_views(
+    /// The rows of referrers that are shown as accessories. An SBOM that a scan made gets the type of Harbor's own.
+    pub(crate) async fn accessory_views(
         &self,
         name: &RepositoryName,
         referrers: &[Digest],
-    ) -> Result<Vec<ArtifactView>, ShelfError> {
+    ) -> Result<Vec<ArtifactView>, ArtifactError> {
         let mut views = self.views(name, referrers).await?;
         for view in &mut views {
             if view.artifact_type.as_ref().is_some_and(|kind| SBOM_TYPES.contains(&kind.as_str()))
                 && self
+                    .gates
                     .manifest_here(name, &view.digest)
                     .await?
                     .is_some_and(|it| it.annotations().contains_key(MADE_BY))
@@ -568,6 +569,6 @@ impl Registry {
 }
 
 /// Parses a manifest that was accepted earlier.
-pub(super) fn parse(bytes: &[u8], media_type: &MediaType) -> Result<Manifest, ShelfError> {
+pub(super) fn parse(bytes: &[u8], media_type: &MediaType) -> Result<Manifest, ArtifactError> {
     Ok(Manifest::parse(bytes, Some(media_type)).map_err(ManifestError::from)?)
 }

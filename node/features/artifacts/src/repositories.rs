@@ -1,25 +1,22 @@
 //! Listing, searching and describing repositories.
 //!
-//! An operation on one repository needs a [`ProjectPermit`]; for lists, a [`Sight`] decides which are visible.
+//! An operation on one repository needs a [`ProjectPermit`]; for lists, a [`Visibility`] decides which are visible.
 
-use crate::registry::errors::MAX_DESCRIPTION;
-use crate::registry::errors::ShelfError;
-use crate::registry::errors::proven;
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use auth::policy::{PULL, Permission, ProjectPermit, Resource, Verb, Visibility, VisibleRepositories};
+use base::workers::breathe;
+use content::{ArtifactError, MAX_DESCRIPTION, MAX_LOOKED, proven};
+use model::ProjectEntry;
 use protocol::{Digest, ProjectName, RepositoryName};
-
-use super::{InternalFault, MAX_LOOKED, ManifestError, PULL, Registry};
-use crate::directory::{DirectoryError, ProjectEntry};
-use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb, VisibleRepositories};
-use ground::workers::breathe;
+use storage::error::InternalError;
 use storage::meta::{
     CountedPage, DeletedRepository, FindRepositories, ListingRange, ProjectTotals, RepositoryFilter, RepositoryKey,
     RepositoryOrder, RepositoryView, delete_in_steps,
 };
 
-
+use crate::Artifacts;
 
 /// Repositories that a survey reads at once. With the longest descriptions they take 32 MiB.
 const SURVEYED_AT_ONCE: usize = 512;
@@ -38,10 +35,6 @@ pub const LIST_REPOSITORIES: Permission = Permission::new(Resource::Repository, 
 const READ: Permission = Permission::new(Resource::Repository, Verb::Read);
 const UPDATE: Permission = Permission::new(Resource::Repository, Verb::Update);
 const DELETE: Permission = Permission::new(Resource::Repository, Verb::Delete);
-
-
-
-
 
 /// The filters, order and paging of a repository list.
 #[derive(Clone, Debug)]
@@ -110,15 +103,15 @@ pub(super) fn part(page: u64, size: usize) -> ListingRange {
 }
 
 /// Returns all repositories that `read` finds and `is_wanted` accepts, with truncated descriptions.
-pub(super) async fn survey<F: Future<Output = Result<CountedPage<RepositoryView>, InternalFault>>>(
+pub async fn survey<F: Future<Output = Result<CountedPage<RepositoryView>, InternalError>>>(
     read: impl Fn(ListingRange) -> F,
     is_wanted: impl Fn(&RepositoryView) -> bool,
-) -> Result<Vec<RepositoryView>, ShelfError> {
+) -> Result<Vec<RepositoryView>, ArtifactError> {
     let (mut found, mut names) = (Vec::new(), HashSet::new());
     for offset in (0..MAX_LOOKED as u64).step_by(SURVEYED_AT_ONCE) {
         let CountedPage { items, total } = read(ListingRange { offset, limit: SURVEYED_AT_ONCE }).await?;
         if total > MAX_LOOKED as u64 {
-            return Err(ShelfError::TooMany { what: "repositories", most: MAX_LOOKED });
+            return Err(ArtifactError::TooMany { what: "repositories", most: MAX_LOOKED });
         }
         // A repository that is created meanwhile shifts others into the next range.
         for view in items.into_iter().filter(|view| is_wanted(view) && names.insert(view.name.clone())) {
@@ -133,56 +126,56 @@ pub(super) async fn survey<F: Future<Output = Result<CountedPage<RepositoryView>
     Ok(found)
 }
 
-impl Registry {
+impl Artifacts {
     /// A repository.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownRepository`].
+    /// `ArtifactError::UnknownRepository`.
     pub async fn repository(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
-    ) -> Result<RepositoryView, ShelfError> {
+    ) -> Result<RepositoryView, ArtifactError> {
         proven(permit, READ, name)?;
         self.repository_view(name).await
     }
 
-    pub(super) async fn repository_view(&self, name: &RepositoryName) -> Result<RepositoryView, ShelfError> {
-        let found = self.store.meta().repository(name).await.map_err(InternalFault::from)?;
-        self.with_cached(name, found).ok_or(ShelfError::UnknownRepository)
+    pub(super) async fn repository_view(&self, name: &RepositoryName) -> Result<RepositoryView, ArtifactError> {
+        let found = self.store.meta().repository(name).await.map_err(InternalError::from)?;
+        self.with_cached(name, found).ok_or(ArtifactError::UnknownRepository)
     }
 
     /// Returns a page of the visible repositories, of one project or of all.
     pub async fn repositories(
         &self,
-        sight: &Sight,
+        sight: &Visibility,
         project: Option<&ProjectName>,
         asked: RepositoryQuery,
-    ) -> Result<CountedPage<RepositoryView>, InternalFault> {
+    ) -> Result<CountedPage<RepositoryView>, InternalError> {
         let slice = part(asked.page, asked.size);
         self.some_repositories(sight, project, asked, slice).await
     }
 
-    /// Like [`Registry::repositories`], but returns all pages, for filters on more than names. Descriptions are
-    /// truncated, so pass the repositories that are shown to [`Registry::with_whole_descriptions`].
+    /// Like [`Artifacts::repositories`], but returns all pages, for filters on more than names. Descriptions are
+    /// truncated, so pass the repositories that are shown to [`Artifacts::with_whole_descriptions`].
     ///
     /// # Errors
-    /// [`ShelfError::TooMany`].
+    /// `ArtifactError::TooMany`.
     pub async fn survey_repositories(
         &self,
-        sight: &Sight,
+        sight: &Visibility,
         project: Option<&ProjectName>,
         asked: RepositoryQuery,
         is_wanted: impl Fn(&RepositoryView) -> bool,
-    ) -> Result<Vec<RepositoryView>, ShelfError> {
+    ) -> Result<Vec<RepositoryView>, ArtifactError> {
         survey(|slice| self.some_repositories(sight, project, asked.clone(), slice), is_wanted).await
     }
 
-    /// Completes the descriptions of repositories from [`Registry::survey_repositories`].
+    /// Completes the descriptions of repositories from [`Artifacts::survey_repositories`].
     pub async fn with_whole_descriptions(
         &self,
         mut views: Vec<RepositoryView>,
-    ) -> Result<Vec<RepositoryView>, InternalFault> {
+    ) -> Result<Vec<RepositoryView>, InternalError> {
         for view in views.iter_mut().filter(|view| !view.description.is_empty()) {
             if let Some(whole) = self.store.meta().repository(&view.name).await?.filter(|whole| whole.id == view.id) {
                 view.description = whole.description;
@@ -193,12 +186,12 @@ impl Registry {
 
     async fn some_repositories(
         &self,
-        sight: &Sight,
+        sight: &Visibility,
         project: Option<&ProjectName>,
         asked: RepositoryQuery,
         slice: ListingRange,
-    ) -> Result<CountedPage<RepositoryView>, InternalFault> {
-        let seen = self.directory.read(|book| sight.repositories(book, LIST_REPOSITORIES, project));
+    ) -> Result<CountedPage<RepositoryView>, InternalError> {
+        let seen = self.model.read(|book| sight.repositories(book, LIST_REPOSITORIES, project));
         let (projects, is_parted) = match &seen {
             VisibleRepositories::Nothing => return Ok(CountedPage { items: Vec::new(), total: 0 }),
             VisibleRepositories::Parts(parts) => (Some(Arc::new(parts.projects())), parts.is_parted()),
@@ -209,7 +202,7 @@ impl Registry {
             // A limit would count hidden repositories too, and so reveal them.
             let holders = self.store.meta().blob_repositories(blob, usize::MAX).await?;
             // Harbor mounts from the first one named, and does not notice when the mount is declined.
-            let pulled = self.directory.read(|book| sight.repositories(book, PULL, project));
+            let pulled = self.model.read(|book| sight.repositories(book, PULL, project));
             let holders = holders.into_iter().filter(|holder| pulled.has(holder)).collect();
             asked.wanted = Some(Arc::new(Holding { holders, wanted: asked.wanted }));
         }
@@ -233,8 +226,8 @@ impl Registry {
     }
 
     /// Counts a project's repositories. For a caller who sees only some of them, counts those.
-    pub(super) async fn count_repositories(&self, sight: &Sight, project: &ProjectEntry) -> Result<u64, InternalFault> {
-        if self.directory.read(|book| sight.sees_whole(book, project)) {
+    pub async fn count_repositories(&self, sight: &Visibility, project: &ProjectEntry) -> Result<u64, InternalError> {
+        if self.model.read(|book| sight.sees_whole(book, project)) {
             return Ok(self.store.meta().project_totals(&project.name).await?.repositories);
         }
         let asked = RepositoryQuery {
@@ -250,45 +243,45 @@ impl Registry {
     }
 
     /// Returns a project's totals.
-    pub async fn project_totals(&self, permit: &ProjectPermit) -> Result<ProjectTotals, InternalFault> {
+    pub async fn project_totals(&self, permit: &ProjectPermit) -> Result<ProjectTotals, InternalError> {
         Ok(self.store.meta().project_totals(permit.name()).await?)
     }
 
     /// Sets a repository's description.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownRepository`], [`ShelfError::TooLong`].
+    /// `ArtifactError::UnknownRepository`, `ArtifactError::TooLong`.
     pub async fn describe_repository(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         description: String,
         request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         proven(permit, UPDATE, name)?;
         if description.len() > MAX_DESCRIPTION {
-            return Err(ShelfError::TooLong { found: description.len() });
+            return Err(ArtifactError::TooLong { found: description.len() });
         }
-        let act = self.act(permit.actor(), request);
-        let there = self.store.meta().describe_repository(name, description, act).await.map_err(InternalFault::from)?;
-        if there { Ok(()) } else { Err(ShelfError::UnknownRepository) }
+        let act = self.audit.act(permit.actor(), request);
+        let there = self.store.meta().describe_repository(name, description, act).await.map_err(InternalError::from)?;
+        if there { Ok(()) } else { Err(ArtifactError::UnknownRepository) }
     }
 
     /// Deletes a repository with all its content.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownRepository`], [`ShelfError::NotHome`]; those of [`Registry::delete_artifact`] for cached
+    /// `ArtifactError::UnknownRepository`, `ArtifactError::NotHome`; those of [`Artifacts::delete_artifact`] for cached
     /// content.
     pub async fn delete_repository(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         proven(permit, DELETE, name)?;
-        let act = self.act(permit.actor(), request);
+        let act = self.audit.act(permit.actor(), request);
         self.store.make_room();
-        let was_cached = self.delete_cached(permit.actor(), name, None, request).await?;
+        let was_cached = self.registry.delete_cached(permit.actor(), name, None, request).await?;
         let (this, gone, by) = (self.clone(), name.clone(), act.clone());
         let work = async move {
             let deleted = delete_in_steps(this.store.meta(), &gone, STEP, this.store.due(), &by).await;
@@ -302,19 +295,20 @@ impl Registry {
             .scope
             .run("delete a repository", work)
             .await
-            .map_err(InternalFault::from)?
-            .map_err(InternalFault::from)?
+            .map_err(InternalError::from)?
+            .map_err(InternalError::from)?
         {
             DeletedRepository::Done | DeletedRepository::More(_) => Ok(()),
             DeletedRepository::Absent if was_cached => Ok(()),
-            DeletedRepository::Absent => Err(ShelfError::UnknownRepository),
-            DeletedRepository::NotHome(site) => Err(ShelfError::NotHome(site)),
+            DeletedRepository::Absent => Err(ArtifactError::UnknownRepository),
+            DeletedRepository::NotHome(site) => Err(ArtifactError::NotHome(site)),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -1,8 +1,9 @@
 //! For tests: chart archives.
-
+#![allow(missing_docs, clippy::unwrap_used, reason = "for tests only")]
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+
 /// An archive of these files.
 pub fn packed(files: &[(&str, &[u8])]) -> Vec<u8> {
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::best()));
@@ -14,4 +15,3 @@ pub fn packed(files: &[(&str, &[u8])]) -> Vec<u8> {
     }
     archive.into_inner().unwrap().finish().unwrap()
 }
-

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::jobs::{JobInfo, JobLog, JobRequest, JobTrigger};
+use auth::policy::SystemPermit;
+use jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, StoredSchedule, parameters_of};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use storage::audit::{AuditError, AuditEvent, AuditResource, PurgeParameters, PurgeReport};
 use storage::meta::Operation;
-use wire::jobs::{JobInfo, JobLog, JobRequest, JobTrigger};
 
-use crate::jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, StoredSchedule, parameters_of};
-use crate::policy::SystemPermit;
-use crate::registry::Registry;
+use crate::Lifecycle;
 
 const KIND: &str = "audit-purge";
 
@@ -22,23 +22,28 @@ const MAX_LOG_BYTES: u64 = 1 << 30;
 /// The shortest time between two purges for that reason.
 const SIZE_PURGE_PAUSE: Duration = Duration::from_secs(3600);
 
+/// The parameters of the job.
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
-pub(super) struct AuditPurgeJob(PurgeParameters);
+pub struct AuditPurgeJob(PurgeParameters);
 
 impl JobKind for AuditPurgeJob {
-    type Service = Registry;
+    type Service = Lifecycle;
     type Output = PurgeReport;
     type Error = AuditError;
 
-    const RULES: JobRules =
-        JobRules { queue: 8, keep: 100, while_read_only: true, ..JobRules::new(KIND, "Remove old entries of the audit log") };
+    const RULES: JobRules = JobRules {
+        queue: 8,
+        keep: 100,
+        while_read_only: true,
+        ..JobRules::new(KIND, "Remove old entries of the audit log")
+    };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<PurgeReport, AuditError> {
+    async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<PurgeReport, AuditError> {
         job.log(self.describe());
         let (mut rules, handle) = (self.0.rules(job.created()), job.clone());
-        let audit = registry.audit.log();
-        let read_up_to = registry.audit_read_up_to().await?;
+        let audit = lifecycle.audit.log();
+        let read_up_to = lifecycle.webhooks.audit_read_up_to().await?;
         let unread = read_up_to.map_or(0, |position| audit.last().saturating_sub(position));
         if unread > 0 && audit.purge_to_fit(MAX_LOG_BYTES).await?.is_some() {
             tracing::warn!(unread, "the audit log is full: old entries are purged also if they were not forwarded");
@@ -61,7 +66,7 @@ impl JobKind for AuditPurgeJob {
         self.0.check()
     }
 
-    fn check_names(&self, _registry: &Registry) -> Result<(), String> {
+    fn check_names(&self, _lifecycle: &Lifecycle) -> Result<(), String> {
         self.0.check_operations()
     }
 
@@ -69,12 +74,16 @@ impl JobKind for AuditPurgeJob {
         matches!(error, AuditError::Io(_) | AuditError::Meta(_))
     }
 
-    async fn needed(registry: &Registry) -> Option<Self> {
-        let jobs = registry.jobs;
-        if !may_purge_for_size(jobs.stored_schedule(KIND).is_some(), &jobs.list(Some(KIND)).ok()?, registry.now()) {
+    async fn needed(lifecycle: &Lifecycle) -> Option<Self> {
+        let jobs = &lifecycle.jobs;
+        if !may_purge_for_size(
+            jobs.stored_schedule(KIND).is_some(),
+            &jobs.list(Some(KIND)).ok()?,
+            lifecycle.clock.now(),
+        ) {
             return None;
         }
-        let purge = registry.audit.log().purge_to_fit(MAX_LOG_BYTES).await;
+        let purge = lifecycle.audit.log().purge_to_fit(MAX_LOG_BYTES).await;
         let purge = purge.inspect_err(|error| tracing::error!(%error, "the audit log can't be measured")).ok()??;
         tracing::warn!(
             hours = purge.audit_retention_hour,
@@ -92,19 +101,21 @@ fn may_purge_for_size(has_schedule: bool, purges: &[JobInfo], now: Timestamp) ->
 }
 
 impl AuditPurgeJob {
-    pub(super) fn describe(&self) -> String {
+    /// The parameters, as a line of the job's log.
+    pub fn describe(&self) -> String {
         let PurgeParameters { audit_retention_hour: hours, include_event_types, include_operations, dry_run } = &self.0;
         let dry = if *dry_run { " (dry run)" } else { "" };
         format!("purge{dry}: entries older than {hours} hours; of types: {include_event_types} {include_operations}")
     }
 }
 
-pub(super) fn describe_report(report: &PurgeReport) -> String {
+/// The result, as a line of the job's log.
+pub fn describe_report(report: &PurgeReport) -> String {
     let PurgeReport { examined, purged, files_removed, files_rewritten, .. } = report;
     format!("{examined} entries looked at, {purged} purged; {files_removed} files removed, {files_rewritten} rewritten")
 }
 
-impl Registry {
+impl Lifecycle {
     /// Starts a purge without waiting for it.
     pub async fn begin_purge(
         &self,
@@ -114,7 +125,7 @@ impl Registry {
     ) -> Result<JobInfo, JobError> {
         let job =
             JobRequest { kind: KIND.into(), parameters: parameters_of(&AuditPurgeJob(parameters)), external: false };
-        self.jobs.start(job, self.act(permit.actor(), request)).await
+        self.jobs.start(job, self.audit.act(permit.actor(), request)).await
     }
 
     /// The purges, the newest first.
@@ -126,7 +137,7 @@ impl Registry {
     /// One purge and its log.
     #[must_use]
     pub fn purge(&self, _permit: &SystemPermit, number: u64) -> Option<(JobInfo, JobLog)> {
-        let (jobs, id) = (self.jobs, AuditPurgeJob::RULES.id(number));
+        let (jobs, id) = (&self.jobs, AuditPurgeJob::RULES.id(number));
         jobs.get(&id).ok().zip(jobs.log(&id).ok())
     }
 
@@ -138,7 +149,7 @@ impl Registry {
     /// The schedule of purges and its next time. `None`: there is none, or it is off.
     #[must_use]
     pub fn purge_schedule(&self, _permit: &SystemPermit) -> Option<(StoredSchedule, Option<Timestamp>)> {
-        let jobs = self.jobs;
+        let jobs = &self.jobs;
         let schedule = jobs.stored_schedule(KIND).filter(|schedule| schedule.when != JobTiming::Off)?;
         Some((schedule, jobs.schedule(KIND).ok()?.next_run.map(Timestamp)))
     }
@@ -152,7 +163,7 @@ impl Registry {
         parameters: Option<PurgeParameters>,
         request: &Arc<str>,
     ) -> Result<(), JobError> {
-        let jobs = self.jobs;
+        let jobs = &self.jobs;
         let shown = || {
             let (kind, cron) =
                 jobs.stored_schedule(KIND).map_or_else(|| ("None".into(), String::new()), |set| set.as_harbor());
@@ -161,14 +172,15 @@ impl Registry {
         let (before, parameters) = (shown(), parameters.map(|parameters| parameters_of(&AuditPurgeJob(parameters))));
         jobs.set_schedule(KIND, when, parameters, Some(label)).await?;
         let told = AuditEvent::done(Operation::Update, AuditResource::Configuration, "audit_log_purge_schedule");
-        self.note(permit.actor(), request, AuditEvent { before, after: shown(), ..told });
+        self.audit.note(permit.actor(), request, AuditEvent { before, after: shown(), ..told });
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use wire::jobs::JobState::{Running, Succeeded};
+
+    use api_types::jobs::JobState::{Running, Succeeded};
 
     use super::*;
 

@@ -4,24 +4,25 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use api_types::deleted::{ChangeOrigin, DeletedContent, DeletedProject, DeletedProjectPush, ImageOnHold};
+use api_types::history::HistoryEntry;
+use artifacts::history_entry;
+use auth::policy::AdminPermit;
+use base::workers::breathe;
+use jobs::JobWaitError;
 use protocol::record::{ScopeId, StoredRecord};
 use protocol::view::Topic;
 use protocol::{Digest, Manifest, ProjectName, RepositoryName, manifest};
 use serde_json::json;
-use wire::deleted::{ChangeOrigin, DeletedContent, DeletedProject, DeletedProjectPush, ImageOnHold};
-use wire::history::HistoryEntry;
-
-use super::jobs::UpkeepOrder;
-use super::maintenance::{GcMode, GcReport};
-use super::records::history_entry;
-use super::{InternalFault, Registry};
-use crate::jobs::JobWaitError;
-use crate::policy::AdminPermit;
-use ground::workers::breathe;
 use storage::audit::{AuditEvent, AuditResource};
+use storage::error::InternalError;
 use storage::meta::closed::ClosedProject;
 use storage::meta::holds::ManifestHold;
 use storage::meta::{MetaError, Operation, Page};
+use storage::store::{GcMode, GcReport};
+
+use crate::Lifecycle;
+use crate::direct_orders::MaintenanceOrder;
 
 /// Holds or tags read at once.
 const PAGE: usize = 256;
@@ -40,7 +41,7 @@ fn project_id(scope: &ScopeId) -> String {
     scope.to_string().chars().take(16).collect()
 }
 
-impl Registry {
+impl Lifecycle {
     /// The deleted project with this name and ID.
     pub(super) async fn deleted_project(
         &self,
@@ -52,7 +53,7 @@ impl Registry {
     }
 
     /// The names of the projects that were deleted with unseen pushes.
-    pub(super) async fn deleted_unseen(&self) -> Result<Vec<String>, MetaError> {
+    pub async fn deleted_unseen(&self) -> Result<Vec<String>, MetaError> {
         let closed = self.store.meta().closed_projects(0).await?;
         Ok(closed.iter().filter(|project| project.unseen).map(|project| project.name.to_string()).collect())
     }
@@ -63,7 +64,7 @@ impl Registry {
         _permit: &AdminPermit,
         project: Option<&ProjectName>,
         limit: usize,
-    ) -> Result<DeletedContent, InternalFault> {
+    ) -> Result<DeletedContent, InternalError> {
         let is_meant = |name: &str| project.is_none_or(|project| project.as_str() == name);
         let (meta, mut list) = (self.store.meta(), DeletedContent::default());
         let closed = meta.closed_projects(NEWEST_TAGS).await?;
@@ -122,7 +123,7 @@ impl Registry {
     }
 
     /// The bytes of an image that are on this site's disk.
-    async fn stored_size(&self, hold: &ManifestHold) -> Result<u64, InternalFault> {
+    async fn stored_size(&self, hold: &ManifestHold) -> Result<u64, InternalError> {
         let (mut open, mut seen, mut bytes) = (vec![(hold.digest, Some(hold.media_type.clone()))], BTreeSet::new(), 0);
         while let Some((digest, manifest_type)) = open.pop() {
             let Some(row) = self.store.meta().held(&digest).await? else { continue };
@@ -181,7 +182,7 @@ impl Registry {
         loop {
             let page = meta.tags_ever(repository, Page { after, limit: PAGE }).await?;
             for tag in &page.items {
-                let versions = match self.tag_versions(repository, tag, VERSIONS).await {
+                let versions = match self.artifacts.tag_versions(repository, tag, VERSIONS).await {
                     // A version that another site wrote may be unreadable.
                     Err(MetaError::Damaged(_)) => continue,
                     versions => versions?,
@@ -212,13 +213,13 @@ impl Registry {
         permit: &AdminPermit,
         project: Option<&ProjectName>,
         request: &Arc<str>,
-    ) -> Result<GcReport, JobWaitError<InternalFault>> {
-        UpkeepOrder::Release.check(permit)?;
+    ) -> Result<GcReport, JobWaitError<InternalError>> {
+        MaintenanceOrder::Release.check(permit)?;
         let released = self.store.release_holds(project).await.map_err(|error| JobWaitError::Failed(error.into()))?;
         let name = format!("deleted images of {}", project.map_or("all projects", ProjectName::as_str));
         let event = AuditEvent::done(Operation::Purge, AuditResource::Artifact, name);
-        self.note(permit.actor(), request, AuditEvent { after: Some(json!({ "released": released })), ..event });
-        let actor = self.act(permit.actor(), request).actor;
+        self.audit.note(permit.actor(), request, AuditEvent { after: Some(json!({ "released": released })), ..event });
+        let actor = self.audit.act(permit.actor(), request).actor;
         tracing::warn!(released, %actor, "deleted images were released before their holds ended");
         let report = self.collect_garbage(permit, GcMode::None, None, request).await?;
         Ok(GcReport { released: released + report.released, ..report })

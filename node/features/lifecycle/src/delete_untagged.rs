@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use ground::config::Period;
+use base::config::Period;
+use jobs::{JobHandle, JobKind, JobRules, JobStorage, is_executor};
 use protocol::ProjectName;
 use serde::{Deserialize, Serialize};
+use storage::error::InternalError;
 
-use crate::jobs::{JobHandle, JobKind, JobRules, JobStorage, is_executor};
-use crate::registry::untagged::UntaggedFilter;
-use crate::registry::{InternalFault, Registry};
+use crate::Lifecycle;
+use crate::untagged::UntaggedFilter;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -20,77 +21,79 @@ pub(super) struct DeleteUntaggedJob {
 }
 
 impl JobKind for DeleteUntaggedJob {
-    type Service = Registry;
+    type Service = Lifecycle;
     type Output = u64;
-    type Error = InternalFault;
+    type Error = InternalError;
 
     const RULES: JobRules = JobRules {
         storage: JobStorage::AtStartIfRequested,
         ..JobRules::new("delete-untagged", "Delete old manifests that have no tag")
     };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<u64, InternalFault> {
-        delete(registry, job, self.older_than, self.project.clone()).await
+    async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<u64, InternalError> {
+        delete(lifecycle, job, self.older_than, self.project.clone()).await
     }
 
-    fn check_names(&self, registry: &Registry) -> Result<(), String> {
-        let roster = registry.mesh.records().present();
+    fn check_names(&self, lifecycle: &Lifecycle) -> Result<(), String> {
+        let roster = lifecycle.site.records().present();
         for name in self.sites.iter().flat_map(|sites| sites.split(',')).map(str::trim) {
             let selector = BTreeSet::from([name.to_owned()]);
             if !roster.keys().iter().any(|site| roster.is_one_of(site, &selector)) {
                 return Err(format!("sites: no site has the name or label {name:?}"));
             }
         }
-        check_project(registry, self.project.as_ref())
+        check_project(lifecycle, self.project.as_ref())
     }
 
     fn was_idle(deleted: &u64) -> bool {
         *deleted == 0
     }
 
-    async fn runs_here(&self, registry: &Registry) -> bool {
+    async fn runs_here(&self, lifecycle: &Lifecycle) -> bool {
         let Some(sites) = &self.sites else { return true };
         let sites: BTreeSet<_> = sites.split(',').map(|site| site.trim().to_owned()).collect();
-        let me = registry.store.meta().author();
-        let roster = registry.mesh.records().present();
+        let me = lifecycle.store.meta().author();
+        let roster = lifecycle.site.records().present();
         // A site that deletes only its own manifests can't do the work of the others.
-        if registry.mesh.deletes_only_its_own() {
+        if lifecycle.site.deletes_only_its_own() {
             return roster.is_one_of(&me, &sites);
         }
-        is_executor(&registry.mesh, me, Self::RULES.name, |roster, site| {
-            roster.is_one_of(site, &sites) && registry.mesh.may_delete(site)
+        is_executor(&lifecycle.site, me, Self::RULES.name, |roster, site| {
+            roster.is_one_of(site, &sites) && lifecycle.site.may_delete(site)
         })
         .await
     }
 }
 
 /// Refuses a project that does not exist.
-pub(super) fn check_project(registry: &Registry, project: Option<&ProjectName>) -> Result<(), String> {
-    let unknown = project.filter(|name| registry.directory.read(|book| book.project(name).is_none()));
+pub(super) fn check_project(lifecycle: &Lifecycle, project: Option<&ProjectName>) -> Result<(), String> {
+    let unknown = project.filter(|name| lifecycle.model.read(|book| book.project(name).is_none()));
     unknown.map_or(Ok(()), |name| Err(format!("there is no project {name}")))
 }
 
 /// Deletes the untagged manifests that had reached `age` when the job was created. Returns their number.
 pub(super) async fn delete(
-    registry: &Registry,
+    lifecycle: &Lifecycle,
     job: &JobHandle,
     age: Period,
     project: Option<ProjectName>,
-) -> Result<u64, InternalFault> {
-    if let Some(name) = project.as_ref().filter(|name| registry.jobs.project_of(job, &registry.directory, name).is_none()) {
+) -> Result<u64, InternalError> {
+    if let Some(name) = project.as_ref().filter(|name| lifecycle.jobs.project_of(job, &lifecycle.model, name).is_none())
+    {
         tracing::warn!(project = %name, "a job names a project that is gone: no untagged manifests are deleted");
         // Accounts that only collect garbage read this log, so it does not name the project.
         job.log("the job's project is gone, or newer than its schedule: no untagged manifests are deleted");
         return Ok(0);
     }
-    let untagged = UntaggedFilter { older_than: age.0.saturating_add(registry.now().since(job.created())), project };
-    let stop = || job.should_stop() || registry.is_read_only();
-    let deleted = registry.delete_untagged(&untagged, false, &job.act(), &stop).await?;
-    if registry.is_read_only() {
+    let untagged =
+        UntaggedFilter { older_than: age.0.saturating_add(lifecycle.clock.now().since(job.created())), project };
+    let stop = || job.should_stop() || lifecycle.model.is_read_only();
+    let deleted = lifecycle.delete_untagged(&untagged, false, &job.act(), &stop).await?;
+    if lifecycle.model.is_read_only() {
         job.log("the system is set read-only: untagged manifests stay");
     }
     job.log(format!("untagged manifests deleted: {deleted}"));
-    if registry.mesh.deletes_only_its_own() {
+    if lifecycle.site.deletes_only_its_own() {
         job.log("this site may not delete what other sites pushed: run the job at an authority too");
     }
     Ok(deleted)

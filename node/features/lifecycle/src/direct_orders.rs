@@ -3,18 +3,18 @@
 //! An authority acts as the operator of every site. A stolen one could otherwise release the holds on content it has
 //! deleted, or leave a schedule that keeps deleting in each site's name after its revocation.
 
+use api_types::jobs::JobParameters;
+use auth::Actor;
+use auth::policy::AdminPermit;
+use jobs::{JobError, JobKind as _};
 use serde_json::Value;
-use wire::jobs::JobParameters;
 
-use super::GcJob;
-use super::delete_untagged::DeleteUntaggedJob;
-use crate::auth::Actor;
-use crate::jobs::{JobError, JobKind as _};
-use crate::policy::AdminPermit;
+use crate::delete_untagged::DeleteUntaggedJob;
+use crate::gc::GcJob;
 
 /// An administrator's order that may shorten the retention of deleted content.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::registry) enum UpkeepOrder<'a> {
+pub enum MaintenanceOrder<'a> {
     /// Release delete holds.
     Release,
     /// Run a job of this kind once.
@@ -23,9 +23,9 @@ pub(in crate::registry) enum UpkeepOrder<'a> {
     Schedule(&'a str, &'a JobParameters),
 }
 
-impl UpkeepOrder<'_> {
+impl MaintenanceOrder<'_> {
     /// Refuses the order if another site forwarded it and must not.
-    pub(in crate::registry) fn check(self, permit: &AdminPermit) -> Result<(), JobError> {
+    pub fn check(self, permit: &AdminPermit) -> Result<(), JobError> {
         self.check_actor(permit.actor())
     }
 

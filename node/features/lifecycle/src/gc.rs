@@ -3,23 +3,25 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ground::config::{Config, Period};
+use api_types::deleted::HoldTotals;
+use api_types::node::LeasedGarbage;
+use auth::policy::AdminPermit;
+use base::config::{Config, Period};
+use jobs::{DefaultSchedule, JobError, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, parameters_of};
 use protocol::ProjectName;
 use serde::{Deserialize, Serialize};
-use storage::meta::Act;
-use wire::deleted::HoldTotals;
-use wire::node::LeasedGarbage;
+use storage::error::InternalError;
+use storage::meta::AuditContext;
+use storage::store::{GcMode, GcReport};
 
-use super::UpkeepOrder;
-use crate::jobs::{DefaultSchedule, JobError, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, parameters_of};
-use crate::policy::AdminPermit;
-use crate::registry::maintenance::{GcMode, GcReport};
-use crate::registry::untagged::UntaggedFilter;
-use crate::registry::{InternalFault, Registry};
+use crate::Lifecycle;
+use crate::direct_orders::MaintenanceOrder;
+use crate::untagged::UntaggedFilter;
 
+/// The parameters of the job.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::registry) struct GcJob {
+pub struct GcJob {
     /// Free deleted content without its grace period.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) now: bool,
@@ -36,7 +38,7 @@ pub(in crate::registry) struct GcJob {
 
 /// Describes the deleted content that a collection leaves for later; `None` if there is none.
 pub(super) fn kept_for_now(waiting: &LeasedGarbage, held: &HoldTotals) -> Option<String> {
-    let until = waiting.until.map(|until| format!(" until {}", wire::time(until))).unwrap_or_default();
+    let until = waiting.until.map(|until| format!(" until {}", api_types::time(until))).unwrap_or_default();
     let leased = (waiting.blobs > 0).then(|| {
         format!(
             "{} unused blobs ({} bytes) are kept{until}, because a push may still name them: `portolan gc --now` frees \
@@ -54,29 +56,30 @@ pub(super) fn kept_for_now(waiting: &LeasedGarbage, held: &HoldTotals) -> Option
 }
 
 impl JobKind for GcJob {
-    type Service = Registry;
+    type Service = Lifecycle;
     type Output = GcReport;
-    type Error = InternalFault;
+    type Error = InternalError;
 
     const RULES: JobRules = JobRules {
         // A job that waits for its next attempt would hold up the runs on a full disk.
         attempts: 1,
         storage: JobStorage::AtStartIfRequested,
         runs_unstored: true,
-        while_read_only: true, ..JobRules::new("gc", "Free the blobs that nothing needs")
+        while_read_only: true,
+        ..JobRules::new("gc", "Free the blobs that nothing needs")
     };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<GcReport, InternalFault> {
+    async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<GcReport, InternalError> {
         if self.dry_run {
             let untagged =
                 self.untagged_after.map(|age| UntaggedFilter { older_than: age.0, project: self.project.clone() });
-            let report = registry.count_garbage(untagged, &job.act(), &|| job.should_stop()).await?;
+            let report = lifecycle.count_garbage(untagged, &job.act(), &|| job.should_stop()).await?;
             let GcReport { untagged, freed, freed_bytes, .. } = report;
             job.log(format!("dry run: {untagged} untagged manifests and {freed} blobs ({freed_bytes} bytes) would go"));
             return Ok(report);
         }
         let untagged = match self.untagged_after {
-            Some(age) => super::delete_untagged::delete(registry, job, age, self.project.clone()).await?,
+            Some(age) => crate::delete_untagged::delete(lifecycle, job, age, self.project.clone()).await?,
             None => 0,
         };
         // After a restart the node no longer knows which blobs the running pushes rely on.
@@ -86,7 +89,7 @@ impl JobKind for GcJob {
             job.progress(examined.fetch_add(1, Ordering::Relaxed) + 1, None, "candidates");
             job.should_stop()
         };
-        let report = registry.store.collect_garbage(haste, before_each).await?;
+        let report = lifecycle.store.collect_garbage(haste, before_each).await?;
         let GcReport { freed, freed_bytes, unlinked, trash_removed, .. } = report;
         tracing::info!(freed, bytes = freed_bytes, unlinked, untagged, "gc");
         job.log(format!("blobs freed: {freed} ({freed_bytes} bytes), removed from the trash: {trash_removed}"));
@@ -96,8 +99,8 @@ impl JobKind for GcJob {
         if let Some(kept) = kept_for_now(&report.coming.waiting, &report.held) {
             job.log(kept);
         }
-        registry.drop_ownerless_searches().await?;
-        registry.metrics.garbage_collected(freed, freed_bytes);
+        lifecycle.artifacts.drop_ownerless_searches().await?;
+        lifecycle.metrics.garbage_collected(freed, freed_bytes);
         Ok(GcReport { untagged, ..report })
     }
 
@@ -108,32 +111,32 @@ impl JobKind for GcJob {
         Ok(())
     }
 
-    fn check_names(&self, registry: &Registry) -> Result<(), String> {
-        super::delete_untagged::check_project(registry, self.project.as_ref())
+    fn check_names(&self, lifecycle: &Lifecycle) -> Result<(), String> {
+        crate::delete_untagged::check_project(lifecycle, self.project.as_ref())
     }
 
     fn was_idle(report: &GcReport) -> bool {
         report.untagged + report.released + report.unlinked + report.freed + report.trash_removed == 0
     }
 
-    async fn default_schedule(registry: &Registry, config: &Config) -> Option<DefaultSchedule> {
+    async fn default_schedule(lifecycle: &Lifecycle, config: &Config) -> Option<DefaultSchedule> {
         let untagged_after = Some(config.gc.untagged_after).filter(|age| !age.0.is_zero());
         let parameters = parameters_of(&Self { untagged_after, ..Self::default() });
-        Some(DefaultSchedule { every: config.gc.every.0, parameters, last_done: Some(registry.now()) })
+        Some(DefaultSchedule { every: config.gc.every.0, parameters, last_done: Some(lifecycle.clock.now()) })
     }
 
     /// On a nearly full disk, deleted content does not wait for the schedule.
-    async fn needed(registry: &Registry) -> Option<Self> {
-        if !registry.store.is_tight() {
+    async fn needed(lifecycle: &Lifecycle) -> Option<Self> {
+        if !lifecycle.store.is_tight() {
             return None;
         }
-        let coming = registry.store.coming().await.ok()?;
-        let on_hold = registry.store.meta().hold_totals(0).await.ok()?.manifests;
+        let coming = lifecycle.store.coming().await.ok()?;
+        let on_hold = lifecycle.store.meta().hold_totals(0).await.ok()?.manifests;
         (coming.waiting.blobs + coming.trash.blobs + on_hold > 0).then(Self::default)
     }
 }
 
-impl Registry {
+impl Lifecycle {
     /// Collects garbage now and returns the report. A dry run is not a job: it changes nothing and waits for nothing.
     pub async fn collect_garbage(
         &self,
@@ -141,15 +144,15 @@ impl Registry {
         haste: GcMode,
         untagged: Option<UntaggedFilter>,
         request: &Arc<str>,
-    ) -> Result<GcReport, JobWaitError<InternalFault>> {
-        let act = self.act(permit.actor(), request);
+    ) -> Result<GcReport, JobWaitError<InternalError>> {
+        let act = self.audit.act(permit.actor(), request);
         if haste == GcMode::Dry {
             return self
                 .count_garbage(untagged, &act, &|| self.scope.is_stopping())
                 .await
                 .map_err(JobWaitError::Failed);
         }
-        if untagged.is_some() && self.is_read_only() {
+        if untagged.is_some() && self.model.is_read_only() {
             let why =
                 "the system is set read-only, so untagged manifests can't be deleted: turn read-only mode off first";
             return Err(JobError::Denied(why.into()).into());
@@ -157,16 +160,16 @@ impl Registry {
         let untagged_after = untagged.as_ref().map(|untagged| Period(untagged.older_than));
         let project = untagged.and_then(|untagged| untagged.project);
         let job = GcJob { now: haste == GcMode::Now, untagged_after, project, ..GcJob::default() };
-        UpkeepOrder::Run(GcJob::RULES.name, &parameters_of(&job)).check(permit)?;
+        MaintenanceOrder::Run(GcJob::RULES.name, &parameters_of(&job)).check(permit)?;
         self.jobs.run(self, job, act).await
     }
 
     async fn count_garbage(
         &self,
         untagged: Option<UntaggedFilter>,
-        act: &Act,
+        act: &AuditContext,
         stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<GcReport, InternalFault> {
+    ) -> Result<GcReport, InternalError> {
         let untagged = match &untagged {
             Some(untagged) => self.delete_untagged(untagged, true, act, stop).await?,
             None => 0,

@@ -3,17 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::config::Period;
+use api_types::jobs::{JobInfo, JobLog, JobParameters, JobRequest};
+use auth::policy::SystemPermit;
+use base::config::Period;
+use jobs::{JobError, JobKind as _, JobTiming, StoredSchedule, parameters_of};
 use protocol::Timestamp;
 use serde_json::{Value, json};
 use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::Operation;
-use wire::jobs::{JobInfo, JobLog, JobParameters, JobRequest};
 
-use super::{GcJob, UpkeepOrder};
-use crate::jobs::{JobError, JobKind as _, JobTiming, StoredSchedule, parameters_of};
-use crate::policy::SystemPermit;
-use crate::registry::Registry;
+use crate::Lifecycle;
+use crate::direct_orders::MaintenanceOrder;
+use crate::gc::GcJob;
 
 const KIND: &str = GcJob::RULES.name;
 
@@ -31,7 +32,7 @@ pub struct GcOptions {
     pub workers: Option<u8>,
 }
 
-impl Registry {
+impl Lifecycle {
     /// The parameters for a client's options. The age and the project of the schedule stay, because Harbor can't name them.
     fn gc_parameters(&self, GcOptions { delete_untagged, dry_run, workers }: GcOptions) -> JobParameters {
         let scheduled = self.jobs.schedule(KIND).map(|schedule| schedule.parameters).unwrap_or_default();
@@ -53,14 +54,14 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<JobInfo, JobError> {
         let job = JobRequest { kind: KIND.into(), parameters: self.gc_parameters(options), external: false };
-        let job = self.jobs.start(job, self.act(permit.actor(), request)).await?;
-        self.note_job(permit.actor(), request, &job, json!({ "action": "run", "parameters": job.parameters }));
+        let job = self.jobs.start(job, self.audit.act(permit.actor(), request)).await?;
+        self.audit.note_job(permit.actor(), request, &job, json!({ "action": "run", "parameters": job.parameters }));
         Ok(job)
     }
 
     /// Describes the deleted content that a collection starting now would not free.
     pub async fn gc_delay(&self, _permit: &SystemPermit) -> Option<String> {
-        super::gc::kept_for_now(&self.store.coming().await.ok()?.waiting, &self.store.on_hold().await.ok()?)
+        crate::gc::kept_for_now(&self.store.coming().await.ok()?.waiting, &self.store.on_hold().await.ok()?)
     }
 
     /// The garbage collections, the newest first.
@@ -72,13 +73,11 @@ impl Registry {
     /// One garbage collection and its log.
     ///
     /// # Errors
-    /// [`JobError::Unknown`].
+    /// `JobError::Unknown`.
     pub fn gc_run(&self, _permit: &SystemPermit, number: u64) -> Result<(JobInfo, JobLog), JobError> {
-        let (jobs, id) = (self.jobs, GcJob::RULES.id(number));
+        let (jobs, id) = (&self.jobs, GcJob::RULES.id(number));
         Ok((jobs.get(&id)?, jobs.log(&id)?))
     }
-
-    
 
     /// The schedule that is in force, and its next time. `None`: it is off.
     #[must_use]
@@ -94,19 +93,19 @@ impl Registry {
         options: GcOptions,
         request: &Arc<str>,
     ) -> Result<(), JobError> {
-        if when.never_matches(self.now()) {
+        if when.never_matches(self.clock.now()) {
             return Err(JobError::Invalid("no date matches these cron fields".into()));
         }
-        let jobs = self.jobs;
+        let jobs = &self.jobs;
         let parameters = (when != JobTiming::Off).then(|| self.gc_parameters(options));
         if let Some(parameters) = &parameters {
-            UpkeepOrder::Schedule(KIND, parameters).check_actor(permit.actor())?;
+            MaintenanceOrder::Schedule(KIND, parameters).check_actor(permit.actor())?;
         }
         let shown = || jobs.schedule(KIND).ok().map(|it| json!({ "when": it.when, "parameters": it.parameters }));
         let before = shown();
         jobs.set_schedule(KIND, when, parameters, Some(label)).await?;
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job_schedule/{KIND}"));
-        self.note(permit.actor(), request, AuditEvent { before, after: shown(), ..event });
+        self.audit.note(permit.actor(), request, AuditEvent { before, after: shown(), ..event });
         Ok(())
     }
 }

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base::workers::breathe;
 use protocol::record::RecordKind;
 use protocol::{RepositoryName, Timestamp};
 use storage::meta::MetaError;
 
-use super::Registry;
-use ground::workers::breathe;
+use crate::Lifecycle;
 
 /// Records read at once.
 const PAGE: usize = 256;
@@ -36,12 +36,12 @@ impl LateRecords {
     }
 }
 
-impl Registry {
+impl Lifecycle {
     /// Returns the records that have this age by their timestamps, but not by their arrival.
     pub(super) async fn late_records(&self, age: Duration) -> Result<LateRecords, MetaError> {
         let age = u64::try_from(age.max(ON_TIME).as_millis()).unwrap_or(u64::MAX);
         let moment = Timestamp(self.clock.now().0.saturating_sub(age));
-        let mut late = LateRecords { moment, place: self.mesh.arrived_by(moment).await?, dates: BTreeMap::new() };
+        let mut late = LateRecords { moment, place: self.site.arrived_by(moment).await?, dates: BTreeMap::new() };
         self.read_late_records(&mut late).await?;
         Ok(late)
     }

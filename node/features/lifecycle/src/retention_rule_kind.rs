@@ -2,28 +2,24 @@
 
 use std::collections::BTreeSet;
 
+use api_types::{Ignored, Time};
+use auth::policy::Resource;
+use model::{MAX_ON_ONE, ModelError, ModelSnapshot, TextRules};
 use protocol::record::RecordKind;
 use protocol::record::governed::{KeepLimit, RetentionRule, TagSelection};
+use resources::FieldInput::{Count, RetentionPeriod, Set, Switch};
+use resources::{
+    FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
+    SecretRules, assign, assign_set, check_short_name, invalid, read_retention_period, show_period, spell_period,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use wire::{Ignored, Time};
 
-use super::FieldInput::{Count, RetentionPeriod, Set, Switch};
-use super::tag_selection::{self as selection, assign_set};
-use super::typed_time::spell_period;
-use super::{
-    FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
-    SecretRules, assign, check_short_name, invalid, read_retention_period, show_period,
-};
-use crate::directory::{DirectoryError, DirectorySnapshot, MAX_ON_ONE, Wording, stored_by_id};
-use crate::policy::Resource;
-use crate::registry::Registry;
+use crate::Lifecycle;
 
 /// Retention rules.
 #[derive(Debug)]
 pub struct RetentionRuleKind;
-
-stored_by_id!(RetentionRule, RETENTION_RULE);
 
 /// Creates or changes a retention rule. An absent field stays as it is. A rule has at most one of the limits `newest`,
 /// `last_pulled`, `pushed_within`, `pulled_within` and `nothing`; a new one replaces the old, and 0 removes it.
@@ -87,13 +83,13 @@ pub struct RetentionRuleInfo {
 }
 
 const fn keeps_nothing(limit: KeepLimit) -> bool {
-    use KeepLimit::{LastPulled, Newest, PulledWithin, PushedWithin};
+    use protocol::record::governed::KeepLimit::{LastPulled, Newest, PulledWithin, PushedWithin};
     matches!(limit, Newest(0) | LastPulled(0) | PushedWithin(0) | PulledWithin(0))
 }
 
 impl RetentionRuleReq {
     /// The limit of a rule after this request.
-    fn limit(&self, old: KeepLimit) -> Result<KeepLimit, DirectoryError> {
+    fn limit(&self, old: KeepLimit) -> Result<KeepLimit, ModelError> {
         // Responses show minutes as `90m`, and a client may send a response back.
         let period = |field, text: &Option<String>, limit: fn(u64) -> KeepLimit| match (text.as_deref(), old) {
             (None, _) => Ok(None),
@@ -129,12 +125,12 @@ impl RetentionRuleReq {
 
 impl RetentionRuleKind {
     /// Checks all but the name.
-    pub(in crate::registry) fn check_filters(rule: &RetentionRule) -> Result<(), DirectoryError> {
+    pub(crate) fn check_filters(rule: &RetentionRule) -> Result<(), ModelError> {
         if rule.labels.len() > MAX_ON_ONE {
             return Err(invalid(format!("a rule may name {MAX_ON_ONE} labels, because no image has more")));
         }
-        rule.labels.iter().try_for_each(|label| Wording::name("a label's name", 128).check(label))?;
-        selection::check(&rule.selection)
+        rule.labels.iter().try_for_each(|label| TextRules::name("a label's name", 128).check(label))?;
+        resources::check(&rule.selection)
     }
 }
 
@@ -173,11 +169,11 @@ impl GovernedResource for RetentionRuleKind {
                 ("DISABLED", "/disabled"),
             ],
             fields: &[
-                selection::REPOSITORIES,
-                selection::EXCEPT_REPOSITORIES,
-                selection::TAGS,
-                selection::EXCEPT_TAGS,
-                selection::VERSIONS,
+                resources::REPOSITORIES,
+                resources::EXCEPT_REPOSITORIES,
+                resources::TAGS,
+                resources::EXCEPT_TAGS,
+                resources::VERSIONS,
                 FieldSpec::new("untagged", Switch, "Also select images without a tag"),
                 FieldSpec::new("labels", Set("LABEL"), "Only images with all these labels").flag("label"),
                 FieldSpec::new("newest", Count, "Keep only the last pushed images of each repository"),
@@ -196,7 +192,7 @@ impl GovernedResource for RetentionRuleKind {
                 )
                 .flag("pulled-within"),
                 FieldSpec::new("nothing", Switch, "Keep nothing: only put the repositories under retention"),
-                selection::DISABLED,
+                resources::DISABLED,
             ],
             sends_whole: false,
             presets: None,
@@ -207,14 +203,14 @@ impl GovernedResource for RetentionRuleKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = None;
 
-    type Service = Registry;
+    type Service = Lifecycle;
     type Item = RetentionRule;
     type Create = RetentionRuleReq;
     type Update = RetentionRuleReq;
     type Change = RetentionRuleReq;
     type Answer = RetentionRuleInfo;
 
-    fn apply(change: &RetentionRuleReq, rule: &mut RetentionRule) -> Result<(), DirectoryError> {
+    fn apply(change: &RetentionRuleReq, rule: &mut RetentionRule) -> Result<(), ModelError> {
         assign(&mut rule.name, &change.name);
         assign(&mut rule.disabled, &change.disabled);
         assign_set(&mut rule.selection.repositories, &change.repositories);
@@ -230,18 +226,14 @@ impl GovernedResource for RetentionRuleKind {
         Self::check_filters(rule)
     }
 
-    fn check(
-        context: &ItemContext<'_>,
-        old: Option<&RetentionRule>,
-        new: &RetentionRule,
-    ) -> Result<(), DirectoryError> {
-        let all = <RetentionRule as crate::directory::StoredItem>::all(context.book, context.scope).into_iter();
+    fn check(context: &ItemContext<'_>, old: Option<&RetentionRule>, new: &RetentionRule) -> Result<(), ModelError> {
+        let all = <RetentionRule as model::StoredItem>::all(context.book, context.scope).into_iter();
         let others = all.filter(|rule| old.is_none_or(|old| old.id != rule.id));
-        selection::check_total(others.map(|rule| rule.selection), &new.selection)?;
-        selection::check_below_project((context.book, context.scope), old.map(|old| &old.selection), &new.selection)
+        resources::check_total(others.map(|rule| rule.selection), &new.selection)?;
+        resources::check_below_project((context.book, context.scope), old.map(|old| &old.selection), &new.selection)
     }
 
-    fn in_use(_: &DirectorySnapshot, _: &RetentionRule) -> Option<String> {
+    fn in_use(_: &ModelSnapshot, _: &RetentionRule) -> Option<String> {
         None
     }
 
@@ -256,7 +248,7 @@ impl GovernedResource for RetentionRuleKind {
         })
     }
 
-    async fn show(_: &Registry, rule: &RetentionRule, _: Option<u32>) -> Result<RetentionRuleInfo, DirectoryError> {
+    async fn show(_: &Lifecycle, rule: &RetentionRule, _: Option<u32>) -> Result<RetentionRuleInfo, ModelError> {
         let TagSelection { repositories, except_repositories, tags, except_tags, versions } = rule.selection.clone();
         let ((newest, last_pulled), (pushed, pulled), keeps) = match rule.limit {
             KeepLimit::All => ((0, 0), (0, 0), "all".to_owned()),
@@ -275,8 +267,8 @@ impl GovernedResource for RetentionRuleKind {
             except_tags,
             versions,
             disabled: rule.disabled,
-            creation_time: wire::time(rule.created),
-            update_time: wire::time(rule.updated),
+            creation_time: api_types::time(rule.created),
+            update_time: api_types::time(rule.updated),
             untagged: rule.untagged,
             labels: rule.labels.clone(),
             newest,

@@ -4,35 +4,39 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::config::Config;
-use ground::workers::TaskScope;
+use auth::policy::AdminPermit;
+use base::config::Config;
+use base::workers::TaskScope;
+use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobWaitError};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
-use storage::scrub::Scrub;
+use storage::error::InternalError;
+use storage::scrub::{Scrub, ScrubReport};
 use tokio::sync::watch;
 
-use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobWaitError};
-use crate::policy::AdminPermit;
-use crate::registry::maintenance::ScrubReport;
-use crate::registry::{InternalFault, Registry};
+use crate::Lifecycle;
 
 /// The setting with the time at which a scrub was last complete.
 const SCRUBBED: &str = "scrub.ended";
 
+/// The job has no parameters.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::registry) struct ScrubJob {}
+pub struct ScrubJob {}
 
 impl JobKind for ScrubJob {
-    type Service = Registry;
+    type Service = Lifecycle;
     type Output = ScrubReport;
-    type Error = InternalFault;
+    type Error = InternalError;
 
-    const RULES: JobRules =
-        JobRules { runs_unstored: true, while_read_only: true, ..JobRules::new("scrub", "Check every blob against its digest") };
+    const RULES: JobRules = JobRules {
+        runs_unstored: true,
+        while_read_only: true,
+        ..JobRules::new("scrub", "Check every blob against its digest")
+    };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<ScrubReport, InternalFault> {
-        let Registry { store, clock, metrics, scrub_rate, .. } = registry;
+    async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<ScrubReport, InternalError> {
+        let Lifecycle { store, clock, metrics, scrub_rate, .. } = lifecycle;
         let total = store.meta().counts().await?.blobs;
         // A scrub ends early when its scope stops, so it gets its own.
         let (scope, (progress, mut read)) = (TaskScope::new(), watch::channel(0));
@@ -61,16 +65,16 @@ impl JobKind for ScrubJob {
         Ok(report)
     }
 
-    async fn default_schedule(registry: &Registry, config: &Config) -> Option<DefaultSchedule> {
-        let stored = registry.store.meta().setting(SCRUBBED).await.ok().flatten();
+    async fn default_schedule(lifecycle: &Lifecycle, config: &Config) -> Option<DefaultSchedule> {
+        let stored = lifecycle.store.meta().setting(SCRUBBED).await.ok().flatten();
         let last_done = stored.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes).map(Timestamp);
         Some(DefaultSchedule { every: config.scrub.every.0, last_done, ..DefaultSchedule::default() })
     }
 }
 
-impl Registry {
+impl Lifecycle {
     /// Scrubs now and returns the findings.
-    pub async fn scrub(&self, permit: &AdminPermit) -> Result<ScrubReport, JobWaitError<InternalFault>> {
-        self.jobs.run(self, ScrubJob {}, self.act(permit.actor(), &"scrub".into())).await
+    pub async fn scrub(&self, permit: &AdminPermit) -> Result<ScrubReport, JobWaitError<InternalError>> {
+        self.jobs.run(self, ScrubJob {}, self.audit.act(permit.actor(), &"scrub".into())).await
     }
 }

@@ -1,28 +1,33 @@
 //! The job `snapshot`: saves what changed in the metadata.
 
-use ground::config::Config;
+use api_types::jobs::JobTrigger;
+use auth::policy::AdminPermit;
+use base::config::Config;
+use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, JobWaitError};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
-use wire::jobs::JobTrigger;
+use storage::error::InternalError;
 
-use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, JobWaitError};
-use crate::policy::AdminPermit;
-use crate::registry::{InternalFault, Registry};
+use crate::Lifecycle;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SnapshotJob {}
 
 impl JobKind for SnapshotJob {
-    type Service = Registry;
+    type Service = Lifecycle;
     type Output = Timestamp;
-    type Error = InternalFault;
+    type Error = InternalError;
 
     // Stored earlier, the job would be in its own snapshot, and every restore would run it again.
-    const RULES: JobRules = JobRules { storage: JobStorage::AtEnd, while_read_only: true, ..JobRules::new("snapshot", "Copy the metadata") };
+    const RULES: JobRules = JobRules {
+        storage: JobStorage::AtEnd,
+        while_read_only: true,
+        ..JobRules::new("snapshot", "Copy the metadata")
+    };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<Timestamp, InternalFault> {
-        let (now, snapshots) = (registry.now(), &registry.snapshots);
+    async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<Timestamp, InternalError> {
+        let (now, snapshots) = (lifecycle.clock.now(), &lifecycle.snapshots);
         if job.info().trigger == JobTrigger::Manual {
             snapshots.take(now).await?;
         } else {
@@ -36,15 +41,15 @@ impl JobKind for SnapshotJob {
         true
     }
 
-    async fn default_schedule(registry: &Registry, config: &Config) -> Option<DefaultSchedule> {
-        let last_done = registry.snapshots.newest();
+    async fn default_schedule(lifecycle: &Lifecycle, config: &Config) -> Option<DefaultSchedule> {
+        let last_done = lifecycle.snapshots.newest();
         Some(DefaultSchedule { every: config.storage.snapshot_every.0, last_done, ..DefaultSchedule::default() })
     }
 }
 
-impl Registry {
+impl Lifecycle {
     /// Takes a snapshot now and returns its time.
-    pub async fn snapshot(&self, permit: &AdminPermit) -> Result<Timestamp, JobWaitError<InternalFault>> {
-        self.jobs.run(self, SnapshotJob {}, self.act(permit.actor(), &"snapshot".into())).await
+    pub async fn snapshot(&self, permit: &AdminPermit) -> Result<Timestamp, JobWaitError<InternalError>> {
+        self.jobs.run(self, SnapshotJob {}, self.audit.act(permit.actor(), &"snapshot".into())).await
     }
 }

@@ -6,39 +6,39 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api_types::mesh::Undeleted;
+use auth::policy::{AdminPermit, still_administers};
+use base::workers::breathe;
+use model::ModelError;
 use protocol::record::value::{ManifestValue, Value};
 use protocol::record::{HybridTime, RecordId, RecordKind, ScopeId, StoredRecord};
 use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, manifest};
-pub use wire::mesh::Undeleted;
+use storage::error::InternalError;
+use storage::meta::{AuditContext, MetaError, PublishManifest, RecordAt};
 
-use super::projects::still_administers;
-use super::{InternalFault, Registry};
-use crate::directory::DirectoryError;
-use crate::policy::AdminPermit;
-use ground::workers::breathe;
-use storage::meta::{Act, MetaError, PublishManifest, RecordAt};
+use crate::Lifecycle;
 
 /// Records read at once.
 const PAGE: usize = 256;
 
-impl Registry {
+impl Lifecycle {
     /// Restores a deleted project: the one with this ID, or else the last of this name. For an open project, restores
     /// the content that an interrupted attempt left out.
     ///
     /// # Errors
-    /// [`DirectoryError::Exists`] if the name is taken; [`DirectoryError`].
+    /// `ModelError::Exists` if the name is taken; [`ModelError`].
     pub async fn undelete_project(
         &self,
         permit: &AdminPermit,
         (name, id): (&ProjectName, Option<&str>),
         request: &Arc<str>,
-    ) -> Result<Undeleted, DirectoryError> {
-        let act = self.act(permit.actor(), request);
+    ) -> Result<Undeleted, ModelError> {
+        let act = self.audit.act(permit.actor(), request);
         let scope = match id {
-            Some(id) => Some(self.deleted_project(name, id).await?.ok_or(DirectoryError::Absent("project"))?.scope),
+            Some(id) => Some(self.deleted_project(name, id).await?.ok_or(ModelError::Absent("project"))?.scope),
             None => None,
         };
-        let open = self.directory.change(&act, |draft| {
+        let open = self.model.change(&act, |draft| {
             still_administers(draft.book, permit)?;
             match scope {
                 Some(scope) => draft.undelete_project_of(name, scope),
@@ -47,22 +47,22 @@ impl Registry {
         });
         let taken = match open.await {
             Ok(()) => None,
-            Err(taken @ DirectoryError::Exists(_)) if id.is_none() => Some(taken),
+            Err(taken @ ModelError::Exists(_)) if id.is_none() => Some(taken),
             Err(error) => return Err(error),
         };
         // Another site's delete may have arrived meanwhile.
-        let scope = self.store.meta().scope(name).await?.ok_or(DirectoryError::Contended)?;
+        let scope = self.store.meta().scope(name).await?.ok_or(ModelError::Contended)?;
         let this = self.clone();
         let work = async move { Box::pin(this.restore_content(scope, &act)).await };
         // This continues if the client disconnects.
-        let back = self.scope.run("restore a project", work).await.map_err(InternalFault::from).and_then(|back| back);
+        let back = self.scope.run("restore a project", work).await.map_err(InternalError::from).and_then(|back| back);
         let (back, found_any) = back.map_err(|fault| MetaError::Engine(fault.to_string()))?;
         taken.filter(|_| !found_any).map_or(Ok(back), Err)
     }
 
     /// Counts the live manifests of a project, and restores the missing ones from the disk. Also returns whether it
     /// found any there.
-    async fn restore_content(&self, scope: ScopeId, act: &Act) -> Result<(Undeleted, bool), InternalFault> {
+    async fn restore_content(&self, scope: ScopeId, act: &AuditContext) -> Result<(Undeleted, bool), InternalError> {
         let (meta, mut back, mut found_any) = (self.store.meta(), Undeleted::default(), false);
         let in_mesh = self.holds_deletes();
         let (mut seen, mut next) = (BTreeSet::new(), Some(start_of(scope)));
@@ -114,8 +114,8 @@ impl Registry {
         (repository, from): (&RepositoryName, ScopeId),
         digest: Digest,
         pushed: &ManifestValue,
-        act: &Act,
-    ) -> Result<Option<PublishManifest>, InternalFault> {
+        act: &AuditContext,
+    ) -> Result<Option<PublishManifest>, InternalError> {
         self.store.take_from_trash((repository, from, from), &digest, act, &self.scope).await?;
         for blob in pushed.blobs.iter().filter(|blob| blob.root.is_some()) {
             if self.store.meta().blob(repository, &blob.digest).await?.is_none_or(|row| row.quarantined.is_some()) {
@@ -131,8 +131,8 @@ impl Registry {
         repository: &RepositoryName,
         digest: Digest,
         pushed: &ManifestValue,
-        act: &Act,
-    ) -> Result<Option<(Manifest, PublishManifest)>, InternalFault> {
+        act: &AuditContext,
+    ) -> Result<Option<(Manifest, PublishManifest)>, InternalError> {
         let Some(body) = self.store.read_whole(&digest, manifest::MAX_BYTES as u64, &self.scope).await? else {
             return Ok(None);
         };
@@ -145,17 +145,17 @@ impl Registry {
     /// Confirms the delete of a project with the pushes that it had not seen. Their holds start now.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`] if no such project has unseen pushes; [`DirectoryError`].
+    /// `ModelError::Absent` if no such project has unseen pushes; [`ModelError`].
     pub async fn discard_project(
         &self,
         permit: &AdminPermit,
         (name, id): (&ProjectName, &str),
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let closed = self.deleted_project(name, id).await?.filter(|closed| closed.unseen);
-        let scope = closed.ok_or(DirectoryError::Absent("deleted project with unseen pushes"))?.scope;
-        let act = self.act(permit.actor(), request);
-        let discard = self.directory.change(&act, |draft| {
+        let scope = closed.ok_or(ModelError::Absent("deleted project with unseen pushes"))?.scope;
+        let act = self.audit.act(permit.actor(), request);
+        let discard = self.model.change(&act, |draft| {
             still_administers(draft.book, permit)?;
             draft.discard_project(name, scope);
             Ok(())

@@ -2,26 +2,28 @@
 
 use std::sync::Arc;
 
+use artifacts::RecordsError;
+use auth::policy::AdminPermit;
+use content::{CopyError, CopyPlan, ManifestError};
 use protocol::record::ScopeId;
 use protocol::record::value::ManifestValue;
 use protocol::view::Topic;
 use protocol::{Digest, Reference, RepositoryName, Tag};
-use storage::meta::{Act, PublishManifest, TagVersion};
+use storage::error::InternalError;
+use storage::meta::{AuditContext, PublishManifest, TagVersion};
 
-use super::copy_plan::{CopyError, CopyPlan};
-use super::undelete::{push_of, start_of};
-use super::{InternalFault, ManifestError, RecordsError, Registry};
-use crate::policy::AdminPermit;
+use crate::Lifecycle;
+use crate::undelete::{push_of, start_of};
 
 /// Levels of indexes within indexes that are copied.
 const LEVELS: u8 = 4;
 
 /// A repository, with the deleted project and the open project of its name.
-struct Namesakes<'a> {
+struct SameNameProjects<'a> {
     repository: &'a RepositoryName,
     from: ScopeId,
     into: ScopeId,
-    act: Act,
+    act: AuditContext,
 }
 
 /// The plan of a copy.
@@ -33,7 +35,7 @@ struct Rescue {
     order: Vec<Digest>,
 }
 
-impl Registry {
+impl Lifecycle {
     /// Copies an image of the deleted project with this ID into the project that has its name now, with its platforms
     /// and the referrers that this site stores. An existing tag is not overwritten.
     ///
@@ -46,7 +48,7 @@ impl Registry {
         id: &str,
         request: &Arc<str>,
     ) -> Result<Digest, CopyError<RecordsError>> {
-        let act = self.act(permit.actor(), request);
+        let act = self.audit.act(permit.actor(), request);
         let place = self.namesakes(repository, id, act).await.map_err(CopyError::Refused)?;
         let rescue = Box::pin(self.plan_rescue(&place, reference)).await;
         let Rescue { image, tag, plan, order } = rescue.map_err(CopyError::Refused)?;
@@ -54,18 +56,19 @@ impl Registry {
             for digest in order {
                 let projects = (repository, place.from, place.into);
                 let taken = self.store.take_from_trash(projects, &digest, &place.act, &self.scope).await;
-                taken.map_err(InternalFault::from)?;
+                taken.map_err(InternalError::from)?;
                 let pushed = self.last_push(&place, digest).await?;
                 let found = self.read_pushed(repository, digest, &pushed, &place.act).await?;
                 let (_, publish) = found.ok_or(RecordsError::BytesGone)?;
                 let tags = tag.iter().filter(|_| digest == image).cloned().collect();
-                let (project, quota) = (Some(place.into), self.quota_of(&repository.project()));
-                self.publish_with_parts(PublishManifest { project, tags, tags_are_new: true, quota, ..publish })
+                let (project, quota) = (Some(place.into), self.projects.quota_of(&repository.project()));
+                self.content
+                    .publish_with_parts(PublishManifest { project, tags, tags_are_new: true, quota, ..publish })
                     .await?;
             }
             Ok(())
         };
-        self.carry_out(plan, tag.is_some(), Box::pin(copy)).await?;
+        self.content.carry_out(plan, tag.is_some(), Box::pin(copy)).await?;
         Ok(image)
     }
 
@@ -73,23 +76,25 @@ impl Registry {
         &self,
         repository: &'a RepositoryName,
         id: &str,
-        act: Act,
-    ) -> Result<Namesakes<'a>, RecordsError> {
+        act: AuditContext,
+    ) -> Result<SameNameProjects<'a>, RecordsError> {
         let name = repository.project();
         let from = self.deleted_project(&name, id).await?.ok_or(RecordsError::Unknown)?.scope;
         let into = self.store.meta().scope(&name).await?.ok_or(RecordsError::ProjectDeleted(name))?;
-        Ok(Namesakes { repository, from, into, act })
+        Ok(SameNameProjects { repository, from, into, act })
     }
 
-    async fn plan_rescue(&self, place: &Namesakes<'_>, reference: Reference) -> Result<Rescue, RecordsError> {
-        self.check_copy_regions((Some(place.from), place.repository), place.repository).map_err(ManifestError::from)?;
+    async fn plan_rescue(&self, place: &SameNameProjects<'_>, reference: Reference) -> Result<Rescue, RecordsError> {
+        self.projects
+            .check_copy_regions((Some(place.from), place.repository), place.repository)
+            .map_err(ManifestError::from)?;
         let (image, tag) = match &reference {
             Reference::Digest(digest) => (*digest, None),
             Reference::Tag(tag) => {
                 let heads = self.store.meta().heads(&Topic::tag(place.from, place.repository, tag)).await?;
                 let digest = heads.first().and_then(|live| TagVersion::read(live).ok()?.digest);
                 let digest = digest.ok_or(RecordsError::Unknown)?;
-                if self.lists(place.repository, &reference).await? {
+                if self.content.lists(place.repository, &reference).await? {
                     return Err(ManifestError::TagExists(tag.clone()).into());
                 }
                 (digest, Some(tag.clone()))
@@ -116,7 +121,7 @@ impl Registry {
     /// Adds a manifest to the plan, after its children.
     async fn plan_tree(
         &self,
-        place: &Namesakes<'_>,
+        place: &SameNameProjects<'_>,
         rescue: &mut Rescue,
         digest: Digest,
         levels: u8,
@@ -126,7 +131,7 @@ impl Registry {
         }
         let pushed = self.last_push(place, digest).await?;
         let offered = self.store.look_into_trash((place.repository, place.from), &digest, &self.scope).await;
-        let offered = offered.map_err(InternalFault::from)?;
+        let offered = offered.map_err(InternalError::from)?;
         let found = self.read_pushed(place.repository, digest, &pushed, &place.act).await?;
         let (manifest, publish) = found.ok_or(RecordsError::BytesGone)?;
         for child in publish.children.iter().filter(|_| levels > 0) {
@@ -136,7 +141,11 @@ impl Registry {
                 Err(error) => return Err(error),
             }
         }
-        match self.plan_manifest(&mut rescue.plan, (digest, publish.bytes.len() as u64), &manifest, &offered).await {
+        match self
+            .content
+            .plan_manifest(&mut rescue.plan, (digest, publish.bytes.len() as u64), &manifest, &offered)
+            .await
+        {
             Err(ManifestError::Missing { .. }) => return Err(RecordsError::BytesGone),
             planned => planned?,
         }
@@ -145,7 +154,7 @@ impl Registry {
     }
 
     /// The record of a manifest that was alive when its project was deleted.
-    async fn last_push(&self, place: &Namesakes<'_>, digest: Digest) -> Result<ManifestValue, RecordsError> {
+    async fn last_push(&self, place: &SameNameProjects<'_>, digest: Digest) -> Result<ManifestValue, RecordsError> {
         let heads = self.store.meta().heads(&Topic::manifest(place.from, place.repository, &digest)).await?;
         heads.first().and_then(push_of).map(|(_, _, pushed)| pushed).ok_or(RecordsError::Unknown)
     }

@@ -8,20 +8,17 @@
 //! the deleted image stay for the period of a hold. An image that a site still serves in place of its tag's newest
 //! version stays.
 
-use crate::directory::entry::ProjectEntry;
-use crate::jobs::handle::JobHandle;
-use std::sync::Arc;
-use wire::jobs::JobTrigger;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base::workers::breathe;
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
+use storage::error::InternalError;
+use storage::meta::{AuditContext, LinkOf, Page};
 
-use super::late_records::LateRecords;
-use super::{InternalFault, Registry};
-use ground::workers::breathe;
-use storage::meta::{Act, LinkOf, Page};
+use crate::Lifecycle;
+use crate::late_records::LateRecords;
 
 /// Names and manifests read at once.
 const PAGE: usize = 256;
@@ -52,19 +49,19 @@ enum SubjectFate {
     Gone,
 }
 
-impl Registry {
+impl Lifecycle {
     /// Deletes the manifests that `untagged` selects, and returns their number. A dry run counts only the first round,
     /// not manifests that only those reference.
     ///
     /// # Errors
-    /// [`InternalFault`]; earlier deletes remain in effect.
+    /// [`InternalError`]; earlier deletes remain in effect.
     pub(super) async fn delete_untagged(
         &self,
         untagged: &UntaggedFilter,
         dry_run: bool,
-        act: &Act,
+        act: &AuditContext,
         stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<u64, InternalFault> {
+    ) -> Result<u64, InternalError> {
         let below = untagged.project.as_ref().map(|project| format!("{project}/"));
         let (mut after, mut deleted) = (below.clone(), 0);
         let mut late = self.late_records(untagged.older_than).await?;
@@ -90,11 +87,11 @@ impl Registry {
         repository: &RepositoryName,
         (older_than, late): (Duration, &mut LateRecords),
         dry_run: bool,
-        act: &Act,
+        act: &AuditContext,
         stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<u64, InternalFault> {
+    ) -> Result<u64, InternalError> {
         let (mut along, mut left, mut fallbacks, mut deleted) = (Along::new(), None, None, 0);
-        let Some(placed) = Box::pin(self.untagged_placed(repository)).await else {
+        let Some(placed) = Box::pin(self.placement.untagged_placed(repository)).await else {
             tracing::warn!(%repository, "untagged manifests stay: the images that policies select can't be listed");
             return Ok(0);
         };
@@ -118,10 +115,10 @@ impl Registry {
                         goes = self.is_old_enough(*pushed, left.get(digest), older_than)
                             && !late.any_between(repository, *pushed, since);
                     }
-                    goes = goes && !placed.contains(digest) && !self.is_awaited(repository, digest);
+                    goes = goes && !placed.contains(digest) && !self.gates.is_awaited(repository, digest);
                     goes = goes && !self.waits_for_subject(repository, digest, late).await?;
                     if goes && fallbacks.is_none() {
-                        match Box::pin(self.fallbacks_at_sites(repository)).await {
+                        match Box::pin(self.placement.fallbacks_at_sites(repository)).await {
                             Ok(found) => fallbacks = Some(found),
                             Err(error) => {
                                 tracing::warn!(%repository, %error, "untagged manifests stay: sites may still serve them");
@@ -159,7 +156,7 @@ impl Registry {
         repository: &RepositoryName,
         digest: &Digest,
         late: &LateRecords,
-    ) -> Result<bool, InternalFault> {
+    ) -> Result<bool, InternalError> {
         if !self.holds_deletes() {
             return Ok(false);
         }
@@ -173,19 +170,19 @@ impl Registry {
         &self,
         repository: &RepositoryName,
         (older_than, late): (Duration, &mut LateRecords),
-        act: &Act,
+        act: &AuditContext,
         stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Vec<Digest>, InternalFault> {
+    ) -> Result<Vec<Digest>, InternalError> {
         let (mut orphans, mut after) = (Vec::new(), None);
         loop {
             let subjects;
-            (subjects, after) = self.attached_subjects(repository, after).await?;
+            (subjects, after) = self.content.attached_subjects(repository, after).await?;
             for subject in subjects {
                 self.read_late_records(late).await?;
                 if self.fate_of(repository, &subject, older_than, late).await? == SubjectFate::Gone {
                     self.store.make_room();
-                    let act = Act { at: self.clock.now(), ..act.clone() };
-                    orphans.extend(self.detach(repository, &subject, &act).await?);
+                    let act = AuditContext { at: self.clock.now(), ..act.clone() };
+                    orphans.extend(self.content.detach(repository, &subject, &act).await?);
                 }
             }
             if after.is_none() || stop() {
@@ -202,10 +199,10 @@ impl Registry {
         subject: &Digest,
         wait: Duration,
         late: &LateRecords,
-    ) -> Result<SubjectFate, InternalFault> {
+    ) -> Result<SubjectFate, InternalError> {
         let meta = self.store.meta();
         let Some(project) = meta.scope(&repository.project()).await? else { return Ok(SubjectFate::Unknown) };
-        if self.lists(repository, &Reference::Digest(*subject)).await?
+        if self.content.lists(repository, &Reference::Digest(*subject)).await?
             || meta.hold_of(&LinkOf { repository: repository.clone(), project }, subject).await?.is_some()
         {
             return Ok(SubjectFate::MayBeUsed);
@@ -220,7 +217,7 @@ impl Registry {
     }
 
     /// Returns, for each manifest, the last time that a tag moved away from it or was deleted.
-    async fn left_by_tags(&self, repository: &RepositoryName) -> Result<BTreeMap<Digest, Timestamp>, InternalFault> {
+    async fn left_by_tags(&self, repository: &RepositoryName) -> Result<BTreeMap<Digest, Timestamp>, InternalError> {
         let mut left: BTreeMap<Digest, Timestamp> = BTreeMap::new();
         let mut after = None;
         loop {
@@ -249,26 +246,24 @@ impl Registry {
         repository: &RepositoryName,
         (digest, pushed): (&Digest, Timestamp),
         along: &mut Along,
-        act: &Act,
-    ) -> Result<bool, InternalFault> {
+        act: &AuditContext,
+    ) -> Result<bool, InternalError> {
         let meta = self.store.meta();
-        let (_, children) = self.parts_named(repository, digest).await?;
+        let (_, children) = self.content.parts_named(repository, digest).await?;
         let about = meta.referring(repository, digest, Page { after: None, limit: HISTORY }).await?;
         self.store.make_room();
-        let act = Act { at: self.clock.now(), ..act.clone() };
+        let act = AuditContext { at: self.clock.now(), ..act.clone() };
         let deleted = meta.delete_untagged(repository, digest, pushed, self.store.due(), act.clone()).await;
-        if !super::deleted::or_skipped(deleted, false)? {
+        if !projects::or_skipped(deleted, false)? {
             return Ok(false);
         }
         // A part that was pushed again since may be meant for another index.
         along.extend(children.into_iter().map(|child| (child, pushed)));
         if !self.holds_deletes() {
-            let detached = self.detach(repository, digest, &act).await?;
+            let detached = self.content.detach(repository, digest, &act).await?;
             along.extend(about.items.into_iter().chain(detached).map(|referrer| (referrer, Timestamp(u64::MAX))));
         }
-        self.forget_labels(repository, digest, &act).await;
+        self.registry.forget_labels(repository, digest, &act).await;
         Ok(true)
     }
-
-
 }

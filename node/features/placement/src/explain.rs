@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use api_types::placement::{HeldState, PlacementReason, WhyHeld, WhyHeldAt};
+use auth::policy::AdminPermit;
+use content::{ArtifactError, platforms_of};
+use model::ModelError;
 use protocol::identity::NodeKey;
 use protocol::placement::{CopyRank, ImageMismatch, PlacedImage, PlacedSite, PlacementDecision, PlacementRule};
 use protocol::record::governed::PlacementMode;
 use protocol::{Reference, RepositoryName};
-use wire::placement::{HeldState, PlacementReason, WhyHeld, WhyHeldAt};
+use resources::show_period;
+use storage::error::InternalError;
 
-use super::SHOWN_TAGS;
-use super::inventory::attached_to;
-use super::ledger::{PartLedger, platforms_of};
-use crate::directory::DirectoryError;
-use crate::policy::AdminPermit;
-use crate::registry::governed::show_period;
-use crate::registry::{InternalFault, Registry, ShelfError};
+use crate::inventory::attached_to;
+use crate::ledger::PartLedger;
+use crate::{Placement, SHOWN_TAGS};
 
 /// Most steps from a manifest up to the image that it belongs to.
 const MAX_DEPTH: usize = 8;
@@ -67,35 +68,35 @@ fn reason(rule: &PlacementRule, site: &PlacedSite, decision: PlacementDecision<'
     Some(PlacementReason { policy: policy.name.clone(), wanted, rank: rank.map(|rank| rank.position as u64), reason })
 }
 
-impl Registry {
+impl Placement {
     /// Explains the policies' decisions for an image at one site or at all, and whether the sites hold it. For a
     /// platform's manifest or a signature, it reports on the parent image.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Directory`] for an unknown site, or a proxy cache.
+    /// `ArtifactError::UnknownArtifact`; `ArtifactError::Directory` for an unknown site, or a proxy cache.
     pub async fn why_held(
         &self,
         _permit: &AdminPermit,
         (name, reference): (&RepositoryName, &Reference),
         at: Option<&str>,
-    ) -> Result<WhyHeld, ShelfError> {
-        let project = self.directory.read(|book| book.project(&name.project()).cloned());
-        let project = project.ok_or(DirectoryError::Absent("project"))?;
+    ) -> Result<WhyHeld, ArtifactError> {
+        let project = self.model.read(|book| book.project(&name.project()).cloned());
+        let project = project.ok_or(ModelError::Absent("project"))?;
         if project.proxied.is_some() {
             let why = "no policy applies to a proxy cache: see `portolan why pull`";
-            return Err(DirectoryError::Invalid(why.into()).into());
+            return Err(ModelError::Invalid(why.into()).into());
         }
-        let view = self.placement_view().await;
+        let view = self.content.placement_view().await;
         let sites: Vec<_> = view.sites().iter().filter(|site| at.is_none_or(|name| site.name == name)).collect();
         if sites.is_empty() {
-            return Err(DirectoryError::Absent("site").into());
+            return Err(ModelError::Absent("site").into());
         }
         let images = self.inventory(view.rules(), name).await?.images;
-        let (index, image) = self.image_above(name, reference, &images).await?.ok_or(ShelfError::UnknownArtifact)?;
-        let (placement, place, now) = (view.for_project(&project), (project.scope, name), self.now());
+        let (index, image) = self.image_above(name, reference, &images).await?.ok_or(ArtifactError::UnknownArtifact)?;
+        let (placement, place, now) = (view.for_project(&project), (project.scope, name), self.clock.now());
         let (pushers, mut ledger) = (self.pushed_by(place, &image.digest).await?, PartLedger::default());
         if placement.rules_of(name.path()).any(|rule| !rule.policy().platforms.is_empty()) {
-            self.fetch_for_page(name, &[image.digest]).await?;
+            self.content.fetch_for_page(name, &[image.digest]).await?;
         }
         // Only `newest` compares an image with the others.
         let is_compared = placement.rules_of(name.path()).any(|rule| rule.policy().newest > 0);
@@ -123,7 +124,7 @@ impl Registry {
                 pushed_here: pushers.contains(&site.key),
                 reasons,
             });
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
         // If not all sites can be queried, those that should hold the image come first.
         let invited: Vec<NodeKey> = view.sites_for(&project).map(|site| site.key).collect();
@@ -150,7 +151,7 @@ impl Registry {
         name: &RepositoryName,
         reference: &Reference,
         images: &'a [PlacedImage],
-    ) -> Result<Option<(usize, &'a PlacedImage)>, InternalFault> {
+    ) -> Result<Option<(usize, &'a PlacedImage)>, InternalError> {
         let (meta, mut reference) = (self.store.meta(), reference.clone());
         for _ in 0..MAX_DEPTH {
             let Some(view) = meta.artifact(name, &reference).await? else { break };

@@ -4,14 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use content::{ANY_PLATFORM, ArtifactError, ImagePart, PlatformParts};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
+use site::before;
+use storage::error::InternalError;
+use storage::meta::Page;
 
-use super::ledger::{HeldParts, PartLedger};
-use super::{ANY_PLATFORM, ImagePart, PlatformParts};
-use crate::mesh::before;
-use crate::registry::{InternalFault, Page, Registry, ShelfError};
+use crate::Placement;
+use crate::ledger::{HeldParts, PartLedger};
 
 /// Tags read at once.
 const PAGE: usize = 256;
@@ -41,22 +43,19 @@ fn needed_by(versions: &[Version], has: impl Fn(&Digest) -> bool) -> Vec<Digest>
     needed
 }
 
-impl Registry {
+impl Placement {
     /// The images of a repository that some site may serve in place of a tag's newest version.
     ///
     /// A site that does not respond may have any version written before it was last seen. Such a version stays for the
     /// period of a delete hold after its successor was written.
-    pub(in crate::registry) async fn fallbacks_at_sites(
-        &self,
-        name: &RepositoryName,
-    ) -> Result<BTreeSet<Digest>, ShelfError> {
-        let project = self.directory.read(|book| book.project(&name.project()).cloned());
-        let (Some(project), Some(member)) = (project, self.mesh.member()) else { return Ok(BTreeSet::new()) };
+    pub async fn fallbacks_at_sites(&self, name: &RepositoryName) -> Result<BTreeSet<Digest>, ArtifactError> {
+        let project = self.model.read(|book| book.project(&name.project()).cloned());
+        let (Some(project), Some(member)) = (project, self.site.member()) else { return Ok(BTreeSet::new()) };
         let (mut ledger, mut histories, mut after) = (PartLedger::default(), Vec::new(), None);
         while let Some(page) =
-            self.store.meta().tags(name, Page { after, limit: PAGE }).await.map_err(InternalFault::from)?
+            self.store.meta().tags(name, Page { after, limit: PAGE }).await.map_err(InternalError::from)?
         {
-            for tag in page.items.iter().filter(|tag| self.may_fall_back(name, tag)) {
+            for tag in page.items.iter().filter(|tag| self.registry.may_fall_back(name, tag)) {
                 histories.extend(self.live_versions((project.scope, name), tag, &mut ledger).await?);
             }
             after = page.items.last().map(ToString::to_string);
@@ -67,10 +66,11 @@ impl Registry {
         if histories.is_empty() {
             return Ok(BTreeSet::new());
         }
-        let sites: Vec<NodeKey> = self.placement_view().await.sites_for(&project).map(|site| site.key).collect();
+        let sites: Vec<NodeKey> =
+            self.content.placement_view().await.sites_for(&project).map(|site| site.key).collect();
         let all: Vec<_> = (0..).take(ledger.len()).collect();
         let answers: BTreeMap<NodeKey, HeldParts> = ledger.ask(self, sites.clone(), |_| all.clone()).await?;
-        let (picture, now) = (member.picture().await, self.now());
+        let (picture, now) = (member.picture().await, self.clock.now());
         let last_seen = |site: &NodeKey| {
             let seen = picture.as_ref()?.sites.iter().find(|it| it.key == *site)?.seen?;
             Some(before(now, seen.latest()?.0).plus(UNSEEN))
@@ -97,18 +97,18 @@ impl Registry {
         (scope, name): (ScopeId, &RepositoryName),
         tag: &Tag,
         ledger: &mut PartLedger,
-    ) -> Result<Option<Vec<Version>>, ShelfError> {
+    ) -> Result<Option<Vec<Version>>, ArtifactError> {
         let newest = self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await;
-        let Some(newest) = newest.map_err(InternalFault::from)?.map(|view| view.digest) else { return Ok(None) };
-        let mut history = self.valid_versions(name, tag).await?;
+        let Some(newest) = newest.map_err(InternalError::from)?.map(|view| view.digest) else { return Ok(None) };
+        let mut history = self.registry.valid_versions(name, tag).await?;
         if history.iter().all(|(digest, _)| *digest == newest) {
             return Ok(None);
         }
         history.sort_by_key(|(digest, _)| *digest != newest);
         let mut versions = Vec::new();
         for (digest, written) in history {
-            if self.lists(name, &Reference::Digest(digest)).await.map_err(InternalFault::from)? {
-                let parts = self.platform_parts(name, digest).await?;
+            if self.content.lists(name, &Reference::Digest(digest)).await.map_err(InternalError::from)? {
+                let parts = self.content.platform_parts(name, digest).await?;
                 for &digest in &parts.all {
                     let part = ImagePart { digest, size: 0, is_manifest: false, is_accessory: false, is_here: false };
                     ledger.number(scope, part);

@@ -2,19 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::placement::{PolicyFieldChange, PolicyVersion};
+use artifacts::history_entry;
+use auth::policy::AdminPermit;
+use base::workers::breathe;
+use content::ArtifactError;
+use model::ModelError;
 use protocol::record::governed::PlacementPolicy;
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind, ScopeId, StoredRecord};
 use protocol::view::Topic;
+use resources::{GovernedResource, show_size};
 use serde_json::json;
-use wire::placement::{PolicyFieldChange, PolicyVersion};
+use storage::error::InternalError;
 
-use crate::directory::DirectoryError;
-use crate::policy::AdminPermit;
-use crate::registry::governed::{GovernedResource, PolicyKind, show_size};
-use crate::registry::records::history_entry;
-use crate::registry::{InternalFault, Registry, ShelfError};
-use ground::workers::breathe;
+use crate::Placement;
+use crate::policy_kind::PolicyKind;
 
 /// Most versions that are read of one policy.
 const MAX_VERSIONS: usize = 10_000;
@@ -53,22 +56,22 @@ fn changes(before: Option<&PlacementPolicy>, after: &PlacementPolicy) -> Vec<Pol
     changed.map(|((field, before), after)| PolicyFieldChange { field: field.to_owned(), before, after }).collect()
 }
 
-impl Registry {
+impl Placement {
     /// The versions of the policy with this name in a project or in the mesh, the newest first. They include those of
     /// deleted policies of that name.
     ///
     /// # Errors
-    /// [`ShelfError::Directory`] if there is no such project, or never was such a policy.
+    /// `ArtifactError::Directory` if there is no such project, or never was such a policy.
     pub async fn policy_history(
         &self,
         _permit: &AdminPermit,
         project: Option<&str>,
         name: &str,
-    ) -> Result<Vec<PolicyVersion>, ShelfError> {
-        let find = |name: &str| self.directory.read(|book| book.project(&name.parse().ok()?).cloned());
-        let project = project.map(|name| find(name).ok_or(DirectoryError::Absent("project"))).transpose()?;
-        let (rules, place) = (self.placement_rules(), project.as_ref().map(|project| project.scope));
-        let scope = place.unwrap_or_else(|| self.directory.read(|book| book.mesh_wide()));
+    ) -> Result<Vec<PolicyVersion>, ArtifactError> {
+        let find = |name: &str| self.model.read(|book| book.project(&name.parse().ok()?).cloned());
+        let project = project.map(|name| find(name).ok_or(ModelError::Absent("project"))).transpose()?;
+        let (rules, place) = (self.model.placement_rules(), project.as_ref().map(|project| project.scope));
+        let scope = place.unwrap_or_else(|| self.model.read(|book| book.mesh_wide()));
         let mut records = Vec::new();
         let named = rules.in_scope(place).map(|rule| rule.policy()).filter(|policy| policy.name == name);
         for id in named.map(|policy| policy.id).collect::<Vec<_>>() {
@@ -81,7 +84,7 @@ impl Registry {
             }
         }
         if records.is_empty() {
-            return Err(DirectoryError::Absent("policy").into());
+            return Err(ModelError::Absent("policy").into());
         }
         records.sort_by_key(|record| (record.held.record.time(), record.held.record.id()));
         let (trust, project_id) = (self.store.meta().trust(), project.map(|project| project.settings.id));
@@ -100,7 +103,7 @@ impl Registry {
             PolicyVersion {
                 version: number,
                 id: record.id,
-                time: wire::time(entry.at),
+                time: api_types::time(entry.at),
                 actor: entry.actor,
                 site: entry.via.unwrap_or(entry.site),
                 action: action.to_owned(),
@@ -119,7 +122,7 @@ impl Registry {
     }
 
     /// The records of one policy that count, the oldest first.
-    async fn records_of_policy(&self, scope: ScopeId, id: u32) -> Result<Vec<PolicyRecord>, InternalFault> {
+    async fn records_of_policy(&self, scope: ScopeId, id: u32) -> Result<Vec<PolicyRecord>, InternalError> {
         let (meta, key) = (self.store.meta(), RecordKey::named(&id.to_string()));
         let (topic, trust) = (Topic { scope, kind: RecordKind::PLACEMENT, key }, meta.trust());
         let mut next = meta.heads(&topic).await?;

@@ -4,24 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::images::{ImageHolder, ImageHolders};
+use auth::policy::{AdminPermit, Permission, ProjectPermit};
+use base::workers::slots::WorkSlot;
+use content::{ANY_PLATFORM, ArtifactError, PlacementView, PlatformParts, proven};
 use mesh::exchange::{MAX_ASKED, have};
 use mesh::member::MeshMember;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::{Digest, Reference, RepositoryName};
+use site::some;
+use storage::error::InternalError;
 use tokio::sync::mpsc;
-use wire::images::{ImageHolder, ImageHolders};
 
-use super::placement::{ANY_PLATFORM, PlacementView, PlatformParts};
-use super::shelf::proven;
-use super::{InternalFault, Registry, ShelfError};
-use crate::mesh::some;
-use crate::policy::{AdminPermit, Permission, ProjectPermit};
-use ground::workers::places::WorkSlot;
+use crate::Placement;
 
 /// The timeout for one site, including the time to reach it.
-pub(super) const ANSWER: Duration = Duration::from_secs(8);
+pub const ANSWER: Duration = Duration::from_secs(8);
 
 /// The parts of an image. Only a caller who may read the image can obtain one.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ pub struct ReadableImage {
 
 /// A site's report on an image's parts: their total, the number it has, and whether that includes the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Parts {
+pub struct Parts {
     all: usize,
     had: usize,
     manifest: bool,
@@ -50,15 +50,18 @@ pub(super) struct Parts {
 
 /// The extent to which a site lacks an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lack {
+pub enum Lack {
+    /// The manifest.
     Manifest,
+    /// The layers.
     Layers,
+    /// Some of the parts.
     SomeParts,
 }
 
 impl Parts {
     /// `had` has one flag per entry of `parts.all`. `wanted` are the platforms of the site's policies; empty means all.
-    pub(super) fn of(parts: &PlatformParts, had: &[bool], image: &Digest, wanted: &BTreeSet<String>) -> Self {
+    pub fn of(parts: &PlatformParts, had: &[bool], image: &Digest, wanted: &BTreeSet<String>) -> Self {
         let held: BTreeSet<_> = parts.all.iter().zip(had).filter_map(|(part, had)| had.then_some(part)).collect();
         let mut platforms = parts.whole_platforms(|part| held.contains(part));
         let (all, had) = (parts.all.len(), held.len());
@@ -69,7 +72,7 @@ impl Parts {
     }
 
     /// Describes the missing parts and when they will be fetched; `None` if the image is complete.
-    pub(super) fn lack(self) -> Option<(Lack, String)> {
+    pub fn lack(self) -> Option<(Lack, String)> {
         let Self { all, had, manifest, platforms, is_whole } = self;
         let platforms = some(platforms.iter().map(String::as_str));
         if is_whole {
@@ -99,59 +102,59 @@ impl Parts {
     }
 }
 
-impl Registry {
+impl Placement {
     /// Returns a future that reads all manifests of an image. It may take long, so the caller chooses where it runs.
     pub fn readable_image(
         &self,
         (permit, permission): (&ProjectPermit, Permission),
         name: RepositoryName,
         reference: Reference,
-    ) -> impl Future<Output = Result<ReadableImage, ShelfError>> + Send + use<> {
+    ) -> impl Future<Output = Result<ReadableImage, ArtifactError>> + Send + use<> {
         let (this, scope, proof) = (self.clone(), permit.project().scope, proven(permit, permission, &name));
         async move {
             proof?;
-            let found = this.store.meta().artifact(&name, &reference).await.map_err(InternalFault::from)?;
-            let digest = found.ok_or(ShelfError::UnknownArtifact)?.digest;
-            let parts = Arc::new(this.platform_parts(&name, digest).await?);
-            let here = this.mesh.has(&scope, &parts.all).await.map_err(InternalFault::from)?.into();
+            let found = this.store.meta().artifact(&name, &reference).await.map_err(InternalError::from)?;
+            let digest = found.ok_or(ArtifactError::UnknownArtifact)?.digest;
+            let parts = Arc::new(this.content.platform_parts(&name, digest).await?);
+            let here = this.site.has(&scope, &parts.all).await.map_err(InternalError::from)?.into();
             // The name may have passed to another project while this was queued.
-            let is_same = this.store.meta().scope(&name.project()).await.map_err(InternalFault::from)? == Some(scope);
-            let forbidden = this.check_region(&name).err().map(|refusal| refusal.to_string());
+            let is_same = this.store.meta().scope(&name.project()).await.map_err(InternalError::from)? == Some(scope);
+            let forbidden = this.projects.check_region(&name).err().map(|refusal| refusal.to_string());
             is_same
                 .then_some(ReadableImage { scope, name, digest, parts, here, forbidden })
-                .ok_or(ShelfError::UnknownArtifact)
+                .ok_or(ArtifactError::UnknownArtifact)
         }
     }
 
     /// The sites that never get an image, because they are not for its project.
     pub async fn sites_without_right(&self, _permit: &AdminPermit, image: &ReadableImage) -> Vec<ImageHolder> {
-        let roster = self.mesh.records().present();
+        let roster = self.site.records().present();
         let is_excluded = |node: &NodeKey| roster.place(node).is_some() && !roster.may_hold(node, &image.scope);
         let reason = Some("this site was not invited for the project".to_owned());
         let holder = |node| ImageHolder {
-            site: self.mesh.name_of(node),
+            site: self.site.name_of(node),
             state: "lacks".into(),
             seen: None,
             reason: reason.clone(),
         };
-        self.mesh.neighbours(is_excluded).await.iter().map(holder).collect()
+        self.site.neighbours(is_excluded).await.iter().map(holder).collect()
     }
 
     /// Explains why a pull of content pushed to the mesh would succeed or fail. Without a `turn`, no site is queried or
     /// named.
-    pub async fn why_from_sites(&self, image: &ReadableImage, turn: Option<WorkSlot>) -> Result<String, ShelfError> {
+    pub async fn why_from_sites(&self, image: &ReadableImage, turn: Option<WorkSlot>) -> Result<String, ArtifactError> {
         if let Some(refusal) = &image.forbidden {
             return Ok(format!("the pull is refused: {refusal}"));
         }
         let parts = &image.parts.all;
         let missing = image.here.iter().filter(|had| !**had).count();
         let mut missing = format!("this site lacks {missing} of the image's {} parts", parts.len());
-        let damaged = self.store.damaged_blobs().await.map_err(InternalFault::from)?;
+        let damaged = self.store.damaged_blobs().await.map_err(InternalError::from)?;
         let mut count = 0;
         for part in parts.iter().filter(|part| damaged.contains(part)) {
             // A manifest may name a digest that only another project holds.
             count +=
-                usize::from(self.store.meta().blob(&image.name, part).await.map_err(InternalFault::from)?.is_some());
+                usize::from(self.store.meta().blob(&image.name, part).await.map_err(InternalError::from)?.is_some());
         }
         if count > 0 {
             missing = format!("{missing} ({count} found damaged here)");
@@ -173,16 +176,16 @@ impl Registry {
 
     /// Asks every site that may hold an image whether it does. `turn` is held until all have responded, even if the
     /// caller disconnects.
-    pub async fn holders(&self, image: &ReadableImage, turn: WorkSlot) -> Result<ImageHolders, ShelfError> {
+    pub async fn holders(&self, image: &ReadableImage, turn: WorkSlot) -> Result<ImageHolders, ArtifactError> {
         let turn = Arc::new(turn);
         let ReadableImage { scope, name, digest, parts, here, forbidden } = image.clone();
-        let view = self.placement_view().await;
+        let view = self.content.placement_view().await;
         let judged =
             |site: &NodeKey, had: &[bool]| Parts::of(&parts, had, &digest, &self.policy_platforms(&view, site, &name));
-        let mut sites = vec![holder(self.mesh.name(), Some(judged(view.me(), &here)), None)];
-        let roster = self.mesh.records().present();
-        let peers = self.mesh.neighbours(|node| roster.may_hold(node, &scope)).await;
-        let picture = match self.mesh.member() {
+        let mut sites = vec![holder(self.site.name(), Some(judged(view.me(), &here)), None)];
+        let roster = self.site.records().present();
+        let peers = self.site.neighbours(|node| roster.may_hold(node, &scope)).await;
+        let picture = match self.site.member() {
             Some(member) => member.picture().await,
             None => None,
         };
@@ -192,7 +195,7 @@ impl Registry {
             .filter_map(|site| Some((site.key, site.seen?.latest()?.0.as_secs())))
             .collect();
         let (answers, mut answered) = mpsc::channel(peers.len().max(1));
-        if let Some(member) = self.mesh.member() {
+        if let Some(member) = self.site.member() {
             for peer in peers {
                 let (member, parts, answers) = (Arc::clone(member), Arc::clone(&parts), answers.clone());
                 let (late, turn) = (self.clock.sleep(ANSWER), Arc::clone(&turn));
@@ -214,14 +217,14 @@ impl Registry {
                 *is_held |= has.as_ref().is_none_or(|had| had.get(at) == Some(&true));
             }
             let has = has.map(|had| judged(&peer, &had));
-            sites.push(holder(self.mesh.name_of(&peer), has, seen.get(&peer).copied()));
+            sites.push(holder(self.site.name_of(&peer), has, seen.get(&peer).copied()));
         }
         if let Some(refusal) = forbidden {
             for site in sites.iter_mut().filter(|site| site.state == "lacks") {
                 site.reason = Some(format!("or it does not tell: {refusal}"));
             }
         } else if let lost @ 1.. = anywhere.iter().filter(|is_held| !**is_held).count()
-            && self.mirror.place(&name).is_none()
+            && self.cache.place(&name).is_none()
             && sites.iter().all(|site| site.state != "whole")
         {
             let reason = format!("no site has {lost} of the image's {} parts: push it again", anywhere.len());
@@ -237,13 +240,8 @@ impl Registry {
     }
 
     /// The platforms to which a site's policies limit a repository; none means all.
-    pub(super) fn policy_platforms(
-        &self,
-        view: &PlacementView,
-        site: &NodeKey,
-        name: &RepositoryName,
-    ) -> BTreeSet<String> {
-        let project = self.directory.read(|book| book.project(&name.project()).cloned());
+    pub fn policy_platforms(&self, view: &PlacementView, site: &NodeKey, name: &RepositoryName) -> BTreeSet<String> {
+        let project = self.model.read(|book| book.project(&name.project()).cloned());
         project.map(|project| view.platforms_at(site, &project, name.path())).unwrap_or_default()
     }
 
@@ -253,10 +251,10 @@ impl Registry {
         _permit: &AdminPermit,
         name: &RepositoryName,
         digest: Digest,
-    ) -> Result<u64, ShelfError> {
+    ) -> Result<u64, ArtifactError> {
         let mut missing = 0;
-        for part in self.parts_of(name, digest).await? {
-            let row = self.store.meta().held(&part).await.map_err(InternalFault::from)?;
+        for part in self.content.parts_of(name, digest).await? {
+            let row = self.store.meta().held(&part).await.map_err(InternalError::from)?;
             missing += u64::from(row.is_none_or(|row| row.quarantined.is_some()));
             tokio::task::coop::consume_budget().await;
         }
@@ -272,12 +270,7 @@ fn holder(site: String, has: Option<Parts>, seen: Option<u64>) -> ImageHolder {
 }
 
 /// Returns for each part whether a site has it; `None` if the site does not respond.
-pub(super) async fn has_parts(
-    member: &MeshMember,
-    peer: NodeKey,
-    scope: ScopeId,
-    parts: &[Digest],
-) -> Option<Vec<bool>> {
+pub async fn has_parts(member: &MeshMember, peer: NodeKey, scope: ScopeId, parts: &[Digest]) -> Option<Vec<bool>> {
     let link = member.link(peer).await.ok()?;
     let mut had = Vec::with_capacity(parts.len());
     for few in parts.chunks(MAX_ASKED) {
@@ -288,6 +281,7 @@ pub(super) async fn has_parts(
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -5,19 +5,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use base::workers::breathe;
+use content::{ArtifactError, ManifestPushes, PlacementView};
+use model::{PlacementRules, ProjectEntry};
 use protocol::identity::NodeKey;
 use protocol::placement::{ImageMismatch, PlacedImage, PlacementRule};
 use protocol::record::ScopeId;
 use protocol::view::Topic;
 use protocol::{Digest, Reference, RepositoryName, Tag};
-
-use super::PlacementView;
-use super::age::ManifestPushes;
-use crate::directory::{PlacementRules, ProjectEntry};
-use crate::registry::{InternalFault, Registry, ShelfError};
-use ground::workers::breathe;
 use storage::Store;
+use storage::error::InternalError;
 use storage::meta::{ArtifactOrder, ArtifactView, ListingRange, MetaError, MetaStore, Page, TagView};
+
+use crate::Placement;
 
 /// Most images, and most tags, of one repository.
 const MAX_IMAGES: usize = 500_000;
@@ -54,13 +54,13 @@ pub(super) fn attached_to(tag: &Tag) -> Option<Digest> {
     protocol::selection::attachment_subject(tag.as_str())
 }
 
-impl Registry {
+impl Placement {
     /// Returns the next repositories that a rule of the view covers, disabled rules included.
     pub async fn covered_repositories(
         &self,
         view: &PlacementView,
         after: Option<&RepositoryName>,
-    ) -> Result<CoveredRepositories, InternalFault> {
+    ) -> Result<CoveredRepositories, InternalError> {
         if view.is_empty() {
             return Ok(CoveredRepositories::default());
         }
@@ -68,7 +68,7 @@ impl Registry {
         let page = self.store.meta().repositories(Page { after: after.map(ToString::to_string), limit: PAGE }).await?;
         let next = page.items.last().filter(|_| page.more).cloned();
         let covered = |name: RepositoryName| {
-            let project = self.directory.read(|book| book.project(&name.project()).cloned())?;
+            let project = self.model.read(|book| book.project(&name.project()).cloned())?;
             let is_covered = view.rules().of_project(&project).iter().any(|rule| rule.covers_repository(name.path()));
             is_covered.then_some((project, name))
         };
@@ -78,9 +78,9 @@ impl Registry {
     /// The images of a repository, for the saved policies.
     ///
     /// # Errors
-    /// As [`Registry::inventory`].
-    pub async fn placed_images(&self, name: &RepositoryName) -> Result<Vec<PlacedImage>, ShelfError> {
-        Ok(self.inventory(&self.placement_rules(), name).await?.images)
+    /// As [`Placement::inventory`].
+    pub async fn placed_images(&self, name: &RepositoryName) -> Result<Vec<PlacedImage>, ArtifactError> {
+        Ok(self.inventory(&self.model.placement_rules(), name).await?.images)
     }
 
     /// The images of a repository, also those that only other sites store; none if it does not exist. Records lack the
@@ -88,13 +88,13 @@ impl Registry {
     /// only its media type.
     ///
     /// # Errors
-    /// [`ShelfError::TooMany`], and faults of the store.
+    /// `ArtifactError::TooMany`, and faults of the store.
     pub async fn inventory(
         &self,
         rules: &PlacementRules,
         name: &RepositoryName,
-    ) -> Result<RepositoryInventory, ShelfError> {
-        let Some(project) = self.directory.read(|book| book.project(&name.project()).cloned()) else {
+    ) -> Result<RepositoryInventory, ArtifactError> {
+        let Some(project) = self.model.read(|book| book.project(&name.project()).cloned()) else {
             return Ok(RepositoryInventory::default());
         };
         let found = self.read_inventory(project.scope, name).await?;
@@ -103,7 +103,7 @@ impl Registry {
         };
         let mut untyped = BTreeSet::new();
         for rule in rules.of_project(&project).into_iter().filter(asks_for_type) {
-            for (view, mismatch) in found.views.iter().zip(rule.mismatches(&found.images, self.now())) {
+            for (view, mismatch) in found.views.iter().zip(rule.mismatches(&found.images, self.clock.now())) {
                 if mismatch == Some(ImageMismatch::MediaType) && view.artifact_type.is_none() {
                     untyped.insert(view.digest);
                 }
@@ -112,7 +112,7 @@ impl Registry {
         if untyped.is_empty() {
             return Ok(found);
         }
-        self.fetch_for_page(name, &Vec::from_iter(untyped)).await?;
+        self.content.fetch_for_page(name, &Vec::from_iter(untyped)).await?;
         self.read_inventory(project.scope, name).await
     }
 
@@ -121,26 +121,30 @@ impl Registry {
         &self,
         (scope, name): (ScopeId, &RepositoryName),
         digest: &Digest,
-    ) -> Result<BTreeSet<NodeKey>, InternalFault> {
+    ) -> Result<BTreeSet<NodeKey>, InternalError> {
         let heads = self.store.meta().heads(&Topic::manifest(scope, name, digest)).await?;
         Ok(heads.iter().filter(|head| head.value.is_some()).map(|head| head.record.author()).collect())
     }
 
-    async fn read_inventory(&self, scope: ScopeId, name: &RepositoryName) -> Result<RepositoryInventory, ShelfError> {
-        let repository = self.store.meta().repository(name).await.map_err(InternalFault::from)?;
+    async fn read_inventory(
+        &self,
+        scope: ScopeId,
+        name: &RepositoryName,
+    ) -> Result<RepositoryInventory, ArtifactError> {
+        let repository = self.store.meta().repository(name).await.map_err(InternalError::from)?;
         let Some(repository) = repository else { return Ok(RepositoryInventory::default()) };
         if repository.artifacts.max(repository.tags) > MAX_IMAGES as u64 {
-            return Err(ShelfError::TooMany { what: "images or tags in one repository", most: MAX_IMAGES });
+            return Err(ArtifactError::TooMany { what: "images or tags in one repository", most: MAX_IMAGES });
         }
         let (store, own) = (Arc::clone(&self.store), name.clone());
         let read = move || async move { read_images(&store, scope, &own).await };
         let found = if repository.artifacts + repository.tags <= SMALL {
             read().await
         } else {
-            self.scope.drive("list the images of a repository", read).await.map_err(InternalFault::from)?
+            self.scope.drive("list the images of a repository", read).await.map_err(InternalError::from)?
         };
-        let mut found = found.map_err(InternalFault::from)?;
-        self.directory.read(|book| {
+        let mut found = found.map_err(InternalError::from)?;
+        self.model.read(|book| {
             let labelled: BTreeSet<_> = book.labelled().manifests(&scope, name).collect();
             for image in found.images.iter_mut().filter(|image| labelled.contains(&image.digest)) {
                 image.labels = book.labels_on(name, &image.digest).map(|label| label.is.name.clone()).collect();

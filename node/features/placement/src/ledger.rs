@@ -1,20 +1,19 @@
 //! A deduplicated table of image parts and the sites that hold them. It lives for one request.
 
-use crate::registry::placement::view::platforms_of;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use api_types::placement::HeldState;
+use base::workers::slot_pools::wait_aside;
+use content::{ArtifactError, ImagePart, SMALL_BLOB};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
+use storage::error::InternalError;
 use tokio::sync::mpsc;
-use wire::placement::HeldState;
 
-use super::ImagePart;
-use crate::registry::holders::{ANSWER, has_parts};
-use crate::registry::remote::SMALL_BLOB;
-use crate::registry::{InternalFault, Registry, ShelfError};
-use ground::workers::aside::wait_aside;
+use crate::Placement;
+use crate::holders::{ANSWER, has_parts};
 
 /// Most peers queried for one request, and most digests in all queries together.
 const MAX_SITES_ASKED: usize = 256;
@@ -41,14 +40,14 @@ impl PartLedger {
     /// Adds an image, and returns its parts.
     pub(super) async fn add(
         &mut self,
-        registry: &Registry,
+        placement: &Placement,
         (scope, name): (ScopeId, &RepositoryName),
         digest: Digest,
         platforms: &BTreeSet<String>,
-    ) -> Result<Vec<PartId>, ShelfError> {
-        let mut image = registry.image_parts(name, digest, platforms).await?;
+    ) -> Result<Vec<PartId>, ArtifactError> {
+        let mut image = placement.content.image_parts(name, digest, platforms).await?;
         if !platforms.is_empty() && !image.is_known() {
-            let all = registry.image_parts(name, digest, &BTreeSet::new()).await?;
+            let all = placement.content.image_parts(name, digest, &BTreeSet::new()).await?;
             let is_unread = image.parts.first().is_some_and(|manifest| !manifest.is_here);
             if is_unread && all.parts.len() > image.parts.len() {
                 self.estimated.insert(digest);
@@ -138,13 +137,13 @@ impl PartLedger {
     /// limits.
     pub(super) async fn ask(
         &self,
-        registry: &Registry,
+        placement: &Placement,
         sites: Vec<NodeKey>,
         question: impl Fn(&NodeKey) -> Vec<PartId>,
-    ) -> Result<BTreeMap<NodeKey, HeldParts>, InternalFault> {
-        let (me, mut held) = (registry.store.meta().author(), BTreeMap::new());
+    ) -> Result<BTreeMap<NodeKey, HeldParts>, InternalError> {
+        let (me, mut held) = (placement.store.meta().author(), BTreeMap::new());
         let (answers, mut answered) = mpsc::channel(MAX_SITES_ASKED);
-        if let Some(member) = registry.mesh.member() {
+        if let Some(member) = placement.site.member() {
             let seen = member.picture().await.map(|picture| picture.sites).unwrap_or_default();
             let lost: BTreeSet<_> =
                 seen.iter().filter(|site| site.is_lost && site.link.is_none()).map(|site| site.key).collect();
@@ -154,8 +153,8 @@ impl PartLedger {
                 let Some(left) = room.checked_sub(ids.len()) else { break };
                 room = left;
                 let (member, answers, asked) = (Arc::clone(member), answers.clone(), self.by_scope(&ids));
-                let late = registry.clock.sleep(ANSWER);
-                registry.scope.spawn("ask a site for its parts", async move {
+                let late = placement.clock.sleep(ANSWER);
+                placement.scope.spawn("ask a site for its parts", async move {
                     let answer = async {
                         let mut held = HeldParts::new();
                         for (scope, (ids, digests)) in asked {
@@ -177,7 +176,7 @@ impl PartLedger {
         if sites.contains(&me) {
             let mut here = HeldParts::new();
             for (scope, (ids, digests)) in self.by_scope(&question(&me)) {
-                here.extend(those_held(ids, registry.mesh.has(&scope, &digests).await?));
+                here.extend(those_held(ids, placement.site.has(&scope, &digests).await?));
             }
             held.insert(me, here);
         }
@@ -195,5 +194,3 @@ impl PartLedger {
 fn those_held(ids: Vec<PartId>, answer: Vec<bool>) -> impl Iterator<Item = PartId> {
     ids.into_iter().zip(answer).filter_map(|(id, is_held)| is_held.then_some(id))
 }
-
-

@@ -1,24 +1,144 @@
-//! Replication policies at this node: the inputs of [`protocol::placement`], and the reports that explain its result.
-//! The policies themselves are a governed kind.
+//! Placement: which images belong at which site, and the work that makes it so.
+//!
+//! [`protocol::placement`] decides from the policies and the `inventory`; `plan`, `matrix` and `explain` show the result.
+//! `sync` fetches what is missing, and `prune` drops what is unwanted. `copies` counts the sites that hold an image.
+//! `bundle` carries images without a connection.
 
-mod age;
+mod bundle;
+mod copies;
+mod explain;
 mod fallbacks;
 mod history;
+mod holders;
 mod inventory;
 mod ledger;
 mod matrix;
-mod parts;
 mod plan;
-mod view;
+mod policy_kind;
+mod prefetch;
+mod prune;
+mod rebuild;
+mod repair;
+mod shared_downloads;
+mod sync;
 mod warnings;
-mod why;
 
-pub use inventory::{CoveredRepositories, RepositoryInventory};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_types::replication_status::ReplicationTrouble;
+use audit::AuditTrail;
+use base::telemetry::Metrics;
+use base::workers::TaskScope;
+use base::workers::slots::WorkSlots;
+use cache::ProxyCache;
+use content::Content;
+use jobs::Jobs;
+use model::Model;
+use projects::Projects;
+use protocol::io::Clock;
+use registry::{Core, Registry};
+use resources::Resources;
+use site::services::PLACEMENT_HEAD;
+use site::{Site, hand_over, keep};
+use storage::{DiskSpace, Store};
+use tokio::sync::watch;
+use transfer::Transfers;
+use wiring::{Handles, Registrations};
+
+pub use bundle::BundleError;
+pub use bundle::format::BundleRefusal;
+pub use bundle::reader::BundleCheck;
+pub use holders::{ANSWER, Lack, Parts, has_parts};
 pub use matrix::MatrixQuery;
-pub(super) use parts::{ANY_PLATFORM, MAX_PLATFORMS, PlatformParts};
-pub use parts::{ImagePart, ImageParts};
-pub use view::PlacementView;
-pub(super) use view::UnseenSites;
+pub use policy_kind::{PolicyChange, PolicyKind};
+pub use sync::MANUAL;
+pub use sync::job::ReplicateJob;
+pub use sync::sites::StatusQuery;
+
+/// The interval for storing the pull counts from memory. A crash loses at most this much.
+const PULLS_PERIOD: Duration = Duration::from_secs(5);
+
+/// Replicates images between the sites of a mesh.
+#[derive(Clone, Debug)]
+pub struct Placement {
+    store: Arc<Store>,
+    disk: DiskSpace,
+    model: Arc<Model>,
+    site: Arc<Site>,
+    transfers: Transfers,
+    cache: ProxyCache,
+    audit: Arc<AuditTrail>,
+    jobs: Arc<Jobs>,
+    resources: Arc<Resources>,
+    projects: Arc<Projects>,
+    content: Arc<Content>,
+    registry: Arc<Registry>,
+    metrics: Arc<Metrics>,
+    clock: Arc<dyn Clock>,
+    scope: TaskScope,
+    sync: Arc<sync::SyncState>,
+    /// The policies that fail or lag at this site.
+    troubles: watch::Sender<Vec<ReplicationTrouble>>,
+    /// Each tenant's slots for prefetch jobs.
+    prefetches: WorkSlots,
+    pruning: Arc<prune::PruneState>,
+    copies: Arc<copies::CopiesState>,
+    bundles: Arc<bundle::BundleState>,
+}
+
+impl Placement {
+    /// Creates the service.
+    #[must_use]
+    pub fn new(node: &Handles, core: &Core) -> Arc<Self> {
+        Arc::new(Self {
+            store: Arc::clone(&node.store),
+            disk: node.disk.clone(),
+            model: Arc::clone(&node.model),
+            site: Arc::clone(&node.site),
+            transfers: node.transfers.clone(),
+            cache: node.cache.clone(),
+            audit: Arc::clone(&node.audit),
+            jobs: Arc::clone(&node.jobs),
+            resources: Arc::clone(&node.resources),
+            projects: Arc::clone(&core.projects),
+            content: Arc::clone(&core.content),
+            registry: Arc::clone(&core.registry),
+            metrics: Arc::clone(&node.metrics),
+            clock: Arc::clone(&node.clock),
+            scope: node.scope.clone(),
+            sync: Arc::default(),
+            troubles: watch::Sender::default(),
+            prefetches: WorkSlots::new(prefetch::PREFETCH_LIMITS),
+            pruning: Arc::default(),
+            copies: Arc::default(),
+            bundles: Arc::default(),
+        })
+    }
+
+    /// Adds the service's background work and peer protocols to a node.
+    pub fn register(self: &Arc<Self>, node: &mut Registrations) {
+        node.job::<ReplicateJob>(self);
+        node.job::<prefetch::PrefetchJob>(self);
+        node.job::<prune::PruneJob>(self);
+        node.job::<rebuild::RebuildJob>(self);
+        node.job::<copies::hand_over::HandOverJob>(self);
+        node.protocol(PLACEMENT_HEAD, self, async |this, peer, exchange| this.answer_site(peer, exchange).await);
+        node.protocol(keep::HEAD, self, async |this, peer, exchange| {
+            keep::serve(&*this, &this.site, peer, exchange).await
+        });
+        node.protocol(hand_over::HEAD, self, async |this, peer, exchange| {
+            hand_over::serve(&*this, &this.site, peer, exchange).await
+        });
+        node.protocols.downloads = Some(Arc::<Self>::clone(self));
+        node.worker("replication policies", self, async |this| this.follow_placement().await);
+        node.worker("reports of sites", self, async |this| this.collect_site_reports().await);
+        node.worker("repair of blobs", self, async |this| this.repair_blobs().await);
+        node.worker("copies of images", self, async |this| this.follow_copies().await);
+        node.worker("pulled images", self, async |this| this.complete_pulled_images().await);
+        node.periodic("pulls", PULLS_PERIOD, self, async |this| this.save_pull_counts().await);
+    }
+}
 
 /// Most tags listed for an image in a response.
 const SHOWN_TAGS: usize = 10;

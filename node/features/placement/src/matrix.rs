@@ -3,18 +3,18 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::placement::{HeldState, MatrixCell, MatrixImage, MatrixSite, PlacementMatrix};
+use auth::policy::AdminPermit;
+use content::{ArtifactError, PlacementView, platforms_of};
+use model::{ModelError, ProjectEntry};
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule};
 use protocol::record::governed::PlacementPolicy;
 use protocol::{Digest, RepositoryName, Timestamp};
-use wire::placement::{HeldState, MatrixCell, MatrixImage, MatrixSite, PlacementMatrix};
 
-use super::ledger::{PartId, PartLedger, platforms_of};
-use super::{PlacementView, SHOWN_TAGS};
-use crate::directory::{DirectoryError, ProjectEntry};
-use crate::policy::AdminPermit;
-use crate::registry::bringing::LastReports;
-use crate::registry::{Registry, ShelfError};
+use crate::ledger::{PartId, PartLedger};
+use crate::sync::last_known::LastReports;
+use crate::{Placement, SHOWN_TAGS};
 
 /// Rows of a page: by default, and at most.
 const ROWS: usize = 25;
@@ -67,12 +67,12 @@ impl MatrixPage<'_> {
     /// Adds the images of a repository that follow `after`. Returns whether some did not fit.
     async fn add(
         &mut self,
-        registry: &Registry,
+        service: &Placement,
         (project, name): (&ProjectEntry, &RepositoryName),
         after: Option<RowOrder>,
-    ) -> Result<bool, ShelfError> {
+    ) -> Result<bool, ArtifactError> {
         let MatrixQuery { policy, limit, .. } = self.query;
-        let (path, now, view) = (name.path(), registry.now(), self.view);
+        let (path, now, view) = (name.path(), service.clock.now(), self.view);
         let counts = |rule: &&PlacementRule| {
             !rule.policy().unreadable && rule.covers_repository(path) && policy.is_none_or(|id| id == rule.policy().id)
         };
@@ -83,7 +83,7 @@ impl MatrixPage<'_> {
         {
             return Ok(false);
         }
-        let images = registry.inventory(view.rules(), name).await?.images;
+        let images = service.inventory(view.rules(), name).await?.images;
         let mut selected = BTreeMap::new();
         for rule in rules {
             for ((at, image), mismatch) in images.iter().enumerate().zip(rule.mismatches(&images, now)) {
@@ -105,7 +105,7 @@ impl MatrixPage<'_> {
         });
         if placement.rules_of(path).any(|rule| !rule.policy().platforms.is_empty()) {
             let digests: Vec<_> = shown.iter().map(|(_, image)| image.digest).collect();
-            registry.fetch_for_page(name, &digests).await?;
+            service.content.fetch_for_page(name, &digests).await?;
         }
         let invited: BTreeSet<_> = view.sites_for(project).map(|site| site.key).collect();
         let residency = placement.residency(path);
@@ -115,7 +115,7 @@ impl MatrixPage<'_> {
                 let rules = wanting.remove(&(at, site.key)).unwrap_or_default();
                 let platforms = platforms_of(rules.iter().map(|rule| &rule.policy().platforms));
                 if !forms.contains_key(&platforms) {
-                    let form = self.ledger.add(registry, (project.scope, name), image.digest, &platforms).await?;
+                    let form = self.ledger.add(service, (project.scope, name), image.digest, &platforms).await?;
                     forms.insert(platforms.clone(), form);
                 }
                 parts.push(forms.get(&platforms).filter(|_| invited.contains(&site.key)).cloned());
@@ -143,22 +143,22 @@ impl MatrixPage<'_> {
     }
 
     /// Fills the page. Returns whether there are more rows.
-    async fn fill(&mut self, registry: &Registry) -> Result<bool, ShelfError> {
+    async fn fill(&mut self, placement: &Placement) -> Result<bool, ArtifactError> {
         let mut after = None;
         if let Some(cursor) = self.query.after {
-            let wrong = || DirectoryError::Invalid("after must be the next of an earlier page".into());
+            let wrong = || ModelError::Invalid("after must be the next of an earlier page".into());
             let (name, order) = read_cursor(cursor).ok_or_else(wrong)?;
-            if let Some(project) = registry.directory.read(|book| book.project(&name.project()).cloned())
-                && Box::pin(self.add(registry, (&project, &name), Some(order))).await?
+            if let Some(project) = placement.model.read(|book| book.project(&name.project()).cloned())
+                && Box::pin(self.add(placement, (&project, &name), Some(order))).await?
             {
                 return Ok(true);
             }
             after = Some(name);
         }
         loop {
-            let page = registry.covered_repositories(self.view, after.as_ref()).await?;
+            let page = placement.covered_repositories(self.view, after.as_ref()).await?;
             for (project, name) in &page.items {
-                if Box::pin(self.add(registry, (project, name), None)).await? {
+                if Box::pin(self.add(placement, (project, name), None)).await? {
                     return Ok(true);
                 }
             }
@@ -170,21 +170,21 @@ impl MatrixPage<'_> {
     }
 }
 
-impl Registry {
+impl Placement {
     /// A page of the images that policies select, disabled ones too, with a page of the sites. Each of those sites is
     /// asked what it holds.
     ///
     /// # Errors
-    /// [`ShelfError::Directory`] for a selector or a cursor that can't be read.
+    /// `ArtifactError::Directory` for a selector or a cursor that can't be read.
     pub async fn placement_matrix(
         &self,
         _permit: &AdminPermit,
         query: MatrixQuery<'_>,
-    ) -> Result<PlacementMatrix, ShelfError> {
-        let view = self.placement_view().await;
+    ) -> Result<PlacementMatrix, ArtifactError> {
+        let view = self.content.placement_view().await;
         let selector =
             PlacementPolicy { sites: query.site.into_iter().map(str::to_owned).collect(), ..Default::default() };
-        let selector = PlacementRule::parse(&selector).map_err(|error| DirectoryError::Invalid(error.to_string()))?;
+        let selector = PlacementRule::parse(&selector).map_err(|error| ModelError::Invalid(error.to_string()))?;
         let selected: Vec<_> = view.sites().iter().filter(|site| selector.selects_site(site)).collect();
         let sites: Vec<_> = selected.iter().copied().skip(query.site_offset).take(COLUMNS).collect();
         let reports = self.last_reports(sites.iter().map(|site| site.key).collect()).await;

@@ -4,20 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use api_types::placement::{PlannedImage, PlannedSite, PolicyPlan, PolicyPlanReq, PolicyReq};
+use auth::policy::AdminPermit;
+use content::{ArtifactError, PlacementView};
+use model::{ModelError, ProjectEntry, StoredItem};
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule, ProjectPlacement};
 use protocol::record::governed::PlacementPolicy;
 use protocol::record::{RecordKind, ScopeId};
 use protocol::{RepositoryName, Timestamp};
-use wire::placement::{PlannedImage, PlannedSite, PolicyPlan, PolicyPlanReq, PolicyReq};
 
-use super::ledger::{HeldParts, PartId, PartLedger};
-use super::warnings::PlanWarnings;
-use super::{PlacementView, SHOWN_TAGS};
-use crate::directory::{DirectoryError, ProjectEntry, StoredItem};
-use crate::policy::AdminPermit;
-use crate::registry::governed::PolicyKind;
-use crate::registry::{Registry, ShelfError};
+use crate::ledger::{HeldParts, PartId, PartLedger};
+use crate::policy_kind::PolicyKind;
+use crate::warnings::PlanWarnings;
+use crate::{Placement, SHOWN_TAGS};
 
 /// Most parts, and most pairs of image and site, in one plan.
 const MAX_PARTS: usize = 500_000;
@@ -49,7 +49,7 @@ struct SiteShare {
 }
 
 struct Planner<'a> {
-    registry: &'a Registry,
+    placement: &'a Placement,
     view: &'a PlacementView,
     /// The id of the one policy that the plan is about.
     only: Option<u32>,
@@ -67,23 +67,23 @@ struct Planner<'a> {
     plan: PolicyPlan,
 }
 
-impl Registry {
+impl Placement {
     /// Returns a future that computes a plan. It may take long, so the caller chooses where it runs.
     ///
     /// # Errors
-    /// [`DirectoryError`]: there is no such policy, or the policy of a dry run is invalid.
+    /// [`ModelError`]: there is no such policy, or the policy of a dry run is invalid.
     pub fn plan_policies(
         &self,
         permit: &AdminPermit,
         request: &PolicyPlanReq,
-    ) -> Result<impl Future<Output = Result<PolicyPlan, ShelfError>> + Send + use<>, DirectoryError> {
-        let (this, offline, mut rules) = (self.clone(), request.offline, self.placement_rules());
+    ) -> Result<impl Future<Output = Result<PolicyPlan, ArtifactError>> + Send + use<>, ModelError> {
+        let (this, offline, mut rules) = (self.clone(), request.offline, self.model.placement_rules());
         let chosen = self.policy_to_plan(permit, request)?;
         if let Some((scope, policy)) = &chosen {
             rules.set(*scope, &PlacementPolicy { disabled: false, ..policy.clone() });
         }
         Ok(async move {
-            let view = this.placement_view_of(rules).await;
+            let view = this.content.placement_view_of(rules).await;
             let mut planner = Planner::new(&this, &view, chosen.as_ref().map(|(_, policy)| policy.id));
             if let Some((_, policy)) = chosen.as_ref().filter(|(_, policy)| policy.disabled) {
                 planner.warnings.add(format!("{} is disabled: this is its plan for when it is enabled", policy.name));
@@ -98,38 +98,37 @@ impl Registry {
         &self,
         permit: &AdminPermit,
         request: &PolicyPlanReq,
-    ) -> Result<Option<(Option<ScopeId>, PlacementPolicy)>, DirectoryError> {
-        let absent = || DirectoryError::Absent("policy");
+    ) -> Result<Option<(Option<ScopeId>, PlacementPolicy)>, ModelError> {
+        let absent = || ModelError::Absent("policy");
         let scope = match (request.id, &request.policy) {
             (None, None) => return Ok(None),
-            (Some(id), _) => self
-                .directory
-                .read(|book| book.items().scopes_of(RecordKind::PLACEMENT, id).next())
-                .ok_or_else(absent)?,
+            (Some(id), _) => {
+                self.model.read(|book| book.items().scopes_of(RecordKind::PLACEMENT, id).next()).ok_or_else(absent)?
+            }
             (None, Some(PolicyReq { scope, project_id, .. })) => match scope.as_deref() {
                 Some("g") => None,
                 Some("p") => {
                     let id = project_id.and_then(|id| u32::try_from(id).ok());
-                    let scope = self.directory.read(|book| Some(book.project_by_id(id?)?.scope));
-                    Some(scope.ok_or(DirectoryError::Absent("project"))?)
+                    let scope = self.model.read(|book| Some(book.project_by_id(id?)?.scope));
+                    Some(scope.ok_or(ModelError::Absent("project"))?)
                 }
-                _ => return Err(DirectoryError::Invalid("scope must be g for the mesh or p for a project".into())),
+                _ => return Err(ModelError::Invalid("scope must be g for the mesh or p for a project".into())),
             },
         };
         let policy = match &request.policy {
-            Some(change) => self.try_item::<PolicyKind>(permit, scope, request.id, &change.clone().into())?,
-            None => self.directory.read(|book| PlacementPolicy::get(book, scope, request.id?)).ok_or_else(absent)?,
+            Some(change) => self.resources.try_item::<PolicyKind>(permit, scope, request.id, &change.clone().into())?,
+            None => self.model.read(|book| PlacementPolicy::get(book, scope, request.id?)).ok_or_else(absent)?,
         };
         Ok(Some((scope, policy)))
     }
 }
 
 impl<'a> Planner<'a> {
-    fn new(registry: &'a Registry, view: &'a PlacementView, only: Option<u32>) -> Self {
+    fn new(placement: &'a Placement, view: &'a PlacementView, only: Option<u32>) -> Self {
         let (ledger, forms, prunable, shares, warnings, plan) = Default::default();
-        let (now, deadline) = (registry.now(), registry.clock.monotonic() + SEARCH);
+        let (now, deadline) = (placement.clock.now(), placement.clock.monotonic() + SEARCH);
         Self {
-            registry,
+            placement,
             view,
             only,
             now,
@@ -153,14 +152,14 @@ impl<'a> Planner<'a> {
     fn is_full(&mut self) -> bool {
         self.plan.truncated |= self.ledger.len() > MAX_PARTS
             || self.copies > MAX_COPIES
-            || self.registry.clock.monotonic() > self.deadline;
+            || self.placement.clock.monotonic() > self.deadline;
         self.plan.truncated
     }
 
-    async fn search(&mut self) -> Result<(), ShelfError> {
+    async fn search(&mut self) -> Result<(), ArtifactError> {
         let (view, mut after) = (self.view, None);
         loop {
-            let page = self.registry.covered_repositories(view, after.as_ref()).await?;
+            let page = self.placement.covered_repositories(view, after.as_ref()).await?;
             for group in page.items.chunk_by(|(one, _), (other, _)| one.scope == other.scope) {
                 let Some((project, _)) = group.first() else { continue };
                 let placement = view.for_project(project);
@@ -182,22 +181,22 @@ impl<'a> Planner<'a> {
         project: &ProjectEntry,
         placement: &ProjectPlacement<'_>,
         name: &RepositoryName,
-    ) -> Result<(), ShelfError> {
-        let (registry, path, place) = (self.registry, name.path(), (project.scope, name));
-        let images = registry.inventory(self.view.rules(), name).await?.images;
-        self.warnings.check_pushes(registry, self.view, place, &placement.residency(path), &images).await?;
+    ) -> Result<(), ArtifactError> {
+        let (service, path, place) = (self.placement, name.path(), (project.scope, name));
+        let images = service.inventory(self.view.rules(), name).await?.images;
+        self.warnings.check_pushes(service, self.view, place, &placement.residency(path), &images).await?;
         let mut wanted = BTreeMap::new();
         placement.everywhere(path, &images, self.now, |one| {
             wanted.insert((one.image, one.rule.policy().id), one.rule);
         });
         let by_platform = wanted.iter().filter(|(_, rule)| !rule.policy().platforms.is_empty());
         let by_platform: Vec<_> = by_platform.filter_map(|((at, _), _)| Some(images.get(*at)?.digest)).collect();
-        registry.fetch_for_page(name, &by_platform).await?;
+        service.content.fetch_for_page(name, &by_platform).await?;
 
         let (mut form_of, mut sample) = (HashMap::new(), BTreeMap::new());
         for ((at, id), rule) in wanted {
             let Some(image) = images.get(at).filter(|_| !self.is_full()) else { break };
-            let parts = self.ledger.add(registry, place, image.digest, &rule.policy().platforms).await?;
+            let parts = self.ledger.add(service, place, image.digest, &rule.policy().platforms).await?;
             let is_planned = self.is_about(rule);
             if is_planned && (sample.contains_key(&at) || self.plan.sample.len() + sample.len() < SAMPLE) {
                 let (all, _): &mut (BTreeSet<PartId>, BTreeSet<&str>) = sample.entry(at).or_default();
@@ -245,7 +244,7 @@ impl<'a> Planner<'a> {
             if pruning.is_empty() || self.is_full() {
                 break;
             }
-            let parts = self.ledger.add(registry, place, image.digest, &BTreeSet::new()).await?;
+            let parts = self.ledger.add(service, place, image.digest, &BTreeSet::new()).await?;
             forms.push(ImageForm { image: self.images + at, parts, is_planned: false });
         }
         // With a part of the wanted images missing, the rest would look unwanted.
@@ -303,8 +302,8 @@ impl<'a> Planner<'a> {
         shown
     }
 
-    async fn finish(mut self, offline: bool) -> Result<PolicyPlan, ShelfError> {
-        let (registry, view) = (self.registry, self.view);
+    async fn finish(mut self, offline: bool) -> Result<PolicyPlan, ArtifactError> {
+        let (placement, view) = (self.placement, self.view);
         let (mut plan, mut warnings) = (std::mem::take(&mut self.plan), std::mem::take(&mut self.warnings));
         let question = |site: &NodeKey| {
             let Some(share) = self.shares.get(site) else { return Vec::new() };
@@ -319,26 +318,26 @@ impl<'a> Planner<'a> {
             view.sites().iter().filter_map(|site| Some((site, self.shares.get(&site.key).filter(is_concerned)?)));
         let sites: Vec<_> = sites.collect();
         let asked = sites.iter().map(|(site, _)| site.key).filter(|site| !offline || site == view.me()).collect();
-        let held = self.ledger.ask(registry, asked, question).await?;
+        let held = self.ledger.ask(placement, asked, question).await?;
         for (site, share) in sites {
             plan.sites.push(self.planned_site(site, share, held.get(&site.key)));
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
         let planned = self.forms.iter().filter(|form| form.is_planned);
         plan.images = count_images(planned.clone());
         plan.bytes = self.ledger.bytes(self.ledger.union(planned.map(|form| &form.parts)));
         plan.missing_bytes = plan.sites.iter().filter_map(|site| site.missing_bytes).fold(0, u64::saturating_add);
         for (scope, rule) in view.rules().all().filter(|(_, rule)| self.is_about(rule)) {
-            let project = scope.map(|scope| registry.directory.read(|book| book.project_of(&scope).cloned()));
+            let project = scope.map(|scope| placement.model.read(|book| book.project_of(&scope).cloned()));
             if project.as_ref().is_none_or(Option::is_some) {
                 plan.policies.push(rule.policy().name.clone());
-                warnings.check_rule(registry, view, project.flatten().as_deref(), rule, plan.truncated);
+                warnings.check_rule(placement, view, project.flatten().as_deref(), rule, plan.truncated);
                 if self.only.is_some() {
                     warnings.check_budget(rule.policy(), &plan.sites);
                 }
             }
         }
-        plan.warnings = warnings.finish(registry, &plan, self.ledger.estimated.len(), offline);
+        plan.warnings = warnings.finish(placement, &plan, self.ledger.estimated.len(), offline);
         Ok(plan)
     }
 }

@@ -5,19 +5,18 @@ mod fields;
 
 use std::collections::BTreeSet;
 
+use api_types::placement::{PolicyInfo, PolicyReq, TypedAmount};
+use auth::policy::Resource;
+use model::{ModelError, ModelSnapshot};
 use protocol::record::RecordKind;
-use protocol::record::governed::{PlacementMode, PlacementPolicy, PlacementPolicy as Placement};
-use wire::placement::{PolicyInfo, PolicyReq, TypedAmount};
-
-use super::tag_selection::assign_set;
-use super::{
+use protocol::record::governed::{PlacementMode, PlacementPolicy};
+use resources::{
     GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules, assign,
-    check_repositories, expand_patterns, from_word, invalid, read_period, read_rate, read_retention_period, read_size,
-    show_period, show_size, word_of,
+    assign_set, check_repositories, expand_patterns, from_word, invalid, read_period, read_rate, read_retention_period,
+    read_size, show_period, show_size, word_of,
 };
-use crate::directory::{DirectoryError, DirectorySnapshot, stored_by_id};
-use crate::policy::Resource;
-use crate::registry::Registry;
+
+use crate::Placement;
 
 /// Replication policies.
 #[derive(Debug)]
@@ -38,13 +37,11 @@ impl From<PolicyReq> for PolicyChange {
     }
 }
 
-stored_by_id!(Placement, PLACEMENT);
-
 fn read_amount(
     requested: Option<&TypedAmount>,
     read: fn(&str) -> Option<u64>,
     rule: &str,
-) -> Result<Option<u64>, DirectoryError> {
+) -> Result<Option<u64>, ModelError> {
     let amount = |amount: &TypedAmount| match amount {
         TypedAmount::Number(number) => Ok(*number),
         TypedAmount::Text(text) if text.trim().is_empty() => Ok(0),
@@ -135,8 +132,8 @@ impl PolicyKind {
             prune: policy.prune,
             scope: if project.is_some() { "p" } else { "g" }.to_owned(),
             project_id: project.unwrap_or(0),
-            creation_time: wire::time(policy.created),
-            update_time: wire::time(policy.updated),
+            creation_time: api_types::time(policy.created),
+            update_time: api_types::time(policy.updated),
         }
     }
 }
@@ -174,7 +171,7 @@ impl GovernedResource for PolicyKind {
     const WRITES_UNCHANGED: bool = false;
     const ADMINISTRATORS_ONLY: Option<&'static str> = Some("it spends the disks and lines of other sites");
 
-    type Service = Registry;
+    type Service = Placement;
     type Item = PlacementPolicy;
     type Create = PolicyReq;
     type Update = PolicyReq;
@@ -184,7 +181,7 @@ impl GovernedResource for PolicyKind {
     fn apply(
         PolicyChange { request: change, creates_preheat }: &PolicyChange,
         policy: &mut PlacementPolicy,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         if policy.unreadable {
             return Err(invalid("a newer version of Portolan wrote this policy: change it at a site that runs it"));
         }
@@ -244,16 +241,16 @@ impl GovernedResource for PolicyKind {
         context: &ItemContext<'_>,
         old: Option<&PlacementPolicy>,
         new: &PlacementPolicy,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         new.repositories.iter().try_for_each(|pattern| check_repositories(context, pattern))?;
         checks::check_place(context, old, new)
     }
 
-    fn in_use(_: &DirectorySnapshot, _: &PlacementPolicy) -> Option<String> {
+    fn in_use(_: &ModelSnapshot, _: &PlacementPolicy) -> Option<String> {
         None
     }
 
-    async fn show(_: &Registry, policy: &PlacementPolicy, project: Option<u32>) -> Result<PolicyInfo, DirectoryError> {
+    async fn show(_: &Placement, policy: &PlacementPolicy, project: Option<u32>) -> Result<PolicyInfo, ModelError> {
         Ok(Self::info(policy, project))
     }
 

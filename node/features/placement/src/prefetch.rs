@@ -1,22 +1,23 @@
 //! The job `prefetch`: fetches an image from an upstream or from other sites before anybody pulls it.
 
-use crate::registry::errors::ShelfError;
-use ground::workers::breathe;
 use std::collections::BTreeSet;
-use storage::error::InternalFault;
-use ground::workers::places::{Party, WorkLimits};
+
+use api_types::images::PrefetchReport as Prefetched;
+use auth::policy::ProjectPermit;
+use base::workers::breathe;
+use base::workers::slots::{Tenant, WorkLimits};
+use content::{ArtifactError, BlobError};
+use jobs::{JobError, JobHandle, JobKind, JobRules, JobWaitError};
 use protocol::{Reference, RepositoryName};
 use serde::{Deserialize, Serialize};
+use storage::error::InternalError;
+use transfer::FetchError;
 
-use crate::fetch::FetchError;
-use crate::jobs::{JobError, JobHandle, JobKind, JobRules, JobWaitError};
-use crate::policy::ProjectPermit;
-use crate::registry::mirror::{MirrorError, Prefetched};
-use crate::registry::{BlobError, Registry};
+use crate::Placement;
 
 /// The limits for callers who wait for a prefetch. The kind's other slots stay free for administrators' jobs and the
 /// schedule.
-pub(in crate::registry) const PREFETCH_LIMITS: WorkLimits =
+pub(crate) const PREFETCH_LIMITS: WorkLimits =
     WorkLimits { places: 28, places_each: 8, waiting: 512, waiting_each: 64 };
 
 #[derive(Serialize, Deserialize)]
@@ -41,7 +42,7 @@ impl PrefetchJob {
 }
 
 impl JobKind for PrefetchJob {
-    type Service = Registry;
+    type Service = Placement;
     type Output = Prefetched;
     type Error = PrefetchError;
 
@@ -49,14 +50,15 @@ impl JobKind for PrefetchJob {
         at_once: 32,
         queue: 512,
         cancel_safe: true,
-        while_read_only: true, ..JobRules::new("prefetch", "Fetch an image from an upstream or another site")
+        while_read_only: true,
+        ..JobRules::new("prefetch", "Fetch an image from an upstream or another site")
     };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<Prefetched, PrefetchError> {
+    async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<Prefetched, PrefetchError> {
         let (repository, reference) = self.image().ok_or(PrefetchError::NoImage)?;
-        let fetched = match registry.mirror.place(&repository) {
-            Some(place) => registry.mirror.prefetch(&place, &reference, job).await.map_err(BlobError::from)?,
-            None => registry.prefetch_from_sites(&repository, reference, job).await?.ok_or(PrefetchError::NoImage)?,
+        let fetched = match placement.cache.place(&repository) {
+            Some(place) => placement.cache.prefetch(&place, &reference, job).await.map_err(BlobError::from)?,
+            None => placement.prefetch_from_sites(&repository, reference, job).await?.ok_or(PrefetchError::NoImage)?,
         };
         let Prefetched { blobs, bytes, here, .. } = fetched;
         job.progress(blobs + here, None, "blobs");
@@ -69,7 +71,7 @@ impl JobKind for PrefetchJob {
     }
 
     fn is_temporary(error: &PrefetchError) -> bool {
-        use MirrorError::{Absent, NotTaken, Pinned};
+        use cache::CacheError::{Absent, NotTaken, Pinned};
         !matches!(
             error,
             PrefetchError::NoImage
@@ -80,12 +82,12 @@ impl JobKind for PrefetchJob {
     }
 }
 
-impl Registry {
+impl Placement {
     /// Fetches an image within the share of `party`. `None`: there is no such image.
     pub async fn prefetch(
         &self,
         permit: &ProjectPermit,
-        party: Party,
+        party: Tenant,
         repository: &RepositoryName,
         reference: Reference,
     ) -> Result<Option<Prefetched>, JobWaitError<BlobError>> {
@@ -97,7 +99,7 @@ impl Registry {
             Reference::Digest(digest) => format!("{repository}@{digest}"),
         };
         let slot = self.prefetches.take(party).await.map_err(|_| JobError::Busy(PrefetchJob::RULES.name))?;
-        let act = self.act(permit.actor(), &"prefetch".into());
+        let act = self.audit.act(permit.actor(), &"prefetch".into());
         match self.jobs.run_in_slot(self, PrefetchJob { image }, act, Some(slot)).await {
             Ok(fetched) => Ok(Some(fetched)),
             Err(JobWaitError::Failed(PrefetchError::NoImage)) => Ok(None),
@@ -106,27 +108,27 @@ impl Registry {
         }
     }
 
-/// Prefetches all platforms of a pushed image, one blob at a time.
+    /// Prefetches all platforms of a pushed image, one blob at a time.
     pub(super) async fn prefetch_from_sites(
         &self,
         repository: &RepositoryName,
         reference: Reference,
         job: &JobHandle,
     ) -> Result<Option<Prefetched>, BlobError> {
-        self.check_region(repository)?;
+        self.projects.check_region(repository)?;
         let (meta, all) = (self.store.meta(), BTreeSet::new());
-        let listed = meta.artifact(repository, &reference).await.map_err(InternalFault::from)?;
-        let absent = meta.absent_manifest(repository, &reference).await.map_err(InternalFault::from)?;
+        let listed = meta.artifact(repository, &reference).await.map_err(InternalError::from)?;
+        let absent = meta.absent_manifest(repository, &reference).await.map_err(InternalError::from)?;
         let Some(digest) = listed.map(|view| view.digest).or(absent) else { return Ok(None) };
         let (mut manifests, mut asked) = (vec![digest], BTreeSet::new());
         let image = loop {
             for digest in manifests {
-                if !self.fetch.manifest(repository, &digest).await? {
+                if !self.transfers.manifest(repository, &digest).await? {
                     return Err(FetchError::Absent.into());
                 }
             }
-            let image = self.image_parts(repository, digest, &all).await.map_err(|error| {
-                if let ShelfError::Fault(fault) = error {
+            let image = self.content.image_parts(repository, digest, &all).await.map_err(|error| {
+                if let ArtifactError::Fault(fault) = error {
                     return BlobError::from(fault);
                 }
                 FetchError::Unreachable(error.to_string()).into()
@@ -139,18 +141,18 @@ impl Registry {
         };
         // Its signatures are here when the job ends.
         let accessories = image.missing().filter(|part| part.is_manifest).map(|part| (repository.clone(), part.digest));
-        self.fetch.manifests_for_page(accessories.collect()).await?;
+        self.transfers.manifests_for_page(accessories.collect()).await?;
         let mut fetched = Prefetched::default();
         for part in image.parts.iter().filter(|part| !part.is_accessory) {
             job.progress(fetched.blobs + fetched.here, None, "blobs");
             breathe().await;
             if part.is_manifest {
                 fetched.manifests += 1;
-            } else if self.blob_size(repository, &part.digest).await.map_err(InternalFault::from)?.is_some() {
+            } else if self.content.blob_size(repository, &part.digest).await.map_err(InternalError::from)?.is_some() {
                 fetched.here += 1;
             } else {
-                let wanted = self.fetch.wanted(repository, &part.digest).await?.ok_or(BlobError::Unknown)?;
-                let follower = self.fetch.from_sites(wanted).await?;
+                let wanted = self.transfers.wanted(repository, &part.digest).await?.ok_or(BlobError::Unknown)?;
+                let follower = self.transfers.from_sites(wanted).await?;
                 fetched.bytes += follower.whole().await?.size;
                 fetched.blobs += 1;
             }

@@ -4,16 +4,19 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use api_types::membership::SiteRebuildReport;
+use content::{ArtifactError, ManifestError};
+use jobs::{JobHandle, JobKind, JobRules};
 use protocol::identity::NodeKey;
 use protocol::placement::PlacementRule;
 use protocol::record::governed::PlacementMode;
 use protocol::{Digest, RepositoryName};
 use serde::{Deserialize, Serialize};
-use wire::membership::SiteRebuildReport;
+use storage::error::InternalError;
+use storage::meta::Page;
+use transfer::FetchError;
 
-use super::{InternalFault, ManifestError, Page, Registry, ShelfError};
-use crate::fetch::FetchError;
-use crate::jobs::{JobHandle, JobKind, JobRules};
+use crate::Placement;
 
 /// Repositories that are listed at once.
 const PAGE: usize = 256;
@@ -37,9 +40,9 @@ fn is_unlimited(rule: &PlacementRule) -> bool {
 }
 
 impl JobKind for RebuildJob {
-    type Service = Registry;
+    type Service = Placement;
     type Output = SiteRebuildReport;
-    type Error = ShelfError;
+    type Error = ArtifactError;
 
     const RULES: JobRules = JobRules {
         queue: 4,
@@ -48,16 +51,16 @@ impl JobKind for RebuildJob {
         ..JobRules::new("rebuild", "Fetch the images of the lost site that this one replaces")
     };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<SiteRebuildReport, ShelfError> {
-        registry.until_records_are_here(job).await?;
-        let earlier = registry.mesh.earlier_keys(&registry.mesh.name());
+    async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<SiteRebuildReport, ArtifactError> {
+        placement.until_records_are_here(job).await?;
+        let earlier = placement.site.earlier_keys(&placement.site.name());
         if earlier.is_empty() {
             job.log("no removed site had this site's name, so only what policies want here is fetched");
         }
-        let (mut run, mut after) = (Rebuild { registry, job, earlier, report: SiteRebuildReport::default() }, None);
+        let (mut run, mut after) = (Rebuild { placement, job, earlier, report: SiteRebuildReport::default() }, None);
         loop {
-            let page = registry.store.meta().repositories(Page { after, limit: PAGE }).await;
-            let page = page.map_err(InternalFault::from)?;
+            let page = placement.store.meta().repositories(Page { after, limit: PAGE }).await;
+            let page = page.map_err(InternalError::from)?;
             for name in &page.items {
                 Box::pin(run.repository(name)).await?;
             }
@@ -68,8 +71,8 @@ impl JobKind for RebuildJob {
         }
     }
 
-    fn check_names(&self, registry: &Registry) -> Result<(), String> {
-        let has_peers = registry.mesh.member().is_some() && registry.mesh.records().trust().nodes().count() > 1;
+    fn check_names(&self, placement: &Placement) -> Result<(), String> {
+        let has_peers = placement.site.member().is_some() && placement.site.records().trust().nodes().count() > 1;
         has_peers.then_some(()).ok_or_else(|| {
             "this node is connected to no mesh: run `portolan mesh replace SITE` at an authority, and here \
              `portolan mesh rebuild TOKEN`"
@@ -78,22 +81,22 @@ impl JobKind for RebuildJob {
     }
 }
 
-impl Registry {
+impl Placement {
     /// Waits until this site has been in sync with a peer.
-    async fn until_records_are_here(&self, job: &JobHandle) -> Result<(), InternalFault> {
-        let Some(member) = self.mesh.member() else { return Ok(()) };
+    async fn until_records_are_here(&self, job: &JobHandle) -> Result<(), InternalError> {
+        let Some(member) = self.site.member() else { return Ok(()) };
         while member.picture().await.is_none_or(|picture| picture.agreed.is_none()) {
             job.progress(self.store.meta().counts().await?.manifests, None, "manifests listed, waiting for records");
             self.clock.sleep(LOOK).await;
         }
-        self.directory.refresh().await?;
+        self.model.refresh().await?;
         Ok(())
     }
 }
 
 /// One run.
 struct Rebuild<'a> {
-    registry: &'a Registry,
+    placement: &'a Placement,
     job: &'a JobHandle,
     /// This site's previous keys.
     earlier: Vec<NodeKey>,
@@ -101,17 +104,17 @@ struct Rebuild<'a> {
 }
 
 impl Rebuild<'_> {
-    async fn repository(&mut self, name: &RepositoryName) -> Result<(), ShelfError> {
-        let registry = self.registry;
-        let Some(project) = registry.directory.read(|book| book.project(&name.project()).cloned()) else {
+    async fn repository(&mut self, name: &RepositoryName) -> Result<(), ArtifactError> {
+        let service = self.placement;
+        let Some(project) = service.model.read(|book| book.project(&name.project()).cloned()) else {
             return Ok(());
         };
-        let view = registry.placement_view().await;
-        let (placement, inventory) = (view.for_project(&project), registry.inventory(view.rules(), name).await?);
-        let mut wanted = registry.rules_wanting_here(&view, &placement, name, &inventory).await?;
+        let view = service.content.placement_view().await;
+        let (placement, inventory) = (view.for_project(&project), service.inventory(view.rules(), name).await?);
+        let mut wanted = service.rules_wanting_here(&view, &placement, name, &inventory).await?;
         for (at, image) in inventory.images.iter().enumerate() {
-            ground::workers::breathe().await;
-            let pushers = registry.fetch.pushers_of(name, &image.digest).await.map_err(InternalFault::from)?;
+            base::workers::breathe().await;
+            let pushers = service.transfers.pushers_of(name, &image.digest).await.map_err(InternalError::from)?;
             let rules = wanted.remove(&at).unwrap_or_default();
             let platforms = if pushers.iter().any(|pusher| self.earlier.contains(pusher)) {
                 BTreeSet::new()
@@ -154,11 +157,11 @@ impl Rebuild<'_> {
         name: &RepositoryName,
         image: Digest,
         platforms: &BTreeSet<String>,
-    ) -> Result<Option<FetchError>, ShelfError> {
-        let (fetch, mut tried, mut failure) = (&self.registry.fetch, BTreeSet::new(), None);
+    ) -> Result<Option<FetchError>, ArtifactError> {
+        let (fetch, mut tried, mut failure) = (&self.placement.transfers, BTreeSet::new(), None);
         loop {
             // A manifest that has arrived may name more parts than its record.
-            let parts = self.registry.image_parts(name, image, platforms).await?;
+            let parts = self.placement.content.image_parts(name, image, platforms).await?;
             let missing: Vec<_> = parts.missing().filter(|part| tried.insert(part.digest)).copied().collect();
             if missing.is_empty() {
                 return Ok(failure);

@@ -1,10 +1,12 @@
 //! Repair of damaged blobs from other sites, in the background.
 
-
-use crate::registry::Registry;
-use protocol::Digest;
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+use protocol::Digest;
+
+use crate::Placement;
+
 /// The pause after a failed repair. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 
@@ -13,9 +15,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(600);
 /// Repositories of a blob through which a repair is tried.
 const REPOSITORIES: usize = 8;
 
-
-impl Registry {
-/// Repairs damaged blobs from other sites, as long as it is polled.
+impl Placement {
+    /// Repairs damaged blobs from other sites, as long as it is polled.
     pub async fn repair_blobs(&self) {
         // The next attempt at each blob, and the pause after it.
         let mut due = BTreeMap::<Digest, (Duration, Duration)>::new();
@@ -38,17 +39,17 @@ impl Registry {
         }
     }
 
-/// Returns whether a blob was repaired. A proxy cache and a metered site leave it to the next pull.
+    /// Returns whether a blob was repaired. A proxy cache and a metered site leave it to the next pull.
     async fn repair_blob(&self, digest: &Digest) -> bool {
-        if self.mesh.member().is_none() || self.fetch.is_metered_here() {
+        if self.site.member().is_none() || self.transfers.is_metered_here() {
             return false;
         }
         for repository in self.store.meta().blob_repositories(digest, REPOSITORIES).await.unwrap_or_default() {
-            if matches!(self.fetch.wanted(&repository, digest).await, Ok(None)) {
+            if matches!(self.transfers.wanted(&repository, digest).await, Ok(None)) {
                 continue;
             }
             if let Some(pace) = self.background_pace(&repository).await
-                && self.fetch.paced_blob(&repository, digest, pace).await.is_ok()
+                && self.transfers.paced_blob(&repository, digest, pace).await.is_ok()
             {
                 tracing::info!(%digest, "a damaged blob was repaired from another site");
                 return true;
@@ -57,4 +58,3 @@ impl Registry {
         false
     }
 }
-

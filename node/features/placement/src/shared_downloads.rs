@@ -2,17 +2,17 @@
 
 use std::io;
 
+use cache::{CachedBlob, ProxiedRepository};
 use mesh::exchange::{FetchOrder, PeerBlobRequest, Supply};
 use mesh::link::Link;
 use mesh::ports::{BlobArrival, PortFuture};
 use protocol::identity::NodeKey;
 use protocol::transfer::TransferClass;
 use protocol::{Digest, Reference};
+use site::services::SharedDownloads;
+use transfer::Download;
 
-use super::Registry;
-use super::mirror::{Piece, ProxiedRepository};
-use crate::fetch::Download;
-use crate::mesh::services::SharedDownloads;
+use crate::Placement;
 
 /// No download is started for another site while this many are running. A project's other slots are for this site's
 /// clients.
@@ -21,31 +21,31 @@ const MAX_RUNNING: usize = 72;
 /// No download is started for a site that already has this many bytes, since they would cross the uplink again.
 const MAX_PROGRESS: u64 = 4 << 20;
 
-impl SharedDownloads for Registry {
+impl SharedDownloads for Placement {
     fn arriving<'a>(&'a self, peer: NodeKey, request: &'a PeerBlobRequest) -> PortFuture<'a, BlobArrival> {
         Box::pin(async move {
             // A policy that came with the image may be stored and not yet in the directory.
-            self.directory.refresh().await.map_err(io::Error::other)?;
+            self.model.refresh().await.map_err(io::Error::other)?;
             let download = match &request.terms.supply {
-                Supply::Fetch(order) if self.fetch.may_serve(&peer, &request.scope, &order.repository) => {
+                Supply::Fetch(order) if self.transfers.may_serve(&peer, &request.scope, &order.repository) => {
                     Box::pin(self.follow_order(peer, request, order)).await
                 }
-                Supply::Arriving => self.fetch.download_for(&peer, request, false).ok_or(BlobArrival::None),
+                Supply::Arriving => self.transfers.download_for(&peer, request, false).ok_or(BlobArrival::None),
                 Supply::Fetch(_) | Supply::Stored => Err(BlobArrival::None),
             };
             Ok(match download {
-                Ok(download) => self.fetch.share(download).await.map_or(BlobArrival::None, BlobArrival::Blob),
+                Ok(download) => self.transfers.share(download).await.map_or(BlobArrival::None, BlobArrival::Blob),
                 Err(answer) => answer,
             })
         })
     }
 
     fn sent(&self, link: &Link, class: TransferClass, bytes: u64) {
-        self.fetch.count_sent(link, class, bytes);
+        self.transfers.count_sent(link, class, bytes);
     }
 }
 
-impl Registry {
+impl Placement {
     /// Returns the download for a fetch order from a site that may hold its repository, or else the response to send.
     /// The rules are those of a pull at this site: a manifest of the repository must name the blob.
     async fn follow_order(
@@ -54,52 +54,52 @@ impl Registry {
         request: &PeerBlobRequest,
         order: &FetchOrder,
     ) -> Result<Download, BlobArrival> {
-        let (FetchOrder { repository, image, passed }, is_metered) = (order, self.fetch.is_metered_here());
-        if self.fetch.awaits(peer, request.digest) {
+        let (FetchOrder { repository, image, passed }, is_metered) = (order, self.transfers.is_metered_here());
+        if self.transfers.awaits(peer, request.digest) {
             return Err(BlobArrival::Declined);
-        } else if let Some(running) = self.fetch.download_for(&peer, request, !is_metered) {
+        } else if let Some(running) = self.transfers.download_for(&peer, request, !is_metered) {
             return Ok(running);
         }
         let is_able = !is_metered
-            && !self.is_leaving()
-            && self.fetch.running() < MAX_RUNNING
+            && !self.site.is_leaving()
+            && self.transfers.running() < MAX_RUNNING
             && request.terms.state.progress <= MAX_PROGRESS
-            && self.fetch.check_region(repository).is_ok();
-        let spare = self.room.spare().saturating_sub(self.fetch.running_bytes());
+            && self.transfers.check_region(repository).is_ok();
+        let spare = self.disk.spare().saturating_sub(self.transfers.running_bytes());
         let has_room = |size: Option<u64>| size.is_some_and(|size| size <= spare);
         if !is_able {
             return Err(BlobArrival::Declined);
-        } else if let Some(place) = self.mirror.place(repository) {
+        } else if let Some(place) = self.cache.place(repository) {
             let place = place.for_look();
             // The manifest gives the size, and lets a pull at this site join the download.
-            if let Some(image) = image.filter(|_| self.mirror.size(&place, &request.digest).is_none()) {
-                drop(self.mirror.manifest(&place, &Reference::Digest(image), false).await);
+            if let Some(image) = image.filter(|_| self.cache.size(&place, &request.digest).is_none()) {
+                drop(self.cache.manifest(&place, &Reference::Digest(image), false).await);
             }
-            let is_named = has_room(self.mirror.size(&place, &request.digest));
+            let is_named = has_room(self.cache.size(&place, &request.digest));
             return if is_named {
                 self.cache_for_site(place, request.digest).await
             } else {
                 Err(BlobArrival::Declined)
             };
         } else if *image == Some(request.digest) {
-            self.fetch.manifest_on_order(repository, &request.digest).await;
+            self.transfers.manifest_on_order(repository, &request.digest).await;
             return Err(BlobArrival::None);
         }
-        let wanted = self.fetch.wanted(repository, &request.digest).await.ok().flatten();
+        let wanted = self.transfers.wanted(repository, &request.digest).await.ok().flatten();
         let wanted = wanted.filter(|wanted| has_room(wanted.size)).ok_or(BlobArrival::Declined)?;
         let policy = match request.terms.class {
             TransferClass::Pull => None,
             TransferClass::Replication => Some(self.background_pace(repository).await.ok_or(BlobArrival::Declined)?),
         };
-        Ok(self.fetch.download_on_order(wanted, request, passed.iter().copied().chain([peer]).collect(), policy))
+        Ok(self.transfers.download_on_order(wanted, request, passed.iter().copied().chain([peer]).collect(), policy))
     }
 
     /// Runs in a task of its own, so that the cache counts the blob although the request has stopped waiting.
     async fn cache_for_site(&self, place: ProxiedRepository, digest: Digest) -> Result<Download, BlobArrival> {
-        let mirror = self.mirror.clone();
+        let mirror = self.cache.clone();
         match self.scope.run("blob for another site", async move { mirror.blob(&place, &digest).await }).await {
-            Ok(Ok(Piece::Coming(reader))) => Ok(reader.download().clone()),
-            Ok(Ok(Piece::Linked) | Err(_)) | Err(_) => Err(BlobArrival::None),
+            Ok(Ok(CachedBlob::Coming(reader))) => Ok(reader.download().clone()),
+            Ok(Ok(CachedBlob::Linked) | Err(_)) | Err(_) => Err(BlobArrival::None),
         }
     }
 }

@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::placement::{PlannedSite, PolicyPlan};
+use content::PlacementView;
+use model::{ModelSnapshot, ProjectEntry, StoredItem};
 use protocol::RepositoryName;
 use protocol::pattern::matches;
 use protocol::placement::{PlacedImage, PlacedSite, PlacementRule, Residency};
 use protocol::record::ScopeId;
 use protocol::record::governed::{Label, PlacementPolicy};
-use wire::placement::{PlannedSite, PolicyPlan};
+use resources::show_size;
+use site::some;
+use storage::error::InternalError;
 
-use super::PlacementView;
-use crate::directory::{DirectorySnapshot, ProjectEntry, StoredItem};
-use crate::mesh::some;
-use crate::registry::governed::show_size;
-use crate::registry::{InternalFault, Registry};
+use crate::Placement;
 
 /// Most warnings of one plan.
 const MAX_WARNINGS: usize = 100;
@@ -36,7 +37,7 @@ fn names<'a>(sites: impl Iterator<Item = &'a PlacedSite>) -> String {
 }
 
 /// Returns warnings about names in a policy that do not exist or should not be used.
-fn unknown_names(book: &DirectorySnapshot, project: Option<&ProjectEntry>, policy: &PlacementPolicy) -> Vec<String> {
+fn unknown_names(book: &ModelSnapshot, project: Option<&ProjectEntry>, policy: &PlacementPolicy) -> Vec<String> {
     let mut found = Vec::new();
     for pattern in &policy.projects {
         let mut matching = book.projects().filter(|one| one.proxied.is_none() && matches(pattern, one.name.as_str()));
@@ -117,19 +118,19 @@ impl PlanWarnings {
     /// Finds images of a repository that were pushed outside its allowed regions.
     pub(super) async fn check_pushes(
         &mut self,
-        registry: &Registry,
+        placement: &Placement,
         view: &PlacementView,
         (scope, name): (ScopeId, &RepositoryName),
         residency: &Residency<'_>,
         images: &[PlacedImage],
-    ) -> Result<(), InternalFault> {
+    ) -> Result<(), InternalError> {
         let Some(regions) = residency.regions() else { return Ok(()) };
         if regions.is_empty() {
             self.nowhere.insert(name.to_string());
         }
         let mut authors = BTreeSet::new();
         for image in images {
-            authors.extend(registry.pushed_by((scope, name), &image.digest).await?);
+            authors.extend(placement.pushed_by((scope, name), &image.digest).await?);
             tokio::task::coop::consume_budget().await;
         }
         for site in authors.iter().filter_map(|key| view.site(key)).filter(|site| !regions.contains(site.region())) {
@@ -141,14 +142,14 @@ impl PlanWarnings {
     /// Checks a rule after the search. `project` is the one that it is stored in.
     pub(super) fn check_rule(
         &mut self,
-        registry: &Registry,
+        placement: &Placement,
         view: &PlacementView,
         project: Option<&ProjectEntry>,
         rule: &PlacementRule,
         is_truncated: bool,
     ) {
         let policy = rule.policy();
-        let mut found = registry.directory.read(|book| unknown_names(book, project, policy));
+        let mut found = placement.model.read(|book| unknown_names(book, project, policy));
         found.extend(about_sites(view.sites(), rule));
         let projects = self.selected.remove(&policy.id).unwrap_or_default();
         if policy.unreadable {
@@ -180,8 +181,14 @@ impl PlanWarnings {
     }
 
     /// All warnings, those about the whole plan first. `estimated` is the number of images of unknown platforms.
-    pub(super) fn finish(self, registry: &Registry, plan: &PolicyPlan, estimated: usize, offline: bool) -> Vec<String> {
-        let meta = registry.store.meta();
+    pub(super) fn finish(
+        self,
+        placement: &Placement,
+        plan: &PolicyPlan,
+        estimated: usize,
+        offline: bool,
+    ) -> Vec<String> {
+        let meta = placement.store.meta();
         let older = some(meta.trust().levels(meta.author()).held_back_by().iter().map(String::as_str));
         let silent = some(plan.sites.iter().filter(|site| site.missing_bytes.is_none()).map(|site| site.site.as_str()));
         let nowhere = some(self.nowhere.iter().map(String::as_str));

@@ -1,12 +1,13 @@
 //! Copies the attachments of an image: referrers and cosign's tags. Signatures go first, and one attachment that fails
 //! does not hold back the others.
 
+use content::is_signature_type;
+use protocol::selection::SUFFIXES;
 use protocol::{Digest, MediaType, Reference, Tag};
 
-use super::error::TransferError;
-use super::together::{Locked, Work, side_by_side};
-use super::transfer::{Attempt, Provenance, TAGS_AT_ONCE};
-use crate::registry::attached::{SUFFIXES, is_signature_type};
+use crate::concurrency::{Locked, Work, side_by_side};
+use crate::error::TransferError;
+use crate::transfer::{Attempt, Provenance, TAGS_AT_ONCE};
 
 /// A referrer's digest and artifact type.
 pub(super) type TypedReferrer = (Digest, Option<MediaType>);

@@ -3,18 +3,20 @@
 
 use std::sync::Arc;
 
+use auth::policy::{Permit, PushRight};
 use bytes::Bytes;
+use client::{RemoteName, RemoteUpload, UploadSource};
+use content::{BlobError, ReadableBlob};
 use protocol::{Descriptor, Digest, RepositoryName};
+use registry::UploadError;
+use storage::error::InternalError;
 use storage::meta::MountBlob;
 use storage::uploads::{NewUpload, StagingError};
 
-use super::error::TransferError;
-use super::ledger::{StoredUpload, UPLOADS, row};
-use super::together::Locked;
-use super::transfer::{Attempt, Transfer};
-use crate::policy::{Permit, PushRight};
-use crate::proxy::{RemoteName, RemoteUpload, UploadSource};
-use crate::registry::{BlobError, InternalFault, ReadableBlob, UploadError};
+use crate::concurrency::Locked;
+use crate::error::TransferError;
+use crate::ledger::{StoredUpload, UPLOADS, row};
+use crate::transfer::{Attempt, Transfer};
 
 /// Bytes read from the disk at once. A blob up to this size is uploaded in one request.
 const PIECE: u64 = 256 * 1024;
@@ -59,7 +61,7 @@ impl UploadSource for Outbound<'_> {
             if filled == 0 || filled < bytes.len() { Err(std::io::ErrorKind::UnexpectedEof.into()) } else { Ok(bytes) }
         };
         let bytes: std::io::Result<Vec<u8>> =
-            run.registry.scope.run_blocking("read a blob for a rule", read).await.map_err(InternalFault::from)?;
+            run.replication.scope.run_blocking("read a blob for a rule", read).await.map_err(InternalError::from)?;
         let bytes = bytes.map_err(|error| TransferError::Lasting(format!("a blob can't be read: {error}")))?;
         run.keep_speed(length).await;
         self.of.task.lock().bytes += length;
@@ -74,7 +76,7 @@ impl Attempt<'_> {
         let _turn = of.run.blob_turns.acquire().await.map_err(TransferError::lasting)?;
         if of.run.order.dry_run {
             let is_there = if of.run.rule.pulls {
-                of.run.registry.store.meta().blob(&of.here, digest).await?.is_some()
+                of.run.replication.store.meta().blob(&of.here, digest).await?.is_some()
             } else {
                 self.client.has_blob(&of.there, digest).await?
             };
@@ -95,7 +97,7 @@ impl Attempt<'_> {
         let (note, mut holder) = (upload_note(of, digest), None);
         // It may have been begun for another repository. Then it is finished there, and mounted.
         if size > PIECE
-            && let Some(stored) = of.run.registry.outside_value::<StoredUpload>(note).await?
+            && let Some(stored) = of.run.replication.outside_value::<StoredUpload>(note).await?
             && let Ok(there) = stored.repository.parse::<RemoteName>()
             && let Some(upload) = self.client.resume_upload(&there, &stored.address).await?
             && upload.offset <= size
@@ -119,9 +121,10 @@ impl Attempt<'_> {
         there: &RemoteName,
         mut upload: RemoteUpload,
     ) -> Result<(), TransferError> {
-        let (of, registry, note) = (self.of, self.of.run.registry, upload_note(self.of, digest));
+        let (of, replication, note) = (self.of, self.of.run.replication, upload_note(self.of, digest));
         let is_resumed = upload.offset > 0;
-        let mut source = Outbound { of, blob: Box::pin(registry.read_blob(&of.permit(&of.here), digest)).await? };
+        let mut source =
+            Outbound { of, blob: Box::pin(replication.registry.read_blob(&of.permit(&of.here), digest)).await? };
         if *size <= PIECE {
             let mut whole = Vec::new();
             while (whole.len() as u64) < *size {
@@ -140,13 +143,13 @@ impl Attempt<'_> {
                 let (next, how) =
                     if chunk == CHUNK { (SMALL_CHUNK, "in chunks of 4 MiB") } else { (u64::MAX, "without chunks") };
                 *of.run.chunk.lock() = next;
-                registry.store.meta().put_locals(vec![(note, None)]).await?;
+                replication.store.meta().put_locals(vec![(note, None)]).await?;
                 return Err(TransferError::Passing(format!("{why}; trying again {how}")));
             }
             Err(error) => Err(error),
         };
         if !outcome.as_ref().is_err_and(TransferError::is_passing) {
-            registry.store.meta().put_locals(vec![(note, None)]).await?;
+            replication.store.meta().put_locals(vec![(note, None)]).await?;
         }
         match outcome {
             // The upload is lost, or its token has expired on the way. The next try begins a new one.
@@ -169,9 +172,12 @@ impl Attempt<'_> {
         loop {
             if noted != upload.address() {
                 noted = upload.address();
-                let stored =
-                    StoredUpload { repository: there.to_string(), address: noted.clone(), at: run.registry.now() };
-                run.registry.store.meta().put_locals(vec![row(note.to_owned(), &stored)]).await?;
+                let stored = StoredUpload {
+                    repository: there.to_string(),
+                    address: noted.clone(),
+                    at: run.replication.clock.now(),
+                };
+                run.replication.store.meta().put_locals(vec![row(note.to_owned(), &stored)]).await?;
             }
             let length = (size - upload.offset).min(most);
             if length == 0 {
@@ -188,7 +194,7 @@ impl Attempt<'_> {
         holder: Option<RemoteName>,
     ) -> Result<Option<RemoteUpload>, TransferError> {
         let (of, selection) = (self.of, &self.of.run.selection);
-        let holders = of.run.registry.store.meta().blob_repositories(digest, HOLDERS).await?;
+        let holders = of.run.replication.store.meta().blob_repositories(digest, HOLDERS).await?;
         let others = holders.iter().filter(|name| **name != of.here && selection.takes_repository(name.as_str()));
         let mut others: Vec<RemoteName> =
             others.filter_map(|name| selection.destination(name.as_str()).parse().ok()).collect();
@@ -206,9 +212,9 @@ impl Attempt<'_> {
     }
 
     async fn pull_blob(&self, Descriptor { digest, size, .. }: &Descriptor) -> Result<(), TransferError> {
-        let (of, registry) = (self.of, self.of.run.registry);
+        let (of, replication) = (self.of, self.of.run.replication);
         let permit = of.permit::<PushRight>(&of.here);
-        match registry.blob_for_push(&permit, digest).await {
+        match replication.registry.blob_for_push(&permit, digest).await {
             Ok(_) => return Ok(()),
             Err(BlobError::Unknown | BlobError::Damaged) => {}
             Err(error) => return Err(error.into()),
@@ -219,7 +225,7 @@ impl Attempt<'_> {
         // No account can have this name, so no client can write to the session.
         let principal: Arc<str> = format!("replication:{}:{digest}", origin_key(of)).into();
         let begin = NewUpload { principal, repository: of.here.clone(), algorithm: digest.algorithm() };
-        let uploads = registry.store.uploads();
+        let uploads = replication.store.uploads();
         let mut writer = uploads.take_up(begin).await?.saved_every(SAVED_EVERY);
         let (id, mut at) = (writer.info().id.clone(), writer.info().offset);
         if at > 0 {
@@ -261,7 +267,7 @@ impl Attempt<'_> {
             }
             return Err(error);
         }
-        let finished = registry.finish_upload(&permit, writer, *digest, &of.request()).await;
+        let finished = replication.registry.finish_upload(&permit, writer, *digest, &of.request()).await;
         if matches!(finished, Err(UploadError::Staging(StagingError::DigestMismatch { .. }))) {
             let _ = uploads.cancel(&id).await;
         }
@@ -271,13 +277,13 @@ impl Attempt<'_> {
     /// Only from repositories of the same project that this execution writes too: a manifest from outside must not gain a
     /// blob of any other repository by naming its digest.
     async fn mount_here(&self, permit: &Permit<PushRight>, digest: &Digest) -> Result<bool, TransferError> {
-        let (of, registry) = (self.of, self.of.run.registry);
-        let holders = registry.store.meta().blob_repositories(digest, HOLDERS).await?;
+        let (of, replication) = (self.of, self.of.run.replication);
+        let holders = replication.store.meta().blob_repositories(digest, HOLDERS).await?;
         let is_sibling = |name: &RepositoryName| {
             *name != of.here
                 && name.project_str() == of.here.project_str()
                 && of.run.destinations.contains(name.as_str())
-                && registry.check_copy_regions((permit.project(), name), &of.here).is_ok()
+                && replication.projects.check_copy_regions((permit.project(), name), &of.here).is_ok()
         };
         let Some(from) = holders.into_iter().find(is_sibling) else { return Ok(false) };
         let mount = MountBlob {
@@ -286,11 +292,11 @@ impl Attempt<'_> {
             to: of.here.clone(),
             to_project: permit.project(),
             digest: *digest,
-            lease: registry.store.lease_end(),
-            act: registry.act(permit.actor(), &of.request()),
-            quota: registry.quota_of(&of.here.project()),
+            lease: replication.store.lease_end(),
+            act: replication.audit.act(permit.actor(), &of.request()),
+            quota: replication.projects.quota_of(&of.here.project()),
         };
-        Ok(registry.store.meta().mount_blob(mount).await?.is_some())
+        Ok(replication.store.meta().mount_blob(mount).await?.is_some())
     }
 }
 
@@ -300,5 +306,5 @@ fn upload_note(of: &Transfer<'_>, digest: &Digest) -> String {
 
 /// Identifies the other registry by its address, so that no unfinished transfer resumes at a different one.
 fn origin_key(of: &Transfer<'_>) -> String {
-    super::origin::of_upstream(&of.run.upstream)
+    registry::of_upstream(&of.run.upstream)
 }

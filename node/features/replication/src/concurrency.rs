@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::Poll;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 use protocol::Digest;
 use tokio::sync::OwnedMutexGuard;
 

@@ -1,15 +1,14 @@
 //! Replicates local deletes to the other registry. Only content that this registry once had is deleted there.
 
+use client::RemoteChange;
 use protocol::{Digest, Reference, Tag};
 use serde_json::json;
 use storage::meta::StoredManifest;
 
-use super::error::TransferError;
-use super::origin;
-use super::sides::{is_image, own_index};
-use super::together::Locked;
-use super::transfer::{Attempt, parsed};
-use crate::proxy::RemoteChange;
+use crate::concurrency::Locked;
+use crate::endpoints::{is_image, own_index};
+use crate::error::TransferError;
+use crate::transfer::{Attempt, parsed};
 
 /// The empty index that takes the place of a tag's manifest. A later try recognises it by its digest.
 fn placeholder(tag: &Tag, replaced: Digest) -> Result<StoredManifest, TransferError> {
@@ -43,7 +42,7 @@ impl Attempt<'_> {
         if !Box::pin(self.is_selected_there(was)).await? {
             return Ok(());
         }
-        let origin = self.origin_to_send(origin::of_actor(&deleted.actor).as_deref())?;
+        let origin = self.origin_to_send(registry::of_actor(&deleted.actor).as_deref())?;
         match self.delete_there(&reference, &origin).await {
             Err(TransferError::Declined(400 | 404 | 405, _)) if !self.client.deletes_by_vendor_api().await? => {
                 Box::pin(self.delete_by_placeholder(tag, was, &origin)).await?;
@@ -86,7 +85,7 @@ impl Attempt<'_> {
             || !self.of.run.selection.takes_whole_repositories()
             || self.digest_here(&reference).await?.is_some()
             // A record that is void, or of another project, can name any manifest.
-            || self.of.run.registry.store.meta().deleted_manifest(&self.of.here, &digest).await?.is_none()
+            || self.of.run.replication.store.meta().deleted_manifest(&self.of.here, &digest).await?.is_none()
             || self.at_destination(&reference).await?.is_none()
             || !Box::pin(self.is_selected_there(digest)).await?
         {

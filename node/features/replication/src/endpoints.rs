@@ -6,26 +6,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use auth::Actor;
+use auth::policy::{Authorizer, Permit, RepositoryRight};
+use cache::CachedManifest;
+use client::{ManifestAnswer, RemoteChange, SourceTime, UpstreamError};
+use model::{MADE_BY_ROBOT, ModelError};
+use projects::NewProject;
 use protocol::media_type::OCI_INDEX;
 use protocol::placement::PlacedImage;
+use protocol::selection::subject_of;
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
+use registry::ManifestPush;
 use serde_json::{Value, json};
 use storage::meta::{ActorOrigin, Page, StoredManifest};
 use tokio::sync::OwnedMutexGuard;
 
-use super::attachments::TypedReferrer;
-use super::error::TransferError;
-use super::origin;
-use super::plan::PAGE;
-use super::together::Locked;
-use super::transfer::{Attempt, Provenance, Transfer, parsed};
-use crate::auth::Actor;
-use crate::directory::{DirectoryError, MADE_BY_ROBOT};
-use crate::policy::{Gate, Permit, RepositoryRight};
-use crate::proxy::{ManifestAnswer, RemoteChange, SourceTime, UpstreamError};
-use crate::registry::attached::subject_of;
-use crate::registry::mirror::MirroredManifest;
-use crate::registry::{ManifestPush, NewProject};
+use crate::attachments::TypedReferrer;
+use crate::concurrency::Locked;
+use crate::error::TransferError;
+use crate::plan::PAGE;
+use crate::transfer::{Attempt, Provenance, Transfer, parsed};
 
 /// The most tags of one repository.
 const MAX_TAGS: usize = 200_000;
@@ -41,8 +41,12 @@ impl Transfer<'_> {
     pub(super) fn permit<R: RepositoryRight>(&self, repository: &RepositoryName) -> Permit<R> {
         let run = self.run;
         let actor = Actor { name: format!("replication rule {}", run.rule.id).into(), via: ActorOrigin::default() };
-        let actor = origin::marked(&actor, &origin::of_upstream(&run.upstream));
-        Gate::new(Arc::clone(&run.registry.directory)).permit_of_rule(actor, repository, self.project.get().copied())
+        let actor = registry::marked(&actor, &registry::of_upstream(&run.upstream));
+        Authorizer::new(Arc::clone(&run.replication.model)).permit_of_rule(
+            actor,
+            repository,
+            self.project.get().copied(),
+        )
     }
 
     pub(super) fn request(&self) -> Arc<str> {
@@ -51,14 +55,14 @@ impl Transfer<'_> {
 
     /// Rejects a repository that no rule may copy. It is checked again before each image.
     pub(super) fn check_repository(&self) -> Result<(), TransferError> {
-        let (registry, here) = (self.run.registry, &self.here);
-        if registry.mirror.place(here).is_some() {
+        let (replication, here) = (self.run.replication, &self.here);
+        if replication.cache.place(here).is_some() {
             return Err(TransferError::Lasting(format!("{} is a proxy project: rules do not use it", here.project())));
         }
         self.check_project()?;
         if self.run.rule.pulls {
-            registry.check_region(here)?;
-        } else if registry.residency_of(here).is_some() {
+            replication.projects.check_region(here)?;
+        } else if replication.projects.residency_of(here).is_some() {
             let why =
                 "a replication policy keeps this repository within its allowed regions, so no rule pushes it outside";
             return Err(TransferError::lasting(why));
@@ -71,7 +75,7 @@ impl Transfer<'_> {
     /// rule spells out, sent. A transfer keeps to its first project.
     pub(super) fn check_project(&self) -> Result<(), TransferError> {
         let (rule, selection, name) = (&self.run.rule, &self.run.selection, self.here.project());
-        let found = self.run.registry.directory.read(|book| {
+        let found = self.run.replication.model.read(|book| {
             let project = book.project(&name)?;
             let is_of_administrator = book.owner_of(project).is_some_and(|owner| owner.is.administrator)
                 && !project.settings.metadata.contains_key(MADE_BY_ROBOT);
@@ -96,14 +100,14 @@ impl Transfer<'_> {
         if self.run.rule.pulls {
             return self.labels.get().and_then(|labels| labels.get(digest)).cloned().unwrap_or_default();
         }
-        self.run.registry.label_names(&self.here, digest)
+        self.run.replication.label_names(&self.here, digest)
     }
 }
 
 impl Attempt<'_> {
     pub(super) async fn lock(&self, what: Locked, digest: Digest) -> OwnedMutexGuard<()> {
         let run = self.of.run;
-        run.registry.outside.busy.hold(((!run.rule.pulls).then_some(run.upstream.id), what, digest)).await
+        run.replication.state.busy.hold(((!run.rule.pulls).then_some(run.upstream.id), what, digest)).await
     }
 
     /// The tags that the rule selects, before its labels are looked at.
@@ -136,8 +140,9 @@ impl Attempt<'_> {
         if self.of.run.rule.pulls {
             return Ok(Vec::from_iter(tags));
         }
-        let mut images =
-            Box::pin(self.of.run.registry.placed_images(&self.of.here)).await.map_err(TransferError::lasting)?;
+        let mut images = Box::pin(self.of.run.replication.placement.placed_images(&self.of.here))
+            .await
+            .map_err(TransferError::lasting)?;
         images.sort_unstable_by(PlacedImage::cmp_age);
         let ranks: BTreeMap<&str, usize> =
             images.iter().flat_map(|image| &image.tags).map(String::as_str).zip(0..).collect();
@@ -150,7 +155,7 @@ impl Attempt<'_> {
     pub(super) async fn source_time(&self, digest: &Digest) -> Result<Option<SourceTime>, TransferError> {
         let (of, run) = (self.of, self.of.run);
         if !run.rule.pulls {
-            return Ok(run.registry.first_pushed(&of.here, digest).await?.map(SourceTime::Pushed));
+            return Ok(run.replication.content.first_pushed(&of.here, digest).await?.map(SourceTime::Pushed));
         }
         let asks = run.upstream.kind == "harbor" && !run.order.dry_run;
         let pushed = if asks { self.client.harbor_first_pushed(&of.there, digest).await } else { Ok(None) };
@@ -169,7 +174,7 @@ impl Attempt<'_> {
                 self.client.tags(&of.there, tags.last(), 10 * PAGE).await?.map(|page| (page.tags, page.more))
             } else {
                 let page = Page { after: tags.last().map(ToString::to_string), limit: PAGE };
-                of.run.registry.store.meta().tags(&of.here, page).await?.map(|page| (page.items, page.more))
+                of.run.replication.store.meta().tags(&of.here, page).await?.map(|page| (page.items, page.more))
             };
             let Some((page, more)) = page else { return Ok(None) };
             let before = tags.len();
@@ -185,21 +190,21 @@ impl Attempt<'_> {
 
     /// Creates the destination's project as a private one, here or at a Harbor.
     pub(super) async fn ensure_project(&self) -> Result<(), TransferError> {
-        let (of, registry, project) = (self.of, self.of.run.registry, self.of.here.project());
+        let (of, replication, project) = (self.of, self.of.run.replication, self.of.here.project());
         if !of.run.rule.pulls {
             if of.run.upstream.kind == "harbor" && self.client.ensure_harbor_project(&of.there).await? {
                 of.note("created the project there, as a private one");
             }
             return Ok(());
         }
-        if registry.directory.read(|book| book.project(&project).is_some()) {
+        if replication.model.read(|book| book.project(&project).is_some()) {
             return of.check_project();
         }
-        let act = registry.act(of.permit::<crate::policy::PushRight>(&of.here).actor(), &of.request());
-        match registry.make_project(&act, NewProject::named(project.clone()), None).await {
+        let act = replication.audit.act(of.permit::<auth::policy::PushRight>(&of.here).actor(), &of.request());
+        match replication.projects.make_project(&act, NewProject::named(project.clone()), None).await {
             Ok(_) => of.note(&format!("created the project {project}, as a private one")),
-            Err(DirectoryError::Exists(_)) => {}
-            Err(DirectoryError::NotHere) => {
+            Err(ModelError::Exists(_)) => {}
+            Err(ModelError::NotHere) => {
                 return Err(TransferError::Lasting(format!("this site can't create projects: create {project} first")));
             }
             Err(error) => return Err(TransferError::lasting(error)),
@@ -208,7 +213,7 @@ impl Attempt<'_> {
     }
 
     pub(super) async fn digest_here(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
-        Ok(self.of.run.registry.store.meta().artifact(&self.of.here, reference).await?.map(|view| view.digest))
+        Ok(self.of.run.replication.store.meta().artifact(&self.of.here, reference).await?.map(|view| view.digest))
     }
 
     async fn digest_there(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
@@ -262,7 +267,7 @@ impl Attempt<'_> {
     }
 
     pub(super) async fn is_image_at_source(&self, digest: Digest) -> Result<bool, TransferError> {
-        match self.of.run.registry.store.meta().artifact(&self.of.here, &Reference::Digest(digest)).await? {
+        match self.of.run.replication.store.meta().artifact(&self.of.here, &Reference::Digest(digest)).await? {
             Some(view) => Ok(is_image(view.artifact_type.as_ref())),
             None => Ok(is_image(parsed(&self.source_manifest(digest).await?)?.artifact_type())),
         }
@@ -271,11 +276,11 @@ impl Attempt<'_> {
     pub(super) async fn source_manifest(&self, digest: Digest) -> Result<StoredManifest, TransferError> {
         let (of, reference) = (self.of, Reference::Digest(digest));
         let found = if !of.run.rule.pulls {
-            match of.run.registry.read_manifest(&of.permit(&of.here), &reference).await?.found {
-                MirroredManifest::Here(stored) => Some(stored),
-                MirroredManifest::Described { .. } => None,
+            match of.run.replication.registry.read_manifest(&of.permit(&of.here), &reference).await?.found {
+                CachedManifest::Here(stored) => Some(stored),
+                CachedManifest::Described { .. } => None,
             }
-        } else if let Some(stored) = of.run.registry.store.meta().manifest(&of.here, &reference).await? {
+        } else if let Some(stored) = of.run.replication.store.meta().manifest(&of.here, &reference).await? {
             Some(stored)
         } else {
             self.manifest_there(&reference).await?
@@ -287,14 +292,14 @@ impl Attempt<'_> {
     /// read.
     pub(super) async fn children_of(&self, digest: Digest) -> Result<Vec<Digest>, TransferError> {
         if self.digest_here(&Reference::Digest(digest)).await?.is_some() {
-            return Ok(self.of.run.registry.parts_named(&self.of.here, &digest).await?.1);
+            return Ok(self.of.run.replication.content.parts_named(&self.of.here, &digest).await?.1);
         }
         Ok(parsed(&self.source_manifest(digest).await?)?.children().iter().map(|child| child.digest).collect())
     }
 
     async fn referrers_here(&self, subject: &Digest) -> Result<Vec<Digest>, TransferError> {
         let page = Page { after: None, limit: protocol::manifest::MAX_DESCRIPTORS };
-        let listing = self.of.run.registry.store.meta().referring(&self.of.here, subject, page).await?;
+        let listing = self.of.run.replication.store.meta().referring(&self.of.here, subject, page).await?;
         if listing.more {
             return Err(TransferError::Lasting(format!("{subject} has more than {} referrers", listing.items.len())));
         }
@@ -312,7 +317,7 @@ impl Attempt<'_> {
         let (of, mut alive) = (self.of, Vec::new());
         if !of.run.rule.pulls {
             for digest in self.referrers_here(subject).await? {
-                let view = of.run.registry.store.meta().artifact(&of.here, &Reference::Digest(digest)).await?;
+                let view = of.run.replication.store.meta().artifact(&of.here, &Reference::Digest(digest)).await?;
                 alive.push((digest, view.and_then(|view| view.artifact_type)));
             }
             return Ok(alive);
@@ -355,7 +360,7 @@ impl Attempt<'_> {
             let (media_type, body) = (Some(manifest.media_type.clone()), manifest.bytes.clone());
             let push =
                 ManifestPush { reference: Reference::Digest(manifest.digest), tags, media_type, body, source_time };
-            if of.run.registry.push_manifest(&of.permit(&of.here), push, &of.request()).await?.is_held {
+            if of.run.replication.registry.push_manifest(&of.permit(&of.here), push, &of.request()).await?.is_held {
                 of.note(&format!("{reference}: the tag is held until the image passes the project's gates"));
             }
             return Ok(true);

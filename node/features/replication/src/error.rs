@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use client::{UpstreamError, UpstreamWriteError};
+use content::{BlobError, ManifestError, TagError};
+use registry::UploadError;
+use storage::error::InternalError;
 use storage::meta::MetaError;
 use storage::uploads::StagingError;
-
-use crate::fetch::FetchError;
-use crate::proxy::{UpstreamError, UpstreamWriteError};
-use crate::registry::{BlobError, InternalFault, ManifestError, TagError, UploadError};
+use transfer::FetchError;
 
 #[derive(Debug, thiserror::Error)]
-pub(in crate::registry) enum TransferError {
+pub(crate) enum TransferError {
     /// The other registry gave no usable response.
     #[error(transparent)]
     Upstream(#[from] UpstreamError),
@@ -104,4 +105,4 @@ macro_rules! lasting {
     };
 }
 
-lasting!(InternalFault, MetaError, StagingError, TagError, UploadError);
+lasting!(InternalError, MetaError, StagingError, TagError, UploadError);

@@ -2,17 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use model::replication_selection::RuleSelection;
 use protocol::record::governed::{LabelAssignmentKey, ReplicationRule};
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind, StoredRecord};
+use protocol::selection::subject_of;
 use protocol::{Digest, Reference, RepositoryName};
 use storage::meta::MetaError;
 
-use super::ledger::Change;
-use super::origin;
-use super::selection::RuleSelection;
-use crate::registry::Registry;
-use crate::registry::attached::subject_of;
+use crate::Replication;
+use crate::ledger::Change;
 
 /// Records read at once.
 pub(super) const PAGE: usize = 256;
@@ -26,7 +25,7 @@ const MAX_TAGS: usize = 1000;
 
 /// An event-based rule, prepared to evaluate records.
 pub(super) struct Watcher<'a> {
-    pub(super) registry: &'a Registry,
+    pub(super) replication: &'a Replication,
     pub(super) rule: &'a ReplicationRule,
     pub(super) selection: RuleSelection,
     /// The origin of content pulled from the rule's own upstream.
@@ -55,14 +54,14 @@ impl Watcher<'_> {
             _ => None,
         };
         let Some((name, reference)) = named else { return Ok(()) };
-        let first = origin::of_actor(&body.actor);
+        let first = registry::of_actor(&body.actor);
         if !self.selection.takes_repository(name.as_str())
             || (first.is_some() && first == self.upstream)
-            || self.registry.mirror.place(&name).is_some()
+            || self.replication.cache.place(&name).is_some()
         {
             return Ok(());
         }
-        let present = self.registry.store.meta().artifact(&name, &reference).await?;
+        let present = self.replication.store.meta().artifact(&name, &reference).await?;
         let mut change = Change { repository: name.to_string(), reference: reference.to_string(), origin: None };
         match (reference, present) {
             _ if body.kind == RecordKind::VERDICT => drop(news.judged.insert(change.repository)),
@@ -90,12 +89,12 @@ impl Watcher<'_> {
     }
 
     fn takes_labels(&self, name: &RepositoryName, digest: &Digest) -> bool {
-        !self.selection.needs_labels() || self.selection.takes_labels(&self.registry.label_names(name, digest))
+        !self.selection.needs_labels() || self.selection.takes_labels(&self.replication.label_names(name, digest))
     }
 
     /// Adds the selected tags that a manifest is copied with: its own, and those of its indexes and subjects.
     async fn add_tags_above(&self, name: &RepositoryName, start: Digest, news: &mut News) -> Result<(), MetaError> {
-        let (meta, mut open, mut seen) = (self.registry.store.meta(), vec![start], BTreeSet::new());
+        let (meta, mut open, mut seen) = (self.replication.store.meta(), vec![start], BTreeSet::new());
         while let Some(digest) = open.pop() {
             if seen.len() >= MAX_CLIMBED || !seen.insert(digest) {
                 continue;
@@ -123,9 +122,9 @@ fn is_deleted_manifest(held: &StoredRecord) -> bool {
         && (held.record.value().is_none() || matches!(value, Some(Value::Pushed(pushed)) if pushed.withdrawn))
 }
 
-impl Registry {
+impl Replication {
     pub(super) fn label_names(&self, name: &RepositoryName, digest: &Digest) -> Vec<String> {
-        self.directory.read(|book| book.labels_on(name, digest).map(|label| label.is.name.clone()).collect())
+        self.model.read(|book| book.labels_on(name, digest).map(|label| label.is.name.clone()).collect())
     }
 
     /// Returns the sequence number from which a rule follows the records: just before its own newest one, so that it
@@ -146,7 +145,7 @@ impl Registry {
             if let Some(index) = meta.kept(from, PAGE).await?.0.iter().rposition(is_own) {
                 return Ok(meta.kept(from, index + 1).await?.1);
             }
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
         Ok(last)
     }

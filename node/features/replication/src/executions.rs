@@ -2,23 +2,24 @@
 
 use std::sync::Arc;
 
+use api_types::jobs::{JobInfo, JobRequest, JobState, JobTrigger};
+use api_types::replication::{ReplicationExecution, ReplicationStatus, ReplicationTask, StartReplicationExecution};
+use auth::policy::SystemPermit;
+use client::RemoteName;
+use jobs::{JobError, JobKind, parameters_of};
+use model::replication_selection::RuleSelection;
+use model::{StoredItem, UpstreamEntry};
 use protocol::RepositoryName;
 use protocol::record::governed::{ReplicationRule, RuleTrigger};
+use resources::NEEDS_ALL_PROJECTS;
 use serde_json::json;
 use storage::audit::{AuditEvent, AuditResource};
-use storage::meta::{Act, MetaError, Operation};
-use wire::jobs::{JobInfo, JobRequest, JobState, JobTrigger};
-use wire::replication::{ReplicationExecution, ReplicationStatus, ReplicationTask, StartReplicationExecution};
+use storage::meta::{AuditContext, MetaError, Operation};
 
-use super::job::ReplicationJob;
-use super::ledger::{StoredTask, Tally};
-use super::selection::RuleSelection;
-use crate::directory::{StoredItem, UpstreamEntry};
-use crate::jobs::{JobError, JobKind, parameters_of};
-use crate::policy::SystemPermit;
-use crate::proxy::RemoteName;
-use crate::registry::Registry;
-use crate::registry::governed::{NEEDS_ALL_PROJECTS, trigger_word};
+use crate::Replication;
+use crate::job::ReplicationJob;
+use crate::ledger::{StoredTask, Tally};
+use crate::rule_request::trigger_word;
 
 /// A failure to start, stop or read an execution.
 #[derive(Debug, thiserror::Error)]
@@ -57,8 +58,8 @@ fn shown(job: &JobInfo, tally: Tally) -> Option<ReplicationExecution> {
         id: job.number,
         policy_id: order.rule,
         trigger: trigger_word(order.trigger).into(),
-        start_time: wire::time(protocol::Timestamp(job.created)),
-        end_time: job.ended.map(protocol::Timestamp).map(wire::time),
+        start_time: api_types::time(protocol::Timestamp(job.created)),
+        end_time: job.ended.map(protocol::Timestamp).map(api_types::time),
         total: tally.total,
         failed: tally.failed,
         succeed: tally.succeeded,
@@ -82,37 +83,37 @@ fn shown_task(job: &JobInfo, task: StoredTask) -> ReplicationTask {
         resource_type: "artifact".into(),
         src_resource: task.source,
         dst_resource: task.destination,
-        start_time: task.started.map(wire::time),
-        end_time: task.ended.or(job.ended.map(protocol::Timestamp)).map(wire::time),
+        start_time: task.started.map(api_types::time),
+        end_time: task.ended.or(job.ended.map(protocol::Timestamp)).map(api_types::time),
         status_text: task.error,
         bytes: task.bytes,
     }
 }
 
-impl Registry {
+impl Replication {
     /// A rule that this site may run now, and its upstream. A dry run may try a disabled one.
     pub(super) fn runnable_rule(
         &self,
         id: u32,
         is_dry: bool,
     ) -> Result<(ReplicationRule, UpstreamEntry), ExecutionError> {
-        let rule = self.directory.read(|book| ReplicationRule::get(book, None, id));
+        let rule = self.model.read(|book| ReplicationRule::get(book, None, id));
         let rule = rule.ok_or(ExecutionError::Absent("replication rule"))?;
         let refuse = |why: &str| ExecutionError::Refused(format!("the rule {} {why}", rule.name));
         if rule.disabled && !is_dry {
             return Err(refuse("is disabled: enable it first"));
         }
-        if rule.site != self.mesh.name() {
+        if rule.site != self.site.name() {
             return Err(refuse(&format!("runs at the site {0}: start it there (--site {0})", rule.site)));
         }
-        let upstream = self.directory.read(|book| book.upstreams().get(rule.upstream).cloned());
+        let upstream = self.model.read(|book| book.upstreams().get(rule.upstream).cloned());
         let upstream = upstream.ok_or_else(|| refuse("names an upstream that was deleted: give it another"))?;
         Ok((rule, upstream))
     }
 
     /// Whether a rule automatically pushes a repository to this name at an upstream.
     pub(super) fn is_pushed_to(&self, here: &RepositoryName, upstream: u32, there: &RemoteName) -> bool {
-        let mut rules = self.directory.read(|book| ReplicationRule::all(book, None));
+        let mut rules = self.model.read(|book| ReplicationRule::all(book, None));
         rules.retain(|it| it.upstream == upstream && !it.pulls && !it.disabled && it.trigger != RuleTrigger::Manual);
         let mut selections = rules.iter().filter_map(|rule| RuleSelection::of(rule).ok());
         selections.any(|it| it.takes_repository(here.as_str()) && it.destination(here.as_str()) == there.as_str())
@@ -126,8 +127,8 @@ impl Registry {
         self.replication_jobs().iter().filter(|job| !job.state.has_ended()).filter_map(ReplicationJob::of).collect()
     }
 
-    pub(super) async fn start_rule(&self, order: ReplicationJob, act: Act) -> Result<u64, ExecutionError> {
-        let _alone = self.outside.starting.lock().await;
+    pub(super) async fn start_rule(&self, order: ReplicationJob, act: AuditContext) -> Result<u64, ExecutionError> {
+        let _alone = self.state.starting.lock().await;
         let (rule, _) = self.runnable_rule(order.rule, order.dry_run)?;
         if rule.single_active && !order.dry_run && self.unfinished_executions().iter().any(|job| job.rule == rule.id) {
             let why = format!("the rule {} allows one execution at a time: wait for it, or stop it", rule.name);
@@ -144,7 +145,7 @@ impl Registry {
     }
 
     fn check_sight(&self, permit: &SystemPermit) -> Result<(), ExecutionError> {
-        if self.directory.read(|book| permit.covers_all_projects(book, false)) {
+        if self.model.read(|book| permit.covers_all_projects(book, false)) {
             Ok(())
         } else {
             Err(ExecutionError::Denied)
@@ -159,7 +160,7 @@ impl Registry {
     fn note_execution(&self, permit: &SystemPermit, request: &Arc<str>, id: u64, details: serde_json::Value) {
         let name = format!("job/{}", ReplicationJob::RULES.id(id));
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, name);
-        self.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
+        self.audit.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
     }
 
     /// Starts an execution and returns its id.
@@ -171,7 +172,7 @@ impl Registry {
     ) -> Result<u64, ExecutionError> {
         self.check_sight(permit)?;
         let order = ReplicationJob { rule: asked.policy_id, trigger: RuleTrigger::Manual, dry_run: asked.dry_run };
-        let id = self.start_rule(order, self.act(permit.actor(), request)).await?;
+        let id = self.start_rule(order, self.audit.act(permit.actor(), request)).await?;
         self.note_execution(permit, request, id, json!({ "action": "run", "parameters": order }));
         Ok(id)
     }
@@ -221,7 +222,7 @@ impl Registry {
         let dropped = (task.dropped > 0).then(|| format!("(older lines dropped: {})\n", task.dropped));
         Ok(dropped
             .into_iter()
-            .chain(task.log.iter().map(|(at, text)| format!("{} {text}\n", wire::time(*at))))
+            .chain(task.log.iter().map(|(at, text)| format!("{} {text}\n", api_types::time(*at))))
             .collect())
     }
 }

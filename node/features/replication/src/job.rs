@@ -1,17 +1,17 @@
 //! The job `replication`: one execution of a rule.
 
+use api_types::jobs::JobInfo;
+use jobs::{JobHandle, JobKind, JobRules};
 use protocol::record::governed::RuleTrigger;
 use serde::{Deserialize, Serialize};
-use wire::jobs::JobInfo;
 
-use super::error::TransferError;
-use super::run::Run;
-use crate::jobs::{JobHandle, JobKind, JobRules};
-use crate::registry::Registry;
+use crate::Replication;
+use crate::error::TransferError;
+use crate::run::Run;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::registry) struct ReplicationJob {
+pub(crate) struct ReplicationJob {
     /// The id of the rule.
     pub(super) rule: u32,
     #[serde(default)]
@@ -22,7 +22,7 @@ pub(in crate::registry) struct ReplicationJob {
 
 /// The result of an execution.
 #[derive(Serialize)]
-pub(in crate::registry) struct Replicated {
+pub(crate) struct Replicated {
     pub(super) repositories: u64,
     pub(super) bytes: u64,
 }
@@ -34,7 +34,7 @@ impl ReplicationJob {
 }
 
 impl JobKind for ReplicationJob {
-    type Service = Registry;
+    type Service = Replication;
     type Output = Replicated;
     type Error = TransferError;
 
@@ -49,11 +49,11 @@ impl JobKind for ReplicationJob {
         ..JobRules::new("replication", "Copy images to or from an outside registry, by a rule")
     };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<Replicated, TransferError> {
-        Box::pin(Run::open(registry, job, *self).await?.execute()).await
+    async fn run(&self, replication: &Replication, job: &JobHandle) -> Result<Replicated, TransferError> {
+        Box::pin(Run::open(replication, job, *self).await?.execute()).await
     }
 
-    fn check_names(&self, registry: &Registry) -> Result<(), String> {
-        registry.runnable_rule(self.rule, self.dry_run).map(drop).map_err(|why| why.to_string())
+    fn check_names(&self, replication: &Replication) -> Result<(), String> {
+        replication.runnable_rule(self.rule, self.dry_run).map(drop).map_err(|why| why.to_string())
     }
 }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use api_types::replication::ReplicationStatus;
+use jobs::JobKind;
 use protocol::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use storage::meta::MetaError;
-use wire::replication::ReplicationStatus;
 
-use super::job::ReplicationJob;
-use crate::jobs::JobKind;
-use crate::registry::Registry;
+use crate::Replication;
+use crate::job::ReplicationJob;
 
 const TALLIES: &str = "outside.tally.";
 
@@ -111,7 +111,7 @@ fn task_name(execution: u64, id: u64) -> String {
     format!("{}{id:07}", tasks_prefix(execution))
 }
 
-impl Registry {
+impl Replication {
     pub(super) async fn outside_value<T: DeserializeOwned>(&self, name: String) -> Result<Option<T>, MetaError> {
         Ok(self.store.meta().local(name).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
     }
@@ -159,7 +159,7 @@ impl Registry {
         }
         for (name, bytes) in self.store.meta().locals(UPLOADS.to_owned()).await? {
             let upload = serde_json::from_slice::<StoredUpload>(&bytes).ok();
-            if upload.is_none_or(|upload| self.now().since(upload.at) > UPLOAD_KEPT) {
+            if upload.is_none_or(|upload| self.clock.now().since(upload.at) > UPLOAD_KEPT) {
                 rows.push((format!("{UPLOADS}{name}"), None));
             }
         }

@@ -6,30 +6,95 @@
 
 mod attachments;
 mod blobs;
+mod concurrency;
 mod deletes;
+mod endpoints;
 mod error;
 mod events;
 mod executions;
 mod job;
 mod ledger;
-mod origin;
 mod plan;
+mod rule_kind;
+mod rule_request;
 mod run;
-mod selection;
-mod sides;
-mod together;
 mod transfer;
 mod triggers;
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use audit::AuditTrail;
+use base::workers::TaskScope;
+use cache::ProxyCache;
+use content::Content;
+use jobs::Jobs;
+use model::Model;
+use placement::Placement;
+use projects::Projects;
+use protocol::io::Clock;
+use registry::{Core, Registry};
+use site::Site;
+use storage::Store;
+use wiring::{Handles, Registrations};
+
 pub use executions::ExecutionError;
-pub use origin::ChangeCameBack;
-pub(super) use {job::ReplicationJob, selection::RuleSelection};
+pub use rule_kind::ReplicationRuleKind;
+
+/// The interval for starting the executions that schedules and pushes call for.
+const TRIGGERS_PERIOD: Duration = Duration::from_secs(1);
+
+/// Copies images to and from other registries.
+#[derive(Clone, Debug)]
+pub struct Replication {
+    store: Arc<Store>,
+    model: Arc<Model>,
+    site: Arc<Site>,
+    cache: ProxyCache,
+    audit: Arc<AuditTrail>,
+    jobs: Arc<Jobs>,
+    projects: Arc<Projects>,
+    content: Arc<Content>,
+    registry: Arc<Registry>,
+    placement: Arc<Placement>,
+    clock: Arc<dyn Clock>,
+    scope: TaskScope,
+    state: Arc<ReplicationState>,
+}
+
+impl Replication {
+    /// Creates the service.
+    #[must_use]
+    pub fn new(node: &Handles, core: &Core, placement: &Arc<Placement>) -> Arc<Self> {
+        Arc::new(Self {
+            store: Arc::clone(&node.store),
+            model: Arc::clone(&node.model),
+            site: Arc::clone(&node.site),
+            cache: node.cache.clone(),
+            audit: Arc::clone(&node.audit),
+            jobs: Arc::clone(&node.jobs),
+            projects: Arc::clone(&core.projects),
+            content: Arc::clone(&core.content),
+            registry: Arc::clone(&core.registry),
+            placement: Arc::clone(placement),
+            clock: Arc::clone(&node.clock),
+            scope: node.scope.clone(),
+            state: Arc::default(),
+        })
+    }
+
+    /// Adds the service's background work and peer protocols to a node.
+    pub fn register(self: &Arc<Self>, node: &mut Registrations) {
+        node.job::<job::ReplicationJob>(self);
+        node.periodic("replication rules", TRIGGERS_PERIOD, self, async |this| this.start_due_replication().await);
+    }
+}
 
 /// The state shared by a node's executions.
 #[derive(Debug, Default)]
-pub(super) struct OutsideState {
+pub(crate) struct ReplicationState {
     /// Content that is being copied, so that no other task copies it too.
-    busy: together::Locks,
+    busy: concurrency::Locks,
     /// The state of the triggers of each rule; `None` until it has been read from the store.
     triggers: tokio::sync::Mutex<Option<triggers::TriggerStates>>,
     /// Makes the check for a running execution and the start of the next one a single step.

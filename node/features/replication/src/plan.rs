@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::{RemoteName, UpstreamClient, UpstreamError};
 use protocol::record::governed::RuleTrigger;
 use protocol::{Reference, RepositoryName};
 use storage::meta::Page;
 
-use super::error::TransferError;
-use super::ledger::{Change, MAX_TASKS, StoredTask};
-use super::run::Run;
-use crate::proxy::{RemoteName, UpstreamClient, UpstreamError};
+use crate::error::TransferError;
+use crate::ledger::{Change, MAX_TASKS, StoredTask};
+use crate::run::Run;
 
 /// Names read at once.
 pub(super) const PAGE: usize = 1000;
@@ -18,7 +18,7 @@ impl Run<'_> {
     pub(super) async fn plan(&self) -> Result<Vec<StoredTask>, TransferError> {
         let mut sources = BTreeMap::<String, Option<Vec<Change>>>::new();
         if self.order.trigger == RuleTrigger::EventBased {
-            for change in self.registry.batch_of(self.rule.id).await? {
+            for change in self.replication.batch_of(self.rule.id).await? {
                 sources.entry(change.repository.clone()).or_default().get_or_insert_default().push(change);
             }
         } else {
@@ -46,7 +46,8 @@ impl Run<'_> {
 
     /// Whether a residency rule keeps a repository in its regions. A wildcard skips it; a rule that names it fails.
     fn is_confined(&self, name: &str) -> bool {
-        let is_confined = name.parse().is_ok_and(|name: RepositoryName| self.registry.residency_of(&name).is_some());
+        let is_confined =
+            name.parse().is_ok_and(|name: RepositoryName| self.replication.projects.residency_of(&name).is_some());
         if is_confined {
             self.job.log(format!("{name} is left out: a replication policy keeps it within its allowed regions"));
         }
@@ -57,7 +58,7 @@ impl Run<'_> {
         for change in changes {
             if let (Ok(name), Ok(reference)) =
                 (change.repository.parse::<RepositoryName>(), change.reference.parse::<Reference>())
-                && self.registry.store.meta().artifact(&name, &reference).await?.is_some()
+                && self.replication.store.meta().artifact(&name, &reference).await?.is_some()
             {
                 return Ok(false);
             }
@@ -69,17 +70,17 @@ impl Run<'_> {
     async fn repositories_here(&self) -> Result<BTreeSet<String>, TransferError> {
         let (mut names, mut after) = (BTreeSet::new(), None);
         loop {
-            let page = self.registry.store.meta().repositories(Page { after, limit: PAGE }).await?;
+            let page = self.replication.store.meta().repositories(Page { after, limit: PAGE }).await?;
             after = page.items.last().map(|name| name.as_str().to_owned());
             for name in &page.items {
-                if self.selection.takes_repository(name.as_str()) && self.registry.mirror.place(name).is_none() {
+                if self.selection.takes_repository(name.as_str()) && self.replication.cache.place(name).is_none() {
                     names.insert(name.as_str().to_owned());
                 }
             }
             if !page.more {
                 return Ok(names);
             }
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
     }
 

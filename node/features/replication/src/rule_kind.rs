@@ -1,75 +1,28 @@
 //! Replication rules, which select the content copied to or from an upstream. Harbor's API calls them replication
 //! policies. They are run by `registry/outside`.
 
-use crate::registry::outside::selection::excluding_labels;
-use crate::registry::outside::selection::rule_that_needs;
-use std::collections::BTreeSet;
-
-use protocol::Timestamp;
+use api_types::replication::{ReplicationPolicy, ReplicationPolicyReq, ReplicationTrigger, ReplicationTriggerSettings};
+use auth::policy::Resource;
+use client::RemoteName;
+use jobs::JobTiming;
+use model::replication_selection::{RuleSelection, excluding_labels};
+use model::{ModelError, ModelSnapshot, StoredItem, TextRules};
+use protocol::record::RecordKind;
 use protocol::record::governed::{Label, ReplicationRule, RuleFilterKind, RuleTrigger};
-use protocol::record::value::Value;
-use protocol::record::{RecordKey, RecordKind, ScopeId};
-use wire::replication::{ReplicationPolicy, ReplicationPolicyReq, ReplicationTrigger, ReplicationTriggerSettings};
-
-use super::FieldInput::{Count, Set, Switch, Text};
-use super::replication_request::{RuleChange, merge, short_filter, shown_filter, trigger_word};
-use super::{
+use resources::FieldInput::{Count, Set, Switch, Text};
+use resources::{
     FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
     SecretRules, invalid,
 };
-use crate::directory::{DirectoryError, DirectorySnapshot, StoredItem, Wording};
-use crate::jobs::JobTiming;
-use crate::policy::Resource;
-use crate::proxy::RemoteName;
-use crate::registry::Registry;
-use crate::registry::outside::RuleSelection;
+
+use crate::Replication;
+use crate::rule_request::{RuleChange, merge, short_filter, shown_filter, trigger_word};
 
 /// Rules for outside registries.
 #[derive(Debug)]
 pub struct ReplicationRuleKind;
 
 /// The API lists rules at system level. Their records are stored where only sites that hold all projects receive them.
-impl StoredItem for ReplicationRule {
-    const KIND: RecordKind = RecordKind::REPLICATION_RULE;
-
-    fn id(&self) -> u32 {
-        self.id
-    }
-
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn all(book: &DirectorySnapshot, scope: Option<ScopeId>) -> Vec<Self> {
-        book.items().ids(Self::KIND, Some(book.personal())).filter_map(|id| Self::get(book, scope, id)).collect()
-    }
-
-    fn get(book: &DirectorySnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
-        let Value::ReplicationRule(rule) = book.items().get(Self::KIND, Some(book.personal()), id)? else {
-            return None;
-        };
-        (rule.id == id).then(|| rule.clone())
-    }
-
-    fn stamp(&mut self, new_id: Option<u32>, now: Timestamp) {
-        if let Some(id) = new_id {
-            (self.id, self.created) = (id, now);
-        }
-        self.updated = now;
-    }
-
-    fn record(&self) -> (RecordKey, Value) {
-        (RecordKey::named(&self.id.to_string()), Value::ReplicationRule(self.clone()))
-    }
-
-    fn record_scope(&self, book: &DirectorySnapshot) -> Option<ScopeId> {
-        Some(book.personal())
-    }
-
-    fn audited(&self) -> serde_json::Value {
-        serde_json::json!(self)
-    }
-}
 
 const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("to", Text("UPSTREAM"), "Push to this upstream"),
@@ -112,14 +65,10 @@ const FIELDS: &[FieldSpec] = &[
     .flag("runs-at"),
 ];
 
-
-
-fn has_label(book: &DirectorySnapshot, name: &str) -> bool {
+fn has_label(book: &ModelSnapshot, name: &str) -> bool {
     let mut scopes = book.items().projects_with(RecordKind::LABEL).map(Some).chain([None]);
     scopes.any(|scope| Label::all(book, scope).iter().any(|label| label.name == name))
 }
-
-
 
 impl GovernedResource for ReplicationRuleKind {
     const SPEC: &'static KindSpec = &KindSpec {
@@ -161,23 +110,23 @@ impl GovernedResource for ReplicationRuleKind {
     const SECRET: Option<SecretRules<Self>> = None;
     const REACHES_ALL_PROJECTS: bool = true;
 
-    type Service = Registry;
+    type Service = Replication;
     type Item = ReplicationRule;
     type Create = ReplicationPolicyReq;
     type Update = ReplicationPolicyReq;
     type Change = RuleChange;
     type Answer = ReplicationPolicy;
 
-    async fn before_save(registry: &Registry, _: Option<&ReplicationRule>, change: &mut RuleChange) {
+    async fn before_save(replication: &Replication, _: Option<&ReplicationRule>, change: &mut RuleChange) {
         let names = [change.body.from.as_deref(), change.body.to.as_deref()];
-        let id_of = |name: Option<&str>| registry.directory.read(|book| Some(book.upstreams().named(name?)?.id));
-        (change.named, change.here) = (names.map(id_of), registry.mesh.name());
+        let id_of = |name: Option<&str>| replication.model.read(|book| Some(book.upstreams().named(name?)?.id));
+        (change.named, change.here) = (names.map(id_of), replication.site.name());
     }
 
-    fn apply(change: &RuleChange, rule: &mut ReplicationRule) -> Result<(), DirectoryError> {
+    fn apply(change: &RuleChange, rule: &mut ReplicationRule) -> Result<(), ModelError> {
         merge(change, rule)?;
-        Wording::name("a rule's name", 256).check(&rule.name)?;
-        Wording::text("a rule's description", 1024).check(&rule.description)?;
+        TextRules::name("a rule's name", 256).check(&rule.name)?;
+        TextRules::text("a rule's description", 1024).check(&rule.description)?;
         RuleSelection::of(rule).map_err(invalid)?;
         if !rule.namespace.is_empty() {
             let wrong = |why| invalid(format!("dest_namespace must be a project or a path such as team/mirror: {why}"));
@@ -201,7 +150,7 @@ impl GovernedResource for ReplicationRuleKind {
         context: &ItemContext<'_>,
         old: Option<&ReplicationRule>,
         rule: &ReplicationRule,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let unknown = || invalid(format!("there is no upstream with the id {}", rule.upstream));
         let upstream = context.book.upstreams().get(rule.upstream).ok_or_else(unknown)?;
         if rule.pulls && upstream.kind != "harbor" && RuleSelection::of(rule).is_ok_and(|it| it.needs_labels()) {
@@ -227,19 +176,24 @@ impl GovernedResource for ReplicationRuleKind {
         Ok(())
     }
 
-    fn in_use(_: &DirectorySnapshot, _: &ReplicationRule) -> Option<String> {
+    fn in_use(_: &ModelSnapshot, _: &ReplicationRule) -> Option<String> {
         None
     }
 
-    async fn show(registry: &Registry, rule: &ReplicationRule, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {
+    async fn show(
+        replication: &Replication,
+        rule: &ReplicationRule,
+        _: Option<u32>,
+    ) -> Result<Self::Answer, ModelError> {
         // A caller who may read rules may not be allowed to read upstreams, so the login is omitted.
-        let mut there = wire::registry::Registry { id: rule.upstream.into(), ..Default::default() };
-        if let Some(upstream) = registry.directory.read(|book| book.upstreams().get(rule.upstream).cloned()) {
+        let mut there = api_types::registry::Registry { id: rule.upstream.into(), ..Default::default() };
+        if let Some(upstream) = replication.model.read(|book| book.upstreams().get(rule.upstream).cloned()) {
             (there.name, there.kind, there.url) = (upstream.name.clone(), upstream.kind.clone(), upstream.url.clone());
-            (there.creation_time, there.update_time) = (wire::time(upstream.created), wire::time(upstream.updated));
+            (there.creation_time, there.update_time) =
+                (api_types::time(upstream.created), api_types::time(upstream.updated));
             there.insecure = upstream.insecure;
         }
-        let here = wire::registry::Registry { name: "Local".into(), kind: "harbor".into(), ..Default::default() };
+        let here = api_types::registry::Registry { name: "Local".into(), kind: "harbor".into(), ..Default::default() };
         let (name, none) = (there.name.clone(), String::new());
         let ((from, src_registry), (to, dest_registry)) =
             if rule.pulls { ((name, there), (none, here)) } else { ((none, here), (name, there)) };
@@ -258,8 +212,8 @@ impl GovernedResource for ReplicationRuleKind {
             speed: rule.speed,
             copy_by_chunk: rule.in_chunks,
             single_active_replication: rule.single_active,
-            creation_time: wire::time(rule.created),
-            update_time: wire::time(rule.updated),
+            creation_time: api_types::time(rule.created),
+            update_time: api_types::time(rule.updated),
             site: rule.site.clone(),
             repositories: short_filter(rule, RuleFilterKind::Name, false).concat(),
             tags: short_filter(rule, RuleFilterKind::Tag, false).concat(),

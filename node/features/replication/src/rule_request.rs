@@ -1,11 +1,10 @@
 //! Converts a request body to a replication rule, from Harbor's fields or the short ones of the command line.
 
+use api_types::replication::{ReplicationFilter, ReplicationPolicyReq};
+use model::ModelError;
 use protocol::record::governed::{ReplicationRule, RuleFilter, RuleFilterKind, RuleTrigger};
+use resources::{assign, check_overridden, from_word, invalid, word_of};
 use serde_json::{Value, json};
-use wire::replication::{ReplicationFilter, ReplicationPolicyReq};
-
-use super::{assign, check_overridden, from_word, invalid, word_of};
-use crate::directory::DirectoryError;
 
 /// The most filters of a rule, and the most bytes of their values together.
 const MAX_FILTERS: usize = 32;
@@ -28,7 +27,7 @@ impl From<ReplicationPolicyReq> for RuleChange {
 }
 
 /// Harbor's word for a trigger.
-pub(in crate::registry) const fn trigger_word(trigger: RuleTrigger) -> &'static str {
+pub(crate) const fn trigger_word(trigger: RuleTrigger) -> &'static str {
     match trigger {
         RuleTrigger::Manual => "manual",
         RuleTrigger::Scheduled => "scheduled",
@@ -36,11 +35,11 @@ pub(in crate::registry) const fn trigger_word(trigger: RuleTrigger) -> &'static 
     }
 }
 
-fn one_side() -> DirectoryError {
+fn one_side() -> ModelError {
     invalid("a rule needs exactly one upstream: to push, --to or dest_registry; to pull, --from or src_registry")
 }
 
-pub(super) fn merge(change: &RuleChange, rule: &mut ReplicationRule) -> Result<(), DirectoryError> {
+pub(super) fn merge(change: &RuleChange, rule: &mut ReplicationRule) -> Result<(), ModelError> {
     let body = &change.body;
     let is_whole = body.src_registry.is_some() || body.dest_registry.is_some();
     let before = rule.clone();
@@ -50,7 +49,7 @@ pub(super) fn merge(change: &RuleChange, rule: &mut ReplicationRule) -> Result<(
         if body.filters.is_none() && short_filters(body).any(|(.., values)| !values.is_empty()) {
             return Err(invalid("with src_registry or dest_registry, give filters; short fields go with from or to"));
         }
-        let id_of = |side: Option<wire::replication::ReplicationRegistryRef>| side?.id.filter(|id| *id != 0);
+        let id_of = |side: Option<api_types::replication::ReplicationRegistryRef>| side?.id.filter(|id| *id != 0);
         let (upstream, pulls) = match (id_of(body.src_registry), id_of(body.dest_registry)) {
             (Some(id), None) => (id, true),
             (None, Some(id)) => (id, false),
@@ -126,14 +125,14 @@ fn filled(mut values: Vec<String>) -> Vec<String> {
 }
 
 /// Refuses short filters that would select other images than `filters` does. `rules` has the rule before and after.
-fn check_short_filters(body: &ReplicationPolicyReq, rules: [&ReplicationRule; 2]) -> Result<(), DirectoryError> {
+fn check_short_filters(body: &ReplicationPolicyReq, rules: [&ReplicationRule; 2]) -> Result<(), ModelError> {
     short_filters(body).filter(|(.., values)| !values.is_empty()).try_for_each(|(field, kind, excludes, values)| {
         check_overridden([field, "filters"], Some(values), rules.map(|rule| filled(short_filter(rule, kind, excludes))))
     })
 }
 
 /// Like `check_short_filters`, for the upstream of a whole rule.
-fn check_short_sides(change: &RuleChange, rules: [&ReplicationRule; 2]) -> Result<(), DirectoryError> {
+fn check_short_sides(change: &RuleChange, rules: [&ReplicationRule; 2]) -> Result<(), ModelError> {
     // A copy of another rule's response may name the old side, which a new rule does not have.
     let mut sides = ["from", "to"].into_iter().zip(change.named).filter(|_| rules[0].id != 0);
     sides.try_for_each(|(field, id)| {
@@ -141,7 +140,7 @@ fn check_short_sides(change: &RuleChange, rules: [&ReplicationRule; 2]) -> Resul
     })
 }
 
-fn merge_short(RuleChange { body, named, .. }: &RuleChange, rule: &mut ReplicationRule) -> Result<(), DirectoryError> {
+fn merge_short(RuleChange { body, named, .. }: &RuleChange, rule: &mut ReplicationRule) -> Result<(), ModelError> {
     let side = match [&body.from, &body.to].map(|name| name.as_deref().filter(|name| !name.is_empty())) {
         [Some(_), Some(_)] => return Err(one_side()),
         [Some(name), None] => Some((name, named[0], true)),
@@ -187,7 +186,7 @@ pub(super) fn short_filter(rule: &ReplicationRule, kind: RuleFilterKind, exclude
     rule.filters.iter().find(|filter| is_of(filter, kind, excludes)).map(|it| it.values.clone()).unwrap_or_default()
 }
 
-fn read_filter(filter: &ReplicationFilter) -> Result<RuleFilter, DirectoryError> {
+fn read_filter(filter: &ReplicationFilter) -> Result<RuleFilter, ModelError> {
     let kind = from_word("the type of a filter", &filter.kind, "name, tag, label, resource")?;
     let values: Option<Vec<String>> = match (&filter.value, kind == RuleFilterKind::Label) {
         (Value::String(text), _) => Some(vec![text.clone()]),

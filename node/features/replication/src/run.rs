@@ -2,29 +2,28 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use ground::workers::places::Party;
+use api_types::replication::ReplicationStatus;
+use api_types::webhooks::RegistryEventType;
+use audit::SiteEvent;
+use base::cost::Mutex;
+use base::workers::slots::Tenant;
+use client::{UpstreamClient, UpstreamThrottle};
+use jobs::JobHandle;
+use model::UpstreamEntry;
+use model::replication_selection::RuleSelection;
 use protocol::RepositoryName;
 use protocol::record::governed::{ReplicationRule, RuleTrigger};
 use serde_json::json;
 use tokio::sync::Semaphore;
-use wire::replication::ReplicationStatus;
-use wire::webhooks::RegistryEventType;
 
-use super::error::TransferError;
-use super::job::{Replicated, ReplicationJob};
-use super::ledger::{StoredTask, Tally};
-use super::selection::RuleSelection;
-use super::together::{Work, side_by_side};
-use super::transfer::Transfer;
-use crate::directory::UpstreamEntry;
-use crate::jobs::JobHandle;
-use crate::proxy::{UpstreamClient, UpstreamThrottle};
-use crate::registry::Registry;
-use crate::registry::events::NotedEvent;
+use crate::Replication;
+use crate::concurrency::{Work, side_by_side};
+use crate::error::TransferError;
+use crate::job::{Replicated, ReplicationJob};
+use crate::ledger::{StoredTask, Tally};
+use crate::transfer::Transfer;
 
 /// Repositories, and blobs, that one execution copies at the same time.
 const TASKS_AT_ONCE: usize = 4;
@@ -35,7 +34,7 @@ const TRIES: u32 = 7;
 const LONGEST_PAUSE: Duration = Duration::from_secs(16);
 
 pub(super) struct Run<'a> {
-    pub(super) registry: &'a Registry,
+    pub(super) replication: &'a Replication,
     pub(super) job: &'a JobHandle,
     pub(super) order: ReplicationJob,
     pub(super) rule: ReplicationRule,
@@ -57,23 +56,23 @@ pub(super) struct Run<'a> {
 
 impl<'a> Run<'a> {
     pub(super) async fn open(
-        registry: &'a Registry,
+        replication: &'a Replication,
         job: &'a JobHandle,
         order: ReplicationJob,
     ) -> Result<Self, TransferError> {
-        let (rule, upstream) = registry.runnable_rule(order.rule, order.dry_run).map_err(TransferError::lasting)?;
+        let (rule, upstream) = replication.runnable_rule(order.rule, order.dry_run).map_err(TransferError::lasting)?;
         let (number, selection) = (job.info().number, RuleSelection::of(&rule).map_err(TransferError::Lasting)?);
-        registry.prune_ledger().await?;
+        replication.prune_ledger().await?;
         let rate = u64::try_from(rule.speed).unwrap_or(0) * 1024;
         Ok(Self {
-            tally: registry.tally(number).await?.into(),
+            tally: replication.tally(number).await?.into(),
             throttle: UpstreamThrottle::new(rate, Duration::from_secs(1)).into(),
             blob_turns: Semaphore::new(BLOBS_AT_ONCE),
-            chunk: super::blobs::CHUNK.into(),
+            chunk: crate::blobs::CHUNK.into(),
             destinations: BTreeSet::new(),
             is_waiting: true.into(),
             given_up: Mutex::default(),
-            registry,
+            replication,
             job,
             order,
             rule,
@@ -103,7 +102,7 @@ impl<'a> Run<'a> {
     /// The stored tasks, or new ones.
     async fn tasks(&self) -> Result<Vec<StoredTask>, TransferError> {
         if self.tally.lock().await.is_planned {
-            return Ok(self.registry.stored_tasks(self.number).await?);
+            return Ok(self.replication.stored_tasks(self.number).await?);
         }
         let mut tries = 0;
         let tasks = loop {
@@ -116,14 +115,14 @@ impl<'a> Run<'a> {
         (tally.is_planned, tally.total) = (true, tasks.len() as u64);
         let mut rows = vec![tally.row(self.number)];
         rows.extend(tasks.iter().map(|task| task.row(self.number)));
-        self.registry.store.meta().put_locals(rows).await?;
+        self.replication.store.meta().put_locals(rows).await?;
         self.job.log(format!("rule {}: repositories to compare: {}", self.rule.name, tasks.len()));
         Ok(tasks)
     }
 
     /// Fails only if the task can't be stored.
     async fn do_task(&self, mut task: StoredTask) -> Result<(), TransferError> {
-        let now = self.registry.now();
+        let now = self.replication.clock.now();
         let verb = if task.started.is_some() { "going on after a restart" } else { "started" };
         task.note(now, &format!("{verb}: {} -> {}", task.source, task.destination));
         (task.status, task.started) = (ReplicationStatus::InProgress, task.started.or(Some(now)));
@@ -133,7 +132,7 @@ impl<'a> Run<'a> {
             Ok(transfer) => Box::pin(transfer.all()).await,
             Err(error) => Err(error),
         };
-        let (mut task, now) = (task.into_inner(), self.registry.now());
+        let (mut task, now) = (task.into_inner(), self.replication.clock.now());
         let mut tally = self.tally.lock().await;
         if let Err(error) = outcome {
             (task.status, task.error) = (ReplicationStatus::Failed, error.to_string());
@@ -151,7 +150,7 @@ impl<'a> Run<'a> {
         self.note_end(&task);
         tally.bytes += task.bytes;
         self.job.progress(tally.succeeded + tally.failed, Some(tally.total), "repositories");
-        Ok(self.registry.store.meta().put_locals(vec![task.row(self.number), tally.row(self.number)]).await?)
+        Ok(self.replication.store.meta().put_locals(vec![task.row(self.number), tally.row(self.number)]).await?)
     }
 
     /// Notifies webhooks of a task that failed or copied blobs. The project's members read this, so it names nothing
@@ -167,12 +166,12 @@ impl<'a> Run<'a> {
         let message = format!("{own} {verb} {way} an outside registry: see the execution {}", self.number);
         let details = json!({ "status": status, "message": message, "name": own.path(), "outgoing": !self.rule.pulls });
         let kind = RegistryEventType::Replication;
-        let event = NotedEvent { kind, project: own.project(), image: None, tags: Vec::new(), details };
-        self.registry.note_event(event, None);
+        let event = SiteEvent { kind, project: own.project(), image: None, tags: Vec::new(), details };
+        self.replication.audit.note_event(event, None);
     }
 
     pub(super) async fn save_task(&self, task: &StoredTask) -> Result<(), TransferError> {
-        Ok(self.registry.store.meta().put_locals(vec![task.row(self.number)]).await?)
+        Ok(self.replication.store.meta().put_locals(vec![task.row(self.number)]).await?)
     }
 
     /// Returns the upstream's client with its current login. Fails once the rule no longer matches this execution.
@@ -180,7 +179,7 @@ impl<'a> Run<'a> {
         if let Some(why) = self.given_up.lock().clone() {
             return Err(TransferError::Lasting(why));
         }
-        let now = self.registry.runnable_rule(self.rule.id, self.order.dry_run);
+        let now = self.replication.runnable_rule(self.rule.id, self.order.dry_run);
         let (rule, upstream) = now.map_err(TransferError::lasting)?;
         let was = &self.rule;
         let is_same = (rule.upstream, rule.pulls, &rule.filters, &rule.namespace, rule.replaced, &upstream.url)
@@ -188,7 +187,7 @@ impl<'a> Run<'a> {
         if !is_same || (was.overrides && !rule.overrides) || (was.deletes && !rule.deletes) {
             return Err(TransferError::lasting("the rule or its upstream was changed during this execution"));
         }
-        Ok(self.registry.mirror.client(&upstream, Party::Operator).await?)
+        Ok(self.replication.cache.client(&upstream, Tenant::Operator).await?)
     }
 
     /// Waits before the next try, or returns the error. After events it waits for as long as the other registry is down.
@@ -204,7 +203,10 @@ impl<'a> Run<'a> {
         let usual = Duration::from_secs(1 << (*tries - 1)).min(LONGEST_PAUSE);
         self.is_waiting.store(true, Ordering::Relaxed);
         self.show_waiting(format!("waiting: {error}")).await?;
-        self.registry.clock.sleep(error.retry_after().map_or(usual, |asked| asked.max(Duration::from_secs(1)))).await;
+        self.replication
+            .clock
+            .sleep(error.retry_after().map_or(usual, |asked| asked.max(Duration::from_secs(1))))
+            .await;
         Ok(())
     }
 
@@ -222,14 +224,14 @@ impl<'a> Run<'a> {
             self.job.log(&text);
         }
         tally.waits = text;
-        Ok(self.registry.store.meta().put_locals(vec![tally.row(self.number)]).await?)
+        Ok(self.replication.store.meta().put_locals(vec![tally.row(self.number)]).await?)
     }
 
     /// Waits until the rule's speed limit allows `bytes`.
     pub(super) async fn keep_speed(&self, bytes: u64) {
-        let pause = self.throttle.lock().take(self.registry.clock.monotonic(), bytes);
+        let pause = self.throttle.lock().take(self.replication.clock.monotonic(), bytes);
         if !pause.is_zero() {
-            self.registry.clock.sleep(pause).await;
+            self.replication.clock.sleep(pause).await;
         }
     }
 }

@@ -5,18 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use client::{RemoteName, SourceTime, UpstreamClient};
 use protocol::record::governed::RuleTrigger;
+use protocol::selection::subject_of;
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
 use storage::meta::{StoredManifest, TagVersion};
 
-use super::error::TransferError;
-use super::ledger::{Change, StoredTask};
-use super::origin;
-use super::run::{BLOBS_AT_ONCE, Run};
-use super::together::{Locked, Work, side_by_side};
-use crate::proxy::{RemoteName, SourceTime, UpstreamClient};
-use crate::registry::attached::subject_of;
+use crate::concurrency::{Locked, Work, side_by_side};
+use crate::error::TransferError;
+use crate::ledger::{Change, StoredTask};
+use crate::run::{BLOBS_AT_ONCE, Run};
 
 /// Tags of one repository that are copied at the same time.
 pub(super) const TAGS_AT_ONCE: usize = 4;
@@ -92,7 +91,7 @@ impl<'a> Transfer<'a> {
         Ok(Self {
             here: here.parse().map_err(|why: protocol::name::NameError| wrong(&here, &why))?,
             there: there.parse().map_err(|why: protocol::name::NameError| wrong(&there, &why))?,
-            saved: run.registry.clock.monotonic().into(),
+            saved: run.replication.clock.monotonic().into(),
             listed: OnceLock::new(),
             listed_there: tokio::sync::OnceCell::new(),
             project: OnceLock::new(),
@@ -105,7 +104,7 @@ impl<'a> Transfer<'a> {
     }
 
     pub(super) fn note(&self, text: &str) {
-        self.task.lock().note(self.run.registry.now(), text);
+        self.task.lock().note(self.run.replication.clock.now(), text);
     }
 
     /// Does the task. One image that fails does not hold up the others.
@@ -191,7 +190,7 @@ impl<'a> Transfer<'a> {
     }
 
     async fn save_now_and_then(&self) -> Result<(), TransferError> {
-        let now = self.run.registry.clock.monotonic();
+        let now = self.run.replication.clock.monotonic();
         if now.saturating_sub(*self.saved.lock()) < SAVE_EVERY {
             return Ok(());
         }
@@ -234,7 +233,7 @@ impl<'a> Transfer<'a> {
 impl Attempt<'_> {
     /// The versions of a tag in this registry, the newest first.
     pub(super) async fn history(&self, tag: &Tag) -> Result<Vec<TagVersion>, TransferError> {
-        Ok(self.of.run.registry.store.meta().tag_history(&self.of.here, tag, HISTORY).await?)
+        Ok(self.of.run.replication.store.meta().tag_history(&self.of.here, tag, HISTORY).await?)
     }
 
     /// The origin to send with a change that was first made at `first`. A manual execution copies whatever is here, so
@@ -242,9 +241,9 @@ impl Attempt<'_> {
     pub(super) fn origin_to_send(&self, first: Option<&str>) -> Result<String, TransferError> {
         let run = self.of.run;
         match first.filter(|_| run.order.trigger != RuleTrigger::Manual) {
-            Some(first) if first == origin::of_upstream(&run.upstream) => Err(TransferError::CameFromThere),
+            Some(first) if first == registry::of_upstream(&run.upstream) => Err(TransferError::CameFromThere),
             Some(first) => Ok(first.to_owned()),
-            None => Ok(run.registry.own_origin() + origin::FIRST_HAND),
+            None => Ok(run.replication.registry.own_origin() + registry::FIRST_HAND),
         }
     }
 
@@ -254,9 +253,9 @@ impl Attempt<'_> {
         let run = self.of.run;
         let [newest, earlier @ ..] = history else { return false };
         run.order.trigger != RuleTrigger::Manual
-            && origin::of_actor(&newest.actor) != Some(origin::of_upstream(&run.upstream))
+            && registry::of_actor(&newest.actor) != Some(registry::of_upstream(&run.upstream))
             && earlier.iter().any(|version| version.digest == Some(digest))
-            && run.registry.is_pushed_to(&self.of.here, run.upstream.id, &self.of.there)
+            && run.replication.is_pushed_to(&self.of.here, run.upstream.id, &self.of.there)
     }
 
     /// Whether the destination has added signatures. Cosign keeps all signatures of an image as layers of one manifest,
@@ -270,7 +269,7 @@ impl Attempt<'_> {
     ) -> Result<bool, TransferError> {
         let (run, reference) = (self.of.run, Reference::Digest(present));
         let is_from_source = if run.rule.pulls {
-            history.first().and_then(|it| origin::of_actor(&it.actor)) == Some(origin::of_upstream(&run.upstream))
+            history.first().and_then(|it| registry::of_actor(&it.actor)) == Some(registry::of_upstream(&run.upstream))
         } else {
             history.iter().any(|version| version.digest == Some(present))
         };
@@ -278,7 +277,7 @@ impl Attempt<'_> {
             return Ok(false);
         }
         let stored = if run.rule.pulls {
-            run.registry.store.meta().manifest(&self.of.here, &reference).await?
+            run.replication.store.meta().manifest(&self.of.here, &reference).await?
         } else {
             self.manifest_there(&reference).await?
         };
@@ -313,7 +312,7 @@ impl Attempt<'_> {
                     of.note(&format!("{tag}: kept as {other} at the destination, which has added to it"));
                     return Ok(());
                 }
-                let first = history.first().filter(|_| !of.run.rule.pulls).and_then(|it| origin::of_actor(&it.actor));
+                let first = history.first().filter(|_| !of.run.rule.pulls).and_then(|it| registry::of_actor(&it.actor));
                 let origin = self.origin_to_send(first.as_deref())?;
                 let time = if subject_of(tag).is_some() { None } else { Box::pin(self.source_time(&digest)).await? };
                 self.copy_manifest(digest, &reference, Provenance { origin: &origin, time }, depth).await?;

@@ -6,21 +6,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use api_types::jobs::JobState;
+use jobs::{JobKind, JobTiming};
+use model::StoredItem;
+use model::replication_selection::RuleSelection;
 use protocol::Timestamp;
 use protocol::record::governed::{ReplicationRule, RuleTrigger};
 use serde::{Deserialize, Serialize};
-use storage::meta::{Act, ActorOrigin, MetaError};
-use wire::jobs::JobState;
+use storage::meta::{ActorOrigin, AuditContext, MetaError};
 
-use super::events::{News, PAGE, Watcher};
-use super::executions::ExecutionError;
-use super::job::ReplicationJob;
-use super::ledger::{Change, row};
-use super::origin;
-use super::selection::RuleSelection;
-use crate::directory::StoredItem;
-use crate::jobs::{JobKind, JobTiming};
-use crate::registry::Registry;
+use crate::Replication;
+use crate::events::{News, PAGE, Watcher};
+use crate::executions::ExecutionError;
+use crate::job::ReplicationJob;
+use crate::ledger::{Change, row};
 
 const STATES: &str = "outside.trigger.";
 
@@ -65,19 +64,19 @@ struct FailedChange {
     due: Timestamp,
 }
 
-impl Registry {
+impl Replication {
     /// Starts the executions that schedules and records require. On a site without such rules it only reads the
     /// directory.
-    pub(in crate::registry) async fn start_due_replication(&self) {
-        let mut rules = self.directory.read(|book| ReplicationRule::all(book, None));
-        rules.retain(|rule| !rule.disabled && rule.trigger != RuleTrigger::Manual && rule.site == self.mesh.name());
+    pub(crate) async fn start_due_replication(&self) {
+        let mut rules = self.model.read(|book| ReplicationRule::all(book, None));
+        rules.retain(|rule| !rule.disabled && rule.trigger != RuleTrigger::Manual && rule.site == self.site.name());
         if let Err(why) = Box::pin(self.follow_rules(&rules)).await {
             tracing::warn!(%why, "replication rules could not be followed; this is tried again");
         }
     }
 
     async fn follow_rules(&self, rules: &[ReplicationRule]) -> Result<(), MetaError> {
-        let mut states = self.outside.triggers.lock().await;
+        let mut states = self.state.triggers.lock().await;
         if states.is_none() {
             *states = Some(self.outside_values(STATES).await?);
         }
@@ -118,13 +117,13 @@ impl Registry {
 
     async fn start_triggered(&self, rule: &ReplicationRule) -> Result<u64, ExecutionError> {
         let (actor, request) = ("portolan".into(), "replication".into());
-        let act = Act { actor, at: self.now(), request, via: ActorOrigin::default() };
+        let act = AuditContext { actor, at: self.clock.now(), request, via: ActorOrigin::default() };
         self.start_rule(ReplicationJob { rule: rule.id, trigger: rule.trigger, dry_run: false }, act).await
     }
 
     /// Starts a scheduled execution when due. Missed starts are merged into one.
     async fn follow_schedule(&self, rule: &ReplicationRule, state: &mut TriggerState) -> Result<(), ExecutionError> {
-        let now = self.now();
+        let now = self.clock.now();
         let from = state.scheduled.filter(|last| *last <= now).unwrap_or_default().max(rule.updated);
         if state.due.is_none_or(|(counted_from, _)| counted_from != from) {
             state.due = Some((from, JobTiming::Cron(rule.cron.clone()).first_match_after(from)));
@@ -152,7 +151,7 @@ impl Registry {
         }
         if state.batch.is_empty() {
             let (mut news, place) = self.read_news(rule, state.place.unwrap_or_default().max(state.read)).await?;
-            let now = self.now();
+            let now = self.clock.now();
             let due = state.failed.iter().filter(|it| it.due <= now || news.judged.contains(&it.change.repository));
             let due: Vec<Change> = due.map(|failed| failed.change.clone()).collect();
             news.changes.extend(due);
@@ -180,12 +179,12 @@ impl Registry {
                 break;
             }
             // The directory must know the labels and projects of these records.
-            self.directory.refresh().await?;
+            self.model.refresh().await?;
             if watcher.is_none() {
                 let selection = RuleSelection::of(rule).map_err(ExecutionError::Refused)?;
                 let upstream =
-                    self.directory.read(|book| book.upstreams().get(rule.upstream).map(|it| origin::of_upstream(it)));
-                watcher = Some(Watcher { registry: self, rule, selection, upstream });
+                    self.model.read(|book| book.upstreams().get(rule.upstream).map(|it| registry::of_upstream(it)));
+                watcher = Some(Watcher { replication: self, rule, selection, upstream });
             }
             if let Some(watcher) = &watcher {
                 for held in &records {
@@ -196,7 +195,7 @@ impl Registry {
             if news.changes.len() >= BATCH {
                 break;
             }
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
         Ok((news, place))
     }
@@ -213,7 +212,7 @@ impl Registry {
             }
             Some(JobState::Failed | JobState::Waiting | JobState::Running) | None => batch.clone(),
         };
-        let now = self.now();
+        let now = self.clock.now();
         let (tried, mut failed): (Vec<_>, Vec<_>) = state.failed.into_iter().partition(|it| batch.contains(&it.change));
         let since: BTreeMap<Change, Timestamp> = tried.into_iter().map(|it| (it.change, it.since)).collect();
         for change in left {

@@ -1,24 +1,24 @@
 //! The engine that scans an image through an adapter. State: this node's URLs, and the latest metadata of each adapter.
 
-use crate::registry::describe::SBOM_TYPES;
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::scanners::ScannerAdapterMetadata;
+use artifacts::SBOM_TYPES;
+use auth::ScannerPasses;
+use base::cost::Mutex;
 use bytes::Bytes;
-use ground::cost::Mutex;
 use protocol::record::governed::ScannerAdapter;
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
 use scanners::{HARBOR_REPORT_MEDIA_TYPE, ScanReport, ScannerName};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use wire::scanners::ScannerAdapterMetadata;
 
-use super::adapter_client::{AdapterAbilities, AdapterClient, AdapterError, ReportState, unusable};
-use super::{SbomDocument, ScanFailure, ScanLog, ScanOutput, ScanWants};
-use crate::auth::ScannerPasses;
-use crate::registry::Registry;
+use crate::Scanning;
+use crate::adapter_client::{AdapterAbilities, AdapterClient, AdapterError, ReportState, unusable};
+use crate::engine::{SbomDocument, ScanFailure, ScanLog, ScanOutput, ScanWants};
 
 /// The media types of Harbor's vulnerability report, the newer first.
 pub const REPORT_TYPES: [&str; 2] =
@@ -57,14 +57,14 @@ pub(super) struct Contact {
 
 /// The state of this module in one registry.
 #[derive(Debug, Default)]
-pub(in crate::registry) struct AdapterState {
+pub(crate) struct AdapterState {
     access: watch::Sender<Option<AdapterAccess>>,
     contacts: Mutex<HashMap<u32, Contact>>,
 }
 
 /// One scan at an adapter.
 struct AdapterScan<'a> {
-    registry: &'a Registry,
+    scanning: &'a Scanning,
     client: AdapterClient,
     abilities: AdapterAbilities,
     /// The request, without its capabilities.
@@ -99,15 +99,11 @@ fn raw_field<'a>(object: &'a [u8], name: &str) -> Option<&'a [u8]> {
     }
 }
 
-impl Registry {
+impl Scanning {
     /// Sets the access details for adapters, once the node listens.
     pub fn open_to_adapters(&self, access: AdapterAccess) {
         self.adapters.access.send_replace(Some(access));
     }
-
-    
-
-    
 
     /// Scans an image with an adapter. The adapter can pull from the repository until this future ends or is dropped.
     /// An SBOM that is wanted together with a report is left out if the adapter produces none.
@@ -143,8 +139,8 @@ impl Registry {
     ) -> Result<ScanOutput, AdapterError> {
         let access = self.adapters.access.subscribe().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         let access = access.ok_or_else(|| unusable("this node does not listen"))?;
-        let project = self.directory.read(|book| book.project(&repository.project()).cloned());
-        let view = self.look_up(repository, &Reference::Digest(*digest)).await.ok();
+        let project = self.model.read(|book| book.project(&repository.project()).cloned());
+        let view = self.artifacts.look_up(repository, &Reference::Digest(*digest)).await.ok();
         let (project, view) = project.zip(view).ok_or_else(|| unusable("the image is gone"))?;
         let (mut client, abilities) = self.contact(scanner).await?;
 
@@ -169,7 +165,7 @@ impl Registry {
         });
         let about = &abilities.metadata.scanner;
         log(&format!("the scanner {} is {} {}", scanner.name, about.name, about.version));
-        let scan = AdapterScan { registry: self, client, abilities, request, log };
+        let scan = AdapterScan { scanning: self, client, abilities, request, log };
 
         let mut output = ScanOutput::default();
         if wants.report {
@@ -201,7 +197,7 @@ impl Registry {
         scanner: &ScannerAdapter,
         secret: Option<Vec<u8>>,
     ) -> Result<(AdapterClient, AdapterAbilities), AdapterError> {
-        let client = AdapterClient::open(&self.mirror, scanner, secret)?;
+        let client = AdapterClient::open(&self.cache, scanner, secret)?;
         let abilities = client.abilities().await?;
         Ok((client, abilities))
     }
@@ -218,7 +214,7 @@ impl Registry {
         contacts.get(&scanner.id).filter(|contact| contact.of == scanner.updated).cloned()
     }
 
-    pub(in crate::registry) fn forget_contact(&self, id: u32) {
+    pub(crate) fn forget_contact(&self, id: u32) {
         self.adapters.contacts.lock().remove(&id);
     }
 }
@@ -228,7 +224,7 @@ impl AdapterScan<'_> {
         let media_type = self.produced("vulnerability", &REPORT_TYPES)?;
         let capability = json!({ "type": "vulnerability", "produces_mime_types": [media_type] });
         let body = self.result(capability, media_type, "").await?;
-        let read = self.registry.scope.run_blocking("read a report", move || ScanReport::from_harbor(&body)).await;
+        let read = self.scanning.scope.run_blocking("read a report", move || ScanReport::from_harbor(&body)).await;
         let read = read.map_err(|lost| unusable(lost.to_string()))?;
         let mut report = read.map_err(|error| unusable(self.client.quoted(&error.to_string(), 200)))?;
         // An adapter may update its database during the scan. If it does not answer now, the earlier date is the safe one.
@@ -239,7 +235,7 @@ impl AdapterScan<'_> {
         report.scanner = ScannerName { name: scanner.name, vendor: scanner.vendor, version: scanner.version };
         // A database from the future would outrank every later verdict.
         let database = properties.get(DATABASE_TIME).map(|text| scanners::read_time(text));
-        report.database = database.unwrap_or_default().min(self.registry.now());
+        report.database = database.unwrap_or_default().min(self.scanning.clock.now());
         Ok(report)
     }
 
@@ -253,7 +249,7 @@ impl AdapterScan<'_> {
         let query = format!("?sbom_media_type={}", media_type.replace('/', "%2F").replace('+', "%2B"));
         let body = self.result(capability, report_type, &query).await?;
         let read = move || raw_field(&body, "sbom").filter(|document| document.starts_with(b"{")).map(<[u8]>::to_vec);
-        let bytes = self.registry.scope.run_blocking("read an SBOM", read).await.ok().flatten();
+        let bytes = self.scanning.scope.run_blocking("read an SBOM", read).await.ok().flatten();
         Ok(SbomDocument { media_type, bytes: bytes.ok_or_else(|| unusable("its answer holds no SBOM"))? })
     }
 
@@ -281,7 +277,7 @@ impl AdapterScan<'_> {
                     (self.log)(&format!("its answer has {} bytes", body.len()));
                     return Ok(body);
                 }
-                ReportState::Running(asked) => self.registry.clock.sleep(asked.unwrap_or(usual)).await,
+                ReportState::Running(asked) => self.scanning.clock.sleep(asked.unwrap_or(usual)).await,
             }
             usual = (usual * 2).min(POLL.1);
         }
@@ -290,6 +286,7 @@ impl AdapterScan<'_> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

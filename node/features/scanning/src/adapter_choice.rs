@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::record::governed::ScannerAdapter;
-use wire::content::Scanner;
-use wire::scanners::{ScannerAdapterMetadata, ScannerCapability, ScannerRegistration, ScannerRegistrationReq};
-
-use super::adapter::{DATABASE_TIME, REPORT_TYPES};
-use crate::directory::{
-    BUILT_IN_SCANNER, DirectoryDraft, DirectoryError, DirectorySnapshot, ProjectChange, ProjectEntry, StoredItem as _,
+use api_types::content::Scanner;
+use api_types::scanners::{ScannerAdapterMetadata, ScannerCapability, ScannerRegistration, ScannerRegistrationReq};
+use auth::policy::{ProjectPermit, SystemPermit, still};
+use model::{
+    BUILT_IN_SCANNER, ModelError, ModelSnapshot, ModelTransaction, ProjectChange, ProjectEntry, StoredItem as _,
 };
-use crate::policy::{ProjectPermit, SystemPermit};
-use crate::registry::governed::ScannerKind;
-use crate::registry::projects::still;
-use crate::registry::{Registry, metadata};
+use protocol::record::governed::ScannerAdapter;
+
+use crate::Scanning;
+use crate::adapter::{DATABASE_TIME, REPORT_TYPES};
+use crate::scanner_kind::ScannerKind;
 
 /// The minimum interval between contacts with an adapter that members' requests cause, and their timeout.
 const CONTACT_AGE: Duration = Duration::from_secs(60);
@@ -32,40 +31,40 @@ pub enum ScannerError {
     Unusable(String),
     /// There is no such scanner, or the request is invalid.
     #[error(transparent)]
-    Directory(#[from] DirectoryError),
+    Directory(#[from] ModelError),
 }
 
-fn chosen(book: &DirectorySnapshot, project: &ProjectEntry) -> ScannerAdapter {
-    let id = project.settings.metadata.get(metadata::SCANNER).and_then(|id| id.parse().ok());
+fn chosen(book: &ModelSnapshot, project: &ProjectEntry) -> ScannerAdapter {
+    let id = project.settings.metadata.get(projects::SCANNER).and_then(|id| id.parse().ok());
     id.and_then(|id| ScannerAdapter::get(book, None, id)).unwrap_or_else(|| ScannerKind::default_in(book))
 }
 
-fn existing(book: &DirectorySnapshot, id: u32) -> Result<ScannerAdapter, DirectoryError> {
-    ScannerAdapter::get(book, None, id).ok_or(DirectoryError::Absent("scanner"))
+fn existing(book: &ModelSnapshot, id: u32) -> Result<ScannerAdapter, ModelError> {
+    ScannerAdapter::get(book, None, id).ok_or(ModelError::Absent("scanner"))
 }
 
 /// As [`existing`], for a scanner that is to be used from now on.
-fn usable(book: &DirectorySnapshot, id: u32) -> Result<(), DirectoryError> {
-    if existing(book, id)?.disabled { Err(DirectoryError::Invalid("this scanner is disabled".into())) } else { Ok(()) }
+fn usable(book: &ModelSnapshot, id: u32) -> Result<(), ModelError> {
+    if existing(book, id)?.disabled { Err(ModelError::Invalid("this scanner is disabled".into())) } else { Ok(()) }
 }
 
-impl Registry {
+impl Scanning {
     /// The adapter with which this site scans a project. `None`: its scanner is the built-in one, is disabled, or is for
     /// other sites.
     #[must_use]
     pub fn adapter_for(&self, project: &ProjectEntry) -> Option<ScannerAdapter> {
-        Some(self.directory.read(|book| chosen(book, project))).filter(|scanner| self.uses_adapter(scanner))
+        Some(self.model.read(|book| chosen(book, project))).filter(|scanner| self.uses_adapter(scanner))
     }
 
     fn uses_adapter(&self, scanner: &ScannerAdapter) -> bool {
         let is_for_here =
-            || if scanner.site.is_empty() { self.mesh.administers() } else { scanner.site == self.mesh.name() };
+            || if scanner.site.is_empty() { self.site.administers() } else { scanner.site == self.site.name() };
         scanner.id != BUILT_IN_SCANNER && !scanner.disabled && is_for_here()
     }
 
     /// The scanner of a project; `None` if that is the built-in one and this site has none.
     pub async fn project_scanner(&self, permit: &ProjectPermit) -> Option<ScannerRegistration> {
-        let scanner = self.directory.read(|book| chosen(book, permit.project()));
+        let scanner = self.model.read(|book| chosen(book, permit.project()));
         let last = self.last_contact(&scanner);
         let is_recent = last.as_ref().is_some_and(|last| self.clock.monotonic().saturating_sub(last.at) < CONTACT_AGE);
         if self.uses_adapter(&scanner) && !is_recent {
@@ -82,17 +81,14 @@ impl Registry {
     /// The scanners that a project can choose from.
     pub async fn scanner_candidates(&self, _: &ProjectPermit) -> Vec<ScannerRegistration> {
         let mut shown = Vec::new();
-        for scanner in self.directory.read(|book| ScannerAdapter::all(book, None)) {
+        for scanner in self.model.read(|book| ScannerAdapter::all(book, None)) {
             shown.extend(self.scanner_for_members(&scanner).await);
         }
         shown
     }
 
     /// A scanner without its address and login; `None` for the built-in one if this site has none.
-    pub(in crate::registry) async fn scanner_for_members(
-        &self,
-        scanner: &ScannerAdapter,
-    ) -> Option<ScannerRegistration> {
+    pub(crate) async fn scanner_for_members(&self, scanner: &ScannerAdapter) -> Option<ScannerRegistration> {
         let built_in = scanner.id == BUILT_IN_SCANNER;
         let known = if built_in {
             Some(Some(Arc::new(self.built_in_metadata().await?)))
@@ -104,14 +100,14 @@ impl Registry {
             let has = |kind| (format!("support_{kind}"), metadata.capabilities.iter().any(|one| one.kind == kind));
             BTreeMap::from(["vulnerability", "sbom"].map(has))
         };
-        let time = |at| if built_in { wire::Time::NEVER } else { wire::time(at) };
+        let time = |at| if built_in { api_types::Time::NEVER } else { api_types::time(at) };
         Some(ScannerRegistration {
             id: scanner.id.into(),
             uuid: scanner.id.to_string(),
             name: scanner.name.clone(),
             description: scanner.description.clone(),
             disabled: scanner.disabled,
-            is_default: self.directory.read(ScannerKind::default_in).id == scanner.id,
+            is_default: self.model.read(ScannerKind::default_in).id == scanner.id,
             built_in,
             create_time: time(scanner.created),
             update_time: time(scanner.updated),
@@ -134,7 +130,7 @@ impl Registry {
             produces_mime_types: vec![produces.into()],
         };
         let scanners::ScannerName { name, vendor, version } = installed.scanner;
-        let capabilities = [("vulnerability", REPORT_TYPES[0]), ("sbom", super::adapter::SBOM_TYPES[0])];
+        let capabilities = [("vulnerability", REPORT_TYPES[0]), ("sbom", artifacts::SBOM_TYPES[0])];
         Some(ScannerAdapterMetadata {
             scanner: Scanner { name, vendor, version },
             capabilities: capabilities.map(capability).into(),
@@ -148,9 +144,9 @@ impl Registry {
 
     /// Fetches a scanner's metadata and capabilities.
     pub async fn scanner_metadata(&self, _: &SystemPermit, id: u32) -> Result<ScannerAdapterMetadata, ScannerError> {
-        let scanner = self.directory.read(|book| existing(book, id))?;
+        let scanner = self.model.read(|book| existing(book, id))?;
         if id == BUILT_IN_SCANNER {
-            return Ok(self.built_in_metadata().await.ok_or(DirectoryError::Absent("scanner"))?);
+            return Ok(self.built_in_metadata().await.ok_or(ModelError::Absent("scanner"))?);
         }
         if scanner.disabled {
             return Err(ScannerError::Disabled);
@@ -169,7 +165,7 @@ impl Registry {
         if id == Some(BUILT_IN_SCANNER) {
             return self.scanner_metadata(permit, BUILT_IN_SCANNER).await.map(drop);
         }
-        let old = id.map(|id| self.directory.read(|book| existing(book, id))).transpose()?;
+        let old = id.map(|id| self.model.read(|book| existing(book, id))).transpose()?;
         let change = request.into();
         let (trial, secret) = ScannerKind::trial(self, old.as_ref(), &change).await?;
         let outcome = self.greet_adapter(&trial, secret).await;
@@ -185,12 +181,12 @@ impl Registry {
         permit: &SystemPermit,
         (id, is_default): (u32, bool),
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+    ) -> Result<(), ModelError> {
+        let decide = |draft: &mut ModelTransaction<'_>| {
             if is_default { usable(draft.book, id) } else { existing(draft.book, id).map(drop) }?;
             ScannerKind::set_default(draft, id, is_default).map(drop)
         };
-        self.directory.change(&self.act(permit.actor(), request), decide).await
+        self.model.change(&self.audit.act(permit.actor(), request), decide).await
     }
 
     /// Gives a project a scanner of its own, or the default one again.
@@ -199,14 +195,14 @@ impl Registry {
         permit: &ProjectPermit,
         id: Option<u32>,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let mut change = ProjectChange::default();
-        change.metadata.push((metadata::SCANNER.to_owned(), id.map(|id| id.to_string())));
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+        change.metadata.push((projects::SCANNER.to_owned(), id.map(|id| id.to_string())));
+        let decide = |draft: &mut ModelTransaction<'_>| {
             still(draft.book, permit)?;
             id.map_or(Ok(()), |id| usable(draft.book, id))?;
             draft.change_project(permit.name(), &change)
         };
-        self.directory.change(&self.act(permit.actor(), request), decide).await
+        self.model.change(&self.audit.act(permit.actor(), request), decide).await
     }
 }

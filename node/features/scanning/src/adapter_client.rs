@@ -6,19 +6,18 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use api_types::content::Scanner;
+use api_types::scanners::{ScannerAdapterMetadata, ScannerCapability};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use cache::ProxyCache;
+use client::{RemoteOrigin, Trust, UpstreamClient, UpstreamError, UpstreamViolation};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use protocol::record::governed::ScannerAdapter;
 use serde::Deserialize;
 use serde_json::Value;
-use wire::content::Scanner;
-use wire::scanners::{ScannerAdapterMetadata, ScannerCapability};
-
-use crate::proxy::{RemoteOrigin, Trust, UpstreamClient, UpstreamError, UpstreamViolation};
-use crate::registry::mirror::Mirror;
 
 const METADATA: &str = "application/vnd.scanner.adapter.metadata+json; version=1.0";
 const SCAN_REQUEST: &str = "application/vnd.scanner.adapter.scan.request+json; version=1.0";
@@ -37,7 +36,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from
 
 /// A failed request to an adapter.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::registry) enum AdapterError {
+pub(crate) enum AdapterError {
     /// The adapter is unreachable. The text names its host, which is hidden from project members.
     #[error("{}", unreachable_text(.0))]
     Unreachable(#[from] UpstreamError),
@@ -59,14 +58,14 @@ pub(super) fn unusable(why: impl Into<String>) -> AdapterError {
 
 /// The address of an adapter.
 #[derive(Debug)]
-pub(in crate::registry) struct AdapterAddress {
+pub(crate) struct AdapterAddress {
     origin: RemoteOrigin,
     /// The prefix before `/api/v1`: empty, or a path without a trailing slash.
     prefix: String,
 }
 
 impl AdapterAddress {
-    pub(in crate::registry) fn parse(url: &str) -> Result<Self, &'static str> {
+    pub(crate) fn parse(url: &str) -> Result<Self, &'static str> {
         const RULE: &str = "a scanner's url must be http://HOST or https://HOST, with an optional port and path, \
                             and without a login or a query";
         let host_at = url.find("://").filter(|_| url.len() <= MAX_TEXT).ok_or(RULE)? + 3;
@@ -93,7 +92,7 @@ fn is_segment(text: &str) -> bool {
 
 /// The scheme with which the secret is sent.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::registry) enum AdapterAuth {
+pub(crate) enum AdapterAuth {
     Basic,
     Bearer,
     ApiKey,
@@ -101,7 +100,7 @@ pub(in crate::registry) enum AdapterAuth {
 
 impl AdapterAuth {
     /// Parses a scheme. Harbor's documentation and its code spell the API key scheme differently.
-    pub(in crate::registry) fn parse(word: &str) -> Result<Option<Self>, &'static str> {
+    pub(crate) fn parse(word: &str) -> Result<Option<Self>, &'static str> {
         match word {
             "" => Ok(None),
             "Basic" => Ok(Some(Self::Basic)),
@@ -138,7 +137,7 @@ struct SentCapability {
 
 /// The metadata and capabilities that an adapter reports.
 #[derive(Clone, Debug)]
-pub(in crate::registry) struct AdapterAbilities {
+pub(crate) struct AdapterAbilities {
     pub(super) metadata: ScannerAdapterMetadata,
     /// The formats of SBOMs that it names.
     pub(super) sbom_types: Vec<String>,
@@ -155,7 +154,7 @@ pub(super) struct AdapterClient {
 
 impl AdapterClient {
     pub(super) fn open(
-        mirror: &Mirror,
+        mirror: &ProxyCache,
         scanner: &ScannerAdapter,
         secret: Option<Vec<u8>>,
     ) -> Result<Self, AdapterError> {
@@ -279,6 +278,7 @@ impl AdapterClient {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

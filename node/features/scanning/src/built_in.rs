@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use model::settings::tagged_artifact;
 use protocol::{Manifest, Reference, RepositoryName, Tag};
 use scanners::{
     DatabaseKind, ImageLayout, ProcessBounds, ScannerFolder, ScannerName, Trivy, TrivyDatabase, TrivyError, TrivyRun,
 };
 use storage::meta::StoredManifest;
 
-use super::{BuiltInScanner, ScanFailure, ScanLog, ScanObstacle, ScanSetup, ScanTarget, ScanWants, failure};
-use crate::registry::Registry;
-use crate::registry::configuration::tagged_artifact;
+use crate::engine::{BuiltInScanner, ScanFailure, ScanLog, ScanWants};
+use crate::settings::ScanObstacle;
+use crate::{ScanSetup, ScanTarget, Scanning, failure};
 
 pub(super) const DATABASES: [DatabaseKind; 2] = [DatabaseKind::Vulnerabilities, DatabaseKind::JavaIndex];
 
@@ -66,7 +67,7 @@ impl BuiltInState {
 
 impl ScanSetup {
     pub(super) fn bounds(&self) -> ProcessBounds {
-        let memory = self.config.memory_bound(ground::world::memory_limit());
+        let memory = self.config.memory_bound(base::os::memory_limit());
         ProcessBounds { time: self.config.timeout.0, memory, disk: self.config.disk.0 }
     }
 }
@@ -78,7 +79,7 @@ const fn setting_of(kind: DatabaseKind) -> &'static str {
     }
 }
 
-impl Registry {
+impl Scanning {
     /// The Trivy that is installed at this site.
     pub async fn built_in_scanner(&self) -> Option<BuiltInScanner> {
         let scanner = ScannerName::trivy(&self.trivy().await.ok()?.version);
@@ -86,7 +87,7 @@ impl Registry {
     }
 
     pub(super) async fn trivy(&self) -> Result<Arc<Trivy>, ScanObstacle> {
-        let (setup, state) = (self.scan_setup()?, &self.scanning.built_in);
+        let (setup, state) = (self.scan_setup()?, &self.state.built_in);
         let mut program = state.program.lock().await;
         if program.as_ref().is_none_or(|(_, until)| *until <= self.clock.monotonic()) {
             let found = match setup.config.trivy.as_str() {
@@ -105,12 +106,12 @@ impl Registry {
 
     /// The artifact that the mesh's settings name as a database.
     pub(super) fn database_setting(&self, kind: DatabaseKind) -> Option<(RepositoryName, Tag)> {
-        tagged_artifact(&self.directory.read(|book| book.configured_text(setting_of(kind)))?)
+        tagged_artifact(&self.model.read(|book| book.configured_text(setting_of(kind)))?)
     }
 
     /// A database that is set and has been fetched.
     pub(super) fn database(&self, kind: DatabaseKind) -> Option<Arc<TrivyDatabase>> {
-        self.database_setting(kind).and(self.scanning.built_in.held(kind))
+        self.database_setting(kind).and(self.state.built_in.held(kind))
     }
 
     /// Whether a database that such a scan needs is set but not here. Without its Java index, a scan would miss packages.
@@ -120,14 +121,14 @@ impl Registry {
     }
 
     fn free_disk(&self) -> u64 {
-        let room = self.room.status().ok().filter(|room| room.refusing_uploads.is_none());
+        let room = self.disk.status().ok().filter(|room| room.refusing_uploads.is_none());
         room.map_or(0, |room| room.available.saturating_sub(SPARE))
     }
 
     /// Fetches the databases that the settings name, unless they are here. If one is unavailable or unusable, the old
     /// one stays. The error and the log name repositories, so they are for administrators only.
     pub(super) async fn fetch_databases(&self, trivy: &Trivy, log: &(dyn Fn(&str) + Sync)) -> Result<(), ScanFailure> {
-        let state = &self.scanning.built_in;
+        let state = &self.state.built_in;
         let (_fetching, mut trouble) = (state.fetching.lock().await, None);
         for kind in DATABASES {
             let Some((repository, tag)) = self.database_setting(kind) else {
@@ -162,17 +163,17 @@ impl Registry {
         // The Java index is published daily, and is too large to download that often.
         let can_wait = |held: &TrivyDatabase| {
             kind == DatabaseKind::JavaIndex
-                && !held.is_due(self.now())
+                && !held.is_due(self.clock.now())
                 && !matches!(self.store.open(&layer.digest), Ok(Some(_)))
         };
-        if self.scanning.built_in.held(kind).is_some_and(|held| held.source == layer.digest || can_wait(&held)) {
+        if self.state.built_in.held(kind).is_some_and(|held| held.source == layer.digest || can_wait(&held)) {
             return Ok(None);
         }
         let source = (layer.digest, self.blob_for_scan(repository, layer).await?.file);
         let database = TrivyDatabase::unpack(&setup.folder, kind, source, self.free_disk().min(MAX_DATABASE)).await;
         let database = database.map_err(failure)?;
         if kind == DatabaseKind::Vulnerabilities {
-            if database.made.since(self.now()) > AHEAD {
+            if database.made.since(self.clock.now()) > AHEAD {
                 return Err(failure(format!("it is dated {}, which is in the future", database.made)));
             }
             trivy.try_database(&database, setup.bounds()).await.map_err(failure)?;

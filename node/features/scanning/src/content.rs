@@ -1,19 +1,21 @@
 //! Reads of manifests and blobs for scans, from this site, another site or an upstream.
 
-use ground::workers::aside::wait_aside;
+use base::workers::slot_pools::wait_aside;
+use cache::{CacheError, CachedManifest};
+use content::{BlobError, ManifestError, ReadableBlob};
+use gates::ContentClass;
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind};
 use protocol::view::Topic;
 use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName};
 use serde::Deserialize;
 use storage::blobs::OpenBlob;
+use storage::error::InternalError;
 use storage::meta::{MetaError, StoredManifest};
+use transfer::FetchError;
 
-use super::{ScanFailure, ScanTarget, failure};
-use crate::fetch::FetchError;
-use crate::registry::mirror::{MirrorError, MirroredManifest};
-use crate::registry::security::content::ContentClass;
-use crate::registry::{BlobError, InternalFault, ManifestError, ReadableBlob, Registry};
+use crate::engine::ScanFailure;
+use crate::{ScanTarget, Scanning, failure};
 
 /// The topic of a manifest's record.
 pub(super) fn manifest_topic(image: &ScanTarget, digest: &Digest) -> Topic {
@@ -53,25 +55,25 @@ async fn aside<T>(wait: impl Future<Output = T>) -> Result<T, FetchError> {
     wait_aside(wait).await.map_err(|full| FetchError::Unreachable(full.to_string()))
 }
 
-impl Registry {
+impl Scanning {
     /// Reads a manifest from any source. `None`: it does not exist.
     pub(super) async fn manifest_for_scan(
         &self,
         repository: &RepositoryName,
         reference: &Reference,
     ) -> Result<Option<(StoredManifest, Manifest)>, ScanFailure> {
-        let mut found = Box::pin(self.pushed_manifest(repository, reference)).await.map_err(unread)?;
-        if let Some(place) = self.mirror.place(repository).filter(|_| found.is_none()) {
-            found = match Box::pin(self.mirror.manifest(&place, reference, false)).await.map(|served| served.found) {
-                Ok(MirroredManifest::Here(stored)) => Some(stored),
-                Ok(MirroredManifest::Described { .. }) | Err(MirrorError::Absent(_)) => None,
+        let mut found = Box::pin(self.content.pushed_manifest(repository, reference)).await.map_err(unread)?;
+        if let Some(place) = self.cache.place(repository).filter(|_| found.is_none()) {
+            found = match Box::pin(self.cache.manifest(&place, reference, false)).await.map(|served| served.found) {
+                Ok(CachedManifest::Here(stored)) => Some(stored),
+                Ok(CachedManifest::Described { .. }) | Err(CacheError::Absent(_)) => None,
                 Err(error) => return Err(unread(error.into())),
             };
         }
         let Some(stored) = found else { return Ok(None) };
         let kind = stored.media_type.clone();
         let parsed =
-            self.fetch.parse_in_turn(repository, stored.bytes.clone(), move |it| Manifest::parse(it, Some(&kind)));
+            self.transfers.parse_in_turn(repository, stored.bytes.clone(), move |it| Manifest::parse(it, Some(&kind)));
         Ok(Some((stored, parsed.await.map_err(failure)?.map_err(failure)?)))
     }
 
@@ -91,12 +93,12 @@ impl Registry {
     }
 
     async fn whole_blob(&self, repository: &RepositoryName, digest: &Digest) -> Result<OpenBlob, BlobError> {
-        let found = match self.mirror.place(repository) {
-            Some(place) => self.mirrored_blob(&place, digest).await?,
-            None => match self.open_blob_of(repository, digest).await {
+        let found = match self.cache.place(repository) {
+            Some(place) => self.content.mirrored_blob(&place, digest).await?,
+            None => match self.content.open_blob_of(repository, digest).await {
                 Err(why @ (BlobError::Unknown | BlobError::Damaged)) => {
-                    let wanted = self.fetch.wanted(repository, digest).await?.ok_or(why)?;
-                    ReadableBlob::Coming(aside(Box::pin(self.fetch.from_sites(wanted))).await??)
+                    let wanted = self.transfers.wanted(repository, digest).await?.ok_or(why)?;
+                    ReadableBlob::Coming(aside(Box::pin(self.transfers.from_sites(wanted))).await??)
                 }
                 open => ReadableBlob::Here(open?),
             },
@@ -115,19 +117,19 @@ impl Registry {
     /// Whether a manifest is an image. One that is only at other sites counts as an image if its record allows that, and is
     /// fetched only if it has a subject.
     pub(super) async fn seems_an_image(&self, image: &ScanTarget) -> Result<bool, ManifestError> {
-        if let Some(manifest) = self.manifest_here(&image.repository, &image.digest).await? {
+        if let Some(manifest) = self.gates.manifest_here(&image.repository, &image.digest).await? {
             return Ok(ContentClass::of(&manifest) == ContentClass::Image);
         }
         let heads =
-            self.store.meta().heads(&manifest_topic(image, &image.digest)).await.map_err(InternalFault::from)?;
+            self.store.meta().heads(&manifest_topic(image, &image.digest)).await.map_err(InternalError::from)?;
         let value = heads.first().and_then(|head| Value::read(RecordKind::MANIFEST, head.value.as_deref()?).ok());
         if matches!(&value, Some(Value::Pushed(it)) if it.subject.is_some()) {
             // Mostly a signature, but a subject does not keep an image from running.
-            self.fetch_for_page(&image.repository, &[image.digest]).await?;
-            let manifest = self.manifest_here(&image.repository, &image.digest).await?;
+            self.content.fetch_for_page(&image.repository, &[image.digest]).await?;
+            let manifest = self.gates.manifest_here(&image.repository, &image.digest).await?;
             return Ok(manifest.is_some_and(|manifest| ContentClass::of(&manifest) == ContentClass::Image));
         }
         let may_be = matches!(value, Some(Value::Pushed(it)) if it.children.is_empty());
-        Ok(may_be && self.is_pushed(&image.repository, &image.digest).await.map_err(InternalFault::from)?)
+        Ok(may_be && self.is_pushed(&image.repository, &image.digest).await.map_err(InternalError::from)?)
     }
 }

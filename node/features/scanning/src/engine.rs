@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use api_types::scanning::ScanPhase;
 use protocol::Timestamp;
 use scanners::{ScanReport, ScannerName};
-use wire::scanning::ScanPhase;
 
 /// The results requested from an engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub struct ScanOutput {
 pub struct ScanFailure(pub String);
 
 /// A sink for the log lines of a scan. Members of the project can read them.
-pub type ScanLog = Arc<dyn Fn(&str) + Send + Sync>;
+pub(crate) type ScanLog = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// A pending, running, failed or stopped scan at this site.
 #[derive(Clone, Debug)]

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ground::workers::breathe;
+use base::workers::breathe;
+use gates::epoch_topic;
 use protocol::identity::NodeKey;
 use protocol::record::governed::{ScanEpoch, ScanVerdict};
 use protocol::record::value::Value;
@@ -13,10 +14,9 @@ use protocol::{Digest, Timestamp};
 use scanners::{DatabaseKind, ScannerName};
 use storage::meta::{MetaError, RecordAt};
 
-use super::duty::{Engine, ScanDuty};
-use super::{ScanFailure, ScanObstacle, ScanTarget, failure};
-use crate::registry::Registry;
-use crate::registry::security::verdicts::epoch_topic;
+use crate::engine::ScanFailure;
+use crate::settings::{Engine, ScanObstacle, ScanSettings};
+use crate::{ScanTarget, Scanning, failure};
 
 /// The most exceptions in an epoch. This many fit into a record even with the longest digests.
 const MAX_EXCEPTED: usize = 900;
@@ -44,17 +44,17 @@ fn rank(work: &str, me: &NodeKey, others: impl Iterator<Item = NodeKey>) -> u32 
     others.map(|other| u32::from(weight(&other) > own)).sum()
 }
 
-impl Registry {
+impl Scanning {
     pub(super) fn epoch_of(&self, scope: &ScopeId, node: &NodeKey) -> Option<ScanEpoch> {
         let node = node.to_string();
-        self.directory
+        self.model
             .read(|book| book.security().scan_epochs(scope).find(|(key, _)| **key == node).map(|(_, it)| it.clone()))
     }
 
     /// The other sites that have announced that they scan for a project, without their lists of exceptions.
-    pub(super) fn other_epochs(&self, duty: &ScanDuty) -> Vec<(NodeKey, ScanEpoch)> {
+    pub(super) fn other_epochs(&self, duty: &ScanSettings) -> Vec<(NodeKey, ScanEpoch)> {
         let me = self.store.meta().author();
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let all =
                 book.security().scan_epochs(&duty.scope).filter_map(|(node, epoch)| Some((node.parse().ok()?, epoch)));
             let short = |it: &ScanEpoch| ScanEpoch {
@@ -68,8 +68,8 @@ impl Registry {
     }
 
     /// The other scanning sites that are still in the mesh and whose verdicts count.
-    pub(super) fn other_scanners(&self, duty: &ScanDuty) -> BTreeMap<NodeKey, String> {
-        let (roster, all) = (self.mesh.records().present(), self.other_epochs(duty).into_iter());
+    pub(super) fn other_scanners(&self, duty: &ScanSettings) -> BTreeMap<NodeKey, String> {
+        let (roster, all) = (self.site.records().present(), self.other_epochs(duty).into_iter());
         all.filter(|(node, it)| roster.keys().contains(node) && duty.counts(&it.site))
             .map(|(node, it)| (node, it.site))
             .collect()
@@ -77,7 +77,7 @@ impl Registry {
 
     /// Returns the delay for which this site leaves an image to others: first to the site that received the push, then
     /// to those of higher rank.
-    pub(super) fn wait_for_turn(&self, duty: &ScanDuty, image: &ScanTarget, pusher: Option<NodeKey>) -> Duration {
+    pub(super) fn wait_for_turn(&self, duty: &ScanSettings, image: &ScanTarget, pusher: Option<NodeKey>) -> Duration {
         let (me, mut others) = (self.store.meta().author(), self.other_scanners(duty));
         let Some(setup) = self.scan_setup().ok().filter(|_| pusher != Some(me)) else { return Duration::ZERO };
         let pusher_scans = pusher.and_then(|pusher| others.remove(&pusher)).is_some();
@@ -86,12 +86,12 @@ impl Registry {
 
     /// The sites whose verdicts this one should take over: they have not caught up with its database in the time that it
     /// takes to find one, and the sites of higher rank have had their turn.
-    pub(super) fn silent_scanners(&self, duty: &ScanDuty, database: Timestamp) -> BTreeSet<NodeKey> {
+    pub(super) fn silent_scanners(&self, duty: &ScanSettings, database: Timestamp) -> BTreeSet<NodeKey> {
         let Ok(setup) = self.scan_setup() else { return BTreeSet::new() };
         let (now, me, trivy) = (self.clock.monotonic(), self.store.meta().author(), ScannerName::trivy("").name);
         let all = self.other_epochs(duty).into_iter().filter(|(_, epoch)| epoch.scanner == trivy);
         let (behind, current): (BTreeMap<_, _>, BTreeMap<_, _>) = all.partition(|(_, epoch)| epoch.database < database);
-        let mut laggards = self.scanning.laggards.lock();
+        let mut laggards = self.state.laggards.lock();
         laggards.retain(|(scope, node), (seen, _)| {
             *scope != duty.scope || behind.get(node).is_some_and(|it| it.database == *seen)
         });
@@ -105,7 +105,7 @@ impl Registry {
 
     /// Writes or deletes a verdict or an epoch.
     pub(super) async fn record_scan(&self, topic: Topic, value: Option<Value>) -> Result<(), ScanObstacle> {
-        match Box::pin(self.directory.observe(topic, value.as_ref(), self.scan_act())).await {
+        match Box::pin(self.model.observe(topic, value.as_ref(), self.scan_act())).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(ScanObstacle::NoRight),
             Err(error) => Err(ScanObstacle::Unrecorded(error.to_string())),
@@ -119,7 +119,7 @@ impl Registry {
         database: Timestamp,
         except: BTreeSet<Digest>,
     ) -> Result<(), ScanObstacle> {
-        let epoch = ScanEpoch { site: self.mesh.name(), scanner, database, except, stated: self.now() };
+        let epoch = ScanEpoch { site: self.site.name(), scanner, database, except, stated: self.clock.now() };
         self.record_scan(epoch_topic(scope, &self.store.meta().author()), Some(Value::ScanEpoch(epoch))).await
     }
 
@@ -163,11 +163,11 @@ impl Registry {
         (scanner, database): (String, Timestamp),
         confirmed: &BTreeSet<ScanTarget>,
     ) -> Result<(), ScanFailure> {
-        let (_writing, me) = (self.scanning.writing.lock().await, self.store.meta().author());
+        let (_writing, me) = (self.state.writing.lock().await, self.store.meta().author());
         let mut except = BTreeSet::new();
         for image in self.images_with_verdicts(scope).await.map_err(failure)?.difference(confirmed) {
             breathe().await;
-            let verdicts = self.verdicts_of(scope, &image.repository, &image.digest).await.map_err(failure)?;
+            let verdicts = self.gates.verdicts_of(scope, &image.repository, &image.digest).await.map_err(failure)?;
             if verdicts.iter().any(|one| one.author == me && one.verdict.scanner == scanner && one.database < database)
             {
                 except.insert(image.digest);
@@ -219,6 +219,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
+
     use protocol::identity::NodeSecret;
 
     use super::*;

@@ -11,11 +11,12 @@ use protocol::{Digest, Manifest, Reference, RepositoryName};
 use scanners::{MAX_DOCUMENT, REPORT_MEDIA_TYPE, ScanReport};
 use serde_json::{Value, json};
 use signatures::{BUNDLE_MEDIA_TYPE, StatementKey, VULN_PREDICATE};
+use storage::error::InternalError;
 use storage::meta::{MetaError, Page, PublishManifest, Referrer, StoredManifest};
 
-use super::content::manifest_topic;
-use super::{ScanFailure, ScanTarget, failure};
-use crate::registry::{InternalFault, Registry};
+use crate::content::manifest_topic;
+use crate::engine::ScanFailure;
+use crate::{ScanTarget, Scanning, failure};
 
 /// The annotation with the scanner's name and version. It marks the referrers of this module.
 const SCANNER: &str = "dev.portolan.scanner";
@@ -55,7 +56,7 @@ pub(super) struct NewEvidence {
     pub(super) annotations: BTreeMap<&'static str, String>,
 }
 
-impl Registry {
+impl Scanning {
     /// The referrers that scans have left, as far as their manifests are at this site.
     pub(super) async fn evidence_of(&self, image: &ScanTarget) -> Result<Vec<(EvidenceKind, Referrer)>, MetaError> {
         let page = Page { after: None, limit: MAX_REFERRERS };
@@ -67,7 +68,7 @@ impl Registry {
     pub(super) async fn fetch_evidence(&self, image: &ScanTarget) {
         let page = Page { after: None, limit: MAX_REFERRERS };
         if let Ok(all) = self.store.meta().referring(&image.repository, &image.digest, page).await {
-            let _ = Box::pin(self.fetch_for_page(&image.repository, &all.items)).await;
+            let _ = Box::pin(self.content.fetch_for_page(&image.repository, &all.items)).await;
         }
     }
 
@@ -78,7 +79,7 @@ impl Registry {
         (subject, scanner): (&StoredManifest, &str),
         NewEvidence { media_type, document, mut annotations }: NewEvidence,
     ) -> Result<Digest, ScanFailure> {
-        if !self.directory.may_state(&manifest_topic(image, &image.digest)) {
+        if !self.model.may_state(&manifest_topic(image, &image.digest)) {
             return Err(failure("this site may not push to the project"));
         }
         let place = (&image.repository, Some(image.scope));
@@ -93,7 +94,7 @@ impl Registry {
             self.store.commit_blob(staged, place, self.scan_act()).await.map_err(failure)?;
         }
         annotations.insert(SCANNER, scanner.to_owned());
-        annotations.insert("org.opencontainers.image.created", scanners::write_time(self.now()));
+        annotations.insert("org.opencontainers.image.created", scanners::write_time(self.clock.now()));
         let kind = ManifestKind::Image.media_type();
         let manifest = json!({
             "schemaVersion": 2,
@@ -107,8 +108,8 @@ impl Registry {
         let bytes = Bytes::from(manifest.to_string());
         let (digest, parsed) = (Digest::sha256(&bytes), Manifest::parse(&bytes, Some(&kind)).map_err(failure)?);
         let publish = PublishManifest::of(&image.repository, digest, &parsed, bytes, self.store.due(), self.scan_act());
-        let quota = self.quota_of(&image.repository.project());
-        Box::pin(self.publish_here(PublishManifest { project: Some(image.scope), quota, ..publish }))
+        let quota = self.projects.quota_of(&image.repository.project());
+        Box::pin(self.content.publish_here(PublishManifest { project: Some(image.scope), quota, ..publish }))
             .await
             .map_err(failure)?;
         Ok(digest)
@@ -161,14 +162,14 @@ impl Registry {
         repository: &RepositoryName,
         verdict: &ScanVerdict,
     ) -> Option<ScanReport> {
-        self.directory.read(|book| book.project(&repository.project()).filter(|it| it.scope == scope).map(drop))?;
+        self.model.read(|book| book.project(&repository.project()).filter(|it| it.scope == scope).map(drop))?;
         let document = Box::pin(self.read_evidence(repository, verdict.report?, REPORT_MEDIA_TYPE)).await?;
         self.scope.run_blocking("read a report", move || serde_json::from_slice(&document).ok()).await.ok()?
     }
 
     /// The key with which this site signs statements. It is made at its first use, and again if the node's key has changed.
-    pub(super) async fn statement_key(&self) -> Result<StatementKey, InternalFault> {
-        let (meta, _keying) = (self.store.meta(), self.scanning.keying.lock().await);
+    pub(super) async fn statement_key(&self) -> Result<StatementKey, InternalError> {
+        let (meta, _keying) = (self.store.meta(), self.state.keying.lock().await);
         let no_key = || MetaError::Engine("the key for statements can't be made".into());
         let kept = meta.local(KEY_SEED.into()).await?.and_then(|sealed| meta.sealer().open(KEY_SEED, &sealed));
         let mut seed = [0; 32];

@@ -3,20 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ground::workers::breathe;
+use api_types::live::ChangeTopic;
+use base::workers::breathe;
+use model::ModelSnapshot;
 use protocol::identity::NodeKey;
 use protocol::record::value::Value;
 use protocol::record::{RecordKind, ScopeId, StoredRecord};
 use protocol::{RepositoryName, Tag, Timestamp};
 use scanners::DatabaseKind;
-use wire::live::ChangeTopic;
 
-use super::board::Urgency;
-use super::built_in::DATABASES;
-use super::duty::{Engine, ScanDuty};
-use super::{RematchJob, ScanFailure, ScanObstacle, ScanTarget, ScanWants, failure};
-use crate::directory::DirectorySnapshot;
-use crate::registry::Registry;
+use crate::built_in::DATABASES;
+use crate::engine::{ScanFailure, ScanWants};
+use crate::rematch::RematchJob;
+use crate::settings::{Engine, ScanObstacle, ScanSettings};
+use crate::work_queue::Urgency;
+use crate::{ScanTarget, Scanning, failure};
 
 /// The minimum interval between two checks, and the maximum while a project asks for scans.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -49,7 +50,7 @@ pub(super) struct SiteStanding {
 
 /// The time and scan settings of a project's last sweep.
 struct Swept {
-    duty: ScanDuty,
+    duty: ScanSettings,
     due: Duration,
     cache_due: Duration,
 }
@@ -61,9 +62,9 @@ type ReviewedState = (u64, [Option<Timestamp>; 2]);
 struct Follower {
     /// The state at the last review, and when the next is due.
     reviewed: Option<(ReviewedState, Duration)>,
-    duties: BTreeMap<ScopeId, ScanDuty>,
+    duties: BTreeMap<ScopeId, ScanSettings>,
     /// The projects whose verdicts this site makes with Trivy.
-    with_trivy: Vec<ScanDuty>,
+    with_trivy: Vec<ScanSettings>,
     swept: BTreeMap<ScopeId, Swept>,
     /// The last record processed, in order of arrival.
     place: Option<u64>,
@@ -75,7 +76,7 @@ struct Follower {
     rematch: (Duration, Duration),
 }
 
-impl Registry {
+impl Scanning {
     /// Finds and runs scans for as long as it is polled. Until a project asks for scans, it only reads the directory.
     pub async fn follow_scans(&self) {
         tokio::join!(Box::pin(self.follow_projects()), Box::pin(self.work_off_scans()));
@@ -101,12 +102,12 @@ impl Registry {
     }
 
     async fn look_for_scans(&self, seen: &mut Follower) -> Result<(), ScanFailure> {
-        if self.is_read_only() {
+        if self.model.is_read_only() {
             return Ok(());
         }
-        self.directory.refresh().await.map_err(failure)?;
+        self.model.refresh().await.map_err(failure)?;
         let made = DATABASES.map(|kind| self.database(kind).map(|database| database.made));
-        let (version, now) = ((self.directory.read(DirectorySnapshot::last), made), self.clock.monotonic());
+        let (version, now) = ((self.model.read(ModelSnapshot::last), made), self.clock.monotonic());
         if seen.reviewed.is_none_or(|(old, due)| old != version || (due <= now && !seen.duties.is_empty())) {
             self.review(seen).await;
             seen.reviewed = Some((version, now + REVIEW));
@@ -137,7 +138,7 @@ impl Registry {
                 Ok(_) if is_trivy && self.lacks_database(duty.wants) => Err(ScanObstacle::NoDatabase),
                 Ok(_) if self.epoch_of(&duty.scope, &self.store.meta().author()).is_some() => Ok(()),
                 Ok(engine) => {
-                    let _writing = self.scanning.writing.lock().await;
+                    let _writing = self.state.writing.lock().await;
                     self.announce_scanner(duty.scope, &engine).await
                 }
                 Err(obstacle) => Err(obstacle),
@@ -149,8 +150,8 @@ impl Registry {
         }
         seen.swept
             .retain(|scope, swept| standing.serving.contains(scope) && seen.duties.get(scope) == Some(&swept.duty));
-        self.scanning.laggards.lock().retain(|(scope, _), _| seen.duties.contains_key(scope));
-        let mut old = self.scanning.standing.lock();
+        self.state.laggards.lock().retain(|(scope, _), _| seen.duties.contains_key(scope));
+        let mut old = self.state.standing.lock();
         match &standing.obstacle {
             Some(cause @ ScanObstacle::Unrecorded(_)) if old.obstacle != standing.obstacle => {
                 tracing::warn!(%cause, "projects ask for scans, and this site does not scan");
@@ -160,7 +161,7 @@ impl Registry {
         }
         if *old != standing {
             *old = standing;
-            self.announce(ChangeTopic::Node);
+            self.audit.announce(ChangeTopic::Node);
         }
     }
 
@@ -171,7 +172,7 @@ impl Registry {
             None => self.store.meta().last_cursor().await.map_err(failure)?,
         };
         let databases =
-            DATABASES.map(|kind| self.database_setting(kind).map(|(name, tag)| (self.recorded_name(&name), tag)));
+            DATABASES.map(|kind| self.database_setting(kind).map(|(name, tag)| (self.gates.recorded_name(&name), tag)));
         loop {
             seen.place = Some(place);
             let (page, last) = self.store.meta().kept(place, PAGE).await.map_err(failure)?;
@@ -195,9 +196,9 @@ impl Registry {
         }
     }
 
-    async fn follow_record(&self, duty: &ScanDuty, held: &StoredRecord) -> Result<(), ScanFailure> {
+    async fn follow_record(&self, duty: &ScanSettings, held: &StoredRecord) -> Result<(), ScanFailure> {
         let Some(body) = held.record.body() else { return Ok(()) };
-        let is_served = self.scanning.standing.lock().serving.contains(&duty.scope);
+        let is_served = self.state.standing.lock().serving.contains(&duty.scope);
         if body.kind == RecordKind::UPSTREAM_TAG && is_served {
             return self.consider_observed(duty, held).await;
         }
@@ -235,11 +236,11 @@ impl Registry {
         }
         let is_new = seen.databases.as_ref() != Some(&wanted) || !behind.is_subset(&seen.behind);
         let lacks = self.lacks_database(ScanWants { report: true, sbom: true });
-        let is_undone = !behind.is_empty() || lacks || self.scanning.built_in.trouble().is_some();
+        let is_undone = !behind.is_empty() || lacks || self.state.built_in.trouble().is_some();
         if is_new || !is_undone {
             seen.rematch = Default::default();
         }
-        let jobs = self.jobs;
+        let jobs = &self.jobs;
         if jobs.is_busy::<RematchJob>() {
             seen.rematch.0 = now + seen.rematch.1;
         } else if is_new || (is_undone && seen.rematch.0 <= now) {
@@ -250,7 +251,7 @@ impl Registry {
     }
 
     async fn sweep_due(&self, seen: &mut Follower) {
-        let serving = self.scanning.standing.lock().serving.clone();
+        let serving = self.state.standing.lock().serving.clone();
         for duty in serving.iter().filter_map(|scope| seen.duties.get(scope)) {
             let now = self.clock.monotonic();
             let fresh = || Swept { duty: duty.clone(), due: now, cache_due: now + CACHE_SWEEP };

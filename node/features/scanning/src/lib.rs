@@ -1,45 +1,132 @@
 //! Image scanning: scheduling across sites, the engines, and the storage of results.
 //!
-//! `follow` finds the images that lack a verdict and queues them on the `board`; `run` scans them; `results` writes
+//! `follow` finds the images that lack a verdict and queues them in the `work_queue`; `worker` scans them; `results` writes
 //! verdicts, and `evidence` the referrers. The queue is not stored: it is rebuilt after a restart.
 
-pub(super) mod adapter;
+mod adapter;
 mod adapter_choice;
-pub(super) mod adapter_client;
-mod board;
+mod adapter_client;
 mod built_in;
 mod content;
-mod duty;
+mod engine;
 mod epochs;
 mod evidence;
+mod findings;
 mod follow;
 mod rematch;
 mod requests;
 mod results;
-mod run;
 mod scan_all;
-mod seam;
+mod scanner_kind;
+mod settings;
 mod sweep;
+mod work_queue;
+mod worker;
 
-use std::sync::{Arc, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 
-use ground::config::{Config, ScanConfig};
-use ground::cost::Mutex;
+use ::content::Content;
+use artifacts::Artifacts;
+use audit::AuditTrail;
+use base::config::{Config, ScanConfig};
+use base::cost::Mutex;
+use base::workers::TaskScope;
+use cache::ProxyCache;
+use gates::Gates;
+use jobs::Jobs;
+use model::Model;
+use projects::Projects;
+use protocol::io::{Clock, Entropy};
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
+use registry::Core;
 use scanners::ScannerFolder;
-use storage::meta::{Act, ActorOrigin};
-use tokio::sync::{Notify, Semaphore, watch};
+use site::Site;
+use storage::meta::{ActorOrigin, AuditContext};
+use storage::{DiskSpace, Store};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
+use transfer::Transfers;
+use wiring::{Handles, Registrations};
 
-use self::board::{Board, ScanOrder, Urgency};
-use super::Registry;
+use self::work_queue::{ScanOrder, Urgency, WorkQueue};
+use engine::{ScanFailure, ScanState, ScanWants};
+use settings::ScanObstacle;
 
 pub use adapter::{AdapterAccess, REPORT_TYPES, is_same_type};
 pub use adapter_choice::ScannerError;
-pub use duty::ScanObstacle;
+pub use engine::report_id;
+pub use findings::export::{EXPORT_FINDINGS, ExportError, READ_EXPORT};
+pub use findings::overview::{ArtifactScans, OverviewParts};
+pub use findings::search::{FindingKey, FindingQuery, FindingScope, ImageChoice, READ_FINDINGS, TextTest};
+pub use findings::summary::SummaryParts;
 pub use requests::ScanRefusal;
-pub use seam::{BuiltInScanner, SbomDocument, ScanFailure, ScanLog, ScanOutput, ScanState, ScanWants, report_id};
-pub(super) use {rematch::RematchJob, scan_all::ScanAllJob};
+pub use scanner_kind::ScannerKind;
+
+/// Scans images, and answers queries about the findings.
+#[derive(Clone, Debug)]
+pub struct Scanning {
+    store: Arc<Store>,
+    disk: DiskSpace,
+    model: Arc<Model>,
+    site: Arc<Site>,
+    transfers: Transfers,
+    cache: ProxyCache,
+    audit: Arc<AuditTrail>,
+    jobs: Arc<Jobs>,
+    projects: Arc<Projects>,
+    content: Arc<Content>,
+    gates: Arc<Gates>,
+    artifacts: Arc<Artifacts>,
+    clock: Arc<dyn Clock>,
+    entropy: Arc<dyn Entropy>,
+    scope: TaskScope,
+    state: Arc<ScanningState>,
+    adapters: Arc<adapter::AdapterState>,
+    findings: Arc<findings::FindingsState>,
+}
+
+impl Scanning {
+    /// Creates the service.
+    #[must_use]
+    pub fn new(node: &Handles, core: &Core, artifacts: &Arc<Artifacts>) -> Arc<Self> {
+        Arc::new(Self {
+            store: Arc::clone(&node.store),
+            disk: node.disk.clone(),
+            model: Arc::clone(&node.model),
+            site: Arc::clone(&node.site),
+            transfers: node.transfers.clone(),
+            cache: node.cache.clone(),
+            audit: Arc::clone(&node.audit),
+            jobs: Arc::clone(&node.jobs),
+            projects: Arc::clone(&core.projects),
+            content: Arc::clone(&core.content),
+            gates: Arc::clone(&core.gates),
+            artifacts: Arc::clone(artifacts),
+            clock: Arc::clone(&node.clock),
+            entropy: Arc::clone(&node.entropy),
+            scope: node.scope.clone(),
+            state: Arc::default(),
+            adapters: Arc::default(),
+            findings: Arc::default(),
+        })
+    }
+
+    /// Adds the service's background work and peer protocols to a node.
+    pub fn register(
+        self: &Arc<Self>,
+        node: &mut Registrations,
+        mut unscanned: mpsc::Receiver<(RepositoryName, Digest)>,
+    ) {
+        node.job::<rematch::RematchJob>(self);
+        node.job::<scan_all::ScanAllJob>(self);
+        node.worker("scans", self, async |this| this.follow_scans().await);
+        node.worker("scan requests", self, async move |this| {
+            while let Some((repository, digest)) = unscanned.recv().await {
+                this.request_scan(&repository, &digest);
+            }
+        });
+    }
+}
 
 /// An image, under the name that records use for its repository.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,9 +153,9 @@ struct ScanSetup {
 
 /// The state of this module in one registry.
 #[derive(Debug, Default)]
-pub(super) struct ScanningState {
+pub(crate) struct ScanningState {
     setup: OnceLock<ScanSetup>,
-    board: Mutex<Board>,
+    board: Mutex<WorkQueue>,
     /// Signals that a scan was queued.
     queued: Notify,
     /// Signals that a scan ended or left the queue.
@@ -87,37 +174,42 @@ fn failure(cause: impl std::fmt::Display) -> ScanFailure {
     ScanFailure(cause.to_string())
 }
 
-impl Registry {
+impl Scanning {
     /// Takes the configuration, and finds the databases of an earlier run. Nothing is started or fetched.
-    pub(super) async fn open_scanning(&self, config: &Config) {
+    pub async fn open_scanning(&self, config: &Config) {
         let folder = ScannerFolder::open(&config.storage.data.join(storage::layout::SCANNER), self.scope.clone()).await;
-        self.scanning.built_in.open(&folder).await;
+        self.state.built_in.open(&folder).await;
         let turns = Arc::new(Semaphore::new(config.scan.at_once as usize));
-        let _ = self.scanning.setup.set(ScanSetup { config: config.scan.clone(), folder, turns });
+        let _ = self.state.setup.set(ScanSetup { config: config.scan.clone(), folder, turns });
     }
 
     fn scan_setup(&self) -> Result<&ScanSetup, ScanObstacle> {
-        self.scanning.setup.get().ok_or(ScanObstacle::NoScanner)
+        self.state.setup.get().ok_or(ScanObstacle::NoScanner)
     }
 
-    fn scan_board(&self) -> MutexGuard<'_, Board> {
-        self.scanning.board.lock()
+    fn scan_board(&self) -> MutexGuard<'_, WorkQueue> {
+        self.state.board.lock()
     }
 
     fn scan_target(&self, scope: ScopeId, repository: &RepositoryName, digest: &Digest) -> ScanTarget {
-        ScanTarget { scope, repository: self.recorded_name(repository), digest: *digest }
+        ScanTarget { scope, repository: self.gates.recorded_name(repository), digest: *digest }
     }
 
     /// The node itself as the author of a change.
-    fn scan_act(&self) -> Act {
-        Act { actor: "portolan".into(), at: self.now(), request: "scan".into(), via: ActorOrigin::default() }
+    fn scan_act(&self) -> AuditContext {
+        AuditContext {
+            actor: "portolan".into(),
+            at: self.clock.now(),
+            request: "scan".into(),
+            via: ActorOrigin::default(),
+        }
     }
 
     /// Asks for a scan of an image that a pull found without a verdict. It is cheap, and does nothing at a site that does
     /// not scan for the project.
-    pub fn request_scan(&self, repository: &RepositoryName, digest: &Digest) {
-        let scope = self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope));
-        if let Some(scope) = scope.filter(|scope| self.scanning.standing.lock().serving.contains(scope)) {
+    fn request_scan(&self, repository: &RepositoryName, digest: &Digest) {
+        let scope = self.model.read(|book| book.project(&repository.project()).map(|project| project.scope));
+        if let Some(scope) = scope.filter(|scope| self.state.standing.lock().serving.contains(scope)) {
             let order = ScanOrder::automatic(ScanWants { report: true, sbom: false }, Urgency::Awaited);
             self.queue_scan(&self.scan_target(scope, repository, digest), order, std::time::Duration::ZERO);
         }
@@ -127,6 +219,6 @@ impl Registry {
     #[must_use]
     pub fn scan_state(&self, scope: ScopeId, repository: &RepositoryName, digest: &Digest) -> Option<ScanState> {
         let image = self.scan_target(scope, repository, digest);
-        self.scan_board().state(&image).filter(|state| state.phase != wire::scanning::ScanPhase::Success).cloned()
+        self.scan_board().state(&image).filter(|state| state.phase != api_types::scanning::ScanPhase::Success).cloned()
     }
 }

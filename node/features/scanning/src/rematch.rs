@@ -3,30 +3,30 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ground::config::Config;
-use ground::workers::breathe;
+use base::config::Config;
+use base::workers::breathe;
+use gates::{SiteVerdict, epoch_topic};
+use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
 use protocol::identity::NodeKey;
 use protocol::{Digest, Reference};
 use scanners::{CYCLONEDX_MEDIA_TYPE, DatabaseKind, Trivy, TrivyDatabase, TrivyResult};
 use serde::{Deserialize, Serialize};
 
-use super::board::{ScanOrder, Urgency};
-use super::duty::{Engine, ScanDuty};
-use super::results::ScanResult;
-use super::{ScanFailure, ScanLog, ScanOutput, ScanTarget, ScanWants, failure};
-use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
-use crate::registry::Registry;
-use crate::registry::security::verdicts::{SiteVerdict, epoch_topic};
+use crate::engine::{ScanFailure, ScanLog, ScanOutput, ScanWants};
+use crate::results::ScanResult;
+use crate::settings::{Engine, ScanSettings};
+use crate::work_queue::{ScanOrder, Urgency};
+use crate::{ScanTarget, Scanning, failure};
 
 const REPORT: ScanWants = ScanWants { report: true, sbom: false };
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::registry) struct RematchJob {}
+pub(crate) struct RematchJob {}
 
 /// The result of a run.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
-pub(in crate::registry) struct RematchReport {
+pub(crate) struct RematchReport {
     /// Whether a new database was unpacked.
     new_database: bool,
     /// Images whose SBOM was matched.
@@ -39,7 +39,7 @@ pub(in crate::registry) struct RematchReport {
 }
 
 impl JobKind for RematchJob {
-    type Service = Registry;
+    type Service = Scanning;
     type Output = RematchReport;
     type Error = ScanFailure;
 
@@ -52,19 +52,19 @@ impl JobKind for RematchJob {
         ..JobRules::new("rematch", "Fetch a newer vulnerability database and match the SBOMs again")
     };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<RematchReport, ScanFailure> {
-        Box::pin(registry.rematch(job)).await
+    async fn run(&self, scanning: &Scanning, job: &JobHandle) -> Result<RematchReport, ScanFailure> {
+        Box::pin(scanning.rematch(job)).await
     }
 
     fn was_idle(report: &RematchReport) -> bool {
         *report == RematchReport::default()
     }
 
-    async fn default_schedule(registry: &Registry, config: &Config) -> Option<DefaultSchedule> {
+    async fn default_schedule(scanning: &Scanning, config: &Config) -> Option<DefaultSchedule> {
         // A site that scans looks for a database when it starts.
         Some(DefaultSchedule {
             every: config.scan.database_every.0,
-            last_done: Some(registry.now()),
+            last_done: Some(scanning.clock.now()),
             ..DefaultSchedule::default()
         })
     }
@@ -72,7 +72,7 @@ impl JobKind for RematchJob {
 
 /// One run.
 struct Rematch<'a> {
-    registry: &'a Registry,
+    scanning: &'a Scanning,
     job: &'a JobHandle,
     trivy: Arc<Trivy>,
     database: Arc<TrivyDatabase>,
@@ -81,7 +81,7 @@ struct Rematch<'a> {
     unused: BTreeSet<Digest>,
 }
 
-impl Registry {
+impl Scanning {
     async fn rematch(&self, job: &JobHandle) -> Result<RematchReport, ScanFailure> {
         let (mut duties, mut found) = (Vec::new(), None);
         for duty in self.scan_duties() {
@@ -90,7 +90,7 @@ impl Registry {
                 found = Some(trivy);
             }
         }
-        let Some(trivy) = found.filter(|_| !self.is_read_only()) else {
+        let Some(trivy) = found.filter(|_| !self.model.is_read_only()) else {
             job.log("this site scans for no project with Trivy");
             return Ok(RematchReport::default());
         };
@@ -100,10 +100,10 @@ impl Registry {
         let Some(database) = self.database(DatabaseKind::Vulnerabilities) else { return outcome.map(|()| report) };
         let folder = &self.scan_setup()?.folder;
         let unused = {
-            let _writing = self.scanning.writing.lock().await;
+            let _writing = self.state.writing.lock().await;
             folder.kept_sboms().await
         };
-        let (mut run, mut is_complete) = (Rematch { registry: self, job, trivy, database, report, unused }, true);
+        let (mut run, mut is_complete) = (Rematch { scanning: self, job, trivy, database, report, unused }, true);
         for duty in &duties {
             let of_project = Box::pin(run.project(duty)).await.inspect_err(|cause| job.log(&cause.0));
             is_complete &= of_project.is_ok();
@@ -119,24 +119,24 @@ impl Registry {
 }
 
 impl Rematch<'_> {
-    async fn project(&mut self, duty: &ScanDuty) -> Result<(), ScanFailure> {
-        let (registry, made) = (self.registry, self.database.made);
-        let (me, silent) = (registry.store.meta().author(), registry.silent_scanners(duty, made));
+    async fn project(&mut self, duty: &ScanSettings) -> Result<(), ScanFailure> {
+        let (scanning, made) = (self.scanning, self.database.made);
+        let (me, silent) = (scanning.store.meta().author(), scanning.silent_scanners(duty, made));
         let (mut confirmed, mut unfinished) = (BTreeSet::new(), BTreeSet::<NodeKey>::new());
-        for image in registry.images_with_verdicts(duty.scope).await.map_err(failure)? {
+        for image in scanning.images_with_verdicts(duty.scope).await.map_err(failure)? {
             breathe().await;
-            if registry.forget_if_deleted(duty, &image).await? {
+            if scanning.forget_if_deleted(duty, &image).await? {
                 continue;
             }
             self.unused.remove(&image.sbom_name());
             let verdicts =
-                registry.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
+                scanning.gates.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
             let is_orphan = |one: &&SiteVerdict| {
-                silent.contains(&one.author) || registry.epoch_of(&duty.scope, &one.author).is_none()
+                silent.contains(&one.author) || scanning.epoch_of(&duty.scope, &one.author).is_none()
             };
             let old = verdicts.iter().find(|one| one.author == me).or(verdicts.first().filter(is_orphan));
             let Some(old) = old.filter(|one| one.database < made) else { continue };
-            if registry.check_region(&image.repository).is_err() {
+            if scanning.projects.check_region(&image.repository).is_err() {
                 // A site in an allowed region has to renew this verdict.
                 unfinished.insert(old.author);
                 continue;
@@ -154,44 +154,44 @@ impl Rematch<'_> {
             }
             self.job.progress(self.report.matched + self.report.scanned + self.report.failed, None, "images");
         }
-        if registry.epoch_of(&duty.scope, &me).is_some() {
+        if scanning.epoch_of(&duty.scope, &me).is_some() {
             let scanner = Engine::Trivy(Arc::clone(&self.trivy)).name();
-            registry.state_epoch(duty.scope, (scanner, made), &confirmed).await?;
+            scanning.state_epoch(duty.scope, (scanner, made), &confirmed).await?;
         }
         for node in silent {
             // With work left, the wait for it begins again. Otherwise it has no turn until it announces itself anew.
-            registry.scanning.laggards.lock().remove(&(duty.scope, node));
+            scanning.state.laggards.lock().remove(&(duty.scope, node));
             if !unfinished.contains(&node)
-                && registry.epoch_of(&duty.scope, &node).is_some_and(|epoch| epoch.database < made)
+                && scanning.epoch_of(&duty.scope, &node).is_some_and(|epoch| epoch.database < made)
             {
-                registry.record_scan(epoch_topic(duty.scope, &node), None).await?;
+                scanning.record_scan(epoch_topic(duty.scope, &node), None).await?;
             }
         }
         Ok(())
     }
 
     /// Returns whether the verdict in force holds for the database now.
-    async fn image(&mut self, duty: &ScanDuty, image: &ScanTarget, old: &SiteVerdict) -> Result<bool, ScanFailure> {
-        let (registry, engine) = (self.registry, Engine::Trivy(Arc::clone(&self.trivy)));
-        let (setup, log) = (registry.scan_setup()?, Arc::new(|_: &str| {}) as ScanLog);
+    async fn image(&mut self, duty: &ScanSettings, image: &ScanTarget, old: &SiteVerdict) -> Result<bool, ScanFailure> {
+        let (scanning, engine) = (self.scanning, Engine::Trivy(Arc::clone(&self.trivy)));
+        let (setup, log) = (scanning.scan_setup()?, Arc::new(|_: &str| {}) as ScanLog);
         let _turn = setup.turns.acquire().await.map_err(failure)?;
         let sbom = match old.verdict.sbom {
             _ if old.verdict.scanner != engine.name() || !duty.counts(&old.site) => None,
-            Some(referrer) => registry.read_evidence(&image.repository, referrer, CYCLONEDX_MEDIA_TYPE).await,
+            Some(referrer) => scanning.read_evidence(&image.repository, referrer, CYCLONEDX_MEDIA_TYPE).await,
             None => setup.folder.kept_sbom(image.sbom_name()).await,
         };
         let Some(sbom) = sbom else {
             let order = ScanOrder { epoch_follows: true, ..ScanOrder::automatic(REPORT, Urgency::Background) };
-            let result = Box::pin(registry.scan_now(image, duty.clone(), engine, order, &log)).await?;
-            let is_confirmed = registry.keep_result(result.ok_or_else(|| failure("the image can't be had"))?).await?;
+            let result = Box::pin(scanning.scan_now(image, duty.clone(), engine, order, &log)).await?;
+            let is_confirmed = scanning.keep_result(result.ok_or_else(|| failure("the image can't be had"))?).await?;
             self.report.scanned += 1;
             return Ok(is_confirmed);
         };
         let TrivyResult { report, original } =
-            self.trivy.match_sbom(sbom, &self.database, registry.trivy_run(&log)?).await.map_err(failure)?;
+            self.trivy.match_sbom(sbom, &self.database, scanning.trivy_run(&log)?).await.map_err(failure)?;
         let mut manifest = None;
         if !duty.is_cache {
-            manifest = registry.manifest_for_scan(&image.repository, &Reference::Digest(image.digest)).await?;
+            manifest = scanning.manifest_for_scan(&image.repository, &Reference::Digest(image.digest)).await?;
         }
         let (output, original) = (ScanOutput { report: Some(report), sbom: None }, Some(original));
         let (image, duty) = (image.clone(), duty.clone());
@@ -206,7 +206,7 @@ impl Rematch<'_> {
             epoch_follows: true,
             log,
         };
-        let is_confirmed = registry.keep_result(result).await?;
+        let is_confirmed = scanning.keep_result(result).await?;
         self.report.matched += 1;
         Ok(is_confirmed)
     }

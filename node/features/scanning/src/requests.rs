@@ -3,21 +3,23 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use api_types::jobs::JobLogLine;
+use api_types::scanning::{ImageScan, ScanPhase, ScanType, ScanningStatus, VerdictKey, VerdictSummary};
+use api_types::{Time, time};
+use auth::PrincipalKind;
+use auth::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights};
+use content::{ArtifactError, proven};
+use gates::SiteVerdict;
+use jobs::JobError;
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
-use wire::jobs::JobLogLine;
-use wire::scanning::{ImageScan, ScanPhase, ScanType, ScanningStatus, VerdictKey, VerdictSummary};
-use wire::{Time, time};
+use storage::error::InternalError;
 
-use super::board::{Queued, ScanOrder, Urgency};
-use super::content::platforms_of;
-use super::evidence::EvidenceKind;
-use super::{ScanObstacle, ScanTarget, ScanWants, report_id};
-use crate::auth::PrincipalKind;
-use crate::jobs::JobError;
-use crate::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights};
-use crate::registry::security::verdicts::SiteVerdict;
-use crate::registry::shelf::proven;
-use crate::registry::{InternalFault, Registry, ShelfError};
+use crate::content::platforms_of;
+use crate::engine::{ScanWants, report_id};
+use crate::evidence::EvidenceKind;
+use crate::settings::ScanObstacle;
+use crate::work_queue::{Queued, ScanOrder, Urgency};
+use crate::{ScanTarget, Scanning};
 
 /// The most manifests visited below one index.
 const MAX_MANIFESTS: usize = 2048;
@@ -42,7 +44,7 @@ pub enum ScanRefusal {
     Obstacle(#[from] ScanObstacle),
     /// The artifact can't be read.
     #[error(transparent)]
-    Shelf(#[from] ShelfError),
+    Shelf(#[from] ArtifactError),
     /// A job error.
     #[error(transparent)]
     Job(#[from] JobError),
@@ -70,7 +72,7 @@ fn summary(one: &SiteVerdict, permit: &ProjectPermit) -> VerdictSummary {
     }
 }
 
-impl Registry {
+impl Scanning {
     /// The permission to start or stop a scan of a type.
     #[must_use]
     pub const fn scan_permission(kind: ScanType, verb: Verb) -> Permission {
@@ -83,31 +85,35 @@ impl Registry {
         permit: &ProjectPermit,
         name: &RepositoryName,
         reference: &Reference,
-    ) -> Result<Vec<(ScanTarget, Option<String>)>, ShelfError> {
-        let pushed = self.store.meta().artifact(name, reference).await.map_err(InternalFault::from)?;
+    ) -> Result<Vec<(ScanTarget, Option<String>)>, ArtifactError> {
+        let pushed = self.store.meta().artifact(name, reference).await.map_err(InternalError::from)?;
         let is_meant = |digest: &Digest, tags: &[protocol::Tag]| match reference {
             Reference::Digest(wanted) => wanted == digest,
             Reference::Tag(wanted) => tags.contains(wanted),
         };
         let cached = || {
-            self.images(name).into_iter().find(|image| is_meant(&image.digest, &image.tags)).map(|image| image.digest)
+            self.artifacts
+                .images(name)
+                .into_iter()
+                .find(|image| is_meant(&image.digest, &image.tags))
+                .map(|image| image.digest)
         };
-        let first = pushed.map(|view| view.digest).or_else(cached).ok_or(ShelfError::UnknownArtifact)?;
+        let first = pushed.map(|view| view.digest).or_else(cached).ok_or(ArtifactError::UnknownArtifact)?;
         let (mut found, mut seen, mut level) = (Vec::new(), BTreeSet::from([first]), vec![(first, None)]);
         while !level.is_empty() {
             let digests: Vec<_> = level.iter().map(|(digest, _)| *digest).collect();
-            Box::pin(self.fetch_for_page(name, &digests)).await?;
+            Box::pin(self.content.fetch_for_page(name, &digests)).await?;
             for (digest, platform) in std::mem::take(&mut level) {
-                ground::workers::breathe().await;
+                base::workers::breathe().await;
                 let image = self.scan_target(permit.project().scope, name, &digest);
                 if self.seems_an_image(&image).await? {
                     found.push((image, platform));
                     continue;
                 }
                 let mut stored =
-                    self.store.meta().manifest(name, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
-                if stored.is_none() && self.mirror.place(name).is_some() {
-                    stored = self.mirror.shown(name, &digest).await.ok().flatten().map(|shown| shown.manifest);
+                    self.store.meta().manifest(name, &Reference::Digest(digest)).await.map_err(InternalError::from)?;
+                if stored.is_none() && self.cache.place(name).is_some() {
+                    stored = self.cache.shown(name, &digest).await.ok().flatten().map(|shown| shown.manifest);
                 }
                 let children = stored.map(|stored| platforms_of(&stored.bytes)).unwrap_or_default();
                 level.extend(
@@ -128,7 +134,7 @@ impl Registry {
     ) -> Result<(), ScanRefusal> {
         proven(permit, Self::scan_permission(kind, Verb::Create), name)?;
         let images = self.images_meant(permit, name, reference).await?;
-        let duty = self.scan_duty(&permit.project().scope).ok_or(ShelfError::UnknownRepository)?;
+        let duty = self.scan_duty(&permit.project().scope).ok_or(ArtifactError::UnknownRepository)?;
         let wants = ScanWants { report: kind == ScanType::Vulnerability, sbom: kind == ScanType::Sbom };
         if images.is_empty() {
             return Err(ScanRefusal::NoImage);
@@ -143,10 +149,15 @@ impl Registry {
     }
 
     pub(super) fn stop_one_scan(&self, image: &ScanTarget, by: &str) -> bool {
-        let stopped = self.scan_board().stop(image, self.now());
+        let stopped = self.scan_board().stop(image, self.clock.now());
         if stopped {
-            self.scan_board().note(image, &format!("stopped by {by}"), self.now());
-            self.note_scan(wire::webhooks::RegistryEventType::ScanningStopped, image, serde_json::json!({}), Some(by));
+            self.scan_board().note(image, &format!("stopped by {by}"), self.clock.now());
+            self.note_scan(
+                api_types::webhooks::RegistryEventType::ScanningStopped,
+                image,
+                serde_json::json!({}),
+                Some(by),
+            );
             self.scan_changed(image);
         }
         stopped
@@ -178,13 +189,13 @@ impl Registry {
     }
 
     /// Returns true if some site's scan of this type has left its result.
-    async fn has_result(&self, image: &ScanTarget, kind: ScanType) -> Result<bool, ShelfError> {
+    async fn has_result(&self, image: &ScanTarget, kind: ScanType) -> Result<bool, ArtifactError> {
         if kind == ScanType::Sbom {
-            let all = self.evidence_of(image).await.map_err(InternalFault::from)?;
+            let all = self.evidence_of(image).await.map_err(InternalError::from)?;
             return Ok(all.iter().any(|(kind, _)| *kind == EvidenceKind::Sbom));
         }
-        let verdicts = self.verdicts_of(image.scope, &image.repository, &image.digest).await;
-        Ok(!verdicts.map_err(InternalFault::from)?.is_empty())
+        let verdicts = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await;
+        Ok(!verdicts.map_err(InternalError::from)?.is_empty())
     }
 
     /// The scan and the verdict of each image of an artifact.
@@ -193,16 +204,17 @@ impl Registry {
         permit: &ProjectPermit,
         name: &RepositoryName,
         reference: &Reference,
-    ) -> Result<Vec<ImageScan>, ShelfError> {
+    ) -> Result<Vec<ImageScan>, ArtifactError> {
         proven(permit, Permission::new(Resource::Scan, Verb::Read), name)?;
         let (mut scans, is_member) = (Vec::new(), self.reads_scan_details(permit, name));
         for (image, platform) in self.images_meant(permit, name, reference).await? {
             // The state is read first: a scan that has succeeded has written its verdict.
             let state = self.scan_board().state(&image).cloned();
-            let verdicts = self.verdicts_of(image.scope, name, &image.digest).await.map_err(InternalFault::from)?;
+            let verdicts =
+                self.gates.verdicts_of(image.scope, name, &image.digest).await.map_err(InternalError::from)?;
             let (verdict, state) = (verdicts.first(), state.as_ref());
             let scanned =
-                self.last_scanned((image.scope, name, &image.digest), verdict).await.map_err(InternalFault::from)?;
+                self.last_scanned((image.scope, name, &image.digest), verdict).await.map_err(InternalError::from)?;
             let shown = |at: Option<Timestamp>| at.map_or(Time::NEVER, time);
             scans.push(ImageScan {
                 digest: image.digest.to_string(),
@@ -225,7 +237,7 @@ impl Registry {
     /// public is not enough.
     fn reads_scan_details(&self, permit: &ProjectPermit, name: &RepositoryName) -> bool {
         let (read, on) = (Permission::new(Resource::Scan, Verb::Read), AccessTarget::Repository(name));
-        self.directory.read(|book| rights::own(book, permit.holder(), read, on).is_some())
+        self.model.read(|book| rights::own(book, permit.holder(), read, on).is_some())
     }
 
     /// The log of the latest scan with this report. `None`: the artifact has no such report.
@@ -235,7 +247,7 @@ impl Registry {
         name: &RepositoryName,
         reference: &Reference,
         report: &str,
-    ) -> Result<Option<Vec<JobLogLine>>, ShelfError> {
+    ) -> Result<Option<Vec<JobLogLine>>, ArtifactError> {
         proven(permit, Permission::new(Resource::Scan, Verb::Read), name)?;
         let mut images = self.images_meant(permit, name, reference).await?.into_iter().map(|(image, _)| image);
         let Some(image) = images.find(|image| report_id(&image.digest) == report) else { return Ok(None) };
@@ -244,7 +256,7 @@ impl Registry {
         if log.is_some() {
             return Ok(log);
         }
-        let verdicts = self.verdicts_of(image.scope, name, &image.digest).await.map_err(InternalFault::from)?;
+        let verdicts = self.gates.verdicts_of(image.scope, name, &image.digest).await.map_err(InternalError::from)?;
         let line = |one: &SiteVerdict| JobLogLine {
             at: one.verdict.scanned.0,
             text: site_shown(one, permit)
@@ -257,12 +269,12 @@ impl Registry {
     }
 
     /// The public key of this site's signed verdicts.
-    pub async fn verdict_key(&self) -> Result<VerdictKey, InternalFault> {
-        Ok(VerdictKey { site: self.mesh.name(), public_key: self.statement_key().await?.public_pem() })
+    pub async fn verdict_key(&self) -> Result<VerdictKey, InternalError> {
+        Ok(VerdictKey { site: self.site.name(), public_key: self.statement_key().await?.public_pem() })
     }
 
     /// Scanning at this site, and the number of projects that ask for scans which no site is known to make.
-    pub(in crate::registry) async fn scanning_status(&self) -> (ScanningStatus, u64) {
+    pub async fn scanning_status(&self) -> (ScanningStatus, u64) {
         let (mut status, mut unscanned, mut others) = (ScanningStatus::default(), 0, BTreeSet::new());
         let duties = self.scan_duties();
         if duties.is_empty() && self.scan_board().states().next().is_none() {
@@ -273,7 +285,7 @@ impl Registry {
             status.database = built_in.database.map(|made| made.0);
         }
         let (serving, obstacle) = {
-            let standing = self.scanning.standing.lock();
+            let standing = self.state.standing.lock();
             (standing.serving.clone(), standing.obstacle.clone())
         };
         for duty in duties.iter().filter(|duty| duty.is_automatic()) {
@@ -283,7 +295,7 @@ impl Registry {
             others.extend(sites.into_values());
         }
         status.other_sites = others.into_iter().collect();
-        let trouble = self.scanning.built_in.trouble();
+        let trouble = self.state.built_in.trouble();
         status.obstacle = match (obstacle, trouble) {
             (Some(cause @ (ScanObstacle::NoScanner | ScanObstacle::NoDatabase)), Some(more)) => {
                 Some(format!("{cause} ({more})"))

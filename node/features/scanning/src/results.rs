@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use audit::AuditTrail;
+use gates::{SiteVerdict, verdict_topic};
 use protocol::record::ScopeId;
 use protocol::record::governed::ScanVerdict;
 use protocol::record::value::Value;
@@ -11,11 +13,10 @@ use protocol::{Digest, Manifest, RepositoryName, Timestamp};
 use scanners::{REPORT_MEDIA_TYPE, ScanReport, packages_digest, vuln_predicate};
 use storage::meta::{MetaError, StoredManifest};
 
-use super::duty::{Engine, ScanDuty};
-use super::evidence::{EvidenceKind, NewEvidence, PACKAGES};
-use super::{SbomDocument, ScanFailure, ScanLog, ScanOutput, ScanTarget, failure};
-use crate::registry::Registry;
-use crate::registry::security::verdicts::{SiteVerdict, verdict_topic};
+use crate::engine::{SbomDocument, ScanFailure, ScanLog, ScanOutput};
+use crate::evidence::{EvidenceKind, NewEvidence, PACKAGES};
+use crate::settings::{Engine, ScanSettings};
+use crate::{ScanTarget, Scanning, failure};
 
 /// The most repositories searched for a verdict on the same image.
 const TWINS: usize = 32;
@@ -26,7 +27,7 @@ const RESTATED_AFTER: Duration = Duration::from_secs(24 * 3600);
 /// A finished scan.
 pub(super) struct ScanResult {
     pub(super) image: ScanTarget,
-    pub(super) duty: ScanDuty,
+    pub(super) duty: ScanSettings,
     pub(super) engine: Engine,
     /// The image's manifest. `None` only in a proxy cache, where it may have been evicted.
     pub(super) manifest: Option<(StoredManifest, Manifest)>,
@@ -52,9 +53,9 @@ impl ScanTarget {
     }
 }
 
-impl Registry {
+impl Scanning {
     /// The time of an image's latest scan that this site knows of. A scan with unchanged findings writes no verdict.
-    pub(in crate::registry) async fn last_scanned(
+    pub(crate) async fn last_scanned(
         &self,
         (scope, repository, digest): (ScopeId, &RepositoryName, &Digest),
         verdict: Option<&SiteVerdict>,
@@ -70,7 +71,7 @@ impl Registry {
         if !result.is_requested {
             return Ok(());
         }
-        let row = (result.image.time_name(), Some(self.now().0.to_be_bytes().to_vec()));
+        let row = (result.image.time_name(), Some(self.clock.now().0.to_be_bytes().to_vec()));
         self.store.meta().put_locals(vec![row]).await.map_err(failure)
     }
 
@@ -82,14 +83,14 @@ impl Registry {
 
     async fn write_result(&self, mut result: ScanResult) -> Result<bool, ScanFailure> {
         self.fetch_evidence(&result.image).await;
-        let _writing = self.scanning.writing.lock().await;
+        let _writing = self.state.writing.lock().await;
         let ScanOutput { report, sbom } = std::mem::take(&mut result.output);
         let original = result.original.take();
         let (ScanResult { image, duty, log, .. }, me) = (&result, self.store.meta().author());
         if !duty.is_cache && !self.is_pushed(&image.repository, &image.digest).await.map_err(failure)? {
             return Ok(false);
         }
-        let earlier = self.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
+        let earlier = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
         let counted = earlier.iter().find(|one| duty.counts(&one.site));
         if let Some((newer, report)) = counted.zip(report.as_ref())
             && (newer.author != me && newer.verdict.scanner == report.scanner.name && newer.database > report.database)
@@ -179,7 +180,7 @@ impl Registry {
         sbom: Option<Digest>,
         earlier: &[SiteVerdict],
     ) -> Result<(Arc<ScanVerdict>, bool), ScanFailure> {
-        let (ScanResult { image, duty, log, .. }, now) = (result, self.now());
+        let (ScanResult { image, duty, log, .. }, now) = (result, self.clock.now());
         let counted = earlier.iter().find(|one| duty.counts(&one.site));
         let dates = match counted {
             Some(one) => Some(Arc::clone(&one.verdict)),
@@ -227,8 +228,8 @@ impl Registry {
             log(&format!("findings: {count}, the same as before"));
             self.confirm_verdict(result).await?;
             if result.is_requested {
-                let kind = wire::webhooks::RegistryEventType::ScanningCompleted;
-                self.note_scan(kind, image, Self::scan_details(&one.verdict), None);
+                let kind = api_types::webhooks::RegistryEventType::ScanningCompleted;
+                self.note_scan(kind, image, AuditTrail::scan_details(&one.verdict), None);
             }
             return Ok((Arc::clone(&one.verdict), false));
         }
@@ -246,7 +247,7 @@ impl Registry {
         let Some(config) = manifest.as_ref().and_then(|(_, manifest)| manifest.config()) else { return Ok(None) };
         let all = self.store.meta().blob_repositories(&config.digest, TWINS).await?;
         for repository in all.iter().filter(|name| name.project() == image.repository.project()) {
-            let found = self.verdicts_of(image.scope, repository, &image.digest).await?;
+            let found = self.gates.verdicts_of(image.scope, repository, &image.digest).await?;
             if let Some(one) = found.into_iter().find(|one| duty.counts(&one.site)) {
                 return Ok(Some(one.verdict));
             }
@@ -255,7 +256,7 @@ impl Registry {
     }
 
     /// Deletes this site's verdict and referrers of an image that was deleted. Returns whether the image is gone.
-    pub(super) async fn forget_if_deleted(&self, duty: &ScanDuty, image: &ScanTarget) -> Result<bool, ScanFailure> {
+    pub(super) async fn forget_if_deleted(&self, duty: &ScanSettings, image: &ScanTarget) -> Result<bool, ScanFailure> {
         // Other sites may have an image in their caches that this one has evicted.
         if duty.is_cache || self.is_pushed(&image.repository, &image.digest).await.map_err(failure)? {
             return Ok(false);
@@ -263,11 +264,11 @@ impl Registry {
         if self.scan_board().forget(image) {
             self.scan_changed(image);
         }
-        let (_writing, me) = (self.scanning.writing.lock().await, self.store.meta().author());
+        let (_writing, me) = (self.state.writing.lock().await, self.store.meta().author());
         if self.store.meta().local(image.time_name()).await.map_err(failure)?.is_some() {
             self.store.meta().put_locals(vec![(image.time_name(), None)]).await.map_err(failure)?;
         }
-        let verdicts = self.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
+        let verdicts = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
         // A verdict may arrive before the record of its image, so only a delete counts. Each site cleans up after
         // itself, and after sites that no longer scan.
         let is_deleted =

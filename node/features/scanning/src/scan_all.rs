@@ -4,21 +4,22 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::workers::breathe;
+use api_types::jobs::{JobInfo, JobParameters, JobRequest, JobState, JobTrigger};
+use api_types::scanning::{ScanAllMetrics, ScanPhase};
+use auth::policy::SystemPermit;
+use base::workers::breathe;
+use jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, StoredSchedule};
 use protocol::{ProjectName, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::Operation;
-use wire::jobs::{JobInfo, JobParameters, JobRequest, JobState, JobTrigger};
-use wire::scanning::{ScanAllMetrics, ScanPhase};
 
-use super::board::{Queued, ScanOrder, Urgency};
-use super::duty::{Engine, ScanDuty};
-use super::{ScanFailure, ScanObstacle, ScanRefusal, ScanTarget, ScanWants, failure};
-use crate::jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, StoredSchedule};
-use crate::policy::SystemPermit;
-use crate::registry::Registry;
+use crate::engine::{ScanFailure, ScanWants};
+use crate::requests::ScanRefusal;
+use crate::settings::{Engine, ScanObstacle, ScanSettings};
+use crate::work_queue::{Queued, ScanOrder, Urgency};
+use crate::{ScanTarget, Scanning, failure};
 
 const KIND: &str = "scan-all";
 
@@ -26,14 +27,14 @@ const REPORT: ScanWants = ScanWants { report: true, sbom: false };
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::registry) struct ScanAllJob {
+pub(crate) struct ScanAllJob {
     project: Option<ProjectName>,
 }
 
 /// The images of a run, counted by scan outcome.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(in crate::registry) struct ScanTally {
+pub(crate) struct ScanTally {
     images: u64,
     succeeded: u64,
     failed: u64,
@@ -41,23 +42,23 @@ pub(in crate::registry) struct ScanTally {
 }
 
 impl JobKind for ScanAllJob {
-    type Service = Registry;
+    type Service = Scanning;
     type Output = ScanTally;
     type Error = ScanFailure;
 
     const RULES: JobRules = JobRules { queue: 8, attempts: 1, ..JobRules::new(KIND, "Scan all images again") };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<ScanTally, ScanFailure> {
+    async fn run(&self, scanning: &Scanning, job: &JobHandle) -> Result<ScanTally, ScanFailure> {
         let (mut work, mut tally) = (Vec::new(), ScanTally::default());
-        for (duty, engine) in registry.scannable_projects(self.project.as_ref()).await? {
+        for (duty, engine) in scanning.scannable_projects(self.project.as_ref()).await? {
             let mut images = Vec::new();
-            for image in registry.manifests_of_project(duty.scope).await.map_err(failure)? {
+            for image in scanning.manifests_of_project(duty.scope).await.map_err(failure)? {
                 breathe().await;
                 if job.should_stop() {
                     return Ok(tally);
                 }
-                if registry.check_region(&image.repository).is_ok()
-                    && registry.seems_an_image(&image).await.map_err(failure)?
+                if scanning.projects.check_region(&image.repository).is_ok()
+                    && scanning.seems_an_image(&image).await.map_err(failure)?
                 {
                     images.push(image);
                 }
@@ -66,35 +67,38 @@ impl JobKind for ScanAllJob {
             work.push((duty, engine, images));
         }
         for (duty, engine, images) in work {
-            let (began, is_adapter) = (registry.now(), matches!(engine, Engine::Adapter(_)));
+            let (began, is_adapter) = (scanning.clock.now(), matches!(engine, Engine::Adapter(_)));
             let order = ScanOrder {
                 wants: ScanWants { report: true, ..duty.wants },
                 urgency: Urgency::Background,
                 is_requested: true,
                 epoch_follows: is_adapter,
             };
-            let scanned = registry.scan_in_turn(images, order, job, &mut tally).await?;
+            let scanned = scanning.scan_in_turn(images, order, job, &mut tally).await?;
             // Trivy's epochs are written by `rematch`.
             if is_adapter {
-                registry.state_adapter_epoch(&scanned, began).await?;
+                scanning.state_adapter_epoch(&scanned, began).await?;
             }
         }
         job.log(format!("images: {}, scanned: {}, failed: {}", tally.images, tally.succeeded, tally.failed));
         Ok(tally)
     }
 
-    fn check_names(&self, registry: &Registry) -> Result<(), String> {
-        let unknown = self.project.as_ref().filter(|name| registry.directory.read(|book| book.project(name).is_none()));
+    fn check_names(&self, scanning: &Scanning) -> Result<(), String> {
+        let unknown = self.project.as_ref().filter(|name| scanning.model.read(|book| book.project(name).is_none()));
         unknown.map_or(Ok(()), |name| Err(format!("there is no project {name}")))
     }
 }
 
-impl Registry {
+impl Scanning {
     /// The projects for which this site can scan. If there is none, the reason for one of the others.
-    async fn scannable_projects(&self, only: Option<&ProjectName>) -> Result<Vec<(ScanDuty, Engine)>, ScanObstacle> {
-        let duties: Vec<_> = self.directory.read(|book| {
+    async fn scannable_projects(
+        &self,
+        only: Option<&ProjectName>,
+    ) -> Result<Vec<(ScanSettings, Engine)>, ScanObstacle> {
+        let duties: Vec<_> = self.model.read(|book| {
             let chosen = book.projects().filter(|project| only.is_none_or(|name| *name == project.name));
-            chosen.map(|project| ScanDuty::of(book, project)).collect()
+            chosen.map(|project| ScanSettings::of(book, project)).collect()
         });
         let (mut able, mut obstacle) = (Vec::new(), None);
         for duty in duties {
@@ -114,10 +118,10 @@ impl Registry {
         job: &JobHandle,
         tally: &mut ScanTally,
     ) -> Result<BTreeSet<ScanTarget>, ScanFailure> {
-        let (at_once, mut ended) = (self.scan_setup()?.config.at_once as usize, self.scanning.ended.subscribe());
+        let (at_once, mut ended) = (self.scan_setup()?.config.at_once as usize, self.state.ended.subscribe());
         let (mut images, mut open, mut scanned) = (images.into_iter(), VecDeque::new(), BTreeSet::new());
         loop {
-            *self.scanning.tally.lock() = Some((job.info().number, *tally));
+            *self.state.tally.lock() = Some((job.info().number, *tally));
             job.progress(tally.succeeded + tally.failed + tally.stopped, Some(tally.images), "images");
             if job.should_stop() {
                 for image in &open {
@@ -160,7 +164,7 @@ impl Registry {
     /// States that an adapter's unchanged verdicts still held when a run began.
     async fn state_adapter_epoch(&self, scanned: &BTreeSet<ScanTarget>, began: Timestamp) -> Result<(), ScanFailure> {
         let Some(image) = scanned.first() else { return Ok(()) };
-        let verdicts = self.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
+        let verdicts = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
         let Some(one) = verdicts.first() else { return Ok(()) };
         self.state_epoch(image.scope, (one.verdict.scanner.clone(), began), scanned).await
     }
@@ -171,7 +175,7 @@ impl Registry {
 
     fn note_scan_all(&self, permit: &SystemPermit, request: &Arc<str>, details: serde_json::Value) {
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, "scan_all");
-        self.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
+        self.audit.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
     }
 
     /// Starts a scan of all images without waiting for it.
@@ -181,7 +185,7 @@ impl Registry {
             return Err(JobError::Conflict("a scan of all images is still running".into()).into());
         }
         let job = JobRequest { kind: KIND.into(), parameters: JobParameters::new(), external: false };
-        self.jobs.start(job, self.act(permit.actor(), request)).await?;
+        self.jobs.start(job, self.audit.act(permit.actor(), request)).await?;
         self.note_scan_all(permit, request, json!({ "action": "run" }));
         Ok(())
     }
@@ -204,7 +208,7 @@ impl Registry {
         let latest =
             self.scan_all_jobs().into_iter().find(|job| !only_scheduled || job.trigger == JobTrigger::Schedule);
         let Some(job) = latest else { return ScanAllMetrics::default() };
-        let running = self.scanning.tally.lock().filter(|(number, _)| *number == job.number).map(|(_, tally)| tally);
+        let running = self.state.tally.lock().filter(|(number, _)| *number == job.number).map(|(_, tally)| tally);
         let result = job.result.and_then(|result| serde_json::from_value(result).ok());
         let ScanTally { images, succeeded, failed, stopped } = result.or(running).unwrap_or_default();
         let (rest, ongoing) = (images.saturating_sub(succeeded + failed + stopped), !job.state.has_ended());
@@ -236,7 +240,7 @@ impl Registry {
     /// The schedule of scans of all images, and its next time. `None`: there is none, or it is off.
     #[must_use]
     pub fn scan_all_schedule(&self, _permit: &SystemPermit) -> Option<(StoredSchedule, Option<Timestamp>)> {
-        let jobs = self.jobs;
+        let jobs = &self.jobs;
         let schedule = jobs.stored_schedule(KIND).filter(|schedule| schedule.when != JobTiming::Off)?;
         Some((schedule, jobs.schedule(KIND).ok()?.next_run.map(Timestamp)))
     }

@@ -6,25 +6,23 @@
 
 use std::collections::BTreeMap;
 
-use protocol::Timestamp;
-use protocol::record::governed::ScannerAdapter;
-use protocol::record::value::Value;
-use protocol::record::{RecordKey, RecordKind, ScopeId};
-use wire::scanners::{ScannerRegistration, ScannerRegistrationReq};
-
-use super::FieldInput::{Secret, Switch, Text};
-use super::operations::secret_of;
-use super::{
-    FieldSpec, GovernedResource, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, ListFilters,
-    SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, invalid,
+use api_types::scanners::{ScannerRegistration, ScannerRegistrationReq};
+use auth::policy::Resource;
+use model::{
+    BUILT_IN_NAME, BUILT_IN_SCANNER, ModelError, ModelSnapshot, ModelTransaction, StoredItem, TextRules,
+    built_in_scanner,
 };
-use crate::directory::{BUILT_IN_SCANNER, DirectoryDraft, DirectoryError, DirectorySnapshot, StoredItem, Wording};
-use crate::policy::Resource;
-use crate::registry::Registry;
-use crate::registry::scanning::adapter_client::{AdapterAddress, AdapterAuth};
+use protocol::record::RecordKind;
+use protocol::record::governed::ScannerAdapter;
+use resources::FieldInput::{Secret, Switch, Text};
+use resources::{
+    FieldSpec, GovernedResource, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, ListFilters,
+    SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, invalid, secret_of,
+};
 
-/// The name of the built-in scanner, as in Harbor.
-const BUILT_IN_NAME: &str = "Trivy";
+use crate::Scanning;
+use crate::adapter_client::{AdapterAddress, AdapterAuth};
+
 /// The setting of the mesh with the id of the default scanner.
 const DEFAULT: &str = "default_scanner";
 /// The most bytes of a secret.
@@ -50,8 +48,8 @@ impl From<ScannerRegistrationReq> for ScannerChange {
 
 impl ScannerChange {
     /// The secret in the request. Harbor's clients send an empty one to keep the stored one.
-    pub(in crate::registry) fn secret(&self) -> Option<&str> {
-        let sent = self.request.access_credential.as_ref().map(wire::Hidden::reveal);
+    pub(crate) fn secret(&self) -> Option<&str> {
+        let sent = self.request.access_credential.as_ref().map(api_types::Hidden::reveal);
         sent.filter(|secret| !secret.is_empty() && *secret != SECRET_MASK)
     }
 }
@@ -126,34 +124,30 @@ impl GovernedResource for ScannerKind {
     const WRITES_UNCHANGED: bool = false;
     const ANSWERS_DELETE: bool = true;
 
-    type Service = Registry;
+    type Service = Scanning;
     type Item = ScannerAdapter;
     type Create = ScannerRegistrationReq;
     type Update = ScannerRegistrationReq;
     type Change = ScannerChange;
     type Answer = ScannerRegistration;
 
-    fn apply(change: &ScannerChange, scanner: &mut ScannerAdapter) -> Result<(), DirectoryError> {
+    fn apply(change: &ScannerChange, scanner: &mut ScannerAdapter) -> Result<(), ModelError> {
         merge(change, scanner)?;
-        Wording::name("a scanner's name", 128).check(&scanner.name)?;
-        Wording::text("a scanner's description", 1024).check(&scanner.description)?;
-        Wording::text("a scanner's site", 128).check(&scanner.site)?;
+        TextRules::name("a scanner's name", 128).check(&scanner.name)?;
+        TextRules::text("a scanner's description", 1024).check(&scanner.description)?;
+        TextRules::text("a scanner's site", 128).check(&scanner.site)?;
         if Self::same_name(&scanner.name, BUILT_IN_NAME) {
             return Err(invalid(format!("{BUILT_IN_NAME} is the name of the built-in scanner")));
         }
         Ok(())
     }
 
-    fn in_use(_: &DirectorySnapshot, _: &ScannerAdapter) -> Option<String> {
+    fn in_use(_: &ModelSnapshot, _: &ScannerAdapter) -> Option<String> {
         None
     }
 
-    async fn show(
-        registry: &Registry,
-        scanner: &ScannerAdapter,
-        _: Option<u32>,
-    ) -> Result<Self::Answer, DirectoryError> {
-        let has_secret = registry.scanner_secret(scanner).await?.is_some();
+    async fn show(scanning: &Scanning, scanner: &ScannerAdapter, _: Option<u32>) -> Result<Self::Answer, ModelError> {
+        let has_secret = scanning.scanner_secret(scanner).await?.is_some();
         Ok(ScannerRegistration {
             url: scanner.url.clone(),
             auth: scanner.auth.clone(),
@@ -161,7 +155,7 @@ impl GovernedResource for ScannerKind {
             skip_cert_verify: scanner.skip_certificate_check,
             use_internal_addr: scanner.use_internal_address,
             site: scanner.site.clone(),
-            ..registry.scanner_for_members(scanner).await.ok_or(DirectoryError::Absent("scanner"))?
+            ..scanning.scanner_for_members(scanner).await.ok_or(ModelError::Absent("scanner"))?
         })
     }
 
@@ -187,24 +181,24 @@ impl GovernedResource for ScannerKind {
     }
 
     async fn select(
-        registry: &Registry,
+        scanning: &Scanning,
         scanners: &mut Vec<ScannerAdapter>,
         _: &ListFilters<'_>,
-    ) -> Result<(), DirectoryError> {
-        let is_installed = registry.built_in_scanner().await.is_some();
+    ) -> Result<(), ModelError> {
+        let is_installed = scanning.built_in_scanner().await.is_some();
         scanners.retain(|scanner| is_installed || scanner.id != BUILT_IN_SCANNER);
         Ok(())
     }
 
-    async fn before_save(registry: &Registry, old: Option<&ScannerAdapter>, change: &mut ScannerChange) {
-        change.is_first_engine = old.is_none() && registry.built_in_scanner().await.is_none();
+    async fn before_save(scanning: &Scanning, old: Option<&ScannerAdapter>, change: &mut ScannerChange) {
+        change.is_first_engine = old.is_none() && scanning.built_in_scanner().await.is_none();
     }
 
     fn with_save(
-        draft: &mut DirectoryDraft<'_>,
+        draft: &mut ModelTransaction<'_>,
         change: &ScannerChange,
         scanner: &ScannerAdapter,
-    ) -> Result<bool, DirectoryError> {
+    ) -> Result<bool, ModelError> {
         let book = draft.book;
         // As in Harbor, the first scanner becomes the default, unless a site scans with its own already.
         let some_site_scans = || book.projects().any(|one| book.security().scan_epochs(&one.scope).next().is_some());
@@ -216,23 +210,19 @@ impl GovernedResource for ScannerKind {
         }
     }
 
-    fn after_change(registry: &Registry, id: u32) {
-        registry.forget_contact(id);
+    fn after_change(scanning: &Scanning, id: u32) {
+        scanning.forget_contact(id);
     }
 }
 
 impl ScannerKind {
     /// The scanner of projects that choose none.
-    pub(in crate::registry) fn default_in(book: &DirectorySnapshot) -> ScannerAdapter {
-        chosen_default(book).unwrap_or_else(built_in)
+    pub(crate) fn default_in(book: &ModelSnapshot) -> ScannerAdapter {
+        chosen_default(book).unwrap_or_else(built_in_scanner)
     }
 
     /// Makes a scanner the default, or the built-in one in its place. Returns whether that is a change.
-    pub(in crate::registry) fn set_default(
-        draft: &mut DirectoryDraft<'_>,
-        id: u32,
-        is_default: bool,
-    ) -> Result<bool, DirectoryError> {
+    pub(crate) fn set_default(draft: &mut ModelTransaction<'_>, id: u32, is_default: bool) -> Result<bool, ModelError> {
         if (Self::default_in(draft.book).id == id) == is_default {
             return Ok(false);
         }
@@ -242,39 +232,31 @@ impl ScannerKind {
     }
 
     /// A scanner with the changes of a request, and the secret to try it with.
-    pub(in crate::registry) async fn trial(
-        registry: &Registry,
+    pub(crate) async fn trial(
+        scanning: &Scanning,
         old: Option<&ScannerAdapter>,
         change: &ScannerChange,
-    ) -> Result<(ScannerAdapter, Option<Vec<u8>>), DirectoryError> {
+    ) -> Result<(ScannerAdapter, Option<Vec<u8>>), ModelError> {
         let mut trial = old.cloned().unwrap_or_default();
         merge(change, &mut trial)?;
         let secret = match (change.secret(), old) {
             (Some(secret), _) => Some(checked(secret, &trial)?),
-            (None, Some(old)) if destination(old) == destination(&trial) => registry.scanner_secret(old).await?,
+            (None, Some(old)) if destination(old) == destination(&trial) => scanning.scanner_secret(old).await?,
             (None, _) => None,
         };
         Ok((trial, secret))
     }
 }
 
-impl Registry {
+impl Scanning {
     /// This node's secret for a scanner.
-    pub(in crate::registry) async fn scanner_secret(
-        &self,
-        scanner: &ScannerAdapter,
-    ) -> Result<Option<Vec<u8>>, DirectoryError> {
+    pub(crate) async fn scanner_secret(&self, scanner: &ScannerAdapter) -> Result<Option<Vec<u8>>, ModelError> {
         Ok(secret_of::<ScannerKind>(&self.store, scanner).await?)
     }
 }
 
-fn chosen_default(book: &DirectorySnapshot) -> Option<ScannerAdapter> {
+fn chosen_default(book: &ModelSnapshot) -> Option<ScannerAdapter> {
     ScannerAdapter::get(book, None, u32::try_from(book.configured_number(DEFAULT)?).ok()?)
-}
-
-fn built_in() -> ScannerAdapter {
-    let description = "The Trivy that is installed at this site".into();
-    ScannerAdapter { id: BUILT_IN_SCANNER, name: BUILT_IN_NAME.into(), description, ..ScannerAdapter::default() }
 }
 
 /// Describes the recipient that can read the secret.
@@ -282,7 +264,7 @@ fn destination(scanner: &ScannerAdapter) -> String {
     format!("send to {}{}", scanner.url, if scanner.skip_certificate_check { " unverified" } else { "" })
 }
 
-fn merge(ScannerChange { request, .. }: &ScannerChange, scanner: &mut ScannerAdapter) -> Result<(), DirectoryError> {
+fn merge(ScannerChange { request, .. }: &ScannerChange, scanner: &mut ScannerAdapter) -> Result<(), ModelError> {
     assign(&mut scanner.name, &request.name);
     assign(&mut scanner.description, &request.description);
     assign(&mut scanner.skip_certificate_check, &request.skip_cert_verify);
@@ -294,57 +276,17 @@ fn merge(ScannerChange { request, .. }: &ScannerChange, scanner: &mut ScannerAda
     AdapterAuth::parse(&scanner.auth).map(drop).map_err(invalid)
 }
 
-fn checked(secret: &str, scanner: &ScannerAdapter) -> Result<Vec<u8>, DirectoryError> {
+fn checked(secret: &str, scanner: &ScannerAdapter) -> Result<Vec<u8>, ModelError> {
     if scanner.auth.is_empty() {
         return Err(invalid("access_credential needs auth: Basic, Bearer or APIKey"));
     }
-    Wording::name("access_credential", MAX_SECRET).check(secret).map(|()| secret.into())
+    TextRules::name("access_credential", MAX_SECRET).check(secret).map(|()| secret.into())
 }
 
-fn change_secret(context: SecretContext<'_, ScannerKind>) -> Result<SecretChange, DirectoryError> {
+fn change_secret(context: SecretContext<'_, ScannerKind>) -> Result<SecretChange, ModelError> {
     match context.change.secret() {
         Some(secret) => checked(secret, context.new).map(SecretChange::Set),
         None if context.stored.is_some() && context.new.auth.is_empty() => Ok(SecretChange::Remove),
         None => Ok(SecretChange::Keep),
-    }
-}
-
-impl StoredItem for ScannerAdapter {
-    const KIND: RecordKind = RecordKind::SCANNER;
-
-    fn id(&self) -> u32 {
-        self.id
-    }
-
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn all(book: &DirectorySnapshot, _: Option<ScopeId>) -> Vec<Self> {
-        let added = book.items().ids(Self::KIND, None).filter(|id| *id > BUILT_IN_SCANNER);
-        std::iter::once(built_in()).chain(added.filter_map(|id| Self::get(book, None, id))).collect()
-    }
-
-    fn get(book: &DirectorySnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
-        if id == BUILT_IN_SCANNER {
-            return Some(built_in());
-        }
-        let Value::ScannerAdapter(scanner) = book.items().get(Self::KIND, None, id)? else { return None };
-        (scanner.id == id).then(|| scanner.clone())
-    }
-
-    fn stamp(&mut self, new_id: Option<u32>, now: Timestamp) {
-        if let Some(id) = new_id {
-            (self.id, self.created) = (id, now);
-        }
-        self.updated = now;
-    }
-
-    fn record(&self) -> (RecordKey, Value) {
-        (RecordKey::named(&self.id.to_string()), Value::ScannerAdapter(self.clone()))
-    }
-
-    fn audited(&self) -> serde_json::Value {
-        serde_json::json!(self)
     }
 }

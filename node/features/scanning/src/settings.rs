@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use gates::{epoch_topic, needs_verdicts};
+use model::{ModelSnapshot, ProjectEntry, StoredItem as _};
 use protocol::record::ScopeId;
 use protocol::record::governed::{GateMode, PullGate, ScannerAdapter};
 use scanners::{DatabaseKind, Trivy};
 
-use super::{ScanFailure, ScanWants};
-use crate::directory::{DirectorySnapshot, ProjectEntry, StoredItem as _};
-use crate::registry::Registry;
-use crate::registry::security::needs_verdicts;
-use crate::registry::security::verdicts::epoch_topic;
+use crate::Scanning;
+use crate::engine::{ScanFailure, ScanWants};
 
 /// The reason why this site does not scan for a project. Members of the project may read it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,7 +50,7 @@ pub(super) enum Engine {
 
 /// A project's scan settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ScanDuty {
+pub(super) struct ScanSettings {
     pub(super) scope: ScopeId,
     /// The results to produce automatically for each image.
     pub(super) wants: ScanWants,
@@ -63,8 +62,8 @@ pub(super) struct ScanDuty {
     pub(super) sites: BTreeSet<String>,
 }
 
-impl ScanDuty {
-    pub(super) fn of(book: &DirectorySnapshot, project: &ProjectEntry) -> Self {
+impl ScanSettings {
+    pub(super) fn of(book: &ModelSnapshot, project: &ProjectEntry) -> Self {
         let is_on = |switch: &str| project.settings.metadata.get(switch).is_some_and(|value| value == "true");
         let gates = [None, Some(project.scope)].into_iter().flat_map(|scope| PullGate::all(book, scope));
         let gates = gates.filter(|gate| gate.mode != GateMode::Off && gate.severity.is_some());
@@ -94,31 +93,31 @@ impl ScanDuty {
     }
 }
 
-impl Registry {
+impl Scanning {
     /// Returns a project's scan settings; `None` if it is gone.
-    pub(super) fn scan_duty(&self, scope: &ScopeId) -> Option<ScanDuty> {
-        self.directory.read(|book| book.project_of(scope).map(|project| ScanDuty::of(book, project)))
+    pub(super) fn scan_duty(&self, scope: &ScopeId) -> Option<ScanSettings> {
+        self.model.read(|book| book.project_of(scope).map(|project| ScanSettings::of(book, project)))
     }
 
     /// The projects that ask for scans, and those in which this site has scanned.
-    pub(super) fn scan_duties(&self) -> Vec<ScanDuty> {
+    pub(super) fn scan_duties(&self) -> Vec<ScanSettings> {
         let me = self.store.meta().author().to_string();
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let has_scanned = |scope| book.security().scan_epochs(&scope).any(|(node, _)| *node == me);
-            let all = book.projects().map(|project| ScanDuty::of(book, project));
+            let all = book.projects().map(|project| ScanSettings::of(book, project));
             all.filter(|duty| duty.is_automatic() || has_scanned(duty.scope)).collect()
         })
     }
 
     /// The engine with which this site scans for a project. Trivy's databases may still have to be fetched.
-    pub(super) async fn scan_engine(&self, duty: &ScanDuty, wants: ScanWants) -> Result<Engine, ScanObstacle> {
-        if !self.directory.may_state(&epoch_topic(duty.scope, &self.store.meta().author())) {
+    pub(super) async fn scan_engine(&self, duty: &ScanSettings, wants: ScanWants) -> Result<Engine, ScanObstacle> {
+        if !self.model.may_state(&epoch_topic(duty.scope, &self.store.meta().author())) {
             return Err(ScanObstacle::NoRight);
         }
-        if !duty.counts(&self.mesh.name()) {
+        if !duty.counts(&self.site.name()) {
             return Err(ScanObstacle::OtherSites(Vec::from_iter(duty.sites.iter().cloned()).join(" or ")));
         }
-        let project = self.directory.read(|book| book.project_of(&duty.scope).cloned());
+        let project = self.model.read(|book| book.project_of(&duty.scope).cloned());
         if let Some(adapter) = project.and_then(|project| self.adapter_for(&project)) {
             return Ok(Engine::Adapter(Box::new(adapter)));
         }

@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
-use ground::workers::breathe;
+use api_types::scanning::ScanPhase;
+use base::workers::breathe;
 use protocol::record::value::Value;
 use protocol::record::{RecordKind, ScopeId, StoredRecord};
 use protocol::{RepositoryName, Timestamp};
 use storage::meta::{ManifestLocation, MetaError, Page};
-use wire::scanning::ScanPhase;
 
-use super::board::{Queued, ScanOrder, Urgency};
-use super::content::manifest_topic;
-use super::duty::ScanDuty;
-use super::evidence::EvidenceKind;
-use super::{ScanFailure, ScanTarget, ScanWants, failure};
-use crate::registry::Registry;
+use crate::content::manifest_topic;
+use crate::engine::{ScanFailure, ScanWants};
+use crate::evidence::EvidenceKind;
+use crate::settings::ScanSettings;
+use crate::work_queue::{Queued, ScanOrder, Urgency};
+use crate::{ScanTarget, Scanning, failure};
 
 /// Names and digests read at once.
 const PAGE: usize = 256;
@@ -22,10 +22,14 @@ const PAGE: usize = 256;
 /// The period during which a tag that another site pulled through a proxy cache triggers a scan.
 const OBSERVED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
-impl Registry {
+impl Scanning {
     /// Returns the scan results that an image lacks; `None` if it has all.
-    pub(super) async fn missing_of(&self, duty: &ScanDuty, image: &ScanTarget) -> Result<Option<ScanWants>, MetaError> {
-        let verdicts = self.verdicts_of(image.scope, &image.repository, &image.digest).await?;
+    pub(super) async fn missing_of(
+        &self,
+        duty: &ScanSettings,
+        image: &ScanTarget,
+    ) -> Result<Option<ScanWants>, MetaError> {
+        let verdicts = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await?;
         let verdict = verdicts.iter().find(|one| duty.counts(&one.site));
         let is_to_state = duty.publishes && verdict.is_some_and(|one| one.author == self.store.meta().author());
         let is_to_list = duty.wants.sbom && verdict.is_none_or(|one| one.verdict.sbom.is_none());
@@ -39,12 +43,12 @@ impl Registry {
     /// Queues a scan of a manifest if it is an image that lacks something, and withdraws one that is no longer needed.
     pub(super) async fn consider_scan(
         &self,
-        duty: &ScanDuty,
+        duty: &ScanSettings,
         image: &ScanTarget,
         urgency: Urgency,
     ) -> Result<Queued, ScanFailure> {
         let missing = self.missing_of(duty, image).await.map_err(failure)?;
-        let Some(wants) = missing.filter(|_| self.check_region(&image.repository).is_ok()) else {
+        let Some(wants) = missing.filter(|_| self.projects.check_region(&image.repository).is_ok()) else {
             if self.scan_board().withdraw(image) {
                 self.scan_changed(image);
             }
@@ -66,7 +70,7 @@ impl Registry {
     }
 
     /// Queues a scan of an image that a site without a scanner has pulled by tag through a proxy cache.
-    pub(super) async fn consider_observed(&self, duty: &ScanDuty, held: &StoredRecord) -> Result<(), ScanFailure> {
+    pub(super) async fn consider_observed(&self, duty: &ScanSettings, held: &StoredRecord) -> Result<(), ScanFailure> {
         let (author, key) = (held.record.author(), held.record.body().and_then(|body| body.key.as_tag()));
         let value = held.value.as_deref().and_then(|bytes| Value::read(RecordKind::UPSTREAM_TAG, bytes).ok());
         let (Some((repository, _)), Some(Value::Observed(seen))) = (key, value) else { return Ok(()) };
@@ -86,20 +90,20 @@ impl Registry {
 
     /// The manifests in this site's cache of a project.
     pub(super) fn cached_manifests(&self, scope: ScopeId) -> Vec<ScanTarget> {
-        let Some(name) = self.directory.read(|book| book.project_of(&scope).map(|it| it.name.clone())) else {
+        let Some(name) = self.model.read(|book| book.project_of(&scope).map(|it| it.name.clone())) else {
             return Vec::new();
         };
         let of = |repository: RepositoryName| {
-            let images = self.mirror.images(&repository).into_iter();
+            let images = self.cache.images(&repository).into_iter();
             images.map(move |image| ScanTarget { scope, repository: repository.clone(), digest: image.digest })
         };
-        self.mirror.repositories(&name).into_iter().flat_map(of).collect()
+        self.cache.repositories(&name).into_iter().flat_map(of).collect()
     }
 
     /// The manifests of a project: pushed at any site, or cached at this one.
     pub(super) async fn manifests_of_project(&self, scope: ScopeId) -> Result<Vec<ScanTarget>, MetaError> {
         let (meta, mut found) = (self.store.meta(), self.cached_manifests(scope));
-        let Some(name) = self.directory.read(|book| book.project_of(&scope).map(|it| it.name.clone())) else {
+        let Some(name) = self.model.read(|book| book.project_of(&scope).map(|it| it.name.clone())) else {
             return Ok(found);
         };
         let mut after = Some(format!("{name}/"));
@@ -125,7 +129,7 @@ impl Registry {
     }
 
     /// Considers all images of a project, until the queue is full.
-    pub(super) async fn sweep(&self, duty: &ScanDuty) -> Result<(), ScanFailure> {
+    pub(super) async fn sweep(&self, duty: &ScanSettings) -> Result<(), ScanFailure> {
         for image in self.manifests_of_project(duty.scope).await.map_err(failure)? {
             breathe().await;
             if self.consider_scan(duty, &image, Urgency::Background).await? == Queued::Full {
@@ -133,7 +137,7 @@ impl Registry {
             }
         }
         if duty.is_cache {
-            let since = Timestamp(self.now().0.saturating_sub(OBSERVED_FOR.as_secs() * 1000));
+            let since = Timestamp(self.clock.now().0.saturating_sub(OBSERVED_FOR.as_secs() * 1000));
             for topic in self.topics_since(duty.scope, RecordKind::UPSTREAM_TAG, since).await.map_err(failure)? {
                 for head in self.store.meta().heads(&topic).await.map_err(failure)? {
                     self.consider_observed(duty, &head).await?;

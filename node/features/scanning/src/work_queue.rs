@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::jobs::JobLogLine;
+use api_types::scanning::ScanPhase;
 use protocol::Timestamp;
 use protocol::record::ScopeId;
 use tokio::sync::Notify;
-use wire::jobs::JobLogLine;
-use wire::scanning::ScanPhase;
 
-use super::{ScanFailure, ScanState, ScanTarget, ScanWants};
+use crate::ScanTarget;
+use crate::engine::{ScanFailure, ScanState, ScanWants};
 
 /// The most pending scans: in one project, and in total. The same number again is allowed for requested scans.
 const WAITING: (usize, usize) = (2000, 10_000);
@@ -107,7 +108,7 @@ pub(super) type Moment = (Timestamp, Duration);
 
 /// The work queue of scans.
 #[derive(Debug, Default)]
-pub(super) struct Board {
+pub(super) struct WorkQueue {
     entries: BTreeMap<ScanTarget, Entry>,
     numbers: u64,
     /// For each project, the number at which one of its scans last started.
@@ -116,7 +117,7 @@ pub(super) struct Board {
     overflowed: BTreeSet<ScopeId>,
 }
 
-impl Board {
+impl WorkQueue {
     pub(super) fn state(&self, image: &ScanTarget) -> Option<&ScanState> {
         self.entries.get(image).map(|entry| &entry.state)
     }
@@ -278,6 +279,7 @@ fn one_line(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+
     use protocol::Digest;
 
     use super::*;
@@ -293,7 +295,7 @@ mod tests {
 
     #[test]
     fn projects_take_turns_and_what_is_awaited_comes_first() {
-        let mut board = Board::default();
+        let mut board = WorkQueue::default();
         for (project, number, order) in [(1, 1, PUSHED), (1, 2, PUSHED), (1, 3, ASKED), (2, 4, PUSHED), (2, 5, PUSHED)]
         {
             board.queue(&image(project, number), order, Duration::ZERO, NOW);
@@ -304,7 +306,7 @@ mod tests {
 
     #[test]
     fn a_failed_scan_waits_longer_each_time_unless_somebody_asks() {
-        let (mut board, mut now, mut pauses) = (Board::default(), NOW, Vec::new());
+        let (mut board, mut now, mut pauses) = (WorkQueue::default(), NOW, Vec::new());
         board.queue(&image(1, 1), PUSHED, Duration::ZERO, now);
         for _ in 0..8 {
             let scan = board.take(now.1).unwrap();
@@ -321,7 +323,7 @@ mod tests {
 
     #[test]
     fn the_end_of_a_stopped_scan_does_not_end_the_next() {
-        let mut board = Board::default();
+        let mut board = WorkQueue::default();
         board.queue(&image(1, 1), PUSHED, Duration::ZERO, NOW);
         let first = board.take(NOW.1).unwrap();
         assert!(board.stop(&first.image, NOW.0));
@@ -334,7 +336,7 @@ mod tests {
 
     #[test]
     fn a_full_project_leaves_room_for_others_and_is_looked_at_again() {
-        let mut board = Board::default();
+        let mut board = WorkQueue::default();
         let queued = (0..=WAITING.0).map(|number| board.queue(&image(1, number), PUSHED, Duration::ZERO, NOW));
         assert_eq!(queued.filter(|queued| *queued == Queued::Full).count(), 1);
         assert_eq!(board.queue(&image(2, 0), PUSHED, Duration::ZERO, NOW), Queued::New);

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::webhooks::RegistryEventType;
+use audit::SiteEvent;
+use gates::{ContentClass, why_unscannable};
 use protocol::Reference;
 use scanners::{CYCLONEDX_MEDIA_TYPE, DatabaseKind, TrivyError};
 use serde_json::{Value, json};
-use wire::webhooks::RegistryEventType;
 
-use super::board::{Moment, Queued, ScanOrder, TakenScan, Urgency};
-use super::content::platforms_of;
-use super::duty::{Engine, ScanDuty};
-use super::results::ScanResult;
-use super::{SbomDocument, ScanFailure, ScanLog, ScanObstacle, ScanOutput, ScanTarget, ScanWants, failure};
-use crate::registry::Registry;
-use crate::registry::events::NotedEvent;
-use crate::registry::security::content::{ContentClass, why_unscannable};
+use crate::content::platforms_of;
+use crate::engine::{SbomDocument, ScanFailure, ScanLog, ScanOutput, ScanWants};
+use crate::results::ScanResult;
+use crate::settings::{Engine, ScanObstacle, ScanSettings};
+use crate::work_queue::{Moment, Queued, ScanOrder, TakenScan, Urgency};
+use crate::{ScanTarget, Scanning, failure};
 
 /// The longest and the shortest wait for a scan to become due.
 const IDLE: Duration = Duration::from_secs(3600);
@@ -24,26 +24,26 @@ const TICK: Duration = Duration::from_millis(200);
 /// The platforms that are scanned for another site's proxy cache, unless the project names some.
 const USUAL_PLATFORMS: [&str; 2] = ["linux/amd64", "linux/arm64"];
 
-impl Registry {
+impl Scanning {
     fn moment(&self) -> Moment {
-        (self.now(), self.clock.monotonic())
+        (self.clock.now(), self.clock.monotonic())
     }
 
     pub(super) fn queue_scan(&self, image: &ScanTarget, order: ScanOrder, delay: Duration) -> Queued {
         let queued = self.scan_board().queue(image, order, delay, self.moment());
         if queued == Queued::New {
-            self.announce_image(image.scope, image.repository.clone());
+            self.audit.announce_image(image.scope, image.repository.clone());
         }
         if queued == Queued::New || order.is_requested {
-            self.scanning.queued.notify_one();
+            self.state.queued.notify_one();
         }
         queued
     }
 
     /// Notifies waiters and the console that a scan's state has changed.
     pub(super) fn scan_changed(&self, image: &ScanTarget) {
-        self.announce_image(image.scope, image.repository.clone());
-        self.scanning.ended.send_replace(());
+        self.audit.announce_image(image.scope, image.repository.clone());
+        self.state.ended.send_replace(());
     }
 
     /// Starts each scan when it is due and a slot is free.
@@ -51,9 +51,9 @@ impl Registry {
         let Ok(setup) = self.scan_setup() else { return };
         loop {
             let wait = self.scan_board().next_due().map_or(IDLE, |due| due.saturating_sub(self.clock.monotonic()));
-            if !wait.is_zero() || self.is_read_only() {
+            if !wait.is_zero() || self.model.is_read_only() {
                 tokio::select! {
-                    () = self.scanning.queued.notified() => {}
+                    () = self.state.queued.notified() => {}
                     () = self.clock.sleep(wait.clamp(TICK, IDLE)) => {}
                 }
                 continue;
@@ -71,7 +71,7 @@ impl Registry {
     async fn run_scan(&self, scan: TakenScan) {
         self.scan_changed(&scan.image);
         let (this, image) = (self.clone(), scan.image.clone());
-        let log: ScanLog = Arc::new(move |line| this.scan_board().note(&image, line, this.now()));
+        let log: ScanLog = Arc::new(move |line| this.scan_board().note(&image, line, this.clock.now()));
         let (this, image, order, stop, lines) =
             (self.clone(), scan.image.clone(), scan.order, Arc::clone(&scan.stop), Arc::clone(&log));
         // In a task of its own, so that a panic ends the scan as failed.
@@ -90,12 +90,12 @@ impl Registry {
         }
         self.scan_board().finish(&scan, outcome, self.moment());
         self.scan_changed(&scan.image);
-        self.scanning.queued.notify_one();
+        self.state.queued.notify_one();
     }
 
     /// Records the webhook event for the end of a scan that writes no verdict.
     pub(super) fn note_scan(&self, kind: RegistryEventType, image: &ScanTarget, details: Value, by: Option<&str>) {
-        self.note_event(NotedEvent::of_image(kind, (&image.repository, image.digest), details), by);
+        self.audit.note_event(SiteEvent::of_image(kind, (&image.repository, image.digest), details), by);
     }
 
     /// Returns whether there was anything to do.
@@ -125,7 +125,7 @@ impl Registry {
     pub(super) async fn scan_now(
         &self,
         image: &ScanTarget,
-        duty: ScanDuty,
+        duty: ScanSettings,
         engine: Engine,
         order: ScanOrder,
         log: &ScanLog,
@@ -144,13 +144,14 @@ impl Registry {
         let (time, mut wants) = (self.scan_setup()?.config.timeout.0, order.wants);
         let (output, original) = match &engine {
             Engine::Adapter(adapter) => {
-                log(&format!("scanning with {} at {}", adapter.name, self.mesh.name()));
+                log(&format!("scanning with {} at {}", adapter.name, self.site.name()));
                 let scan = self.scan_with_adapter(adapter, &image.repository, &image.digest, wants, log);
                 let mut output = self.within(time, Box::pin(scan)).await?;
                 if let Some(report) = &mut output.report {
                     // An adapter may omit the date of its database, and must not date it in the future.
-                    report.database =
-                        Some(report.database).filter(|made| made.0 > 0).map_or(self.now(), |made| made.min(self.now()));
+                    report.database = Some(report.database)
+                        .filter(|made| made.0 > 0)
+                        .map_or(self.clock.now(), |made| made.min(self.clock.now()));
                     if report.scanner.name.is_empty() {
                         report.scanner.name.clone_from(&adapter.name);
                     }
@@ -161,10 +162,10 @@ impl Registry {
                 if let Some(why) = why_unscannable(&manifest.1) {
                     return Err(failure(format!("the image can't be scanned: {why}")));
                 }
-                log(&format!("scanning with Trivy {} at {}", trivy.version, self.mesh.name()));
+                log(&format!("scanning with Trivy {} at {}", trivy.version, self.site.name()));
                 // A verdict names the SBOM that it was made from, so a new SBOM is matched too.
                 let verdicts =
-                    self.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
+                    self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
                 wants.report |= !verdicts.is_empty() && self.database(DatabaseKind::Vulnerabilities).is_some();
                 if self.lacks_database(wants) {
                     // The error is for administrators: `status` shows it.
@@ -209,7 +210,7 @@ impl Registry {
     /// Queues the platforms of an index that another site has pulled through a proxy cache. That site does not report
     /// which it pulled.
     fn queue_cached_platforms(&self, index: &ScanTarget, bytes: &[u8], wants: ScanWants) {
-        let Some(place) = self.mirror.place(&index.repository) else { return };
+        let Some(place) = self.cache.place(&index.repository) else { return };
         let named: Vec<_> = place.proxied.platforms.iter().map(String::as_str).collect();
         let wanted = if named.is_empty() { &USUAL_PLATFORMS[..] } else { &named };
         for (digest, platform) in platforms_of(bytes) {

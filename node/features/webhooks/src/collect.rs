@@ -6,17 +6,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use model::{ModelSnapshot, StoredItem};
 use protocol::Timestamp;
+use protocol::io::Clock;
 use protocol::record::governed::Webhook;
 use protocol::record::{RecordKey, RecordKind, ScopeId};
-use protocol::seam::Clock;
 use storage::meta::MetaError;
 
-use super::queue::{HEADS, QueueHead, QueuedEvent, WebhookQueue, max_pending};
-use super::reader::{EventBatch, EventCursor, FoundEvent};
-use super::{ALLOWED_NETWORKS, EACH_SITE, row};
-use crate::directory::{DirectorySnapshot, StoredItem};
-use crate::registry::Registry;
+use crate::queue::{HEADS, QueueHead, QueuedEvent, WebhookQueue, max_pending};
+use crate::reader::{EventBatch, EventCursor, FoundEvent};
+use crate::{ALLOWED_NETWORKS, EACH_SITE, Webhooks, row};
 
 /// The name of the stored cursor. It exists only while this site has a queue.
 pub(super) const CURSOR: &str = "webhook-cursor";
@@ -44,7 +43,7 @@ const BACKLOG: (usize, u32) = (2000, 15);
 type Hooks = BTreeMap<(ScopeId, u32), Webhook>;
 
 struct Collector<'a> {
-    registry: &'a Registry,
+    webhooks: &'a Webhooks,
     /// The clock of the queues: for the age of events and the pauses after failures.
     clock: Arc<dyn Clock>,
     /// The directory version and site name for which `hooks` is valid.
@@ -58,28 +57,28 @@ struct Collector<'a> {
 }
 
 /// Whether the setting `notification_enable` lets webhooks work.
-pub(super) fn are_enabled(book: &DirectorySnapshot) -> bool {
+pub(super) fn are_enabled(book: &ModelSnapshot) -> bool {
     book.configured_flag("notification_enable") != Some(false)
 }
 
-impl Registry {
+impl Webhooks {
     /// Queues and delivers the events of webhooks, for as long as the node runs.
     pub async fn follow_webhooks(&self) {
-        let _ = self.events.url.subscribe().wait_for(Option::is_some).await.is_ok();
+        let _ = self.state.url.subscribe().wait_for(Option::is_some).await.is_ok();
         self.follow_webhooks_by(Arc::clone(&self.clock)).await;
     }
 
     /// Like `follow_webhooks`, with another clock for the age of events and the pauses after failures.
     pub async fn follow_webhooks_by(&self, clock: Arc<dyn Clock>) {
         let (basis, hooks, allowed_networks, cursor, saved) = Default::default();
-        let mut collector = Collector { registry: self, clock, basis, hooks, allowed_networks, cursor, saved };
+        let mut collector = Collector { webhooks: self, clock, basis, hooks, allowed_networks, cursor, saved };
         while let Err(error) = collector.load().await {
             tracing::warn!(%error, "the queues of webhooks can't be read; this is tried again");
             self.clock.sleep(FAILED).await;
         }
         loop {
             match Box::pin(collector.round()).await {
-                Ok(true) => ground::workers::breathe().await,
+                Ok(true) => base::workers::breathe().await,
                 Ok(false) => self.clock.sleep(if collector.cursor.is_some() { BUSY } else { IDLE }).await,
                 Err(error) => {
                     tracing::warn!(%error, "events could not be queued for webhooks; this is tried again");
@@ -93,7 +92,7 @@ impl Registry {
     pub(super) fn sends(&self, hook: &Webhook) -> bool {
         match hook.site.as_str() {
             "" => hook.origin == self.store.meta().author().to_string(),
-            site => site == EACH_SITE || site == self.mesh.name(),
+            site => site == EACH_SITE || site == self.site.name(),
         }
     }
 
@@ -103,9 +102,9 @@ impl Registry {
         let (mut batch, mut seen, mut waits) = (Box::pin(self.read_events(cursor)).await?, 0, 0);
         while batch.events.len() < BACKLOG.0 && batch.events.iter().any(|found| !found.is_own) {
             if batch.more {
-                ground::workers::breathe().await;
+                base::workers::breathe().await;
             } else {
-                let now = self.now();
+                let now = self.clock.now();
                 let has_late = batch.events.iter().skip(seen).any(|found| {
                     !found.is_own && found.event.time.timestamp().is_some_and(|time| now.since(time) >= SETTLE)
                 });
@@ -143,15 +142,15 @@ impl Registry {
 impl Collector<'_> {
     /// Restores the queues that existed when the node stopped.
     async fn load(&mut self) -> Result<(), MetaError> {
-        let (registry, mut queues) = (self.registry, Vec::new());
-        self.saved.0 = registry.event_state(CURSOR).await?;
+        let (webhooks, mut queues) = (self.webhooks, Vec::new());
+        self.saved.0 = webhooks.event_state(CURSOR).await?;
         // A restored back-up may have a shorter audit log than the cursor knows.
-        let last = registry.audit.log().last();
+        let last = webhooks.audit.log().last();
         self.cursor = self.saved.0.map(|cursor| EventCursor { audit: cursor.audit.min(last), ..cursor });
-        for (_, bytes) in registry.store.meta().locals(HEADS.into()).await? {
+        for (_, bytes) in webhooks.store.meta().locals(HEADS.into()).await? {
             let Ok(head) = serde_json::from_slice(&bytes) else { continue };
             let queue = WebhookQueue::new(head);
-            queue.finished.store(registry.event_state(&queue.finished_key()).await?.unwrap_or(0), Ordering::Release);
+            queue.finished.store(webhooks.event_state(&queue.finished_key()).await?.unwrap_or(0), Ordering::Release);
             queues.push(queue);
         }
         queues.into_iter().for_each(|queue| self.start(queue));
@@ -160,26 +159,26 @@ impl Collector<'_> {
 
     fn start(&self, queue: WebhookQueue) {
         let (head, queue) = (queue.head(), Arc::new(queue));
-        self.registry.events.queues.lock().insert((head.scope, head.id), Arc::clone(&queue));
-        self.registry.start_sender(queue, Arc::clone(&self.clock));
+        self.webhooks.state.queues.lock().insert((head.scope, head.id), Arc::clone(&queue));
+        self.webhooks.start_sender(queue, Arc::clone(&self.clock));
     }
 
     /// Returns whether there is more to read at once.
     async fn round(&mut self) -> Result<bool, MetaError> {
         let Some(cursor) = self.cursor else { return self.follow_directory().await.map(|()| self.cursor.is_some()) };
-        let batch = self.registry.read_backlog(cursor).await?;
+        let batch = self.webhooks.read_backlog(cursor).await?;
         // This follows the read, so that every webhook older than these events has its queue.
         self.follow_directory().await?;
         if self.cursor.is_none() {
             return Ok(false);
         }
         let (heads, mut rows) = self.distribute(&batch.in_written_order());
-        let now = self.registry.clock.monotonic();
+        let now = self.webhooks.clock.monotonic();
         let is_due = Some(batch.cursor) != self.saved.0 && now.saturating_sub(self.saved.1) >= SAVE_EVERY;
         if !heads.is_empty() || is_due {
             rows.extend(heads.iter().map(|(queue, head)| row(queue.head_key(), head)));
             rows.push(row(CURSOR, &batch.cursor));
-            self.registry.store.meta().put_locals(rows).await?;
+            self.webhooks.store.meta().put_locals(rows).await?;
             self.saved = (Some(batch.cursor), now);
             heads.into_iter().for_each(|(queue, head)| queue.set_head(head));
         }
@@ -188,15 +187,15 @@ impl Collector<'_> {
     }
 
     /// The new heads of the queues that these events change, and the rows of the new deliveries.
-    fn distribute(&self, events: &[&FoundEvent]) -> (Vec<(Arc<WebhookQueue>, QueueHead)>, Vec<super::LocalRow>) {
+    fn distribute(&self, events: &[&FoundEvent]) -> (Vec<(Arc<WebhookQueue>, QueueHead)>, Vec<crate::LocalRow>) {
         let (mut heads, mut rows) = (BTreeMap::new(), Vec::new());
-        if events.is_empty() || !self.registry.directory.read(are_enabled) {
+        if events.is_empty() || !self.webhooks.model.read(are_enabled) {
             return (Vec::new(), rows);
         }
-        let most = max_pending(self.registry.events.queues.lock().values().map(|queue| queue.pending()).sum());
+        let most = max_pending(self.webhooks.state.queues.lock().values().map(|queue| queue.pending()).sum());
         for found in events {
             for (key, hook) in self.hooks.range((found.scope, 0)..=(found.scope, u32::MAX)) {
-                let Some(queue) = self.registry.events.queues.lock().get(key).cloned() else { continue };
+                let Some(queue) = self.webhooks.state.queues.lock().get(key).cloned() else { continue };
                 if !wants(hook, &queue.head(), found) {
                     continue;
                 }
@@ -220,33 +219,33 @@ impl Collector<'_> {
 
     /// Opens and erases queues when the directory has changed.
     async fn follow_directory(&mut self) -> Result<(), MetaError> {
-        let registry = self.registry;
-        let basis = Some((registry.directory.read(DirectorySnapshot::last), registry.mesh.name()));
+        let webhooks = self.webhooks;
+        let basis = Some((webhooks.model.read(ModelSnapshot::last), webhooks.site.name()));
         if basis == self.basis {
             return Ok(());
         }
-        let (mut all, allowed_networks): (Hooks, _) = registry.directory.read(|book| {
+        let (mut all, allowed_networks): (Hooks, _) = webhooks.model.read(|book| {
             let of = |scope| Webhook::all(book, Some(scope)).into_iter().map(move |hook| ((scope, hook.id), hook));
             (book.projects().flat_map(|project| of(project.scope)).collect(), book.configured_text(ALLOWED_NETWORKS))
         });
-        let queues = registry.events.queues.lock().clone();
+        let queues = webhooks.state.queues.lock().clone();
         for (key, queue) in queues {
             // A site that no longer sends a webhook still delivers what it has queued.
-            if all.get(&key).is_some_and(|hook| queue.is_of(hook) && (registry.sends(hook) || queue.pending() > 0)) {
+            if all.get(&key).is_some_and(|hook| queue.is_of(hook) && (webhooks.sends(hook) || queue.pending() > 0)) {
                 let is_edited = self.hooks.get(&key).is_some_and(|known| Some(known) != all.get(&key));
                 if is_edited || (self.basis.is_some() && allowed_networks != self.allowed_networks) {
                     queue.retry.notify_one();
                 }
                 queue.wake.notify_one();
             } else {
-                registry.erase_queue(&queue).await?;
-                registry.events.queues.lock().remove(&key);
+                webhooks.erase_queue(&queue).await?;
+                webhooks.state.queues.lock().remove(&key);
             }
         }
-        all.retain(|_, hook| registry.sends(hook));
+        all.retain(|_, hook| webhooks.sends(hook));
         self.open_queues(&all).await?;
-        if self.cursor.is_some() && registry.events.queues.lock().is_empty() {
-            registry.store.meta().put_locals(vec![(CURSOR.into(), None)]).await?;
+        if self.cursor.is_some() && webhooks.state.queues.lock().is_empty() {
+            webhooks.store.meta().put_locals(vec![(CURSOR.into(), None)]).await?;
             (self.cursor, self.saved.0) = (None, None);
         }
         (self.basis, self.hooks, self.allowed_networks) = (basis, all, allowed_networks);
@@ -254,19 +253,19 @@ impl Collector<'_> {
     }
 
     async fn open_queues(&mut self, hooks: &Hooks) -> Result<(), MetaError> {
-        let (registry, mut queues) = (self.registry, Vec::new());
+        let (webhooks, mut queues) = (self.webhooks, Vec::new());
         for (&(scope, id), hook) in hooks {
-            if !registry.events.queues.lock().contains_key(&(scope, id)) {
-                let since = (registry.place_of_webhook((scope, id)).await?, hook.updated);
+            if !webhooks.state.queues.lock().contains_key(&(scope, id)) {
+                let since = (webhooks.place_of_webhook((scope, id)).await?, hook.updated);
                 let head = QueueHead { scope, id, created: hook.created, since, last: 0, dropped: 0 };
                 queues.push(WebhookQueue::new(head));
             }
         }
         let Some(records) = queues.iter().map(|queue| queue.head().since.0).min() else { return Ok(()) };
-        let audit = registry.audit.log().last().saturating_sub(LOOK_BACK);
+        let audit = webhooks.audit.log().last().saturating_sub(LOOK_BACK);
         let cursor = self.cursor.unwrap_or(EventCursor { records, audit });
         let heads = queues.iter().map(|queue| row(queue.head_key(), &queue.head()));
-        registry.store.meta().put_locals(heads.chain([row(CURSOR, &cursor)]).collect()).await?;
+        webhooks.store.meta().put_locals(heads.chain([row(CURSOR, &cursor)]).collect()).await?;
         (self.cursor, self.saved.0) = (Some(cursor), Some(cursor));
         queues.into_iter().for_each(|queue| self.start(queue));
         Ok(())

@@ -3,20 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::webhooks::{RegistryEvent, WebhookDeliveryState, WebhookTestResult};
+use auth::policy::ProjectPermit;
+use client::ReceiverUrl;
+use model::{ModelError, StoredItem};
 use protocol::Timestamp;
 use protocol::record::ScopeId;
 use protocol::record::governed::Webhook;
 use storage::meta::MetaError;
-use wire::webhooks::{RegistryEvent, WebhookDeliveryState, WebhookTestResult};
 
-use super::collect::are_enabled;
-use super::queue::{LOG_LENGTH, QueuedEvent, WebhookQueue};
-use super::{ALLOWED_NETWORKS, payload};
-use crate::directory::{DirectoryError, StoredItem};
-use crate::policy::ProjectPermit;
-use crate::proxy::ReceiverUrl;
-use crate::registry::Registry;
-use crate::registry::configuration::networks;
+use crate::collect::are_enabled;
+use crate::queue::{LOG_LENGTH, QueuedEvent, WebhookQueue};
+use crate::{ALLOWED_NETWORKS, Webhooks, networks, payload};
 
 /// The time that the response to a webhook change waits for the receiver's address to resolve.
 const LOOK_UP: Duration = Duration::from_secs(2);
@@ -78,14 +76,14 @@ pub enum WebhookTestError {
     Busy,
 }
 
-impl Registry {
+impl Webhooks {
     fn queue_of(&self, scope: ScopeId, hook: &Webhook) -> Option<Arc<WebhookQueue>> {
-        self.events.queues.lock().get(&(scope, hook.id)).filter(|queue| queue.is_of(hook)).cloned()
+        self.state.queues.lock().get(&(scope, hook.id)).filter(|queue| queue.is_of(hook)).cloned()
     }
 
     /// Ends the pause of the webhooks with this id.
-    pub(in crate::registry) fn retry_webhook(&self, id: u32) {
-        let queues = self.events.queues.lock();
+    pub(crate) fn retry_webhook(&self, id: u32) {
+        let queues = self.state.queues.lock();
         queues
             .iter()
             .filter(|((_, of), queue)| *of == id && queue.pending() > 0)
@@ -94,17 +92,17 @@ impl Registry {
 
     /// The name of the site that sends a webhook.
     fn sender_of(&self, hook: &Webhook) -> String {
-        let roster = self.mesh.records().present();
+        let roster = self.site.records().present();
         let origin = roster.keys().iter().find(|node| node.to_string() == hook.origin);
         if hook.site.is_empty() {
-            origin.map(|node| self.mesh.name_of(node)).unwrap_or_default()
+            origin.map(|node| self.site.name_of(node)).unwrap_or_default()
         } else {
             hook.site.clone()
         }
     }
 
     /// Returns the state of a webhook's deliveries at this site.
-    pub(in crate::registry) async fn delivery_state(
+    pub(crate) async fn delivery_state(
         &self,
         scope: Option<ScopeId>,
         hook: &Webhook,
@@ -122,9 +120,9 @@ impl Registry {
                 }
             }
         }
-        let is_gone = self.mesh.node_let_in(&sent_by).is_none();
+        let is_gone = self.site.node_let_in(&sent_by).is_none();
         let (state, mut message) = match failure {
-            _ if !self.directory.read(are_enabled) => ("off", SWITCHED_OFF.to_owned()),
+            _ if !self.model.read(are_enabled) => ("off", SWITCHED_OFF.to_owned()),
             _ if hook.disabled => ("off", String::new()),
             Some((_, why)) => ("failing", why),
             None if self.sends(hook) => ("ok", String::new()),
@@ -140,14 +138,14 @@ impl Registry {
 
     /// Returns the setting that blocks all of a webhook's events, as far as this site can tell without connecting to
     /// it.
-    pub(in crate::registry) async fn delivery_obstacle(&self, hook: &Webhook) -> Option<String> {
-        if !self.directory.read(are_enabled) {
+    pub(crate) async fn delivery_obstacle(&self, hook: &Webhook) -> Option<String> {
+        if !self.model.read(are_enabled) {
             return Some(SWITCHED_OFF.to_owned());
         }
-        let allowed = self.directory.read(|book| book.configured_text(ALLOWED_NETWORKS)).unwrap_or_default();
+        let allowed = self.model.read(|book| book.configured_text(ALLOWED_NETWORKS)).unwrap_or_default();
         let (url, allowed) = (ReceiverUrl::parse(&hook.url)?, networks(&allowed).unwrap_or_default());
         let is_closed = tokio::select! {
-            is_closed = self.mirror.is_receiver_closed(&url, &allowed) => is_closed,
+            is_closed = self.cache.is_receiver_closed(&url, &allowed) => is_closed,
             () = self.clock.sleep(LOOK_UP) => false,
         };
         is_closed.then(|| {
@@ -161,11 +159,11 @@ impl Registry {
     /// The webhooks of a project, or the one with this id.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`].
-    pub fn webhooks(&self, permit: &ProjectPermit, id: Option<i64>) -> Result<Vec<Webhook>, DirectoryError> {
-        let mut all = self.directory.read(|book| Webhook::all(book, Some(permit.project().scope)));
+    /// `ModelError::Absent`.
+    pub fn webhooks(&self, permit: &ProjectPermit, id: Option<i64>) -> Result<Vec<Webhook>, ModelError> {
+        let mut all = self.model.read(|book| Webhook::all(book, Some(permit.project().scope)));
         all.retain(|hook| id.is_none_or(|id| id == i64::from(hook.id)));
-        if id.is_some() && all.is_empty() { Err(DirectoryError::Absent("webhook")) } else { Ok(all) }
+        if id.is_some() && all.is_empty() { Err(ModelError::Absent("webhook")) } else { Ok(all) }
     }
 
     /// The latest finished and the next pending deliveries of a webhook, the newest first; or only the one with this number.
@@ -174,13 +172,13 @@ impl Registry {
         permit: &ProjectPermit,
         hook: &Webhook,
         only: Option<u64>,
-    ) -> Result<Vec<WebhookDelivery>, DirectoryError> {
+    ) -> Result<Vec<WebhookDelivery>, ModelError> {
         let Some(queue) = self.queue_of(permit.project().scope, hook) else { return Ok(Vec::new()) };
         let (finished, mut all) = (queue.finished(), Vec::new());
         let shown = finished.saturating_sub(LOG_LENGTH) + 1..=queue.head().last.min(finished + LOG_LENGTH);
         for number in only.map_or(shown, |number| number..=number).rev() {
             all.extend(self.event_state(&queue.delivery_key(number)).await?.map(|it| WebhookDelivery::of(number, it)));
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
         Ok(all)
     }
@@ -196,22 +194,23 @@ impl Registry {
         permit: &ProjectPermit,
         hook: &Webhook,
     ) -> Result<WebhookTestResult, WebhookTestError> {
-        if hook.disabled || !self.directory.read(are_enabled) {
+        if hook.disabled || !self.model.read(are_enabled) {
             return Err(WebhookTestError::Disabled);
         } else if !self.sends(hook) {
             return Err(WebhookTestError::Elsewhere(self.sender_of(hook)));
         }
         let _turn = self
-            .events
+            .state
             .tests
-            .take(self.party_of_scope(permit.project().scope))
+            .take(self.projects.party_of_scope(permit.project().scope))
             .await
             .map_err(|_| WebhookTestError::Busy)?;
         let (project, mut random) = (permit.project(), [0; 16]);
         self.entropy.fill(&mut random);
         let id = format!("{:032x}", u128::from_be_bytes(random));
-        let event = payload::test_event(project.name.as_str(), &permit.actor().name, &self.mesh.name(), self.now(), id);
-        let attempt = Box::pin(self.send_event((project.scope, hook), &event, self.now(), &mut None)).await;
+        let event =
+            payload::test_event(project.name.as_str(), &permit.actor().name, &self.site.name(), self.clock.now(), id);
+        let attempt = Box::pin(self.send_event((project.scope, hook), &event, self.clock.now(), &mut None)).await;
         if attempt.is_delivered {
             self.retry_webhook(hook.id);
         }

@@ -1,23 +1,8 @@
 //! Events local to this site: writing them to its audit log, and reading them back.
 
-use crate::registry::events::noted::NotedEvent;
-use crate::registry::push::WARNING_PERCENT;
-use std::sync::Arc;
-
-use protocol::{Digest, ProjectName, RepositoryName, Tag};
-use serde_json::{Value, json};
-use storage::audit::{AuditDraft, AuditEntry, AuditEvent, AuditOutcome, AuditResource};
-use storage::meta::{Act, ActorOrigin, Operation, actor_name};
-use wire::webhooks::{RegistryEvent, RegistryEventType};
-
-use crate::registry::{ManifestError, Registry};
-
-
-
-
-
-
-
+use api_types::webhooks::{RegistryEvent, RegistryEventType};
+use storage::audit::{AuditEntry, AuditOutcome, AuditResource};
+use storage::meta::{Operation, actor_name};
 
 /// Converts an audit entry to an event.
 pub(super) fn event_of(entry: &AuditEntry, site: &str) -> Option<RegistryEvent> {
@@ -40,9 +25,9 @@ pub(super) fn event_of(entry: &AuditEntry, site: &str) -> Option<RegistryEvent> 
         (_, _) => return None,
     };
     Some(RegistryEvent {
-        id: super::reader::event_id(&entry.chain.to_string()),
+        id: crate::reader::event_id(&entry.chain.to_string()),
         kind,
-        time: wire::time(entry.act.at),
+        time: api_types::time(entry.act.at),
         project: told.project.as_ref()?.to_string(),
         repository,
         digest: text("digest"),

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use protocol::record::governed::{ScanVerdict, Severity};
+use api_types::webhooks::{RegistryEvent, RegistryEventType as Type};
 use protocol::record::value::Value;
 use protocol::record::{GrantAction, RecordKind, StoredRecord};
 use protocol::trust::Judge as _;
 use protocol::{Digest, RepositoryName, Tag};
 use serde_json::json;
 use storage::meta::{MetaError, actor_name};
-use wire::webhooks::{RegistryEvent, RegistryEventType as Type};
 
-use crate::registry::Registry;
+use crate::Webhooks;
 
 /// The most tags that the event of a deleted manifest names.
 const MAX_TAGS: usize = 32;
@@ -46,9 +45,7 @@ pub(super) fn tagged_in(records: &[(u64, StoredRecord)]) -> BTreeSet<(Repository
     records.iter().filter_map(|(_, held)| named(tag_of(held)?)).collect()
 }
 
-impl Registry {
-    
-
+impl Webhooks {
     /// Converts the record at this sequence number to an event. `tagged` comes from [`tagged_in`] for the records
     /// around it.
     pub(super) async fn event_of_record(
@@ -57,7 +54,7 @@ impl Registry {
         tagged: &BTreeSet<(RepositoryName, Digest)>,
     ) -> Result<Option<RegistryEvent>, MetaError> {
         let record = &held.record;
-        let project = self.directory.read(|book| book.project_of(&record.scope()).map(|found| found.name.clone()));
+        let project = self.model.read(|book| book.project_of(&record.scope()).map(|found| found.name.clone()));
         let (Some(body), Some(project)) = (record.body(), project) else { return Ok(None) };
         let change = match body.kind {
             RecordKind::TAG => self.tag_change(held).await?,
@@ -75,15 +72,15 @@ impl Registry {
             return Ok(None);
         }
         Ok(Some(RegistryEvent {
-            id: super::reader::event_id(&record.id().to_string()),
+            id: crate::reader::event_id(&record.id().to_string()),
             kind,
-            time: wire::time(record.time().moment()),
+            time: api_types::time(record.time().moment()),
             project: project.to_string(),
             repository: repository.to_string(),
             digest: digest.map(|digest| digest.to_string()).unwrap_or_default(),
             tags,
             operator: actor_name(&body.actor).to_owned(),
-            site: self.mesh.name_of(&record.author()),
+            site: self.site.name_of(&record.author()),
             details: details.as_object().cloned().unwrap_or_default(),
             cursor: String::new(),
         }))
@@ -146,6 +143,7 @@ fn verdict_change(held: &StoredRecord) -> Option<Change> {
     held.record.value()?;
     let (repository, digest) = held.record.body()?.key.as_manifest()?;
     // A large value may arrive after its record. The event then has no counts.
-    let details = if let Some(Value::Verdict(it)) = value_of(held) { Registry::scan_details(&it) } else { json!({}) };
+    let details =
+        if let Some(Value::Verdict(it)) = value_of(held) { audit::AuditTrail::scan_details(&it) } else { json!({}) };
     Some(Change { kind: Type::ScanningCompleted, repository, digest: Some(digest), tags: Vec::new(), details })
 }

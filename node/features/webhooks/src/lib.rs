@@ -5,8 +5,6 @@
 //! both behind one cursor, and serves the API. One task (`collect`) copies events into a durable `queue` for each webhook,
 //! and one task for each queue delivers them (`send`, `payload`). `deliveries` shows the queues.
 
-use ground::egress::block::AddressBlock;
-pub mod noted;
 mod collect;
 mod deliveries;
 mod from_audit;
@@ -16,26 +14,80 @@ mod queue;
 mod reader;
 mod send;
 mod syslog;
+mod webhook_kind;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
-use ground::cost::Mutex;
-use ground::workers::places::{WorkLimits, WorkSlots};
+use audit::AuditTrail;
+use base::cost::Mutex;
+use base::egress::cidr::AddressBlock;
+use base::workers::TaskScope;
+use base::workers::slots::{WorkLimits, WorkSlots};
+use cache::ProxyCache;
+use model::Model;
+use projects::Projects;
+use protocol::io::{Clock, Entropy};
 use protocol::record::ScopeId;
+use registry::Core;
+use resources::Resources;
+use site::Site;
+use storage::Store;
 use storage::meta::MetaError;
+use wiring::{Handles, Registrations};
 
 pub use deliveries::{WebhookDelivery, WebhookTestError};
-pub(super) use from_audit::NotedEvent;
-pub(super) use payload::signing_key;
 pub use reader::EventQuery;
-pub(super) use syslog::SyslogEndpoint;
+pub use syslog::SyslogEndpoint;
+pub use webhook_kind::WebhookKind;
+
+/// Delivers events to webhooks, streams and syslog.
+#[derive(Clone, Debug)]
+pub struct Webhooks {
+    store: Arc<Store>,
+    model: Arc<Model>,
+    site: Arc<Site>,
+    cache: ProxyCache,
+    audit: Arc<AuditTrail>,
+    resources: Arc<Resources>,
+    projects: Arc<Projects>,
+    clock: Arc<dyn Clock>,
+    entropy: Arc<dyn Entropy>,
+    scope: TaskScope,
+    state: Arc<EventsState>,
+}
+
+impl Webhooks {
+    /// Creates the service.
+    #[must_use]
+    pub fn new(node: &Handles, core: &Core) -> Arc<Self> {
+        Arc::new(Self {
+            store: Arc::clone(&node.store),
+            model: Arc::clone(&node.model),
+            site: Arc::clone(&node.site),
+            cache: node.cache.clone(),
+            audit: Arc::clone(&node.audit),
+            resources: Arc::clone(&node.resources),
+            projects: Arc::clone(&core.projects),
+            clock: Arc::clone(&node.clock),
+            entropy: Arc::clone(&node.entropy),
+            scope: node.scope.clone(),
+            state: Arc::default(),
+        })
+    }
+
+    /// Adds the service's background work and peer protocols to a node.
+    pub fn register(self: &Arc<Self>, node: &mut Registrations) {
+        node.worker("webhooks", self, async |this| this.follow_webhooks().await);
+        node.worker("audit by syslog", self, async |this| this.forward_audit().await);
+    }
+}
 
 /// The setting with the private networks that webhooks may reach.
-pub(super) const ALLOWED_NETWORKS: &str = "webhook_allowed_networks";
+pub const ALLOWED_NETWORKS: &str = "webhook_allowed_networks";
 
 /// The value of a webhook's `site` with which each site sends its own events.
-pub(super) const EACH_SITE: &str = "*";
+pub(crate) const EACH_SITE: &str = "*";
 
 /// Test deliveries that run at once.
 const TESTS: WorkLimits = WorkLimits { places: 8, places_each: 2, waiting: 0, waiting_each: 0 };
@@ -56,7 +108,7 @@ pub enum EventError {
 
 /// The state of this module in one registry.
 #[derive(Debug)]
-pub(super) struct EventsState {
+pub(crate) struct EventsState {
     /// The queues at this site, by the project and id of their webhook.
     queues: Mutex<BTreeMap<(ScopeId, u32), Arc<queue::WebhookQueue>>>,
     tests: WorkSlots,
@@ -74,9 +126,9 @@ impl Default for EventsState {
     }
 }
 
-impl super::Registry {
+impl Webhooks {
     /// The position of the audit log up to which all durable readers have read; `None` if there is no reader.
-    pub(super) async fn audit_read_up_to(&self) -> Result<Option<u64>, MetaError> {
+    pub async fn audit_read_up_to(&self) -> Result<Option<u64>, MetaError> {
         let collected = self.event_state::<reader::EventCursor>(collect::CURSOR).await?.map(|cursor| cursor.audit);
         Ok(collected.into_iter().chain(self.event_state::<u64>(syslog::CURSOR).await?).min())
     }
@@ -96,7 +148,6 @@ fn row(name: impl Into<String>, value: &impl serde::Serialize) -> LocalRow {
 }
 
 /// Parses comma-separated addresses and networks.
-pub(super) fn networks(text: &str) -> Option<Vec<AddressBlock>> {
+pub fn networks(text: &str) -> Option<Vec<AddressBlock>> {
     text.split(',').map(str::trim).filter(|word| !word.is_empty()).map(|word| word.parse().ok()).collect()
 }
-

@@ -1,5 +1,6 @@
 //! The body and the headers of a delivery.
 
+use api_types::webhooks::{RegistryEvent, RegistryEventType as Type};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -8,10 +9,9 @@ use protocol::record::ScopeId;
 use protocol::record::governed::{Webhook, WebhookFormat};
 use protocol::{RepositoryName, Timestamp};
 use serde_json::{Value, json};
-use wire::webhooks::{RegistryEvent, RegistryEventType as Type};
 
-use crate::registry::Registry;
-use crate::registry::governed::WebhookSecrets;
+use crate::Webhooks;
+use crate::webhook_kind::WebhookSecrets;
 
 /// The key of a scan's summary in Harbor's payloads.
 const REPORT_TYPE: &str = "application/vnd.security.vulnerability.report; version=1.1";
@@ -26,24 +26,24 @@ struct Surroundings {
     repository_created: Option<Timestamp>,
 }
 
-impl Registry {
+impl Webhooks {
     /// Sets the URL that clients use. `guessed_host`: its host, if that is only the machine's name or address.
     pub fn listens_at(&self, url: String, guessed_host: Option<String>) {
         if let Some(host) = guessed_host {
-            self.events.guessed_host.get_or_init(|| host);
+            self.state.guessed_host.get_or_init(|| host);
         }
-        self.events.url.send_replace(Some(url));
+        self.state.url.send_replace(Some(url));
     }
 
     /// The URL that clients use, once the node listens.
     pub(super) fn own_url(&self) -> Option<String> {
-        self.events.url.borrow().clone()
+        self.state.url.borrow().clone()
     }
 
     /// A warning if a webhook's events may name a host that clients do not use. The `Host` of a push is no remedy: a
     /// pusher could lead receivers to any registry with it.
-    pub(in crate::registry) fn host_warning(&self, hook: &Webhook) -> Option<String> {
-        let host = self.events.guessed_host.get().filter(|_| hook.format != WebhookFormat::Slack)?;
+    pub(crate) fn host_warning(&self, hook: &Webhook) -> Option<String> {
+        let host = self.state.guessed_host.get().filter(|_| hook.format != WebhookFormat::Slack)?;
         Some(format!(
             "events of this site name the registry as {host}: if clients use another host, set http.public_url"
         ))
@@ -51,10 +51,10 @@ impl Registry {
 
     /// The body for an event.
     pub(super) async fn payload_of(&self, (scope, hook): (ScopeId, &Webhook), event: &RegistryEvent) -> String {
-        let settings = |book: &crate::directory::DirectorySnapshot| {
+        let settings = |book: &model::ModelSnapshot| {
             book.project_of(&scope).map(|project| (project.settings.id, project.settings.public))
         };
-        let (project_id, is_public) = self.directory.read(settings).unwrap_or_default();
+        let (project_id, is_public) = self.model.read(settings).unwrap_or_default();
         let repository_created = match event.repository.parse::<RepositoryName>() {
             Ok(name) => self.store.meta().repository(&name).await.ok().flatten().map(|found| found.created),
             Err(_) => None,
@@ -70,7 +70,7 @@ pub(super) fn test_event(project: &str, operator: &str, site: &str, now: Timesta
     RegistryEvent {
         id,
         kind: Type::PushArtifact,
-        time: wire::time(now),
+        time: api_types::time(now),
         project: project.to_owned(),
         repository: format!("{project}/webhook-test"),
         digest: protocol::Digest::sha256(b"").to_string(),
@@ -238,7 +238,7 @@ fn replication(event: &RegistryEvent, around: &Surroundings, (host, name): (&str
 }
 
 /// The key of a signing secret: the Base64 after `whsec_`, or else the text itself. `None` if that Base64 is invalid.
-pub(in crate::registry) fn signing_key(secret: &str) -> Option<Vec<u8>> {
+pub(crate) fn signing_key(secret: &str) -> Option<Vec<u8>> {
     secret.strip_prefix("whsec_").map_or_else(|| Some(secret.into()), |encoded| STANDARD.decode(encoded).ok())
 }
 
@@ -272,6 +272,7 @@ pub(super) fn headers(
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     fn rendered(format: WebhookFormat, event: &RegistryEvent) -> Value {

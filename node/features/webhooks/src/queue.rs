@@ -5,16 +5,16 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ground::cost::Mutex;
+use api_types::webhooks::RegistryEvent;
+use base::cost::Mutex;
 use protocol::Timestamp;
 use protocol::record::ScopeId;
 use protocol::record::governed::Webhook;
 use serde::{Deserialize, Serialize};
 use storage::meta::MetaError;
 use tokio::sync::{Notify, watch};
-use wire::webhooks::RegistryEvent;
 
-use crate::registry::Registry;
+use crate::Webhooks;
 
 /// Returns the most pending events for one webhook, given the number pending at the whole site.
 pub(super) const fn max_pending(at_site: u64) -> u64 {
@@ -119,7 +119,7 @@ impl WebhookQueue {
     }
 }
 
-impl Registry {
+impl Webhooks {
     /// Stops the sender of a queue and removes its values. The head goes last, so a crash leaves nothing behind for good.
     pub(super) async fn erase_queue(&self, queue: &WebhookQueue) -> Result<(), MetaError> {
         queue.ended.send_replace(true);

@@ -2,16 +2,15 @@
 
 use std::collections::VecDeque;
 
+use api_types::webhooks::{RegistryEvent, RegistryEventPage, RegistryEventType};
+use auth::policy::{Permission, Resource, Verb, Visibility};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use protocol::record::{HybridTime, ScopeId, StoredRecord};
 use serde::{Deserialize, Serialize};
 use storage::meta::MetaError;
-use wire::webhooks::{RegistryEvent, RegistryEventPage, RegistryEventType};
 
-use super::{EventError, from_audit, from_records};
-use crate::policy::{Permission, Resource, Sight, Verb};
-use crate::registry::Registry;
+use crate::{EventError, Webhooks, from_audit, from_records};
 
 /// Records, and entries of the audit log, that are read at once.
 const PAGE: usize = 256;
@@ -91,9 +90,9 @@ pub(super) fn event_id(hash: &str) -> String {
     blake3::hash(hash.as_bytes()).to_hex()[..32].to_owned()
 }
 
-impl Registry {
+impl Webhooks {
     /// The events after a cursor, of the projects whose log the caller may read.
-    pub async fn events(&self, sight: &Sight, query: &EventQuery) -> Result<RegistryEventPage, EventError> {
+    pub async fn events(&self, sight: &Visibility, query: &EventQuery) -> Result<RegistryEventPage, EventError> {
         const READ: Permission = Permission::new(Resource::Log, Verb::List);
         let mut cursor = match query.since.as_str() {
             "start" => EventCursor::default(),
@@ -108,8 +107,7 @@ impl Registry {
                 let is_wanted = query.project.as_ref().is_none_or(|project| *project == event.project)
                     && (query.types.is_empty() || query.types.contains(&event.kind));
                 let is_visible = || {
-                    self.directory
-                        .read(|book| book.project_of(&scope).is_some_and(|it| sight.has(book, READ, &it.name)))
+                    self.model.read(|book| book.project_of(&scope).is_some_and(|it| sight.has(book, READ, &it.name)))
                 };
                 if is_wanted && is_visible() {
                     page.events.push(RegistryEvent { cursor: self.seal_cursor(cursor), ..event });
@@ -118,7 +116,7 @@ impl Registry {
             if !page.more || page.events.len() >= EVENTS_IN_ANSWER {
                 break;
             }
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
         page.cursor = self.seal_cursor(cursor);
         Ok(page)
@@ -195,7 +193,7 @@ impl Registry {
         let records = self.records_after(after, PAGE + 1).await?;
         let mut page = SourcePage { end: after, more: records.len() > PAGE, ..SourcePage::default() };
         if !records.is_empty() {
-            self.directory.refresh().await?;
+            self.model.refresh().await?;
         }
         let tagged = from_records::tagged_in(&records);
         for placed @ (place, held) in records.iter().take(PAGE) {
@@ -219,7 +217,7 @@ impl Registry {
             Vec::new()
         });
         let mut page = SourcePage { end: after, more: entries.len() == PAGE, ..SourcePage::default() };
-        let site = self.mesh.name();
+        let site = self.site.name();
         for entry in entries {
             page.purged |= after > 0 && entry.seq != page.end + 1;
             page.end = entry.seq;
@@ -234,6 +232,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

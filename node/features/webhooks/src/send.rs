@@ -5,22 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ground::workers::places::WorkSlot;
+use api_types::webhooks::RegistryEvent;
+use base::workers::slots::WorkSlot;
+use client::{AddressBlock, ReceiverUrl, UpstreamError, UpstreamViolation, WebhookClient};
 use http::StatusCode;
+use model::StoredItem;
 use protocol::Timestamp;
+use protocol::io::Clock;
 use protocol::record::ScopeId;
 use protocol::record::governed::Webhook;
-use protocol::seam::Clock;
 use storage::meta::MetaError;
-use wire::webhooks::RegistryEvent;
 
-use super::collect::are_enabled;
-use super::queue::{LOG_LENGTH, QueuedEvent, WebhookQueue};
-use super::{ALLOWED_NETWORKS, payload, row};
-use crate::directory::StoredItem;
-use crate::proxy::{AddressBlock, ReceiverUrl, UpstreamError, UpstreamViolation, WebhookClient};
-use crate::registry::Registry;
-use crate::registry::configuration::networks;
+use crate::collect::are_enabled;
+use crate::queue::{LOG_LENGTH, QueuedEvent, WebhookQueue};
+use crate::{ALLOWED_NETWORKS, Webhooks, networks, payload, row};
 
 /// The pause after a failure doubles from the first of these to the second.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
@@ -117,22 +115,22 @@ impl QueuedEvent {
     }
 }
 
-impl Registry {
+impl Webhooks {
     pub(super) fn start_sender(&self, queue: Arc<WebhookQueue>, clock: Arc<dyn Clock>) {
-        let (registry, mut ended) = (self.clone(), queue.ended.subscribe());
+        let (webhooks, mut ended) = (self.clone(), queue.ended.subscribe());
         self.scope.spawn("webhook", async move {
             let mut client = None;
             let deliver = async {
                 loop {
-                    if let Err(error) = Box::pin(registry.deliver_next(&queue, &*clock, &mut client)).await {
+                    if let Err(error) = Box::pin(webhooks.deliver_next(&queue, &*clock, &mut client)).await {
                         tracing::warn!(%error, "the queue of a webhook can't be read; this is tried again");
-                        registry.clock.sleep(STORE_PAUSE).await;
+                        webhooks.clock.sleep(STORE_PAUSE).await;
                     }
                 }
             };
             tokio::select! {
                 _ = ended.changed() => {}
-                () = registry.scope.stopping() => {}
+                () = webhooks.scope.stopping() => {}
                 () = deliver => {}
             }
         });
@@ -141,8 +139,7 @@ impl Registry {
     /// The webhook of a queue, if it is to be sent now.
     fn active_webhook(&self, queue: &WebhookQueue) -> Option<Webhook> {
         let head = queue.head();
-        let hook =
-            self.directory.read(|book| Webhook::get(book, Some(head.scope), head.id).filter(|_| are_enabled(book)));
+        let hook = self.model.read(|book| Webhook::get(book, Some(head.scope), head.id).filter(|_| are_enabled(book)));
         hook.filter(|hook| !hook.disabled && queue.is_of(hook))
     }
 
@@ -197,11 +194,11 @@ impl Registry {
 
     /// Acquires a delivery slot. Returns `None` after a pause if too many are waiting.
     async fn place_of_delivery(&self, queue: &WebhookQueue, client: &mut OpenClient) -> Option<WorkSlot> {
-        let places = &self.events.deliveries;
+        let places = &self.state.deliveries;
         if places.load().1 > 0 {
             *client = None;
         }
-        let place = places.take(self.party_of_scope(queue.head().scope)).await.ok();
+        let place = places.take(self.projects.party_of_scope(queue.head().scope)).await.ok();
         if place.is_none() {
             self.clock.sleep(CROWDED_PAUSE).await;
         }
@@ -225,11 +222,11 @@ impl Registry {
         else {
             return DeliveryAttempt::failed("the webhook's URL or secrets are invalid: enter them again");
         };
-        let allowed = self.directory.read(|book| book.configured_text(ALLOWED_NETWORKS)).unwrap_or_default();
+        let allowed = self.model.read(|book| book.configured_text(ALLOWED_NETWORKS)).unwrap_or_default();
         let terms = (hook.url.clone(), hook.insecure, networks(&allowed).unwrap_or_default());
         let open = match client.take().filter(|(known, _)| *known == terms) {
             Some((_, open)) => open,
-            None => match self.mirror.webhook_client(url, (terms.2.clone(), terms.1)).await {
+            None => match self.cache.webhook_client(url, (terms.2.clone(), terms.1)).await {
                 Ok(open) => open,
                 Err(error) => return DeliveryAttempt::unanswered(&error),
             },
@@ -246,6 +243,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     fn after(answers: &[(u16, Option<u64>)], age: Duration) -> QueuedEvent {

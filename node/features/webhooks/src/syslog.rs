@@ -4,11 +4,10 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use client::{LogConnection, RemoteOrigin, UpstreamError};
 use storage::audit::{AuditEntry, AuditOutcome};
 
-use super::row;
-use crate::proxy::{LogConnection, RemoteOrigin, UpstreamError};
-use crate::registry::Registry;
+use crate::{Webhooks, row};
 
 /// The name of the stored position. It exists only while a server is set.
 pub(super) const CURSOR: &str = "syslog-cursor";
@@ -41,14 +40,14 @@ enum Transport {
 
 /// The address of a syslog server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::registry) struct SyslogEndpoint {
+pub struct SyslogEndpoint {
     transport: Transport,
     origin: RemoteOrigin,
 }
 
 impl SyslogEndpoint {
     /// Reads `HOST:PORT`, which is TCP as in Harbor, or the same after `tcp://`, `tls://` or `udp://`. The port is optional.
-    pub(in crate::registry) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let text = text.trim().trim_end_matches('/').to_ascii_lowercase();
         let (scheme, address) = text.split_once("://").unwrap_or(("tcp", &text));
         let (transport, scheme, port) = match scheme {
@@ -72,7 +71,7 @@ impl SyslogEndpoint {
         }
         let json = in_ascii(&json);
         let (priority, time, kind) =
-            (FACILITY * 8 + severity, wire::time(entry.act.at), entry.told.event_type().name());
+            (FACILITY * 8 + severity, api_types::time(entry.act.at), entry.told.event_type().name());
         let message = format!("<{priority}>1 {time} {host} portolan - {kind:.32} - {json}");
         match self.transport {
             Transport::Tcp => message + "\n",
@@ -95,9 +94,9 @@ fn in_ascii(json: &serde_json::Value) -> String {
     text
 }
 
-impl Registry {
+impl Webhooks {
     fn syslog_endpoint(&self) -> Option<SyslogEndpoint> {
-        SyslogEndpoint::parse(&self.directory.read(|book| book.configured_text(SETTING))?)
+        SyslogEndpoint::parse(&self.model.read(|book| book.configured_text(SETTING))?)
     }
 
     /// Forwards the audit log while a server is set, for as long as the node runs.
@@ -142,7 +141,7 @@ impl Registry {
     ) -> Result<u64, UpstreamError> {
         let mut open = match connection.take().filter(|(known, _)| *known == endpoint) {
             Some((_, open)) => open,
-            None => self.mirror.log_connection(endpoint.origin.clone(), endpoint.transport == Transport::Udp).await?,
+            None => self.cache.log_connection(endpoint.origin.clone(), endpoint.transport == Transport::Udp).await?,
         };
         let (host, confirmed) = (self.syslog_host(), position);
         for _ in 0..PAGES {
@@ -169,13 +168,14 @@ impl Registry {
     /// The site's name, or outside a mesh the host of the node's URL.
     fn syslog_host(&self) -> String {
         let of_url = || Some(self.own_url()?.parse::<RemoteOrigin>().ok()?.host().to_owned());
-        let name = Some(self.mesh.name()).filter(|name| !name.is_empty()).or_else(of_url).unwrap_or_else(|| "-".into());
+        let name = Some(self.site.name()).filter(|name| !name.is_empty()).or_else(of_url).unwrap_or_else(|| "-".into());
         name.replace(|c: char| !c.is_ascii_graphic(), "_")
     }
 }
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -3,23 +3,23 @@
 //! A request has the receiver either in Harbor's `targets` or in plain fields. The secrets are used only with the URL and
 //! the certificate check that they were given for.
 
+use api_types::Hidden;
+use api_types::webhooks::{RegistryEventType, WebhookPolicy, WebhookPolicyReq, WebhookTargetObject, WebhookTargetReq};
+use auth::policy::Resource;
+use client::ReceiverUrl;
+use model::{ModelError, ModelSnapshot, StoredItem as _, TextRules};
 use protocol::record::governed::{Webhook, WebhookFormat};
 use protocol::record::{RecordKind, ScopeId};
-use serde::{Deserialize, Serialize};
-use wire::Hidden;
-use wire::webhooks::{RegistryEventType, WebhookPolicy, WebhookPolicyReq, WebhookTargetObject, WebhookTargetReq};
-
-use super::FieldInput::{Secret, Set, Switch, Text, Word};
-use super::operations::secret_of;
-use super::{
+use resources::FieldInput::{Secret, Set, Switch, Text, Word};
+use resources::{
     FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
-    SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, check_overridden, from_word, invalid, word_of,
+    SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, check_overridden, from_word, invalid, secret_of,
+    word_of,
 };
-use crate::directory::{DirectoryError, DirectorySnapshot, StoredItem as _, Wording, stored_by_id};
-use crate::policy::Resource;
-use crate::proxy::ReceiverUrl;
-use crate::registry::Registry;
-use crate::registry::events::{EACH_SITE, signing_key};
+use serde::{Deserialize, Serialize};
+
+use crate::payload::signing_key;
+use crate::{EACH_SITE, Webhooks};
 
 /// The most bytes of a URL, and of a secret.
 const MAX_URL: usize = 2048;
@@ -28,8 +28,6 @@ const MAX_SECRET: usize = 4096;
 /// Webhooks.
 #[derive(Debug)]
 pub struct WebhookKind;
-
-stored_by_id!(Webhook, WEBHOOK);
 
 /// A requested change of a webhook.
 #[derive(Debug)]
@@ -47,9 +45,9 @@ impl From<WebhookPolicyReq> for WebhookChange {
 
 /// The sealed secrets of a webhook.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::registry) struct WebhookSecrets {
-    pub(in crate::registry) auth_header: Option<Hidden>,
-    pub(in crate::registry) signing_secret: Option<Hidden>,
+pub(crate) struct WebhookSecrets {
+    pub(crate) auth_header: Option<Hidden>,
+    pub(crate) signing_secret: Option<Hidden>,
 }
 
 const FIELDS: &[FieldSpec] = &[
@@ -123,14 +121,14 @@ impl GovernedResource for WebhookKind {
     });
     const WRITES_UNCHANGED: bool = false;
 
-    type Service = Registry;
+    type Service = Webhooks;
     type Item = Webhook;
     type Create = WebhookPolicyReq;
     type Update = WebhookPolicyReq;
     type Change = WebhookChange;
     type Answer = WebhookPolicy;
 
-    fn apply(WebhookChange { request, node }: &WebhookChange, hook: &mut Webhook) -> Result<(), DirectoryError> {
+    fn apply(WebhookChange { request, node }: &WebhookChange, hook: &mut Webhook) -> Result<(), ModelError> {
         if hook.id == 0 {
             hook.origin.clone_from(node);
         }
@@ -143,10 +141,10 @@ impl GovernedResource for WebhookKind {
             hook.event_types = types.into_iter().map(|one| one.name().to_owned()).collect();
         }
         apply_receiver(request, hook)?;
-        Wording::name("a webhook's name", 128).check(&hook.name)?;
-        Wording::text("a webhook's description", 1024).check(&hook.description)?;
-        Wording::text("a webhook's site", 128).check(&hook.site)?;
-        Wording::name("a webhook's URL", MAX_URL).check(&hook.url)?;
+        TextRules::name("a webhook's name", 128).check(&hook.name)?;
+        TextRules::text("a webhook's description", 1024).check(&hook.description)?;
+        TextRules::text("a webhook's site", 128).check(&hook.site)?;
+        TextRules::name("a webhook's URL", MAX_URL).check(&hook.url)?;
         if ReceiverUrl::parse(&hook.url).is_none() {
             return Err(invalid(
                 "a webhook's URL must be http://HOST/PATH or https://HOST/PATH, without spaces. Put a login into auth_header",
@@ -158,7 +156,7 @@ impl GovernedResource for WebhookKind {
         Ok(())
     }
 
-    fn check(context: &ItemContext<'_>, old: Option<&Webhook>, new: &Webhook) -> Result<(), DirectoryError> {
+    fn check(context: &ItemContext<'_>, old: Option<&Webhook>, new: &Webhook) -> Result<(), ModelError> {
         if ["", EACH_SITE].contains(&new.site.as_str()) || old.is_some_and(|old| old.site == new.site) {
             return Ok(());
         }
@@ -170,14 +168,14 @@ impl GovernedResource for WebhookKind {
         Err(invalid(format!("no site named {:?} holds this project, so it can't send its events", new.site)))
     }
 
-    fn in_use(_: &DirectorySnapshot, _: &Webhook) -> Option<String> {
+    fn in_use(_: &ModelSnapshot, _: &Webhook) -> Option<String> {
         None
     }
 
-    async fn show(registry: &Registry, hook: &Webhook, project: Option<u32>) -> Result<WebhookPolicy, DirectoryError> {
-        let secrets = registry.webhook_secrets(hook).await?;
+    async fn show(webhooks: &Webhooks, hook: &Webhook, project: Option<u32>) -> Result<WebhookPolicy, ModelError> {
+        let secrets = webhooks.webhook_secrets(hook).await?;
         let masked = |secret: &Option<Hidden>| secret.as_ref().map(|_| SECRET_MASK.to_owned());
-        let scope = registry.project_of_item(Self::SPEC, hook.id).flatten().map(|project| project.scope);
+        let scope = webhooks.resources.project_of_item(Self::SPEC, hook.id).flatten().map(|project| project.scope);
         let (kind, payload_format) = Self::harbor_words(hook.format);
         let target = WebhookTargetObject {
             kind: kind.into(),
@@ -200,9 +198,9 @@ impl GovernedResource for WebhookKind {
             auth_header: masked(&secrets.auth_header),
             signing_secret: masked(&secrets.signing_secret),
             site: hook.site.clone(),
-            delivery: registry.delivery_state(scope, hook).await?,
-            creation_time: wire::time(hook.created),
-            update_time: wire::time(hook.updated),
+            delivery: webhooks.delivery_state(scope, hook).await?,
+            creation_time: api_types::time(hook.created),
+            update_time: api_types::time(hook.updated),
         })
     }
 
@@ -218,18 +216,18 @@ impl GovernedResource for WebhookKind {
         })
     }
 
-    async fn before_save(registry: &Registry, _: Option<&Webhook>, change: &mut WebhookChange) {
-        change.node = registry.store.meta().author().to_string();
+    async fn before_save(webhooks: &Webhooks, _: Option<&Webhook>, change: &mut WebhookChange) {
+        change.node = webhooks.store.meta().author().to_string();
     }
 
-    fn after_change(registry: &Registry, id: u32) {
-        registry.retry_webhook(id);
+    fn after_change(webhooks: &Webhooks, id: u32) {
+        webhooks.retry_webhook(id);
     }
 
-    async fn warning(registry: &Registry, project: Option<ScopeId>, id: u32) -> Option<String> {
-        let hook = registry.directory.read(|book| Webhook::get(book, project, id)).filter(|hook| !hook.disabled)?;
-        let obstacle = registry.delivery_obstacle(&hook).await.map(|why| format!("no event will be delivered: {why}"));
-        obstacle.or_else(|| registry.host_warning(&hook))
+    async fn warning(webhooks: &Webhooks, project: Option<ScopeId>, id: u32) -> Option<String> {
+        let hook = webhooks.model.read(|book| Webhook::get(book, project, id)).filter(|hook| !hook.disabled)?;
+        let obstacle = webhooks.delivery_obstacle(&hook).await.map(|why| format!("no event will be delivered: {why}"));
+        obstacle.or_else(|| webhooks.host_warning(&hook))
     }
 }
 
@@ -245,9 +243,9 @@ impl WebhookKind {
     }
 }
 
-impl Registry {
+impl Webhooks {
     /// This node's secrets for a webhook.
-    pub(in crate::registry) async fn webhook_secrets(&self, hook: &Webhook) -> Result<WebhookSecrets, DirectoryError> {
+    pub(crate) async fn webhook_secrets(&self, hook: &Webhook) -> Result<WebhookSecrets, ModelError> {
         Ok(read_secrets(secret_of::<WebhookKind>(&self.store, hook).await?.as_deref()))
     }
 }
@@ -261,7 +259,7 @@ fn destination(hook: &Webhook) -> String {
     format!("send to {}{}", hook.url, if hook.insecure { " unverified" } else { "" })
 }
 
-fn target_of(request: &WebhookPolicyReq) -> Result<Option<&WebhookTargetReq>, DirectoryError> {
+fn target_of(request: &WebhookPolicyReq) -> Result<Option<&WebhookTargetReq>, ModelError> {
     match request.targets.as_deref() {
         None => Ok(None),
         Some([target]) => Ok(Some(target)),
@@ -269,7 +267,7 @@ fn target_of(request: &WebhookPolicyReq) -> Result<Option<&WebhookTargetReq>, Di
     }
 }
 
-fn apply_receiver(request: &WebhookPolicyReq, hook: &mut Webhook) -> Result<(), DirectoryError> {
+fn apply_receiver(request: &WebhookPolicyReq, hook: &mut Webhook) -> Result<(), ModelError> {
     let Some(target) = target_of(request)? else {
         assign(&mut hook.url, &request.url.as_ref().map(|url| url.trim().to_owned()));
         assign(&mut hook.insecure, &request.insecure);
@@ -299,7 +297,7 @@ fn apply_receiver(request: &WebhookPolicyReq, hook: &mut Webhook) -> Result<(), 
     check_overridden(["auth_header", "targets"], Some(header).filter(|it| !it.is_empty()), [SECRET_MASK, of_target])
 }
 
-fn change_secrets(context: SecretContext<'_, WebhookKind>) -> Result<SecretChange, DirectoryError> {
+fn change_secrets(context: SecretContext<'_, WebhookKind>) -> Result<SecretChange, ModelError> {
     let (request, mut secrets) = (&context.change.request, read_secrets(context.stored));
     let header = match target_of(request)? {
         // A target without a header has none. Unless one is stored, the request is not about secrets, and can be forwarded.
@@ -323,7 +321,7 @@ fn change_secrets(context: SecretContext<'_, WebhookKind>) -> Result<SecretChang
             Some("") => None,
             Some(secret) => {
                 let (good, has) = (|c: char| c == ' ' || c.is_ascii_graphic(), "only printable ASCII characters");
-                Wording { good, has, ..Wording::name(field, MAX_SECRET) }.check(secret)?;
+                TextRules { good, has, ..TextRules::name(field, MAX_SECRET) }.check(secret)?;
                 Some(secret.into())
             }
         };

@@ -3,6 +3,6 @@
 pub mod config;
 pub mod cost;
 pub mod egress;
+pub mod os;
 pub mod telemetry;
 pub mod workers;
-pub mod world;

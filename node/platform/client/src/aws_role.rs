@@ -7,19 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_credential_types::Credentials;
+use base::egress::cidr::AddressBlock;
 use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue, Method};
 use serde_json::Value;
 
-use super::UpstreamSeams;
-use super::block::AddressBlock;
-use super::error::UpstreamError;
-use super::keyring::read_credentials;
-use super::place::{RemoteOrigin, RemoteUrl, encode};
-use super::pool::Question;
-use super::terms::UpstreamTerms;
-use super::vendor_api::{VendorApi, post};
-use super::writing::bare;
+use crate::UpstreamSeams;
+use crate::config::UpstreamTerms;
+use crate::error::UpstreamError;
+use crate::keyring::read_credentials;
+use crate::pool::Question;
+use crate::target::{RemoteOrigin, RemoteUrl, encode};
+use crate::vendor_api::{VendorApi, post};
+use crate::writing::bare;
 
 const EC2_METADATA: &str = "http://169.254.169.254";
 const ECS_AGENT: &str = "http://169.254.170.2";

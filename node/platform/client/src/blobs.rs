@@ -1,7 +1,6 @@
 //! Streaming of an upstream's blobs. [`UpstreamBlobStream`] owns a blob's connection, and closes it if it is dropped
 //! early.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,14 +8,14 @@ use http::header::{CONTENT_LENGTH, CONTENT_RANGE, RANGE};
 use http::{HeaderMap, HeaderValue, Method};
 use protocol::Digest;
 
-use super::UpstreamClient;
-use super::ask::Ask;
-use super::error::{Stage, UpstreamError, UpstreamViolation};
-use super::guard::Guard;
-use super::name::RemoteName;
-use super::pool::{Answer, Body, Size, late};
-use super::terms::UpstreamTimeouts;
-use super::within::within;
+use crate::UpstreamClient;
+use crate::config::UpstreamTimeouts;
+use crate::error::{Stage, UpstreamError, UpstreamViolation};
+use crate::guard::Guard;
+use crate::name::RemoteName;
+use crate::pool::{Answer, Body, Size, late};
+use crate::request::UpstreamRequest;
+use crate::timeout::within;
 
 impl UpstreamClient {
     /// Opens a blob, from `from` on if the upstream supports that: [`UpstreamBlobStream::offset`] gives the actual
@@ -89,7 +88,7 @@ impl UpstreamClient {
 
     /// Requests a blob's length, for upstreams that do not send it with the bytes.
     async fn size(&self, repository: &RemoteName, path: &str) -> Result<Option<u64>, UpstreamError> {
-        let ask = Ask {
+        let ask = UpstreamRequest {
             repository: Some(repository),
             path,
             method: Method::HEAD,
@@ -113,10 +112,10 @@ impl UpstreamClient {
 }
 
 /// Builds the request for a blob from this offset on.
-fn get<'a>(repository: &'a RemoteName, path: &'a str, from: u64) -> Ask<'a> {
+fn get<'a>(repository: &'a RemoteName, path: &'a str, from: u64) -> UpstreamRequest<'a> {
     let range = (from > 0).then(|| HeaderValue::try_from(format!("bytes={from}-")).ok()).flatten();
     let headers = range.into_iter().map(|range| (RANGE, range)).collect();
-    Ask { repository: Some(repository), path, method: Method::GET, headers, size: Size::Large }
+    UpstreamRequest { repository: Some(repository), path, method: Method::GET, headers, size: Size::Large }
 }
 
 /// Parses the first byte, last byte and size of `bytes 5-9/10`. An unknown size is `*`.

@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use http::{HeaderMap, Method};
 use serde::Deserialize;
 
-use super::UpstreamClient;
-use super::ask::Ask;
-use super::dial::hostile;
-use super::error::{UpstreamError, UpstreamViolation};
-use super::name::RemoteName;
-use super::pool::Size;
-use super::tags::Trail;
+use crate::UpstreamClient;
+use crate::dial::hostile;
+use crate::error::{UpstreamError, UpstreamViolation};
+use crate::name::RemoteName;
+use crate::pool::Size;
+use crate::request::UpstreamRequest;
+use crate::tags::Trail;
 
 /// Names asked for at once: many registries refuse more.
 const PAGE: usize = 1000;
@@ -61,7 +61,7 @@ impl UpstreamClient {
         let (mut query, mut trail) = (format!("n={PAGE}"), Trail::of(MAX_PAGES, self.0.guards));
         loop {
             let path = format!("_catalog?{query}");
-            let ask = Ask {
+            let ask = UpstreamRequest {
                 repository: None,
                 path: &path,
                 method: Method::GET,

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::egress::OutboundProxy;
+use base::egress::OutboundProxy;
+use base::egress::cidr::AddressBlock;
 
-use super::block::AddressBlock;
-use super::place::RemoteOrigin;
+use crate::target::RemoteOrigin;
 
 /// A password, token or key. Only [`UpstreamSecret::reveal`] exposes it.
 #[derive(Clone, PartialEq, Eq)]
@@ -153,7 +153,7 @@ impl Default for UpstreamTimeouts {
     }
 }
 
-/// The configuration of one upstream. [`super::RegistryVendor`] has presets for well-known registries.
+/// The configuration of one upstream. [`crate::RegistryVendor`] has presets for well-known registries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpstreamTerms {
     /// The registry.

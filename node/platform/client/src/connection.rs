@@ -6,16 +6,16 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use base::egress::ProxyServer;
 use bytes::Bytes;
-use ground::egress::ProxyServer;
 use http::{Request, Response};
 use hyper::body::{Body as _, Frame, Incoming};
 use hyper::client::conn::http1::{self, Builder, SendRequest};
 use hyper_util::rt::TokioIo;
 
-use super::dial::Stream;
-use super::guard::{Guard, Guards};
-use super::outgoing::Outgoing;
+use crate::dial::Stream;
+use crate::guard::{Guard, Guards};
+use crate::outgoing::Outgoing;
 
 /// Most bytes of one connection that wait in memory to be read.
 const BUFFER: usize = 128 * 1024;

@@ -6,23 +6,23 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::egress::{EgressTarget, ProxyServer};
-use protocol::seam::Clock;
+use base::egress::cidr::{AddressBlock, is_open};
+use base::egress::{EgressTarget, ProxyServer};
+use base::os::Network;
+use protocol::io::Clock;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::block::{AddressBlock, is_open};
-use super::connection::Connection;
-use super::error::{Stage, UpstreamError, UpstreamViolation};
-use super::guard::{Guard, Guards};
-use super::place::RemoteOrigin;
-use super::terms::UpstreamTerms;
-use super::within::within;
-use ground::world::Network;
+use crate::config::UpstreamTerms;
+use crate::connection::Connection;
+use crate::error::{Stage, UpstreamError, UpstreamViolation};
+use crate::guard::{Guard, Guards};
+use crate::target::RemoteOrigin;
+use crate::timeout::within;
 
-pub(super) use ground::egress::Duplex as Stream;
+pub(super) use base::egress::Duplex as Stream;
 
 /// Addresses of one name that are tried.
 const MAX_ADDRESSES: usize = 4;
@@ -47,7 +47,7 @@ impl Dial {
         clock: Arc<dyn Clock>,
         guards: Guards,
     ) -> Result<Self, UpstreamError> {
-        let tls: ClientConfig = super::tls::config(&terms.trust, Arc::clone(&clock)).map_err(UpstreamError::Terms)?;
+        let tls: ClientConfig = crate::tls::config(&terms.trust, Arc::clone(&clock)).map_err(UpstreamError::Terms)?;
         Ok(Self { network, clock, tls: TlsConnector::from(Arc::new(tls)), terms: terms.clone(), guards })
     }
 
@@ -140,12 +140,7 @@ impl Dial {
 impl UpstreamTerms {
     /// Returns the proxy for an origin. A host with a blocked address gets none, so the check of direct connections
     /// applies to it.
-    pub(crate) async fn proxy_for(
-        &self,
-        to: &RemoteOrigin,
-        network: &dyn Network,
-        clock: &dyn Clock,
-    ) -> Option<&ProxyServer> {
+    pub async fn proxy_for(&self, to: &RemoteOrigin, network: &dyn Network, clock: &dyn Clock) -> Option<&ProxyServer> {
         let proxy = self.through.as_ref()?;
         let (networks, limit) =
             if self.private_is_direct { (Vec::new(), ROUTE_LOOKUP) } else { (self.networks_for(to), CHECK_LOOKUP) };

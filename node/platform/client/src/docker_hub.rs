@@ -5,14 +5,14 @@ use http::{HeaderValue, Method, StatusCode};
 use protocol::Tag;
 use serde_json::{Value, json};
 
-use super::UpstreamClient;
-use super::dial::hostile;
-use super::error::{UpstreamError, UpstreamViolation};
-use super::name::RemoteName;
-use super::place::RemoteOrigin;
-use super::terms::Login;
-use super::vendor_api::{VendorApi, post};
-use super::writing::{UpstreamWriteError, bare};
+use crate::UpstreamClient;
+use crate::config::Login;
+use crate::dial::hostile;
+use crate::error::{UpstreamError, UpstreamViolation};
+use crate::name::RemoteName;
+use crate::target::RemoteOrigin;
+use crate::vendor_api::{VendorApi, post};
+use crate::writing::{UpstreamWriteError, bare};
 
 const REGISTRY: &str = "https://registry-1.docker.io";
 const API: &str = "hub.docker.com";

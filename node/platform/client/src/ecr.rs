@@ -14,16 +14,16 @@ use protocol::Reference;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
-use super::UpstreamSeams;
-use super::aws_role::role_keys;
-use super::dial::hostile;
-use super::error::{UpstreamError, UpstreamViolation};
-use super::name::RemoteName;
-use super::place::RemoteOrigin;
-use super::pool::Question;
-use super::terms::{Login, UpstreamSecret, UpstreamTerms};
-use super::vendor_api::{VendorApi, post};
-use super::writing::{UpstreamWriteError, short_line};
+use crate::UpstreamSeams;
+use crate::aws_role::role_keys;
+use crate::config::{Login, UpstreamSecret, UpstreamTerms};
+use crate::dial::hostile;
+use crate::error::{UpstreamError, UpstreamViolation};
+use crate::name::RemoteName;
+use crate::pool::Question;
+use crate::target::RemoteOrigin;
+use crate::vendor_api::{VendorApi, post};
+use crate::writing::{UpstreamWriteError, short_line};
 
 /// The time for which a password is reused. ECR accepts it for twelve hours.
 const PASSWORD_TIME: Duration = Duration::from_secs(30 * 60);

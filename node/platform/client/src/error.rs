@@ -6,12 +6,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::egress::ProxyFailure;
+use base::egress::ProxyFailure;
 use protocol::Digest;
 use protocol::manifest::ManifestParseError;
 
 fn address_advice(address: IpAddr) -> &'static str {
-    if ground::egress::block::is_private(address) {
+    if base::egress::cidr::is_private(address) {
         "if that is intended, allow private addresses for this upstream (portolan upstream edit NAME --private-address)"
     } else {
         "it is reserved, so --private-address does not allow it"

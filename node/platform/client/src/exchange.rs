@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use http::{Request, Response};
 
-use super::UpstreamClient;
-use super::error::UpstreamError;
-use super::place::RemoteUrl;
-use super::pool::{Question, Size};
+use crate::UpstreamClient;
+use crate::error::UpstreamError;
+use crate::pool::{Question, Size};
+use crate::target::RemoteUrl;
 
 impl UpstreamClient {
     /// Sends a request, whose URI is a path, and reads a response of at most `most` bytes. No redirect is followed and

@@ -1,14 +1,14 @@
 //! Fair queuing of tenants for one upstream's connections and request rate. State: the three queues.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
-use super::Inner;
-use super::error::{Stage, UpstreamError};
-use super::pool::{Size, late, split_connections};
-use super::terms::{Limits, UpstreamTimeouts};
-use super::within::within;
-use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
+use base::workers::slots::{Tenant, WorkLimits, WorkSlot, WorkSlots};
+
+use crate::Inner;
+use crate::config::{Limits, UpstreamTimeouts};
+use crate::error::{Stage, UpstreamError};
+use crate::pool::{Size, late, split_connections};
+use crate::timeout::within;
 
 pub(super) struct Turns {
     small: WorkSlots,
@@ -28,7 +28,7 @@ impl Turns {
 
 impl Inner {
     /// Waits until a tenant may use a connection. The slot also covers the request's token requests and redirects.
-    pub(super) async fn turn(&self, party: Party, size: Size) -> Result<WorkSlot, UpstreamError> {
+    pub(super) async fn turn(&self, party: Tenant, size: Size) -> Result<WorkSlot, UpstreamError> {
         let limit = self.terms.patience.turn;
         match size {
             Size::Small => self.wait_in(&self.turns.small, party, limit).await,
@@ -37,7 +37,7 @@ impl Inner {
     }
 
     /// Waits until the rate limit allows a request of this tenant.
-    pub(super) async fn keep_pace(&self, party: Party) -> Result<(), UpstreamError> {
+    pub(super) async fn keep_pace(&self, party: Tenant) -> Result<(), UpstreamError> {
         if self.terms.limits.requests_per_minute == 0 {
             return Ok(());
         }
@@ -56,7 +56,7 @@ impl Inner {
         Ok(())
     }
 
-    async fn wait_in(&self, line: &WorkSlots, party: Party, limit: Duration) -> Result<WorkSlot, UpstreamError> {
+    async fn wait_in(&self, line: &WorkSlots, party: Tenant, limit: Duration) -> Result<WorkSlot, UpstreamError> {
         let (clock, origin) = (&*self.seams.clock, &self.terms.origin);
         let mut taking = Box::pin(line.take(party));
         let at_once = tokio::select! {

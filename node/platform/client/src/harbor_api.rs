@@ -8,13 +8,13 @@ use protocol::{Digest, Timestamp};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::UpstreamClient;
-use super::dial::hostile;
-use super::error::{UpstreamError, UpstreamViolation};
-use super::name::RemoteName;
-use super::place::RemoteUrl;
-use super::pool::{Answer, Question};
-use super::writing::{UpstreamWriteError, bare, refusal};
+use crate::UpstreamClient;
+use crate::dial::hostile;
+use crate::error::{UpstreamError, UpstreamViolation};
+use crate::name::RemoteName;
+use crate::pool::{Answer, Question};
+use crate::target::RemoteUrl;
+use crate::writing::{UpstreamWriteError, bare, refusal};
 
 /// Items of a page, which is the most that Harbor gives; and the most pages and bytes of a page.
 const PAGE: usize = 100;
@@ -35,16 +35,16 @@ struct Labelled {
 #[derive(Debug, Deserialize)]
 struct TagTime {
     #[serde(default)]
-    push_time: wire::Time,
+    push_time: api_types::Time,
 }
 
 /// The times in an artifact of Harbor's API.
 #[derive(Debug, Deserialize)]
 struct ArtifactTimes {
     #[serde(default)]
-    push_time: wire::Time,
+    push_time: api_types::Time,
     /// Only a Portolan has it.
-    source_push_time: Option<wire::Time>,
+    source_push_time: Option<api_types::Time>,
     tags: Option<Vec<TagTime>>,
 }
 

@@ -3,11 +3,10 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use base::workers::slots::Tenant;
 use http::HeaderMap;
 use http::header::RETRY_AFTER;
 use protocol::Timestamp;
-
-use ground::workers::places::Party;
 
 /// The consecutive failures that open the circuit.
 const FAILURES: u32 = 5;
@@ -49,7 +48,7 @@ pub(super) struct Health {
     failures: u32,
     rests: u32,
     /// The tenant that had all of the failures. The pause does not apply to others.
-    only: Option<Party>,
+    only: Option<Tenant>,
     // The monotonic times until which no request is sent.
     resting: Option<Duration>,
     limited: Option<Duration>,
@@ -67,7 +66,7 @@ pub(super) enum Closed {
 impl Health {
     /// Checks whether a request may be sent now. After a pause one probe goes first, and the others wait for its
     /// outcome.
-    pub(super) fn ask(&mut self, now: Duration, party: Party) -> Result<(), Closed> {
+    pub(super) fn ask(&mut self, now: Duration, party: Tenant) -> Result<(), Closed> {
         if let Some(until) = self.limited {
             if now < until {
                 return Err(Closed::Limited(until.saturating_sub(now)));
@@ -92,7 +91,7 @@ impl Health {
     }
 
     /// Records a missing response or a server error. `party`: the caller, if its request may be the cause.
-    pub(super) fn failed(&mut self, now: Duration, party: Option<Party>) {
+    pub(super) fn failed(&mut self, now: Duration, party: Option<Tenant>) {
         self.only = party.filter(|_| self.failures == 0 || self.only == party);
         self.failures = self.failures.saturating_add(1);
         if self.failures >= FAILURES {
@@ -143,22 +142,22 @@ mod tests {
         let (mut health, mut now) = (Health::default(), secs(100));
         for _ in 1..FAILURES {
             health.failed(now, None);
-            assert_eq!(health.ask(now, Party::Operator), Ok(()));
+            assert_eq!(health.ask(now, Tenant::Operator), Ok(()));
         }
         for rest in [5, 10, 20, 40, 80, 120, 120] {
             health.failed(now, None);
-            assert_eq!(health.ask(now, Party::Operator), Err(Closed::Resting(secs(rest))));
+            assert_eq!(health.ask(now, Tenant::Operator), Err(Closed::Resting(secs(rest))));
             now += secs(rest);
-            assert_eq!(health.ask(now, Party::Operator), Ok(()), "one goes first");
+            assert_eq!(health.ask(now, Tenant::Operator), Ok(()), "one goes first");
             assert_eq!(
-                health.ask(now, Party::Operator),
+                health.ask(now, Tenant::Operator),
                 Err(Closed::Resting(FIRST_REST)),
                 "and the others wait for it"
             );
         }
         health.answered();
         health.failed(now, None);
-        assert_eq!(health.ask(now, Party::Operator), Ok(()));
+        assert_eq!(health.ask(now, Tenant::Operator), Ok(()));
         assert!(!health.is_resting(now));
     }
 
@@ -179,7 +178,7 @@ mod tests {
         let (mut health, now) = (Health::default(), secs(1));
         health.limit(now, secs(9));
         assert_eq!(
-            (health.ask(now, Party::Operator), health.ask(secs(10), Party::Operator)),
+            (health.ask(now, Tenant::Operator), health.ask(secs(10), Tenant::Operator)),
             (Err(Closed::Limited(secs(9))), Ok(()))
         );
     }

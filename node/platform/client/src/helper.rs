@@ -5,14 +5,13 @@ use std::io::{self, Read, Write};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use protocol::seam::Clock;
+use base::cost::Mutex;
+use base::workers::TaskScope;
+use protocol::io::Clock;
 use rustix::process::{Pid, Signal, kill_process_group};
-
-use ground::workers::TaskScope;
 
 /// The timeout of a helper.
 const TIME: Duration = Duration::from_secs(30);
@@ -94,11 +93,13 @@ impl Drop for Leash {
 
 #[cfg(test)]
 mod tests {
+
     use std::path::PathBuf;
 
+    use base::os::scratch::Scratch;
+
     use super::*;
-    use crate::proxy::stage::{Hand, soon, until};
-    use ground::world::scratch::Scratch;
+    use crate::test_support::{ManualClock, soon, until};
 
     /// Written by another process: a program that any process holds open for writing can't be started, and other tests
     /// start processes at this time.
@@ -113,14 +114,17 @@ mod tests {
     async fn a_helper_is_asked_for_one_registry() {
         let (dir, scope) = (Scratch::new(), TaskScope::new());
         let program = script(&dir, "read server; echo \"$1 $server\"");
-        assert_eq!(soon(get(&program, "registry.test", &Hand::new(), &scope)).await.unwrap(), b"get registry.test\n");
-        let gone = soon(get(&dir.path("none"), "registry.test", &Hand::new(), &scope)).await;
+        assert_eq!(
+            soon(get(&program, "registry.test", &ManualClock::new(), &scope)).await.unwrap(),
+            b"get registry.test\n"
+        );
+        let gone = soon(get(&dir.path("none"), "registry.test", &ManualClock::new(), &scope)).await;
         assert!(gone.unwrap_err().contains("none"));
     }
 
     #[tokio::test]
     async fn a_helper_that_says_too_much_or_nothing_is_ended() {
-        let (dir, scope, clock) = (Scratch::new(), TaskScope::new(), Hand::new());
+        let (dir, scope, clock) = (Scratch::new(), TaskScope::new(), ManualClock::new());
         let endless = script(&dir, "while :; do echo yyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyy; done");
         assert!(soon(get(&endless, "registry.test", &clock, &scope)).await.unwrap_err().contains("more than"));
         // Its child holds the output open too.

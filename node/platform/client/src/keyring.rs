@@ -8,21 +8,20 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::workers::TaskScope;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use protocol::seam::{Access, Clock, FileSystem};
+use protocol::io::{Access, Clock, FileSystem};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
-use super::UpstreamSeams;
-use super::ecr::{AwsSigner, Ecr};
-use super::error::UpstreamError;
-use super::guard::{Guard, Guards};
-use super::helper;
-use super::place::RemoteOrigin;
-use super::preset::RegistryVendor;
-use super::terms::{Login, UpstreamCredentials, UpstreamSecret, UpstreamTerms};
-use ground::workers::TaskScope;
+use crate::config::{Login, UpstreamCredentials, UpstreamSecret, UpstreamTerms};
+use crate::ecr::{AwsSigner, Ecr};
+use crate::error::UpstreamError;
+use crate::guard::{Guard, Guards};
+use crate::preset::RegistryVendor;
+use crate::target::RemoteOrigin;
+use crate::{UpstreamSeams, helper};
 
 /// Largest file of credentials.
 const MAX_FILE: u64 = 256 * 1024;
@@ -218,7 +217,7 @@ fn login(name: String, secret: String) -> Login {
 }
 
 /// The text of a file in the directory of credentials. Blocks on the disk.
-pub(crate) fn read_credentials(fs: &dyn FileSystem, path: &Path) -> std::io::Result<String> {
+pub fn read_credentials(fs: &dyn FileSystem, path: &Path) -> std::io::Result<String> {
     let file = fs.open(path, Access::Read)?;
     let len = file.len()?;
     if len > MAX_FILE {
@@ -227,7 +226,7 @@ pub(crate) fn read_credentials(fs: &dyn FileSystem, path: &Path) -> std::io::Res
     let mut bytes = vec![0; usize::try_from(len).unwrap_or(0)];
     let read = file.read_full_at(&mut bytes, 0)?;
     bytes.truncate(read);
-    ground::config::text::decode(&bytes)
+    base::config::text::decode(&bytes)
 }
 
 /// Docker's `config.json`, as far as it holds logins.

@@ -6,87 +6,88 @@
 //!
 //! The tests in `hostile` show how an upstream can misbehave, and the defences.
 
-mod ask;
 mod aws_role;
 mod blobs;
 mod catalog;
 mod challenge;
+mod config;
 mod connection;
 mod dial;
 mod docker_hub;
 mod ecr;
 mod error;
 mod exchange;
+mod fair_queue;
 mod guard;
 mod harbor_api;
 mod health;
 mod helper;
 #[cfg(test)]
-pub(crate) mod hostile;
+mod hostile;
 mod keyring;
 mod manifests;
 mod name;
 mod outgoing;
-mod outlet;
-mod pace;
 mod ping;
-mod place;
 mod pool;
-mod preset;
+pub mod preset;
 mod push;
+mod rate_limit;
 mod referrers;
-mod source_time;
-#[cfg(test)]
-pub(crate) mod stage;
+mod request;
+#[cfg(any(test, feature = "testing"))]
+pub mod scripted;
+mod sink;
+pub mod source_time;
 mod tags;
-mod terms;
+mod target;
+#[cfg(any(test, feature = "testing"))]
+pub mod test_support;
+mod timeout;
 mod tls;
 mod tokens;
-mod turns;
 mod vendor_api;
-mod within;
 mod writing;
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use protocol::seam::{Clock, Entropy, FileSystem};
-
-pub use blobs::UpstreamBlobStream;
-pub use block::{AddressBlock, BlockError};
-pub use catalog::Catalog;
-pub use ecr::check_ecr_upstream;
-pub use error::{Stage, UpstreamError, UpstreamViolation};
-pub use health::Allowance;
-pub(crate) use keyring::read_credentials;
-pub use manifests::{Described, ManifestAnswer, Validators, VerifiedManifest};
-pub use name::RemoteName;
-pub use outlet::{LogConnection, ReceiverUrl, WebhookClient};
-pub use pace::UpstreamThrottle;
-pub use place::{RemoteOrigin, RemoteOriginError};
-pub use preset::{PresetError, RegistryVendor};
-pub use push::{REPLICATED_FROM, RemoteChange, RemoteUpload, UploadSource};
-pub use source_time::SourceTime;
-pub use tags::Page;
-pub use terms::{
-    ClientCertificate, Limits, Login, Trust, UpstreamCredentials, UpstreamSecret, UpstreamTerms, UpstreamTimeouts,
-};
-pub(crate) use tls::bare_tls;
-pub use writing::UpstreamWriteError;
+use base::cost::Mutex;
+use base::os::Network;
+use base::workers::TaskScope;
+use base::workers::slots::Tenant;
+use protocol::io::{Clock, Entropy, FileSystem};
 
 use dial::Dial;
-use ground::egress::block;
-use ground::workers::TaskScope;
-use ground::workers::places::Party;
-use ground::world::Network;
 use guard::Guards;
 use health::Health;
 use keyring::Keyring;
 use pool::Pool;
 use tokens::Tokens;
+
+pub use base::egress::cidr::{AddressBlock, BlockError};
+pub use blobs::UpstreamBlobStream;
+pub use catalog::Catalog;
+pub use config::{
+    ClientCertificate, Limits, Login, Trust, UpstreamCredentials, UpstreamSecret, UpstreamTerms, UpstreamTimeouts,
+};
+pub use ecr::check_ecr_upstream;
+pub use error::{Stage, UpstreamError, UpstreamViolation};
+pub use health::Allowance;
+pub use keyring::read_credentials;
+pub use manifests::{Described, ManifestAnswer, Validators, VerifiedManifest};
+pub use name::RemoteName;
+pub use preset::{PresetError, RegistryVendor};
+pub use push::{REPLICATED_FROM, RemoteChange, RemoteUpload, UploadSource};
+pub use rate_limit::UpstreamThrottle;
+pub use sink::{LogConnection, ReceiverUrl, WebhookClient};
+pub use source_time::SourceTime;
+pub use tags::Page;
+pub use target::{RemoteOrigin, RemoteOriginError};
+pub use tls::bare_tls;
+pub use writing::UpstreamWriteError;
 
 /// The environment that an upstream client needs.
 #[derive(Clone, Debug)]
@@ -105,7 +106,7 @@ pub struct UpstreamSeams {
 
 /// One registry outside the mesh. Clones are the same upstream: they share connections, tokens and limits.
 #[derive(Clone)]
-pub struct UpstreamClient(Arc<Inner>, Party);
+pub struct UpstreamClient(Arc<Inner>, Tenant);
 
 struct Inner {
     terms: UpstreamTerms,
@@ -113,7 +114,7 @@ struct Inner {
     guards: Guards,
     pool: Arc<Pool>,
     tokens: Tokens,
-    turns: turns::Turns,
+    turns: fair_queue::Turns,
     health: Mutex<Health>,
     allowance: Mutex<Option<Allowance>>,
     requests: Mutex<UpstreamThrottle>,
@@ -158,7 +159,7 @@ impl UpstreamClient {
         let pool = Pool::new(dial, Arc::clone(&clock), (&terms.limits, terms.patience), guards, scope);
         let keyring = Keyring::new(&terms, guards, &seams);
         let inner = Inner {
-            turns: turns::Turns::new(&terms.limits),
+            turns: fair_queue::Turns::new(&terms.limits),
             tokens: Tokens::new(terms.origin.clone(), keyring, clock, guards),
             pool,
             health: Mutex::default(),
@@ -171,12 +172,12 @@ impl UpstreamClient {
             seams,
             guards,
         };
-        Ok(Self(Arc::new(inner), Party::Operator))
+        Ok(Self(Arc::new(inner), Tenant::Operator))
     }
 
     /// The same upstream, whose requests use the share of `party`.
     #[must_use]
-    pub fn for_party(self, party: Party) -> Self {
+    pub fn for_party(self, party: Tenant) -> Self {
         Self(self.0, party)
     }
 

@@ -9,14 +9,14 @@ use protocol::manifest::MAX_BYTES;
 use protocol::{Digest, Manifest, MediaType, Reference};
 use serde::{Deserialize, Serialize};
 
-use super::ask::Ask;
-use super::dial::hostile;
-use super::error::{UpstreamError, UpstreamViolation};
-use super::guard::{Guard, Guards};
-use super::name::RemoteName;
-use super::place::RemoteOrigin;
-use super::pool::{Answer, Size};
-use super::{Inner, UpstreamClient};
+use crate::dial::hostile;
+use crate::error::{UpstreamError, UpstreamViolation};
+use crate::guard::{Guard, Guards};
+use crate::name::RemoteName;
+use crate::pool::{Answer, Size};
+use crate::request::UpstreamRequest;
+use crate::target::RemoteOrigin;
+use crate::{Inner, UpstreamClient};
 
 /// Longest validator that is kept.
 const MAX_VALIDATOR: usize = 256;
@@ -105,7 +105,13 @@ impl UpstreamClient {
     ) -> Result<Option<Described>, UpstreamError> {
         let headers = HeaderMap::from_iter([(ACCEPT, KINDS)]);
         let path = format!("manifests/{reference}");
-        let ask = Ask { repository: Some(repository), path: &path, method: Method::HEAD, headers, size: Size::Small };
+        let ask = UpstreamRequest {
+            repository: Some(repository),
+            path: &path,
+            method: Method::HEAD,
+            headers,
+            size: Size::Small,
+        };
         let answer = self.0.ask(self.1, &ask).await?;
         let described = match answer.status().as_u16() {
             200 => described(&answer, reference)?.map(Some),
@@ -138,7 +144,13 @@ impl UpstreamClient {
         let mut headers = HeaderMap::from_iter([(ACCEPT, KINDS)]);
         let conditional = known.is_some_and(|known| known.write(&mut headers));
         let path = format!("manifests/{reference}");
-        let ask = Ask { repository: Some(repository), path: &path, method: Method::GET, headers, size: Size::Small };
+        let ask = UpstreamRequest {
+            repository: Some(repository),
+            path: &path,
+            method: Method::GET,
+            headers,
+            size: Size::Small,
+        };
         let answer = self.0.ask(self.1, &ask).await?;
         match answer.status().as_u16() {
             200 => self.0.here(answer, reference).await.map(ManifestAnswer::Here),

@@ -5,10 +5,10 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, Method};
 use serde::de::IgnoredAny;
 
-use super::UpstreamClient;
-use super::error::{UpstreamError, UpstreamViolation};
-use super::place::RemoteUrl;
-use super::pool::{Answer, Question, Size};
+use crate::UpstreamClient;
+use crate::error::{UpstreamError, UpstreamViolation};
+use crate::pool::{Answer, Question, Size};
+use crate::target::RemoteUrl;
 
 /// Most bytes that are read of the answer.
 const MAX_BODY: u64 = 64 * 1024;

@@ -3,27 +3,27 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use base::cost::Mutex;
+use base::workers::TaskScope;
+use base::workers::slots::WorkSlot;
 use bytes::{Bytes, BytesMut};
-use ground::cost::Mutex;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HOST, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, response};
 use hyper::body::{Body as _, Incoming};
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::connection::Connection;
-use super::dial::{Dial, hostile, unreachable};
-use super::error::{Stage, UpstreamError, UpstreamViolation};
-use super::guard::{Guard, Guards};
-use super::outgoing::Outgoing;
-use super::place::{RemoteOrigin, RemoteUrl};
-use super::terms::{Limits, UpstreamTimeouts};
-use super::within::within;
-use ground::workers::TaskScope;
-use ground::workers::places::WorkSlot;
+use crate::config::{Limits, UpstreamTimeouts};
+use crate::connection::Connection;
+use crate::dial::{Dial, hostile, unreachable};
+use crate::error::{Stage, UpstreamError, UpstreamViolation};
+use crate::guard::{Guard, Guards};
+use crate::outgoing::Outgoing;
+use crate::target::{RemoteOrigin, RemoteUrl};
+use crate::timeout::within;
 
 /// Most idle connections, all origins together, and how long they are kept.
 const MAX_IDLE: usize = 8;

@@ -5,8 +5,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::place::RemoteOrigin;
-use super::terms::UpstreamTerms;
+use crate::config::UpstreamTerms;
+use crate::target::RemoteOrigin;
 
 /// A kind of registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

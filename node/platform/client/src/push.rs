@@ -7,15 +7,15 @@ use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, R
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use protocol::{Digest, MediaType, Reference};
 
-use super::error::{Stage, UpstreamError, UpstreamViolation};
-use super::name::RemoteName;
-use super::outgoing::Outgoing;
-use super::place::{RemoteUrl, encode};
-use super::pool::{Answer, Question, Size};
-use super::terms::UpstreamTimeouts;
-use super::within::within;
-use super::writing::{UpstreamWriteError, bare, location, refusal};
-use super::{SourceTime, UpstreamClient};
+use crate::config::UpstreamTimeouts;
+use crate::error::{Stage, UpstreamError, UpstreamViolation};
+use crate::name::RemoteName;
+use crate::outgoing::Outgoing;
+use crate::pool::{Answer, Question, Size};
+use crate::target::{RemoteUrl, encode};
+use crate::timeout::within;
+use crate::writing::{UpstreamWriteError, bare, location, refusal};
+use crate::{SourceTime, UpstreamClient};
 
 /// Names the registry where a change was first made. A Portolan refuses its own changes when they come back.
 pub const REPLICATED_FROM: HeaderName = HeaderName::from_static("portolan-replicated-from");
@@ -211,7 +211,7 @@ impl UpstreamClient {
                 }
             }
             clock.sleep(patience).await;
-            Ok::<_, S::Error>(super::pool::late(&place.origin, Stage::Answer, patience))
+            Ok::<_, S::Error>(crate::pool::late(&place.origin, Stage::Answer, patience))
         };
         tokio::select! {
             answer = inner.pool.send_streamed(place, question, body) => Ok(answer),

@@ -10,15 +10,15 @@ use protocol::media_type::{OCI_EMPTY, OCI_INDEX};
 use protocol::{Descriptor, Digest, Manifest, MediaType, Reference};
 use serde::de::IgnoredAny;
 
-use super::UpstreamClient;
-use super::ask::Ask;
-use super::dial::hostile;
-use super::error::{UpstreamError, UpstreamViolation};
-use super::manifests::ManifestAnswer;
-use super::name::RemoteName;
-use super::place::encode;
-use super::pool::Size;
-use super::tags::Trail;
+use crate::UpstreamClient;
+use crate::dial::hostile;
+use crate::error::{UpstreamError, UpstreamViolation};
+use crate::manifests::ManifestAnswer;
+use crate::name::RemoteName;
+use crate::pool::Size;
+use crate::request::UpstreamRequest;
+use crate::tags::Trail;
+use crate::target::encode;
 
 /// Most bytes of all pages together. Anybody who pushes to the upstream decides their size.
 const MAX_LIST: usize = 4 * MAX_BYTES;
@@ -73,7 +73,7 @@ impl UpstreamClient {
         loop {
             let path = format!("referrers/{digest}?{query}");
             let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(OCI_INDEX))]);
-            let ask = Ask {
+            let ask = UpstreamRequest {
                 repository: Some(repository),
                 path: path.trim_end_matches('?'),
                 method: Method::GET,

@@ -1,23 +1,22 @@
 //! One request to an upstream, with its authentication, redirects and retries.
 
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::workers::slots::Tenant;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, LOCATION, WWW_AUTHENTICATE};
 use http::{HeaderMap, Method};
 
-use super::Inner;
-use super::dial::hostile;
-use super::error::{Stage, UpstreamError, UpstreamViolation};
-use super::guard::Guard;
-use super::health::{Allowance, Closed, retry_after};
-use super::name::RemoteName;
-use super::place::RemoteUrl;
-use super::pool::{Answer, Question, Size};
-use super::tokens::Tokens;
-use ground::workers::places::Party;
+use crate::Inner;
+use crate::dial::hostile;
+use crate::error::{Stage, UpstreamError, UpstreamViolation};
+use crate::guard::Guard;
+use crate::health::{Allowance, Closed, retry_after};
+use crate::name::RemoteName;
+use crate::pool::{Answer, Question, Size};
+use crate::target::RemoteUrl;
+use crate::tokens::Tokens;
 
 /// Most redirects that are followed: a registry, its storage, and the storage's region.
 const MAX_HOPS: usize = 5;
@@ -27,7 +26,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const REGISTRY: &str = "registry:catalog:*";
 
 /// A request about a repository, or about the registry itself.
-pub(super) struct Ask<'a> {
+pub(super) struct UpstreamRequest<'a> {
     /// The repository; `None`: the registry.
     pub(super) repository: Option<&'a RemoteName>,
     /// The path after the repository's name: `manifests/latest`.
@@ -39,7 +38,7 @@ pub(super) struct Ask<'a> {
 
 impl Inner {
     /// Sends a request, with bounded retries after transient errors.
-    pub(super) async fn ask(&self, party: Party, ask: &Ask<'_>) -> Result<Answer, UpstreamError> {
+    pub(super) async fn ask(&self, party: Tenant, ask: &UpstreamRequest<'_>) -> Result<Answer, UpstreamError> {
         let mut tries = 0;
         loop {
             self.may_ask(party)?;
@@ -63,7 +62,7 @@ impl Inner {
         }
     }
 
-    pub(super) fn may_ask(&self, party: Party) -> Result<(), UpstreamError> {
+    pub(super) fn may_ask(&self, party: Tenant) -> Result<(), UpstreamError> {
         let now = self.seams.clock.monotonic();
         let open = self.health.lock().ask(now, party);
         let host = || self.terms.origin.host().into();
@@ -74,7 +73,7 @@ impl Inner {
     }
 
     /// Records an error in the upstream's health.
-    pub(super) fn note(&self, party: Party, error: &UpstreamError) {
+    pub(super) fn note(&self, party: Tenant, error: &UpstreamError) {
         let now = self.seams.clock.monotonic();
         let mut health = self.health.lock();
         match error {
@@ -107,7 +106,11 @@ impl Inner {
 
     /// [`Inner::ask`] for a list that not every registry has; `None` if this one has none. The specification says 404,
     /// but routers that do not know the path return other statuses.
-    pub(super) async fn ask_if_known(&self, party: Party, ask: &Ask<'_>) -> Result<Option<Answer>, UpstreamError> {
+    pub(super) async fn ask_if_known(
+        &self,
+        party: Tenant,
+        ask: &UpstreamRequest<'_>,
+    ) -> Result<Option<Answer>, UpstreamError> {
         let answer = self.ask(party, ask).await?;
         match answer.status().as_u16() {
             200 => Ok(Some(answer)),
@@ -149,7 +152,7 @@ impl Inner {
     }
 
     /// Makes one attempt, with as many requests as authentication and redirects take.
-    async fn once(&self, party: Party, ask: &Ask<'_>) -> Result<Answer, UpstreamError> {
+    async fn once(&self, party: Tenant, ask: &UpstreamRequest<'_>) -> Result<Answer, UpstreamError> {
         let (mut scope, path) = match ask.repository.map(|name| self.remote(name)) {
             Some(repository) => (format!("repository:{repository}:pull"), format!("/v2/{repository}/{}", ask.path)),
             None => (REGISTRY.to_owned(), format!("/v2/{}", ask.path)),

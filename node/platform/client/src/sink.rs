@@ -5,23 +5,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::egress::OutboundProxy;
+use base::egress::cidr::{AddressBlock, is_open};
+use base::os::{Network, SendQueue};
 use bytes::Bytes;
-use ground::egress::OutboundProxy;
-use ground::world::{Network, SendQueue};
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, Method, StatusCode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UdpSocket;
 
-use super::block::{AddressBlock, is_open};
-use super::dial::{Dial, Stream, hostile, unreachable};
-use super::error::{Stage, UpstreamError, UpstreamViolation};
-use super::guard::Guards;
-use super::place::{RemoteOrigin, RemoteUrl};
-use super::pool::{Question, Size};
-use super::terms::UpstreamTerms;
-use super::within::within;
-use super::{UpstreamClient, UpstreamSeams};
+use crate::config::UpstreamTerms;
+use crate::dial::{Dial, Stream, hostile, unreachable};
+use crate::error::{Stage, UpstreamError, UpstreamViolation};
+use crate::guard::Guards;
+use crate::pool::{Question, Size};
+use crate::target::{RemoteOrigin, RemoteUrl};
+use crate::timeout::within;
+use crate::{UpstreamClient, UpstreamSeams};
 
 /// The timeout for a receiver to respond, or to accept bytes.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -123,7 +123,7 @@ impl LogConnection {
             if !is_open(first, &AddressBlock::PRIVATE) {
                 return Err(hostile(&origin, UpstreamViolation::Address(first)));
             }
-            let socket = ground::world::datagrams_to((first, origin.port()).into()).await;
+            let socket = base::os::datagrams_to((first, origin.port()).into()).await;
             Carrier::Datagrams(socket.map_err(|error| unreachable(&origin, error))?)
         } else {
             let mut terms = UpstreamTerms::new(origin.clone());
@@ -187,7 +187,7 @@ impl LogConnection {
                 };
                 match read {
                     Ok(0) => return std::io::ErrorKind::ConnectionAborted.into(),
-                    Ok(_) => ground::workers::breathe().await,
+                    Ok(_) => base::workers::breathe().await,
                     Err(error) => return error,
                 }
             }

@@ -10,14 +10,14 @@ use http::{HeaderMap, Method};
 use protocol::Tag;
 use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use super::UpstreamClient;
-use super::ask::Ask;
-use super::dial::hostile;
-use super::error::{UpstreamError, UpstreamViolation};
-use super::guard::{Guard, Guards};
-use super::name::RemoteName;
-use super::place::encode;
-use super::pool::{Answer, Size};
+use crate::UpstreamClient;
+use crate::dial::hostile;
+use crate::error::{UpstreamError, UpstreamViolation};
+use crate::guard::{Guard, Guards};
+use crate::name::RemoteName;
+use crate::pool::{Answer, Size};
+use crate::request::UpstreamRequest;
+use crate::target::encode;
 
 /// Largest page, in bytes: some registries send all tags at once, and some repositories have a million.
 const MAX_PAGE: u64 = 16 * 1024 * 1024;
@@ -80,8 +80,13 @@ impl UpstreamClient {
         loop {
             let path = format!("tags/list?{query}");
             let headers = HeaderMap::new();
-            let ask =
-                Ask { repository: Some(repository), path: &path, method: Method::GET, headers, size: Size::Small };
+            let ask = UpstreamRequest {
+                repository: Some(repository),
+                path: &path,
+                method: Method::GET,
+                headers,
+                size: Size::Small,
+            };
             let answer = self.0.ask(self.1, &ask).await?;
             match answer.status().as_u16() {
                 200 => {}

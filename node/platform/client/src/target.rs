@@ -9,7 +9,7 @@ use std::sync::Arc;
 use http::Uri;
 use http::uri::Scheme;
 
-use super::error::UpstreamViolation;
+use crate::error::UpstreamViolation;
 
 /// Longest address that is followed. Signed links to object stores have about a thousand characters.
 const MAX_LOCATION: usize = 8192;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use protocol::seam::Clock;
+use protocol::io::Clock;
 
-use super::error::{Stage, UpstreamError};
-use super::place::RemoteOrigin;
+use crate::error::{Stage, UpstreamError};
+use crate::target::RemoteOrigin;
 
 /// Runs `work` with a timeout of `limit`.
 pub(super) async fn within<T>(

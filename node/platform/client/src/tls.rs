@@ -1,11 +1,12 @@
 //! TLS to upstreams: trusted roots and client certificates. State: the system's roots, as last read.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use base::os::trusted_certificates::believing;
 use protocol::Timestamp;
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::time_provider::TimeProvider;
@@ -13,8 +14,7 @@ use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, Signatur
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 
-use super::terms::Trust;
-use ground::world::given::believing;
+use crate::config::Trust;
 
 /// Builds the TLS configuration for these settings, or returns an error message for the user.
 pub(super) fn config(trust: &Trust, clock: Arc<dyn Clock>) -> Result<ClientConfig, String> {
@@ -46,7 +46,7 @@ pub(super) fn config(trust: &Trust, clock: Arc<dyn Clock>) -> Result<ClientConfi
 }
 
 /// The same for a protocol other than HTTP.
-pub(crate) fn bare_tls(trust: &Trust, clock: Arc<dyn Clock>) -> Result<ClientConfig, String> {
+pub fn bare_tls(trust: &Trust, clock: Arc<dyn Clock>) -> Result<ClientConfig, String> {
     let mut config = config(trust, clock)?;
     config.alpn_protocols.clear();
     Ok(config)

@@ -5,27 +5,27 @@
 //! itself, or to a realm on an allowed host.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use base::cost::Mutex;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use ground::cost::Mutex;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use serde::Deserialize;
 
-use super::challenge::Challenge;
-use super::dial::hostile;
-use super::error::{UpstreamError, UpstreamViolation};
-use super::guard::{Guard, Guards};
-use super::health::retry_after;
-use super::keyring::Keyring;
-use super::place::{RemoteOrigin, RemoteUrl, encode};
-use super::pool::{Answer, Pool, Question, Size};
-use super::terms::Login;
+use crate::challenge::Challenge;
+use crate::config::Login;
+use crate::dial::hostile;
+use crate::error::{UpstreamError, UpstreamViolation};
+use crate::guard::{Guard, Guards};
+use crate::health::retry_after;
+use crate::keyring::Keyring;
+use crate::pool::{Answer, Pool, Question, Size};
+use crate::target::{RemoteOrigin, RemoteUrl, encode};
 
 /// The longest accepted token. A longer one exceeds the header limits of other servers.
 const MAX_TOKEN: usize = 16 * 1024;
@@ -131,9 +131,7 @@ impl Tokens {
                 return Ok(Some(token.header.clone()));
             }
             Some(Known::Refusal(_)) => true,
-            Some(Known::Token(_)) | None => {
-                refused.is_some() || self.limited.lock().is_some()
-            }
+            Some(Known::Token(_)) | None => refused.is_some() || self.limited.lock().is_some(),
         };
         // A changed login takes effect at once.
         let login = self.keyring.login(place, was_refused).await?;
@@ -167,8 +165,7 @@ impl Tokens {
     /// Records that the registry itself rejected the credentials. A token may only have expired; name and password are
     /// wrong or insufficient.
     pub(super) async fn not_taken(&self, scope: &str, shown: &HeaderValue, why: UpstreamError) {
-        let is_basic =
-            matches!(self.scheme.lock().as_deref(), Some(Scheme::Basic));
+        let is_basic = matches!(self.scheme.lock().as_deref(), Some(Scheme::Basic));
         let Ok(login) = self.keyring.login(&self.origin, false).await else { return };
         if is_basic && login.as_ref().and_then(basic).as_ref() == Some(shown) {
             let until = self.clock.monotonic() + DENIED;

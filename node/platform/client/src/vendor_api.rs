@@ -4,12 +4,12 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, StatusCode};
 
-use super::error::UpstreamError;
-use super::place::{RemoteOrigin, RemoteUrl};
-use super::pool::Question;
-use super::terms::{UpstreamCredentials, UpstreamTerms};
-use super::writing::bare;
-use super::{UpstreamClient, UpstreamSeams};
+use crate::config::{UpstreamCredentials, UpstreamTerms};
+use crate::error::UpstreamError;
+use crate::pool::Question;
+use crate::target::{RemoteOrigin, RemoteUrl};
+use crate::writing::bare;
+use crate::{UpstreamClient, UpstreamSeams};
 
 /// The largest response, in bytes.
 const MAX_ANSWER: u64 = 64 * 1024;

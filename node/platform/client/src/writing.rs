@@ -2,18 +2,16 @@
 //! and its tokens go only to the upstream's own origin. Nothing is retried here, because only the caller knows what is
 //! safe to retry.
 
-use std::sync::PoisonError;
-
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, LOCATION};
 use http::{HeaderMap, HeaderValue, Method};
 use serde_json::Value;
 
-use super::UpstreamClient;
-use super::error::{UpstreamError, UpstreamViolation};
-use super::name::RemoteName;
-use super::place::RemoteUrl;
-use super::pool::{Answer, Question, Size};
+use crate::UpstreamClient;
+use crate::error::{UpstreamError, UpstreamViolation};
+use crate::name::RemoteName;
+use crate::pool::{Answer, Question, Size};
+use crate::target::RemoteUrl;
 
 /// The most bytes read of a rejection, and the most characters kept of it.
 const MAX_REFUSAL: u64 = 64 * 1024;

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use flate2::read::GzDecoder;
-use protocol::seam::File;
+use protocol::io::File;
 use protocol::{Digest, Timestamp};
 use serde::Deserialize;
 
@@ -186,7 +186,8 @@ impl Drop for TrivyDatabase {
 
 #[cfg(test)]
 mod tests {
-    use ground::workers::TaskScope;
+
+    use base::workers::TaskScope;
 
     use super::*;
 

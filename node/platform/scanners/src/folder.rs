@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use base::workers::TaskScope;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use ground::workers::TaskScope;
 use protocol::Digest;
 
 use crate::{MAX_DOCUMENT, TrivyError};

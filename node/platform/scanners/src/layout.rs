@@ -6,7 +6,7 @@ use std::io::{self, BufRead as _, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol::seam::File;
+use protocol::io::File;
 use protocol::{Descriptor, Digest, MediaType};
 use serde::Deserialize;
 use serde_json::json;

@@ -1,14 +1,13 @@
 //! Runs a scanner within bounds: an empty environment, low priority, and limits on time, memory and files.
 
 use std::collections::VecDeque;
-use std::fs;
-use std::io;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
+use std::{fs, io};
 
-use ground::config::{ByteSize, Period};
+use base::config::{ByteSize, Period};
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process_group, prlimit, setpriority_pgrp};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
 use tokio::process::Command;
@@ -224,7 +223,8 @@ pub(crate) async fn run(
 
 #[cfg(test)]
 mod tests {
-    use ground::workers::TaskScope;
+
+    use base::workers::TaskScope;
 
     use super::*;
     use crate::ScannerFolder;

@@ -4,10 +4,9 @@ use std::fs;
 use std::io::Read as _;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::sync::PoisonError;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 
 use crate::database::METADATA;
 use crate::folder::create_private;

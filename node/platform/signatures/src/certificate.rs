@@ -1,7 +1,8 @@
 //! X.509 certificates: their names, dates, keys and issuers.
 
 use protocol::Timestamp;
-use ring::signature::{self as algorithms, VerificationAlgorithm};
+use ring::signature as algorithms;
+use ring::signature::VerificationAlgorithm;
 use x509_cert::TbsCertificate;
 use x509_cert::der::asn1::ObjectIdentifier;
 use x509_cert::der::oid::db::{rfc5912, rfc8410};

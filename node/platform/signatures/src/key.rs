@@ -3,7 +3,8 @@
 use std::fmt;
 
 use protocol::Digest;
-use ring::signature::{self as algorithms, UnparsedPublicKey, VerificationAlgorithm};
+use ring::signature as algorithms;
+use ring::signature::{UnparsedPublicKey, VerificationAlgorithm};
 use x509_cert::der::asn1::{BitStringRef, SequenceOf, UintRef};
 use x509_cert::der::oid::db::{rfc5912, rfc8410};
 use x509_cert::der::{AnyRef, Decode as _, Encode as _};

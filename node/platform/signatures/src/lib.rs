@@ -23,9 +23,10 @@ use std::collections::BTreeMap;
 use protocol::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use signer::Trusted;
+
 pub use attest::{SeedError, StatementKey};
 pub use outcome::{Claim, Rejection, RejectionKind, Verified};
-use signer::Trusted;
 pub use signer::{Signer, SignerError, kind_of_material};
 pub use statement::{VULN_PREDICATE, is_verdict_predicate, is_vex_predicate};
 pub use vex::{VexDismissal, VexPackage, vex_dismissals};

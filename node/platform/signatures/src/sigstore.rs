@@ -7,8 +7,8 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use protocol::{Algorithm, Digest};
-use ring::digest;
-use ring::signature::{self as algorithms, UnparsedPublicKey, VerificationAlgorithm};
+use ring::signature::{UnparsedPublicKey, VerificationAlgorithm};
+use ring::{digest, signature as algorithms};
 use sigstore_verify::crypto::{self, CryptoProvider, HashContext, SigningScheme};
 use sigstore_verify::trust_root::{SIGSTORE_PRODUCTION_TRUSTED_ROOT, TrustedRoot};
 use sigstore_verify::types::bundle::VerificationMaterialContent as Material;

@@ -6,8 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::os::RealEntropy;
+use base::os::stepped::Stepped;
+use base::workers::TaskScope;
 use bytes::Bytes;
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 use protocol::{Algorithm, Digest};
 use simulations::SimDisk;
 
@@ -15,10 +18,7 @@ use super::blobs::files::FileBlobs;
 use super::blobs::{BlobStore, OpenBlob};
 use super::uploads::testing::{begin, content};
 use super::uploads::{OpenUploads, StagingError, UploadId, UploadLimits, Uploads};
-use super::{Health, Room, RoomLimits, identity};
-use ground::workers::TaskScope;
-use ground::world::RealEntropy;
-use ground::world::stepped::Stepped;
+use super::{DiskLimits, DiskSpace, Health, identity};
 
 /// Possible disk states checked per crash point.
 const STATES: usize = 12;
@@ -35,8 +35,8 @@ impl Node {
         let data = PathBuf::from("/data");
         fs.create_dir_all(&data).unwrap();
         fs.sync_dir(Path::new("/")).unwrap();
-        let limits = RoomLimits { ballast: 0, refuse_uploads_at: 100, keep_free: 0 };
-        let room = Room::open(Arc::clone(&fs), data.clone(), limits, Arc::clone(&clock) as Arc<_>).unwrap();
+        let limits = DiskLimits { ballast: 0, refuse_uploads_at: 100, keep_free: 0 };
+        let room = DiskSpace::open(Arc::clone(&fs), data.clone(), limits, Arc::clone(&clock) as Arc<_>).unwrap();
         let day = Duration::from_secs(86_400);
         let uploads = Uploads::recover(OpenUploads {
             fs: Arc::clone(&fs),

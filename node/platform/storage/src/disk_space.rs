@@ -1,15 +1,15 @@
 //! Disk space: the limits at which uploads are refused, and the ballast that lets deletes and GC commit on a full disk.
 //!
-//! [`Room`] owns one file, `ballast`, that only reserves space. A crash loses nothing: the next start recreates the
+//! [`DiskSpace`] owns one file, `ballast`, that only reserves space. A crash loses nothing: the next start recreates the
 //! file when it can.
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use protocol::seam::{Access, Clock, FileSystem, Space};
+use base::cost::Mutex;
+use protocol::io::{Access, Clock, FileSystem, Space};
 
 use super::meta::redb::COMMIT_ROOM;
 
@@ -25,7 +25,7 @@ const MAX_MARGIN: u64 = 8 << 30;
 
 /// The limits at which uploads are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RoomLimits {
+pub struct DiskLimits {
     /// Length of the ballast file; zero: none.
     pub ballast: u64,
     /// Refuse uploads from this share of the disk used, in percent.
@@ -36,7 +36,7 @@ pub struct RoomLimits {
 
 /// A summary of disk space.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RoomStatus {
+pub struct DiskUsage {
     /// Size in bytes.
     pub total: u64,
     /// Bytes left.
@@ -49,14 +49,14 @@ pub struct RoomStatus {
 
 /// Disk space admission for uploads. Cheap to clone; all clones share one cached reading.
 #[derive(Clone, Debug)]
-pub struct Room(Arc<Inner>);
+pub struct DiskSpace(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     fs: Arc<dyn FileSystem>,
     clock: Arc<dyn Clock>,
     dir: PathBuf,
-    limits: RoomLimits,
+    limits: DiskLimits,
     state: Mutex<State>,
 }
 
@@ -69,7 +69,7 @@ struct State {
     ballast: bool,
 }
 
-impl Room {
+impl DiskSpace {
     /// Whether the disk is too full for uploads.
     #[must_use]
     pub fn is_refusing_uploads(&self) -> bool {
@@ -80,7 +80,7 @@ impl Room {
     ///
     /// # Errors
     /// The file system does not report its free space.
-    pub fn open(fs: Arc<dyn FileSystem>, dir: PathBuf, limits: RoomLimits, clock: Arc<dyn Clock>) -> io::Result<Self> {
+    pub fn open(fs: Arc<dyn FileSystem>, dir: PathBuf, limits: DiskLimits, clock: Arc<dyn Clock>) -> io::Result<Self> {
         fs.space(&dir)?;
         let room = Self(Arc::new(Inner { fs, clock, dir, limits, state: Mutex::default() }));
         if let Err(error) = room.restore_ballast() {
@@ -155,9 +155,9 @@ impl Room {
     }
 
     /// Returns a summary from a fresh reading.
-    pub fn status(&self) -> io::Result<RoomStatus> {
+    pub fn status(&self) -> io::Result<DiskUsage> {
         let space = self.look(true)?;
-        Ok(RoomStatus {
+        Ok(DiskUsage {
             total: space.total,
             available: space.available,
             refusing_uploads: self.refusal(space),
@@ -246,16 +246,18 @@ impl Room {
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::RealClock;
+    use base::os::faulty::Faulty;
+    use base::os::scratch::Scratch;
+
     use super::*;
-    use ground::world::RealClock;
-    use ground::world::faulty::Faulty;
-    use ground::world::scratch::Scratch;
 
     const GIB: u64 = 1 << 30;
 
-    fn room(disk: &Faulty, dir: &Scratch) -> Room {
-        let limits = RoomLimits { ballast: 1 << 20, refuse_uploads_at: 95, keep_free: 64 << 20 };
-        Room::open(Arc::new(disk.clone()), dir.root().into(), limits, Arc::new(RealClock::new())).unwrap()
+    fn room(disk: &Faulty, dir: &Scratch) -> DiskSpace {
+        let limits = DiskLimits { ballast: 1 << 20, refuse_uploads_at: 95, keep_free: 64 << 20 };
+        DiskSpace::open(Arc::new(disk.clone()), dir.root().into(), limits, Arc::new(RealClock::new())).unwrap()
     }
 
     #[test]

@@ -1,13 +1,13 @@
 //! The error for failures that no caller caused.
 
+use base::workers::LostTask;
 
 use crate::meta::MetaError;
-use crate::store::Store;
 use crate::store::StoreError;
-use ground::workers::LostTask;
+
 /// An internal error: storage failed or a task was lost.
 #[derive(Debug, thiserror::Error)]
-pub enum InternalFault {
+pub enum InternalError {
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -16,9 +16,8 @@ pub enum InternalFault {
     Lost(#[from] LostTask),
 }
 
-impl From<MetaError> for InternalFault {
+impl From<MetaError> for InternalError {
     fn from(error: MetaError) -> Self {
         Self::Store(error.into())
     }
 }
-

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use protocol::seam::{EntryKind, FileSystem};
+use protocol::io::{EntryKind, FileSystem};
 
 use crate::layout::METADATA;
 

@@ -23,8 +23,8 @@ use std::sync::Arc;
 
 use protocol::Timestamp;
 use protocol::identity::{NodeKey, NodeSecret};
+use protocol::io::{Access, Entropy, FileSystem};
 use protocol::record::{Incarnation, MalformedRecord, StoredRecord, UnverifiedRecord};
-use protocol::seam::{Access, Entropy, FileSystem};
 use protocol::trust::{Grant, MAX_LEVEL, MeshTrust};
 
 use super::meta::{Author, MeshMembership};
@@ -535,10 +535,12 @@ fn bytes_of(digits: &str) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::faulty::{Call, Faulty};
+    use base::os::scratch::Scratch;
+    use base::os::{RealDisk, RealEntropy};
+
     use super::*;
-    use ground::world::faulty::{Call, Faulty};
-    use ground::world::scratch::Scratch;
-    use ground::world::{RealDisk, RealEntropy};
 
     fn open_in(dir: &Scratch, signed: bool) -> Result<(NodeKey, NodeKey), IdentityError> {
         let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);

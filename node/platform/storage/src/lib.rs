@@ -14,30 +14,30 @@
 //! A crash loses nothing that was acknowledged under the durability contract (`docs/concepts/durability.md`). Bytes without a
 //! row may remain; rows without bytes may not.
 
-pub mod error;
 pub mod audit;
 pub mod backup;
 pub mod blobs;
 #[cfg(test)]
 mod crash_tests;
+pub mod disk_space;
+pub mod error;
 pub mod footprint;
 pub mod health;
 pub mod identity;
 pub mod layout;
 pub mod locks;
 pub mod meta;
-pub mod note;
-mod reading;
 pub mod rebuild;
 pub mod recheck;
-pub mod room;
 pub mod scrub;
 pub mod sealed;
 pub mod secrets;
 pub mod snapshots;
+pub mod state_file;
 pub mod store;
 pub mod uploads;
+mod verify;
 
+pub use disk_space::{DiskLimits, DiskSpace, DiskUsage};
 pub use health::{Health, ReadOnly};
-pub use room::{Room, RoomLimits, RoomStatus};
 pub use store::Store;

@@ -1,9 +1,9 @@
 //! Per-digest locks. Memory use is proportional to the number of digests currently locked.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 use protocol::Digest;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 

@@ -13,16 +13,15 @@
 
 use std::sync::Arc;
 
+use base::workers::TaskScope;
 use bytes::Bytes;
 use protocol::{Descriptor, Digest, Manifest, ManifestKind, RepositoryName, manifest};
 use serde::{Deserialize, Serialize};
 
 use super::blobs::{BlobStoreError, Listed};
-use super::meta::check;
-use super::meta::{Act, BlobRow, LinkBlob, PublishManifest, PublishOutcome, StoredProject};
-use super::reading::{Found, Reading};
+use super::meta::{AuditContext, BlobRow, LinkBlob, PublishManifest, PublishOutcome, StoredProject, check};
 use super::store::{Damage, SmallBlobRead, Store, StoreError};
-use ground::workers::TaskScope;
+use super::verify::{Found, Reading};
 
 /// The repository for recovered manifests.
 pub const REPOSITORY: &str = "lost-found/recovered";
@@ -135,8 +134,8 @@ impl Rebuild {
         Ok(self.report)
     }
 
-    fn act(&self) -> Act {
-        Act {
+    fn act(&self) -> AuditContext {
+        AuditContext {
             actor: "rebuild-index".into(),
             at: self.store.now(),
             request: "rebuild-index".into(),
@@ -310,6 +309,7 @@ fn read_manifest(bytes: &[u8]) -> Option<Manifest> {
 #[cfg(test)]
 mod tests {
 
+    use base::os::faulty::Call;
     use protocol::Reference;
 
     use super::*;
@@ -317,11 +317,10 @@ mod tests {
     use crate::blobs::files::FileBlobs;
     use crate::blobs::memory::MemoryBlobs;
     use crate::meta::MetaStore;
-    use crate::uploads::testing::Yard;
-    use ground::world::faulty::Call;
+    use crate::uploads::testing::TestDisk;
 
     struct Site {
-        _yard: Yard,
+        _yard: TestDisk,
         blobs: Arc<MemoryBlobs>,
         store: Arc<Store>,
         scope: TaskScope,
@@ -329,7 +328,7 @@ mod tests {
 
     impl Site {
         fn new() -> Self {
-            let yard = Yard::new();
+            let yard = TestDisk::new();
             let clock = Arc::new(yard.clock.clone());
             let blobs = Arc::new(MemoryBlobs::new(Arc::clone(&clock) as Arc<_>));
             let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::clone(&blobs) as Arc<_>);
@@ -442,7 +441,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_bad_sector_ends_nothing() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         let (fs, clock) = (Arc::new(yard.disk.clone()), Arc::new(yard.clock.clone()));
         let blobs = FileBlobs::open(fs, yard.dir.root(), clock, yard.scope.clone(), yard.health.clone());
         let blobs = Arc::new(blobs.unwrap());

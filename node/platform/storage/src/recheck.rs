@@ -1,13 +1,13 @@
 //! Checks of single blobs on suspicion, between scrubs: one at a time, at a bounded rate, and each blob seldom.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use ground::workers::TaskScope;
+use base::cost::Mutex;
+use base::workers::TaskScope;
 use protocol::Digest;
-use protocol::seam::Clock;
+use protocol::io::Clock;
 
 use super::scrub::Scrub;
 use super::store::Store;
@@ -36,8 +36,7 @@ impl Rechecks {
     }
 
     fn accepts(&self, digest: Digest) -> bool {
-        let (mut accepted, now) =
-            (self.accepted.lock(), self.clock.monotonic());
+        let (mut accepted, now) = (self.accepted.lock(), self.clock.monotonic());
         accepted.retain(|_, at| now < *at + self.interval);
         accepted.len() < MAX_CHECKS && !accepted.contains_key(&digest) && accepted.insert(digest, now).is_none()
     }

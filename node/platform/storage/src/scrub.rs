@@ -8,16 +8,16 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::seam::Clock;
+use base::workers::TaskScope;
+use protocol::io::Clock;
 use protocol::{Digest, Timestamp};
 
 use super::blobs::BlobStoreError;
-use super::meta::{Act, BlobRow};
-use super::reading::Reading;
+use super::meta::{AuditContext, BlobRow};
 use super::store::{Damage, Store, StoreError};
-use ground::workers::TaskScope;
+use super::verify::Reading;
 
-pub use wire::node::ScrubReport;
+pub use api_types::node::ScrubReport;
 
 /// Rows or files examined between two checkpoints.
 const PAGE: usize = 256;
@@ -214,7 +214,8 @@ impl Scrub {
 
     /// Quarantines a blob unless it was repaired or removed meanwhile.
     async fn take_out(&self, digest: &Digest, row: &BlobRow, damage: Damage) -> Result<bool, StoreError> {
-        let act = Act { actor: "scrub".into(), at: self.now(), request: "scrub".into(), via: Default::default() };
+        let act =
+            AuditContext { actor: "scrub".into(), at: self.now(), request: "scrub".into(), via: Default::default() };
         let out = self.store.quarantine(digest, row, damage, act).await?;
         if out {
             tracing::error!(%digest, "a blob is damaged or missing and out of service until another site or a push replaces it");
@@ -250,12 +251,13 @@ impl Scrub {
     }
 }
 
-fn lost(lost: ground::workers::LostTask) -> StoreError {
+fn lost(lost: base::workers::LostTask) -> StoreError {
     BlobStoreError::from(lost).into()
 }
 
 #[cfg(test)]
 mod tests {
+
     use bytes::Bytes;
     use protocol::{RepositoryName, Timestamp};
 
@@ -263,18 +265,17 @@ mod tests {
     use crate::blobs::BlobStore;
     use crate::blobs::files::FileBlobs;
     use crate::blobs::memory::MemoryBlobs;
-    use crate::meta::MetaStore;
     use crate::meta::{MetaStore, StoredProject};
-    use crate::uploads::testing::{Yard, content};
+    use crate::uploads::testing::{TestDisk, content};
 
     struct Site {
-        yard: Yard,
+        yard: TestDisk,
         meta: MetaStore,
         store: Arc<Store>,
     }
 
     impl Site {
-        async fn over(yard: Yard, blobs: Arc<dyn BlobStore>) -> Self {
+        async fn over(yard: TestDisk, blobs: Arc<dyn BlobStore>) -> Self {
             let meta = MetaStore::in_memory();
             let store = yard.store(Arc::new(meta.clone()), blobs);
             let project =
@@ -284,7 +285,7 @@ mod tests {
         }
 
         async fn in_memory() -> (Self, Arc<MemoryBlobs>) {
-            let yard = Yard::new();
+            let yard = TestDisk::new();
             let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
             (Self::over(yard, Arc::clone(&blobs) as Arc<dyn BlobStore>).await, blobs)
         }
@@ -310,8 +311,8 @@ mod tests {
         "a/b".parse().unwrap()
     }
 
-    fn act() -> Act {
-        Act { actor: "alice".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
+    fn act() -> AuditContext {
+        AuditContext { actor: "alice".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
     }
 
     #[tokio::test]
@@ -379,7 +380,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_flipped_bit_on_the_disk_is_found() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         let (fs, clock) = (Arc::new(yard.disk.clone()), Arc::new(yard.clock.clone()));
         let blobs = FileBlobs::open(fs, yard.dir.root(), clock, yard.scope.clone(), yard.health.clone()).unwrap();
         let site = Site::over(yard, Arc::new(blobs)).await;

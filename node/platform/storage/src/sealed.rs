@@ -4,7 +4,7 @@
 use std::fmt;
 
 use protocol::identity::NodeSecret;
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 
 /// The key derivation context.
@@ -56,8 +56,10 @@ impl Sealer {
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::RealEntropy;
+
     use super::*;
-    use ground::world::RealEntropy;
 
     #[test]
     fn a_secret_opens_for_its_node_and_its_purpose_alone() {

@@ -3,7 +3,7 @@
 //! A secret is sealed ([`crate::sealed`]) and stored among the node's local values. It is in no record, so no other
 //! site receives it. A back-up contains it, because a back-up contains the metadata and the node's key.
 
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 
 use crate::Store;
 use crate::meta::{MetaError, MetaStore};
@@ -103,9 +103,11 @@ impl SiteSecrets<'_> {
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::RealEntropy;
+
     use super::*;
     use crate::meta::MetaStore;
-    use ground::world::RealEntropy;
 
     #[tokio::test]
     async fn a_secret_is_stored_sealed_in_no_record_and_opens_only_in_its_slot() {

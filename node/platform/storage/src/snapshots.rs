@@ -1,16 +1,16 @@
 //! Snapshots of a running node's metadata: takes them off the async threads, and knows whether one is needed.
 
 use std::path::PathBuf;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use base::workers::TaskScope;
 use protocol::Timestamp;
-use protocol::seam::FileSystem;
+use protocol::io::FileSystem;
 
+use super::meta::MetaError;
 use super::meta::redb::{MetaStore, SnapshotFolder};
-use super::meta::{MetaError, MetaStore};
-use ground::workers::TaskScope;
 
 /// The interval for checking the newest snapshot for damage while nothing is committed.
 const CHECK_EVERY: Duration = Duration::from_secs(24 * 3600);

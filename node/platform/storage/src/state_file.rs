@@ -2,10 +2,10 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-use ground::cost::Mutex;
-use protocol::seam::{Access, FileSystem};
+use base::cost::Mutex;
+use protocol::io::{Access, FileSystem};
 
 /// The size limit. A longer file is ignored.
 const MOST: u64 = 1 << 30;
@@ -14,14 +14,14 @@ const SEAL: usize = 32;
 
 /// A state file.
 #[derive(Clone, Debug)]
-pub struct Note {
+pub struct StateFile {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
     /// Serializes writers, which share one temporary file.
     turn: Arc<Mutex<()>>,
 }
 
-impl Note {
+impl StateFile {
     /// Returns the state file `name` in an existing directory.
     #[must_use]
     pub fn at(fs: Arc<dyn FileSystem>, directory: &Path, name: &str) -> Self {
@@ -62,23 +62,25 @@ impl Note {
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::RealDisk;
+    use base::os::scratch::Scratch;
+
     use super::*;
-    use ground::world::RealDisk;
-    use ground::world::scratch::Scratch;
 
     #[test]
     fn a_note_is_whole_or_absent() {
         let dir = Scratch::new();
-        let note = Note::at(Arc::new(RealDisk), dir.root(), "note");
-        assert_eq!(note.read(), None);
+        let note = StateFile::at(Arc::new(RealDisk), dir.root(), "note");
+        assert_eq!(note.read().unwrap(), None);
         for text in [&b"one"[..], b"", b"another, and longer"] {
             note.write(text).unwrap();
-            assert_eq!(note.read().as_deref(), Some(text));
+            assert_eq!(note.read().unwrap().as_deref(), Some(text));
         }
         let path = dir.path("note");
         let mut bytes = std::fs::read(&path).unwrap();
         bytes[3] ^= 1;
         std::fs::write(&path, bytes).unwrap();
-        assert_eq!(note.read(), None);
+        assert_eq!(note.read().unwrap(), None);
     }
 }

@@ -4,26 +4,25 @@
 //! it, and a row is removed before its file. The digest's lock serializes commit and collection, so the later one sees
 //! the result of the earlier.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use base::workers::TaskScope;
+use protocol::io::Clock;
 use protocol::record::ScopeId;
-use protocol::seam::Clock;
 use protocol::{Digest, RepositoryName, Timestamp};
 
-use self::told::Told;
+use self::reported_blobs::Told;
 use super::blobs::{BlobStore, BlobStoreError, OpenBlob, StagedBlob, Trash};
+use super::disk_space::DiskSpace;
 use super::health::Health;
 use super::locks::DigestLocks;
-use super::meta::{Act, BlobRow, LinkBlob, MetaError, MetaStore, PublishManifest, PublishOutcome};
-use super::room::Room;
+use super::meta::{AuditContext, BlobRow, LinkBlob, MetaError, MetaStore, PublishManifest, PublishOutcome};
 use super::uploads::{StagingError, Uploads};
-use ground::workers::TaskScope;
 
-pub use wire::node::{GcReport, ReclaimableSpace as Coming, TrashContents as InTrash};
-
-pub use super::reading::SmallBlobRead;
+pub use super::verify::SmallBlobRead;
+pub use api_types::node::{GcReport, ReclaimableSpace as Coming, TrashContents as InTrash};
 
 /// Candidates examined to report waiting content, which takes a few milliseconds.
 const LOOKED_AT: usize = 4096;
@@ -61,7 +60,7 @@ pub struct Leases {
 
 /// The engines a store is made of.
 #[derive(Debug)]
-pub struct Engines {
+pub struct Backends {
     /// The metadata engine.
     pub meta: Arc<MetaStore>,
     /// The blob engine.
@@ -71,7 +70,7 @@ pub struct Engines {
     /// Shared by all of them.
     pub health: Health,
     /// The ballast, for when deletes and GC lack the space to commit.
-    pub room: Room,
+    pub room: DiskSpace,
 }
 
 /// The kind of damage found in a blob.
@@ -97,7 +96,7 @@ pub enum GcMode {
 /// Everything a node keeps.
 #[derive(Debug)]
 pub struct Store {
-    engines: Engines,
+    engines: Backends,
     locks: DigestLocks,
     leases: Leases,
     clock: Arc<dyn Clock>,
@@ -139,7 +138,7 @@ fn nothing_written<T>(outcome: &Result<T, MetaError>, written: impl FnOnce(&T) -
 impl Store {
     /// A store over `engines`.
     #[must_use]
-    pub fn new(engines: Engines, leases: Leases, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(engines: Backends, leases: Leases, clock: Arc<dyn Clock>) -> Self {
         let (told, hold_watch) = (Told::new(clock.now()), Mutex::new(holds::HoldWatch::new(&*clock)));
         Self {
             engines,
@@ -303,7 +302,7 @@ impl Store {
         &self,
         staged: StagedBlob,
         (repository, project): (&RepositoryName, Option<ScopeId>),
-        act: Act,
+        act: AuditContext,
     ) -> Result<bool, StoreError> {
         self.commit_within(staged, (repository, project), None, act).await
     }
@@ -317,7 +316,7 @@ impl Store {
         staged: StagedBlob,
         (repository, project): (&RepositoryName, Option<ScopeId>),
         quota: Option<u64>,
-        act: Act,
+        act: AuditContext,
     ) -> Result<bool, StoreError> {
         self.commit(staged, (repository, project), (self.lease_end(), quota), act).await
     }
@@ -330,7 +329,7 @@ impl Store {
         &self,
         staged: StagedBlob,
         (repository, project): (&RepositoryName, Option<ScopeId>),
-        act: Act,
+        act: AuditContext,
     ) -> Result<bool, StoreError> {
         let lease = self.lease_of_fetched(repository, staged.digest()).await?;
         self.commit(staged, (repository, project), (lease, None), act).await
@@ -347,7 +346,7 @@ impl Store {
         staged: StagedBlob,
         (repository, project): (&RepositoryName, Option<ScopeId>),
         (lease, quota): (Timestamp, Option<u64>),
-        act: Act,
+        act: AuditContext,
     ) -> Result<bool, StoreError> {
         let (digest, size, root) = (*staged.digest(), staged.size(), staged.root());
         let _lock = self.locks.lock(&digest).await;
@@ -436,7 +435,7 @@ impl Store {
         &self,
         (repository, project): (&RepositoryName, Option<ScopeId>),
         digest: &Digest,
-        act: Act,
+        act: AuditContext,
     ) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(digest).await;
         let row = self.meta().held(digest).await?.filter(|row| row.quarantined.is_none());
@@ -453,7 +452,7 @@ impl Store {
         digest: &Digest,
         row: &BlobRow,
         damage: Damage,
-        act: Act,
+        act: AuditContext,
     ) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(digest).await;
         if self.meta().held(digest).await?.as_ref() != Some(row) || row.quarantined.is_some() {
@@ -476,7 +475,8 @@ impl Store {
     /// Quarantines a blob that a reader found missing or of the wrong length. Returns whether that was still the case.
     pub async fn take_out_if_not_whole(&self, digest: &Digest) -> Result<bool, StoreError> {
         let Some(row) = self.meta().held(digest).await? else { return Ok(false) };
-        let act = Act { actor: "portolan".into(), at: self.now(), request: "read".into(), via: Default::default() };
+        let act =
+            AuditContext { actor: "portolan".into(), at: self.now(), request: "read".into(), via: Default::default() };
         self.quarantine(digest, &row, Damage::Length, act).await
     }
 
@@ -518,7 +518,7 @@ mod collection;
 mod collection_tests;
 mod damaged;
 mod holds;
+mod reported_blobs;
 mod second_chance;
 #[cfg(test)]
 mod tests;
-mod told;

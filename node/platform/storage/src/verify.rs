@@ -2,11 +2,11 @@
 
 use std::io;
 
+use base::workers::{LostTask, TaskScope};
 use bytes::Bytes;
 use protocol::{ContentRoot, Digest, Hasher};
 
 use super::blobs::OpenBlob;
-use ground::workers::{LostTask, TaskScope};
 
 /// Bytes read in one go: a few milliseconds of a slow disk.
 const PIECE: usize = 1 << 20;
@@ -105,16 +105,17 @@ fn given<T>(digest: &Digest, read: io::Result<T>) -> Option<T> {
 
 #[cfg(test)]
 mod tests {
+
     use std::sync::Arc;
 
     use super::*;
     use crate::blobs::memory::MemoryBlobs;
     use crate::meta::MetaStore;
-    use crate::uploads::testing::Yard;
+    use crate::uploads::testing::TestDisk;
 
     #[tokio::test]
     async fn a_small_blob_is_what_its_name_says_or_not_given() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
         let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::clone(&blobs) as Arc<_>);
         let digest = Digest::sha256(b"abc");

@@ -8,8 +8,10 @@ mod validity;
 
 use rustls::server::ResolvesServerCert;
 
+pub use api_types::https::{
+    CertificateProblem as Problem, CertificateStatus as Status, CertificateValidity as Validity,
+};
 pub use validity::validity_of;
-pub use wire::https::{CertificateProblem as Problem, CertificateStatus as Status, CertificateValidity as Validity};
 
 /// Provides the certificate that clients see.
 pub trait CertificateSource: ResolvesServerCert {

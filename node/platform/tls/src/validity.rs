@@ -5,7 +5,7 @@ use rustls::sign::CertifiedKey;
 use yasna::tags::TAG_UTCTIME;
 use yasna::{ASN1Result, BERReader, BERReaderSeq, Tag};
 
-use super::Validity;
+use crate::Validity;
 
 /// The dates of the first certificate of a chain; `None` when it is malformed.
 #[must_use]

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
-use super::super::ask::Ask;
-use super::super::error;
-use super::super::model::Time;
-use super::super::model::system::{ExecHistory, ScheduleReq, ScheduleTime, ScheduleTimeReq};
-use super::shown;
-use crate::http::Response;
-use crate::http::error::Error;
+use api_types::Time;
+use api_types::jobs::{JobInfo, JobLog, JobParameters, JobState, JobTrigger};
+use api_types::system::{ExecHistory, ScheduleReq, ScheduleTime, ScheduleTimeReq};
+use jobs::{JobTiming, StoredSchedule};
 use protocol::Timestamp;
-use services::jobs::{JobTiming, StoredSchedule};
+use serde_json::Value;
+use server::Response;
 use storage::audit::{LONGEST_RETENTION, PurgeParameters};
-use wire::jobs::{JobInfo, JobLog, JobParameters, JobState, JobTrigger};
+
+use super::shown;
+use crate::error;
+use crate::error::Error;
+use crate::request::ApiRequest;
 
 /// Harbor's name for this job type.
 const JOB: &str = "PURGE_AUDIT_LOG";
@@ -27,56 +27,56 @@ const UNCHANGED: &str = "schedule.type is missing: nothing was changed";
 
 const HERE: &str = "/api/v2.0/system/purgeaudit";
 
-pub(in crate::http::api) fn get_purge_history(ask: &Ask<'_>) -> Result<Response, Error> {
-    super::super::gc::list_runs(ask, ask.call.registry().purges(ask.system()?).iter().map(job))
+pub(crate) fn get_purge_history(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    crate::gc::list_runs(ask, ask.call.services().lifecycle.purges(ask.system()?).iter().map(job))
 }
 
-pub(in crate::http::api) fn get_purge_job(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ask::json(&job(&run(ask)?.0))
+pub(crate) fn get_purge_job(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&job(&run(ask)?.0))
 }
 
-pub(in crate::http::api) fn get_purge_job_log(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) fn get_purge_job_log(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (run, log) = run(ask)?;
-    let head = format!("{} purge {} of {}\n", wire::time(Timestamp(run.created)), run.number, run.started_by);
-    let lines = log.lines.iter().map(|line| format!("{} {}\n", wire::time(Timestamp(line.at)), line.text));
-    Ok(Ask::text(std::iter::once(head).chain(lines).collect::<String>()))
+    let head = format!("{} purge {} of {}\n", api_types::time(Timestamp(run.created)), run.number, run.started_by);
+    let lines = log.lines.iter().map(|line| format!("{} {}\n", api_types::time(Timestamp(line.at)), line.text));
+    Ok(ApiRequest::text(std::iter::once(head).chain(lines).collect::<String>()))
 }
 
-pub(in crate::http::api) async fn stop_purge(ask: &Ask<'_>) -> Result<Response, Error> {
-    if ask.call.registry().stop_purge(ask.system()?, id(ask)?).await {
-        return Ok(Ask::done());
+pub(crate) async fn stop_purge(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    if ask.call.services().lifecycle.stop_purge(ask.system()?, id(ask)?).await {
+        return Ok(ApiRequest::done());
     }
     Err(error::not_found("purge"))
 }
 
-pub(in crate::http::api) fn get_purge_schedule(ask: &Ask<'_>) -> Result<Response, Error> {
-    match ask.call.registry().purge_schedule(ask.system()?) {
-        Some((schedule, next)) => Ask::json(&planned(schedule, next)),
-        None => Ask::json(&BTreeMap::<String, Value>::new()),
+pub(crate) fn get_purge_schedule(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    match ask.call.services().lifecycle.purge_schedule(ask.system()?) {
+        Some((schedule, next)) => ApiRequest::json(&planned(schedule, next)),
+        None => ApiRequest::json(&BTreeMap::<String, Value>::new()),
     }
 }
 
-pub(in crate::http::api) async fn create_purge_schedule(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn create_purge_schedule(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked = ask.read().await?;
     let id = schedule(ask, asked).await?;
     Ok(ask.created(&format!("{HERE}/{id}")))
 }
 
-pub(in crate::http::api) async fn update_purge_schedule(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn update_purge_schedule(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: ScheduleReq = ask.read().await?;
     if asked.schedule.as_ref().is_some_and(|when| when.kind.as_deref().is_none_or(str::is_empty)) {
-        return Ok(Ask::warning(Ask::done(), Some(UNCHANGED)));
+        return Ok(ApiRequest::warning(ApiRequest::done(), Some(UNCHANGED)));
     }
     schedule(ask, asked).await?;
-    Ok(Ask::done())
+    Ok(ApiRequest::done())
 }
 
-fn id(ask: &Ask<'_>) -> Result<u64, Error> {
+fn id(ask: &ApiRequest<'_>) -> Result<u64, Error> {
     u64::try_from(ask.matched.id("purge_id")?).map_err(Error::internal)
 }
 
-fn run(ask: &Ask<'_>) -> Result<(JobInfo, JobLog), Error> {
-    ask.call.registry().purge(ask.system()?, id(ask)?).ok_or_else(|| error::not_found("purge"))
+fn run(ask: &ApiRequest<'_>) -> Result<(JobInfo, JobLog), Error> {
+    ask.call.services().lifecycle.purge(ask.system()?, id(ask)?).ok_or_else(|| error::not_found("purge"))
 }
 
 /// A client's request to run or schedule a purge.
@@ -86,19 +86,19 @@ enum Wish {
 }
 
 /// Starts a purge or sets the schedule. Returns the number of the purge, or 0.
-async fn schedule(ask: &Ask<'_>, asked: ScheduleReq) -> Result<u64, Error> {
-    let (registry, permit, request) = (ask.call.registry(), ask.system()?, &ask.call.id);
+async fn schedule(ask: &ApiRequest<'_>, asked: ScheduleReq) -> Result<u64, Error> {
+    let (services, permit, request) = (ask.call.services(), ask.system()?, &ask.call.id);
     match read(asked)? {
-        Wish::Now(parameters) => Ok(registry.begin_purge(permit, parameters, request).await?.number),
+        Wish::Now(parameters) => Ok(services.lifecycle.begin_purge(permit, parameters, request).await?.number),
         Wish::Schedule { label, when, parameters } => {
-            registry.set_purge_schedule(permit, label, when, parameters, request).await?;
+            services.lifecycle.set_purge_schedule(permit, label, when, parameters, request).await?;
             Ok(0)
         }
     }
 }
 
 /// Reads Harbor's schedule: its type, and its times unless it asks for a run now.
-pub(in crate::http::api) fn timing(schedule: Option<ScheduleTimeReq>) -> Result<(String, Option<JobTiming>), Error> {
+pub(crate) fn timing(schedule: Option<ScheduleTimeReq>) -> Result<(String, Option<JobTiming>), Error> {
     let schedule = schedule.ok_or_else(|| error::bad_request("schedule is missing"))?;
     let label = schedule.kind.unwrap_or_default();
     let usual = match label.as_str() {
@@ -159,7 +159,7 @@ fn job_parameters(parameters: JobParameters) -> String {
 fn job(run: &JobInfo) -> ExecHistory {
     let kind = if run.trigger == JobTrigger::Manual { "Manual" } else { "Schedule" };
     ExecHistory {
-        id: wire::number(run.number),
+        id: api_types::number(run.number),
         job_name: JOB.into(),
         job_kind: kind.to_uppercase(),
         job_parameters: job_parameters(run.parameters.clone()),

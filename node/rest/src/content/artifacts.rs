@@ -3,26 +3,22 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet};
 
+use api_types::content::LabelReq;
+use artifacts::{ArtifactExtras, ArtifactText, Candidate, ChartPart, CopySource, READ_ARTIFACT, SearchedFields};
+use auth::policy::{LIST_ARTIFACTS, PULL, Permission, ProjectPermit, Resource, Verb, VisibleModel};
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use protocol::{Reference, RepositoryName, Timestamp};
+use scanning::{OverviewParts, REPORT_TYPES, is_same_type};
+use server::Response;
+use server::body::Body;
 
 use super::{flag, lists, reference, repository, show};
-use crate::http::Response;
-use crate::http::api::ask::Ask;
-use crate::http::api::model::content::LabelReq;
-use crate::http::api::q::{Field, Filter, ListQuery, Pattern, SortKey};
-use crate::http::api::{error, sorted};
-use crate::http::body::Body;
-use crate::http::error::Error;
-use crate::http::surveys;
-use crate::policy::VisibleDirectory;
-use crate::policy::{Permission, ProjectPermit, Resource, Verb};
-use crate::registry::findings::OverviewParts;
-use crate::registry::scanning::{REPORT_TYPES, is_same_type};
-use crate::registry::{
-    ArtifactExtras, ArtifactText, Candidate, ChartPart, CopySource, LIST_ARTIFACTS, PULL, READ_ARTIFACT, Survey,
-};
+use crate::context::list_query;
+use crate::error::Error;
+use crate::q::{Field, Filter, ListQuery, Pattern, SortKey};
+use crate::request::ApiRequest;
+use crate::{error, sorted};
 
 const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 
@@ -36,7 +32,7 @@ const ADDITIONS: [&str; 8] =
 /// Parameters that have no effect here; they are parsed so that an invalid value is rejected.
 const NEVER_THERE: [&str; 2] = ["with_immutable_status", "with_inherited_accessory"];
 
-fn with(ask: &Ask<'_>, accessories: bool) -> Result<ArtifactExtras, Error> {
+fn with(ask: &ApiRequest<'_>, accessories: bool) -> Result<ArtifactExtras, Error> {
     for name in NEVER_THERE {
         flag(ask, name, false)?;
     }
@@ -104,9 +100,9 @@ impl<'a> Wanted<'a> {
         keys.iter().any(|key| self.filter.get(key).is_some() || self.sort.iter().any(|sort| sort.key == *key))
     }
 
-    fn survey(&self) -> Survey {
+    fn survey(&self) -> SearchedFields {
         let types = self.asks(&["media_type", "type"]);
-        Survey {
+        SearchedFields {
             all: self.all,
             tags: !matches!(self.tags, Tags::Any),
             types,
@@ -115,7 +111,7 @@ impl<'a> Wanted<'a> {
     }
 
     /// Filters the candidates.
-    fn of(&self, ask: &Ask<'_>, mut all: Vec<Candidate>) -> Vec<Candidate> {
+    fn of(&self, ask: &ApiRequest<'_>, mut all: Vec<Candidate>) -> Vec<Candidate> {
         all.retain(|candidate| self.takes(candidate));
         if !self.labels.is_empty() {
             ask.visible(|directory| all.retain(|candidate| self.is_labelled(directory, candidate)));
@@ -123,7 +119,7 @@ impl<'a> Wanted<'a> {
         all
     }
 
-    fn is_labelled(&self, directory: VisibleDirectory<'_>, candidate: &Candidate) -> bool {
+    fn is_labelled(&self, directory: VisibleModel<'_>, candidate: &Candidate) -> bool {
         let on = directory.label_ids(LIST_ARTIFACTS, &candidate.repository.name, &candidate.view.digest);
         self.labels.iter().all(|label| on.contains(label))
     }
@@ -179,26 +175,26 @@ impl<'a> Wanted<'a> {
 const SORTED_BY: [&str; 7] = ["push_time", "pull_time", "size", "id", "digest", "repository_name", "type"];
 
 /// A page of the artifacts of a repository.
-pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (list, with) = (ask.list()?, with(ask, true)?);
     let (wanted, name, permit) = (Wanted::read(&list)?, repository(ask)?, ask.project()?);
-    let registry = ask.call.registry();
+    let services = ask.call.services();
     let (candidates, total) = if wanted.is_as_kept() {
         let size = usize::try_from(list.page.size).unwrap_or(usize::MAX);
-        let shown = registry.artifacts(permit, &name, list.page.number, size).await?;
+        let shown = services.artifacts.artifacts(permit, &name, list.page.number, size).await?;
         (shown.items, shown.total)
     } else {
-        let all = registry.survey(permit, &name, wanted.survey()).await?;
+        let all = services.artifacts.survey(permit, &name, wanted.survey()).await?;
         let all = wanted.of(ask, all);
         let page = list.page.sorted(all, |a, b| wanted.compare(a, b));
         (page.items, page.total)
     };
-    let shown = registry.details(permit, candidates, with).await?;
+    let shown = services.artifacts.details(permit, candidates, with).await?;
     lists::respond(ask, list.page, with_scans(ask, permit, shown).await?, total)
 }
 
 /// The media type in which the client wants reports: the first supported one that it names. Both have the same format.
-fn report_type(ask: &Ask<'_>) -> Option<&'static str> {
+fn report_type(ask: &ApiRequest<'_>) -> Option<&'static str> {
     let named = ask.call.headers().get_all("x-accept-vulnerabilities").iter();
     let named = named.flat_map(|value| value.to_str().unwrap_or_default().split(','));
     let mut named = named.filter(|one| !one.trim().is_empty()).peekable();
@@ -210,20 +206,20 @@ fn report_type(ask: &Ask<'_>) -> Option<&'static str> {
 
 /// Converts artifacts to their API form, with the requested overviews.
 async fn with_scans(
-    ask: &Ask<'_>,
+    ask: &ApiRequest<'_>,
     permit: &ProjectPermit,
-    artifacts: Vec<crate::registry::Artifact>,
-) -> Result<Vec<wire::content::Artifact>, Error> {
+    artifacts: Vec<artifacts::Artifact>,
+) -> Result<Vec<api_types::content::Artifact>, Error> {
     let report_type = report_type(ask);
     let scan = flag(ask, "with_scan_overview", false)? && report_type.is_some();
     let parts = OverviewParts { scan, sbom: flag(ask, "with_sbom_overview", false)? };
-    let scans = Box::pin(ask.call.registry().scan_overviews(permit, &artifacts, parts)).await?;
+    let scans = Box::pin(ask.call.services().scanning.scan_overviews(permit, &artifacts, parts)).await?;
     let (both, report_type) = (artifacts.into_iter().zip(scans), report_type.unwrap_or_default());
     Ok(ask.visible(|directory| both.map(|(one, scans)| show::artifact(directory, one, scans, report_type)).collect()))
 }
 
 /// A page of the artifacts of all visible repositories of a project. As in Harbor, it requires a login.
-pub(in crate::http::api) async fn list_of_project(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn list_of_project(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (list, with) = (ask.list()?, with(ask, false)?);
     let latest = flag(ask, "latest_in_repository", false)?;
     ask.logged_in()?;
@@ -237,68 +233,69 @@ pub(in crate::http::api) async fn list_of_project(ask: &Ask<'_>) -> Result<Respo
     if latest && given("media_type") == given("artifact_type") {
         return Err(error::bad_request("latest_in_repository takes either media_type or artifact_type in q"));
     }
-    let all = ask.call.registry().survey_project(&permit, &ask.sight(), wanted.survey()).await?;
+    let all = ask.call.services().artifacts.survey_project(&permit, &ask.sight(), wanted.survey()).await?;
     let mut told = HashSet::new();
     // The artifacts of a repository come newest first.
     let all = wanted.of(ask, all).into_iter().filter(|candidate| !latest || told.insert(candidate.repository.id));
     let found = list.page.sorted(all, |a, b| wanted.compare(a, b));
-    let shown = ask.call.registry().details(&permit, found.items, with).await?;
+    let shown = ask.call.services().artifacts.details(&permit, found.items, with).await?;
     lists::respond(ask, list.page, with_scans(ask, &permit, shown).await?, found.total)
 }
 
 /// An artifact.
-pub(in crate::http::api) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let with = with(ask, false)?;
     flag(ask, "with_signature", false)?;
-    let found = ask.call.registry().artifact(ask.project()?, &repository(ask)?, &reference(ask)?, with).await?;
-    Ask::json(&with_scans(ask, ask.project()?, vec![found]).await?.pop())
+    let found =
+        ask.call.services().artifacts.artifact(ask.project()?, &repository(ask)?, &reference(ask)?, with).await?;
+    ApiRequest::json(&with_scans(ask, ask.project()?, vec![found]).await?.pop())
 }
 
 /// Lists the sites that hold a whole artifact. It requires a login, since it names sites and queries each of them.
-pub(in crate::http::api) async fn holders(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn holders(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     ask.logged_in()?;
     let [project, path] = ["project_name", "repository_name"].map(|part| ask.matched.param(part).unwrap_or_default());
     let name = format!("{project}/{path}").parse().map_err(|_| error::not_found("project"))?;
     let (permit, reference) = (ask.permit_repository(READ_ARTIFACT, &name)?, reference(ask)?);
-    let registry = ask.call.registry();
-    let image = registry.readable_image((&permit, READ_ARTIFACT), name, reference);
-    let image = crate::context::list_query(ask.call, |_| async { Ok(image.await?) }).await?;
-    let turn = crate::http::api::elsewhere::turn_to_ask_all(ask.call).await?;
-    let mut holders = Box::pin(registry.holders(&image, turn)).await?;
+    let services = ask.call.services();
+    let image = services.placement.readable_image((&permit, READ_ARTIFACT), name, reference);
+    let image = list_query(ask.call, |_| async { Ok(image.await?) }).await?;
+    let turn = crate::forwarding::turn_to_ask_all(ask.call).await?;
+    let mut holders = Box::pin(services.placement.holders(&image, turn)).await?;
     if let Ok(permit) = ask.call.gate().permit_administration(&ask.call.principal) {
-        holders.sites.extend(registry.sites_without_right(&permit, &image).await);
+        holders.sites.extend(services.placement.sites_without_right(&permit, &image).await);
     }
-    Ask::json(&holders)
+    ApiRequest::json(&holders)
 }
 
 /// Deletes an artifact with all its tags.
-pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn delete(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (name, reference) = (repository(ask)?, reference(ask)?);
-    Box::pin(ask.call.registry().delete_artifact(ask.project()?, &name, &reference, &ask.call.id)).await?;
-    Ok(Ask::done())
+    Box::pin(ask.call.services().artifacts.delete_artifact(ask.project()?, &name, &reference, &ask.call.id)).await?;
+    Ok(ApiRequest::done())
 }
 
 /// Puts a label on an artifact.
-pub(in crate::http::api) async fn add_label(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn add_label(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let LabelReq { id, .. } = ask.read().await?;
     let label = id.ok_or_else(|| error::bad_request("id must be a label id"))?;
     // An id that is out of range is not found.
     let label = u32::try_from(label).map_err(|_| error::not_found("label"))?;
     let (name, reference) = (repository(ask)?, reference(ask)?);
-    ask.call.registry().add_label(ask.project()?, (&name, &reference), label, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().artifacts.add_label(ask.project()?, (&name, &reference), label, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
 /// Takes a label off an artifact.
-pub(in crate::http::api) async fn remove_label(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn remove_label(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let label = u32::try_from(ask.matched.id("label_id")?).map_err(|_| error::not_found("label"))?;
     let (name, reference) = (repository(ask)?, reference(ask)?);
-    ask.call.registry().remove_label(ask.project()?, (&name, &reference), label, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().artifacts.remove_label(ask.project()?, (&name, &reference), label, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
 /// Copies an artifact from another repository of this node.
-pub(in crate::http::api) async fn copy(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn copy(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let from = query.one("from")?.ok_or_else(|| error::unprocessable("from in query is required"))?;
     let (from, wanted) = parse(from)
@@ -306,7 +303,8 @@ pub(in crate::http::api) async fn copy(ask: &Ask<'_>) -> Result<Response, Error>
     let source = ask.permit_repository(PULL, &from)?;
     let to = repository(ask)?;
     let source = CopySource { permit: &source, repository: &from, reference: &wanted };
-    let taken = Box::pin(ask.call.registry().copy_artifact(ask.project()?, &to, source, &ask.call.id)).await?;
+    let taken =
+        Box::pin(ask.call.services().artifacts.copy_artifact(ask.project()?, &to, source, &ask.call.id)).await?;
     let warning = (!taken.is_empty()).then(|| {
         let named: Vec<_> = taken.iter().take(NAMED_TAGS).map(protocol::Tag::as_str).collect();
         let more = if taken.len() > NAMED_TAGS { " and more" } else { "" };
@@ -317,7 +315,7 @@ pub(in crate::http::api) async fn copy(ask: &Ask<'_>) -> Result<Response, Error>
         )
     });
     let created = ask.created(&format!("{}/{wanted}", ask.call.path().trim_end_matches('/')));
-    Ok(Ask::warning(created, warning.as_deref()))
+    Ok(ApiRequest::warning(created, warning.as_deref()))
 }
 
 /// Reads `project/repository:tag` or `project/repository@digest`.
@@ -333,11 +331,12 @@ fn parse(text: &str) -> Option<(RepositoryName, Reference)> {
 }
 
 /// A page of an artifact's accessories.
-pub(in crate::http::api) async fn accessories(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn accessories(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (list, name) = (ask.list()?, repository(ask)?);
     let size = usize::try_from(list.page.size).unwrap_or(usize::MAX);
     let page = (list.filter.is_empty() && list.sort.is_empty()).then_some((list.page.number, size));
-    let (subject, found) = ask.call.registry().accessories(ask.project()?, &name, &reference(ask)?, page).await?;
+    let (subject, found) =
+        ask.call.services().artifacts.accessories(ask.project()?, &name, &reference(ask)?, page).await?;
     let all = found.items.iter().map(|view| show::accessory(name.as_str(), &subject, view));
     if page.is_some() {
         return lists::respond(ask, list.page, all.collect(), found.total);
@@ -354,24 +353,24 @@ pub(in crate::http::api) async fn accessories(ask: &Ask<'_>) -> Result<Response,
 }
 
 /// Returns one of an artifact's additions beyond its manifest.
-pub(in crate::http::api) async fn addition(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn addition(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let addition = ask.matched.param("addition").unwrap_or_default();
     if !ADDITIONS.contains(&addition) {
         return Err(error::unprocessable(format!("addition in path should be one of {ADDITIONS:?}")));
     }
     let (permit, name, reference) = (ask.project()?, repository(ask)?, reference(ask)?);
-    let registry = ask.call.registry();
+    let services = ask.call.services();
     if addition == "build_history" {
-        let history = registry.build_history(permit, &name, &reference).await?;
-        return Ask::json(&history);
+        let history = services.artifacts.build_history(permit, &name, &reference).await?;
+        return ApiRequest::json(&history);
     }
     if addition == "vulnerabilities" {
         // Reports by their media types. An artifact that was never scanned has none.
-        let report = Box::pin(registry.vulnerability_report(permit, &name, &reference)).await?;
-        return Ask::json(&report_type(ask).zip(report).into_iter().collect::<BTreeMap<_, _>>());
+        let report = Box::pin(services.scanning.vulnerability_report(permit, &name, &reference)).await?;
+        return ApiRequest::json(&report_type(ask).zip(report).into_iter().collect::<BTreeMap<_, _>>());
     }
     if addition == "sbom" {
-        let document = Box::pin(registry.sbom_document(permit, &name, &reference)).await?;
+        let document = Box::pin(services.scanning.sbom_document(permit, &name, &reference)).await?;
         let mut response = Response::new(Body::full(document.ok_or_else(|| error::not_found("SBOM"))?));
         // Whoever may push can have written these bytes, so a browser must neither show nor run them.
         let headers = [
@@ -385,16 +384,18 @@ pub(in crate::http::api) async fn addition(ask: &Ask<'_>) -> Result<Response, Er
         }
         return Ok(response);
     }
-    let text = |text| registry.artifact_text(permit, &name, &reference, text);
-    let part = |part| registry.chart_part(permit, &name, &reference, part);
+    let text = |text| services.artifacts.artifact_text(permit, &name, &reference, text);
+    let part = |part| services.artifacts.chart_part(permit, &name, &reference, part);
     let (content, content_type) = match ChartPart::named(addition) {
-        None if addition == "files" => return Ask::json(&registry.artifact_files(permit, &name, &reference).await?),
+        None if addition == "files" => {
+            return ApiRequest::json(&services.artifacts.artifact_files(permit, &name, &reference).await?);
+        }
         None => (text(ArtifactText::License).await?, "text/plain; charset=utf-8"),
         Some(ChartPart::Readme) => (text(ArtifactText::Readme).await?, "text/markdown; charset=utf-8"),
         Some(ChartPart::Values) => (part(ChartPart::Values).await?, "text/plain; charset=utf-8"),
         Some(ChartPart::Dependencies) => (part(ChartPart::Dependencies).await?, "application/json; charset=utf-8"),
     };
-    let mut response = Ask::text(content);
+    let mut response = ApiRequest::text(content);
     let headers = [(CONTENT_TYPE, content_type), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
     for (name, value) in headers {
         response.headers_mut().insert(name, HeaderValue::from_static(value));

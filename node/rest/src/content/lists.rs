@@ -1,13 +1,18 @@
 //! List responses for pages that the store has already sliced.
 
 use serde::Serialize;
+use server::Response;
 
-use crate::http::Response;
-use crate::http::api::ask::Ask;
-use crate::http::api::paged::{Page, Paged};
-use crate::http::error::Error;
+use crate::error::Error;
+use crate::paged::{Page, Paged};
+use crate::request::ApiRequest;
 
 /// Responds with the items of a page and the total count.
-pub(super) fn respond<T: Serialize>(ask: &Ask<'_>, page: Page, items: Vec<T>, total: u64) -> Result<Response, Error> {
+pub(super) fn respond<T: Serialize>(
+    ask: &ApiRequest<'_>,
+    page: Page,
+    items: Vec<T>,
+    total: u64,
+) -> Result<Response, Error> {
     Paged { items, total, page }.respond(&ask.call.head.uri)
 }

@@ -1,18 +1,18 @@
 //! Handlers for upstream images: prefetch, and the explanation of a pull.
 
+use api_types::images::{PullExplanation, PullUpstream};
+use auth::policy::{Permission, ProjectPermit, Resource, Verb};
 use protocol::{Reference, RepositoryName};
-use wire::images::{PullExplanation, PullUpstream};
+use registry::ManifestError;
+use server::{Response, list_queries};
 
-use crate::http::Response;
-use crate::http::api::ask::Ask;
-use crate::http::api::error;
-use crate::http::error::Error;
-use crate::http::surveys;
-use crate::policy::{Permission, ProjectPermit, Resource, Verb};
-use crate::registry::ManifestError;
+use crate::context::list_query;
+use crate::error;
+use crate::error::Error;
+use crate::request::ApiRequest;
 
 /// The image a query names, in the project of the path.
-fn image(ask: &Ask<'_>, permit: &ProjectPermit) -> Result<(RepositoryName, Reference), Error> {
+fn image(ask: &ApiRequest<'_>, permit: &ProjectPermit) -> Result<(RepositoryName, Reference), Error> {
     let (repository, reference) = image_in_query(ask)?;
     if repository.project() != *permit.name() {
         return Err(wrong("it is in another project"));
@@ -25,7 +25,7 @@ fn wrong(what: &str) -> Error {
 }
 
 /// The image that the parameter `image` names, in any project.
-pub(in crate::http::api) fn image_in_query(ask: &Ask<'_>) -> Result<(RepositoryName, Reference), Error> {
+pub(crate) fn image_in_query(ask: &ApiRequest<'_>) -> Result<(RepositoryName, Reference), Error> {
     let query = ask.call.query()?;
     let text = query.one("image")?.unwrap_or_default();
     let named = text.split_once('@').or_else(|| text.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')));
@@ -35,16 +35,17 @@ pub(in crate::http::api) fn image_in_query(ask: &Ask<'_>) -> Result<(RepositoryN
     Ok((repository, reference))
 }
 
-pub(in crate::http::api) async fn prefetch(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn prefetch(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let permit = ask.project()?;
     let (repository, reference) = image(ask, permit)?;
-    let fetched = ask.call.registry().prefetch(permit, surveys::party(ask.call), &repository, reference).await?;
-    Ask::json(&fetched.ok_or(ManifestError::Unknown)?)
+    let fetched =
+        ask.call.services().placement.prefetch(permit, list_queries::party(ask.call), &repository, reference).await?;
+    ApiRequest::json(&fetched.ok_or(ManifestError::Unknown)?)
 }
 
 /// Appends the upstreams whose last request failed. The cause names hosts, so only callers who may list registries see
 /// it.
-fn with_failures(ask: &Ask<'_>, then: &str, failures: &[(String, String)]) -> String {
+fn with_failures(ask: &ApiRequest<'_>, then: &str, failures: &[(String, String)]) -> String {
     const LIST: Permission = Permission::new(Resource::Registry, Verb::List);
     let may_know = ask.call.gate().permit_system(ask.principal(), LIST).is_ok();
     let mut parts = vec![then.to_owned()];
@@ -55,21 +56,21 @@ fn with_failures(ask: &Ask<'_>, then: &str, failures: &[(String, String)]) -> St
     parts.join("; ")
 }
 
-pub(in crate::http::api) async fn why(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn why(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let permit = ask.project()?;
-    let outage = Box::pin(ask.call.registry().outage(permit, ask.logged_in().is_ok())).await;
-    Box::pin(explain(ask, outage.clone())).await.map_err(|error| error.absent_because(outage))
+    let outage = Box::pin(ask.call.services().admin.outage(permit, ask.logged_in().is_ok())).await;
+    Box::pin(explain(ask, outage.clone())).await.map_err(|Error(error)| Error(error.absent_because(outage)))
 }
 
-async fn explain(ask: &Ask<'_>, outage: Option<String>) -> Result<Response, Error> {
+async fn explain(ask: &ApiRequest<'_>, outage: Option<String>) -> Result<Response, Error> {
     let permit = ask.project()?;
     let (repository, reference) = image(ask, permit)?;
     let Reference::Tag(tag) = reference else {
         return Err(error::bad_request("the content of a digest never changes: ask about a tag"));
     };
-    let why = ask.call.registry().why_pull(permit, &repository, &tag).await?;
-    let local = ask.call.registry().local_image(permit, repository.clone(), tag.clone());
-    let local = crate::context::list_query(ask.call, |_| async { Ok(local.await?) }).await?;
+    let why = ask.call.services().registry.why_pull(permit, &repository, &tag).await?;
+    let local = ask.call.services().registry.local_image(permit, repository.clone(), tag.clone());
+    let local = list_query(ask.call, |_| async { Ok(local.await?) }).await?;
     let (parts, missing) = local.parts;
     let mut then = match &why.plan {
         Some(plan) if plan.is_here && missing > 0 => {
@@ -80,25 +81,25 @@ async fn explain(ask: &Ask<'_>, outage: Option<String>) -> Result<Response, Erro
             with_failures(ask, &then, &why.failures)
         }
         Some(plan) => with_failures(ask, plan.then, &why.failures),
-        None if missing == 0 && ask.call.registry().check_region(&repository).is_ok() => {
+        None if missing == 0 && ask.call.services().projects.check_region(&repository).is_ok() => {
             let what = if local.is_whole { "the complete image" } else { "all that exists of the image" };
             format!("{what} is here: no other site is asked")
         }
         None => {
-            let (registry, names_sites) = (ask.call.registry(), ask.logged_in().is_ok());
+            let (services, names_sites) = (ask.call.services(), ask.logged_in().is_ok());
             let pull = Permission::new(Resource::Repository, Verb::Pull);
-            let image = registry.readable_image((permit, pull), repository.clone(), Reference::Tag(tag.clone()));
-            let image = crate::context::list_query(ask.call, |_| async { Ok(image.await?) }).await?;
-            let turn =
-                if names_sites { Some(crate::http::api::elsewhere::turn_to_ask_all(ask.call).await?) } else { None };
-            Box::pin(registry.why_from_sites(&image, turn)).await?
+            let image =
+                services.placement.readable_image((permit, pull), repository.clone(), Reference::Tag(tag.clone()));
+            let image = list_query(ask.call, |_| async { Ok(image.await?) }).await?;
+            let turn = if names_sites { Some(crate::forwarding::turn_to_ask_all(ask.call).await?) } else { None };
+            Box::pin(services.placement.why_from_sites(&image, turn)).await?
         }
     };
     local.notes.iter().for_each(|note| then.push_str(&format!("; {note}")));
     if !local.platforms.is_empty() {
         then.push_str(&format!("; platforms that are complete here: {}", local.platforms));
     }
-    if ask.call.registry().has_enforced_gate(permit.project().scope, &repository) {
+    if ask.call.services().gates.has_enforced_gate(permit.project().scope, &repository) {
         then.push_str(&format!("; a gate may refuse it: see `portolan why denied {repository}:{tag}`"));
     }
     let upstreams: Vec<_> =
@@ -107,14 +108,14 @@ async fn explain(ask: &Ask<'_>, outage: Option<String>) -> Result<Response, Erro
     let downloads = match ask.call.gate().permit_administration(&ask.call.principal) {
         Ok(admin) => {
             let (repository, tag, cached) = (repository.clone(), tag.clone(), known.map(|(digest, _)| digest));
-            let sum = crate::context::list_query(ask.call, move |call| async move {
-                Ok(call.registry().image_downloads(&admin, &repository, &tag, cached).await?)
+            let sum = list_query(ask.call, move |call| async move {
+                Ok(call.services().artifacts.image_downloads(&admin, &repository, &tag, cached).await?)
             });
             Some(Box::pin(sum).await?)
         }
         Err(_) => None,
     };
-    Ask::json(&PullExplanation {
+    ApiRequest::json(&PullExplanation {
         image: format!("{repository}:{tag}"),
         upstreams,
         digest: known.map(|(digest, _)| digest),

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
+use api_types::content::RepositoryReq;
+use api_types::number;
+use artifacts::{LIST_REPOSITORIES, RepositoryQuery};
+use auth::policy::{Permission, Resource, Verb};
 use protocol::ProjectName;
+use server::Response;
+use storage::meta::{CountedPage, RepositoryFilter, RepositoryKey, RepositoryView};
 
 use super::{lists, repository, show};
-use crate::http::Response;
-use crate::http::api::ask::Ask;
-use crate::http::api::model::content::RepositoryReq;
-use crate::http::api::model::number;
-use crate::http::api::q::{Field, Filter, ListQuery, Pattern};
-use crate::http::api::route::ProjectKey;
-use crate::http::api::{error, sorted};
-use crate::http::error::Error;
-use crate::policy::{Permission, Resource, Verb};
-use crate::registry::{LIST_REPOSITORIES, RepositoryQuery};
-use storage::meta::{CountedPage, RepositoryFilter, RepositoryKey, RepositoryView};
+use crate::error::Error;
+use crate::q::{Field, Filter, ListQuery, Pattern};
+use crate::request::ApiRequest;
+use crate::route::ProjectKey;
+use crate::{error, sorted};
 
 const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 
@@ -58,7 +58,7 @@ fn asked(list: &ListQuery) -> Result<RepositoryQuery, Error> {
 }
 
 /// A page of the visible repositories of the project in the path.
-pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let list = ask.list()?;
     let key = ProjectKey::Name(ask.matched.param("project_name").unwrap_or_default().to_owned());
     // A caller who may see some of its repositories may know of the project.
@@ -71,7 +71,7 @@ pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error>
 }
 
 /// A page of all visible repositories.
-pub(in crate::http::api) async fn list_all(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn list_all(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let list = ask.list()?;
     if !ask.principal().is_anonymous() {
         ask.logged_in()?;
@@ -126,39 +126,43 @@ fn stored_order(key: &str) -> Option<RepositoryKey> {
 }
 
 /// Responds with the requested page: from the store if it can filter and sort, or else by scanning each repository.
-async fn find(ask: &Ask<'_>, list: &ListQuery, project: Option<&ProjectName>) -> Result<Response, Error> {
-    let (sight, registry) = (ask.sight(), ask.call.registry());
+async fn find(ask: &ApiRequest<'_>, list: &ListQuery, project: Option<&ProjectName>) -> Result<Response, Error> {
+    let (sight, services) = (ask.sight(), ask.call.services());
     let looks_at_each = list.filter.terms().any(|(key, _)| property(key).is_some())
         || list.sort.iter().any(|sort| property(&sort.key).is_some() && stored_order(&sort.key).is_none());
     if !looks_at_each {
-        return page(ask, list, registry.repositories(&sight, project, asked(list)?).await?);
+        return page(ask, list, services.artifacts.repositories(&sight, project, asked(list)?).await?);
     }
     let is_wanted = |view: &RepositoryView| list.filter.matches(|key| field(view, key));
-    let wanted = registry.survey_repositories(&sight, project, asked(list)?, is_wanted).await?;
+    let wanted = services.artifacts.survey_repositories(&sight, project, asked(list)?, is_wanted).await?;
     // The filter has seen the whole descriptions, and must not be applied to the truncated ones.
     let found = sorted::page(&ListQuery { filter: Filter::default(), ..list.clone() }, wanted.into_iter(), field);
-    page(ask, list, CountedPage { items: registry.with_whole_descriptions(found.items).await?, total: found.total })
+    page(
+        ask,
+        list,
+        CountedPage { items: services.artifacts.with_whole_descriptions(found.items).await?, total: found.total },
+    )
 }
 
-fn page(ask: &Ask<'_>, list: &ListQuery, shown: CountedPage<RepositoryView>) -> Result<Response, Error> {
+fn page(ask: &ApiRequest<'_>, list: &ListQuery, shown: CountedPage<RepositoryView>) -> Result<Response, Error> {
     let items = ask.visible(|directory| shown.items.iter().map(|view| show::repository(directory, view)).collect());
     lists::respond(ask, list.page, items, shown.total)
 }
 
 /// A repository.
-pub(in crate::http::api) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
-    let view = ask.call.registry().repository(ask.project()?, &repository(ask)?).await?;
-    Ask::json(&ask.visible(|directory| show::repository(directory, &view)))
+pub(crate) async fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let view = ask.call.services().artifacts.repository(ask.project()?, &repository(ask)?).await?;
+    ApiRequest::json(&ask.visible(|directory| show::repository(directory, &view)))
 }
 
 /// Changes a repository's description.
-pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn update(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: RepositoryReq = ask.read().await?;
     let (permit, name) = (ask.project()?, repository(ask)?);
     // Harbor escapes HTML markup, and its clients expect that.
     let description = escape(&asked.description.unwrap_or_default());
-    ask.call.registry().describe_repository(permit, &name, description, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().artifacts.describe_repository(permit, &name, description, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
 fn escape(text: &str) -> String {
@@ -177,15 +181,17 @@ fn escape(text: &str) -> String {
 }
 
 /// Deletes a repository with all its content.
-pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
-    ask.call.registry().delete_repository(ask.project()?, &repository(ask)?, &ask.call.id).await?;
-    Ok(Ask::done())
+pub(crate) async fn delete(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ask.call.services().artifacts.delete_repository(ask.project()?, &repository(ask)?, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
 #[cfg(test)]
 mod tests {
+
+    use server::query::Query;
+
     use super::*;
-    use crate::http::query::Query;
 
     fn read(query: &str) -> RepositoryQuery {
         asked(&ListQuery::read(&Query::parse(Some(query)).unwrap()).unwrap()).unwrap()

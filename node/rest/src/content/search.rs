@@ -1,15 +1,16 @@
 //! Search for one word in the names of the projects and repositories that the caller may see. Both lists are bounded.
 
-use super::show;
-use crate::http::Response;
-use crate::http::api::ask::Ask;
-use crate::http::api::error;
-use crate::http::api::model::system::{SearchRepository, SearchResult};
-use crate::http::api::projects::shown_project;
-use crate::http::error::Error;
-use crate::policy::VisibleDirectory;
-use crate::registry::RepositoryQuery;
+use api_types::system::{SearchRepository, SearchResult};
+use artifacts::RepositoryQuery;
+use auth::policy::VisibleModel;
+use server::Response;
 use storage::meta::{RepositoryKey, RepositoryView};
+
+use super::show;
+use crate::error;
+use crate::error::Error;
+use crate::projects::shown_project;
+use crate::request::ApiRequest;
 
 /// Most projects, and most repositories, in one response.
 const MAX_FOUND: usize = 100;
@@ -18,7 +19,7 @@ const MAX_FOUND: usize = 100;
 const MAX_WORD: usize = 255;
 
 /// Finds projects and repositories. Anonymous callers find the public ones.
-pub(in crate::http::api) async fn search(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn search(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     if !ask.principal().is_anonymous() {
         ask.logged_in()?;
     }
@@ -27,22 +28,22 @@ pub(in crate::http::api) async fn search(ask: &Ask<'_>) -> Result<Response, Erro
     if word.len() > MAX_WORD {
         return Err(error::bad_request(format!("q may have at most {MAX_WORD} bytes")));
     }
-    let (registry, word) = (ask.call.registry(), word.to_lowercase());
+    let (services, word) = (ask.call.services(), word.to_lowercase());
     let sight = ask.sight();
-    let found = registry.seen_projects(&sight, |_, project| project.name.as_str().contains(&word));
+    let found = services.projects.seen_projects(&sight, |_, project| project.name.as_str().contains(&word));
     let mut projects = Vec::new();
     for project in found.iter().take(MAX_FOUND) {
-        projects.push(shown_project(project, &registry.about_project(&sight, project).await?));
+        projects.push(shown_project(project, &services.admin.about_project(&sight, project).await?));
     }
     let (by, descending) = (RepositoryKey::Name, false);
     let asked = RepositoryQuery { contains: word, wanted: None, blob: None, by, descending, page: 1, size: MAX_FOUND };
-    let shown = registry.repositories(&sight, None, asked).await?;
+    let shown = services.artifacts.repositories(&sight, None, asked).await?;
     let repository =
         ask.visible(|directory| shown.items.iter().filter_map(|view| show_repository(directory, view)).collect());
-    Ask::json(&SearchResult { project: projects, repository })
+    ApiRequest::json(&SearchResult { project: projects, repository })
 }
 
-fn show_repository(directory: VisibleDirectory<'_>, view: &RepositoryView) -> Option<SearchRepository> {
+fn show_repository(directory: VisibleModel<'_>, view: &RepositoryView) -> Option<SearchRepository> {
     let project = directory.project(&view.name.project())?;
     let shown = show::repository(directory, view);
     Some(SearchRepository {

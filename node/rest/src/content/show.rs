@@ -1,27 +1,26 @@
 //! Conversion of repositories, artifacts and tags to their API form.
 
+use api_types::content::{Accessory, AdditionLink, Artifact, Platform, Reference, Repository, Tag};
+use api_types::{Time, number, time};
+use artifacts::{ChartPart, LabelKind, accessory_kind};
+use auth::policy::VisibleModel;
 use protocol::Timestamp;
 use protocol::view::ImmutableTags;
-
-use crate::http::api::icons;
-use crate::http::api::model::content::{Accessory, AdditionLink, Artifact, Platform, Reference, Repository, Tag};
-use crate::http::api::model::{Time, number, time};
-use crate::policy::VisibleDirectory;
-use crate::registry::findings::ArtifactScans;
-use crate::registry::governed::LabelKind;
-use crate::registry::{self, ChartPart, accessory_kind};
+use scanning::ArtifactScans;
 use storage::meta::{ArtifactView, RepositoryView, TagView};
+
+use crate::icons;
 
 /// A time, or never.
 fn perhaps(at: Option<Timestamp>) -> Time {
     at.map_or(Time::NEVER, time)
 }
 
-fn project_id(directory: VisibleDirectory<'_>, repository: &RepositoryView) -> i64 {
+fn project_id(directory: VisibleModel<'_>, repository: &RepositoryView) -> i64 {
     directory.project(&repository.name.project()).map_or(0, |project| project.settings.id.into())
 }
 
-pub(super) fn repository(directory: VisibleDirectory<'_>, view: &RepositoryView) -> Repository {
+pub(super) fn repository(directory: VisibleModel<'_>, view: &RepositoryView) -> Repository {
     Repository {
         id: view.id.into(),
         project_id: project_id(directory, view),
@@ -64,12 +63,12 @@ pub(super) fn accessory(repository: &str, subject: &ArtifactView, view: &Artifac
 
 /// `report_type` is the media type that keys the scan overview.
 pub(super) fn artifact(
-    directory: VisibleDirectory<'_>,
-    artifact: registry::Artifact,
+    directory: VisibleModel<'_>,
+    artifact: artifacts::Artifact,
     scans: ArtifactScans,
     report_type: &str,
 ) -> Artifact {
-    let registry::Artifact { view, repository, tags, immutable, described, accessories, labels, source_pushed } =
+    let artifacts::Artifact { view, repository, tags, immutable, described, accessories, labels, source_pushed } =
         artifact;
     let name = repository.name.to_string();
     let additions = match (described.is_image(), described.is_chart()) {
@@ -88,7 +87,7 @@ pub(super) fn artifact(
         let own = additions.into_iter().map(|name| (name.to_owned(), link(&view.digest.to_string(), name)));
         own.chain(sbom.map(|digest| ("sboms".to_owned(), link(digest, "sbom")))).collect()
     });
-    let reference = |child: registry::Child| Reference {
+    let reference = |child: artifacts::Child| Reference {
         parent_id: view.id.into(),
         child_id: child.id.into(),
         child_digest: child.digest.to_string(),
@@ -126,7 +125,7 @@ pub(super) fn artifact(
     }
 }
 
-fn platform(platform: registry::Platform) -> Platform {
-    let registry::Platform { architecture, os, os_version, os_features, variant } = platform;
+fn platform(platform: artifacts::Platform) -> Platform {
+    let artifacts::Platform { architecture, os, os_version, os_features, variant } = platform;
     Platform { architecture, os, os_version, os_features, variant }
 }

@@ -2,50 +2,51 @@
 
 use std::cmp::Ordering;
 
+use api_types::content::TagReq;
+use api_types::inspect::TagTargetReq;
 use http::StatusCode;
-use wire::inspect::TagTargetReq;
-
-use super::{flag, reference, repository, show};
-use crate::http::Response;
-use crate::http::api::ask::Ask;
-use crate::http::api::error;
-use crate::http::api::model::content::TagReq;
-use crate::http::api::paged::Paged;
-use crate::http::api::q::{Field, ListQuery, SortKey};
-use crate::http::error::Error;
+use server::Response;
 use storage::meta::TagView;
 
+use super::{flag, reference, repository, show};
+use crate::error;
+use crate::error::Error;
+use crate::paged::Paged;
+use crate::q::{Field, ListQuery, SortKey};
+use crate::request::ApiRequest;
+
 /// Creates a tag. Harbor sends no `Location`.
-pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: TagReq = ask.read().await?;
     let (name, reference) = (repository(ask)?, reference(ask)?);
     let tag = asked.name.unwrap_or_default();
     let tag = tag.parse().map_err(|error| error::bad_request(format!("name: {error}")))?;
-    ask.call.registry().create_tag(ask.project()?, &name, &reference, tag, &ask.call.id).await?;
-    Ok(Ask::status(StatusCode::CREATED))
+    ask.call.services().artifacts.create_tag(ask.project()?, &name, &reference, tag, &ask.call.id).await?;
+    Ok(ApiRequest::status(StatusCode::CREATED))
 }
 
 /// Points a tag at a manifest, whether the tag exists or not.
-pub(in crate::http::api) async fn set(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn set(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let TagTargetReq { digest } = ask.read().await?;
     let tag = ask.matched.param("tag_name").unwrap_or_default();
     let tag = tag.parse().map_err(|error| error::bad_request(format!("tag: {error}")))?;
-    ask.call.registry().set_tag(ask.project()?, &repository(ask)?, digest, tag, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().artifacts.set_tag(ask.project()?, &repository(ask)?, digest, tag, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
 /// A page of the tags of an artifact.
-pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let list = ask.list()?;
     flag(ask, "with_immutable_status", false)?;
-    let registry = ask.call.registry();
-    let (home, artifact, tags) = registry.tags_of(ask.project()?, &repository(ask)?, &reference(ask)?).await?;
-    let immutable = registry.immutable_tags(&home.name);
+    let services = ask.call.services();
+    let (home, artifact, tags) =
+        services.artifacts.tags_of(ask.project()?, &repository(ask)?, &reference(ask)?).await?;
+    let immutable = services.projects.immutable_tags(&home.name);
     page_of(&list, tags).map(|tag| show::tag(&home, &artifact, &tag, &immutable)).respond(&ask.call.head.uri)
 }
 
 /// The page of these tags that a query asks for.
-pub(in crate::http::api) fn page_of(list: &ListQuery, tags: Vec<TagView>) -> Paged<TagView> {
+pub(crate) fn page_of(list: &ListQuery, tags: Vec<TagView>) -> Paged<TagView> {
     let wanted = tags.into_iter().filter(|tag| list.filter.matches(|key| field(tag, key)));
     list.page.sorted(wanted, |a, b| compare(&list.sort, a, b))
 }
@@ -74,10 +75,10 @@ fn compare(sort: &[SortKey], a: &TagView, b: &TagView) -> Ordering {
 }
 
 /// Removes a tag.
-pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn delete(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let tag = ask.matched.param("tag_name").unwrap_or_default();
     let tag = tag.parse().map_err(|_| error::not_found("tag"))?;
     let (name, reference) = (repository(ask)?, reference(ask)?);
-    ask.call.registry().remove_tag(ask.project()?, &name, &reference, &tag, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().artifacts.remove_tag(ask.project()?, &name, &reference, &tag, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }

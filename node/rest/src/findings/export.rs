@@ -1,19 +1,20 @@
 //! Exports of findings as CSV. An export is absent for everybody but its owner.
 
+use api_types::findings::{
+    ScanDataExportExecution, ScanDataExportExecutionList, ScanDataExportJob, ScanDataExportRequest,
+};
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
-use wire::findings::{ScanDataExportExecution, ScanDataExportExecutionList, ScanDataExportJob, ScanDataExportRequest};
+use scanning::{EXPORT_FINDINGS, ExportError, READ_EXPORT, REPORT_TYPES, is_same_type};
+use server::Response;
+use server::body::Body;
 
-use crate::http::Response;
-use crate::http::api::ask::Ask;
-use crate::http::api::error;
-use crate::http::api::route::ProjectKey;
-use crate::http::body::Body;
-use crate::http::error::Error;
-use crate::registry::findings::{EXPORT_FINDINGS, ExportError, READ_EXPORT};
-use crate::registry::scanning::{REPORT_TYPES, is_same_type};
+use crate::error;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::route::ProjectKey;
 
-pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     ask.logged_in()?;
     let criteria: ScanDataExportRequest = ask.read().await?;
     let data_type = ask.call.headers().get("x-scan-data-type").map(|value| value.to_str().unwrap_or_default());
@@ -24,28 +25,28 @@ pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
         return Err(error::bad_request("projects must hold the id of one project"));
     };
     let permit = ask.permit_project(EXPORT_FINDINGS, &ProjectKey::Id(project))?;
-    Ask::json(&ScanDataExportJob { id: ask.call.registry().begin_export(&permit, criteria)? })
+    ApiRequest::json(&ScanDataExportJob { id: ask.call.services().scanning.begin_export(&permit, criteria)? })
 }
 
-pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
-    let items = ask.call.registry().own_exports(&ask.sight()).into_iter().map(|(_, export)| export).collect();
-    Ask::json(&ScanDataExportExecutionList { items })
+pub(super) fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let items = ask.call.services().scanning.own_exports(&ask.sight()).into_iter().map(|(_, export)| export).collect();
+    ApiRequest::json(&ScanDataExportExecutionList { items })
 }
 
 /// The export of the path, with the id of its project.
-fn named(ask: &Ask<'_>) -> Result<(u32, ScanDataExportExecution), Error> {
-    let (id, own) = (ask.matched.id("execution_id")?, ask.call.registry().own_exports(&ask.sight()));
+fn named(ask: &ApiRequest<'_>) -> Result<(u32, ScanDataExportExecution), Error> {
+    let (id, own) = (ask.matched.id("execution_id")?, ask.call.services().scanning.own_exports(&ask.sight()));
     own.into_iter().find(|(_, export)| export.id == id).ok_or_else(|| ExportError::Absent.into())
 }
 
-pub(super) fn get(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ask::json(&named(ask)?.1)
+pub(super) fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&named(ask)?.1)
 }
 
-pub(super) async fn download(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn download(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (project, ScanDataExportExecution { id, .. }) = named(ask)?;
     let permit = ask.permit_project(READ_EXPORT, &ProjectKey::Id(project.into()))?;
-    let mut response = Response::new(Body::full(ask.call.registry().export_file(&permit, id).await?));
+    let mut response = Response::new(Body::full(ask.call.services().scanning.export_file(&permit, id).await?));
     let name = HeaderValue::try_from(format!("attachment; filename=\"scandata_export_{id}.csv\""));
     response.headers_mut().extend([
         (CONTENT_TYPE, HeaderValue::from_static("text/csv")),

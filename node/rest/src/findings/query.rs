@@ -4,11 +4,10 @@
 
 use protocol::Reference;
 use protocol::record::governed::Severity;
+use scanning::{FindingKey, FindingQuery, ImageChoice, TextTest};
 
-use crate::http::api::error::bad_request;
-use crate::http::api::q::{Field, Filter, ListQuery, Pattern};
-use crate::http::error::Error;
-use crate::registry::findings::{FindingKey, FindingQuery, ImageChoice, TextTest};
+use crate::error::{Error, bad_request};
+use crate::q::{Field, Filter, ListQuery, Pattern};
 
 fn text(pattern: &Pattern) -> Option<TextTest<'_>> {
     let is_text = matches!(pattern, Pattern::Exact(_) | Pattern::Fuzzy(_) | Pattern::Any(_));

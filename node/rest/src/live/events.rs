@@ -7,58 +7,58 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use api_types::live::{ChangeHints, ChangeTopic};
+use auth::policy::Visibility;
+use auth::{CheckedCaller, PrincipalKind};
+use base::workers::slots::{Tenant, WorkLimits, WorkSlot, WorkSlots};
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
 use http_body::Frame;
+use server::body::Body;
+use server::{AppState, Response, list_queries};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
-use wire::live::{ChangeHints, ChangeTopic};
 
 use super::hints_since;
-use crate::auth::{CheckedCaller, PrincipalKind};
-use crate::http::api::ask::Ask;
-use crate::http::api::error;
-use crate::http::body::Body;
-use crate::http::call::Call;
-use crate::http::error::Error;
-use crate::http::{AppState, Response, surveys};
-use crate::policy::Sight;
-use crate::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
+use crate::context::ApiContext;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::{RestApi, error};
 
 const MEDIA_TYPE: &str = "text/event-stream";
 
 /// Changes within this time become one event.
-pub(in crate::http::api) const TICK: Duration = Duration::from_millis(250);
+pub(crate) const TICK: Duration = Duration::from_millis(250);
 
 /// The heartbeat interval. It is independent of changes, so that the timing reveals nothing.
-pub(in crate::http::api) const HEARTBEAT: Duration = Duration::from_secs(8);
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(8);
 
 /// The reconnection delay for browsers, in milliseconds.
-pub(in crate::http::api) const RETRY: u32 = 1000;
+pub(crate) const RETRY: u32 = 1000;
 
 const STREAMS: WorkLimits = WorkLimits { places: 128, places_each: 16, waiting: 0, waiting_each: 0 };
 
 /// The slots for streams. Anonymous clients have their own, so they can't use up those of accounts.
 #[derive(Debug)]
-pub(in crate::http) struct StreamPlaces {
-    pub(in crate::http) visitors: WorkSlots,
-    pub(in crate::http) accounts: WorkSlots,
+pub(crate) struct StreamPlaces {
+    pub(crate) visitors: WorkSlots,
+    pub(crate) accounts: WorkSlots,
 }
 
 impl StreamPlaces {
-    pub(in crate::http) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { visitors: WorkSlots::new(STREAMS), accounts: WorkSlots::new(STREAMS) }
     }
 }
 
 /// The error for a forwarded stream: sites exchange complete responses, and a stream has no end.
-pub(in crate::http) fn not_forwarded() -> Error {
+pub(crate) fn not_forwarded() -> Error {
     error::bad_request("events can't be streamed through another site: connect to that site, or poll /mesh/changes")
 }
 
 /// Takes the slot for one more stream, if the request may have one.
-pub(in crate::http::api) async fn take_place(call: &Call, sight: Sight) -> Result<WorkSlot, Error> {
+pub(crate) async fn take_place(call: &ApiContext, sight: Visibility) -> Result<WorkSlot, Error> {
     if call.through().is_some() {
         return Err(not_forwarded());
     }
@@ -69,20 +69,20 @@ pub(in crate::http::api) async fn take_place(call: &Call, sight: Sight) -> Resul
     let places = &call.api.streams;
     let places = if sight.holder() == PrincipalKind::Anonymous { &places.visitors } else { &places.accounts };
     let full = |_| Error::too_many(30, "too many event streams are open: close one, or poll /mesh/changes");
-    places.take(surveys::party(call)).await.map_err(full)
+    places.take(list_queries::party(call)).await.map_err(full)
 }
 
-pub(super) async fn stream(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn stream(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (call, sight) = (ask.call, ask.sight());
-    let (place, party) = (take_place(call, sight).await?, surveys::party(call));
+    let (place, party) = (take_place(call, sight).await?, list_queries::party(call));
     let query = call.query()?;
     // A browser that connects again repeats the URL, and adds the header.
     let after = call.deciding_header("last-event-id")?.or(query.one("after")?).filter(|id| !id.is_empty());
-    call.registry().look_for_changes(&sight).await?;
-    let first = hints_since(&call.app, party, sight, after).await?.hints;
+    call.services().admin.look_for_changes(&sight).await?;
+    let first = hints_since((&call.app, &call.api), party, sight, after).await?.hints;
     let caller = CheckedCaller::new(&call.principal, call.credentials().ok().as_ref());
     let (sender, receiver) = mpsc::channel(1);
-    let stream = EventStream { app: Arc::clone(&call.app), caller, party, sight, sender };
+    let stream = EventStream { app: Arc::clone(&call.app), api: Arc::clone(&call.api), caller, party, sight, sender };
     call.app.parts.scope.spawn("events", async move {
         let _place = place;
         tokio::select! {
@@ -95,7 +95,7 @@ pub(super) async fn stream(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 /// Builds the response that streams this channel.
-pub(in crate::http::api) fn response(receiver: mpsc::Receiver<Bytes>) -> Response {
+pub(crate) fn response(receiver: mpsc::Receiver<Bytes>) -> Response {
     let mut response = Response::new(Body::routed(axum::body::Body::new(EventBody(receiver))));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
     // Otherwise nginx holds events back until its buffer is full.
@@ -105,9 +105,10 @@ pub(in crate::http::api) fn response(receiver: mpsc::Receiver<Bytes>) -> Respons
 
 struct EventStream {
     app: Arc<AppState>,
+    api: Arc<RestApi>,
     caller: CheckedCaller,
-    party: Party,
-    sight: Sight,
+    party: Tenant,
+    sight: Visibility,
     sender: mpsc::Sender<Bytes>,
 }
 
@@ -121,17 +122,17 @@ impl EventStream {
         loop {
             let look = async {
                 ticks.tick().await;
-                parts.registry.look_for_changes(&self.sight).await
+                self.api.services.admin.look_for_changes(&self.sight).await
             };
             let is_heartbeat = tokio::select! {
                 biased;
                 _ = heartbeats.tick() => true,
                 looked = look => looked.map(|()| false).ok()?,
             };
-            let mark = Some(parts.registry.change_mark());
+            let mark = Some(self.api.services.audit.change_mark());
             let since = if is_heartbeat || mark != answered {
                 // On a busy node the next tick tries again.
-                hints_since(&self.app, self.party, self.sight, Some(&after)).await.ok()
+                hints_since((&self.app, &self.api), self.party, self.sight, Some(&after)).await.ok()
             } else {
                 None
             };
@@ -159,7 +160,7 @@ impl EventStream {
     }
 }
 
-pub(in crate::http::api) fn every(period: Duration) -> Interval {
+pub(crate) fn every(period: Duration) -> Interval {
     let mut interval = tokio::time::interval_at(Instant::now() + period, period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
     interval

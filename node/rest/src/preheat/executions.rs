@@ -2,20 +2,20 @@
 //! automatic policy has one more, which never ends. All show the present state, with one task for each site. The sites
 //! are queried for each request.
 
-use ground::workers::aside::wait_aside;
+use api_types::preheat::{PreheatExecution, PreheatMetrics, PreheatTask};
+use api_types::replication_status::{PolicyAtSite, ReplicationState as State};
+use base::workers::slot_pools::wait_aside;
+use placement::StatusQuery;
 use protocol::Timestamp;
 use protocol::record::governed::PlacementPolicy;
 use serde_json::json;
-use wire::preheat::{PreheatExecution, PreheatMetrics, PreheatTask};
-use wire::replication_status::{PolicyAtSite, ReplicationState as State};
+use server::Response;
 
-use super::super::ask::Ask;
-use super::super::q::Field;
-use super::super::{elsewhere, error, sorted};
 use super::{named_policy, translate};
-use crate::http::Response;
-use crate::http::error::Error;
-use crate::registry::bringing::StatusQuery;
+use crate::error::Error;
+use crate::q::Field;
+use crate::request::ApiRequest;
+use crate::{error, forwarding, sorted};
 
 /// Harbor's states. An execution has the first that one of its tasks has.
 const STATUSES: [&str; 6] = ["Running", "Error", "Pending", "Scheduled", "Stopped", "Success"];
@@ -42,8 +42,8 @@ const fn status(state: State) -> &'static str {
 type Origin = (u32, &'static str, Timestamp);
 
 /// The executions of a policy, the newest first.
-async fn origins(ask: &Ask<'_>, policy: &PlacementPolicy) -> Result<Vec<Origin>, Error> {
-    let starts = ask.call.registry().preheat_starts(ask.administrator()?, policy).await?;
+async fn origins(ask: &ApiRequest<'_>, policy: &PlacementPolicy) -> Result<Vec<Origin>, Error> {
+    let starts = ask.call.services().placement.preheat_starts(ask.administrator()?, policy).await?;
     let standing = match translate::trigger(policy).0 {
         "manual" => None,
         "scheduled" => Some((policy.id, "SCHEDULE", policy.updated)),
@@ -53,18 +53,18 @@ async fn origins(ask: &Ask<'_>, policy: &PlacementPolicy) -> Result<Vec<Origin>,
 }
 
 /// The policy and the execution that the path names.
-async fn named_execution(ask: &Ask<'_>) -> Result<(PlacementPolicy, Origin), Error> {
+async fn named_execution(ask: &ApiRequest<'_>) -> Result<(PlacementPolicy, Origin), Error> {
     let (policy, id) = (named_policy(ask).await?, ask.matched.id("execution_id")?);
     let origin = origins(ask, &policy).await?.into_iter().find(|origin| i64::from(origin.0) == id);
     Ok((policy, origin.ok_or_else(|| error::not_found("execution"))?))
 }
 
-async fn progress(ask: &Ask<'_>, policy: &PlacementPolicy) -> Result<Vec<PolicyAtSite>, Error> {
+async fn progress(ask: &ApiRequest<'_>, policy: &PlacementPolicy) -> Result<Vec<PolicyAtSite>, Error> {
     let permit = ask.administrator()?;
     let query = StatusQuery { policy: Some(&policy.name), project: ask.matched.param("project_name"), metered: false };
     let asking = Box::pin(async {
-        let turn = elsewhere::turn_to_ask_all(ask.call).await?;
-        Ok::<_, Error>(ask.call.registry().replication_status(permit, query, turn).await)
+        let turn = forwarding::turn_to_ask_all(ask.call).await?;
+        Ok::<_, Error>(ask.call.services().placement.replication_status(permit, query, turn).await)
     });
     let busy = |_| Error::too_many(2, "too many requests wait for other sites: try again in a moment");
     let found = wait_aside(asking).await.map_err(busy)??.into_iter().flat_map(|status| status.policies);
@@ -89,7 +89,7 @@ fn execution(policy: &PlacementPolicy, (id, trigger, start): Origin, sites: &[Po
             stopped_task_count: count("Stopped"),
         },
         trigger: trigger.into(),
-        start_time: wire::time(start),
+        start_time: api_types::time(start),
     }
 }
 
@@ -104,25 +104,25 @@ fn summary(site: &PolicyAtSite) -> String {
     format!("{}: {}; it holds {} of {} images", site.site, site.state.words(), site.held, site.wanted)
 }
 
-pub(super) async fn start(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn start(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let policy = named_policy(ask).await?;
     if policy.disabled {
         return Err(error::bad_request("the policy is disabled: enable it first"));
     }
     let (named, turn) =
-        ((&*policy.name, ask.matched.param("project_name")), elsewhere::turn_to_ask_all(ask.call).await?);
-    let started = ask.call.registry().run_policy(ask.administrator()?, named, &ask.call.id, turn).await;
+        ((&*policy.name, ask.matched.param("project_name")), forwarding::turn_to_ask_all(ask.call).await?);
+    let started = ask.call.services().placement.run_policy(ask.administrator()?, named, &ask.call.id, turn).await;
     started.ok_or_else(|| error::not_found("policy"))?;
-    let id = ask.call.registry().add_preheat_start(ask.administrator()?, &policy).await?;
+    let id = ask.call.services().placement.add_preheat_start(ask.administrator()?, &policy).await?;
     Ok(ask.created(&format!("{}/executions/{id}", ask.call.path().trim_end_matches('/'))))
 }
 
-pub(super) async fn stop(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn stop(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     named_execution(ask).await?;
     Err(error::bad_request("each site follows a policy by itself, so there is no run to stop: disable the policy"))
 }
 
-pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (list, policy) = (ask.list()?, named_policy(ask).await?);
     let (origins, sites) = (origins(ask, &policy).await?, progress(ask, &policy).await?);
     let executions = origins.into_iter().map(|origin| execution(&policy, origin, &sites));
@@ -136,12 +136,12 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     page.respond(&ask.call.head.uri)
 }
 
-pub(super) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (policy, origin) = named_execution(ask).await?;
-    Ask::json(&execution(&policy, origin, &progress(ask, &policy).await?))
+    ApiRequest::json(&execution(&policy, origin, &progress(ask, &policy).await?))
 }
 
-pub(super) async fn tasks(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn tasks(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (list, (policy, (execution_id, ..))) = (ask.list()?, named_execution(ask).await?);
     let sites = progress(ask, &policy).await?;
     let task = |site: &PolicyAtSite| PreheatTask {
@@ -165,7 +165,7 @@ pub(super) async fn tasks(ask: &Ask<'_>) -> Result<Response, Error> {
     page.respond(&ask.call.head.uri)
 }
 
-pub(super) async fn log(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn log(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (id, (policy, _)) = (ask.matched.id("task_id")?, named_execution(ask).await?);
     let sites = progress(ask, &policy).await?;
     let site = sites.iter().find(|site| i64::from(task_id(site)) == id).ok_or_else(|| error::not_found("task"))?;
@@ -174,5 +174,5 @@ pub(super) async fn log(ask: &Ask<'_>) -> Result<Response, Error> {
         format!("{}@{} is missing for {} s{error}", image.repository, image.digest, image.lag_seconds)
     });
     let lines = [summary(site)].into_iter().chain(site.last_error.clone()).chain(missing);
-    Ok(Ask::text(lines.map(|line| line + "\n").collect::<String>()))
+    Ok(ApiRequest::text(lines.map(|line| line + "\n").collect::<String>()))
 }

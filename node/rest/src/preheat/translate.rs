@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use api_types::placement::PolicyReq;
+use api_types::preheat::{PreheatPolicy, PreheatPolicyReq};
+use jobs::with_seconds;
+use placement::MANUAL;
 use protocol::record::governed::{PlacementMode, PlacementPolicy};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use services::jobs::with_seconds;
-use wire::placement::PolicyReq;
-use wire::preheat::{PreheatPolicy, PreheatPolicyReq};
-
-use crate::registry::bringing::MANUAL;
 
 #[derive(Deserialize)]
 struct Filter {
@@ -80,8 +79,8 @@ pub(super) fn shown(policy: &PlacementPolicy, project_id: u32) -> PreheatPolicy 
         trigger: json!({ "type": kind, "trigger_setting": { "cron": cron } }).to_string(),
         enabled: !policy.disabled,
         extra_attrs: json!({ "sites": policy.sites }).to_string(),
-        creation_time: wire::time(policy.created),
-        update_time: wire::time(policy.updated),
+        creation_time: api_types::time(policy.created),
+        update_time: api_types::time(policy.updated),
     }
 }
 

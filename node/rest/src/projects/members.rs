@@ -1,19 +1,19 @@
 //! Members of projects, and rights over some repositories of one.
 
+use accounts::{MemberSelector, ProjectMembership};
+use api_types::mesh::{Grant, GrantReq};
+use api_types::project::{ProjectMember, ProjectMemberEntity, RoleRequest};
+use api_types::users::{PermissionPair, RobotsLeft};
+use auth::PrincipalKind;
 use protocol::record::governed::Entity;
+use server::Response;
 
 use super::{id, time};
-use crate::auth::PrincipalKind;
-use crate::http::Response;
-use crate::http::api::ask::Ask;
-use crate::http::api::model::mesh::{Grant, GrantReq};
-use crate::http::api::model::people::{PermissionPair, RobotsLeft};
-use crate::http::api::model::project::{ProjectMember, ProjectMemberEntity, RoleRequest};
-use crate::http::api::paged::Page;
-use crate::http::api::q::Field;
-use crate::http::api::{error, sorted};
-use crate::http::error::Error;
-use crate::registry::{MemberSelector, ProjectMembership};
+use crate::error::Error;
+use crate::paged::Page;
+use crate::q::Field;
+use crate::request::ApiRequest;
+use crate::{error, sorted};
 
 const fn kind(entity: Entity) -> (&'static str, u32) {
     match entity {
@@ -56,55 +56,55 @@ fn who(asked: &ProjectMember) -> Result<MemberSelector, Error> {
     who.ok_or_else(|| error::bad_request("at least one of member_user or member_group must be provided"))
 }
 
-pub(in crate::http::api) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (permit, query) = (ask.project()?, ask.call.query()?);
     let page = Page::read(&query)?;
     let named = query.one("entityname")?.filter(|name| !name.is_empty());
-    let members = ask.call.registry().memberships(permit, false);
+    let members = ask.call.services().accounts.memberships(permit, false);
     let members = members.into_iter().filter(|member| named.is_none_or(|name| *member.name == *name));
     let project = permit.project().settings.id;
     page.of(members).map(|member| show(project, &member)).respond(&ask.call.head.uri)
 }
 
-pub(in crate::http::api) fn get(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let permit = ask.project()?;
-    let member = ask.call.registry().membership(permit, id(ask, "mid", "member")?)?;
-    Ask::json(&show(permit.project().settings.id, &member))
+    let member = ask.call.services().accounts.membership(permit, id(ask, "mid", "member")?)?;
+    ApiRequest::json(&show(permit.project().settings.id, &member))
 }
 
-pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: ProjectMember = ask.read().await?;
     // As in Harbor, an existing member is reported first, whatever the role. 0 means no role.
     let (who, role) = (who(&asked)?, role(asked.role_id).unwrap_or_default());
-    let (registry, auth) = (ask.call.registry(), ask.call.authenticator());
-    let is_of_provider =
-        asked.member_group.is_some_and(|group| group.group_type == Some(crate::directory::OIDC_GROUP.into()));
+    let (services, auth) = (ask.call.services(), ask.call.authenticator());
+    let is_of_provider = asked.member_group.is_some_and(|group| group.group_type == Some(model::OIDC_GROUP.into()));
     let who = if let (MemberSelector::GroupNamed(name), true) = (&who, is_of_provider) {
-        Box::pin(registry.onboard_provider_group(ask.project()?, (name.clone(), role), &ask.call.id)).await?
+        Box::pin(services.accounts.onboard_provider_group(ask.project()?, (name.clone(), role), &ask.call.id)).await?
     } else {
-        Box::pin(registry.onboard_member(ask.project()?, auth, (who, role), &ask.call.id)).await?
+        Box::pin(services.accounts.onboard_member(ask.project()?, auth, (who, role), &ask.call.id)).await?
     };
-    let made = registry.add_member(ask.project()?, &who, None, role, &ask.call.id).await?;
+    let made = services.accounts.add_member(ask.project()?, &who, None, role, &ask.call.id).await?;
     let project = ask.matched.param("project_name_or_id").unwrap_or_default();
     Ok(ask.created(&format!("/api/v2.0/projects/{project}/members/{made}")))
 }
 
-pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn update(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: RoleRequest = ask.read().await?;
     let (member, role) = (id(ask, "mid", "member")?, role(asked.role_id)?);
-    ask.call.registry().change_member(ask.project()?, member, role, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().accounts.change_member(ask.project()?, member, role, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (member, permit, registry) = (id(ask, "mid", "member")?, ask.project()?, ask.call.registry());
-    let robots = match registry.membership(permit, member)?.entity {
-        Entity::User(user) => registry
+pub(crate) async fn delete(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (member, permit, services) = (id(ask, "mid", "member")?, ask.project()?, ask.call.services());
+    let robots = match services.accounts.membership(permit, member)?.entity {
+        Entity::User(user) => services
+            .accounts
             .robots_made_by(&ask.sight(), PrincipalKind::User(user), |scope| scope == Some(&permit.project().scope)),
         Entity::Group(_) => Vec::new(),
     };
-    registry.remove_member(permit, member, false, &ask.call.id).await?;
-    Ask::json(&RobotsLeft { robots })
+    services.accounts.remove_member(permit, member, false, &ask.call.id).await?;
+    ApiRequest::json(&RobotsLeft { robots })
 }
 
 fn show_grant(grant: ProjectMembership) -> Grant {
@@ -124,8 +124,8 @@ fn show_grant(grant: ProjectMembership) -> Grant {
     }
 }
 
-pub(in crate::http::api) fn list_grants(ask: &Ask<'_>) -> Result<Response, Error> {
-    let grants = ask.call.registry().memberships(ask.project()?, true).into_iter().map(show_grant);
+pub(crate) fn list_grants(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let grants = ask.call.services().accounts.memberships(ask.project()?, true).into_iter().map(show_grant);
     let page = sorted::page(&ask.list()?, grants, |grant, key| match key {
         "id" => Some(Field::Number(grant.id)),
         "repository" => Some(Field::Text(&grant.repository)),
@@ -139,7 +139,7 @@ pub(in crate::http::api) fn list_grants(ask: &Ask<'_>) -> Result<Response, Error
     page.respond(&ask.call.head.uri)
 }
 
-pub(in crate::http::api) async fn create_grant(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn create_grant(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let GrantReq { repository, entity_type, entity_name, role_id } = ask.read().await?;
     let who = match entity_type.as_str() {
         "u" => MemberSelector::UserNamed(entity_name),
@@ -147,13 +147,14 @@ pub(in crate::http::api) async fn create_grant(ask: &mut Ask<'_>) -> Result<Resp
         _ => return Err(error::bad_request("entity_type must be u for a user, g for a group")),
     };
     let role = role(Some(role_id))?;
-    let made = ask.call.registry().add_member(ask.project()?, &who, Some(repository), role, &ask.call.id).await?;
+    let made =
+        ask.call.services().accounts.add_member(ask.project()?, &who, Some(repository), role, &ask.call.id).await?;
     let project = ask.matched.param("project_name_or_id").unwrap_or_default();
     Ok(ask.created(&format!("/api/v2.0/mesh/projects/{project}/grants/{made}")))
 }
 
-pub(in crate::http::api) async fn delete_grant(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn delete_grant(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let grant = id(ask, "grant_id", "grant")?;
-    ask.call.registry().remove_member(ask.project()?, grant, true, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().accounts.remove_member(ask.project()?, grant, true, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }

@@ -3,33 +3,33 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use protocol::ProjectName;
-use protocol::record::value::TagMode;
-
-use super::{header_flag, number, time};
-use crate::directory::{ProjectChange, ProjectEntry, ProxySettings, UPSTREAMS, kept_upstreams};
-use crate::http::Response;
-use crate::http::api::ask::{Ask, refused, refused_by_system};
-use crate::http::api::error;
-use crate::http::api::model::project::{
+use admin::ProjectDetails;
+use api_types::project::{
     CveAllowlist, CveAllowlistItem, Project, ProjectDeletable, ProjectMetadata, ProjectReq, ProjectSummary,
     ProjectSummaryQuota,
 };
-use crate::http::api::paged::Paged;
-use crate::http::api::q::{Field, SortKey, flag};
-use crate::http::error::Error;
-use crate::policy::VisibleDirectory;
-use crate::policy::roles::{DEVELOPER, GUEST, LIMITED_GUEST, MAINTAINER, PROJECT_ADMIN};
-use crate::policy::{AccessDenial, AccessTarget, Permission, Resource, Verb};
-use crate::registry::governed::QuotaKind;
-use crate::registry::security::KeptAllowlist;
-use crate::registry::{NewProject, ProjectDetails, metadata};
+use auth::policy::roles::{DEVELOPER, GUEST, LIMITED_GUEST, MAINTAINER, PROJECT_ADMIN};
+use auth::policy::{AccessDenial, AccessTarget, Permission, Resource, Verb, VisibleModel};
+use gates::KeptAllowlist;
+use model::{ProjectChange, ProjectEntry, ProxySettings, UPSTREAMS, kept_upstreams};
+use projects::metadata::add_change;
+use projects::{NewProject, QuotaKind};
+use protocol::ProjectName;
+use protocol::record::value::TagMode;
+use server::Response;
+
+use super::{header_flag, number, time};
+use crate::error;
+use crate::error::Error;
+use crate::paged::Paged;
+use crate::q::{Field, SortKey, flag};
+use crate::request::{ApiRequest, refused, refused_by_system};
 
 /// Most vulnerabilities in an allowlist, provided that they fit into a record.
 const MAX_ALLOWED: usize = 200;
 
 /// Rejects a registry token, so that nobody mistakes a partial list for a full one. Anonymous callers may list.
-fn no_token(ask: &Ask<'_>) -> Result<(), Error> {
+fn no_token(ask: &ApiRequest<'_>) -> Result<(), Error> {
     if ask.principal().scope_allows_administration() {
         return Ok(());
     }
@@ -37,7 +37,7 @@ fn no_token(ask: &Ask<'_>) -> Result<(), Error> {
 }
 
 /// Returns a property of a project by any of the names that clients use.
-fn field<'a>(directory: VisibleDirectory<'_>, project: &'a ProjectEntry, name: &str) -> Option<Field<'a>> {
+fn field<'a>(directory: VisibleModel<'_>, project: &'a ProjectEntry, name: &str) -> Option<Field<'a>> {
     let settings = &project.settings;
     match name {
         "name" | "Name" => Some(Field::Text(project.name.as_str())),
@@ -66,45 +66,45 @@ fn compare(keys: &[SortKey], a: &ProjectEntry, b: &ProjectEntry) -> Ordering {
     keys.iter().map(by).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
-pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     no_token(ask)?;
     let (asked, query, sight) = (ask.list()?, ask.call.query()?, ask.sight());
     // The details cost little here, so they are always given.
-    crate::http::api::content::flag(ask, "with_detail", true)?;
+    crate::content::flag(ask, "with_detail", true)?;
     let part = query.one("name")?.unwrap_or_default().to_lowercase();
     let owner = query.one("owner")?.filter(|owner| !owner.is_empty());
     let public = match query.one("public")? {
         None | Some("") => None,
         Some(text) => Some(flag(text).ok_or_else(|| error::unprocessable("public must be true or false"))?),
     };
-    let wants = |directory: VisibleDirectory<'_>, project: &ProjectEntry| {
+    let wants = |directory: VisibleModel<'_>, project: &ProjectEntry| {
         // Names are lowercase.
         project.name.as_str().contains(&part)
             && owner.is_none_or(|owner| project.settings.owner == owner)
             && public.is_none_or(|public| project.settings.public == public)
             && asked.filter.matches(|name| field(directory, project, name))
     };
-    let seen = ask.call.registry().seen_projects(&sight, wants);
+    let seen = ask.call.services().projects.seen_projects(&sight, wants);
     let page = asked.page.sorted(seen, |a, b| compare(&asked.sort, a, b));
     let mut shown = Vec::with_capacity(page.items.len());
     for project in &page.items {
-        shown.push(show(project, &ask.call.registry().about_project(&sight, project).await?));
+        shown.push(show(project, &ask.call.services().admin.about_project(&sight, project).await?));
     }
     Paged { items: shown, total: page.total, page: page.page }.respond(&ask.call.head.uri)
 }
 
 /// Checks whether a project name is taken. Callers who may create projects learn that for any name; others only for
 /// visible projects.
-pub(in crate::http::api) fn head(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) fn head(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let name = query.one("project_name")?.ok_or_else(|| error::unprocessable("project_name in query is required"))?;
     let permit = ask.call.gate().permit_create_project(ask.principal()).ok();
     let there = name.parse().is_ok_and(|name| ask.visible(|directory| directory.is_name_taken(&name, permit.as_ref())));
-    if there { Ok(Ask::done()) } else { Err(error::not_found("project")) }
+    if there { Ok(ApiRequest::done()) } else { Err(error::not_found("project")) }
 }
 
-pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let permit = |ask: &Ask<'_>| {
+pub(crate) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let permit = |ask: &ApiRequest<'_>| {
         let permit = ask.call.gate().permit_create_project(ask.principal());
         permit.map_err(|denied| refused_by_system(ask.call, denied))
     };
@@ -134,12 +134,15 @@ pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, 
         metadata: set.collect(),
         quota,
     };
-    let made = ask.call.registry().create_project(&permit, new, &ask.call.id).await?;
+    let made = ask.call.services().projects.create_project(&permit, new, &ask.call.id).await?;
     let place = if by_name { made.name.to_string() } else { made.settings.id.to_string() };
     let is_ignored = asked.storage_limit.is_some_and(|bytes| bytes != 0) && quota.is_none();
     let ignored = [(is_ignored, "storage_limit is ignored: only system administrators set quotas")];
     let created = ask.created(&format!("/api/v2.0/projects/{place}"));
-    Ok(Ask::ignoring(Ask::warning(created, ask.call.registry().switch_warning(&made.name)), &ignored))
+    Ok(ApiRequest::ignoring(
+        ApiRequest::warning(created, ask.call.services().gates.switch_warning(&made.name)),
+        &ignored,
+    ))
 }
 
 /// The ids of the registries that a client names for a project, in order; `None`: unspecified.
@@ -165,7 +168,7 @@ fn registries(known: &[(String, u32)], asked: &ProjectReq, now: &[u32]) -> Resul
 /// upstream credentials, so it requires the right to change registries. Other callers do not learn which registries
 /// exist.
 fn stand_for(
-    ask: &Ask<'_>,
+    ask: &ApiRequest<'_>,
     asked: &ProjectReq,
     project: Option<&ProjectEntry>,
     change: &mut ProjectChange,
@@ -189,14 +192,14 @@ fn wanted(asked: &ProjectReq) -> Result<ProjectChange, Error> {
     let mut change = ProjectChange { public: asked.public, ..ProjectChange::default() };
     for (name, value) in asked.metadata.iter().flat_map(said) {
         let is_unset = value.is_empty() && matches!(name, "public" | "retention_id");
-        if value.is_empty() && name == metadata::TAG_HOME {
-            change.set(name, None)?;
+        if value.is_empty() && name == projects::TAG_HOME {
+            add_change(&mut change, name, None)?;
         } else if !is_unset {
-            change.set(name, Some(value))?;
+            add_change(&mut change, name, Some(value))?;
         }
     }
     if let Some(list) = &asked.cve_allowlist {
-        change.metadata.push((metadata::ALLOWLIST.to_owned(), Some(kept(list)?)));
+        change.metadata.push((projects::ALLOWLIST.to_owned(), Some(kept(list)?)));
     }
     Ok(change)
 }
@@ -242,8 +245,8 @@ fn said(metadata: &ProjectMetadata) -> impl Iterator<Item = (&'static str, &str)
         ("severity", severity),
         ("auto_scan", auto_scan),
         ("publish_verdicts", publish_verdicts),
-        (metadata::TAG_FALLBACK, tag_fallback),
-        (metadata::COMPLETE_PULLS, complete_pulls),
+        (projects::TAG_FALLBACK, tag_fallback),
+        (projects::COMPLETE_PULLS, complete_pulls),
         ("auto_sbom_generation", auto_sbom_generation),
         ("reuse_sys_cve_allowlist", reuse_sys_cve_allowlist),
         ("retention_id", retention_id),
@@ -258,17 +261,17 @@ fn said(metadata: &ProjectMetadata) -> impl Iterator<Item = (&'static str, &str)
         ("proxy_cache_immutable_tags", proxy_cache_immutable_tags),
         ("proxy_cache_platforms", proxy_cache_platforms),
         ("proxy_cache_pins", proxy_cache_pins),
-        (metadata::IN_PATH, proxy_cache_in_path),
+        (projects::IN_PATH, proxy_cache_in_path),
         ("proxy_cache_bytes", proxy_cache_bytes),
         ("sparse", sparse),
         ("tag_home", tag_home),
-        (metadata::RETENTION_SCHEDULE, retention_schedule),
-        (metadata::RETENTION_WITHOUT_SITES, retention_without_sites),
+        (projects::RETENTION_SCHEDULE, retention_schedule),
+        (projects::RETENTION_WITHOUT_SITES, retention_without_sites),
     ];
     all.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)))
 }
 
-pub(in crate::http::api) fn kept(list: &CveAllowlist) -> Result<String, Error> {
+pub(crate) fn kept(list: &CveAllowlist) -> Result<String, Error> {
     let given = list.items.iter().flatten().map(|item| item.cve_id.clone().unwrap_or_default());
     let items: Vec<String> = given.collect();
     let good = |id: &String| (1..=64).contains(&id.len()) && id.bytes().all(|b| b.is_ascii_graphic());
@@ -281,7 +284,7 @@ pub(in crate::http::api) fn kept(list: &CveAllowlist) -> Result<String, Error> {
 }
 
 fn allowlist(project: &ProjectEntry) -> CveAllowlist {
-    let kept = project.settings.metadata.get(metadata::ALLOWLIST);
+    let kept = project.settings.metadata.get(projects::ALLOWLIST);
     let kept: KeptAllowlist = kept.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
     let item = |id| CveAllowlistItem { cve_id: Some(id) };
     CveAllowlist {
@@ -295,11 +298,11 @@ fn allowlist(project: &ProjectEntry) -> CveAllowlist {
 }
 
 fn shown_metadata(project: &ProjectEntry, about: &ProjectDetails) -> ProjectMetadata {
-    let mut all = metadata::all(&project.settings);
+    let mut all = projects::all(&project.settings);
     // These name repositories and tags.
     let of_content =
         ["proxy_cache_filter_pattern", "proxy_cache_deny_pattern", "proxy_cache_pins", "proxy_cache_immutable_tags"];
-    let of_sites = [metadata::TAG_HOME, metadata::RETENTION_WITHOUT_SITES];
+    let of_sites = [projects::TAG_HOME, projects::RETENTION_WITHOUT_SITES];
     let is_hidden = |name| {
         (!about.is_seen_whole && of_content.contains(&name)) || (!about.is_for_account && of_sites.contains(&name))
     };
@@ -312,8 +315,8 @@ fn shown_metadata(project: &ProjectEntry, about: &ProjectDetails) -> ProjectMeta
         severity: take("severity"),
         auto_scan: take("auto_scan"),
         publish_verdicts: take("publish_verdicts"),
-        tag_fallback: take(metadata::TAG_FALLBACK),
-        complete_pulls: take(metadata::COMPLETE_PULLS),
+        tag_fallback: take(projects::TAG_FALLBACK),
+        complete_pulls: take(projects::COMPLETE_PULLS),
         auto_sbom_generation: take("auto_sbom_generation"),
         reuse_sys_cve_allowlist: take("reuse_sys_cve_allowlist"),
         retention_id: about.has_retention.then(|| project.settings.id.to_string()),
@@ -328,17 +331,17 @@ fn shown_metadata(project: &ProjectEntry, about: &ProjectDetails) -> ProjectMeta
         proxy_cache_immutable_tags: take("proxy_cache_immutable_tags"),
         proxy_cache_platforms: take("proxy_cache_platforms"),
         proxy_cache_pins: take("proxy_cache_pins"),
-        proxy_cache_in_path: take(metadata::IN_PATH),
+        proxy_cache_in_path: take(projects::IN_PATH),
         proxy_cache_bytes: take("proxy_cache_bytes"),
         sparse: take("sparse"),
         tag_home: take("tag_home"),
-        retention_schedule: take(metadata::RETENTION_SCHEDULE),
-        retention_without_sites: take(metadata::RETENTION_WITHOUT_SITES),
+        retention_schedule: take(projects::RETENTION_SCHEDULE),
+        retention_without_sites: take(projects::RETENTION_WITHOUT_SITES),
     }
 }
 
 /// Converts a project to its API form.
-pub(in crate::http::api) fn show(project: &ProjectEntry, about: &ProjectDetails) -> Project {
+pub(crate) fn show(project: &ProjectEntry, about: &ProjectDetails) -> Project {
     let settings = &project.settings;
     Project {
         project_id: settings.id.into(),
@@ -361,12 +364,12 @@ pub(in crate::http::api) fn show(project: &ProjectEntry, about: &ProjectDetails)
     }
 }
 
-pub(in crate::http::api) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let project = ask.project()?.project();
-    Ask::json(&show(project, &ask.call.registry().about_project(&ask.sight(), project).await?))
+    ApiRequest::json(&show(project, &ask.call.services().admin.about_project(&ask.sight(), project).await?))
 }
 
-pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn update(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let mut asked: ProjectReq = ask.read().await?;
     // Clients send back the id of the project's own retention policy.
     let own = ask.project()?.project().settings.id.to_string();
@@ -375,7 +378,7 @@ pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, 
     }
     let mut change = wanted(&asked)?;
     stand_for(ask, &asked, Some(ask.project()?.project()), &mut change)?;
-    ask.call.registry().change_project(ask.project()?, change, &ask.call.id).await?;
+    ask.call.services().projects.change_project(ask.project()?, change, &ask.call.id).await?;
     let name = ask.project()?.name().as_str();
     let ignored = [
         (
@@ -384,63 +387,65 @@ pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, 
         ),
         (asked.storage_limit.is_some_and(|bytes| bytes != 0), "storage_limit is ignored: change a quota under /quotas"),
     ];
-    Ok(Ask::ignoring(changed(ask)?, &ignored))
+    Ok(ApiRequest::ignoring(changed(ask)?, &ignored))
 }
 
 /// The response to a change of a project's settings.
-pub(super) fn changed(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ok(Ask::warning(Ask::done(), ask.call.registry().switch_warning(ask.project()?.name())))
+pub(super) fn changed(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    Ok(ApiRequest::warning(ApiRequest::done(), ask.call.services().gates.switch_warning(ask.project()?.name())))
 }
 
-pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
-    ask.call.registry().delete_project(ask.project()?, &ask.call.id).await?;
-    Ok(Ask::done())
+pub(crate) async fn delete(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ask.call.services().projects.delete_project(ask.project()?, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
 /// The project name in the path, for routes whose project need not exist.
-fn named(ask: &Ask<'_>) -> Result<ProjectName, Error> {
+fn named(ask: &ApiRequest<'_>) -> Result<ProjectName, Error> {
     let name = ask.matched.param("project_name").unwrap_or_default();
     name.parse().map_err(|_| error::not_found("project"))
 }
 
-pub(in crate::http::api) async fn delete_full(ask: &Ask<'_>) -> Result<Response, Error> {
-    ask.call.registry().delete_full_project(ask.administrator()?, &named(ask)?, &ask.call.id).await?;
-    Ok(Ask::done())
+pub(crate) async fn delete_full(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ask.call.services().projects.delete_full_project(ask.administrator()?, &named(ask)?, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-pub(in crate::http::api) async fn merge(ask: &Ask<'_>, merges: bool) -> Result<Response, Error> {
-    ask.call.registry().merge_project(ask.administrator()?, &named(ask)?, merges, &ask.call.id).await?;
-    Ok(Ask::done())
+pub(crate) async fn merge(ask: &ApiRequest<'_>, merges: bool) -> Result<Response, Error> {
+    ask.call.services().admin.merge_project(ask.administrator()?, &named(ask)?, merges, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-pub(in crate::http::api) async fn undelete(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn undelete(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (permit, name) = (ask.administrator()?, named(ask)?);
     let id = ask.call.query()?.one("id")?.map(str::to_owned);
-    Ask::json(&Box::pin(ask.call.registry().undelete_project(permit, (&name, id.as_deref()), &ask.call.id)).await?)
+    ApiRequest::json(
+        &Box::pin(ask.call.services().lifecycle.undelete_project(permit, (&name, id.as_deref()), &ask.call.id)).await?,
+    )
 }
 
-pub(in crate::http::api) async fn discard(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn discard(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (permit, name) = (ask.administrator()?, named(ask)?);
     let id = ask.call.query()?.one("id")?.map(str::to_owned).ok_or_else(|| error::bad_request("id is missing"))?;
-    Box::pin(ask.call.registry().discard_project(permit, (&name, &id), &ask.call.id)).await?;
-    Ok(Ask::done())
+    Box::pin(ask.call.services().lifecycle.discard_project(permit, (&name, &id), &ask.call.id)).await?;
+    Ok(ApiRequest::done())
 }
 
-pub(in crate::http::api) async fn deletable(ask: &Ask<'_>) -> Result<Response, Error> {
-    let deletable = ask.call.registry().project_totals(ask.project()?).await?.repositories == 0;
+pub(crate) async fn deletable(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    let deletable = ask.call.services().artifacts.project_totals(ask.project()?).await?.repositories == 0;
     let message = if deletable { "" } else { "the project contains repositories, can not be deleted" };
-    Ask::json(&ProjectDeletable { deletable, message: message.into() })
+    ApiRequest::json(&ProjectDeletable { deletable, message: message.into() })
 }
 
-pub(in crate::http::api) async fn summary(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn summary(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     const MEMBERS: Permission = Permission::new(Resource::Member, Verb::List);
     const QUOTA: Permission = Permission::new(Resource::Quota, Verb::Read);
-    let (permit, registry) = (ask.project()?, ask.call.registry());
+    let (permit, services) = (ask.project()?, ask.call.services());
     let may = |permission| ask.call.gate().may(ask.principal(), permission, AccessTarget::Project(permit.name()));
-    let about = registry.about_project(&ask.sight(), permit.project()).await?;
+    let about = services.admin.about_project(&ask.sight(), permit.project()).await?;
     let mut summary = ProjectSummary { repo_count: number(about.repositories), ..ProjectSummary::default() };
     if may(MEMBERS) {
-        let counts = registry.count_members(permit);
+        let counts = services.projects.count_members(permit);
         let count = |role| counts.get(&role).copied().map_or(0, i64::from);
         summary.project_admin_count = count(PROJECT_ADMIN);
         summary.maintainer_count = count(MAINTAINER);
@@ -450,9 +455,11 @@ pub(in crate::http::api) async fn summary(ask: &Ask<'_>) -> Result<Response, Err
     }
     if may(QUOTA) {
         let storage = |bytes| BTreeMap::from([("storage".to_owned(), bytes)]);
-        let hard = storage(QuotaKind::shown_limit(registry.quota_of(permit.name())));
-        summary.quota =
-            Some(ProjectSummaryQuota { hard, used: storage(number(registry.project_totals(permit).await?.bytes)) });
+        let hard = storage(QuotaKind::shown_limit(services.projects.quota_of(permit.name())));
+        summary.quota = Some(ProjectSummaryQuota {
+            hard,
+            used: storage(number(services.artifacts.project_totals(permit).await?.bytes)),
+        });
     }
-    Ask::json(&summary)
+    ApiRequest::json(&summary)
 }

@@ -1,16 +1,16 @@
 //! Explanations of access decisions.
 
+use api_types::mesh::{Why, WhyStep};
+use auth::RepositoryAction;
+use auth::policy::{AccessTarget, Permission, PullRight, permission_of};
 use protocol::{ProjectName, Reference, RepositoryName};
+use server::Response;
 
-use crate::auth::RepositoryAction;
-use crate::http::Response;
-use crate::http::api::ask::{self, Ask};
-use crate::http::api::error;
-use crate::http::api::model::mesh::{Why, WhyStep};
-use crate::http::error::Error;
-use crate::policy::{AccessTarget, Permission, PullRight, permission_of};
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::{error, request};
 
-pub(in crate::http::api) async fn answer(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn answer(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let who = ask.logged_in()?;
     let query = ask.call.query()?;
     let needed = |name: &'static str| {
@@ -22,16 +22,16 @@ pub(in crate::http::api) async fn answer(ask: &Ask<'_>) -> Result<Response, Erro
     let place = Place::read(image)?;
     let name = query.one("principal")?.filter(|name| !name.is_empty());
     let name = name.unwrap_or_else(|| who.name());
-    let found = ask.call.registry().explain_right(who, name, permission, place.on());
-    let mut found = found.map_err(|denied| ask::refused(ask.call, denied))?;
+    let found = ask.call.services().projects.explain_right(who, name, permission, place.on());
+    let mut found = found.map_err(|denied| request::refused(ask.call, denied))?;
     if let (Place::Repository(repository), Some(reference)) = (&place, reference_of(image))
         && permission == permission_of(RepositoryAction::Pull)
         && let Some(permit) = ask.call.may::<PullRight>(repository)
     {
-        Box::pin(ask.call.registry().explain_gates(&permit, &reference, &mut found)).await?;
+        Box::pin(ask.call.services().gates.explain_gates(&permit, &reference, &mut found)).await?;
     }
     let steps = found.steps.into_iter().map(|step| WhyStep { rule: step.rule.to_owned(), outcome: step.outcome });
-    Ask::json(&Why {
+    ApiRequest::json(&Why {
         principal: name.to_owned(),
         action: action.to_owned(),
         image: image.to_owned(),
@@ -84,8 +84,10 @@ impl Place {
 
 #[cfg(test)]
 mod tests {
+
+    use auth::policy::{Resource, Verb};
+
     use super::*;
-    use crate::policy::{Resource, Verb};
 
     #[test]
     fn images_are_named_as_people_name_them() {

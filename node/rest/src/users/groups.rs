@@ -1,56 +1,57 @@
 //! Groups.
 
-use super::{has_piece, id, piece};
-use crate::directory::{GroupEntry, LDAP_GROUP};
-use crate::http::Response;
-use crate::http::api::ask::Ask;
-use crate::http::api::error;
-use crate::http::api::model::mesh::GroupMembers;
-use crate::http::api::model::people::{UserGroup, UserGroupReq, UserGroupSearchItem};
-use crate::http::error::Error;
+use api_types::mesh::GroupMembers;
+use api_types::users::{UserGroup, UserGroupReq, UserGroupSearchItem};
+use model::{GroupEntry, LDAP_GROUP};
+use server::Response;
 
-pub(in crate::http::api) fn get_user_group(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ask::json(&shown(ask, &found(ask)?))
+use super::{has_piece, id, piece};
+use crate::error;
+use crate::error::Error;
+use crate::request::ApiRequest;
+
+pub(crate) fn get_user_group(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&shown(ask, &found(ask)?))
 }
 
-pub(in crate::http::api) async fn update_user_group(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn update_user_group(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: UserGroupReq = ask.read().await?;
     let (permit, name) = (ask.system()?, asked.group_name.unwrap_or_default());
-    ask.call.registry().rename_group(permit, group(ask)?, &name, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().accounts.rename_group(permit, group(ask)?, &name, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-pub(in crate::http::api) async fn delete_user_group(ask: &Ask<'_>) -> Result<Response, Error> {
-    ask.call.registry().delete_group(ask.system()?, group(ask)?, &ask.call.id).await?;
-    Ok(Ask::done())
+pub(crate) async fn delete_user_group(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+    ask.call.services().accounts.delete_group(ask.system()?, group(ask)?, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-pub(in crate::http::api) fn get_group_members(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) fn get_group_members(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let group = found(ask)?;
     let permit = ask.system()?;
     let names = ask.visible(|directory| directory.member_names(permit, &group));
     let from_source = ask.visible(|directory| directory.outside_member_names(permit, &group));
-    Ask::json(&GroupMembers { usernames: names, from_source })
+    ApiRequest::json(&GroupMembers { usernames: names, from_source })
 }
 
-pub(in crate::http::api) async fn set_group_members(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn set_group_members(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: GroupMembers = ask.read().await?;
     let permit = ask.system()?;
-    ask.call.registry().set_group_members(permit, group(ask)?, &asked.usernames, &ask.call.id).await?;
-    Ok(Ask::done())
+    ask.call.services().accounts.set_group_members(permit, group(ask)?, &asked.usernames, &ask.call.id).await?;
+    Ok(ApiRequest::done())
 }
 
-fn group(ask: &Ask<'_>) -> Result<u32, Error> {
+fn group(ask: &ApiRequest<'_>) -> Result<u32, Error> {
     id(ask, "group_id")
 }
 
-fn found(ask: &Ask<'_>) -> Result<GroupEntry, Error> {
+fn found(ask: &ApiRequest<'_>) -> Result<GroupEntry, Error> {
     let (permit, id) = (ask.system()?, group(ask)?);
     let group = ask.visible(|directory| directory.group(permit, id).cloned());
     group.ok_or_else(|| error::not_found("group"))
 }
 
-fn shown(ask: &Ask<'_>, group: &GroupEntry) -> UserGroup {
+fn shown(ask: &ApiRequest<'_>, group: &GroupEntry) -> UserGroup {
     let source = group.is.outside.map(|outside| ask.visible(|directory| directory.source_label(outside.source)));
     UserGroup {
         id: group.is.id.into(),
@@ -66,7 +67,7 @@ fn shown(ask: &Ask<'_>, group: &GroupEntry) -> UserGroup {
     }
 }
 
-pub(in crate::http::api) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     ask.system()?;
     let (asked, query) = (ask.list()?, ask.call.query()?);
     let (name, dn) = (query.one("group_name")?.unwrap_or_default(), query.one("ldap_group_dn")?.unwrap_or_default());
@@ -77,7 +78,7 @@ pub(in crate::http::api) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     page.map(|group| shown(ask, &group)).respond(&ask.call.head.uri)
 }
 
-pub(in crate::http::api) fn search(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(crate) fn search(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let (piece, asked) = piece(ask, "groupname")?;
     let page = ask
         .visible(|directory| asked.page.of(directory.groups().filter(|group| has_piece(&group.name, &piece)).cloned()));
@@ -89,9 +90,9 @@ pub(in crate::http::api) fn search(ask: &Ask<'_>) -> Result<Response, Error> {
     shown.respond(&ask.call.head.uri)
 }
 
-pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(crate) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let asked: UserGroupReq = ask.read().await?;
-    let (registry, auth) = (ask.call.registry(), ask.call.authenticator());
-    let id = Box::pin(registry.create_any_group(ask.system()?, auth, &asked, &ask.call.id)).await?;
+    let (services, auth) = (ask.call.services(), ask.call.authenticator());
+    let id = Box::pin(services.accounts.create_any_group(ask.system()?, auth, &asked, &ask.call.id)).await?;
     Ok(ask.created(&format!("/api/v2.0/usergroups/{id}")))
 }

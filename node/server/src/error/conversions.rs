@@ -2,35 +2,32 @@
 //!
 //! Matches here are exhaustive, so a new error does not compile until its response is chosen.
 
-use crate::registry::outside::ChangeCameBack;
 use std::time::Duration;
 
+use auth::AuthError;
+use cache::CacheError;
+use client::{REPLICATED_FROM, UpstreamError};
 use http::header::{ALLOW, LOCATION, RANGE};
 use http::{HeaderValue, StatusCode};
+use model::ModelError;
 use protocol::digest::DigestError;
 use protocol::reference::ReferenceError;
 use protocol::{Digest, RepositoryName, manifest};
+use registry::{ArtifactError, BlobError, ChangeCameBack, ManifestError, PullRefusal, TagError, UploadError};
 use serde_json::json;
-
-use super::{Entry, Error};
-use crate::auth::AuthError;
-use crate::directory::DirectoryError;
-use crate::fetch::FetchError;
-use crate::http::challenge::Challenge;
-use crate::http::query::QueryError;
-use crate::http::v2::location;
-use crate::http::v2::route::RouteError;
-use crate::mesh::MeshError;
-use crate::proxy::UpstreamError;
-use crate::registry::mirror::MirrorError;
-use crate::registry::security::PullRefusal;
-use crate::registry::{
-    BlobError, CopyError, InternalFault, ManifestError,   ShelfError, TagError, UploadError,
-};
+use site::MeshError;
 use storage::blobs::BlobStoreError;
+use storage::error::InternalError;
 use storage::meta::MetaError;
 use storage::store::StoreError;
 use storage::uploads as staging;
+use transfer::FetchError;
+
+use super::{Entry, Error};
+use crate::challenge::Challenge;
+use crate::query::QueryError;
+use crate::v2::location;
+use crate::v2::route::RouteError;
 
 /// Most missing items named in one response.
 const MAX_MISSING: usize = 64;
@@ -72,23 +69,23 @@ impl Error {
     }
 
     /// Converts an upstream failure; `absent` is the code for content that the upstream does not have.
-    fn mirror(error: MirrorError, absent: &'static str) -> Self {
+    fn mirror(error: CacheError, absent: &'static str) -> Self {
         let seconds =
             |wait: Option<Duration>| wait.map_or(10, |wait| u32::try_from(wait.as_secs()).unwrap_or(u32::MAX));
         let message = error.summary();
         match &error {
             // Many registries deny access to content that does not exist.
-            MirrorError::Absent(_)
-            | MirrorError::NotTaken(_)
-            | MirrorError::Pinned
-            | MirrorError::Upstream(UpstreamError::Denied { .. }) => Self::absent(absent, message),
-            MirrorError::Upstream(UpstreamError::Limited { after, .. }) => {
+            CacheError::Absent(_)
+            | CacheError::NotTaken(_)
+            | CacheError::Pinned
+            | CacheError::Upstream(UpstreamError::Denied { .. }) => Self::absent(absent, message),
+            CacheError::Upstream(UpstreamError::Limited { after, .. }) => {
                 Self::too_many(seconds(*after).max(1), message)
             }
-            MirrorError::Upstream(upstream) => {
+            CacheError::Upstream(upstream) => {
                 Self::unavailable(seconds(upstream.retry_after()).max(1), message).cause(&error)
             }
-            MirrorError::Broken(_) | MirrorError::Here(_) => Self::unavailable(10, message).cause(&error),
+            CacheError::Broken(_) | CacheError::Here(_) => Self::unavailable(10, message).cause(&error),
         }
     }
 
@@ -200,7 +197,7 @@ impl From<BlobStoreError> for Error {
 
 impl From<staging::StagingError> for Error {
     fn from(error: staging::StagingError) -> Self {
-        use staging::StagingError;
+        use storage::uploads::StagingError;
         match &error {
             StagingError::Unknown => Self::absent("BLOB_UPLOAD_UNKNOWN", error.to_string()),
             StagingError::Busy => {
@@ -228,11 +225,11 @@ impl From<StoreError> for Error {
     }
 }
 
-impl From<InternalFault> for Error {
-    fn from(fault: InternalFault) -> Self {
+impl From<InternalError> for Error {
+    fn from(fault: InternalError) -> Self {
         match fault {
-            InternalFault::Store(error) => error.into(),
-            InternalFault::Lost(lost) => Self::internal(lost),
+            InternalError::Store(error) => error.into(),
+            InternalError::Lost(lost) => Self::internal(lost),
         }
     }
 }
@@ -287,7 +284,7 @@ impl From<FetchError> for Error {
 
 impl From<manifest::ManifestParseError> for Error {
     fn from(error: manifest::ManifestParseError) -> Self {
-        use manifest::ManifestParseError;
+        use protocol::manifest::ManifestParseError;
         match &error {
             ManifestParseError::TooLarge { .. } => Self::too_large(manifest::MAX_BYTES as u64, "a manifest"),
             ManifestParseError::Json(_)
@@ -348,63 +345,47 @@ impl From<TagError> for Error {
     }
 }
 
-
-impl<E: Into<Self> + std::fmt::Display> From<CopyError<E>> for Error {
-    fn from(error: CopyError<E>) -> Self {
-        match error {
-            CopyError::Refused(cause) => cause.into(),
-            CopyError::HomeAway(_) => Self::unavailable(10, error.to_string()),
-            CopyError::Partly(cause, left) => {
-                let mut error: Self = cause.into();
-                if let Some(first) = error.0.entries.first_mut() {
-                    first.message = format!("{}; {left}", first.message).into();
-                }
-                error
-            }
-        }
-    }
-}
-
-impl From<DirectoryError> for Error {
-    fn from(error: DirectoryError) -> Self {
+impl From<ModelError> for Error {
+    fn from(error: ModelError) -> Self {
         let message = error.to_string();
         match error {
-            DirectoryError::Absent(_) => Self::absent("NOT_FOUND", message),
-            DirectoryError::Exists(_) => Self::new(StatusCode::CONFLICT, "CONFLICT", message),
-            DirectoryError::Invalid(_) => Self::bad("BAD_REQUEST", message),
-            DirectoryError::Refused(_) => Self::new(StatusCode::FORBIDDEN, "FORBIDDEN", message),
-            DirectoryError::NotHere => Self::new(StatusCode::FORBIDDEN, "FORBIDDEN", message).for_authority(),
-            DirectoryError::Full(_) | DirectoryError::InUse(_) => {
+            ModelError::Absent(_) => Self::absent("NOT_FOUND", message),
+            ModelError::Exists(_) => Self::new(StatusCode::CONFLICT, "CONFLICT", message),
+            ModelError::Invalid(_) => Self::bad("BAD_REQUEST", message),
+            ModelError::Refused(_) => Self::new(StatusCode::FORBIDDEN, "FORBIDDEN", message),
+            ModelError::NotHere => Self::new(StatusCode::FORBIDDEN, "FORBIDDEN", message).for_authority(),
+            ModelError::Full(_) | ModelError::InUse(_) => {
                 Self::new(StatusCode::PRECONDITION_FAILED, "PRECONDITION", message)
             }
-            DirectoryError::Contended => Self::too_many(1, message),
-            DirectoryError::IdShareUsed => Self::too_many(3600, message),
-            DirectoryError::Meta(error) => error.into(),
+            ModelError::Contended => Self::too_many(1, message),
+            ModelError::IdShareUsed => Self::too_many(3600, message),
+            ModelError::Meta(error) => error.into(),
         }
     }
 }
 
-
-impl From<ShelfError> for Error {
-    fn from(error: ShelfError) -> Self {
+impl From<ArtifactError> for Error {
+    fn from(error: ArtifactError) -> Self {
         let message = error.to_string();
         match error {
-            ShelfError::UnknownRepository
-            | ShelfError::UnknownArtifact
-            | ShelfError::UnknownTag
-            | ShelfError::Unreadable(_) => Self::absent("NOT_FOUND", message),
-            ShelfError::TooLong { .. } | ShelfError::NoAddition(_) | ShelfError::TooMany { .. } => {
+            ArtifactError::UnknownRepository
+            | ArtifactError::UnknownArtifact
+            | ArtifactError::UnknownTag
+            | ArtifactError::Unreadable(_) => Self::absent("NOT_FOUND", message),
+            ArtifactError::TooLong { .. } | ArtifactError::NoAddition(_) | ArtifactError::TooMany { .. } => {
                 Self::bad("BAD_REQUEST", message)
             }
-            ShelfError::NotHome(_) | ShelfError::TagExists(_) => Self::new(StatusCode::CONFLICT, "CONFLICT", message),
-            ShelfError::Needed(_) => Self::new(StatusCode::PRECONDITION_FAILED, "PRECONDITION", message),
-            ShelfError::OfAnother => Self::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", message),
-            ShelfError::Accessory => Self::new(StatusCode::FORBIDDEN, "DENIED", message),
-            ShelfError::Manifest(ManifestError::Unknown) => Self::absent("NOT_FOUND", message),
-            ShelfError::Manifest(error) => error.into(),
-            ShelfError::Directory(error) => error.into(),
-            ShelfError::Unproven(_) => Self::internal(message),
-            ShelfError::Fault(fault) => fault.into(),
+            ArtifactError::NotHome(_) | ArtifactError::TagExists(_) => {
+                Self::new(StatusCode::CONFLICT, "CONFLICT", message)
+            }
+            ArtifactError::Needed(_) => Self::new(StatusCode::PRECONDITION_FAILED, "PRECONDITION", message),
+            ArtifactError::OfAnother => Self::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", message),
+            ArtifactError::Accessory => Self::new(StatusCode::FORBIDDEN, "DENIED", message),
+            ArtifactError::Manifest(ManifestError::Unknown) => Self::absent("NOT_FOUND", message),
+            ArtifactError::Manifest(error) => error.into(),
+            ArtifactError::Directory(error) => error.into(),
+            ArtifactError::Unproven(_) => Self::internal(message),
+            ArtifactError::Fault(fault) => fault.into(),
         }
     }
 }
@@ -434,14 +415,12 @@ impl From<MeshError> for Error {
     }
 }
 
-
 impl From<ChangeCameBack> for Error {
     fn from(refusal: ChangeCameBack) -> Self {
         let error = Self::new(StatusCode::PRECONDITION_FAILED, "DENIED", refusal.to_string());
-        error.header(REPLICATED_FROM, http::HeaderValue::from_static("here"))
+        error.header(REPLICATED_FROM, HeaderValue::from_static("here"))
     }
 }
-
 
 #[cfg(test)]
 mod tests {
@@ -461,7 +440,7 @@ mod tests {
     #[test]
     fn each_room_error_has_its_code() {
         let d = Digest::sha256(b"");
-        let table: [(Error, u16, &str); 24] = [
+        let table: [(Error, u16, &str); 21] = [
             (BlobError::Unknown.into(), 404, "BLOB_UNKNOWN"),
             (BlobError::Damaged.into(), 503, "UNAVAILABLE"),
             (BlobError::Pinned { by: d }.into(), 405, "UNSUPPORTED"),
@@ -478,7 +457,7 @@ mod tests {
             (manifest::ManifestParseError::TooLarge { found: 9 }.into(), 413, "SIZE_INVALID"),
             (TagError::UnknownRepository.into(), 404, "NAME_UNKNOWN"),
             (TagError::Unknown.into(), 404, "MANIFEST_UNKNOWN"),
-            (DirectoryError::Exists("x".into()).into(), 409, "CONFLICT"),
+            (ModelError::Exists("x".into()).into(), 409, "CONFLICT"),
             (staging::StagingError::Unknown.into(), 404, "BLOB_UPLOAD_UNKNOWN"),
             (staging::StagingError::TooLarge { limit: 1 }.into(), 413, "SIZE_INVALID"),
             (DigestError::UnsupportedAlgorithm.into(), 400, "UNSUPPORTED"),

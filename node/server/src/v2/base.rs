@@ -5,13 +5,13 @@
 
 use http::{HeaderValue, StatusCode};
 
-use super::super::call::Call;
-use super::super::challenge::Challenge;
-use super::super::error::Error;
-use super::super::{Response, Surface};
 use super::{DOCKER_API, json};
+use crate::challenge::Challenge;
+use crate::context::RequestContext;
+use crate::error::Error;
+use crate::{Response, Surface};
 
-pub(super) fn get(call: &Call) -> Result<Response, Error> {
+pub(super) fn get(call: &RequestContext) -> Result<Response, Error> {
     let version = HeaderValue::from_static("registry/2.0");
     // The mirror listener ignores credentials, so it sends no challenge.
     if !call.shown && !matches!(call.origin.surface, Surface::Mirror(_)) {

@@ -3,24 +3,26 @@
 use std::io;
 use std::sync::Arc;
 
+use auth::policy::{DeleteRight, PullRight, PushRight};
 use http::StatusCode;
 use http::header::{IF_RANGE, LOCATION, RANGE, USER_AGENT};
 use protocol::tree::GROUP;
 use protocol::{Digest, Reference, RepositoryName};
-
-use super::super::Response;
-use super::super::blocks::{Block, SMALL};
-use super::super::body::{Body, Piece, read_whole};
-use super::super::call::Call;
-use super::super::error::Error;
-use super::super::sendfile::CachedPart;
-use super::{bare, is_known, location, not_modified, ranges, set, set_digest};
-use crate::policy::{DeleteRight, PullRight, PushRight};
-use crate::registry::{BlobError, InternalFault, OpenBlob, ReadableBlob};
+use registry::{BlobError, ReadableBlob};
+use storage::blobs::OpenBlob;
+use storage::error::InternalError;
 use storage::meta::MetaError;
 use storage::store::StoreError;
 
-pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
+use super::{bare, is_known, location, not_modified, ranges, set, set_digest};
+use crate::Response;
+use crate::body::{Body, Chunk, read_whole};
+use crate::buffer_pool::{Block, SMALL};
+use crate::context::RequestContext;
+use crate::error::Error;
+use crate::sendfile::CachedPart;
+
+pub(super) async fn get(call: &RequestContext, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?;
     let mut found = call.registry().read_blob(&permit, digest).await;
     if matches!(&found, Ok(ReadableBlob::Here(open) | ReadableBlob::Cached(open)) if open.size > GROUP as u64)
@@ -43,7 +45,7 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
     };
     let plan = ranges::plan(digest, size, call.header(RANGE), call.header(IF_RANGE), || boundary(call))?;
     if matches!(found, ReadableBlob::Cached(_)) {
-        call.app.metrics().cache_saved.inc_by(plan.pieces.iter().map(Piece::len).sum());
+        call.app.metrics().cache_saved.inc_by(plan.pieces.iter().map(Chunk::len).sum());
     }
     let body = match (found, plan.pieces.as_slice()) {
         (ReadableBlob::Here(open) | ReadableBlob::Cached(open), _) => body(call, open, plan.pieces).await?,
@@ -66,12 +68,12 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
     Ok(response)
 }
 
-pub(super) fn is_docker(call: &Call) -> bool {
+pub(super) fn is_docker(call: &RequestContext) -> bool {
     call.header(USER_AGENT).is_some_and(|agent| agent.starts_with("docker/"))
 }
 
 /// Docker hides the text of a 503 and retries for minutes. It prints an error with the code `UNSUPPORTED`, and stops.
-fn refusal(call: &Call, error: BlobError) -> Error {
+fn refusal(call: &RequestContext, error: BlobError) -> Error {
     if is_docker(call) && matches!(error, BlobError::SiteAway(_)) {
         let message = "a layer of this image is only at sites that can't be reached now: see `portolan why pull IMAGE`";
         return Error::new(StatusCode::FAILED_DEPENDENCY, "UNSUPPORTED", message).cause(error);
@@ -81,10 +83,10 @@ fn refusal(call: &Call, error: BlobError) -> Error {
 
 /// Builds the response body. A small part is loaded before the headers are sent, so a failure can still become an error
 /// response, and it costs one read.
-async fn body(call: &Call, open: OpenBlob, pieces: Vec<Piece>) -> Result<Body, Error> {
+async fn body(call: &RequestContext, open: OpenBlob, pieces: Vec<Chunk>) -> Result<Body, Error> {
     match pieces.as_slice() {
         [] => Ok(Body::empty()),
-        [Piece::Part(part)] if part.len() <= SMALL as u64 => {
+        [Chunk::Part(part)] if part.len() <= SMALL as u64 => {
             let len = usize::try_from(part.len()).map_err(Error::internal)?;
             if let Some(queue) = call.part_queue()
                 && let Some(cached) = CachedPart::probe(&open.file, part.start, len)
@@ -106,7 +108,7 @@ async fn body(call: &Call, open: OpenBlob, pieces: Vec<Piece>) -> Result<Body, E
     }
 }
 
-async fn wait_for(call: &Call, open: OpenBlob, mut block: Block, at: u64) -> Result<Body, Error> {
+async fn wait_for(call: &RequestContext, open: OpenBlob, mut block: Block, at: u64) -> Result<Body, Error> {
     let file = Arc::clone(&open.file);
     let read = call.app.parts.scope.run_blocking("read small blob", move || {
         read_whole(&*file, block.space(), at)?;
@@ -116,14 +118,14 @@ async fn wait_for(call: &Call, open: OpenBlob, mut block: Block, at: u64) -> Res
 }
 
 /// Returns an unpredictable multipart boundary, so that no blob can be crafted to contain it.
-fn boundary(call: &Call) -> String {
+fn boundary(call: &RequestContext) -> String {
     let mut bytes = [0; 16];
     call.app.parts.entropy.fill(&mut bytes);
     format!("{:032x}", u128::from_be_bytes(bytes))
 }
 
 /// Handles HEAD. A caller with push rights relies on the response, so the blob is then retained for a while.
-pub(super) async fn head(call: &Call, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
+pub(super) async fn head(call: &RequestContext, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?;
     let blob = match call.may::<PushRight>(name) {
         Some(push) => match call.registry().blob_for_push(&push, digest).await {
@@ -143,10 +145,10 @@ pub(super) async fn head(call: &Call, name: &RepositoryName, digest: &Digest) ->
 
 /// A read-only store can't retain a blob for a push, which would fail anyway. Reads continue.
 const fn is_read_only(error: &BlobError) -> bool {
-    matches!(error, BlobError::Fault(InternalFault::Store(StoreError::Meta(MetaError::ReadOnly(_)))))
+    matches!(error, BlobError::Fault(InternalError::Store(StoreError::Meta(MetaError::ReadOnly(_)))))
 }
 
-pub(super) async fn delete(call: &Call, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
+pub(super) async fn delete(call: &RequestContext, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
     let permit = call.permit::<DeleteRight>(name)?;
     call.registry().delete_blob(&permit, digest, &call.id).await?;
     Ok(bare(StatusCode::ACCEPTED))

@@ -2,13 +2,13 @@
 
 use serde_json::json;
 
-use super::super::Response;
-use super::super::call::Call;
-use super::super::error::Error;
-use super::super::page::{self, Asked};
 use super::json as answer;
+use crate::context::RequestContext;
+use crate::error::Error;
+use crate::page::Asked;
+use crate::{Response, page};
 
-pub(super) async fn get(call: &Call) -> Result<Response, Error> {
+pub(super) async fn get(call: &RequestContext) -> Result<Response, Error> {
     let permit = call.permit_catalog()?;
     let asked = Asked::read(&call.query()?, call.app.parts.settings.page)?;
     if asked.is_empty() {

@@ -1,31 +1,30 @@
 //! Paths and ranges for response headers. Paths are always relative: behind a proxy only the client knows the host.
 
 use protocol::{Digest, RepositoryName};
-
-use crate::registry::UploadId;
+use storage::uploads::UploadId;
 
 /// Returns the path of an upload session.
 #[must_use]
-pub fn upload(repository: &RepositoryName, id: &UploadId) -> String {
+pub(crate) fn upload(repository: &RepositoryName, id: &UploadId) -> String {
     format!("/v2/{repository}/blobs/uploads/{id}")
 }
 
 /// Returns the path of a blob.
 #[must_use]
-pub fn blob(repository: &RepositoryName, digest: &Digest) -> String {
+pub(crate) fn blob(repository: &RepositoryName, digest: &Digest) -> String {
     format!("/v2/{repository}/blobs/{digest}")
 }
 
 /// Returns the path of a manifest.
 #[must_use]
-pub fn manifest(repository: &RepositoryName, digest: &Digest) -> String {
+pub(crate) fn manifest(repository: &RepositoryName, digest: &Digest) -> String {
     format!("/v2/{repository}/manifests/{digest}")
 }
 
 /// Returns the inclusive `Range` of a session with `offset` bytes. The format can't express an empty range; clients
 /// expect `0-0` for it.
 #[must_use]
-pub fn progress(offset: u64) -> String {
+pub(crate) fn progress(offset: u64) -> String {
     format!("0-{}", offset.saturating_sub(1))
 }
 

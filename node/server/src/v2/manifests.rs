@@ -1,23 +1,23 @@
 //! `…/manifests/<reference>`: resolve, publish, delete.
 
+use auth::RepositoryAction;
+use auth::policy::{DeleteRight, PullRight, PushRight};
 use bytes::Bytes;
+use cache::CachedManifest;
+use client::SourceTime;
 use http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, LOCATION, USER_AGENT, WARNING};
 use http::{HeaderName, HeaderValue, StatusCode};
 use protocol::manifest::MAX_BYTES;
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
+use registry::{ManifestError, PushedManifest};
+use transfer::FetchError;
 
-use super::super::body::{Body, Receiving};
-use super::super::call::Call;
-use super::super::challenge::Challenge;
-use super::super::error::Error;
-use super::super::{Response, budget, surveys};
 use super::{bare, is_known, location, not_modified, set, set_digest};
-use crate::auth::RepositoryAction;
-use crate::policy::{DeleteRight, PullRight, PushRight};
-use crate::registry::mirror::MirroredManifest;
-use crate::registry::{self, ManifestError, PushedManifest};
-use services::fetch::FetchError;
-use services::proxy::SourceTime;
+use crate::body::{Body, Receiving};
+use crate::challenge::Challenge;
+use crate::context::RequestContext;
+use crate::error::Error;
+use crate::{Response, budget, list_queries};
 
 const OCI_SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
 const OCI_TAG: HeaderName = HeaderName::from_static("oci-tag");
@@ -29,12 +29,16 @@ const CACHE: &str = "no-cache";
 const LARGE: usize = 256 << 10;
 
 /// Ignores `Accept`: a manifest has only one representation, and rejecting the request would not help the client.
-pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Reference) -> Result<Response, Error> {
+pub(super) async fn get(
+    call: &RequestContext,
+    name: &RepositoryName,
+    reference: &Reference,
+) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?.for_manifest(is_signer(call), call.is_head());
     let reserve = |bytes: u64| match bytes {
         0..=budget::SMALL => Some(None),
         // One copy is held for the response, and one waits to be parsed.
-        _ => call.app.unread.take(surveys::party(call), 2 * bytes).map(Some),
+        _ => call.app.unread.take(list_queries::party(call), 2 * bytes).map(Some),
     };
     let served =
         call.registry().pull_manifest(&permit, (reference, call.is_head()), &call.id, reserve).await.transpose();
@@ -57,8 +61,8 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Referenc
         call.app.metrics().pulls_warned.inc();
     }
     let manifest = match served.found {
-        MirroredManifest::Here(manifest) => manifest,
-        MirroredManifest::Described { digest, media_type, size } => return Ok(described(&digest, &media_type, size)),
+        CachedManifest::Here(manifest) => manifest,
+        CachedManifest::Described { digest, media_type, size } => return Ok(described(&digest, &media_type, size)),
     };
     if is_known(call, &manifest.digest) {
         let mut response = not_modified(&manifest.digest, CACHE);
@@ -67,7 +71,7 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Referenc
     }
     if !call.is_head() {
         call.registry().count_pull(&permit, reference, &manifest.digest);
-        call.registry().note_pull(&permit, (reference, &manifest.digest), served.objection.as_deref(), &call.id);
+        call.audit().note_pull(&permit, (reference, &manifest.digest), served.objection.as_deref(), &call.id);
     }
     let length = manifest.bytes.len() as u64;
     let mut response = Response::new(if call.is_head() { Body::empty() } else { Body::full(manifest.bytes) });
@@ -87,18 +91,18 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Referenc
 }
 
 /// Returns true for the clients that Harbor's switches let read a refused manifest, if their account may push.
-fn is_signer(call: &Call) -> bool {
+fn is_signer(call: &RequestContext) -> bool {
     call.header(USER_AGENT).is_some_and(|agent| agent.contains("cosign") || agent.contains("notation"))
 }
 
 /// Clients built on ORAS send their credentials only after a challenge. In a public project, a gate would take a signer
 /// among them for an anonymous puller.
-fn logs_in_only_when_asked(call: &Call) -> bool {
+fn logs_in_only_when_asked(call: &RequestContext) -> bool {
     call.header(USER_AGENT).is_some_and(|agent| ["oras", "notation", "Helm"].iter().any(|name| agent.starts_with(name)))
 }
 
 /// Docker hides the text of a 503, and prints that of an error with the code `UNSUPPORTED`.
-fn refusal(call: &Call, error: ManifestError) -> Error {
+fn refusal(call: &RequestContext, error: ManifestError) -> Error {
     if super::blobs::is_docker(call) && matches!(error, ManifestError::Fetch(FetchError::Unreachable(_))) {
         let message = "this image is only at sites that can't be reached now: see `portolan why pull IMAGE`";
         return Error::new(StatusCode::FAILED_DEPENDENCY, "UNSUPPORTED", message).cause(error);
@@ -125,20 +129,20 @@ fn warning(text: &str) -> Option<HeaderValue> {
 }
 
 pub(super) async fn put(
-    call: &Call,
+    call: &RequestContext,
     name: &RepositoryName,
     reference: &Reference,
     body: &mut Receiving,
 ) -> Result<Response, Error> {
     call.permit::<PushRight>(name)?;
-    call.registry().check_region(name)?;
+    call.projects().check_region(name)?;
     let tags = call.query()?.all("tag").map(str::parse).collect::<Result<Vec<Tag>, _>>()?;
     let (media_type, source_time) = (content_type(call)?, source_time(call)?);
     let length = call.content_length().map_or(MAX_BYTES, |length| usize::try_from(length).unwrap_or(usize::MAX));
     if length > MAX_BYTES {
         return Err(Error::too_large(MAX_BYTES as u64, "a manifest"));
     }
-    let party = surveys::party(call);
+    let party = list_queries::party(call);
     let body = body.collect(length, "a manifest", (&call.app.collected, party)).await?;
     let push = registry::ManifestPush { reference: reference.clone(), tags, media_type, body, source_time };
     if push.body.len() < LARGE {
@@ -153,7 +157,11 @@ pub(super) async fn put(
     call.app.parts.scope.drive("push of a large manifest", work).await.map_err(Error::internal)?
 }
 
-async fn publish(call: &Call, name: &RepositoryName, push: registry::ManifestPush) -> Result<Response, Error> {
+async fn publish(
+    call: &RequestContext,
+    name: &RepositoryName,
+    push: registry::ManifestPush,
+) -> Result<Response, Error> {
     let permit = call.registry().replicated(call.permit_after_body(name)?, origin(call))?;
     let pushed = call.registry().push_manifest(&permit, push, &call.id).await?;
     Ok(created(name, &pushed))
@@ -180,19 +188,19 @@ fn created(name: &RepositoryName, pushed: &PushedManifest) -> Response {
 }
 
 /// Returns the origin of the change, if another registry's replication rule sent it.
-fn origin(call: &Call) -> Option<&str> {
-    call.headers().get(services::proxy::REPLICATED_FROM)?.to_str().ok()
+fn origin(call: &RequestContext) -> Option<&str> {
+    call.headers().get(client::REPLICATED_FROM)?.to_str().ok()
 }
 
 /// The age of the image, if a replication rule or an import sends it.
-fn source_time(call: &Call) -> Result<Option<SourceTime>, Error> {
+fn source_time(call: &RequestContext) -> Result<Option<SourceTime>, Error> {
     let wrong = || {
         Error::bad("MANIFEST_INVALID", "Portolan-Source-Time must be pushed=N or copied=N, in milliseconds since 1970")
     };
     call.headers().get(SourceTime::HEADER).map(|value| SourceTime::parse(value).ok_or_else(wrong)).transpose()
 }
 
-fn content_type(call: &Call) -> Result<Option<MediaType>, Error> {
+fn content_type(call: &RequestContext) -> Result<Option<MediaType>, Error> {
     let Some(header) = call.headers().get(CONTENT_TYPE) else { return Ok(None) };
     let parsed = header.to_str().ok().map(MediaType::from_header);
     match parsed {
@@ -201,7 +209,11 @@ fn content_type(call: &Call) -> Result<Option<MediaType>, Error> {
     }
 }
 
-pub(super) async fn delete(call: &Call, name: &RepositoryName, reference: &Reference) -> Result<Response, Error> {
+pub(super) async fn delete(
+    call: &RequestContext,
+    name: &RepositoryName,
+    reference: &Reference,
+) -> Result<Response, Error> {
     let permit = call.registry().replicated(call.permit::<DeleteRight>(name)?, origin(call))?;
     let mut response = bare(StatusCode::ACCEPTED);
     match reference {

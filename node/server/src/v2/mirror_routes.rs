@@ -4,15 +4,15 @@
 //! and the upstream are marked public. Content without a proxy project is reported as not found, and the client falls
 //! back to that registry.
 
+use auth::RepositoryAction;
 use http::header::LINK;
 use http::{HeaderName, HeaderValue, Method};
+use registry::MirrorProject;
 
-use super::super::call::Call;
-use super::super::error::Error;
-use super::super::{Response, Surface, query};
 use super::route::Route;
-use crate::auth::RepositoryAction;
-use crate::registry::MirrorProject;
+use crate::context::RequestContext;
+use crate::error::Error;
+use crate::{Response, Surface, query};
 
 const OCI_NAMESPACE: HeaderName = HeaderName::from_static("oci-namespace");
 
@@ -24,7 +24,7 @@ pub(super) struct Elsewhere {
 }
 
 /// Resolves the registry named by `ns` or by the listener. `None` means this node's own content.
-pub(super) fn find(call: &Call) -> Result<Option<Elsewhere>, Error> {
+pub(super) fn find(call: &RequestContext) -> Result<Option<Elsewhere>, Error> {
     let reads = matches!(*call.method(), Method::GET | Method::HEAD);
     let ns = if let Surface::Mirror(ns) = &call.origin.surface {
         if !reads {
@@ -54,14 +54,14 @@ pub(super) fn find(call: &Call) -> Result<Option<Elsewhere>, Error> {
     Ok(Some(Elsewhere { ns, projects }))
 }
 
-fn below(call: &Call) -> Option<&str> {
+fn below(call: &RequestContext) -> Option<&str> {
     call.path().strip_prefix("/v2/").filter(|below| !below.is_empty())
 }
 
 impl Elsewhere {
     /// Returns the route in a proxy project that the caller may pull from: the one named in the path, or else the
     /// first. Returns `None` if there is none, without revealing the reason.
-    pub(super) fn route(&self, call: &Call, asked: &Route) -> Option<Route> {
+    pub(super) fn route(&self, call: &RequestContext, asked: &Route) -> Option<Route> {
         let (below, name) = (below(call)?, asked.repository()?);
         // Clients of the mirror listener can't prefix a repository name.
         let is_mirror = matches!(call.origin.surface, Surface::Mirror(_));
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn the_next_page_is_of_the_same_registry() {
         let mut page = super::super::bare(http::StatusCode::OK);
-        crate::http::page::link(page.headers_mut(), "/v2/a/b/tags/list", None, "1", &[]);
+        crate::page::link(page.headers_mut(), "/v2/a/b/tags/list", None, "1", &[]);
         let page = Elsewhere { ns: "docker.io".into(), projects: Vec::new() }.named(page);
         assert_eq!(page.headers()[LINK], r#"</v2/a/b/tags/list?last=1&ns=docker.io>; rel="next""#);
     }

@@ -8,9 +8,9 @@
 mod base;
 mod blobs;
 mod catalog;
-mod elsewhere;
-pub mod location;
+pub(crate) mod location;
 mod manifests;
+mod mirror_routes;
 mod ranges;
 mod referrers;
 pub mod route;
@@ -18,26 +18,26 @@ mod tags;
 mod uploads;
 
 use std::sync::Arc;
+
+use auth::RepositoryAction;
+use auth::policy::{Permit, PullRight};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use protocol::Digest;
+use registry::PullRefusal;
 
-use super::Response;
-use super::body::{Body, Receiving};
-use super::call::Call;
-use super::challenge::Challenge;
-use super::error::Error;
-use super::surveys;
-use crate::auth::RepositoryAction;
-use crate::policy::{Permit, PullRight};
-use crate::registry::security::PullRefusal;
+use crate::body::{Body, Receiving};
+use crate::challenge::Challenge;
+use crate::context::RequestContext;
+use crate::error::Error;
+use crate::{Response, list_queries};
 use route::{Route, RouteError};
 
 const DOCKER_CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
 const DOCKER_API: HeaderName = HeaderName::from_static("docker-distribution-api-version");
 
 /// Returns the route's metrics label and the response.
-pub(super) async fn answer(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
-    let elsewhere = match elsewhere::find(call) {
+pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
+    let elsewhere = match mirror_routes::find(call) {
         Ok(elsewhere) => elsewhere,
         Err(error) => return ("unknown", Err(error)),
     };
@@ -64,13 +64,13 @@ pub(super) async fn answer(call: &mut Call, body: &mut Receiving) -> (&'static s
         return (label, Err(error));
     }
     let Some(elsewhere) = elsewhere else { return (label, handle(call, &route, body).await) };
-    let Some(within) = elsewhere.route(call, &route) else { return (label, elsewhere::nothing(&route)) };
+    let Some(within) = elsewhere.route(call, &route) else { return (label, mirror_routes::nothing(&route)) };
     let answer = handle(call, &within, body).await;
     (label, answer.map(|answer| elsewhere.named(answer)))
 }
 
 /// Rejects an unknown path at once. Syntax errors are reported only after the credentials are validated.
-async fn refuse(call: &mut Call, error: RouteError) -> Result<Response, Error> {
+async fn refuse(call: &mut RequestContext, error: RouteError) -> Result<Response, Error> {
     if error != RouteError::Unknown {
         call.identify(Challenge::default).await?;
     }
@@ -78,12 +78,12 @@ async fn refuse(call: &mut Call, error: RouteError) -> Result<Response, Error> {
 }
 
 /// All but pulls are boxed: each request moves this future, which is as large as its largest branch.
-async fn handle(call: &Call, route: &Route, body: &mut Receiving) -> Result<Response, Error> {
+async fn handle(call: &RequestContext, route: &Route, body: &mut Receiving) -> Result<Response, Error> {
     let method = call.method().clone();
     match (route, method) {
         (Route::Base, Method::GET | Method::HEAD) => base::get(call),
         (Route::Catalog, Method::GET | Method::HEAD) => {
-            Box::pin(surveys::answer(call, |call| async move { catalog::get(&call).await })).await
+            Box::pin(list_queries::answer(call, |call| async move { catalog::get(&call).await })).await
         }
         (Route::Tags { name }, Method::GET | Method::HEAD) => Box::pin(tags::get(call, name)).await,
         (Route::Referrers { name, digest }, Method::GET | Method::HEAD) => {
@@ -112,7 +112,7 @@ async fn handle(call: &Call, route: &Route, body: &mut Receiving) -> Result<Resp
 }
 
 /// Counts and audits a pull that a gate or a denial refused.
-fn note_refusal(call: &Call, permit: &Permit<PullRight>, reference: &protocol::Reference, why: &PullRefusal) {
+fn note_refusal(call: &RequestContext, permit: &Permit<PullRight>, reference: &protocol::Reference, why: &PullRefusal) {
     call.app.metrics().pulls_refused.inc();
     call.registry().note_refused_pull(permit, reference, why, &call.id);
 }
@@ -151,7 +151,7 @@ fn etag(digest: &Digest) -> String {
 }
 
 /// Whether the client has it already (`If-None-Match`, RFC 9110 13.1.2; weak comparison).
-fn is_known(call: &Call, digest: &Digest) -> bool {
+fn is_known(call: &RequestContext, digest: &Digest) -> bool {
     call.headers().contains_key(http::header::IF_NONE_MATCH) && call.has_cached(&etag(digest))
 }
 

@@ -4,9 +4,9 @@ use http::header::{ACCEPT_RANGES, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_RANGE, 
 use http::{HeaderMap, HeaderValue, StatusCode};
 use protocol::{ByteRange, Digest, RangeSet};
 
-use super::super::body::Piece;
-use super::super::error::Error;
 use super::etag;
+use crate::body::Chunk;
+use crate::error::Error;
 
 /// `Cache-Control` of every blob response.
 pub(super) const CACHE: &str = "private, max-age=31536000, immutable";
@@ -16,7 +16,7 @@ pub(super) const CACHE: &str = "private, max-age=31536000, immutable";
 pub(super) struct Plan {
     pub(super) status: StatusCode,
     pub(super) headers: HeaderMap,
-    pub(super) pieces: Vec<Piece>,
+    pub(super) pieces: Vec<Chunk>,
 }
 
 /// Sets the headers common to all blob responses.
@@ -56,7 +56,7 @@ pub(super) fn plan(
                 if let Ok(value) = HeaderValue::try_from(content_range(*part, size)) {
                     headers.insert(CONTENT_RANGE, value);
                 }
-                (StatusCode::PARTIAL_CONTENT, vec![Piece::Part(*part)])
+                (StatusCode::PARTIAL_CONTENT, vec![Chunk::Part(*part)])
             }
             parts => (StatusCode::PARTIAL_CONTENT, several(&mut headers, parts, size, &boundary())),
         },
@@ -64,9 +64,9 @@ pub(super) fn plan(
     Ok(Plan { status, headers, pieces })
 }
 
-fn whole(size: u64) -> Vec<Piece> {
+fn whole(size: u64) -> Vec<Chunk> {
     match size.checked_sub(1) {
-        Some(end) => vec![Piece::Part(ByteRange { start: 0, end })],
+        Some(end) => vec![Chunk::Part(ByteRange { start: 0, end })],
         None => Vec::new(),
     }
 }
@@ -76,18 +76,18 @@ fn content_range(part: ByteRange, size: u64) -> String {
 }
 
 /// `multipart/byteranges` (RFC 9110 14.6).
-fn several(headers: &mut HeaderMap, parts: &[ByteRange], size: u64, boundary: &str) -> Vec<Piece> {
+fn several(headers: &mut HeaderMap, parts: &[ByteRange], size: u64, boundary: &str) -> Vec<Chunk> {
     let mut pieces = Vec::with_capacity(parts.len() * 2 + 1);
     let mut separator = format!("--{boundary}\r\n");
     for part in parts {
         let range = content_range(*part, size);
         let head = format!("{separator}Content-Type: application/octet-stream\r\nContent-Range: {range}\r\n\r\n");
-        pieces.push(Piece::Text(head.into()));
-        pieces.push(Piece::Part(*part));
+        pieces.push(Chunk::Text(head.into()));
+        pieces.push(Chunk::Part(*part));
         separator = format!("\r\n--{boundary}\r\n");
     }
-    pieces.push(Piece::Text(format!("\r\n--{boundary}--\r\n").into()));
-    describe(headers, pieces.iter().map(Piece::len).sum());
+    pieces.push(Chunk::Text(format!("\r\n--{boundary}--\r\n").into()));
+    describe(headers, pieces.iter().map(Chunk::len).sum());
     if let Ok(kind) = HeaderValue::try_from(format!("multipart/byteranges; boundary={boundary}")) {
         headers.insert(CONTENT_TYPE, kind);
     }
@@ -96,15 +96,17 @@ fn several(headers: &mut HeaderMap, parts: &[ByteRange], size: u64, boundary: &s
 
 #[cfg(test)]
 mod tests {
+
     use std::sync::Arc;
 
-    use super::super::super::blocks::Blocks;
-    use super::super::super::body::Body;
-    use super::super::super::body::tests::{MemoryFile, pattern};
-    use super::*;
-    use crate::workers::TaskScope;
+    use base::workers::TaskScope;
     use http_body_util::BodyExt;
     use proptest::prelude::*;
+
+    use super::super::super::body::Body;
+    use super::super::super::body::tests::{MemoryFile, pattern};
+    use super::super::super::buffer_pool::Blocks;
+    use super::*;
 
     fn of(size: u64, range: &str, if_range: Option<&str>) -> Result<Plan, u16> {
         let digest = Digest::sha256(b"x");
@@ -174,7 +176,7 @@ mod tests {
         #[test]
         fn the_length_said_is_the_length_sent(range in "bytes=[0-9, -]{0,30}", size in 0u64..500) {
             if let Ok(plan) = of(size, &range, None) {
-                let sum: u64 = plan.pieces.iter().map(Piece::len).sum();
+                let sum: u64 = plan.pieces.iter().map(Chunk::len).sum();
                 prop_assert_eq!(plan.headers[CONTENT_LENGTH].to_str().unwrap(), sum.to_string());
             }
         }

@@ -2,19 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use auth::policy::PullRight;
 use http::{HeaderName, HeaderValue};
 use protocol::manifest::MAX_BYTES;
 use protocol::media_type::OCI_INDEX;
 use protocol::{Descriptor, Digest, MediaType, RepositoryName};
+use storage::meta::{Listing, Referrer};
 
-use super::super::Response;
-use super::super::call::Call;
-use super::super::error::Error;
-use super::super::page::{self, Asked};
-use super::super::surveys;
 use super::json as answer;
-use crate::policy::PullRight;
-use crate::registry::{Listing, Referrer};
+use crate::context::RequestContext;
+use crate::error::Error;
+use crate::page::Asked;
+use crate::{Response, list_queries, page};
 
 const OCI_FILTERS_APPLIED: HeaderName = HeaderName::from_static("oci-filters-applied");
 
@@ -24,17 +23,17 @@ const MAX_BODY: usize = MAX_BYTES;
 /// The JSON that follows the entries.
 const END: &[u8] = b"]}";
 
-pub(super) async fn get(call: &Call, name: &RepositoryName, subject: &Digest) -> Result<Response, Error> {
+pub(super) async fn get(call: &RequestContext, name: &RepositoryName, subject: &Digest) -> Result<Response, Error> {
     let (permit, registry) = (call.permit::<PullRight>(name)?, call.registry());
     // Bypass the list query queue: waiting for an upstream costs time but no work, and an empty result costs neither.
     if registry.asks_for_referrers(name) || !registry.is_spoken_about(&permit, subject).await? {
         return page_of(call, name, subject).await;
     }
     let (name, subject) = (name.clone(), *subject);
-    surveys::answer(call, move |call| async move { page_of(&call, &name, &subject).await }).await
+    list_queries::answer(call, move |call| async move { page_of(&call, &name, &subject).await }).await
 }
 
-async fn page_of(call: &Call, name: &RepositoryName, subject: &Digest) -> Result<Response, Error> {
+async fn page_of(call: &RequestContext, name: &RepositoryName, subject: &Digest) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?;
     let query = call.query()?;
     let asked = Asked::read(&query, call.app.parts.settings.page)?;

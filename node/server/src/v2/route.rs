@@ -10,8 +10,7 @@ use protocol::digest::DigestError;
 use protocol::name::NameError;
 use protocol::reference::ReferenceError;
 use protocol::{Digest, Reference, RepositoryName};
-
-use crate::registry::UploadId;
+use storage::uploads::UploadId;
 
 /// A parsed path below `/v2/`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,16 +1,16 @@
 //! `GET …/tags/list`.
 
+use auth::policy::PullRight;
 use protocol::RepositoryName;
 use serde_json::json;
 
-use super::super::Response;
-use super::super::call::Call;
-use super::super::error::Error;
-use super::super::page::{self, Asked};
 use super::json as answer;
-use crate::policy::PullRight;
+use crate::context::RequestContext;
+use crate::error::Error;
+use crate::page::Asked;
+use crate::{Response, page};
 
-pub(super) async fn get(call: &Call, name: &RepositoryName) -> Result<Response, Error> {
+pub(super) async fn get(call: &RequestContext, name: &RepositoryName) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?;
     let asked = Asked::read(&call.query()?, call.app.parts.settings.page)?;
     // Query even for an empty page: the response also shows whether the repository exists.

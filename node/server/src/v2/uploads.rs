@@ -3,27 +3,31 @@
 //! The caller is authenticated and authorized before any of the body is read, whatever its length. A client that waits
 //! for `100 Continue` has sent no body by then.
 
+use auth::RepositoryAction;
+use auth::policy::{Permit, PushRight};
 use http::header::{CONTENT_RANGE, LOCATION, RANGE};
 use http::{HeaderName, StatusCode};
 use protocol::byte_range::parse_chunk;
 use protocol::{Algorithm, ByteRange, Digest, RepositoryName};
+use registry::{MountOutcome, ReceivedBlob, UploadError};
+use storage::uploads::{SessionInfo, UploadId, Writer};
 
-use super::super::Response;
-use super::super::body::Receiving;
-use super::super::call::Call;
-use super::super::challenge::Challenge;
-use super::super::error::Error;
-use super::super::query::Query;
-use super::super::surveys;
 use super::{bare, location, set, set_digest};
-use crate::auth::RepositoryAction;
-use crate::policy::{Permit, PushRight};
-use crate::registry::{MountOutcome, ReceivedBlob, SessionInfo, UploadError, UploadId, Writer};
+use crate::body::Receiving;
+use crate::challenge::Challenge;
+use crate::context::RequestContext;
+use crate::error::Error;
+use crate::query::Query;
+use crate::{Response, list_queries};
 
 const DOCKER_UPLOAD_UUID: HeaderName = HeaderName::from_static("docker-upload-uuid");
 
 /// Starts a session, mounts a blob, or accepts a monolithic upload.
-pub(super) async fn post(call: &Call, name: &RepositoryName, body: &mut Receiving) -> Result<Response, Error> {
+pub(super) async fn post(
+    call: &RequestContext,
+    name: &RepositoryName,
+    body: &mut Receiving,
+) -> Result<Response, Error> {
     let query = call.query()?;
     let from = query.one("from")?.and_then(|text| text.parse().ok());
     let permit = call.permit_or::<PushRight>(name, || {
@@ -47,7 +51,7 @@ pub(super) async fn post(call: &Call, name: &RepositoryName, body: &mut Receivin
     begin(call, &permit, algorithm).await
 }
 
-async fn begin(call: &Call, permit: &Permit<PushRight>, algorithm: Algorithm) -> Result<Response, Error> {
+async fn begin(call: &RequestContext, permit: &Permit<PushRight>, algorithm: Algorithm) -> Result<Response, Error> {
     let begun = call.registry().begin_upload(permit, algorithm, &call.id).await;
     let session = begun.map_err(|error| Error::upload(error, permit.repository()))?;
     call.app.metrics().uploads_begun.inc();
@@ -55,15 +59,15 @@ async fn begin(call: &Call, permit: &Permit<PushRight>, algorithm: Algorithm) ->
 }
 
 /// Finds a repository from which the caller may mount a blob. If the search fails, the client uploads the blob.
-async fn any_source(call: &Call, digest: Digest) -> Option<RepositoryName> {
-    let found = surveys::answer(call, move |call| async move {
+async fn any_source(call: &RequestContext, digest: Digest) -> Option<RepositoryName> {
+    let found = list_queries::answer(call, move |call| async move {
         Ok(call.registry().find_mount_source(call.gate(), &call.principal, &digest).await?)
     });
     found.await.ok().flatten()
 }
 
 async fn mount(
-    call: &Call,
+    call: &RequestContext,
     permit: &Permit<PushRight>,
     digest: &Digest,
     from: Option<&RepositoryName>,
@@ -87,7 +91,7 @@ async fn mount(
 /// Challenges the client to get a wider token if its token was not requested for the source but its account may read
 /// the source. This reveals the account's own right and nothing about the source. All other clients get a session, so a
 /// client that was denied the source is not challenged in a loop.
-fn wider_token_helps(call: &Call, name: &RepositoryName, from: &RepositoryName) -> Result<(), Error> {
+fn wider_token_helps(call: &RequestContext, name: &RepositoryName, from: &RepositoryName) -> Result<(), Error> {
     let asked = call.principal.scope_names(from);
     if asked || !call.gate().allows(&call.principal, RepositoryAction::Pull, from) {
         return Ok(());
@@ -98,7 +102,7 @@ fn wider_token_helps(call: &Call, name: &RepositoryName, from: &RepositoryName) 
 
 /// A single POST with the whole blob.
 async fn whole(
-    call: &Call,
+    call: &RequestContext,
     permit: &Permit<PushRight>,
     digest: Digest,
     body: &mut Receiving,
@@ -111,7 +115,7 @@ async fn whole(
 }
 
 /// Returns the progress of a session.
-pub(super) async fn get(call: &Call, name: &RepositoryName, id: &UploadId) -> Result<Response, Error> {
+pub(super) async fn get(call: &RequestContext, name: &RepositoryName, id: &UploadId) -> Result<Response, Error> {
     let permit = call.permit::<PushRight>(name)?;
     let session = call.registry().upload(&permit, id).await.map_err(|error| Error::upload(error, name))?;
     Ok(progress(StatusCode::NO_CONTENT, &session))
@@ -119,7 +123,7 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, id: &UploadId) -> Re
 
 /// Appends the next chunk, or a streamed body.
 pub(super) async fn patch(
-    call: &Call,
+    call: &RequestContext,
     name: &RepositoryName,
     id: &UploadId,
     body: &mut Receiving,
@@ -140,7 +144,7 @@ pub(super) async fn patch(
 
 /// Appends the last chunk, if any, and completes the session.
 pub(super) async fn put(
-    call: &Call,
+    call: &RequestContext,
     name: &RepositoryName,
     id: &UploadId,
     body: &mut Receiving,
@@ -157,7 +161,7 @@ pub(super) async fn put(
 }
 
 /// Cancels a session.
-pub(super) async fn delete(call: &Call, name: &RepositoryName, id: &UploadId) -> Result<Response, Error> {
+pub(super) async fn delete(call: &RequestContext, name: &RepositoryName, id: &UploadId) -> Result<Response, Error> {
     // Cancelling needs the right to push, not the right to delete content.
     let permit = call.permit::<PushRight>(name)?;
     call.registry().cancel_upload(&permit, id).await.map_err(|error| Error::upload(error, name))?;
@@ -170,7 +174,7 @@ fn named_digest(query: &Query<'_>) -> Result<Digest, Error> {
 }
 
 /// Returns the chunk's range from `Content-Range`, if present. It must agree with `Content-Length`.
-fn chunk(call: &Call) -> Result<Option<ByteRange>, Error> {
+fn chunk(call: &RequestContext) -> Result<Option<ByteRange>, Error> {
     let Some(header) = call.headers().get(CONTENT_RANGE) else { return Ok(None) };
     let Some(range) = header.to_str().ok().and_then(parse_chunk) else {
         return Err(Error::bad("BLOB_UPLOAD_INVALID", "Content-Range of a chunk must be FIRST-LAST, both inclusive"));
@@ -215,7 +219,12 @@ fn wrong_length(claimed: u64, actual: u64, writer: &Writer) -> Error {
     Error::upload(UploadError::WrongLength { claimed, actual }, &writer.info().repository)
 }
 
-async fn finish(call: &Call, name: &RepositoryName, writer: Writer, digest: Digest) -> Result<Response, Error> {
+async fn finish(
+    call: &RequestContext,
+    name: &RepositoryName,
+    writer: Writer,
+    digest: Digest,
+) -> Result<Response, Error> {
     let permit = call.permit_after_body(name)?;
     let finished = call.registry().finish_upload(&permit, writer, digest, &call.id).await;
     let received = finished.map_err(|error| Error::upload(error, permit.repository()))?;

@@ -1,8 +1,9 @@
 //! The status that sites report when one is away, cut off or removed.
 
+use site::SiteEndReason;
+
 use super::grants::{Calendar, Running, act, eventually};
-use crate::app::part::is_to_take_part;
-use crate::mesh::SiteEndReason;
+use crate::app::mesh_runtime::is_to_take_part;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_that_stopped_is_missed_and_one_that_was_taken_out_says_so() {
@@ -15,20 +16,20 @@ async fn a_site_that_stopped_is_missed_and_one_that_was_taken_out_says_so() {
     }
     // Only a site that joined uses the default port, and only the first site accepts all log-ins.
     for (site, joined) in [(&first, false), (&shop, true)] {
-        assert_eq!(is_to_take_part(&site.node.store).await.unwrap(), joined);
-        assert_eq!(site.node.site.takes_all_log_ins(), !joined);
+        assert_eq!(is_to_take_part(&site.node.handles.store).await.unwrap(), joined);
+        assert_eq!(site.node.handles.site.takes_all_log_ins(), !joined);
     }
-    eventually("both have said how they do", async || first.node.site.levels().await.fresh == 3).await;
-    assert_eq!(first.node.site.shown().await.notes, [""; 0]);
+    eventually("both have said how they do", async || first.node.handles.site.levels().await.fresh == 3).await;
+    assert_eq!(first.node.handles.site.shown().await.notes, [""; 0]);
     van.stop().await;
     eventually("the van is missed", async || {
-        first.node.site.shown().await.notes.iter().any(|note| note.starts_with("van is offline"))
+        first.node.handles.site.shown().await.notes.iter().any(|note| note.starts_with("van is offline"))
     })
     .await;
-    assert_eq!(first.node.site.levels().await.fresh, 2);
-    first.node.site.end("shop", SiteEndReason::Retired, act(&first.world)).await.unwrap();
+    assert_eq!(first.node.handles.site.levels().await.fresh, 2);
+    first.node.handles.site.end("shop", SiteEndReason::Retired, act(&first.world)).await.unwrap();
     eventually("the shop says that it is out", async || {
-        crate::mesh::taken_out(&shop.node.site.shown().await).is_some()
+        site::taken_out(&shop.node.handles.site.shown().await).is_some()
     })
     .await;
     for site in [first, shop] {

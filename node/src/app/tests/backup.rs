@@ -4,13 +4,13 @@ use std::cell::Cell;
 
 use protocol::{Digest, RepositoryName, Timestamp};
 use simulations::SimDisk;
+use storage::backup::{self, BackupError, BackupReport, BackupSource};
+use storage::blobs::files::blob_path;
+use storage::meta::{AuditContext, StoredProject};
+use storage::store::GcMode;
 use tokio::runtime::Runtime;
 
 use super::*;
-use storage::backup::{self, BackupError, BackupReport, BackupSource};
-use storage::blobs::files::blob_path;
-use storage::meta::{Act, StoredProject};
-use storage::store::GcMode;
 
 const DATA: &str = "/data";
 
@@ -18,13 +18,13 @@ const DATA: &str = "/data";
 struct Original {
     disk: SimDisk,
     clock: Stepped,
-    ground: Ground,
+    ground: OpenedStorage,
     scope: TaskScope,
     runtime: Runtime,
 }
 
-fn act() -> Act {
-    Act { actor: "ann".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
+fn act() -> AuditContext {
+    AuditContext { actor: "ann".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
 }
 
 fn repository() -> RepositoryName {
@@ -40,10 +40,10 @@ impl Original {
         let (disk, clock, runtime) = (SimDisk::new(), Stepped::default(), Runtime::new().unwrap());
         let mut config = Config::default();
         (config.storage.data, config.storage.ballast.0) = (DATA.into(), 0);
-        let world = World { fs: disk.file_system(), clock: Arc::new(clock.clone()), ..World::real() };
+        let world = Environment { fs: disk.file_system(), clock: Arc::new(clock.clone()), ..Environment::real() };
         let (ground, scope) = runtime.block_on(async {
             let scope = TaskScope::new();
-            let ground = Ground::open(&config, &world, &scope).unwrap();
+            let ground = OpenedStorage::open(&config, &world, &scope).unwrap();
             let project =
                 StoredProject { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
             ground.store.meta().create_project(project, act()).await.unwrap();
@@ -144,7 +144,7 @@ fn a_change_or_a_cut_in_any_file_of_a_back_up_is_refused() {
                 assert!(backup::check(&mut &*bad, &mut |_| ()).is_err(), "{:?} at {at}", entry.path());
                 assert!(restore(&disk, bad).is_err());
                 assert!(disk.files().iter().all(|(_, len)| *len == 0), "nothing of it stays");
-                let starts = home::recognise(&*disk.file_system(), Path::new(DATA)).is_ok();
+                let starts = data_directory::recognise(&*disk.file_system(), Path::new(DATA)).is_ok();
                 assert_eq!(starts, at == 0, "a node starts there only when the file was no back-up at all");
             }
         }

@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 use std::net::UdpSocket;
 use std::sync::atomic::AtomicU64;
 
+use protocol::io::Sleep;
 use protocol::record::value::TagValue;
 use protocol::record::{RecordId, RecordKey, RecordKind};
-use protocol::seam::Sleep;
 use protocol::trust::{Grant, GrantRight, Handshake, IdBlock, Judge as _, VoidReason};
 use protocol::view::Topic;
 use protocol::{Timestamp, canonical};
+use site::membership::renewal::OwnGrant;
+use site::{MeshError, RootAct, SiteEndReason, SiteToInvite};
+use storage::meta::{ActorOrigin, AuditContext};
 
 use super::*;
-use crate::mesh::site::renewal::OwnGrant;
-use crate::mesh::{MeshError, RootAct, SiteEndReason, SiteToInvite};
-use storage::meta::{Act, ActorOrigin};
 
 const DAY: u64 = 24 * 60 * 60 * 1000;
 
@@ -54,13 +54,13 @@ impl Clock for Calendar {
 pub(super) struct Running {
     dir: Scratch,
     config: Config,
-    pub(super) world: World,
+    pub(super) world: Environment,
     pub(super) node: Node,
-    part: Part,
+    part: MeshRuntime,
 }
 
-fn world(calendar: &Calendar) -> World {
-    World { clock: Arc::new(calendar.clone()), ..World::real() }
+fn world(calendar: &Calendar) -> Environment {
+    Environment { clock: Arc::new(calendar.clone()), ..Environment::real() }
 }
 
 /// Returns a directory and a configuration for a site.
@@ -89,14 +89,14 @@ impl Running {
         Self::open(dir, config, world).await
     }
 
-    pub(super) async fn open(dir: Scratch, config: Config, world: World) -> Self {
+    pub(super) async fn open(dir: Scratch, config: Config, world: Environment) -> Self {
         let node = Node::open(&config, &world, &mut None).await.unwrap();
-        node.start_workers(&config).await;
-        let part = Part::take(node.means(&config)).await.unwrap();
+        node.start_workers().await;
+        let part = MeshRuntime::take(node.means(&config)).await.unwrap();
         Self { dir, config, world, node, part }
     }
 
-    pub(super) async fn stop(self) -> (Scratch, Config, World) {
+    pub(super) async fn stop(self) -> (Scratch, Config, Environment) {
         let Self { dir, config, world, node, part } = self;
         node.stop(&config, &part).await.unwrap();
         (dir, config, world)
@@ -112,7 +112,7 @@ impl Running {
         let good_for = Duration::from_secs(3600);
         let invite =
             SiteToInvite { site: site.into(), labels, projects, authority, may_delete: false, good_for, addresses };
-        self.node.site.invite(invite).await.unwrap().to_string()
+        self.node.handles.site.invite(invite).await.unwrap().to_string()
     }
 
     fn key(&self) -> protocol::identity::NodeKey {
@@ -120,13 +120,13 @@ impl Running {
     }
 
     fn grant(&self) -> RecordId {
-        self.node.store.meta().membership().grant
+        self.node.handles.store.meta().membership().grant
     }
 
     /// Triggers renewal until the site has a new grant; its worker does so as well.
     async fn gets_another_than(&self, before: RecordId) {
         eventually("a new grant", async || {
-            let _ = self.node.site.see_to_grant().await;
+            let _ = self.node.handles.site.see_to_grant().await;
             self.grant() != before
         })
         .await;
@@ -135,14 +135,14 @@ impl Running {
     /// Waits until this site sees another, connected.
     pub(super) async fn sees(&self, site: &str) {
         eventually(&format!("{site} is seen"), async || {
-            let shown = self.node.site.shown().await;
+            let shown = self.node.handles.site.shown().await;
             shown.sites.iter().any(|other| other.site == site && other.standing == "in" && other.path.is_some())
         })
         .await;
     }
 
     async fn make_project(&self, name: &str) {
-        let new = crate::directory::NewProjectEntry {
+        let new = model::NewProjectEntry {
             name: name.parse().unwrap(),
             public: true,
             sparse: false,
@@ -151,19 +151,19 @@ impl Running {
             quota: None,
             nonce: [name.len() as u8; 16],
         };
-        let directory = self.node.registry.directory();
+        let directory = &self.node.services.model;
         directory.change(&act(&self.world), |draft| draft.create_project(&new)).await.unwrap();
     }
 
     async fn hears_of(&self, project: &str) {
         let name = project.parse().unwrap();
-        let directory = self.node.registry.directory();
+        let directory = &self.node.services.model;
         eventually(project, async || directory.read_in_test(|book| book.project(&name).is_some())).await;
     }
 }
 
-pub(super) fn act(world: &World) -> Act {
-    Act { actor: "test".into(), at: world.clock.now(), request: "r".into(), via: ActorOrigin::default() }
+pub(super) fn act(world: &Environment) -> AuditContext {
+    AuditContext { actor: "test".into(), at: world.clock.now(), request: "r".into(), via: ActorOrigin::default() }
 }
 
 /// Waits until a condition holds, with a generous timeout.
@@ -181,9 +181,9 @@ async fn a_site_renews_in_time_and_one_that_lapsed_comes_back_without_a_restart(
     let calendar = Calendar::new();
     let first = Running::start(&calendar, None).await;
     let second = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
-    second.sees(&first.node.site.name()).await;
+    second.sees(&first.node.handles.site.name()).await;
     let born = second.grant();
-    assert_eq!(second.node.site.see_to_grant().await.unwrap(), OwnGrant::Lasts);
+    assert_eq!(second.node.handles.site.see_to_grant().await.unwrap(), OwnGrant::Lasts);
 
     // With a third left.
     calendar.turn(125);
@@ -191,17 +191,17 @@ async fn a_site_renews_in_time_and_one_that_lapsed_comes_back_without_a_restart(
     first.gets_another_than(first.grant()).await;
     second.gets_another_than(born).await;
     let renewed = second.grant();
-    assert_eq!(second.node.site.see_to_grant().await.unwrap(), OwnGrant::Lasts, "once is enough");
+    assert_eq!(second.node.handles.site.see_to_grant().await.unwrap(), OwnGrant::Lasts, "once is enough");
     let second = second.restart().await;
     assert_eq!(second.grant(), renewed, "it is durable");
-    second.sees(&first.node.site.name()).await;
+    second.sees(&first.node.handles.site.name()).await;
 
     // It was offline for half a year.
     let (dir, config, world) = second.stop().await;
     first.make_project("made-meanwhile").await;
     calendar.turn(200);
     first.gets_another_than(first.grant()).await;
-    let trust = first.node.store.meta().trust();
+    let trust = first.node.handles.store.meta().trust();
     let key = world_key(&config, &world);
     assert_eq!(trust.handshake(&key, calendar.now(), false), Handshake::RenewOnly);
     let second = Running::open(dir, config, world).await;
@@ -209,13 +209,13 @@ async fn a_site_renews_in_time_and_one_that_lapsed_comes_back_without_a_restart(
     second.gets_another_than(renewed).await;
     second.hears_of("made-meanwhile").await;
     first.sees("shop").await;
-    let grants = first.node.store.meta().trust().grants_of(&key).count();
+    let grants = first.node.handles.store.meta().trust().grants_of(&key).count();
     assert_eq!(grants, 3, "as many grants as it took, and no more");
     second.stop().await;
     first.stop().await;
 }
 
-fn world_key(config: &Config, world: &World) -> protocol::identity::NodeKey {
+fn world_key(config: &Config, world: &Environment) -> protocol::identity::NodeKey {
     let signed = identity::open(&*world.fs, &config.storage.data, &world.entropy, world.clock.now(), true).unwrap();
     signed.key()
 }
@@ -225,8 +225,8 @@ async fn a_box_whose_clock_stood_still_hears_what_was_said_meanwhile() {
     let (right, stopped) = (Calendar::new(), Calendar::new());
     let first = Running::start(&right, None).await;
     let shop = Running::start(&stopped, Some(first.invite("shop", false).await)).await;
-    shop.sees(&first.node.site.name()).await;
-    assert_eq!(shop.node.site.shown().await.clock_behind, 0);
+    shop.sees(&first.node.handles.site.name()).await;
+    assert_eq!(shop.node.handles.site.shown().await.clock_behind, 0);
     let (dir, config, world) = shop.stop().await;
     // Less than it takes for a new grant, which would prove the time.
     right.turn(50);
@@ -234,16 +234,16 @@ async fn a_box_whose_clock_stood_still_hears_what_was_said_meanwhile() {
     let shop = Running::open(dir, config, world).await;
     shop.hears_of("made-meanwhile").await;
     first.sees("shop").await;
-    let behind = shop.node.site.shown().await.clock_behind;
+    let behind = shop.node.handles.site.shown().await.clock_behind;
     assert!((50 * 86_400 - 60..=50 * 86_400 + 60).contains(&behind), "{behind}");
     // It reports no time itself, so no peer uses it as a time source.
-    first.node.site.compare_clocks().await;
-    assert_eq!(first.node.site.shown().await.clock_behind, 0);
+    first.node.handles.site.compare_clocks().await;
+    assert_eq!(first.node.handles.site.shown().await.clock_behind, 0);
     // Its clock is set a day too far ahead. That is reported once it is certain, and nothing is turned back.
     stopped.turn(51);
-    shop.node.site.compare_clocks().await;
-    shop.node.site.compare_clocks().await;
-    let behind = shop.node.site.shown().await.clock_behind;
+    shop.node.handles.site.compare_clocks().await;
+    shop.node.handles.site.compare_clocks().await;
+    let behind = shop.node.handles.site.shown().await.clock_behind;
     assert!((-86_400 - 60..=-86_400 + 60).contains(&behind), "{behind}");
     shop.stop().await;
     first.stop().await;
@@ -267,22 +267,22 @@ async fn another_authority_renews_when_the_first_is_gone_and_nobody_can_lessen_a
         not_after: Timestamp(u64::MAX),
         serial: 9,
     };
-    let meta = hub.node.store.meta();
+    let meta = hub.node.handles.store.meta();
     let topic = Topic {
         scope: protocol::record::ScopeId::trust(meta.trust().mesh()),
         kind: RecordKind::GRANT,
         key: RecordKey::hash(&shop.key().0),
     };
     let poor = meta.testify(topic, Some(canonical::encode(&grant)), Timestamp(0), act(&hub.world), None).await.unwrap();
-    eventually("the poor grant", async || shop.node.store.meta().trust().grant(&poor).is_some()).await;
-    shop.node.site.see_to_grant().await.unwrap();
+    eventually("the poor grant", async || shop.node.handles.store.meta().trust().grant(&poor).is_some()).await;
+    shop.node.handles.site.see_to_grant().await.unwrap();
     assert_ne!(shop.grant(), poor, "it goes on with what it had");
     // The founding site is lost; the hub issues the next grant, which is as good as the first.
     let born = shop.grant();
     first.stop().await;
     calendar.turn(125);
     shop.gets_another_than(born).await;
-    let trust = shop.node.store.meta().trust();
+    let trust = shop.node.handles.store.meta().trust();
     let rights = |grant: &RecordId| trust.grant(grant).unwrap().rights.clone();
     assert!(shop.grant() != born && shop.grant() != poor && rights(&shop.grant()) == rights(&born));
     assert_eq!(trust.path(&shop.grant()).len(), 3, "by way of the hub");
@@ -295,9 +295,9 @@ async fn a_site_is_found_by_its_name_and_by_its_key() {
     let calendar = Calendar::new();
     let first = Running::start(&calendar, None).await;
     let shop = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
-    eventually("the new site", async || first.node.site.node_let_in("shop") == Some(shop.key())).await;
-    assert_eq!(first.node.site.name_of(&shop.key()), "shop");
-    assert_eq!(first.node.site.node_let_in("sho"), None);
+    eventually("the new site", async || first.node.handles.site.node_let_in("shop") == Some(shop.key())).await;
+    assert_eq!(first.node.handles.site.name_of(&shop.key()), "shop");
+    assert_eq!(first.node.handles.site.node_let_in("sho"), None);
     shop.stop().await;
     first.stop().await;
 }
@@ -307,20 +307,20 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
     let calendar = Calendar::new();
     let first = Running::start(&calendar, None).await;
     let shop = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
-    shop.sees(&first.node.site.name()).await;
+    shop.sees(&first.node.handles.site.name()).await;
     first.make_project("app").await;
     shop.hears_of("app").await;
     let name = "app".parse().unwrap();
-    let scopes = shop.node.store.meta().scopes().await.unwrap();
+    let scopes = shop.node.handles.store.meta().scopes().await.unwrap();
     let scope = scopes.into_iter().find(|(project, _)| *project == name).unwrap().1;
     let born = shop.world.clock.now();
     let tags = async |digest: &[u8], at: Timestamp| {
         let topic = Topic::tag(scope, &"app/till".parse().unwrap(), &"1".parse().unwrap());
         let value = TagValue::new(Some(protocol::Digest::sha256(digest)), 0, false);
-        let act = Act { at, ..act(&shop.world) };
+        let act = AuditContext { at, ..act(&shop.world) };
         // A thief can write with any timestamp.
-        shop.node.store.meta().set_back(at).await.unwrap();
-        let said = shop.node.store.meta().testify(
+        shop.node.handles.store.meta().set_back(at).await.unwrap();
+        let said = shop.node.handles.store.meta().testify(
             topic,
             Some(protocol::record::ValueLayout::to_bytes(&value)),
             Timestamp(0),
@@ -328,11 +328,11 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
             None,
         );
         let id = said.await.unwrap();
-        let there = first.node.store.meta();
+        let there = first.node.handles.store.meta();
         eventually("its word", async || !there.held_records(vec![id]).await.unwrap().is_empty()).await;
         // The record is processed a moment after it is stored.
         eventually("its place", async || {
-            let picture = first.node.site.member().unwrap().picture().await.unwrap();
+            let picture = first.node.handles.site.member().unwrap().picture().await.unwrap();
             there.kept(picture.place, 1).await.unwrap().0.is_empty()
         })
         .await;
@@ -340,16 +340,25 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
     };
     let (honest, mut quiet) = (tags(b"the shop's", born).await, None);
     // Until then it can't distinguish records that were merely late.
-    eventually("agreement", async || first.node.site.member().unwrap().picture().await.unwrap().agreed.is_some()).await;
-    first.node.site.mark_arrival(&mut quiet).await.unwrap();
+    eventually("agreement", async || {
+        first.node.handles.site.member().unwrap().picture().await.unwrap().agreed.is_some()
+    })
+    .await;
+    first.node.handles.site.mark_arrival(&mut quiet).await.unwrap();
     calendar.turn(10);
     let stolen = Timestamp(first.world.clock.now().0 - 5 * DAY);
-    first.node.site.mark_arrival(&mut quiet).await.unwrap();
+    first.node.handles.site.mark_arrival(&mut quiet).await.unwrap();
     let dated_back = tags(b"the thief's", Timestamp(born.0 - DAY)).await;
-    first.node.site.mark_arrival(&mut quiet).await.unwrap();
+    first.node.handles.site.mark_arrival(&mut quiet).await.unwrap();
     assert!(dated_back.record.time() < honest.record.time());
-    first.node.site.end("shop", SiteEndReason::Compromised { since: Some(stolen) }, act(&first.world)).await.unwrap();
-    let trust = first.node.store.meta().trust();
+    first
+        .node
+        .handles
+        .site
+        .end("shop", SiteEndReason::Compromised { since: Some(stolen) }, act(&first.world))
+        .await
+        .unwrap();
+    let trust = first.node.handles.store.meta().trust();
     assert_eq!(trust.judge(&honest.record, None, None), Ok(()));
     assert!(matches!(trust.judge(&dated_back.record, None, None), Err(VoidReason::NotEndorsed(_))));
     shop.stop().await;
@@ -362,18 +371,18 @@ async fn a_suspension_that_claims_to_have_seen_nothing_shuts_no_site_out() {
     let first = Running::start(&calendar, None).await;
     let hub = Running::start(&calendar, Some(first.invite("hub", true).await)).await;
     let shop = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
-    let request = first.node.site.request(RootAct::Authority, "hub", act(&first.world)).await.unwrap();
+    let request = first.node.handles.site.request(RootAct::Authority, "hub", act(&first.world)).await.unwrap();
     let root = papers(&first.config, &first.world).root().unwrap().unwrap();
     hub.sees("shop").await;
-    hub.node.site.hear_root(request.sign(&root, &*first.world.entropy).unwrap()).await.unwrap();
-    let (there, here) = (hub.node.store.meta(), first.node.store.meta());
+    hub.node.handles.site.hear_root(request.sign(&root, &*first.world.entropy).unwrap()).await.unwrap();
+    let (there, here) = (hub.node.handles.store.meta(), first.node.handles.store.meta());
     let scope = protocol::record::ScopeId::trust(here.trust().mesh());
     let receipts = Topic { scope, kind: RecordKind::RECEIPT, key: RecordKey::hash(&hub.key().0) };
     eventually("the hub's receipt", async || !here.heads(&receipts).await.unwrap().is_empty()).await;
     let lie = protocol::trust::Suspension { node: first.key(), lifted: false, last: Vec::new() };
     let topic = Topic { scope, kind: RecordKind::SUSPENSION, key: RecordKey::hash(&first.key().0) };
     there.testify(topic, Some(canonical::encode(&lie)), Timestamp(0), act(&hub.world), None).await.unwrap();
-    eventually("the suspension", async || !first.node.site.may_issue()).await;
+    eventually("the suspension", async || !first.node.handles.site.may_issue()).await;
     assert_eq!(here.trust().lasting(&shop.key()), Some(shop.grant()));
     shop.stop().await;
     hub.stop().await;
@@ -385,11 +394,11 @@ async fn a_site_acts_on_a_grant_that_it_takes_up_without_a_further_record() {
     let calendar = Calendar::new();
     let first = Running::start(&calendar, None).await;
     let hub = Running::start(&calendar, Some(first.invite("hub", true).await)).await;
-    let (there, here) = (hub.node.store.meta(), first.node.store.meta());
+    let (there, here) = (hub.node.handles.store.meta(), first.node.handles.store.meta());
     let invited = there.membership();
-    let request = first.node.site.request(RootAct::Authority, "hub", act(&first.world)).await.unwrap();
+    let request = first.node.handles.site.request(RootAct::Authority, "hub", act(&first.world)).await.unwrap();
     let root = papers(&first.config, &first.world).root().unwrap().unwrap();
-    first.node.site.hear_root(request.sign(&root, &*first.world.entropy).unwrap()).await.unwrap();
+    first.node.handles.site.hear_root(request.sign(&root, &*first.world.entropy).unwrap()).await.unwrap();
     let scope = protocol::record::ScopeId::trust(here.trust().mesh());
     let receipts = Topic { scope, kind: RecordKind::RECEIPT, key: RecordKey::hash(&hub.key().0) };
     eventually("the hub's receipt", async || !here.heads(&receipts).await.unwrap().is_empty()).await;
@@ -406,33 +415,33 @@ async fn a_site_acts_on_a_grant_that_it_takes_up_without_a_further_record() {
 async fn who_may_say_what_of_whom() {
     let calendar = Calendar::new();
     let first = Running::start(&calendar, None).await;
-    let founder = first.node.site.name();
+    let founder = first.node.handles.site.name();
     let hub = Running::start(&calendar, Some(first.invite("hub", true).await)).await;
     hub.sees(&founder).await;
     let act = || act(&hub.world);
     // The hub is below the first site, and has no authority over it.
-    let ended = hub.node.site.end(&founder, SiteEndReason::Retired, act()).await;
+    let ended = hub.node.handles.site.end(&founder, SiteEndReason::Retired, act()).await;
     assert!(matches!(ended, Err(MeshError::NotBelow(_))), "{ended:?}");
-    assert!(matches!(hub.node.site.suspend(&founder, act()).await, Err(MeshError::NotSuspended(_))));
+    assert!(matches!(hub.node.handles.site.suspend(&founder, act()).await, Err(MeshError::NotSuspended(_))));
     // The root makes it a sibling of the first site.
-    let request = first.node.site.request(RootAct::Authority, "hub", act()).await.unwrap();
+    let request = first.node.handles.site.request(RootAct::Authority, "hub", act()).await.unwrap();
     let root = papers(&first.config, &first.world).root().unwrap().unwrap();
     let signed = request.sign(&root, &*first.world.entropy).unwrap();
-    hub.node.site.hear_root(signed).await.unwrap();
-    assert_eq!(hub.node.store.meta().membership().chain.len(), 1, "it writes by the root's grant at once");
-    assert!(!hub.node.store.meta().membership().is_founder());
+    hub.node.handles.site.hear_root(signed).await.unwrap();
+    assert_eq!(hub.node.handles.store.meta().membership().chain.len(), 1, "it writes by the root's grant at once");
+    assert!(!hub.node.handles.store.meta().membership().is_founder());
     // Now each may suspend the other, and both stay suspended until the root decides. A suspended authority may still
     // suspend the other and ask the root about it; otherwise a thief who acts first could never be stopped.
-    hub.node.site.suspend(&founder, act()).await.unwrap();
-    eventually("the suspension", async || !first.node.site.may_issue()).await;
-    let refused = first.node.site.end("hub", SiteEndReason::Retired, act()).await;
+    hub.node.handles.site.suspend(&founder, act()).await.unwrap();
+    eventually("the suspension", async || !first.node.handles.site.may_issue()).await;
+    let refused = first.node.handles.site.end("hub", SiteEndReason::Retired, act()).await;
     assert!(matches!(refused, Err(MeshError::Suspended)), "{refused:?}");
-    first.node.site.suspend("hub", act()).await.unwrap();
-    first.node.site.request(RootAct::Revoke { since: Some(Timestamp(0)) }, "hub", act()).await.unwrap();
-    let request = hub.node.site.request(RootAct::Reinstate, &founder, act()).await.unwrap();
+    first.node.handles.site.suspend("hub", act()).await.unwrap();
+    first.node.handles.site.request(RootAct::Revoke { since: Some(Timestamp(0)) }, "hub", act()).await.unwrap();
+    let request = hub.node.handles.site.request(RootAct::Reinstate, &founder, act()).await.unwrap();
     let signed = request.sign(&root, &*first.world.entropy).unwrap();
-    hub.node.site.hear_root(signed).await.unwrap();
-    eventually("the root's word", async || first.node.site.may_issue()).await;
+    hub.node.handles.site.hear_root(signed).await.unwrap();
+    eventually("the root's word", async || first.node.handles.site.may_issue()).await;
     hub.stop().await;
     first.stop().await;
 }
@@ -442,11 +451,11 @@ async fn a_site_that_becomes_an_authority_takes_others_in_without_a_restart() {
     let calendar = Calendar::new();
     let first = Running::start(&calendar, None).await;
     let shop = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
-    shop.sees(&first.node.site.name()).await;
-    let request = first.node.site.request(RootAct::Authority, "shop", act(&first.world)).await.unwrap();
+    shop.sees(&first.node.handles.site.name()).await;
+    let request = first.node.handles.site.request(RootAct::Authority, "shop", act(&first.world)).await.unwrap();
     let root = papers(&first.config, &first.world).root().unwrap().unwrap();
-    shop.node.site.hear_root(request.sign(&root, &*first.world.entropy).unwrap()).await.unwrap();
-    assert!(shop.node.site.may_issue());
+    shop.node.handles.site.hear_root(request.sign(&root, &*first.world.entropy).unwrap()).await.unwrap();
+    assert!(shop.node.handles.site.may_issue());
     let token = shop.invite("kiosk", false).await;
     let ((dir, config), world) = (place(), world(&calendar));
     // It accepts new sites a moment after its rights have changed.

@@ -1,19 +1,19 @@
 //! A node that joins with its data, interrupted at any point.
 
+use base::os::faulty::{Call, Faulty};
 use protocol::identity::NodeSecret;
 use protocol::record::Incarnation;
 use protocol::trust::Grant;
+use storage::meta::MeshMembership;
 
 use super::grants::eventually;
 use super::*;
-use crate::world::faulty::{Call, Faulty};
-use storage::meta::MeshMembership;
 
 /// Opens the node, and returns the roots of its current and its previous mesh.
-async fn roots(config: &Config, world: &World) -> Result<[protocol::identity::NodeKey; 2], ServeError> {
+async fn roots(config: &Config, world: &Environment) -> Result<[protocol::identity::NodeKey; 2], ServeError> {
     let scope = TaskScope::new();
-    let ground = Ground::open(config, world, &scope)?;
-    let before = earlier::open(config, world, &ground.engines)?.expect("it was something before");
+    let ground = OpenedStorage::open(config, world, &scope)?;
+    let before = pre_join::open(config, world, &ground.engines)?.expect("it was something before");
     let roots = [ground.store.meta().membership().root, before.membership().root];
     scope.stop(WORKERS_END).await;
     ground.engines.stop(WORKERS_END).await;
@@ -21,10 +21,10 @@ async fn roots(config: &Config, world: &World) -> Result<[protocol::identity::No
 }
 
 /// Prepares a node with data and a committed join. Returns the roots of the new mesh and of its own.
-async fn decided(config: &Config, world: &World) -> [protocol::identity::NodeKey; 2] {
+async fn decided(config: &Config, world: &Environment) -> [protocol::identity::NodeKey; 2] {
     let data = &config.storage.data;
     let scope = TaskScope::new();
-    let ground = Ground::open(config, world, &scope).unwrap();
+    let ground = OpenedStorage::open(config, world, &scope).unwrap();
     ground.snapshots.take(world.clock.now()).await.unwrap();
     let (own, secret) = (ground.store.meta().membership().root, ground.secret.clone());
     scope.stop(WORKERS_END).await;
@@ -48,7 +48,7 @@ async fn what_is_decided_is_carried_out_wherever_it_was_cut_short() {
         let (dir, disk) = (Scratch::new(), Faulty::default());
         let config = config(&dir);
         let data = &config.storage.data;
-        let world = World { fs: Arc::new(disk.clone()), ..World::real() };
+        let world = Environment { fs: Arc::new(disk.clone()), ..Environment::real() };
         let expected = decided(&config, &world).await;
         disk.fail(Call::Rename, "", cut, io::ErrorKind::Other);
         let outcome = roots(&config, &world).await;
@@ -71,15 +71,15 @@ async fn what_is_decided_is_carried_out_wherever_it_was_cut_short() {
 #[tokio::test]
 async fn a_node_serves_though_what_it_was_can_not_be_read() {
     let dir = Scratch::new();
-    let (config, world) = (config(&dir), World::real());
+    let (config, world) = (config(&dir), Environment::real());
     let [root, _] = decided(&config, &world).await;
     roots(&config, &world).await.unwrap();
     std::fs::write(config.storage.data.join("earlier/meta.redb"), b"nothing of use").unwrap();
     let node = Node::open(&config, &world, &mut None).await.unwrap();
-    assert_eq!(node.store.meta().membership().root, root);
-    let migration = node.migration.clone().expect("it says what is wrong");
-    node.start_workers(&config).await;
+    assert_eq!(node.handles.store.meta().membership().root, root);
+    let migration = node.services.admin.migration_for_tests().expect("it says what is wrong");
+    node.start_workers().await;
     eventually("word of it", async || migration.now().waits.is_some_and(|why| why.contains("can't be read"))).await;
-    let part = Part::take(node.means(&config)).await.unwrap();
+    let part = MeshRuntime::take(node.means(&config)).await.unwrap();
     node.stop(&config, &part).await.unwrap();
 }

@@ -2,10 +2,10 @@
 
 use protocol::{Digest, Manifest, RepositoryName};
 use simulations::{SimClock, SimDisk};
+use storage::meta::PublishManifest;
 
 use super::grants::{Running, act, place};
 use super::*;
-use storage::meta::PublishManifest;
 
 /// More than an hour, so that every hourly task runs in it.
 const QUIET: Duration = Duration::from_secs(65 * 60);
@@ -19,7 +19,6 @@ const STEP: Duration = Duration::from_secs(4);
 struct SimulatedSite {
     running: Running,
     disk: SimDisk,
-    _exchanges: Arc<Exchanges>,
 }
 
 impl SimulatedSite {
@@ -29,16 +28,16 @@ impl SimulatedSite {
         let listen = config.mesh.listen.take().filter(|_| number > 0);
         config.mesh.listen = listen.map(|at| at.replace("127.0.0.1", &format!("127.0.2.{number}")));
         config.mesh.discover = Some("off".into());
-        let world = World { fs: disk.file_system(), clock: Arc::new(clock.clone()), ..World::real() };
+        let world = Environment { fs: disk.file_system(), clock: Arc::new(clock.clone()), ..Environment::real() };
         if let Some(token) = invitation {
             sites::take_up(&config, &world, &token, &mut |_| {}).await.unwrap();
         }
         let running = Running::open(dir, config, world).await;
-        Self { _exchanges: running.node.serve_sites(), running, disk }
+        Self { running, disk }
     }
 
     async fn push(&self) {
-        let (store, act) = (&self.running.node.store, act(&self.running.world));
+        let (store, act) = (&self.running.node.handles.store, act(&self.running.world));
         let repository: RepositoryName = "library/app".parse().unwrap();
         let stage = async |bytes: &[u8]| store.uploads().stage(bytes.to_vec().into(), &Digest::sha256(bytes)).await;
         store.commit_blob(stage(b"{}").await.unwrap(), (&repository, None), act.clone()).await.unwrap();
@@ -55,11 +54,11 @@ impl SimulatedSite {
     }
 
     fn has_running_job(&self) -> bool {
-        self.running.node.upkeep.jobs().list(None).unwrap().iter().any(|job| !job.state.has_ended())
+        self.running.node.handles.jobs.list(None).unwrap().iter().any(|job| !job.state.has_ended())
     }
 
     async fn has_image(&self) -> bool {
-        self.running.node.store.meta().counts().await.unwrap().tags == 1
+        self.running.node.handles.store.meta().counts().await.unwrap().tags == 1
     }
 }
 
@@ -94,13 +93,13 @@ async fn become_quiet(clock: &SimClock, sites: Vec<SimulatedSite>) {
         }
     }
     for site in &sites {
-        let status = site.running.node.upkeep.status().await.unwrap();
+        let status = site.running.node.services.admin.local_status().await.unwrap();
         assert!(status.read_only.is_none());
         for ran in [status.snapshot.unwrap(), status.gc.unwrap().ended] {
             assert!(clock.now().since(ran) < QUIET, "jobs ran in the quiet time");
         }
         if sites.len() > 1 {
-            let agreed = site.running.node.site.member().unwrap().picture().await.unwrap().agreed;
+            let agreed = site.running.node.handles.site.member().unwrap().picture().await.unwrap().agreed;
             assert!(agreed.unwrap() < QUIET, "sites reconciled in the quiet time");
         }
     }
@@ -127,7 +126,7 @@ async fn a_lone_node_writes_nothing_in_a_quiet_hour() {
     site.push().await;
     // Traffic reaches the file of the series without a stop, and only once.
     site.running.node.app.metrics().content_out.inc();
-    let file = Path::new(&site.running.node.upkeep.status().await.unwrap().data).join(SERIES);
+    let file = Path::new(&site.running.node.services.admin.local_status().await.unwrap().data).join(SERIES);
     while site.running.world.fs.file_len(&file).unwrap().is_none() {
         assert!(clock.monotonic() < QUIET, "the series is not written");
         step(&clock, STEP).await;

@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 
 use protocol::Timestamp;
-use protocol::seam::Sleep;
+use protocol::io::Sleep;
 
 use super::grants::eventually;
 use super::*;
@@ -32,14 +32,17 @@ async fn a_site_whose_port_is_taken_serves_and_takes_part_when_it_is_free() {
     let mut config = config(&dir);
     let other = UdpSocket::bind("127.0.0.1:0").unwrap();
     config.mesh.listen = Some(other.local_addr().unwrap().to_string());
-    let world = World { clock: Arc::new(Hasty(RealClock::new())), ..World::real() };
+    let world = Environment { clock: Arc::new(Hasty(RealClock::new())), ..Environment::real() };
     let node = Node::open(&config, &world, &mut None).await.unwrap();
-    let part = Part::take(node.means(&config)).await.expect("it starts all the same");
-    assert!(node.site.kept_out().unwrap().contains("change mesh.listen"));
-    assert!(node.site.levels().await.is_kept_out);
-    assert!(node.site.member().is_none());
+    let part = MeshRuntime::take(node.means(&config)).await.expect("it starts all the same");
+    assert!(node.handles.site.kept_out().unwrap().contains("change mesh.listen"));
+    assert!(node.handles.site.levels().await.is_kept_out);
+    assert!(node.handles.site.member().is_none());
     drop(other);
-    eventually("it takes part", async || node.site.member().is_some() && node.site.kept_out().is_none()).await;
+    eventually("it takes part", async || {
+        node.handles.site.member().is_some() && node.handles.site.kept_out().is_none()
+    })
+    .await;
     node.stop(&config, &part).await.unwrap();
 }
 
@@ -49,10 +52,10 @@ async fn a_node_that_waits_for_its_port_stops_at_once() {
     let mut config = config(&dir);
     let other = UdpSocket::bind("127.0.0.1:0").unwrap();
     config.mesh.listen = Some(other.local_addr().unwrap().to_string());
-    let node = Node::open(&config, &World::real(), &mut None).await.unwrap();
-    let part = Part::take(node.means(&config)).await.unwrap();
+    let node = Node::open(&config, &Environment::real(), &mut None).await.unwrap();
+    let part = MeshRuntime::take(node.means(&config)).await.unwrap();
     node.stop(&config, &part).await.unwrap();
-    assert!(node.site.member().is_none());
+    assert!(node.handles.site.member().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -62,11 +65,11 @@ async fn a_first_start_that_fails_loses_no_password() {
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     config.http.listen = other.local_addr().unwrap().to_string();
     let mut untold = None;
-    let refused = live(&config, &World::real(), &mut untold).await.unwrap_err();
+    let refused = live(&config, &Environment::real(), &mut untold).await.unwrap_err();
     assert!(matches!(refused, ServeError::Listen(_)), "{refused}");
     assert!(untold.is_none() && !config.storage.data.exists(), "nothing was made that a later start would find");
     drop(other);
     config.proxy.through = Some("no address".into());
-    live(&config, &World::real(), &mut untold).await.unwrap_err();
+    live(&config, &Environment::real(), &mut untold).await.unwrap_err();
     assert!(untold.is_some_and(|password| welcome::made_in_vain(&password).contains(&password)));
 }

@@ -10,18 +10,18 @@ use crate::record::{FormatLevel, KindValue, RecordKey, RecordKind};
 
 /// Account details that only some sites receive. The key names the account.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Particulars {
+pub struct AccountDetails {
     /// The creation time of the account, since its name may have belonged to another account before.
     pub created: Timestamp,
     /// Text fields by name, such as `email`. Unknown fields are preserved.
     pub texts: BTreeMap<String, String>,
 }
 
-layout!(Particulars {
+layout!(AccountDetails {
     base: [created, texts];
 });
 
-impl KindValue for Particulars {
+impl KindValue for AccountDetails {
     const SINCE: FormatLevel = FormatLevel::FIRST;
     const TRIMMABLE: bool = true;
     const DELETE_WINS: bool = false;
@@ -36,16 +36,16 @@ impl KindValue for Particulars {
     }
 }
 
-/// The key of [`Particulars`], which names the account.
+/// The key of [`AccountDetails`], which names the account.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ParticularsKey {
+pub struct AccountDetailsKey {
     /// The kind of the main record: user, robot, group or role.
     pub of: RecordKind,
     /// The key of that record.
     pub name: String,
 }
 
-impl ParticularsKey {
+impl AccountDetailsKey {
     /// The key of its record.
     #[must_use]
     pub fn to_key(&self) -> RecordKey {

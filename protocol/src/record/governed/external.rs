@@ -32,7 +32,7 @@ impl OutsideGroupKey {
 
 /// The group of a source whose members belong to a group of Portolan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OutsideGroup {
+pub struct ExternalGroup {
     /// The source.
     pub source: SourceId,
     /// The group there.
@@ -57,7 +57,7 @@ pub enum SourceRefusal {
 
 /// The link between an account and a user at a source, with the state that the source last reported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OutsideAccount {
+pub struct ExternalAccount {
     /// The source.
     pub source: SourceId,
     /// The user's stable id at the source. Empty after a link by name, until the source confirms a user called `login`.
@@ -75,7 +75,7 @@ pub struct OutsideAccount {
     pub password_mark: u64,
 }
 
-impl OutsideAccount {
+impl ExternalAccount {
     /// Whether both refer to the same user at the same source.
     #[must_use]
     pub fn is_same_person(&self, other: &Self) -> bool {
@@ -138,7 +138,7 @@ mod tests {
 
     fn ada(groups: &[&str], refused: Option<SourceRefusal>, verifier: Option<[u8; 32]>) -> User {
         let source = SourceId::Ldap(1);
-        let outside = OutsideAccount {
+        let outside = ExternalAccount {
             source,
             subject: "id".into(),
             login: "ada".into(),

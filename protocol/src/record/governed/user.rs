@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{OutsideAccount, OutsideGroup};
+use super::{ExternalAccount, ExternalGroup};
 use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
@@ -38,7 +38,7 @@ pub struct User {
     pub verifier: Option<[u8; 32]>,
     /// The user's identity source. `None` for a local account.
     #[serde(skip)]
-    pub outside: Option<OutsideAccount>,
+    pub outside: Option<ExternalAccount>,
     /// Whether its pulls do not count as a use of the image. Older sites count them, and so keep more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ignore_pulls: bool,
@@ -59,7 +59,7 @@ impl KindValue for User {
     fn stricter(earlier: Self, later: Self) -> Self {
         let (verifier, outside) = match (&earlier.outside, later.outside.clone()) {
             (Some(one), Some(other)) if one.is_same_person(&other) => {
-                (earlier.verifier.and(later.verifier), Some(OutsideAccount::stricter(one, other)))
+                (earlier.verifier.and(later.verifier), Some(ExternalAccount::stricter(one, other)))
             }
             (_, outside) => (later.verifier, outside),
         };
@@ -111,7 +111,7 @@ pub struct Group {
     pub updated: Timestamp,
     /// The group of an identity source whose members belong to it too.
     #[serde(skip)]
-    pub outside: Option<OutsideGroup>,
+    pub outside: Option<ExternalGroup>,
 }
 
 layout!(Group {

@@ -18,14 +18,14 @@ fn retired_with_a_farewell_ends_where_the_node_itself_said() {
     let mut mesh = Mesh::new();
     let before = mesh.tag(3, scope(7));
     let last = vec![Position { seq: mesh.position(3).seq + 1, ..mesh.position(3) }];
-    let farewell = mesh.act(3, RecordKind::FAREWELL, &Farewell { last: last.clone() });
+    let farewell = mesh.act(3, RecordKind::FAREWELL, &Departure { last: last.clone() });
     let after = mesh.tag(3, scope(7));
     let ending = mesh.revoke(1, 3, RevocationVerdict::Retired { farewell: Some(farewell) });
     assert_eq!((mesh.judge(&before), mesh.judge(&after)), (Ok(()), Err(VoidReason::Revoked(ending))));
     // Another node's farewell does not count for this one.
     let mut other = Mesh::new();
     let tag = other.tag(3, scope(7));
-    let foreign = other.act(4, RecordKind::FAREWELL, &Farewell { last: Vec::new() });
+    let foreign = other.act(4, RecordKind::FAREWELL, &Departure { last: Vec::new() });
     other.revoke(1, 3, RevocationVerdict::Retired { farewell: Some(foreign) });
     assert_eq!(other.judge(&tag), Ok(()));
 }

@@ -91,7 +91,7 @@ fn history(deeds: Vec<Deed>) -> Mesh {
                 mesh.say(by, &ActsReceipt { seen: [(key(node), vec![mesh.position(node)])].into() });
             }
             Deed::Leave { by, node } => {
-                let farewell = Some(mesh.say(node, &Farewell { last: Vec::new() }));
+                let farewell = Some(mesh.say(node, &Departure { last: Vec::new() }));
                 mesh.revoke(by, node, RevocationVerdict::Retired { farewell });
             }
             Deed::Lift { node } => {

@@ -226,7 +226,7 @@ fn records_of_ordinary_sites_and_their_grants_cost_no_evaluation() {
         mesh.revoke(node, 1, RETIRED);
         mesh.endorse(node, 4, scope(7), 1, &[]);
         mesh.tag(node, Mesh::trust_scope());
-        mesh.say(node, &Farewell { last: Vec::new() });
+        mesh.say(node, &Departure { last: Vec::new() });
         mesh.say(node, &Suspension { node: key(1), lifted: false, last: Vec::new() });
         mesh.say(node, &ActsReceipt { seen: [(key(1), vec![mesh.position(1)])].into() });
     }

@@ -7,8 +7,8 @@ mod newer;
 mod overreach;
 mod property;
 mod rules;
+mod scenarios;
 mod settings;
-mod stories;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

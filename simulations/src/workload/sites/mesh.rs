@@ -119,7 +119,7 @@ impl Mesh {
     }
 
     fn found(&mut self) {
-        let now = self.clocks.get(&NodeId(0)).map_or(Timestamp(0), protocol::seam::Clock::now);
+        let now = self.clocks.get(&NodeId(0)).map_or(Timestamp(0), protocol::io::Clock::now);
         let root = self.identity(NodeId(0), RecordId::NONE);
         let mut ledgers = vec![Ledger::open(root.clone(), [], self.life())];
         let mut identities = vec![root];
@@ -343,7 +343,7 @@ impl Mesh {
         by.keep_since(from);
         let Ok(id) = granted else { return Vec::new() };
         let Some(clock) = self.clocks.get(&node) else { return Vec::new() };
-        let now = protocol::seam::Clock::now(clock);
+        let now = protocol::io::Clock::now(clock);
         let identity = Identity { secret: secret(node), root: secret(NodeId(0)).key(), grant: id };
         let mut ledger = Ledger::open(identity.clone(), [], life);
         tell_trust(&by.ledger, &mut ledger, now);

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
+use protocol::io::Clock;
 use protocol::ledger::{Identity, Ledger, Reception};
 use protocol::record::{HybridTime, Incarnation, Record, RecordId, RecordLookup, ScopeId};
-use protocol::seam::Clock;
 use protocol::view::{MemoryViewStore, View};
 
 use super::SitesPlan;

@@ -6,7 +6,8 @@ use protocol::identity::NodeKey;
 use protocol::ledger::WriteError;
 use protocol::record::{Incarnation, Position, RecordId, RecordLookup, ScopeId};
 use protocol::trust::{
-    Compromise, Endorsement, EndorsementLists, Farewell, Revocation, RevocationVerdict, Suspension, Target, list_digest,
+    Compromise, Departure, Endorsement, EndorsementLists, Revocation, RevocationVerdict, Suspension, Target,
+    list_digest,
 };
 
 use super::site::Site;
@@ -113,7 +114,7 @@ impl Site {
     pub(super) fn say_farewell(&mut self) -> Option<RecordId> {
         let last = self.last_places(&self.key());
         let now = self.now();
-        self.ledger.bid_farewell(&Farewell { last }, "admin", now).ok()
+        self.ledger.bid_farewell(&Departure { last }, "admin", now).ok()
     }
 
     /// Registers and syncs the records that it wrote since `from`.

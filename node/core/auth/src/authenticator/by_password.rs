@@ -5,21 +5,21 @@
 //! robot secret could be guessed, so it is treated as a password, with the same hash and the same limits on guesses.
 
 use std::net::IpAddr;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
+use model::{DirectoryLogin, ModelSnapshot, RobotEntry, UserEntry, may_name_a_person};
 use protocol::Timestamp;
 use sha2::{Digest as _, Sha256};
+use storage::meta::Credential;
 use subtle::ConstantTimeEq;
 
 use super::{AuthError, Authenticator, live_robot, live_user, robot_name};
-use crate::auth::backoff::Backoff;
-use crate::auth::checked::{Checked, Known, Marks};
-use crate::auth::line::Full;
-use crate::auth::password::{self, Verifier};
-use crate::auth::{ClientSecret, Principal};
-use crate::directory::{DirectoryLogin, DirectorySnapshot, RobotEntry, UserEntry, may_name_a_person};
-use storage::meta::Credential;
+use crate::backoff::Backoff;
+use crate::checked::{Checked, Known, Marks};
+use crate::password::Verifier;
+use crate::queue::Full;
+use crate::{ClientSecret, Principal, password};
 
 /// The longest time a login waits behind another guess before its client is told to retry. Most clients give up after
 /// 15 s, and few retry by themselves.
@@ -63,7 +63,7 @@ impl Authenticator {
     /// Interprets the login as a user's; `None` if only a robot can have this name.
     fn as_person(
         &self,
-        book: &DirectorySnapshot,
+        book: &ModelSnapshot,
         name: &str,
         password: &ClientSecret,
         party: Option<IpAddr>,
@@ -91,7 +91,7 @@ impl Authenticator {
     /// Interprets the login as a robot's with a short secret; `None` if the form of the name or secret rules that out.
     fn as_robot(
         &self,
-        book: &DirectorySnapshot,
+        book: &ModelSnapshot,
         name: &str,
         secret: &ClientSecret,
         party: Option<IpAddr>,
@@ -298,7 +298,7 @@ impl Authenticator {
         self.checked.lock()
     }
 
-    pub(in crate::auth) fn failures(&self) -> MutexGuard<'_, Backoff> {
+    pub(crate) fn failures(&self) -> MutexGuard<'_, Backoff> {
         self.backoff.lock()
     }
 

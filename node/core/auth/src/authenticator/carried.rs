@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 
 use super::{Authenticator, IssuedToken};
-use crate::auth::ClientSecret;
+use crate::ClientSecret;
 
 /// The separator between a token and its encrypted credentials.
 const SEPARATOR: char = '~';

@@ -2,25 +2,25 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
+use storage::meta::Credential;
 use subtle::ConstantTimeEq as _;
 
 use super::{AuthError, Authenticator, live_user, robot_secret_kept};
-use crate::auth::delegation::Delegation;
-use crate::auth::jwt::Jwt;
-use crate::auth::workload::{self, UnknownIssuerKeys};
-use crate::auth::{ClientCredentials, ClientSecret, Principal};
-use storage::meta::Credential;
+use crate::delegation::Delegation;
+use crate::jwt::Jwt;
+use crate::workload::UnknownIssuerKeys;
+use crate::{ClientCredentials, ClientSecret, Principal, workload};
 
 /// The prefix of a generated key, so that secret scanners can find a leaked one.
 const KEY_PREFIX: &str = "ptl_key_";
 /// The characters after that: 256 bits.
 const KEY_RANDOM: usize = 43;
 /// The minimum length of a user-chosen key, because every site has its plain hash.
-pub(crate) const SHORTEST_KEY: usize = 32;
+pub const SHORTEST_KEY: usize = 32;
 
 /// A new access key.
-pub(crate) fn new_access_key(entropy: &dyn Entropy) -> ClientSecret {
+pub fn new_access_key(entropy: &dyn Entropy) -> ClientSecret {
     let mut random = [0; 32];
     entropy.fill(&mut random);
     ClientSecret::new(format!("{KEY_PREFIX}{}", URL_SAFE_NO_PAD.encode(random)))
@@ -85,7 +85,7 @@ impl Authenticator {
     }
 
     /// Returns the user that an authority admitted after a provider login, if the account is unchanged.
-    pub(crate) fn by_provider(&self, user: u32, stamp: u64) -> Option<Principal> {
+    pub fn by_provider(&self, user: u32, stamp: u64) -> Option<Principal> {
         self.parts.directory.read(|book| {
             let user = live_user(book, user).filter(|user| user.stamp() == stamp && user.is.outside.is_some())?;
             Some(self.person(user, Credential::Provider))

@@ -1,7 +1,7 @@
 //! Revalidation of credentials during long-lived responses, such as event streams.
 
 use super::{Authenticator, carried};
-use crate::auth::{ClientCredentials, ClientSecret, Principal};
+use crate::{ClientCredentials, ClientSecret, Principal};
 
 /// A caller who was authenticated, without its password.
 #[derive(Debug)]

@@ -1,10 +1,11 @@
 //! Forwarding of a caller's identity between sites. An account is named by its ID and generation stamp, so that a
 //! changed account, or another with the same ID, is not mistaken for it.
 
-use super::{AuthError, Authenticator, live_robot, live_user};
-use crate::auth::{Principal, PrincipalKind};
-use crate::mesh::forward::VouchedPrincipal;
+use site::forward::VouchedPrincipal;
 use storage::meta::Credential;
+
+use super::{AuthError, Authenticator, live_robot, live_user};
+use crate::{Principal, PrincipalKind};
 
 impl Authenticator {
     /// Returns the form in which this site vouches for a principal; `None` if it is anonymous or its credentials cover

@@ -3,18 +3,18 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use model::{DirectoryLogin, OutsidePerson, UserEntry};
 use protocol::record::governed::{LdapDirectory, SourceId, SourceRefusal};
 use protocol::roster::Roster as _;
 use storage::meta::Credential;
 
-use super::asking::CROWDED;
 use super::contact::party_of;
+use super::requests::CROWDED;
 use super::{DIRECTORY_LIMIT, DIRECTORY_PATIENCE, Evidence, LoginFailure, refusal_words};
-use crate::auth::ldap::{GroupParents, LdapFailure, LdapSession, PasswordVerdict};
-use crate::auth::line::Full;
-use crate::auth::password::Verifier;
-use crate::auth::{AuthError, Authenticator, ClientSecret};
-use crate::directory::{DirectoryLogin, OutsidePerson, UserEntry};
+use crate::ldap::{GroupParents, LdapFailure, LdapSession, PasswordVerdict};
+use crate::password::Verifier;
+use crate::queue::Full;
+use crate::{AuthError, Authenticator, ClientSecret};
 
 /// The period after a log-in timed out during which stored passwords are accepted without waiting.
 const QUIET: Duration = Duration::from_secs(10);
@@ -54,7 +54,7 @@ async fn ask(mut session: LdapSession, login: String, password: ClientSecret) ->
 
 impl Authenticator {
     /// Returns the account of the directory user with this password, and the credential that matched.
-    pub(in crate::auth) async fn by_directory(
+    pub(crate) async fn by_directory(
         &self,
         login: &DirectoryLogin,
         password: &ClientSecret,

@@ -1,19 +1,19 @@
 //! Sessions with directories, and their reachability from this node. State: one entry for each directory.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use ground::workers::places::{Party, WorkLimits, WorkSlots};
+use base::cost::Mutex;
+use base::workers::slots::{Tenant, WorkLimits, WorkSlots};
+use client::Trust;
 use protocol::Timestamp;
 use protocol::record::governed::LdapDirectory;
 use rustls::ClientConfig;
 use storage::secrets::SecretSlot;
 
-use crate::auth::ldap::{LdapAccess, LdapFailure, LdapServer, LdapSession, LdapTransport};
-use crate::auth::{Authenticator, ClientSecret};
-use crate::proxy::Trust;
+use crate::ldap::{LdapAccess, LdapFailure, LdapServer, LdapSession, LdapTransport};
+use crate::{Authenticator, ClientSecret};
 
 /// The limits on concurrent directory log-ins of users with an account.
 const KNOWN_NAMES: WorkLimits = WorkLimits { places: 32, places_each: 16, waiting: 1024, waiting_each: 256 };
@@ -66,8 +66,8 @@ impl Default for Contacts {
 }
 
 /// Returns the tenant whose share of the slots a log-in uses.
-pub(super) fn party_of(address: Option<std::net::IpAddr>) -> Party {
-    Party::Address(address.unwrap_or(std::net::Ipv6Addr::UNSPECIFIED.into()))
+pub(super) fn party_of(address: Option<std::net::IpAddr>) -> Tenant {
+    Tenant::Address(address.unwrap_or(std::net::Ipv6Addr::UNSPECIFIED.into()))
 }
 
 impl Contacts {
@@ -138,7 +138,7 @@ impl Authenticator {
             None => {
                 let trust = Trust { authorities: terms.0.clone().into_bytes(), client: None, insecure: terms.1 };
                 let clock = Arc::clone(clock);
-                let made = tasks.run_blocking("read certificates", move || crate::proxy::bare_tls(&trust, clock)).await;
+                let made = tasks.run_blocking("read certificates", move || client::bare_tls(&trust, clock)).await;
                 Arc::new(made.map_err(|lost| lost.to_string()).and_then(|made| made).map_err(LdapFailure)?)
             }
         };

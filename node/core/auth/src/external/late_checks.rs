@@ -3,14 +3,14 @@
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 use tokio::sync::Notify;
 
 use super::Evidence;
 use super::by_directory::FIRST_PATIENCE;
-use crate::auth::Authenticator;
+use crate::Authenticator;
 
 /// The most accounts that wait for a check. Others get theirs after a later log-in.
 const MAX_WAITING: usize = 256;

@@ -4,23 +4,23 @@
 //! could invent one: it sends the [`Evidence`], and the authority checks that with the source itself. State: the
 //! reachability of this node's directories, in memory.
 
-mod asking;
 mod by_directory;
 mod contact;
 mod late_checks;
 mod refresh;
+mod requests;
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::os::Network;
+use model::{ModelError, OutsidePerson, UserEntry};
 use protocol::record::governed::{SourceId, SourceRefusal};
 use serde::{Deserialize, Serialize};
+use site::Site;
 
-use super::{AuthError, Authenticator, ClientSecret};
-use crate::directory::{DirectoryError, OutsidePerson, UserEntry};
-use crate::mesh::Site;
-use ground::world::Network;
+use crate::{AuthError, Authenticator, ClientSecret};
 
 pub use contact::DirectoryContact;
 pub use refresh::RefreshOutcome;
@@ -61,9 +61,9 @@ pub enum LoginFailure {
     Unavailable(String),
 }
 
-impl From<DirectoryError> for LoginFailure {
-    fn from(error: DirectoryError) -> Self {
-        if matches!(error, DirectoryError::NotHere | DirectoryError::Contended | DirectoryError::Meta(_)) {
+impl From<ModelError> for LoginFailure {
+    fn from(error: ModelError) -> Self {
+        if matches!(error, ModelError::NotHere | ModelError::Contended | ModelError::Meta(_)) {
             Self::Unavailable(error.to_string())
         } else {
             Self::Refused(error.to_string())
@@ -77,8 +77,8 @@ impl From<AuthError> for LoginFailure {
     }
 }
 
-impl From<super::ldap::LdapFailure> for LoginFailure {
-    fn from(failure: super::ldap::LdapFailure) -> Self {
+impl From<crate::ldap::LdapFailure> for LoginFailure {
+    fn from(failure: crate::ldap::LdapFailure) -> Self {
         Self::Unavailable(failure.0)
     }
 }
@@ -151,7 +151,7 @@ impl Authenticator {
         self.outside.as_ref().map(|reach| &*reach.site)
     }
 
-    fn source_act(&self, source: SourceId) -> storage::meta::Act {
+    fn source_act(&self, source: SourceId) -> storage::meta::AuditContext {
         self.parts.directory.source_act(source)
     }
 }

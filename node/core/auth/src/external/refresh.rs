@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol::record::governed::{LdapDirectory, OutsideAccount, SourceId, SourceRefusal};
+use model::{ModelError, OutsidePerson, UserEntry};
+use protocol::record::governed::{ExternalAccount, LdapDirectory, SourceId, SourceRefusal};
 use tokio::sync::mpsc;
 
 use super::LoginFailure;
-use crate::auth::Authenticator;
-use crate::auth::ldap::{GroupParents, LdapFailure, LdapSession};
-use crate::directory::{DirectoryError, OutsidePerson, UserEntry};
+use crate::Authenticator;
+use crate::ldap::{GroupParents, LdapFailure, LdapSession};
 
 /// The interval between checks for due directories.
 const TICK: Duration = Duration::from_secs(1);
@@ -35,13 +35,13 @@ pub struct RefreshOutcome {
 }
 
 /// An account's current status in a directory.
-type Standing = Result<OutsidePerson, SourceRefusal>;
+type AccountStatus = Result<OutsidePerson, SourceRefusal>;
 
 async fn read(
     session: &mut LdapSession,
-    of: &OutsideAccount,
+    of: &ExternalAccount,
     parents: &mut GroupParents,
-) -> Result<Standing, LdapFailure> {
+) -> Result<AccountStatus, LdapFailure> {
     let person = if of.subject.is_empty() {
         session.person_called(&of.login).await?
     } else {
@@ -59,7 +59,7 @@ async fn read(
 async fn read_all(
     mut session: LdapSession,
     people: Vec<UserEntry>,
-    found: mpsc::Sender<(UserEntry, Standing)>,
+    found: mpsc::Sender<(UserEntry, AccountStatus)>,
 ) -> Result<u64, LdapFailure> {
     // A search account that has lost its rights finds nobody, which must not look as if everybody had left.
     let base = session.directory().base_dn.clone();
@@ -126,7 +126,7 @@ impl Authenticator {
     /// [`LoginFailure::Unavailable`] if this site can't query the directory, or is not an authority.
     pub async fn refresh_directory(&self, directory: &LdapDirectory) -> Result<RefreshOutcome, LoginFailure> {
         if !self.parts.directory.may_govern() {
-            return Err(DirectoryError::NotHere.into());
+            return Err(ModelError::NotHere.into());
         }
         let people = self.parts.directory.read(|book| book.people_of(SourceId::Ldap(directory.id)).cloned().collect());
         let outcome = self.refresh_people(directory, people).await;
@@ -142,7 +142,7 @@ impl Authenticator {
     }
 
     /// Reads the given users from a directory now.
-    pub(crate) async fn refresh_people(
+    pub async fn refresh_people(
         &self,
         directory: &LdapDirectory,
         people: Vec<UserEntry>,
@@ -178,8 +178,8 @@ impl Authenticator {
         &self,
         of: &LdapDirectory,
         seen: &UserEntry,
-        standing: &Standing,
-    ) -> Result<bool, DirectoryError> {
+        standing: &AccountStatus,
+    ) -> Result<bool, ModelError> {
         let (directory, act) = (&self.parts.directory, self.source_act(SourceId::Ldap(of.id)));
         let write = directory.change(&act, |draft| {
             // After a concurrent log-in or change of settings, the data read may be stale.
@@ -190,7 +190,7 @@ impl Authenticator {
                 Ok(person) => drop(draft.confirm_person(person, None)?),
                 Err(why) => draft.refuse_person(seen, *why),
             }
-            Ok::<_, DirectoryError>(())
+            Ok::<_, ModelError>(())
         });
         write.await?;
         Ok(directory.read(|book| book.user(&seen.name) != Some(seen)))

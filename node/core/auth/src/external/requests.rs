@@ -5,20 +5,20 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::workers::places::WorkSlot;
+use base::workers::slots::WorkSlot;
 use mesh::ports::PortFuture;
+use model::UserEntry;
 use protocol::canonical;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 use serde::{Deserialize, Serialize};
+use site::accounts::At;
+use site::logins::{HEAD, LoginChecks, LoginTurn};
 
 use super::contact::party_of;
 use super::{DIRECTORY_LIMIT, Evidence, LoginFailure};
-use crate::auth::Authenticator;
-use crate::auth::password::MAX_LEN;
-use crate::directory::UserEntry;
-use crate::mesh::accounts::At;
-use crate::mesh::logins::{HEAD, LoginChecks, LoginTurn};
+use crate::Authenticator;
+use crate::password::MAX_LEN;
 
 /// The most authorities that one log-in asks.
 const AUTHORITIES: usize = 4;

@@ -85,11 +85,11 @@ impl PublicKey {
 
 /// The keys with which an issuer signs.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KeySet(Vec<PublicKey>);
+pub struct KeySet(Vec<PublicKey>);
 
 impl KeySet {
     /// Reads `{"keys": […]}`. The error says what is wrong with it.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let set: Value = serde_json::from_str(text).map_err(|error| format!("it is not JSON: {error}"))?;
         let all = set["keys"].as_array().ok_or("it has no list \"keys\", so it is no JSON Web Key Set")?;
         if all.iter().any(|key| !key["d"].is_null() || !key["k"].is_null()) {
@@ -105,12 +105,12 @@ impl KeySet {
     }
 
     /// The set without certificates and unusable keys, in an order that does not depend on the issuer's.
-    pub(crate) fn to_json(&self) -> String {
+    pub fn to_json(&self) -> String {
         json!({ "keys": self.0.iter().map(|key| &key.members).collect::<Vec<_>>() }).to_string()
     }
 
     /// The id of each key.
-    pub(crate) fn ids(&self) -> Vec<String> {
+    pub fn ids(&self) -> Vec<String> {
         self.0.iter().map(|key| quoted(key.member("kid").unwrap_or("(no id)"))).collect()
     }
 

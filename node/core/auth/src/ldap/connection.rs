@@ -4,18 +4,18 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::os::Network;
+use base::workers::TaskScope;
 use ldap3::{
     Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchOptions, SearchResult, StdStream,
 };
+use protocol::io::Clock;
 use protocol::record::governed::{LdapDirectory, LdapScope};
-use protocol::seam::Clock;
 use rustls::ClientConfig;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{LdapFailure, LdapServer};
-use crate::auth::ClientSecret;
-use ground::workers::TaskScope;
-use ground::world::Network;
+use crate::ClientSecret;
 
 /// The delay before the next server is tried in parallel.
 const HEAD_START: Duration = Duration::from_millis(250);

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ldap3::ldap_escape;
+use model::dn::{depth_below, group_base, normal_dn};
 use protocol::record::governed::{LdapDirectory, LdapScope};
 
 use super::entry::{LdapEntry, escaped_bytes};
 use super::session::LdapSearch;
 use super::{LdapFailure, LdapPerson, LdapSession, enclosed};
-use crate::directory::dn::{depth_below, group_base, normal_dn};
 
 /// The maximum nesting depth of groups.
 const MAX_DEPTH: usize = 16;

@@ -4,15 +4,15 @@
 mod connection;
 mod entry;
 mod groups;
-mod people;
 mod server;
 mod session;
+mod users;
 
 pub use connection::{LdapAccess, LdapTransport};
 pub use groups::{GroupParents, LdapGroup};
-pub use people::{LdapPerson, PasswordVerdict, name_attribute};
 pub use server::LdapServer;
 pub use session::LdapSession;
+pub use users::{LdapPerson, PasswordVerdict, name_attribute};
 
 /// The reason a directory gave no usable answer, as a message for its administrator. It never implies anything about a
 /// user's account status.

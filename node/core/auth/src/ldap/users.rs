@@ -5,6 +5,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ldap3::ldap_escape;
+use model::{OutsidePerson, group_key};
 use protocol::Timestamp;
 use protocol::record::governed::{LdapDirectory, SourceId, SourceRefusal};
 
@@ -12,8 +13,7 @@ use super::connection::{INVALID_CREDENTIALS, SUCCESS, in_words};
 use super::entry::{LdapEntry, escaped_bytes};
 use super::session::LdapSearch;
 use super::{LdapFailure, LdapGroup, LdapSession, enclosed};
-use crate::auth::ClientSecret;
-use crate::directory::{OutsidePerson, group_key};
+use crate::ClientSecret;
 
 /// The prefix of a stable ID that is binary rather than text.
 const BINARY_ID: &str = "base64:";

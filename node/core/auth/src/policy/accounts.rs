@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
-use super::gate::{AccessDenial, Gate, denied};
-use super::permission::{Permission, Resource, Verb};
-use super::rights::{self, AccessTarget};
-use super::{CreateUser, PersonPermit, ProjectKey, RobotPermit};
-use crate::auth::{Principal, PrincipalKind};
-use crate::directory::{DirectorySnapshot, ProjectEntry, RobotEntry};
+use model::permission::{Permission, Resource, Verb};
+use model::{ModelSnapshot, ProjectEntry, RobotEntry};
+
+use super::authorizer::{AccessDenial, Authorizer, denied};
+use super::rights::AccessTarget;
+use super::{CreateUser, PersonPermit, ProjectKey, RobotPermit, rights};
+use crate::{Principal, PrincipalKind};
 
 const CREATE_USER: Permission = Permission::new(Resource::User, Verb::Create);
 const UPDATE_USER: Permission = Permission::new(Resource::User, Verb::Update);
 const DELETE_USER: Permission = Permission::new(Resource::User, Verb::Delete);
 
-impl Gate {
+impl Authorizer {
     /// Issues a permit to create users: to holders of the permission, and to anonymous callers if self-registration is
     /// on.
     pub fn permit_create_user(&self, principal: &Principal) -> Result<CreateUser, AccessDenial> {
@@ -66,25 +67,21 @@ impl Gate {
     /// Issues a permit for an action on the robots of a project, or of the system.
     ///
     /// # Errors
-    /// As [`Gate::permit_project`], [`Gate::permit_system`].
+    /// As [`Authorizer::permit_project`], [`Authorizer::permit_system`].
     pub fn permit_robots(
         &self,
         principal: &Principal,
         action: Verb,
         project: Option<&ProjectKey>,
     ) -> Result<RobotPermit, AccessDenial> {
-        self.permit_robots_of(
-            principal,
-            action,
-            project.map(|key| move |book: &DirectorySnapshot| key.find(book).cloned()),
-        )
+        self.permit_robots_of(principal, action, project.map(|key| move |book: &ModelSnapshot| key.find(book).cloned()))
     }
 
     /// Returns a robot, with a permit for an action on it.
     ///
     /// # Errors
     /// [`AccessDenial::Absent`] when there is no such robot or the caller may not see it; else as
-    /// [`Gate::permit_robots`].
+    /// [`Authorizer::permit_robots`].
     pub fn permit_robot(
         &self,
         principal: &Principal,
@@ -92,7 +89,7 @@ impl Gate {
         id: u32,
     ) -> Result<(RobotPermit, RobotEntry), AccessDenial> {
         let robot = self.directory.read(|book| book.robot_by_id(id).cloned()).ok_or(AccessDenial::Absent)?;
-        let find = robot.scope.map(|scope| move |book: &DirectorySnapshot| book.project_of(&scope).cloned());
+        let find = robot.scope.map(|scope| move |book: &ModelSnapshot| book.project_of(&scope).cloned());
         match self.permit_robots_of(principal, action, find) {
             Err(AccessDenial::Forbidden) if self.permit_robots_of(principal, Verb::Read, find).is_err() => {
                 Err(AccessDenial::Absent)
@@ -105,7 +102,7 @@ impl Gate {
         &self,
         principal: &Principal,
         action: Verb,
-        find: Option<impl FnOnce(&DirectorySnapshot) -> Option<Arc<ProjectEntry>>>,
+        find: Option<impl FnOnce(&ModelSnapshot) -> Option<Arc<ProjectEntry>>>,
     ) -> Result<RobotPermit, AccessDenial> {
         let permission = Permission::new(Resource::Robot, action);
         let holder = principal.kind();

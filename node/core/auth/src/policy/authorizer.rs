@@ -1,15 +1,16 @@
 //! The single point of authorization: [`super::rights`] evaluates the rules, and the authorizer issues the permit.
 
-use crate::directory::DirectoryError;
 use std::sync::Arc;
 
+use model::permission::{Permission, Resource, Verb};
+use model::{Model, ModelError, ModelSnapshot, ProjectEntry};
 use protocol::{ProjectName, RepositoryName};
 
-use super::permission::{Permission, Resource, Verb};
-use super::rights::{self, AccessTarget};
-use super::{AdminPermit, CatalogPermit, CreateProject, Permit, ProjectPermit, RepositoryRight, Sight, SystemPermit};
-use crate::auth::{Actor, Principal, PrincipalKind, RepositoryAction, TokenScope};
-use crate::directory::{Directory, DirectorySnapshot, ProjectEntry};
+use super::rights::AccessTarget;
+use super::{
+    AdminPermit, CatalogPermit, CreateProject, Permit, ProjectPermit, RepositoryRight, SystemPermit, Visibility, rights,
+};
+use crate::{Actor, Principal, PrincipalKind, RepositoryAction, TokenScope};
 
 /// The reason that a permit was denied.
 ///
@@ -42,7 +43,7 @@ pub const fn permission_of(action: RepositoryAction) -> Permission {
 }
 
 /// Whether an account is marked as one whose pulls are no use of the image.
-fn ignores_pulls(book: &DirectorySnapshot, account: PrincipalKind) -> bool {
+fn ignores_pulls(book: &ModelSnapshot, account: PrincipalKind) -> bool {
     match account {
         PrincipalKind::User(id) => book.user_by_id(id).is_some_and(|user| user.is.ignore_pulls),
         PrincipalKind::Robot(id) => book.robot_by_id(id).is_some_and(|robot| robot.is.is.ignore_pulls),
@@ -52,14 +53,14 @@ fn ignores_pulls(book: &DirectorySnapshot, account: PrincipalKind) -> bool {
 
 /// The authorizer, which issues permits.
 #[derive(Clone, Debug)]
-pub struct Gate {
-    pub(super) directory: Arc<Directory>,
+pub struct Authorizer {
+    pub(super) directory: Arc<Model>,
 }
 
-impl Gate {
+impl Authorizer {
     /// Creates an authorizer over the snapshot of `directory`.
     #[must_use]
-    pub const fn new(directory: Arc<Directory>) -> Self {
+    pub const fn new(directory: Arc<Model>) -> Self {
         Self { directory }
     }
 
@@ -72,7 +73,7 @@ impl Gate {
         principal: &Principal,
         repository: &RepositoryName,
     ) -> Result<Permit<R>, AccessDenial> {
-        let project = |book: &DirectorySnapshot| book.project(&repository.project()).map(|project| project.scope);
+        let project = |book: &ModelSnapshot| book.project(&repository.project()).map(|project| project.scope);
         if self.allows(principal, R::ACTION, repository) && principal.scope_allows(R::ACTION, repository) {
             let (project, ignores_pulls) =
                 self.directory.read(|book| (project(book), ignores_pulls(book, principal.kind())));
@@ -92,7 +93,7 @@ impl Gate {
 
     /// Issues the permit of a replication rule, whose author had rights in all projects. It has no holder, so it gets
     /// none of the gate exemptions of pushers and scanners. `project` is the one that the rule began with.
-    pub(crate) fn permit_of_rule<R: RepositoryRight>(
+    pub fn permit_of_rule<R: RepositoryRight>(
         &self,
         actor: Actor,
         repository: &RepositoryName,
@@ -134,9 +135,9 @@ impl Gate {
 
     /// Returns the caller's visibility. A registry token sees only what an anonymous client does.
     #[must_use]
-    pub fn sight(&self, principal: &Principal) -> Sight {
+    pub fn sight(&self, principal: &Principal) -> Visibility {
         let all = principal.scope_allows_administration();
-        Sight::of(if all { principal.kind() } else { PrincipalKind::Anonymous })
+        Visibility::of(if all { principal.kind() } else { PrincipalKind::Anonymous })
     }
 
     /// Whether the account behind `principal` administers the system, and presents a credential that allows
@@ -174,7 +175,7 @@ impl Gate {
             PrincipalKind::User(_) | PrincipalKind::Robot(_) | PrincipalKind::Operator
                 if principal.scope_allows_catalog() =>
             {
-                Ok(CatalogPermit { sight: Sight::of(principal.kind()) })
+                Ok(CatalogPermit { sight: Visibility::of(principal.kind()) })
             }
             PrincipalKind::User(_) | PrincipalKind::Robot(_) | PrincipalKind::Operator | PrincipalKind::Anonymous => {
                 Err(denied(principal))
@@ -247,7 +248,7 @@ impl Gate {
         &self,
         principal: &Principal,
         permission: Permission,
-        find: impl FnOnce(&DirectorySnapshot) -> Option<Arc<ProjectEntry>>,
+        find: impl FnOnce(&ModelSnapshot) -> Option<Arc<ProjectEntry>>,
     ) -> Result<ProjectPermit, AccessDenial> {
         if !principal.scope_allows_administration() {
             return Err(AccessDenial::Challenge);
@@ -268,11 +269,11 @@ impl Gate {
         })
     }
 
-    /// As [`Gate::permit_project`], for an action in one of its repositories. Callers whose right covers only that
+    /// As [`Authorizer::permit_project`], for an action in one of its repositories. Callers whose right covers only that
     /// repository get it too.
     ///
     /// # Errors
-    /// As [`Gate::permit_project`].
+    /// As [`Authorizer::permit_project`].
     pub fn permit_in_repository(
         &self,
         principal: &Principal,
@@ -304,22 +305,21 @@ pub(super) fn denied(principal: &Principal) -> AccessDenial {
 }
 
 /// Checks the permit again before writing: rights may have changed while the client sent the body.
-pub(super) fn still(book: &DirectorySnapshot, permit: &ProjectPermit) -> Result<(), DirectoryError> {
+pub fn still(book: &ModelSnapshot, permit: &ProjectPermit) -> Result<(), ModelError> {
     if permit.holds_in(book) {
         Ok(())
     } else if permit.is_of_open(book) {
         Err(not_any_more())
     } else {
-        Err(DirectoryError::Absent("project"))
+        Err(ModelError::Absent("project"))
     }
 }
 
 /// Like [`still`], for a system administrator.
-pub(super) fn still_administers(book: &DirectorySnapshot, permit: &AdminPermit) -> Result<(), DirectoryError> {
+pub fn still_administers(book: &ModelSnapshot, permit: &AdminPermit) -> Result<(), ModelError> {
     if permit.holds_in(book) { Ok(()) } else { Err(not_any_more()) }
 }
 
-fn not_any_more() -> DirectoryError {
-    DirectoryError::Refused("this account may not do this any more".into())
+fn not_any_more() -> ModelError {
+    ModelError::Refused("this account may not do this any more".into())
 }
-

@@ -1,11 +1,11 @@
 //! The permit to create access keys.
 
+use model::{ModelError, ModelSnapshot, USER_ADMIN};
 use protocol::record::governed::KeyAccess;
-
-use super::{AccessDenial, Gate};
-use crate::auth::{Actor, Principal, PrincipalKind};
-use crate::directory::{DirectoryError, DirectorySnapshot, USER_ADMIN};
 use storage::meta::Credential;
+
+use super::{AccessDenial, Authorizer};
+use crate::{Actor, Principal, PrincipalKind};
 
 /// Proof that someone may create an access key for one account.
 #[derive(Debug)]
@@ -25,14 +25,13 @@ impl KeyPermit {
 
     /// The id of the account, unless its log-ins were ended since: a key must not outlive the password used to request
     /// it.
-    pub(crate) fn owner(&self, book: &DirectorySnapshot) -> Result<u32, DirectoryError> {
+    pub fn owner(&self, book: &ModelSnapshot) -> Result<u32, ModelError> {
         let user = book.user_by_id(self.user).filter(|user| user.stamp() == self.stamp);
-        user.map(|user| user.is.id)
-            .ok_or_else(|| DirectoryError::Refused("the account has changed: log in again".into()))
+        user.map(|user| user.is.id).ok_or_else(|| ModelError::Refused("the account has changed: log in again".into()))
     }
 }
 
-impl Gate {
+impl Authorizer {
     /// Issues a permit to create keys for the account `user`. Only its owner gets it, and not with a key that they
     /// created: otherwise a key could renew itself. Another site's assertion does not say which credential was
     /// presented there, so it is not enough either.

@@ -1,33 +1,32 @@
 //! Authorization: turns a [`Principal`] and a requested action into a [`Permit`].
 //!
-//! A permit proves that an action was allowed. [`crate::registry`] accepts nothing else, and only [`Gate`] creates one.
+//! A permit proves that an action was allowed. `registry` accepts nothing else, and only [`Authorizer`] creates one.
 //! The right that it proves is in its type, so a handler can't use a pull permit for a push.
 
 mod accounts;
-mod gate;
+pub mod authorizer;
 mod keys;
-pub mod permission;
 pub mod rights;
-pub mod roles;
-mod sight;
+pub mod visibility;
 mod visible;
 pub mod why;
 
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use model::{ModelSnapshot, ProjectEntry};
 use protocol::record::ScopeId;
 use protocol::{ProjectName, RepositoryName};
 
-use crate::auth::{Actor, Principal, PrincipalKind, RepositoryAction};
-use crate::directory::{DirectorySnapshot, ProjectEntry};
+use crate::{Actor, Principal, PrincipalKind, RepositoryAction};
 
-pub use gate::{AccessDenial, Gate, MAX_SCOPES, permission_of};
+pub use authorizer::{AccessDenial, Authorizer, MAX_SCOPES, permission_of, still, still_administers};
 pub use keys::KeyPermit;
-pub use permission::{Permission, Resource, Verb};
+pub use model::permission::{LIST_ARTIFACTS, PULL, Permission, Resource, Verb};
+pub use model::roles;
 pub use rights::{AccessTarget, Because};
-pub use sight::{Parts, Sight, VisibleRepositories};
-pub use visible::{ProjectKey, VisibleDirectory};
+pub use visibility::{Parts, Visibility, VisibleRepositories};
+pub use visible::{ProjectKey, VisibleModel};
 pub use why::{Explanation, Step};
 
 /// A right a permit can prove over a repository.
@@ -90,7 +89,7 @@ impl<R: RepositoryRight> Permit<R> {
     }
 
     /// The same permit, with another name in records and the audit log.
-    pub(crate) fn shown_as(self, actor: Actor) -> Self {
+    pub fn shown_as(self, actor: Actor) -> Self {
         Self { actor, ..self }
     }
 
@@ -101,7 +100,7 @@ impl<R: RepositoryRight> Permit<R> {
     }
 
     /// Whether it was obtained with a token for a push.
-    pub(crate) const fn is_for_push(&self) -> bool {
+    pub const fn is_for_push(&self) -> bool {
         self.is_for_push
     }
 
@@ -114,7 +113,7 @@ impl<R: RepositoryRight> Permit<R> {
     }
 
     /// Returns true if a runtime may be reading a manifest with it.
-    pub(crate) const fn may_be_to_run(&self) -> bool {
+    pub const fn may_be_to_run(&self) -> bool {
         self.may_be_to_run
     }
 
@@ -125,7 +124,7 @@ impl<R: RepositoryRight> Permit<R> {
     }
 
     /// The account whose exemptions from gates it has. A key that can't push has none of its user's.
-    pub(crate) const fn exempt_as(&self) -> PrincipalKind {
+    pub const fn exempt_as(&self) -> PrincipalKind {
         if self.is_of_pull_key { PrincipalKind::Anonymous } else { self.holder }
     }
 
@@ -166,13 +165,13 @@ held! { AdminPermit CreateProject SystemPermit ProjectPermit CreateUser PersonPe
 /// Proof that someone may read the catalog; it shows only what they may pull.
 #[derive(Debug)]
 pub struct CatalogPermit {
-    sight: Sight,
+    sight: Visibility,
 }
 
 impl CatalogPermit {
     /// The holder's visibility.
     #[must_use]
-    pub const fn sight(&self) -> &Sight {
+    pub const fn sight(&self) -> &Visibility {
         &self.sight
     }
 }
@@ -187,7 +186,7 @@ pub struct AdminPermit {
 impl AdminPermit {
     /// Whether the permit is still valid in another snapshot.
     #[must_use]
-    pub fn holds_in(&self, book: &DirectorySnapshot) -> bool {
+    pub fn holds_in(&self, book: &ModelSnapshot) -> bool {
         rights::is_administrator(book, self.holder)
     }
 }
@@ -225,7 +224,7 @@ pub struct SystemPermit {
 impl SystemPermit {
     /// Whether its holder may also pull from every project there is or will be, and with `writes` push to it.
     #[must_use]
-    pub fn covers_all_projects(&self, book: &DirectorySnapshot, writes: bool) -> bool {
+    pub fn covers_all_projects(&self, book: &ModelSnapshot, writes: bool) -> bool {
         let may = |action| rights::may_hand_on(book, self.holder, permission_of(action), rights::EVERYWHERE);
         may(RepositoryAction::Pull) && (!writes || may(RepositoryAction::Push))
     }
@@ -277,14 +276,14 @@ impl ProjectPermit {
     /// Whether the permit is still valid in another snapshot: the project still exists (a later one with its name does
     /// not count), and the holder still has the permission in it.
     #[must_use]
-    pub fn holds_in(&self, book: &DirectorySnapshot) -> bool {
+    pub fn holds_in(&self, book: &ModelSnapshot) -> bool {
         let on = self.within.as_ref().map_or(AccessTarget::Project(&self.project.name), AccessTarget::Repository);
         self.is_of_open(book) && rights::allows(book, self.holder, self.permission, on)
     }
 
     /// Whether its project still exists.
     #[must_use]
-    pub fn is_of_open(&self, book: &DirectorySnapshot) -> bool {
+    pub fn is_of_open(&self, book: &ModelSnapshot) -> bool {
         book.project_of(&self.project.scope).is_some()
     }
 
@@ -318,7 +317,7 @@ pub struct PersonPermit {
 
 impl PersonPermit {
     /// The account that holds it.
-    pub(crate) const fn holder(&self) -> PrincipalKind {
+    pub const fn holder(&self) -> PrincipalKind {
         self.holder
     }
 

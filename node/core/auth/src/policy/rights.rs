@@ -6,14 +6,15 @@
 
 use std::sync::Arc;
 
-pub use protocol::pattern::matches;
+use model::permission::{Permission, Resource};
+use model::{ModelSnapshot, ProjectEntry, RobotEntry};
 use protocol::record::governed::{Member, MemberKey};
 use protocol::{ProjectName, RepositoryName};
 
-use super::permission::{Permission, Resource};
 use super::roles::{PROJECT_ADMIN, PROJECT_VOCABULARY, PUBLIC_PROJECT, role_name, role_permissions};
-use crate::auth::PrincipalKind;
-use crate::directory::{DirectorySnapshot, ProjectEntry, RobotEntry};
+use crate::PrincipalKind;
+
+pub use protocol::pattern::matches;
 
 /// The target of an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +28,8 @@ pub enum AccessTarget<'a> {
 }
 
 impl AccessTarget<'_> {
-    pub(crate) fn project(self) -> Option<ProjectName> {
+    /// The project that the target lies in.
+    pub fn project(self) -> Option<ProjectName> {
         match self {
             Self::System => None,
             Self::Project(name) => Some(name.clone()),
@@ -65,7 +67,7 @@ pub fn robot_permission(namespace: &str, permission: Permission) -> String {
 /// Returns the reason that `who` may do this; `None` if they may not.
 #[must_use]
 pub fn because(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     who: PrincipalKind,
     permission: Permission,
     on: AccessTarget<'_>,
@@ -85,7 +87,7 @@ pub fn because(
 /// As [`because`]. A cached image of Docker Hub has two names, and a right on either is one on the repository.
 #[must_use]
 pub fn because_of_any_name(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     who: PrincipalKind,
     permission: Permission,
     on: AccessTarget<'_>,
@@ -98,12 +100,7 @@ pub fn because_of_any_name(
 
 /// Returns the reason that `who` may do this by a right of their own, ignoring public access.
 #[must_use]
-pub fn own(
-    book: &DirectorySnapshot,
-    who: PrincipalKind,
-    permission: Permission,
-    on: AccessTarget<'_>,
-) -> Option<Because> {
+pub fn own(book: &ModelSnapshot, who: PrincipalKind, permission: Permission, on: AccessTarget<'_>) -> Option<Because> {
     if is_shut_out(book, who) {
         return None;
     }
@@ -120,7 +117,7 @@ pub fn own(
 }
 
 /// Whether the account is missing or locked out.
-fn is_shut_out(book: &DirectorySnapshot, who: PrincipalKind) -> bool {
+fn is_shut_out(book: &ModelSnapshot, who: PrincipalKind) -> bool {
     match who {
         PrincipalKind::User(id) => book.user_by_id(id).is_none_or(|user| book.is_shut_out(&user.is)),
         PrincipalKind::Robot(id) => book.robot_by_id(id).is_none_or(|robot| robot.is.is.disabled),
@@ -131,7 +128,7 @@ fn is_shut_out(book: &DirectorySnapshot, who: PrincipalKind) -> bool {
 /// Whether `who` may grant a robot a permission over a namespace of its record. Callers may grant only their own
 /// rights, which excludes public access.
 #[must_use]
-pub fn may_hand_on(book: &DirectorySnapshot, who: PrincipalKind, permission: Permission, namespace: &str) -> bool {
+pub fn may_hand_on(book: &ModelSnapshot, who: PrincipalKind, permission: Permission, namespace: &str) -> bool {
     const READ_METADATA: Permission = Permission::new(Resource::Metadata, super::Verb::Read);
     const LIST_METADATA: Permission = Permission::new(Resource::Metadata, super::Verb::List);
     if is_administrator(book, who) {
@@ -155,13 +152,13 @@ pub fn may_hand_on(book: &DirectorySnapshot, who: PrincipalKind, permission: Per
 
 /// Whether `who` may do this.
 #[must_use]
-pub fn allows(book: &DirectorySnapshot, who: PrincipalKind, permission: Permission, on: AccessTarget<'_>) -> bool {
+pub fn allows(book: &ModelSnapshot, who: PrincipalKind, permission: Permission, on: AccessTarget<'_>) -> bool {
     because(book, who, permission, on).is_some()
 }
 
 /// Whether `who` administers the system.
 #[must_use]
-pub fn is_administrator(book: &DirectorySnapshot, who: PrincipalKind) -> bool {
+pub fn is_administrator(book: &ModelSnapshot, who: PrincipalKind) -> bool {
     match who {
         PrincipalKind::Operator => true,
         PrincipalKind::User(id) => {
@@ -176,7 +173,7 @@ fn is_open_to_all(project: &ProjectEntry, permission: Permission) -> bool {
 }
 
 fn by_membership(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     user: u32,
     project: &Arc<ProjectEntry>,
     permission: Permission,
@@ -221,13 +218,13 @@ pub(super) const fn is_of_content(permission: Permission) -> bool {
 }
 
 /// Whether each role of a membership allows it. One without a role, or whose role was deleted, allows nothing.
-pub(super) fn permits(book: &DirectorySnapshot, member: &Member, permission: Permission) -> bool {
+pub(super) fn permits(book: &ModelSnapshot, member: &Member, permission: Permission) -> bool {
     !member.roles.is_empty() && member.roles.iter().all(|role| role_allows(book, *role, permission))
 }
 
 /// Whether a built-in or custom role allows it.
 #[must_use]
-pub fn role_allows(book: &DirectorySnapshot, role: u32, permission: Permission) -> bool {
+pub fn role_allows(book: &ModelSnapshot, role: u32, permission: Permission) -> bool {
     if role_name(role).is_some() {
         return role_permissions(role).contains(&permission);
     }
@@ -237,7 +234,7 @@ pub fn role_allows(book: &DirectorySnapshot, role: u32, permission: Permission) 
 /// Whether `who` may assign this role in a project. Its administrators may assign any role, others only rights that
 /// they hold. For permissions that no robot can hold, a robot needs the closest equivalent (`has_in_kind`).
 #[must_use]
-pub fn may_appoint(book: &DirectorySnapshot, who: PrincipalKind, role: u32, project: &ProjectName) -> bool {
+pub fn may_appoint(book: &ModelSnapshot, who: PrincipalKind, role: u32, project: &ProjectName) -> bool {
     // Public access does not count: the role stays when the project becomes private.
     let holds = |permission| own(book, who, permission, AccessTarget::Project(project)).is_some();
     has_all_of(book, role, |permission| {
@@ -269,7 +266,7 @@ fn has_in_kind(permission: Permission, holds: &impl Fn(Permission) -> bool) -> b
 /// Whether `who` may add users to a group. They must be able to add them to every project in which the group has a
 /// role, with that role.
 #[must_use]
-pub fn may_fill(book: &DirectorySnapshot, who: PrincipalKind, group: u32) -> bool {
+pub fn may_fill(book: &ModelSnapshot, who: PrincipalKind, group: u32) -> bool {
     const ADD: Permission = Permission::new(Resource::Member, super::Verb::Create);
     let everywhere = |permission| may_hand_on(book, who, permission, EVERYWHERE);
     let appoints_everywhere = |role: &u32| {
@@ -288,7 +285,7 @@ pub fn may_fill(book: &DirectorySnapshot, who: PrincipalKind, group: u32) -> boo
 
 /// Whether `who` may know that a project exists: they may see it, or have any right in it.
 #[must_use]
-pub fn knows_of(book: &DirectorySnapshot, who: PrincipalKind, project: &ProjectEntry) -> bool {
+pub fn knows_of(book: &ModelSnapshot, who: PrincipalKind, project: &ProjectEntry) -> bool {
     let see = Permission::new(Resource::Project, super::Verb::Read);
     let has_any = || match who {
         PrincipalKind::Anonymous | PrincipalKind::Operator => false,
@@ -300,7 +297,7 @@ pub fn knows_of(book: &DirectorySnapshot, who: PrincipalKind, project: &ProjectE
 
 /// Whether a robot belongs to a project, or has a permission there.
 #[must_use]
-pub fn is_given_in(book: &DirectorySnapshot, robot: &RobotEntry, project: &ProjectName) -> bool {
+pub fn is_given_in(book: &ModelSnapshot, robot: &RobotEntry, project: &ProjectName) -> bool {
     match robot.scope {
         Some(scope) => book.project_of(&scope).is_some_and(|own| own.name == *project),
         None => {
@@ -313,7 +310,7 @@ pub fn is_given_in(book: &DirectorySnapshot, robot: &RobotEntry, project: &Proje
 /// Whether `who` may change or remove this role of a member in a project. As [`may_appoint`], but a robot does not need
 /// the permissions that no robot can hold.
 #[must_use]
-pub fn may_unseat(book: &DirectorySnapshot, who: PrincipalKind, role: u32, project: &ProjectName) -> bool {
+pub fn may_unseat(book: &ModelSnapshot, who: PrincipalKind, role: u32, project: &ProjectName) -> bool {
     let is_beyond = |permission| matches!(who, PrincipalKind::Robot(_)) && !PROJECT_VOCABULARY.contains(&permission);
     has_all_of(book, role, |permission| {
         is_beyond(permission) || allows(book, who, permission, AccessTarget::Project(project))
@@ -321,7 +318,7 @@ pub fn may_unseat(book: &DirectorySnapshot, who: PrincipalKind, role: u32, proje
 }
 
 /// Whether `may` accepts all permissions of a role, or all those of a project administrator.
-fn has_all_of(book: &DirectorySnapshot, role: u32, may: impl Fn(Permission) -> bool) -> bool {
+fn has_all_of(book: &ModelSnapshot, role: u32, may: impl Fn(Permission) -> bool) -> bool {
     if role_permissions(PROJECT_ADMIN).iter().all(|permission| may(*permission)) {
         return true;
     }
@@ -333,12 +330,7 @@ fn has_all_of(book: &DirectorySnapshot, role: u32, may: impl Fn(Permission) -> b
     book.role_by_id(role).is_some_and(|custom| custom.is.permissions.iter().all(held))
 }
 
-fn by_robot(
-    book: &DirectorySnapshot,
-    robot: &RobotEntry,
-    permission: Permission,
-    on: AccessTarget<'_>,
-) -> Option<Because> {
+fn by_robot(book: &ModelSnapshot, robot: &RobotEntry, permission: Permission, on: AccessTarget<'_>) -> Option<Because> {
     let project = on.project();
     // A project's robot has no rights elsewhere, whatever its record says.
     if let Some(scope) = robot.scope {

@@ -1,4 +1,4 @@
-//! A caller's visibility. All code that lists, counts, searches, sorts or names items checks a [`Sight`], which only
+//! A caller's visibility. All code that lists, counts, searches, sorts or names items checks a [`Visibility`], which only
 //! the authorizer or a permit creates.
 //!
 //! Repository visibility is computed once for a whole list, not for each row: [`VisibleRepositories`] holds the result
@@ -7,24 +7,25 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use model::permission::{Permission, Resource, Verb};
+use model::{ModelSnapshot, ProjectEntry};
 use protocol::{ProjectName, RepositoryName};
-
-use super::permission::{Permission, Resource, Verb};
-use super::rights::{self, AccessTarget, Because};
-use crate::auth::PrincipalKind;
-use crate::directory::{DirectorySnapshot, ProjectEntry};
 use storage::meta::RepositoryFilter;
+
+use super::rights;
+use super::rights::{AccessTarget, Because};
+use crate::PrincipalKind;
 
 /// The permission to know of a project.
 const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 
 /// The visibility of one caller.
 #[derive(Clone, Copy, Debug)]
-pub struct Sight {
+pub struct Visibility {
     holder: PrincipalKind,
 }
 
-impl Sight {
+impl Visibility {
     pub(super) const fn of(holder: PrincipalKind) -> Self {
         Self { holder }
     }
@@ -37,26 +38,26 @@ impl Sight {
 
     /// Whether everything is visible.
     #[must_use]
-    pub fn sees_all(&self, book: &DirectorySnapshot) -> bool {
+    pub fn sees_all(&self, book: &ModelSnapshot) -> bool {
         rights::is_administrator(book, self.holder)
     }
 
     /// Whether a project is visible.
     #[must_use]
-    pub fn sees(&self, book: &DirectorySnapshot, project: &ProjectName) -> bool {
+    pub fn sees(&self, book: &ModelSnapshot, project: &ProjectName) -> bool {
         self.has(book, SEE_PROJECT, project)
     }
 
     /// Whether the holder has this permission on a whole project.
     #[must_use]
-    pub fn has(&self, book: &DirectorySnapshot, permission: Permission, project: &ProjectName) -> bool {
+    pub fn has(&self, book: &ModelSnapshot, permission: Permission, project: &ProjectName) -> bool {
         rights::allows(book, self.holder, permission, AccessTarget::Project(project))
     }
 
     /// Whether a project is visible as a whole, including its totals. A right over some of its repositories is not
     /// enough.
     #[must_use]
-    pub fn sees_whole(&self, book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
+    pub fn sees_whole(&self, book: &ModelSnapshot, project: &ProjectEntry) -> bool {
         match (rights::because(book, self.holder, SEE_PROJECT, AccessTarget::Project(&project.name)), self.holder) {
             (None, _) => false,
             (Some(Because::Member(_)), PrincipalKind::User(id)) => book
@@ -70,7 +71,7 @@ impl Sight {
     #[must_use]
     pub fn repositories(
         &self,
-        book: &DirectorySnapshot,
+        book: &ModelSnapshot,
         permission: Permission,
         project: Option<&ProjectName>,
     ) -> VisibleRepositories {
@@ -159,7 +160,7 @@ impl Parts {
         self.0.get(&repository.project()).is_some_and(|part| match part {
             Part::Whole => true,
             Part::Matching { patterns, has_two_names } => {
-                let short = crate::directory::short_hub_path(repository.path()).filter(|_| *has_two_names);
+                let short = model::short_hub_path(repository.path()).filter(|_| *has_two_names);
                 let mut paths = std::iter::once(repository.path()).chain(short);
                 paths.any(|path| patterns.iter().any(|pattern| rights::matches(pattern, path)))
             }
@@ -178,7 +179,7 @@ impl RepositoryFilter for VisibleRepositories {
 }
 
 /// The parts of a project in which a user has a permission.
-fn patterns(book: &DirectorySnapshot, who: PrincipalKind, permission: Permission, name: &ProjectName) -> Vec<String> {
+fn patterns(book: &ModelSnapshot, who: PrincipalKind, permission: Permission, name: &ProjectName) -> Vec<String> {
     let (PrincipalKind::User(id), Some(project)) = (who, book.project(name)) else { return Vec::new() };
     if !rights::is_of_content(permission) || book.user_by_id(id).is_none_or(|user| book.is_shut_out(&user.is)) {
         return Vec::new();

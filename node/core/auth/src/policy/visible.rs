@@ -1,19 +1,19 @@
 //! The directory as one caller may see it. The HTTP server can't read the directory in any other way: `Directory::read`
-//! is private to this crate. Each lookup here is filtered by the caller's [`Sight`], or takes a permit.
+//! is private to this crate. Each lookup here is filtered by the caller's [`Visibility`], or takes a permit.
 
-use wire::live::SessionUser;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api_types::live::SessionUser;
+use model::{GroupEntry, ModelSnapshot, ProjectEntry, RobotEntry, USER_ADMIN, UserEntry};
 use protocol::{Digest, ProjectName, RepositoryName};
 
-use super::rights::{self, AccessTarget};
+use super::rights::AccessTarget;
 use super::{
-    AdminPermit, CreateProject, Gate, Permission, PersonPermit, Resource, RobotPermit, Sight, SystemPermit, Verb,
-    VisibleRepositories,
+    AdminPermit, Authorizer, CreateProject, Permission, PersonPermit, Resource, RobotPermit, SystemPermit, Verb,
+    Visibility, VisibleRepositories, rights,
 };
-use crate::auth::{self, Principal, PrincipalKind};
-use crate::directory::{DirectorySnapshot, GroupEntry, ProjectEntry, RobotEntry, USER_ADMIN, UserEntry};
+use crate::{Principal, PrincipalKind};
 
 /// A project as a request names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,8 @@ pub enum ProjectKey {
 }
 
 impl ProjectKey {
-    pub(crate) fn find<'b>(&self, book: &'b DirectorySnapshot) -> Option<&'b Arc<ProjectEntry>> {
+    /// Looks up the project, whoever may see it.
+    pub fn find<'b>(&self, book: &'b ModelSnapshot) -> Option<&'b Arc<ProjectEntry>> {
         match self {
             Self::Id(id) => book.project_by_id(u32::try_from(*id).ok()?),
             Self::Name(name) => book.project(&name.parse().ok()?),
@@ -35,20 +36,26 @@ impl ProjectKey {
 
 /// The directory, filtered for one caller.
 #[derive(Clone, Copy)]
-pub struct VisibleDirectory<'b> {
-    pub(crate) book: &'b DirectorySnapshot,
-    pub(crate) sight: Sight,
+pub struct VisibleModel<'b> {
+    pub(super) book: &'b ModelSnapshot,
+    pub(super) sight: Visibility,
 }
 
-impl Gate {
+impl Authorizer {
     /// Reads the directory for a caller. `read` must not block.
-    pub fn visible<T>(&self, principal: &Principal, read: impl FnOnce(VisibleDirectory<'_>) -> T) -> T {
+    pub fn visible<T>(&self, principal: &Principal, read: impl FnOnce(VisibleModel<'_>) -> T) -> T {
         let sight = self.sight(principal);
-        self.directory.read(|book| read(VisibleDirectory { book, sight }))
+        self.directory.read(|book| read(VisibleModel { book, sight }))
     }
 }
 
-impl<'b> VisibleDirectory<'b> {
+impl<'b> VisibleModel<'b> {
+    /// Limits a snapshot to what one caller may see.
+    #[must_use]
+    pub const fn new(book: &'b ModelSnapshot, sight: Visibility) -> Self {
+        Self { book, sight }
+    }
+
     /// Whether the caller has a permission in a whole project.
     pub fn may(self, permission: Permission, project: &ProjectName) -> bool {
         self.sight.has(self.book, permission, project)
@@ -132,10 +139,10 @@ impl<'b> VisibleDirectory<'b> {
 
     /// The link between a visible account and its source.
     #[must_use]
-    pub fn identity(self, user: &UserEntry) -> Option<wire::identity::UserIdentity> {
+    pub fn identity(self, user: &UserEntry) -> Option<api_types::identity::UserIdentity> {
         let outside = user.is.outside.as_ref()?;
-        let time = |at: protocol::Timestamp| wire::Time::at(std::time::Duration::from_millis(at.0));
-        Some(wire::identity::UserIdentity {
+        let time = |at: protocol::Timestamp| api_types::Time::at(std::time::Duration::from_millis(at.0));
+        Some(api_types::identity::UserIdentity {
             source: self.book.source_label(outside.source),
             name: outside.login.clone(),
             id: outside.subject.clone(),
@@ -147,16 +154,16 @@ impl<'b> VisibleDirectory<'b> {
     }
 
     /// Harbor's form of [`Self::identity`] for a user of a provider. It never has the CLI secret.
-    pub fn oidc_user(self, user: &UserEntry) -> Option<wire::people::OidcUserInfo> {
+    pub fn oidc_user(self, user: &UserEntry) -> Option<api_types::users::OidcUserInfo> {
         let outside = user.is.outside.as_ref()?;
         let protocol::record::governed::SourceId::Oidc(provider) = outside.source else { return None };
-        Some(wire::people::OidcUserInfo {
+        Some(api_types::users::OidcUserInfo {
             id: user.is.id.into(),
             user_id: user.is.id.into(),
             subiss: format!("{}{}", outside.subject, self.book.oidc_provider(provider)?.issuer),
             secret: String::new(),
-            creation_time: wire::time(user.is.created),
-            update_time: wire::time(user.is.updated),
+            creation_time: api_types::time(user.is.created),
+            update_time: api_types::time(user.is.updated),
         })
     }
 
@@ -193,7 +200,7 @@ impl<'b> VisibleDirectory<'b> {
 
     /// The name by which a robot logs in.
     pub fn robot_name(self, robot: &RobotEntry) -> String {
-        auth::full_name(self.book, robot)
+        crate::full_name(self.book, robot)
     }
 
     /// The prefix of all robots' names.
@@ -221,11 +228,10 @@ impl<'b> VisibleDirectory<'b> {
     }
 }
 
-impl VisibleDirectory<'_> {
+impl VisibleModel<'_> {
     /// The caller, if it is a user or the machine's operator.
     pub fn session_user(self) -> Option<SessionUser> {
         let admin = self.sight.sees_all(self.book);
         self.own_account().map(|user| SessionUser { id: user.is.id, name: user.name.to_string(), admin })
     }
 }
-

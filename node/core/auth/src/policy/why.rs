@@ -1,16 +1,16 @@
 //! Explanations of access decisions: each relevant fact, in the order in which [`super::rights`] checks them. Decides
 //! nothing; tests check that the result matches [`rights::allows`].
 
-use protocol::record::governed::{Entity, Member, MemberKey, OutsideAccount};
+use model::permission::{Permission, Resource, Verb};
+use model::{ModelSnapshot, ProjectEntry, UserEntry};
+use protocol::record::governed::{Entity, ExternalAccount, Member, MemberKey};
 use protocol::{ProjectName, Timestamp};
 
-use super::AccessTarget;
-use super::permission::{Permission, Resource, Verb};
-use super::rights::{self, Because};
+use super::rights::Because;
 use super::roles::role_name;
-use crate::auth::outside::refusal_words;
-use crate::auth::{PrincipalKind, full_name};
-use crate::directory::{DirectorySnapshot, ProjectEntry, UserEntry};
+use super::{AccessTarget, rights};
+use crate::external::refusal_words;
+use crate::{PrincipalKind, full_name};
 
 /// One fact.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ const MAX_TOLD: usize = 50;
 
 /// Looks up an account by name. `anonymous` is a client without credentials.
 #[must_use]
-pub fn account(book: &DirectorySnapshot, name: &str) -> Option<PrincipalKind> {
+pub fn account(book: &ModelSnapshot, name: &str) -> Option<PrincipalKind> {
     if name == "anonymous" {
         return Some(PrincipalKind::Anonymous);
     }
@@ -74,7 +74,7 @@ pub enum ExplanationAudience {
 
 /// As [`account`], for a manager of one project: unrelated robots are treated as absent.
 #[must_use]
-pub fn account_in(book: &DirectorySnapshot, name: &str, project: &ProjectName) -> Option<PrincipalKind> {
+pub fn account_in(book: &ModelSnapshot, name: &str, project: &ProjectName) -> Option<PrincipalKind> {
     account(book, name).filter(|who| match who {
         PrincipalKind::Robot(id) => {
             book.robot_by_id(*id).is_some_and(|robot| rights::is_given_in(book, robot, project))
@@ -86,7 +86,7 @@ pub fn account_in(book: &DirectorySnapshot, name: &str, project: &ProjectName) -
 /// Explains whether an account, as [`account`] found it, may do something at `now`.
 #[must_use]
 pub fn explain(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     now: Timestamp,
     (name, who): (&str, Option<PrincipalKind>),
     asked: (Permission, AccessTarget<'_>),
@@ -147,7 +147,7 @@ pub fn explain(
 
 /// Whether the account can log in at all.
 fn tell_account(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     now: Timestamp,
     who: PrincipalKind,
     listener: ExplanationAudience,
@@ -199,7 +199,7 @@ fn tell_account(
 }
 
 /// Describes a user's status at their source.
-fn source_state(book: &DirectorySnapshot, now: Timestamp, user: &UserEntry, outside: &OutsideAccount) -> String {
+fn source_state(book: &ModelSnapshot, now: Timestamp, user: &UserEntry, outside: &ExternalAccount) -> String {
     let state = match outside.refused {
         _ if !book.is_source_open(outside.source) => "the source is disabled or deleted".to_owned(),
         Some(why) => format!("the person {} there", refusal_words(why)),
@@ -213,7 +213,7 @@ fn source_state(book: &DirectorySnapshot, now: Timestamp, user: &UserEntry, outs
 }
 
 /// A group, with its source if it has one.
-fn group_words(book: &DirectorySnapshot, id: u32) -> String {
+fn group_words(book: &ModelSnapshot, id: u32) -> String {
     let Some(group) = book.group_by_id(id) else { return "(deleted)".into() };
     match group.is.outside {
         Some(outside) => format!("{} ({})", group.name, book.source_label(outside.source)),
@@ -222,7 +222,7 @@ fn group_words(book: &DirectorySnapshot, id: u32) -> String {
 }
 
 fn tell_project(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     who: PrincipalKind,
     name: &ProjectName,
     entry: &ProjectEntry,
@@ -248,7 +248,7 @@ fn tell_project(
 
 /// Lists the groups of a user's source that would allow it.
 fn tell_missed_groups(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     who: PrincipalKind,
     entry: &ProjectEntry,
     (permission, on): (Permission, AccessTarget<'_>),
@@ -271,7 +271,7 @@ fn tell_missed_groups(
 }
 
 fn tell_robot(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     who: PrincipalKind,
     (permission, on): (Permission, AccessTarget<'_>),
     listener: ExplanationAudience,
@@ -294,7 +294,7 @@ fn tell_robot(
     tell("robot", outcome);
 }
 
-fn membership(book: &DirectorySnapshot, key: &MemberKey) -> String {
+fn membership(book: &ModelSnapshot, key: &MemberKey) -> String {
     let who = match key.entity {
         Entity::User(_) => "own membership".to_owned(),
         Entity::Group(id) => {
@@ -307,7 +307,7 @@ fn membership(book: &DirectorySnapshot, key: &MemberKey) -> String {
     }
 }
 
-fn roles(book: &DirectorySnapshot, member: &Member) -> String {
+fn roles(book: &ModelSnapshot, member: &Member) -> String {
     let name = |role: &u32| match (role_name(*role), book.role_by_id(*role)) {
         (Some(name), _) => name.to_owned(),
         (None, Some(role)) => role.name.to_string(),
@@ -317,7 +317,7 @@ fn roles(book: &DirectorySnapshot, member: &Member) -> String {
     format!("role {}", names.join(" and "))
 }
 
-fn reason(book: &DirectorySnapshot, entry: Option<&std::sync::Arc<ProjectEntry>>, because: &Because) -> String {
+fn reason(book: &ModelSnapshot, entry: Option<&std::sync::Arc<ProjectEntry>>, because: &Because) -> String {
     match because {
         Because::Operator => "the operator of this machine may do everything".into(),
         Because::Administrator => "an administrator of the system may do everything".into(),

@@ -9,10 +9,10 @@ use protocol::record::governed::{CustomRole, Group, MemberKey, Robot, User};
 use protocol::record::value::{ProjectLife, ProjectSettings, ProjectValue, Value};
 use protocol::record::{MeshId, RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
+use storage::meta::tests_author;
 
 use super::super::rights::{EVERYWHERE, SYSTEM, robot_permission};
 use super::*;
-use storage::meta::tests_author;
 
 /// The possible projects. `ghost` is only ever referred to, and never exists.
 const PROJECTS: [&str; 3] = ["shop", "bank", "open"];
@@ -117,9 +117,9 @@ fn some<T: Strategy<Value = (Topic, Value)>>(of: T, most: usize) -> impl Strateg
     prop::collection::vec(of, 0..most)
 }
 
-fn book() -> impl Strategy<Value = DirectorySnapshot> {
+fn book() -> impl Strategy<Value = ModelSnapshot> {
     (some(project(), 5), some(person(), 6), some(group(), 4), some(role(), 4), some(member(), 12), some(robot(), 6))
-        .prop_map(|(a, b, c, d, e, f)| DirectorySnapshot::of(mesh(), [a, b, c, d, e, f].concat()))
+        .prop_map(|(a, b, c, d, e, f)| ModelSnapshot::of(mesh(), [a, b, c, d, e, f].concat()))
 }
 
 fn everyone() -> impl Iterator<Item = PrincipalKind> {
@@ -130,8 +130,8 @@ fn everyone() -> impl Iterator<Item = PrincipalKind> {
         .chain((0..7).map(PrincipalKind::Robot))
 }
 
-/// Whether the account can log in, as [`crate::auth`] has it.
-fn logs_in(book: &DirectorySnapshot, who: PrincipalKind) -> bool {
+/// Whether the account can log in, as [`crate`] has it.
+fn logs_in(book: &ModelSnapshot, who: PrincipalKind) -> bool {
     match who {
         PrincipalKind::Anonymous | PrincipalKind::Operator => true,
         PrincipalKind::User(id) => book.user_by_id(id).is_some_and(|user| !user.is.disabled),
@@ -142,7 +142,7 @@ fn logs_in(book: &DirectorySnapshot, who: PrincipalKind) -> bool {
 }
 
 fn told(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     who: PrincipalKind,
     asked: (Permission, AccessTarget<'_>),
     sees_all: bool,
@@ -162,7 +162,7 @@ fn facts<'e>(explanation: &'e Explanation, rule: &'e str) -> impl Iterator<Item 
 
 /// Checks that an explanation matches the decision and is consistent.
 fn agrees(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     who: PrincipalKind,
     permission: Permission,
     on: AccessTarget<'_>,

@@ -8,7 +8,7 @@ use protocol::selection::attachment_subject;
 use protocol::{Digest, RepositoryName, Tag};
 use serde::{Deserialize, Serialize};
 
-use super::{FOR_USE, Item, Rack, Shelf, Whose};
+use super::{CacheIndex, FOR_USE, Item, Rack, Whose};
 
 /// Most earlier versions of one tag.
 const MAX_EARLIER: usize = 16;
@@ -64,10 +64,10 @@ impl Rack {
     }
 }
 
-impl Shelf {
+impl CacheIndex {
     /// Adds the versions that a tag is leaving to its history, and returns whether that grew. `recorded` is the version
     /// that the records name: the index may have lost it in a crash.
-    pub(in super::super) fn move_tag(
+    pub(crate) fn move_tag(
         &mut self,
         (project, repository): Whose<'_>,
         tag: &Tag,
@@ -96,33 +96,33 @@ impl Shelf {
     }
 
     /// Records that the upstream has deleted a tag.
-    pub(in super::super) fn tag_deleted(&mut self, (project, repository): Whose<'_>, tag: &Tag) {
+    pub(crate) fn tag_deleted(&mut self, (project, repository): Whose<'_>, tag: &Tag) {
         let name = (repository.clone(), tag.clone());
         if let Some(rack) = self.0.get_mut(&project).filter(|rack| rack.tags.contains_key(&name)) {
             rack.histories.insert(name, TagHistory::Deleted);
         }
     }
 
-    pub(in super::super) fn is_tag_deleted(&self, (project, repository): Whose<'_>, tag: &Tag) -> bool {
+    pub(crate) fn is_tag_deleted(&self, (project, repository): Whose<'_>, tag: &Tag) -> bool {
         let history = self.0.get(&project).and_then(|rack| rack.histories.get(&(repository.clone(), tag.clone())));
         history == Some(&TagHistory::Deleted)
     }
 
     /// The versions of a tag, newest first; none if it was deleted.
-    pub(in super::super) fn versions(&self, whose: Whose<'_>, tag: &Tag) -> Vec<Digest> {
+    pub(crate) fn versions(&self, whose: Whose<'_>, tag: &Tag) -> Vec<Digest> {
         let Some(rack) = self.0.get(&whose.0).filter(|_| !self.is_tag_deleted(whose, tag)) else { return Vec::new() };
         let name = (whose.1.clone(), tag.clone());
         rack.tags.get(&name).into_iter().chain(rack.earlier(&name)).copied().collect()
     }
 
-    pub(in super::super) fn moved_tags(&self) -> Vec<(ScopeId, RepositoryName, Tag)> {
+    pub(crate) fn moved_tags(&self) -> Vec<(ScopeId, RepositoryName, Tag)> {
         let all = self.0.iter().flat_map(|(project, rack)| rack.histories.iter().map(move |tag| (project, tag)));
         let moved = all.filter(|(_, (_, history))| matches!(history, TagHistory::Moved(_)));
         moved.map(|(project, ((repository, tag), _))| (*project, repository.clone(), tag.clone())).collect()
     }
 
     /// Forgets the versions before `oldest`; `None`: all earlier ones. Returns whether there were any.
-    pub(in super::super) fn forget_versions(
+    pub(crate) fn forget_versions(
         &mut self,
         (project, repository): Whose<'_>,
         tag: &Tag,
@@ -140,6 +140,7 @@ impl Shelf {
 
 #[cfg(test)]
 mod tests {
+
     use protocol::Timestamp;
 
     use super::*;
@@ -150,15 +151,15 @@ mod tests {
     fn an_earlier_version_is_evicted_last_until_it_is_forgotten_or_its_tag_deleted() {
         let (app, tag): (RepositoryName, Tag) = ("hub/app".parse().unwrap(), "latest".parse().unwrap());
         let ([old, new, layer, other], whose) = ([1, 2, 3, 4].map(|n| Digest::sha256(&[n])), (HUB, &app));
-        let mut shelf = Shelf::default();
+        let mut shelf = CacheIndex::default();
         shelf.blob(whose, layer, 100, Timestamp(0));
         shelf.manifest(whose, (old, 1), &[(layer, 100)], None, Timestamp(1)).unwrap();
         shelf.tag(whose, &tag, old);
         assert!(shelf.move_tag(whose, &tag, None, new) && !shelf.move_tag(whose, &tag, Some(old), new));
         shelf.tag(whose, &tag, new);
         shelf.blob(whose, other, 100, Timestamp(30 * FOR_USE));
-        let mut shelf = Shelf::from_bytes(&shelf.to_bytes(), |_| None, |_, _, _| false);
-        let evicted = |shelf: &Shelf| shelf.over(&HUB, 150, |_, _| false)[0].digest;
+        let mut shelf = CacheIndex::from_bytes(&shelf.to_bytes(), |_| None, |_, _, _| false);
+        let evicted = |shelf: &CacheIndex| shelf.over(&HUB, 150, |_, _| false)[0].digest;
         assert_eq!((shelf.versions(whose, &tag), evicted(&shelf)), (vec![new, old], other));
         assert_eq!(shelf.over(&HUB, 0, |_, _| true).len(), 1, "a pin covers it");
 

@@ -6,30 +6,30 @@ use std::ops::Bound;
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 
-use super::{Rack, Shelf, Whose};
+use super::{CacheIndex, Rack, Whose};
 
 /// The entries visited for a list or a size before the index's lock is released to pulls.
 const STEPS: usize = 4096;
 
 /// The indexed data of a repository's image, available without reading it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::registry) struct Image {
+pub struct Image {
     /// Its manifest.
-    pub(in crate::registry) digest: Digest,
+    pub digest: Digest,
     /// Bytes of the manifest.
-    pub(in crate::registry) size: u64,
+    pub size: u64,
     /// The time it was cached.
-    pub(in crate::registry) since: Timestamp,
+    pub since: Timestamp,
     /// The time of its last use.
-    pub(in crate::registry) used: Timestamp,
+    pub used: Timestamp,
     /// The number of uses.
-    pub(in crate::registry) uses: u32,
+    pub uses: u32,
     /// Its subject.
-    pub(in crate::registry) subject: Option<Digest>,
+    pub subject: Option<Digest>,
     /// The tags last known to point to it.
-    pub(in crate::registry) tags: Vec<Tag>,
+    pub tags: Vec<Tag>,
     /// Whether it is top-level: it has no subject, and has a tag or is not part of a cached index.
-    pub(in crate::registry) is_listed: bool,
+    pub is_listed: bool,
 }
 
 /// Whether a tag is a referrers tag, `sha256-…`.
@@ -81,9 +81,9 @@ impl Rack {
     }
 }
 
-impl Shelf {
+impl CacheIndex {
     /// Some images of a repository, by digest, and the digest after which there may be more.
-    pub(in super::super) fn images(
+    pub(crate) fn images(
         &self,
         (project, repository): Whose<'_>,
         after: Option<Digest>,
@@ -101,7 +101,7 @@ impl Shelf {
     }
 
     /// The image of a repository that a reference names.
-    pub(in super::super) fn image(&self, (project, repository): Whose<'_>, reference: &Reference) -> Option<Image> {
+    pub(crate) fn image(&self, (project, repository): Whose<'_>, reference: &Reference) -> Option<Image> {
         let rack = self.0.get(&project)?;
         let digest = match reference {
             Reference::Digest(digest) => digest,
@@ -112,7 +112,7 @@ impl Shelf {
     }
 
     /// Sums the bytes of a manifest and its cached parts, following at most [`STEPS`] descriptors.
-    pub(in super::super) fn total(&self, project: &ScopeId, digest: &Digest) -> u64 {
+    pub(crate) fn total(&self, project: &ScopeId, digest: &Digest) -> u64 {
         let Some(rack) = self.0.get(project) else { return 0 };
         let (mut seen, mut waiting, mut total, mut left) = (BTreeSet::new(), vec![*digest], 0, STEPS);
         while let Some(digest) = waiting.pop() {
@@ -126,30 +126,25 @@ impl Shelf {
     }
 
     /// Returns at most `limit` manifests of a repository that reference a part.
-    pub(in super::super) fn naming(
-        &self,
-        (project, repository): Whose<'_>,
-        part: &Digest,
-        limit: usize,
-    ) -> Vec<Digest> {
+    pub(crate) fn naming(&self, (project, repository): Whose<'_>, part: &Digest, limit: usize) -> Vec<Digest> {
         let Some(rack) = self.0.get(&project) else { return Vec::new() };
         let all = rack.named_by.of(*part).map(|(by, _)| *by);
         all.filter(|by| rack.is_in(repository, by)).take(limit).collect()
     }
 
     /// Returns a tag last known to point to a manifest.
-    pub(in super::super) fn tag_of(&self, (project, repository): Whose<'_>, digest: &Digest) -> Option<Tag> {
+    pub(crate) fn tag_of(&self, (project, repository): Whose<'_>, digest: &Digest) -> Option<Tag> {
         self.0.get(&project)?.tags_of(repository, digest).next().cloned()
     }
 
     /// Returns a project's repositories that have cached content.
-    pub(in super::super) fn repositories(&self, project: &ScopeId) -> BTreeSet<RepositoryName> {
+    pub(crate) fn repositories(&self, project: &ScopeId) -> BTreeSet<RepositoryName> {
         let rack = self.0.get(project);
         rack.into_iter().flat_map(|rack| rack.by_repository.keys().cloned()).collect()
     }
 
     /// Returns the items to remove with an image, the image last. Without an image, returns the whole repository.
-    pub(in super::super) fn going(&self, (project, repository): Whose<'_>, image: Option<&Digest>) -> Vec<Digest> {
+    pub(crate) fn going(&self, (project, repository): Whose<'_>, image: Option<&Digest>) -> Vec<Digest> {
         let Some(rack) = self.0.get(&project) else { return Vec::new() };
         let Some(image) = image else {
             return rack.by_repository.get(repository).into_iter().flatten().copied().collect();
@@ -160,7 +155,7 @@ impl Shelf {
     }
 
     /// Removes an item from a repository, with the tags that pointed to it.
-    pub(in super::super) fn left(&mut self, (project, repository): Whose<'_>, digest: &Digest) {
+    pub(crate) fn left(&mut self, (project, repository): Whose<'_>, digest: &Digest) {
         let Some(rack) = self.0.get_mut(&project) else { return };
         for tag in rack.tags_of(repository, digest).cloned().collect::<Vec<_>>() {
             let name = (repository.clone(), tag);
@@ -179,6 +174,7 @@ impl Shelf {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     const HUB: ScopeId = ScopeId([1; 32]);
@@ -192,8 +188,8 @@ mod tests {
     }
 
     /// Two images with a layer in common, an index of the second, and a signature of the first.
-    fn shelf() -> Shelf {
-        let (mut shelf, at) = (Shelf::default(), Timestamp);
+    fn shelf() -> CacheIndex {
+        let (mut shelf, at) = (CacheIndex::default(), Timestamp);
         for part in [1, 2, 3, 4] {
             shelf.blob((HUB, &app()), blob(part), 100, at(1));
         }
@@ -235,7 +231,7 @@ mod tests {
 
     #[test]
     fn a_list_and_a_size_look_at_a_bounded_number_of_entries_at_once() {
-        let (mut shelf, at, of) = (Shelf::default(), Timestamp(1), |n: usize| Digest::sha256(&n.to_be_bytes()));
+        let (mut shelf, at, of) = (CacheIndex::default(), Timestamp(1), |n: usize| Digest::sha256(&n.to_be_bytes()));
         let parts: Vec<_> = (0..2 * STEPS).map(|n| (of(n), 1)).collect();
         parts.iter().for_each(|(part, _)| shelf.blob((HUB, &app()), *part, 1, at));
         shelf.manifest((HUB, &app()), (blob(1), 0), &parts, None, at).unwrap();
@@ -253,7 +249,7 @@ mod tests {
         assert_eq!((turns, found.len(), found.iter().filter(|image| image.is_listed).count()), (3, 200, 199));
     }
 
-    impl Shelf {
+    impl CacheIndex {
         fn take_out(&mut self, repository: &RepositoryName, image: Option<&Digest>) -> BTreeSet<Digest> {
             let going = self.going((HUB, repository), image);
             assert!(image.is_none() || going.is_empty() || going.last() == image);
@@ -271,7 +267,7 @@ mod tests {
         assert_eq!(shelf.take_out(&app(), Some(&blob(13))), [blob(13), blob(12), blob(2), blob(3)].into());
         assert_eq!(shelf.take_out(&app(), Some(&blob(13))), BTreeSet::new());
         assert_eq!(shelf.take_out(&app(), None), [blob(15)].into());
-        assert_eq!(shelf, Shelf::default());
+        assert_eq!(shelf, CacheIndex::default());
     }
 
     #[test]

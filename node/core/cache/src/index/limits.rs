@@ -9,10 +9,11 @@ use std::collections::BTreeSet;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Tag};
 
-use super::{AHEAD, Item, Rack, Shelf, TagHistory, Victim, Whose};
+use super::history::TagHistory;
+use super::{AHEAD, CacheIndex, Item, Rack, Victim, Whose};
 
 /// Most entries of one project.
-pub(in super::super) const PROJECT_ENTRIES: usize = 400_000;
+pub(crate) const PROJECT_ENTRIES: usize = 400_000;
 /// Most entries of all projects.
 const NODE_ENTRIES: usize = 600_000;
 /// A manifest with more descriptors is large. Runtimes reject an image with half as many layers.
@@ -41,9 +42,9 @@ impl Rack {
     }
 }
 
-impl Shelf {
+impl CacheIndex {
     /// The entries that a project may keep. If the node has too many, the largest projects are cut first.
-    pub(in super::super) fn share(&self) -> usize {
+    pub(crate) fn share(&self) -> usize {
         let mut sizes: Vec<usize> = self.0.values().map(Rack::entries).collect();
         sizes.sort_unstable();
         let mut left = NODE_ENTRIES;
@@ -66,9 +67,9 @@ impl Shelf {
                 || own + entries <= self.share())
     }
 
-    /// Whether [`Shelf::manifest`] would accept a manifest with this many descriptors. It always accepts one that it
+    /// Whether [`CacheIndex::manifest`] would accept a manifest with this many descriptors. It always accepts one that it
     /// has.
-    pub(in super::super) fn takes(&self, (project, repository): Whose<'_>, digest: &Digest, parts: usize) -> bool {
+    pub(crate) fn takes(&self, (project, repository): Whose<'_>, digest: &Digest, parts: usize) -> bool {
         let item = self.0.get(&project).and_then(|rack| rack.items.get(digest));
         let parts = if item.is_some_and(|item| !item.parts.is_empty()) { 0 } else { parts };
         let is_linked = item.is_some_and(|item| item.repositories.contains(repository));
@@ -77,12 +78,12 @@ impl Shelf {
     }
 
     /// Whether a project has more entries than its share.
-    pub(in super::super) fn is_crowded(&self, project: &ScopeId, share: usize) -> bool {
+    pub(crate) fn is_crowded(&self, project: &ScopeId, share: usize) -> bool {
         self.0.get(project).is_some_and(|rack| rack.entries() > share)
     }
 
     /// Removes the tags whose manifests are not cached. A pull adds them again.
-    pub(in super::super) fn forget_loose_tags(&mut self, project: &ScopeId) {
+    pub(crate) fn forget_loose_tags(&mut self, project: &ScopeId) {
         let Some(Rack { tags, tagged, items, histories, .. }) = self.0.get_mut(project) else { return };
         tags.retain(|name, digest| {
             let is_here = items.contains_key(digest) || matches!(histories.get(name), Some(TagHistory::Moved(_)));
@@ -95,7 +96,7 @@ impl Shelf {
     }
 
     /// Selects the items to evict so that a project is slightly below its share, once their tags are removed too.
-    pub(in super::super) fn crowding(
+    pub(crate) fn crowding(
         &self,
         project: &ScopeId,
         share: usize,
@@ -134,6 +135,7 @@ impl Shelf {
 
 #[cfg(test)]
 mod tests {
+
     use std::collections::BTreeMap;
 
     use protocol::{ProjectName, Timestamp};
@@ -151,14 +153,14 @@ mod tests {
     }
 
     /// Offers manifests that each name one layer `parts` times. Returns the number accepted.
-    fn offer(shelf: &mut Shelf, project: ScopeId, manifests: std::ops::Range<u32>, parts: usize) -> usize {
+    fn offer(shelf: &mut CacheIndex, project: ScopeId, manifests: std::ops::Range<u32>, parts: usize) -> usize {
         let parts = vec![(blob(0), 1); parts];
         let mut note = |n: &u32| shelf.manifest((project, &app()), (blob(*n), 9), &parts, None, Timestamp((*n).into()));
         manifests.filter(|n| note(n).is_ok()).count()
     }
 
     /// Evicts as the keeper does.
-    fn evict(shelf: &mut Shelf) {
+    fn evict(shelf: &mut CacheIndex) {
         let share = shelf.share();
         for project in shelf.projects() {
             if shelf.is_crowded(&project, share) {
@@ -171,7 +173,7 @@ mod tests {
 
     #[test]
     fn large_manifests_wait_for_room_and_go_before_older_images() {
-        let mut shelf = Shelf::default();
+        let mut shelf = CacheIndex::default();
         assert_eq!(offer(&mut shelf, HUB, 1..2, 10), 1);
         assert_eq!(offer(&mut shelf, HUB, 100..200, 19_000), 22);
         assert_eq!(shelf.naming((HUB, &app()), &blob(0), 999).len(), 23, "all that were taken, and no others");
@@ -186,7 +188,7 @@ mod tests {
 
     #[test]
     fn small_manifests_and_tags_have_a_bound_too() {
-        let mut shelf = Shelf::default();
+        let mut shelf = CacheIndex::default();
         shelf.tag((HUB, &app()), &"loose".parse().unwrap(), blob(0));
         assert!(offer(&mut shelf, HUB, 1..2500, MANY_PARTS) < 2000);
         shelf.tag((HUB, &app()), &"late".parse().unwrap(), blob(1));
@@ -197,7 +199,7 @@ mod tests {
 
     #[test]
     fn projects_that_fill_the_node_stop_no_other_and_evict_nothing_of_it() {
-        let (mut shelf, modest) = (Shelf::default(), ScopeId([9; 32]));
+        let (mut shelf, modest) = (CacheIndex::default(), ScopeId([9; 32]));
         for project in 1..4 {
             offer(&mut shelf, ScopeId([project; 32]), 1..40, 19_000);
         }
@@ -216,7 +218,7 @@ mod tests {
         let first = *items.keys().next().unwrap();
         let tags = BTreeMap::from([((app(), "pinned".parse::<Tag>().unwrap()), first)]);
         let file = (BTreeMap::<ProjectName, ()>::new(), BTreeMap::from([(HUB, (items, tags))]));
-        let shelf = Shelf::from_bytes(&postcard::to_stdvec(&file).unwrap(), |_| None, |_, _, _| true);
+        let shelf = CacheIndex::from_bytes(&postcard::to_stdvec(&file).unwrap(), |_| None, |_, _, _| true);
         let naming = shelf.naming((HUB, &app()), &blob(0), 999);
         assert_eq!((naming.len(), shelf.0[&HUB].parts, shelf.bytes(&HUB)), (21, 21 * 19_000, 30 * 9));
         assert!(naming.contains(&first));

@@ -6,19 +6,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use futures::future::BoxFuture;
 
+use api_types::images::IncompleteImage;
+use cache::{CacheError, ProxiedRepository};
+use content::{ArtifactError, ImageParts, ManifestError};
+use futures::future::BoxFuture;
+use projects::COMPLETE_PULLS;
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use serde::{Deserialize, Serialize};
+use storage::error::InternalError;
 use storage::meta::MetaError;
-use wire::images::IncompleteImage;
 
 use super::watch::BlobRequest;
-use crate::registry::metadata::COMPLETE_PULLS;
-use crate::registry::mirror::{MirrorError, ProxiedRepository};
-use crate::registry::placement::ImageParts;
-use crate::registry::{InternalFault, ManifestError, Registry, ShelfError};
+use crate::Registry;
 
 const PREFIX: &str = "incomplete-image ";
 
@@ -44,7 +45,7 @@ const MAX_DEPTH: usize = 4;
 
 /// Makes one attempt to fetch an image's platforms from other sites, within the limits of the replication policies.
 /// The error is the obstacle.
-pub type ImageFetcher =
+pub(super) type ImageFetcher =
     Arc<dyn Fn(RepositoryName, Digest, BTreeSet<String>) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 /// An image to complete.
@@ -172,10 +173,7 @@ impl Registry {
     }
 
     /// Takes an image out of the queue, because its layers were dropped on purpose.
-    pub(in crate::registry) async fn cancel_completion(
-        &self,
-        key: (ScopeId, RepositoryName, Digest),
-    ) -> Result<(), MetaError> {
+    pub async fn cancel_completion(&self, key: (ScopeId, RepositoryName, Digest)) -> Result<(), MetaError> {
         let Some(entry) = self.outage.queue.lock().0.remove(&key).filter(|entry| entry.is_stored) else {
             return Ok(());
         };
@@ -227,10 +225,10 @@ impl Registry {
         }
     }
 
-    async fn attempt_completion(&self, image: &Completion, fetcher: &ImageFetcher) -> Result<Attempt, ShelfError> {
+    async fn attempt_completion(&self, image: &Completion, fetcher: &ImageFetcher) -> Result<Attempt, ArtifactError> {
         let Completion { repository: name, digest, platforms, .. } = image;
-        let parts = self.pull_parts(name, *digest, platforms).await?;
-        if parts.missing().any(|part| self.fetch.is_downloading(&part.digest)) {
+        let parts = self.content.pull_parts(name, *digest, platforms).await?;
+        if parts.missing().any(|part| self.transfers.is_downloading(&part.digest)) {
             return Ok(Attempt::Busy);
         } else if let Some(request) = image.request
             && !self.confirm_pull(image, request).await?
@@ -242,22 +240,22 @@ impl Registry {
         let is_new = |entry: &mut Entry| !std::mem::replace(&mut entry.is_stored, true);
         if self.outage.queue.lock().0.get_mut(&image.key()).is_some_and(is_new) {
             let row = (image.stored_name(), serde_json::to_vec(image).ok());
-            self.store.meta().put_locals(vec![row]).await.map_err(InternalFault::from)?;
+            self.store.meta().put_locals(vec![row]).await.map_err(InternalError::from)?;
         }
-        let Some(cache) = self.mirror.place(name) else {
+        let Some(cache) = self.cache.place(name) else {
             let brought = fetcher(name.clone(), *digest, platforms.clone()).await;
             return Ok(brought.map_or_else(Attempt::Failed, |()| Attempt::Done));
         };
         let cache = cache.for_look();
         let parts = self.fetch_manifests(name, Some(&cache), *digest, platforms).await?;
-        if parts.parts.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.mirror.capacity(&cache) {
+        if parts.parts.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.cache.capacity(&cache) {
             tracing::warn!(repository = %name, %digest, "an image is larger than its cache, and stays incomplete");
             return Ok(Attempt::Done);
         }
         for part in parts.missing() {
-            match self.mirror.fetch_blob(&cache, &part.digest).await {
+            match self.cache.fetch_blob(&cache, &part.digest).await {
                 Ok(_) => {}
-                Err(MirrorError::Absent(_) | MirrorError::NotTaken(_) | MirrorError::Pinned) => {
+                Err(CacheError::Absent(_) | CacheError::NotTaken(_) | CacheError::Pinned) => {
                     return Ok(Attempt::Done);
                 }
                 Err(error) => return Ok(Attempt::Failed(error.summary())),
@@ -266,7 +264,7 @@ impl Registry {
         Ok(Attempt::Done)
     }
 
-    async fn is_still_wanted(&self, image: &Completion, parts: &ImageParts) -> Result<bool, ShelfError> {
+    async fn is_still_wanted(&self, image: &Completion, parts: &ImageParts) -> Result<bool, ArtifactError> {
         let name = &image.repository;
         let is_current = match &image.tag {
             Some(tag) => self.newest_version(name, tag).await? == Some(image.digest),
@@ -274,11 +272,11 @@ impl Registry {
             None => parts.parts.first().is_some_and(|manifest| manifest.is_here),
         };
         Ok(is_current
-            && self.now().since(image.since) < GIVE_UP
-            && self.keeps_name(image.scope, &name.project()).await?
+            && self.clock.now().since(image.since) < GIVE_UP
+            && self.projects.keeps_name(image.scope, &name.project()).await?
             && self.is_switched_on(name, COMPLETE_PULLS)
-            && self.check_region(name).is_ok()
-            && !self.is_denied(&image.digest))
+            && self.projects.check_region(name).is_ok()
+            && !self.gates.is_denied(&image.digest))
     }
 
     /// Fetches the manifests of an image that are not here, and returns its parts.
@@ -288,28 +286,29 @@ impl Registry {
         cache: Option<&ProxiedRepository>,
         digest: Digest,
         platforms: &BTreeSet<String>,
-    ) -> Result<ImageParts, ShelfError> {
+    ) -> Result<ImageParts, ArtifactError> {
         for _ in 0..MAX_DEPTH {
-            let parts = self.pull_parts(name, digest, platforms).await?;
+            let parts = self.content.pull_parts(name, digest, platforms).await?;
             if parts.is_known() {
                 return Ok(parts);
             }
             for manifest in parts.missing().filter(|part| part.is_manifest).map(|part| part.digest) {
                 match cache {
                     Some(cache) => {
-                        let fetched = self.mirror.manifest(cache, &Reference::Digest(manifest), false).await;
+                        let fetched = self.cache.manifest(cache, &Reference::Digest(manifest), false).await;
                         drop(fetched.map_err(ManifestError::from)?);
                     }
-                    None => drop(self.fetch.manifest(name, &manifest).await.map_err(ManifestError::from)?),
+                    None => drop(self.transfers.manifest(name, &manifest).await.map_err(ManifestError::from)?),
                 }
             }
         }
-        Err(crate::registry::remote::manifests_unavailable().into())
+        Err(content::manifests_unavailable().into())
     }
 }
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     fn image(project: u8, number: usize) -> Completion {

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use auth::policy::{Permission, ProjectPermit, Resource, Verb};
+use content::{ANY_PLATFORM, ArtifactError, proven};
 use protocol::{Digest, RepositoryName, Tag};
+use site::{period, some};
 
-use crate::mesh::{period, some};
-use crate::policy::{Permission, ProjectPermit, Resource, Verb};
-use crate::registry::placement::ANY_PLATFORM;
-use crate::registry::shelf::proven;
-use crate::registry::{Registry, ShelfError};
+use crate::Registry;
 
 /// The newest version of a tag at this site, for the platforms that pull here.
 #[derive(Clone, Debug, Default)]
@@ -33,20 +32,20 @@ impl Registry {
         permit: &ProjectPermit,
         name: RepositoryName,
         tag: Tag,
-    ) -> impl Future<Output = Result<LocalImage, ShelfError>> + Send + use<> {
+    ) -> impl Future<Output = Result<LocalImage, ArtifactError>> + Send + use<> {
         let (this, proof) = (self.clone(), proven(permit, Permission::new(Resource::Repository, Verb::Pull), &name));
         async move {
             proof?;
             let Some(newest) = this.newest_version(&name, &tag).await? else { return Ok(LocalImage::default()) };
-            let image = this.pull_parts(&name, newest, &this.platforms_here(&name).await?).await?;
-            let mut listed = this.pull_parts_by_platform(&name, newest, &BTreeSet::new()).await?;
+            let image = this.content.pull_parts(&name, newest, &this.platforms_here(&name).await?).await?;
+            let mut listed = this.content.pull_parts_by_platform(&name, newest, &BTreeSet::new()).await?;
             listed.retain(|platform, image| platform != ANY_PLATFORM && image.is_whole() && image.unpushed.is_empty());
             let mut notes = Vec::from_iter(image.platform_warning().map(|warning| format!("warning: {warning}")));
             let fallback = this.fallback_for(&name, &tag, newest).await?.map(|fallback| fallback.digest);
             let since = this.outage.stale.lock().get(&(this.canonical_name(&name), tag)).map(|stale| stale.since);
             notes.extend(fallback.map(|digest| match since {
                 Some(since) => {
-                    let time = period(this.now().since(since).as_secs());
+                    let time = period(this.clock.now().since(since).as_secs());
                     format!("the tag is stale: pulls have got the earlier version {digest} for {time}, with a warning")
                 }
                 None => format!("if that fails, the earlier version {digest} is served, with a warning"),

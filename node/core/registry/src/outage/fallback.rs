@@ -8,18 +8,19 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::images::StaleTag;
+use auth::policy::{Permit, PullRight};
+use cache::{CacheError, ProxiedRepository, Served};
+use content::{ANY_PLATFORM, ArtifactError, ManifestError};
+use projects::{COMPLETE_PULLS, TAG_FALLBACK};
 use protocol::selection::attachment_subject;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
-use wire::images::StaleTag;
+use storage::error::InternalError;
+use transfer::FetchError;
 
 use super::completion::Completion;
 use super::settled::Unsettled;
-use crate::fetch::FetchError;
-use crate::policy::{Permit, PullRight};
-use crate::registry::metadata::{COMPLETE_PULLS, TAG_FALLBACK};
-use crate::registry::mirror::{MirrorError, ProxiedRepository, Served};
-use crate::registry::placement::ANY_PLATFORM;
-use crate::registry::{InternalFault, ManifestError, Registry, ShelfError};
+use crate::Registry;
 
 /// The time a pull waits to learn whether the newest version is available. It allows for a satellite link.
 const PATIENCE: Duration = Duration::from_secs(8);
@@ -38,14 +39,14 @@ const MAX_STALE: usize = 10_000;
 
 /// An earlier version of a tag that is whole here.
 #[derive(Clone, Debug)]
-pub(in crate::registry) struct Fallback {
-    pub(in crate::registry) digest: Digest,
+pub struct Fallback {
+    pub digest: Digest,
     /// The platforms for which the newest version has to be whole to replace it; none means all.
     platforms: BTreeSet<String>,
 }
 
 /// The manifest served for a tag.
-pub(in crate::registry) enum TagAnswer {
+pub(crate) enum TagAnswer {
     /// The newest version, before any gate.
     Newest(Result<Served, ManifestError>),
     /// An earlier version, which has passed the gates.
@@ -53,11 +54,11 @@ pub(in crate::registry) enum TagAnswer {
 }
 
 /// A client's request for a tag.
-pub(in crate::registry) struct TagRequest<'a, Reserve> {
-    pub(in crate::registry) permit: &'a Permit<PullRight>,
-    pub(in crate::registry) tag: &'a Tag,
-    pub(in crate::registry) id: &'a Arc<str>,
-    pub(in crate::registry) reserve: &'a Reserve,
+pub(crate) struct TagRequest<'a, Reserve> {
+    pub(crate) permit: &'a Permit<PullRight>,
+    pub(crate) tag: &'a Tag,
+    pub(crate) id: &'a Arc<str>,
+    pub(crate) reserve: &'a Reserve,
 }
 
 /// Whether an error means that the newest version is unavailable, rather than deleted or forbidden.
@@ -68,14 +69,14 @@ const fn is_unavailable(error: &ManifestError) -> bool {
         ManifestError::Unknown
             | ManifestError::Fetch(FetchError::Unreachable(_) | FetchError::Wrong(_) | FetchError::Unkept(_))
             | ManifestError::Mirror(
-                MirrorError::Upstream(_) | MirrorError::Broken(_) | MirrorError::Here(_) | MirrorError::Pinned
+                CacheError::Upstream(_) | CacheError::Broken(_) | CacheError::Here(_) | CacheError::Pinned
             )
     )
 }
 
 impl Registry {
     /// Waits for `newest`, which reads a tag's newest version, or falls back once that is overdue.
-    pub(in crate::registry) async fn read_tag_in_time<Share>(
+    pub(crate) async fn read_tag_in_time<Share>(
         &self,
         request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
         newest: Pin<&mut impl Future<Output = Result<Served, ManifestError>>>,
@@ -88,7 +89,7 @@ impl Registry {
     }
 
     /// The earlier version to serve, if the newest one could not be read or its other parts are unavailable.
-    pub(in crate::registry) async fn earlier_version<Share>(
+    pub(crate) async fn earlier_version<Share>(
         &self,
         request: &TagRequest<'_, impl Fn(u64) -> Option<Share>>,
         newest: &Result<Served, ManifestError>,
@@ -155,15 +156,18 @@ impl Registry {
         Fallback { digest, platforms }: Fallback,
     ) -> Option<Served> {
         let TagRequest { permit, tag, id, reserve } = *request;
-        let mut served =
-            self.read_manifest_in(permit, self.proxied_for(permit), &Reference::Digest(digest), false).await.ok()?;
-        self.admit_manifest(permit, &mut served, reserve).await.ok().filter(|has_memory| *has_memory)?;
+        let mut served = self
+            .content
+            .read_manifest_in(permit, self.content.proxied_for(permit), &Reference::Digest(digest), false)
+            .await
+            .ok()?;
+        self.gates.admit_manifest(permit, &mut served, reserve).await.ok().filter(|has_memory| *has_memory)?;
         served.warning =
             Some(format!("the tag's newest version {newest} can't be fetched: serving an earlier version"));
 
-        let (repository, since) = (self.canonical_name(permit.repository()), self.now());
+        let (repository, since) = (self.canonical_name(permit.repository()), self.clock.now());
         self.remember_stale((&repository, tag), digest, newest, since);
-        self.audit_fallback(permit, tag, (digest, newest), id);
+        self.audit.audit_fallback(permit, tag, (digest, newest), id);
         self.metrics.outage.fallbacks.inc();
         let completes = !permit.ignores_pulls() && self.is_switched_on(&repository, COMPLETE_PULLS);
         if let Some(scope) = permit.project().filter(|_| completes) {
@@ -187,7 +191,7 @@ impl Registry {
 
     async fn patience(&self, name: &RepositoryName, tag: &Tag) -> Duration {
         let was_stale = self.outage.stale.lock().contains_key(&(self.canonical_name(name), tag.clone()));
-        let is_alone = match self.mesh.member().filter(|_| self.mirror.place(name).is_none()) {
+        let is_alone = match self.site.member().filter(|_| self.cache.place(name).is_none()) {
             Some(member) => member.picture().await.is_none_or(|picture| picture.alone.is_some()),
             None => false,
         };
@@ -196,13 +200,13 @@ impl Registry {
 
     /// Whether a source confirms in time that it has what the newest version lacks here. It downloads only manifests.
     async fn can_fetch<Reserve>(&self, request: &TagRequest<'_, Reserve>, newest: Digest, fallback: &Fallback) -> bool {
-        if self.room.is_refusing_uploads() || self.store.health().read_only().is_some() {
+        if self.disk.is_refusing_uploads() || self.store.health().read_only().is_some() {
             return false;
         }
         let name = request.permit.repository();
         let probe = || {
             let (this, name, platforms) = (self.clone(), name.clone(), fallback.platforms.clone());
-            let cache = self.proxied_for(request.permit).map(ProxiedRepository::for_look);
+            let cache = self.content.proxied_for(request.permit).map(ProxiedRepository::for_look);
             async move {
                 tokio::select! {
                     found = Box::pin(this.probe(&name, cache.as_ref(), newest, &platforms)) => found,
@@ -229,38 +233,38 @@ impl Registry {
         match (cache, blobs.last()) {
             (_, None) => true,
             // A registry keeps the blobs of its manifests, so one request tells whether its storage can be reached.
-            (Some(cache), Some(blob)) => matches!(self.mirror.size_there(cache, blob).await, Ok(Some(_))),
-            (None, Some(_)) => self.fetch.are_available(name, blobs).await,
+            (Some(cache), Some(blob)) => matches!(self.cache.size_there(cache, blob).await, Ok(Some(_))),
+            (None, Some(_)) => self.transfers.are_available(name, blobs).await,
         }
     }
 
     /// Whether a tag may be served at an earlier version at all.
-    pub(in crate::registry) fn may_fall_back(&self, name: &RepositoryName, tag: &Tag) -> bool {
+    pub fn may_fall_back(&self, name: &RepositoryName, tag: &Tag) -> bool {
         attachment_subject(tag.as_str()).is_none()
             && self.is_switched_on(name, TAG_FALLBACK)
-            && self.immutable_tags(name).rule_for(name, tag.as_str()).is_none()
+            && self.projects.immutable_tags(name).rule_for(name, tag.as_str()).is_none()
     }
 
     /// The newest earlier version of a tag that is whole here for a platform for which `newest` is not, and for all for
     /// which it is.
-    pub(in crate::registry) async fn fallback_for(
+    pub async fn fallback_for(
         &self,
         name: &RepositoryName,
         tag: &Tag,
         newest: Digest,
-    ) -> Result<Option<Fallback>, ShelfError> {
+    ) -> Result<Option<Fallback>, ArtifactError> {
         let (meta, reference) = (self.store.meta(), Reference::Tag(tag.clone()));
-        let is_pushed = meta.artifact(name, &reference).await.map_err(InternalFault::from)?.is_some();
-        let cached = self.mirror.place(name).filter(|_| !is_pushed).map(|cache| self.mirror.versions(&cache, tag));
+        let is_pushed = meta.artifact(name, &reference).await.map_err(InternalError::from)?.is_some();
+        let cached = self.cache.place(name).filter(|_| !is_pushed).map(|cache| self.cache.versions(&cache, tag));
         let has_moved = match &cached {
             Some(versions) => versions.iter().any(|digest| *digest != newest),
-            None => meta.tag_history(name, tag, 2).await.map_err(InternalFault::from)?.len() > 1,
+            None => meta.tag_history(name, tag, 2).await.map_err(InternalError::from)?.len() > 1,
         };
         if !has_moved || !self.may_fall_back(name, tag) {
             return Ok(None);
         }
         let platforms = self.platforms_here(name).await?;
-        if self.pull_parts(name, newest, &platforms).await?.missing().next().is_none() {
+        if self.content.pull_parts(name, newest, &platforms).await?.missing().next().is_none() {
             return Ok(None);
         }
         let mut versions = match cached {
@@ -277,17 +281,15 @@ impl Registry {
         newest: Digest,
         earlier: Vec<Digest>,
         mut platforms: BTreeSet<String>,
-    ) -> Result<Option<Fallback>, ShelfError> {
+    ) -> Result<Option<Fallback>, ArtifactError> {
         // The platforms for which the best version so far is whole, and those for which it lacks parts.
         let (mut best, mut state, mut compared) = (None, None::<(BTreeSet<String>, BTreeSet<String>)>, 0);
         for digest in earlier {
-            let found = self.pull_parts_by_platform(name, digest, &platforms).await?;
-            let is_whole = |(_, image): &(String, crate::registry::placement::ImageParts)| {
-                image.is_whole() && image.unpushed.is_empty()
-            };
+            let found = self.content.pull_parts_by_platform(name, digest, &platforms).await?;
+            let is_whole = |(_, image): &(String, content::ImageParts)| image.is_whole() && image.unpushed.is_empty();
             let whole: BTreeSet<_> = found.into_iter().filter(is_whole).map(|(platform, _)| platform).collect();
             // An index that names a deleted manifest keeps it readable.
-            let deleted = self.store.meta().deleted_manifest(name, &digest).await.map_err(InternalFault::from)?;
+            let deleted = self.store.meta().deleted_manifest(name, &digest).await.map_err(InternalError::from)?;
             if whole.is_empty() || deleted.is_some() {
                 continue;
             }
@@ -297,7 +299,7 @@ impl Registry {
             let (served, lacking) = match &mut state {
                 Some(state) => state,
                 None => {
-                    let mut found = self.pull_parts_by_platform(name, newest, &platforms).await?;
+                    let mut found = self.content.pull_parts_by_platform(name, newest, &platforms).await?;
                     let lacking = found.extract_if(.., |_, image| image.missing().next().is_some());
                     let lacking = lacking.map(|(platform, _)| platform).collect();
                     found.retain(|_, image| image.is_whole());
@@ -318,22 +320,26 @@ impl Registry {
     }
 
     /// Returns a tag's digest according to the records, or to the upstream's last response.
-    pub(super) async fn newest_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ShelfError> {
+    pub(super) async fn newest_version(
+        &self,
+        name: &RepositoryName,
+        tag: &Tag,
+    ) -> Result<Option<Digest>, ArtifactError> {
         let pushed =
-            self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await.map_err(InternalFault::from)?;
-        match self.mirror.place(name).filter(|_| pushed.is_none()) {
-            Some(cache) => Ok(self.mirror.newest(&cache, tag).await.map_err(ManifestError::from)?),
+            self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await.map_err(InternalError::from)?;
+        match self.cache.place(name).filter(|_| pushed.is_none()) {
+            Some(cache) => Ok(self.cache.newest(&cache, tag).await.map_err(ManifestError::from)?),
             None => Ok(pushed.map(|view| view.digest)),
         }
     }
 
     /// The digests that a pushed tag has had since it was last deleted, newest first, each with its time. Void records
     /// are left out.
-    pub(in crate::registry) async fn valid_versions(
+    pub async fn valid_versions(
         &self,
         name: &RepositoryName,
         tag: &Tag,
-    ) -> Result<Vec<(Digest, Timestamp)>, InternalFault> {
+    ) -> Result<Vec<(Digest, Timestamp)>, InternalError> {
         let (history, mut seen) = (self.store.meta().tag_history(name, tag, MAX_VERSIONS).await?, BTreeSet::new());
         let valid = history.into_iter().filter(|version| !version.is_void);
         Ok(valid.map_while(|it| Some((it.digest?, it.at))).filter(|(digest, _)| seen.insert(*digest)).collect())
@@ -349,16 +355,16 @@ impl Registry {
                 self.outage.stale.lock().remove(&key);
             }
         }
-        for moved in self.mirror.moved_tags().into_iter().filter(|(_, name, _)| is_meant(name)) {
+        for moved in self.cache.moved_tags().into_iter().filter(|(_, name, _)| is_meant(name)) {
             let (scope, name, tag) = &moved;
-            let versions = || self.mirror.place(name).map(|it| self.mirror.versions(&it, tag)).unwrap_or_default();
+            let versions = || self.cache.place(name).map(|it| self.cache.versions(&it, tag)).unwrap_or_default();
             let before = versions();
             // A version that is being completed may yet become the fallback.
             let is_queued = before.iter().skip(1).any(|it| self.outage.queue.lock().contains(*scope, name, *it));
             let Some(Some(newest)) = logged(name, self.newest_version(name, tag).await) else { continue };
             let Some(fallback) = logged(name, self.fallback_for(name, tag, newest).await) else { continue };
             if (fallback.is_some() || !is_queued) && versions() == before {
-                self.mirror.forget_versions(&moved, fallback.map(|it| it.digest));
+                self.cache.forget_versions(&moved, fallback.map(|it| it.digest));
             }
         }
         self.publish_outage_metrics();
@@ -366,6 +372,6 @@ impl Registry {
 }
 
 /// A failure to look for a fallback must not fail the pull.
-fn logged<T>(name: &RepositoryName, result: Result<T, ShelfError>) -> Option<T> {
+fn logged<T>(name: &RepositoryName, result: Result<T, ArtifactError>) -> Option<T> {
     result.inspect_err(|error| tracing::debug!(repository = %name, %error, "a tag's versions can't be compared")).ok()
 }

@@ -9,25 +9,22 @@
 
 mod completion;
 mod explain;
-mod fallback;
+pub(crate) mod fallback;
 mod platforms;
 mod settled;
 mod watch;
 
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use protocol::seam::Entropy;
+use api_types::images::{OutageStatus, StaleTag};
+use base::cost::Mutex;
+use cache::SingleFlight;
+use protocol::io::Entropy;
 use protocol::{Digest, RepositoryName, Tag};
 use tokio::sync::Notify;
-use wire::images::{OutageStatus, StaleTag};
 
-use super::Registry;
-use super::mirror::Flights;
-pub use explain::LocalImage;
-pub(super) use fallback::{TagAnswer, TagRequest};
+use crate::Registry;
 
 /// The interval between reviews of stale tags and of the caches' earlier versions. A cached result is at most this old.
 const REVIEW: Duration = Duration::from_secs(30);
@@ -44,7 +41,7 @@ pub(super) struct OutageState {
     /// Tags that need no fallback, and manifests that need no watch.
     settled: settled::SettledSet,
     /// Checks in flight of whether an image can be fetched.
-    probes: Flights<(RepositoryName, Digest), bool>,
+    probes: SingleFlight<(RepositoryName, Digest), bool>,
     stale: Mutex<BTreeMap<(RepositoryName, Tag), StaleTag>>,
     watches: watch::PullWatches,
     queue: Mutex<completion::CompletionQueue>,
@@ -56,7 +53,7 @@ impl OutageState {
         let hasher = settled::KeyedHasher::new(entropy);
         Self {
             settled: settled::SettledSet::new(hasher),
-            probes: Flights::default(),
+            probes: SingleFlight::default(),
             stale: Mutex::default(),
             watches: watch::PullWatches::new(hasher),
             queue: Mutex::default(),
@@ -88,7 +85,7 @@ impl Registry {
     }
 
     /// Stale tags and incomplete images. They name private repositories, so only administrators see them.
-    pub(super) fn outage_status(&self) -> OutageStatus {
+    pub fn outage_status(&self) -> OutageStatus {
         let (incomplete_images, incomplete) = self.outage.queue.lock().status(MAX_SHOWN);
         let stale = self.outage.stale.lock();
         let (stale_tags, stale) = (stale.len() as u64, stale.values().take(MAX_SHOWN).cloned().collect());
@@ -97,13 +94,13 @@ impl Registry {
 
     fn publish_outage_metrics(&self) {
         let metrics = &self.metrics;
-            metrics.outage.stale_tags.set(self.outage.stale.lock().len() as u64);
-            metrics.outage.incomplete_images.set(self.outage.queue.lock().status(0).0);
+        metrics.outage.stale_tags.set(self.outage.stale.lock().len() as u64);
+        metrics.outage.incomplete_images.set(self.outage.queue.lock().status(0).0);
     }
 
     /// Whether a switch of the repository's project is on, as it is by default.
     fn is_switched_on(&self, name: &RepositoryName, switch: &str) -> bool {
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let project = book.project(&name.project());
             project.is_some_and(|project| project.settings.metadata.get(switch).is_none_or(|value| value != "false"))
         })
@@ -111,6 +108,6 @@ impl Registry {
 
     /// The name under which a repository is remembered. An image of Docker Hub has two.
     fn canonical_name(&self, name: &RepositoryName) -> RepositoryName {
-        self.mirror.place(name).map_or_else(|| name.clone(), |cache| cache.repository)
+        self.cache.place(name).map_or_else(|| name.clone(), |cache| cache.repository)
     }
 }

@@ -5,11 +5,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use content::{ArtifactError, MAX_PLATFORMS};
 use protocol::{Digest, RepositoryName, Timestamp};
+use storage::error::InternalError;
 use storage::meta::MetaError;
 
-use crate::registry::placement::MAX_PLATFORMS;
-use crate::registry::{InternalFault, Registry, ShelfError};
+use crate::Registry;
 
 const PREFIX: &str = "pulled-platform ";
 
@@ -30,18 +31,18 @@ fn read_time(value: &[u8]) -> Timestamp {
 
 impl Registry {
     /// The platforms that clients pull here, and those that policies or the cache's settings name. None: not known.
-    pub(super) async fn platforms_here(&self, name: &RepositoryName) -> Result<BTreeSet<String>, ShelfError> {
+    pub(super) async fn platforms_here(&self, name: &RepositoryName) -> Result<BTreeSet<String>, ArtifactError> {
         let mut platforms = BTreeSet::new();
-        if let Some(cache) = self.mirror.place(name) {
+        if let Some(cache) = self.cache.place(name) {
             platforms.extend(cache.proxied.platforms.iter().cloned());
-        } else if !self.placement_rules().is_empty()
-            && let Some(project) = self.directory.read(|book| book.project(&name.project()).cloned())
+        } else if !self.model.placement_rules().is_empty()
+            && let Some(project) = self.model.read(|book| book.project(&name.project()).cloned())
         {
-            let view = self.placement_view().await;
+            let view = self.content.placement_view().await;
             let rules = view.rules_at(view.me(), &project, name.path());
             platforms.extend(rules.iter().flat_map(|rule| &rule.policy().platforms).cloned());
         }
-        platforms.extend(self.platforms_in_use(name).await.map_err(InternalFault::from)?);
+        platforms.extend(self.platforms_in_use(name).await.map_err(InternalError::from)?);
         Ok(platforms.into_iter().take(MAX_PLATFORMS).collect())
     }
 
@@ -57,13 +58,15 @@ impl Registry {
         &self,
         name: &RepositoryName,
         child: &Digest,
-    ) -> Result<Option<(Digest, String)>, ShelfError> {
-        let parents = match self.mirror.place(name) {
-            Some(cache) => self.mirror.naming(&cache, child, MAX_PARENTS),
-            None => self.store.meta().parents_of(name, child, MAX_PARENTS).await.map_err(InternalFault::from)?,
+    ) -> Result<Option<(Digest, String)>, ArtifactError> {
+        let parents = match self.cache.place(name) {
+            Some(cache) => self.cache.naming(&cache, child, MAX_PARENTS),
+            None => self.store.meta().parents_of(name, child, MAX_PARENTS).await.map_err(InternalError::from)?,
         };
         for parent in parents {
-            if let Some((platform, _)) = self.platforms_in(name, &parent).await?.into_iter().find(|it| it.1 == *child) {
+            if let Some((platform, _)) =
+                self.content.platforms_in(name, &parent).await?.into_iter().find(|it| it.1 == *child)
+            {
                 return Ok(Some((parent, platform)));
             }
         }
@@ -73,7 +76,7 @@ impl Registry {
     /// Records that a client pulled an image of this platform. It writes at most once a day.
     pub(super) async fn note_platform(&self, name: &RepositoryName, platform: &str) -> Result<(), MetaError> {
         let Some(prefix) = self.platform_prefix(name) else { return Ok(()) };
-        let (mut pulled, now) = (self.pulled_platforms(name).await?, self.now());
+        let (mut pulled, now) = (self.pulled_platforms(name).await?, self.clock.now());
         if pulled.iter().any(|(known, at)| known == platform && now.since(*at) < DAY) {
             return Ok(());
         }
@@ -91,7 +94,7 @@ impl Registry {
     }
 
     pub(super) async fn forget_old_platforms(&self) -> Result<(), MetaError> {
-        let (meta, now) = (self.store.meta(), self.now());
+        let (meta, now) = (self.store.meta(), self.clock.now());
         let old = meta.locals(PREFIX.into()).await?.into_iter().filter(|(_, at)| now.since(read_time(at)) > FORGOTTEN);
         let old: Vec<_> = old.map(|(rest, _)| (format!("{PREFIX}{rest}"), None)).collect();
         if old.is_empty() { Ok(()) } else { meta.put_locals(old).await }
@@ -103,7 +106,7 @@ impl Registry {
     }
 
     fn platform_prefix(&self, name: &RepositoryName) -> Option<String> {
-        let scope = self.directory.read(|book| Some(book.project(&name.project())?.scope))?;
+        let scope = self.model.read(|book| Some(book.project(&name.project())?.scope))?;
         Some(format!("{PREFIX}{scope} {} ", self.canonical_name(name)))
     }
 }

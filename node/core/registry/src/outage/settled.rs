@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 
 const SLOTS: usize = 1 << 15;
 
@@ -65,6 +65,7 @@ impl SettledSet {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

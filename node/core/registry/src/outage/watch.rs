@@ -7,13 +7,15 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use auth::policy::{Permit, PullRight};
+use base::cost::Mutex;
+use content::ArtifactError;
 use protocol::{Digest, RepositoryName};
+use storage::error::InternalError;
 
 use super::completion::Completion;
 use super::settled::{KeyedHasher, Unsettled};
-use crate::policy::{Permit, PullRight};
-use crate::registry::{InternalFault, Registry, ShelfError};
+use crate::Registry;
 
 /// The longest time from a manifest to its first blob.
 const WATCHED_FOR: Duration = Duration::from_secs(600);
@@ -69,7 +71,7 @@ impl PullWatches {
 impl Registry {
     /// Records that a client has fetched a manifest. The future is `None` in the usual case that there is nothing to
     /// do.
-    pub(in crate::registry) fn watch_manifest<'a>(
+    pub(crate) fn watch_manifest<'a>(
         &'a self,
         permit: &'a Permit<PullRight>,
         digest: Digest,
@@ -91,11 +93,11 @@ impl Registry {
         name: &RepositoryName,
         digest: Digest,
         for_all: Unsettled,
-    ) -> Result<(), ShelfError> {
-        let image = self.pull_parts(name, digest, &BTreeSet::new()).await?;
+    ) -> Result<(), ArtifactError> {
+        let image = self.content.pull_parts(name, digest, &BTreeSet::new()).await?;
         if image.is_whole() {
             if let Some((_, platform)) = self.index_of(name, &digest).await? {
-                self.note_platform(name, &platform).await.map_err(InternalFault::from)?;
+                self.note_platform(name, &platform).await.map_err(InternalError::from)?;
             }
             self.outage.settled.insert(for_all);
             return Ok(());
@@ -115,7 +117,7 @@ impl Registry {
 
     /// Records a client's request for a blob. Images share layers, so only the manifest that it fetched last counts as
     /// pulled.
-    pub(in crate::registry) fn watch_blob(&self, permit: &Permit<PullRight>, blob: &Digest) {
+    pub(crate) fn watch_blob(&self, permit: &Permit<PullRight>, blob: &Digest) {
         let all = &self.outage.watches;
         if !all.has_any.load(Ordering::Relaxed) {
             return;
@@ -128,7 +130,7 @@ impl Registry {
         };
         let pulled = all.watches.lock().iter().rev().find(is_pulled).map(|watch| (watch.manifest, request(watch)));
         if let Some(((digest, request), scope)) = pulled.zip(permit.project()) {
-            let (repository, since) = (self.canonical_name(permit.repository()), self.now());
+            let (repository, since) = (self.canonical_name(permit.repository()), self.clock.now());
             let (platforms, request) = (BTreeSet::new(), Some(request));
             self.request_completion(Completion { scope, repository, digest, platforms, tag: None, since, request });
         }
@@ -136,10 +138,10 @@ impl Registry {
 
     /// Whether the client runs the image of which it requested a blob. If so, its platform is in use here, and the same
     /// version is completed for the site's other platforms too: all machines get one version of a tag.
-    pub(super) async fn confirm_pull(&self, image: &Completion, request: BlobRequest) -> Result<bool, ShelfError> {
+    pub(super) async fn confirm_pull(&self, image: &Completion, request: BlobRequest) -> Result<bool, ArtifactError> {
         let name = &image.repository;
         let Some((index, platform)) = self.index_of(name, &image.digest).await? else { return Ok(true) };
-        let mut platforms = self.platforms_in_use(name).await.map_err(InternalFault::from)?;
+        let mut platforms = self.platforms_in_use(name).await.map_err(InternalError::from)?;
         let is_in_use = platforms.remove(&platform);
         if let (BlobRequest::Configuration(client), false) = (request, is_in_use) {
             let is_sibling = |watch: &Watch| watch.client == client && watch.manifest != image.digest;
@@ -147,15 +149,15 @@ impl Registry {
                 return Ok(false);
             }
         }
-        self.note_platform(name, &platform).await.map_err(InternalFault::from)?;
-        if !platforms.is_empty() && self.pull_parts(name, index, &platforms).await?.missing().next().is_some() {
+        self.note_platform(name, &platform).await.map_err(InternalError::from)?;
+        if !platforms.is_empty() && self.content.pull_parts(name, index, &platforms).await?.missing().next().is_some() {
             self.request_completion(Completion { digest: index, platforms, request: None, ..image.clone() });
         }
         Ok(true)
     }
 
     /// Records that a blob could not be served: an image that counts as complete may have lost a part.
-    pub(in crate::registry) fn recheck_images(&self) {
+    pub(crate) fn recheck_images(&self) {
         self.outage.settled.clear();
     }
 

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use api_types::sites::{SiteAbsence, SiteHearsay};
 use mesh::hello::HelloError;
 use mesh::link::{CloseCode, LinkEnd};
 use mesh::member::{FailedDial, SitePresence};
 use protocol::Timestamp;
 use protocol::presence::Ills;
 use protocol::roster::SitePlacement;
-use wire::sites::{SiteAbsence, SiteHearsay};
 
-use super::shown::{before, period};
+use super::overview::{before, period};
 
 /// The maximum age of a report by other sites. Summaries are slow in a large mesh, but news of a loss overtakes them.
 const HEARSAY_COUNTS: Duration = Duration::from_secs(3 * 3600);
@@ -59,14 +59,15 @@ fn failed_dial(dial: &FailedDial) -> String {
 
 #[cfg(test)]
 mod tests {
+
     use mesh::member::PeerAbsence;
     use protocol::identity::NodeKey;
-    use protocol::presence::{Hearsay, SiteSightings};
+    use protocol::presence::{ReportedStatus, SiteSightings};
 
     use super::*;
 
     fn heard_of(ago: Duration, is_lost: bool) -> SitePresence {
-        let hearsay = Some(Hearsay { ago, by: NodeKey([2; 32]), ills: Ills::DISK });
+        let hearsay = Some(ReportedStatus { ago, by: NodeKey([2; 32]), ills: Ills::DISK });
         SitePresence {
             key: NodeKey([1; 32]),
             seen: Some(SiteSightings { hearsay, ..SiteSightings::default() }),

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use protocol::Timestamp;
+use storage::meta::MetaError;
 
 use super::{MeshError, Site};
-use storage::meta::MetaError;
 
 /// The setting that keeps the marks.
 const ARRIVALS: &str = "mesh.arrivals";
@@ -132,7 +132,7 @@ impl Site {
     }
 
     /// The sequence number up to which all records are known to have arrived by that moment.
-    pub(crate) async fn arrived_by(&self, moment: Timestamp) -> Result<u64, MetaError> {
+    pub async fn arrived_by(&self, moment: Timestamp) -> Result<u64, MetaError> {
         Ok(Seen::from(&self.arrivals().await?, moment).before)
     }
 

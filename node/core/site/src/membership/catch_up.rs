@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use model::Model;
 use protocol::roster::Roster as _;
 use storage::meta::MetaError;
 
 use super::Site;
 use super::leaving::has_left;
-use crate::directory::Directory;
-use crate::mesh::accounts::At;
+use crate::accounts::At;
 
 const SETTING: &str = "mesh.catching_up";
 
@@ -56,7 +56,7 @@ impl Site {
     }
 
     /// Records that the catch-up has ended.
-    pub(crate) async fn end_catch_up(&self) -> Result<(), MetaError> {
+    pub async fn end_catch_up(&self) -> Result<(), MetaError> {
         if self.is_catching_up() {
             let stored = self.store.meta().put_setting(SETTING, Vec::new()).await;
             self.catching_up.store(false, Ordering::Relaxed);
@@ -66,7 +66,7 @@ impl Site {
     }
 
     /// Ends the catch-up after the first reconciliation with a site that already has the mesh's records.
-    pub async fn follow_catch_up(&self, directory: &Arc<Directory>) {
+    pub async fn follow_catch_up(&self, directory: &Arc<Model>) {
         let (mut pause, mut counts_from, mut deadline) = (CHECK.0, Duration::ZERO, None);
         while self.is_catching_up() {
             self.clock.sleep(pause).await;

@@ -11,7 +11,7 @@ use protocol::trust::{Grant, Handshake, MeshTrust};
 use rcgen::PublicKeyData as _;
 
 use super::Site;
-use crate::mesh::ca::{Authority, Certified, NotCertified, SITE_DAYS, names_of, new_key};
+use crate::ca::{Authority, Certified, NotCertified, SITE_DAYS, names_of, new_key};
 
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"certify/1";

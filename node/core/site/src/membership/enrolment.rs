@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use api_types::membership::{OpenToken, PendingJoins, PendingMachine};
 use mesh::endpoint::PeerAddress;
 use mesh::join::{Admission, InvitationSecret, JoinRefusal};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::{FormatLevel, RecordId};
 use protocol::trust::Grant;
-use wire::membership::{OpenToken, PendingJoins, PendingMachine};
+use storage::meta::MetaError;
 
 use super::delete_right::read_with_flags;
 use super::ids::free_ids;
 use super::inviting::{MAX_INVITED, check};
 use super::welcome::not_now;
 use super::{MeshError, Site, taken};
-use crate::mesh::enrolment::{Enrolment, Heard, Key, Machine, fingerprint};
-use crate::mesh::invitation::InvitationToken;
-use storage::meta::MetaError;
+use crate::enrolment::{Enrolment, Heard, Key, Machine, fingerprint};
+use crate::invitation::InvitationToken;
 
 /// The setting that keeps the list.
 const ENROLMENT: &str = "mesh.enrolment";

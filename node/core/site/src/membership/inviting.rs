@@ -7,12 +7,12 @@ use mesh::endpoint::PeerAddress;
 use mesh::join::InvitationSecret;
 use protocol::Timestamp;
 use protocol::trust::RightExtent;
+use storage::meta::MetaError;
 
 use super::delete_right::read_with_flags;
 use super::ids::{blocks, free_blocks};
 use super::{MeshError, Site, taken};
-use crate::mesh::invitation::{Invitation, InvitationToken, MAX_ADDRESSES};
-use storage::meta::MetaError;
+use crate::invitation::{Invitation, InvitationToken, MAX_ADDRESSES};
 
 /// The setting that keeps invitations.
 const INVITATIONS: &str = "mesh.invitations";
@@ -203,7 +203,7 @@ pub(super) fn check(
     if !is_word(site) {
         return Err(MeshError::Invalid(format!("a site's name must have 1 to {MAX_WORD} letters, digits and -_.:/")));
     }
-    if protocol::allowance::limit_of(labels).is_err() {
+    if protocol::record_rate::limit_of(labels).is_err() {
         return Err(MeshError::Invalid("the label record-limit takes a whole number, such as 40000000".into()));
     }
     if labels.len() > MAX_LABELS {

@@ -18,12 +18,12 @@ use protocol::identity::NodeKey;
 use protocol::record::{
     Incarnation, KindValue as _, Position, RecordKind, StoredRecord, Timeliness, UnverifiedRecord, ValueLayout as _,
 };
-use protocol::trust::{Farewell, Revocation, RevocationVerdict, Target};
+use protocol::trust::{Departure, Revocation, RevocationVerdict, Target};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use storage::meta::{AuditContext, MetaError, MetaStore};
 
 use super::{MeshError, Operation, Site, newest, told};
-use storage::meta::{Act, MetaError, MetaStore};
 
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"leave/1";
@@ -79,7 +79,7 @@ impl Site {
     ///
     /// # Errors
     /// [`MeshError`]; then the site is still a member.
-    pub async fn leave<F>(&self, act: Act, check: impl Fn() -> F) -> Result<String, MeshError>
+    pub async fn leave<F>(&self, act: AuditContext, check: impl Fn() -> F) -> Result<String, MeshError>
     where
         F: Future<Output = Result<(), MeshError>>,
     {
@@ -105,7 +105,7 @@ impl Site {
     }
 
     /// The authorities that can accept this site's departure; at least one.
-    pub(crate) fn authorities_above(&self) -> Result<Vec<NodeKey>, MeshError> {
+    pub fn authorities_above(&self) -> Result<Vec<NodeKey>, MeshError> {
         self.running()?;
         let (meta, me) = (self.store.meta(), self.store.meta().author());
         let trust = self.records.trust();
@@ -121,7 +121,7 @@ impl Site {
         Ok(authorities)
     }
 
-    async fn take_leave_of<F>(&self, act: Act, check: impl Fn() -> F) -> Result<String, MeshError>
+    async fn take_leave_of<F>(&self, act: AuditContext, check: impl Fn() -> F) -> Result<String, MeshError>
     where
         F: Future<Output = Result<(), MeshError>>,
     {
@@ -200,13 +200,13 @@ impl Site {
     }
 
     /// Writes a departure record, unless the previous one is still this site's last record. Returns whether it is.
-    async fn last_words(&self, said: &mut Option<Words>, act: &Act) -> Result<bool, MeshError> {
+    async fn last_words(&self, said: &mut Option<Words>, act: &AuditContext) -> Result<bool, MeshError> {
         let (meta, me) = (self.store.meta(), self.store.meta().author());
         let last = self.places_of(me).await?;
         if said.as_ref().is_some_and(|words| words.places == last) {
             return Ok(true);
         }
-        let value = Farewell { last: last.clone() }.to_bytes();
+        let value = Departure { last: last.clone() }.to_bytes();
         let topic = self.topic(RecordKind::FAREWELL, &me);
         let farewell = meta.testify(topic, Some(value), self.store.due(), act.clone(), None).await?;
         let held = meta.held_records(vec![farewell]).await?;
@@ -236,7 +236,7 @@ impl Site {
         send.finish().await.map_err(broken)
     }
 
-    async fn farewell(&self, peer: NodeKey, held: StoredRecord, farewell: Farewell) -> Result<Answer, MeshError> {
+    async fn farewell(&self, peer: NodeKey, held: StoredRecord, farewell: Departure) -> Result<Answer, MeshError> {
         let Ok(own) = self.issues() else { return Ok(Answer::NotHere) };
         let trust = self.records.trust();
         if !trust.is_above(&own, &peer) {
@@ -280,7 +280,7 @@ struct FarewellTally {
 }
 
 impl FarewellTally {
-    fn of(farewell: &Farewell) -> Self {
+    fn of(farewell: &Departure) -> Self {
         let named = farewell.last.iter().map(|last| (last.incarnation, (last.seq, 0))).collect();
         Self { named, omits_records: false }
     }
@@ -316,13 +316,13 @@ async fn ask(mut send: Send, mut recv: Recv, question: &[u8]) -> Option<Answer> 
 }
 
 /// Parses a departure record that the node itself has signed.
-fn read(frame: &[u8], by: &NodeKey) -> Option<(StoredRecord, Farewell)> {
+fn read(frame: &[u8], by: &NodeKey) -> Option<(StoredRecord, Departure)> {
     let sheet: Option<EncodedRecord> = canonical::decode(frame).ok()?;
     let EncodedRecord { record, value } = sheet?;
     let (record, value) = (UnverifiedRecord::parse(record).ok()?.open().ok()?, value?);
     record.check_value(Some(&value)).ok()?;
     let is_farewell = record.author() == *by && record.body()?.kind == RecordKind::FAREWELL;
-    let farewell = Farewell::from_bytes(&value).ok()?;
+    let farewell = Departure::from_bytes(&value).ok()?;
     is_farewell.then(|| (StoredRecord { record, value: Some(Arc::from(value)) }, farewell))
 }
 
@@ -340,7 +340,7 @@ mod tests {
             (vec![at(2, 1)], false),
             (Vec::new(), false),
         ] {
-            let mut tally = FarewellTally::of(&Farewell { last: last.clone() });
+            let mut tally = FarewellTally::of(&Departure { last: last.clone() });
             for position in [at(1, 1), at(1, 2), at(2, 1)] {
                 tally.count(RecordKind::TAG, position);
             }

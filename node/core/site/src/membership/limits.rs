@@ -1,10 +1,10 @@
 //! Operator warnings about a site that is at or near a limit on its records.
 
+use api_types::sites::RecordLimitWarning;
 use mesh::member::RecordLimitState;
-use protocol::allowance::{DEFAULT_LIMIT, LIMIT_LABEL, RECORD_WEIGHT, RecordAllowance};
 use protocol::identity::NodeKey;
+use protocol::record_rate::{DEFAULT_LIMIT, LIMIT_LABEL, RECORD_WEIGHT, RecordAllowance};
 use protocol::trust::MeshTrust;
-use wire::sites::RecordLimitWarning;
 
 /// The warning about a site; none if nothing is left to do.
 pub(super) fn warning(

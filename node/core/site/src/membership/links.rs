@@ -4,16 +4,16 @@
 mod report;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use ground::workers::TaskScope;
+use api_types::overview::{MeshLink, MeshLinks};
+use api_types::sites::{MeshOverview, SiteOverview};
+use base::cost::Mutex;
+use base::workers::TaskScope;
 use mesh::link::{Exchange, StreamError};
 use protocol::identity::NodeKey;
 use tokio::sync::watch;
-use wire::overview::{MeshLink, MeshLinks};
-use wire::sites::{MeshOverview, SiteOverview};
 
 use super::Site;
 use report::{LinkReport, MAX_REPORT, merged};

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use base::os::Network;
 use mesh::endpoint::PeerAddress;
 use mesh::member::{MeshSnapshot, SitePresence};
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
+use storage::meta::MetaError;
 
 use super::Site;
-use ground::world::Network;
-use storage::meta::MetaError;
 
 /// The setting that keeps them.
 const NAMES: &str = "mesh.names";
@@ -40,7 +40,7 @@ pub fn said(name: &str) -> String {
 fn named(word: &str) -> Option<(&str, u16)> {
     let at = word.strip_prefix("quic:").filter(|at| at.parse::<SocketAddr>().is_err())?;
     let (name, port) = at.rsplit_once(':')?;
-    Some((name, port.parse().ok()?)).filter(|_| ground::config::is_name(name))
+    Some((name, port.parse().ok()?)).filter(|_| base::config::is_name(name))
 }
 
 /// Resolves a name.

@@ -5,6 +5,8 @@ mod contacts;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api_types::sites::{MeshOverview, SiteOverview, SiteReport, SiteState};
+use base::telemetry::{MeshLevels, SiteLevels};
 use mesh::link::LinkTransport;
 use mesh::member::{RecordLimitState, SitePresence};
 use protocol::Timestamp;
@@ -12,13 +14,11 @@ use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::trust::{Handshake, MeshTrust};
-use wire::sites::{MeshOverview, SiteOverview, SiteReport, SiteState};
 
 use super::leaving::has_left;
 use super::ping::word;
 use super::time::SLACK;
 use super::{Site, absence, limits, newest};
-use ground::telemetry::{MeshLevels, SiteLevels};
 
 /// The most sites that a note lists by name.
 const NOTED: usize = 10;
@@ -62,7 +62,7 @@ fn note(mesh: &mut MeshOverview) {
 
 /// Describes since when this site is cut off, without naming any site.
 fn cut_off_note(mesh: &MeshOverview) -> Option<String> {
-    let (since, seconds) = (wire::time(mesh.cut_off_since?).to_string(), mesh.cut_off()?);
+    let (since, seconds) = (api_types::time(mesh.cut_off_since?).to_string(), mesh.cut_off()?);
     Some(format!("this site has been cut off from all other sites since {since:.19}Z ({})", period(seconds)))
 }
 
@@ -355,7 +355,7 @@ mod tests {
         let cut_off = notes(Some(400), &[], sites());
         assert!(cut_off[0].contains("cut off from all other sites since 1970") && cut_off[0].ends_with("(6 min)"));
         assert_eq!(cut_off[1], "offline as seen from here: shop");
-        let absence = Some(wire::sites::SiteAbsence { unreported: true, ..Default::default() });
+        let absence = Some(api_types::sites::SiteAbsence { unreported: true, ..Default::default() });
         assert_eq!(notes(None, &[], vec![SiteOverview { absence, ..site("far", None) }]), ["no news yet of far"]);
         let out = notes(Some(5), &["hub"], sites());
         assert!(

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use api_types::sites::SitePing;
 use mesh::link::{Exchange, LinkTransport, StreamError};
-use wire::sites::SitePing;
 
 use super::{MeshError, Site};
 

@@ -1,8 +1,8 @@
 //! The test of whether other sites can dial this one, and the state of its port mapping. Owns no state.
 
+use api_types::sites::{PortMappingStatus, ReachabilityState, SiteReachability};
 use mesh::endpoint::PeerAddress;
 use mesh::member::{PortMapping, Reachability};
-use wire::sites::{PortMappingStatus, ReachabilityState, SiteReachability};
 
 use super::{MeshError, Site};
 

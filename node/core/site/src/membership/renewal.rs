@@ -16,11 +16,11 @@ use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, Incarnation, RecordId, RecordKind, ScopeId};
 use protocol::trust::{Grant, Handshake, LevelRefusal, MeshTrust, RENEW_DAYS};
+use storage::meta::{MeshMembership, MetaError};
 
 use super::ids::free_ids;
 use super::inviting::check;
 use super::{MeshError, Operation, Site};
-use storage::meta::{MeshMembership, MetaError};
 
 /// A site's labels, by name.
 pub type Labels = BTreeMap<String, String>;
@@ -249,7 +249,7 @@ impl Site {
     }
 
     /// Renews the grant of a site that can't ask for it, if it is due and this site may.
-    pub(crate) async fn renew_unasked(&self, site: NodeKey) -> Result<(), MeshError> {
+    pub async fn renew_unasked(&self, site: NodeKey) -> Result<(), MeshError> {
         if let Some(present) = self.records.trust().lasting(&site) {
             self.renewed(site, &present).await?;
         }

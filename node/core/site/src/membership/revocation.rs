@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use api_types::membership::{AdmittedSite, RemovedSite};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::{
@@ -14,11 +15,10 @@ use protocol::trust::{
 };
 use protocol::view::Topic;
 use serde_json::json;
-use wire::membership::{AdmittedSite, RemovedSite};
+use storage::meta::{AuditContext, EventDetail, RecordAt};
 
 use super::arrivals::Seen;
 use super::{MeshError, Operation, Site, names, newest, told};
-use storage::meta::{Act, EventDetail, RecordAt};
 
 /// The records read at once when a node's records are endorsed.
 const PAGE: usize = 4096;
@@ -52,14 +52,14 @@ pub enum VerdictSigner {
 
 impl Site {
     /// The node of a site whose rights this site may end.
-    pub(crate) fn removable(&self, site: &str) -> Result<NodeKey, MeshError> {
+    pub fn removable(&self, site: &str) -> Result<NodeKey, MeshError> {
         let (own, trust) = (self.issues()?, self.records.trust());
         let node = self.node_of(&trust, site)?;
         if trust.is_above(&own, &node) { Ok(node) } else { Err(self.not_below(&trust, &node)) }
     }
 
     /// Revokes a site.
-    pub async fn end(&self, site: &str, ending: SiteEndReason, act: Act) -> Result<RemovedSite, MeshError> {
+    pub async fn end(&self, site: &str, ending: SiteEndReason, act: AuditContext) -> Result<RemovedSite, MeshError> {
         let _turn = self.turn.lock().await;
         let node = self.removable(site)?;
         let trust = self.records.trust();
@@ -94,7 +94,7 @@ impl Site {
         })
     }
 
-    async fn declare_compromised(&self, site: &str, order: VerdictOrder, act: &Act) -> Result<(), MeshError> {
+    async fn declare_compromised(&self, site: &str, order: VerdictOrder, act: &AuditContext) -> Result<(), MeshError> {
         // If only the thief's machines hold the level back, a first revocation locks them out and a second has terms.
         for is_first in [true, false] {
             let trust = self.records.trust();
@@ -115,7 +115,7 @@ impl Site {
         &self,
         node: NodeKey,
         revocations: Vec<Revocation>,
-        act: &Act,
+        act: &AuditContext,
         mut told: Option<EventDetail>,
     ) -> Result<(), MeshError> {
         for revocation in revocations {
@@ -215,7 +215,7 @@ impl Site {
             }
             let had_arrived = seen.had_arrived(last);
             some.iter().for_each(|held| look(held, had_arrived));
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
             (place, page) = (last, PAGE);
         }
     }
@@ -272,7 +272,7 @@ impl Site {
         &self,
         draft: &VerdictDraft<'_>,
         level: FormatLevel,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<Vec<Revocation>, MeshError> {
         let Some(mut plan) = draft.plan(level, self.random()) else { return Ok(Vec::new()) };
         while let Some((scope, list)) = plan.next_list() {
@@ -286,7 +286,7 @@ impl Site {
     }
 
     /// Suspends another authority until the root lifts the suspension: its new membership decisions are ignored.
-    pub async fn suspend(&self, site: &str, act: Act) -> Result<(), MeshError> {
+    pub async fn suspend(&self, site: &str, act: AuditContext) -> Result<(), MeshError> {
         let own = self.is_authority()?;
         let _turn = self.turn.lock().await;
         let trust = self.records.trust();

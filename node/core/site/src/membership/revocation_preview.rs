@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::membership::{AffectedItem, AffectedItems, AffectedRecords, RemovalPreview};
 use protocol::ProjectName;
 use protocol::delete_hold::ForwardingSite;
 use protocol::identity::NodeKey;
@@ -10,10 +11,9 @@ use protocol::record::value::Value;
 use protocol::record::{MAX_PREV, Record, RecordId, RecordKind, RecordLookup as _, RecordSet, ScopeId};
 use protocol::trust::{Judge as _, MeshTrust, VerdictDraft, VerdictTerms, VoidReason};
 use protocol::view::{MemoryViewStore, Topic, View, ViewStore as _};
-use wire::membership::{AffectedItem, AffectedItems, AffectedRecords, RemovalPreview};
 
 use super::arrivals::Seen;
-use super::ending::{VerdictSigner, joined, namesakes, under};
+use super::revocation::{VerdictSigner, joined, namesakes, under};
 use super::{MeshError, Site, names};
 
 /// Most items named in each list.

@@ -7,13 +7,14 @@ use protocol::trust::{
     Grant, IdBlock, MeshTrust, Revocation, RevocationVerdict, RightExtent, RootStatement, Suspension, Target,
     VerdictOrder, VerdictTerms,
 };
+use storage::meta::AuditContext;
 
-use super::ending::VerdictSigner;
 use super::ids::{AUTHORITY_BLOCKS, free_ids};
 use super::renewal::{Labels, changed_labels, check_readable};
+use super::revocation::VerdictSigner;
 use super::{MeshError, Site};
-use crate::mesh::root::{self, SignedRootStatements, UnsignedRootStatements};
-use storage::meta::Act;
+use crate::root;
+use crate::root::{SignedRootStatements, UnsignedRootStatements};
 
 /// An action requested of the root.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +38,12 @@ pub enum RootAct {
 
 impl Site {
     /// A request for the machine that has the root key.
-    pub async fn request(&self, what: RootAct, site: &str, act: Act) -> Result<UnsignedRootStatements, MeshError> {
+    pub async fn request(
+        &self,
+        what: RootAct,
+        site: &str,
+        act: AuditContext,
+    ) -> Result<UnsignedRootStatements, MeshError> {
         let _turn = self.turn.lock().await;
         let trust = self.records.trust();
         let node = self.node_of(&trust, site)?;
@@ -112,7 +118,7 @@ impl Site {
         &self,
         trust: &MeshTrust,
         order: VerdictOrder,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<Vec<RootStatement>, MeshError> {
         let draft = self.draft(trust, order).await?;
         let level = draft.level_afterwards();

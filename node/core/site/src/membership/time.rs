@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use mesh::link::{Exchange, Link, StreamError};
-use protocol::hearsay::{TimeClaim, agreed};
 use protocol::identity::NodeKey;
+use protocol::io::Clock as _;
+use protocol::peer_time::{TimeClaim, agreed};
 use protocol::roster::Roster as _;
-use protocol::seam::Clock as _;
 use protocol::{Timestamp, canonical};
+use storage::meta::redate::redate;
 
 use super::Site;
-use storage::meta::redate::redate;
 
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"time/1";

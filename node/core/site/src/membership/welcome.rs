@@ -10,13 +10,14 @@ use protocol::broadcast::EncodedRecord;
 use protocol::identity::NodeKey;
 use protocol::record::{FormatLevel, RecordId, RecordKind, ValueLayout as _};
 use protocol::trust::{Grant, LevelStatement};
+use storage::meta::MetaError;
 
 use super::delete_right::limited;
 use super::ids::free_ids;
 use super::{MeshError, Operation, Site};
-use crate::mesh::invitation::{self, Invitation};
-use crate::mesh::tries::Tries;
-use storage::meta::MetaError;
+use crate::attempt_limit::Tries;
+use crate::invitation;
+use crate::invitation::Invitation;
 
 impl Site {
     /// Serves a joining machine: checks its secret, and admits or rejects it.

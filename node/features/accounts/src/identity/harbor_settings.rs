@@ -2,21 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use api_types::identity::{LdapConf, LdapDirectoryReq, LdapPingResult};
+use auth::ldap::{LdapFailure, LdapServer};
+use auth::policy::SystemPermit;
+use auth::{Authenticator, ClientSecret};
+use model::{ModelError, ModelSnapshot, ModelTransaction, TextRules};
 use protocol::record::governed::{LdapDirectory, LdapScope};
+use resources::{GovernedResource, invalid};
 use serde_json::{Value, json};
-use wire::identity::{LdapConf, LdapDirectoryReq, LdapPingResult};
 
-use crate::auth::ldap::{LdapFailure, LdapServer};
-use crate::auth::{Authenticator, ClientSecret};
-use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, Wording};
-use crate::policy::SystemPermit;
-use crate::registry::Registry;
-use crate::registry::governed::{GovernedResource, LdapDirectoryKind, invalid};
+use crate::Accounts;
+use crate::ldap_directory_kind::LdapDirectoryKind;
 
 /// The name of the directory that the settings map to.
 const NAME: &str = "harbor";
 /// The setting that is never shown.
-pub(in crate::registry) const SEARCH_PASSWORD: &str = "ldap_search_password";
+pub const SEARCH_PASSWORD: &str = "ldap_search_password";
 const MODE: &str = "auth_mode";
 const LDAP_MODE: &str = "ldap_auth";
 
@@ -24,12 +25,12 @@ const LDAP_MODE: &str = "ldap_auth";
 const SCOPES: [(LdapScope, &str); 3] =
     [(LdapScope::Base, "base"), (LdapScope::One, "one"), (LdapScope::Subtree, "subtree")];
 
-fn harbor_directory(book: &DirectorySnapshot) -> Option<&LdapDirectory> {
+fn harbor_directory(book: &ModelSnapshot) -> Option<&LdapDirectory> {
     book.ldap_directories().find(|directory| directory.name.eq_ignore_ascii_case(NAME))
 }
 
 /// The value of one of the settings; `None` while there is no such directory.
-pub(in crate::registry) fn shown(book: &DirectorySnapshot, name: &str) -> Option<Value> {
+pub fn shown(book: &ModelSnapshot, name: &str) -> Option<Value> {
     let it = harbor_directory(book)?;
     let scope = |scope| json!(SCOPES.iter().position(|(known, _)| *known == scope));
     Some(match name {
@@ -52,7 +53,7 @@ pub(in crate::registry) fn shown(book: &DirectorySnapshot, name: &str) -> Option
 }
 
 /// Adds one setting to a request. Returns whether it is one of the directory's.
-fn translate(name: &str, value: &Value, to: &mut LdapDirectoryReq) -> Result<bool, DirectoryError> {
+fn translate(name: &str, value: &Value, to: &mut LdapDirectoryReq) -> Result<bool, ModelError> {
     let wrong = |what: &str| invalid(format!("{name}: it must be {what}"));
     let text = || value.as_str().map(str::to_owned).ok_or_else(|| wrong("text"));
     let scope = || {
@@ -91,13 +92,13 @@ fn is_unset(value: &Value) -> bool {
     [json!(""), json!(0), json!(false)].contains(value)
 }
 
-impl Registry {
+impl Accounts {
     /// Applies a change of settings to the directory.
-    pub(in crate::registry) fn configure_directory(
+    pub fn configure_directory(
         &self,
-        draft: &mut DirectoryDraft<'_>,
+        draft: &mut ModelTransaction<'_>,
         wanted: &BTreeMap<String, Value>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let (book, mut request, mut is_asked) = (draft.book, LdapDirectoryReq::default(), false);
         let old = harbor_directory(book);
         // Skip values that are sent back unchanged, to preserve options that the settings can't express, such as
@@ -123,11 +124,11 @@ impl Registry {
         let mut new = old.cloned().unwrap_or_else(|| LdapDirectory { name: NAME.into(), ..LdapDirectory::default() });
         LdapDirectoryKind::apply(&request, &mut new)?;
         if old != Some(&new) {
-            new = self.save_in_draft::<LdapDirectoryKind>(draft, None, old, new)?;
+            new = self.resources.save_in_draft::<LdapDirectoryKind>(draft, None, old, new)?;
         }
         let slot = Authenticator::search_password_slot(&new);
         if let Some(password) = password {
-            Wording::text(SEARCH_PASSWORD, 1024).check(password)?;
+            TextRules::text(SEARCH_PASSWORD, 1024).check(password)?;
             let sealed = self.store.secrets().seal(&*self.entropy, &slot, password.as_bytes());
             draft.write_secret(sealed.map_err(|error| invalid(error.to_string()))?);
             draft.audit_secret(None, &new, "set");
@@ -140,15 +141,15 @@ impl Registry {
     /// Tests Harbor's settings without saving them. The stored password is used only with the servers it was given for.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] for invalid settings.
+    /// `ModelError::Invalid` for invalid settings.
     pub async fn ping_directory(
         &self,
         _permit: &SystemPermit,
         auth: &Authenticator,
         settings: &LdapConf,
-    ) -> Result<LdapPingResult, DirectoryError> {
+    ) -> Result<LdapPingResult, ModelError> {
         let mut request = LdapDirectoryReq { disabled: Some(false), ..LdapDirectoryReq::default() };
-        let saved = self.directory.read(|book| {
+        let saved = self.model.read(|book| {
             let given = json!(LdapConf { ldap_search_password: None, ..settings.clone() });
             let has_url = settings.ldap_url.as_ref().is_some_and(|url| !url.is_empty());
             for (name, value) in
@@ -159,13 +160,11 @@ impl Registry {
                     translate(name, value, &mut request)?;
                 }
             }
-            Ok::<_, DirectoryError>(
-                harbor_directory(book).or(book.ldap_directories().next().filter(|_| !has_url)).cloned(),
-            )
+            Ok::<_, ModelError>(harbor_directory(book).or(book.ldap_directories().next().filter(|_| !has_url)).cloned())
         })?;
         let mut trial = saved.unwrap_or_else(|| LdapDirectory { name: NAME.into(), ..LdapDirectory::default() });
         LdapDirectoryKind::apply(&request, &mut trial)?;
-        let given = settings.ldap_search_password.as_ref().map(wire::Hidden::reveal).filter(|it| !it.is_empty());
+        let given = settings.ldap_search_password.as_ref().map(api_types::Hidden::reveal).filter(|it| !it.is_empty());
         let password = match given.filter(|_| !trial.bind_dn.is_empty()) {
             Some(password) => Some(ClientSecret::new(password)),
             None => auth.search_password(&trial).await,

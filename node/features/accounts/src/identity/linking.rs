@@ -2,24 +2,24 @@
 
 use std::sync::Arc;
 
+use api_types::identity::{GroupLinkReq, UserLinkReq};
+use api_types::users::UserGroupReq;
+use auth::policy::{AdminPermit, SystemPermit, still_administers};
+use auth::{Authenticator, ClientSecret, check_rules};
+use model::{AccountLink, LDAP_GROUP, ModelError};
 use protocol::record::governed::SourceId;
-use wire::identity::{GroupLinkReq, UserLinkReq};
-use wire::people::UserGroupReq;
+use resources::invalid;
 
 use super::SourceRequestError;
 use super::lookup::ask;
-use crate::auth::{Authenticator, ClientSecret, check_rules};
-use crate::directory::{AccountLink, DirectoryError, LDAP_GROUP};
-use crate::policy::{AdminPermit, SystemPermit};
-use crate::registry::governed::invalid;
-use crate::registry::projects::still_administers;
-use crate::registry::{PeopleError, Registry, RequestOrigin};
+use crate::Accounts;
+use crate::users::{RequestOrigin, UserError};
 
 fn filled(text: Option<&String>) -> Option<&str> {
     text.map(|text| text.trim()).filter(|text| !text.is_empty())
 }
 
-impl Registry {
+impl Accounts {
     /// Moves an account to a source, or makes it local. Whoever logs in there gets its roles, so only administrators may.
     pub async fn link_user(
         &self,
@@ -27,18 +27,18 @@ impl Registry {
         id: u32,
         wanted: &UserLinkReq,
         asker: RequestOrigin<'_>,
-    ) -> Result<(), PeopleError> {
-        if !self.directory.may_govern() {
-            return Err(DirectoryError::NotHere.into());
+    ) -> Result<(), UserError> {
+        if !self.model.may_govern() {
+            return Err(ModelError::NotHere.into());
         }
-        let user = self.directory.read(|book| book.user_by_id(id).cloned()).ok_or(DirectoryError::Absent("user"))?;
-        let act = self.act(permit.actor(), asker.request);
-        let Some(source) = self.directory.read(|book| book.source_or_local(&wanted.source))? else {
+        let user = self.model.read(|book| book.user_by_id(id).cloned()).ok_or(ModelError::Absent("user"))?;
+        let act = self.audit.act(permit.actor(), asker.request);
+        let Some(source) = self.model.read(|book| book.source_or_local(&wanted.source))? else {
             let password = wanted.password.as_ref().ok_or_else(|| invalid("a local account needs a password"))?;
             let password = ClientSecret::new(password.reveal());
             check_rules(&password)?;
             let verifier = asker.auth.new_verifier(&password, asker.party).await?;
-            let unlink = self.directory.change(&act, |draft| {
+            let unlink = self.model.change(&act, |draft| {
                 still_administers(draft.book, permit)?;
                 draft.unlink_user(id, verifier.clone())
             });
@@ -65,13 +65,13 @@ impl Registry {
                 Err(why) => tracing::info!(%why, "an account is linked by name, because its directory can't be asked"),
             }
         }
-        let change = self.directory.change(&act, |draft| {
+        let change = self.model.change(&act, |draft| {
             still_administers(draft.book, permit)?;
             draft.link_user(id, &link)
         });
         change.await?;
         if let Some(directory) = directory.filter(|_| !link.subject.is_empty()) {
-            let linked = self.directory.read(|book| book.user_by_id(id).cloned()).into_iter().collect();
+            let linked = self.model.read(|book| book.user_by_id(id).cloned()).into_iter().collect();
             // Fetch the groups. If this fails, the next refresh or log-in fetches them.
             drop(Box::pin(asker.auth.refresh_people(&directory, linked)).await);
         }
@@ -86,11 +86,11 @@ impl Registry {
         (id, wanted): (u32, &GroupLinkReq),
         request: &Arc<str>,
     ) -> Result<(), SourceRequestError> {
-        if !self.directory.may_govern() {
-            return Err(DirectoryError::NotHere.into());
+        if !self.model.may_govern() {
+            return Err(ModelError::NotHere.into());
         }
-        let group = self.directory.read(|book| book.group_by_id(id).cloned()).ok_or(DirectoryError::Absent("group"))?;
-        let to = match self.directory.read(|book| book.source_or_local(&wanted.source))? {
+        let group = self.model.read(|book| book.group_by_id(id).cloned()).ok_or(ModelError::Absent("group"))?;
+        let to = match self.model.read(|book| book.source_or_local(&wanted.source))? {
             Some(source) => {
                 let has_dn = matches!(source, SourceId::Ldap(_)) && group.is.origin == LDAP_GROUP;
                 let own = if has_dn { group.is.dn.as_str() } else { &*group.name };
@@ -101,8 +101,8 @@ impl Registry {
             }
             None => None,
         };
-        let act = self.act(permit.actor(), request);
-        let change = self.directory.change(&act, |draft| {
+        let act = self.audit.act(permit.actor(), request);
+        let change = self.model.change(&act, |draft| {
             still_administers(draft.book, permit)?;
             draft.link_group(id, to.as_ref().map(|(source, name)| (*source, name.as_str())))
         });
@@ -117,14 +117,14 @@ impl Registry {
         wanted: &UserGroupReq,
         request: &Arc<str>,
     ) -> Result<u32, SourceRequestError> {
-        if !self.directory.may_govern() {
-            return Err(DirectoryError::NotHere.into());
+        if !self.model.may_govern() {
+            return Err(ModelError::NotHere.into());
         }
         let (name, dn) = (wanted.group_name.as_deref().unwrap_or_default(), filled(wanted.ldap_group_dn.as_ref()));
         // An invalid group type is rejected as such.
         let origin = wanted.group_type.and_then(|kind| u8::try_from(kind).ok()).unwrap_or_default();
         let theirs = filled(wanted.source_group.as_ref()).or(dn).unwrap_or(name);
-        let source = self.directory.read(|book| match filled(wanted.source.as_ref()) {
+        let source = self.model.read(|book| match filled(wanted.source.as_ref()) {
             Some(source) => book.source_or_local(source),
             None => book.implied_source(origin, theirs),
         })?;
@@ -137,8 +137,8 @@ impl Registry {
         let theirs = self.full_group_name(auth, source, theirs).await?;
         // Harbor's clients may give only the distinguished name.
         let name = if name.is_empty() { &theirs } else { name };
-        let act = self.act(permit.actor(), request);
-        Ok(self.directory.change(&act, |draft| draft.create_outside_group(name, source, &theirs)).await?)
+        let act = self.audit.act(permit.actor(), request);
+        Ok(self.model.change(&act, |draft| draft.create_outside_group(name, source, &theirs)).await?)
     }
 
     /// Returns a group's full name at its source. A short name is resolved to a distinguished name in the directory.

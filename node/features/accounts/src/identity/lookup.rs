@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use api_types::identity::{LdapFailedImportUser, LdapUser};
+use api_types::users::UserGroup;
+use auth::external::refusal_words;
+use auth::ldap::{GroupParents, LdapFailure, LdapGroup, LdapSession};
+use auth::policy::{ProjectPermit, SystemPermit, rights};
+use auth::{Actor, Authenticator};
+use model::dn::normal_dn;
+use model::{LDAP_GROUP, ModelError, ModelSnapshot, group_key};
 use protocol::record::governed::{LdapDirectory, SourceId};
-use wire::identity::{LdapFailedImportUser, LdapUser};
-use wire::people::UserGroup;
 
 use super::{SourceRequestError, lacks_password};
-use crate::auth::ldap::{GroupParents, LdapFailure, LdapGroup, LdapSession};
-use crate::auth::outside::refusal_words;
-use crate::auth::{Actor, Authenticator};
-use crate::directory::dn::normal_dn;
-use crate::directory::{DirectoryError, DirectorySnapshot, LDAP_GROUP, group_key};
-use crate::policy::{ProjectPermit, SystemPermit, rights};
-use crate::registry::members::{check_role, onboarded_group_name};
-use crate::registry::{MemberSelector, Registry};
+use crate::Accounts;
+use crate::members::{MemberSelector, check_role, onboarded_group_name};
 
 /// The most users or groups that one search of one directory returns.
 const MAX_FOUND: i32 = 500;
@@ -35,14 +35,14 @@ where
     Box::pin(auth.with_directory((directory, password), Authenticator::directory_patience(directory), work)).await
 }
 
-impl Registry {
+impl Accounts {
     pub(super) fn open_directories(&self) -> Vec<LdapDirectory> {
-        self.directory.read(|book| book.ldap_directories().filter(|directory| !directory.disabled).cloned().collect())
+        self.model.read(|book| book.ldap_directories().filter(|directory| !directory.disabled).cloned().collect())
     }
 
-    fn some_directories(&self) -> Result<Vec<LdapDirectory>, DirectoryError> {
+    fn some_directories(&self) -> Result<Vec<LdapDirectory>, ModelError> {
         let none = "no directory is enabled: connect one with `portolan identity directory create`, or set auth_mode";
-        Some(self.open_directories()).filter(|all| !all.is_empty()).ok_or_else(|| DirectoryError::Invalid(none.into()))
+        Some(self.open_directories()).filter(|all| !all.is_empty()).ok_or_else(|| ModelError::Invalid(none.into()))
     }
 
     /// Searches all directories for users whose log-in names contain a text.
@@ -74,7 +74,7 @@ impl Registry {
         (part, dn): (&str, &str),
     ) -> Result<Vec<UserGroup>, SourceRequestError> {
         if !dn.is_empty() && normal_dn(dn).is_none() {
-            return Err(DirectoryError::Invalid(format!("{dn:?} is no distinguished name")).into());
+            return Err(ModelError::Invalid(format!("{dn:?} is no distinguished name")).into());
         }
         let mut groups = Vec::new();
         for directory in self.some_directories()? {
@@ -86,7 +86,7 @@ impl Registry {
                 Ok(session.group_at(&dn).await?.into_iter().collect())
             });
             for LdapGroup { dn, name, .. } in found.await? {
-                let mapped = self.directory.read(|book| book.groups_mapped_to(group_key(source, &dn)).next().cloned());
+                let mapped = self.model.read(|book| book.groups_mapped_to(group_key(source, &dn)).next().cloned());
                 groups.push(UserGroup {
                     id: mapped.map_or(0, |group| group.is.id.into()),
                     group_name: name,
@@ -103,20 +103,20 @@ impl Registry {
     /// Creates accounts for directory users. Returns the users who got none.
     ///
     /// # Errors
-    /// [`DirectoryError`] when no user can be imported here.
+    /// [`ModelError`] when no user can be imported here.
     pub async fn import_people(
         &self,
         permit: &SystemPermit,
         auth: &Authenticator,
         names: &[String],
         request: &Arc<str>,
-    ) -> Result<Vec<LdapFailedImportUser>, DirectoryError> {
+    ) -> Result<Vec<LdapFailedImportUser>, ModelError> {
         self.some_directories()?;
-        if !self.directory.may_govern() {
-            return Err(DirectoryError::NotHere);
+        if !self.model.may_govern() {
+            return Err(ModelError::NotHere);
         }
         if names.len() > MAX_IMPORTED {
-            return Err(DirectoryError::Invalid(format!("import at most {MAX_IMPORTED} people in one request")));
+            return Err(ModelError::Invalid(format!("import at most {MAX_IMPORTED} people in one request")));
         }
         let (mut failed, mut away) = (Vec::new(), None);
         for name in names {
@@ -162,10 +162,10 @@ impl Registry {
             });
             let Some((person, refused)) = found.await? else { continue };
             if let Some(why) = refused {
-                return Err(DirectoryError::Invalid(format!("{typed} {} in the directory", refusal_words(why))).into());
+                return Err(ModelError::Invalid(format!("{typed} {} in the directory", refusal_words(why))).into());
             }
-            let act = self.act(actor, request);
-            return Ok(Some(self.directory.change(&act, |draft| draft.confirm_person(&person, None)).await?));
+            let act = self.audit.act(actor, request);
+            return Ok(Some(self.model.change(&act, |draft| draft.confirm_person(&person, None)).await?));
         }
         Ok(None)
     }
@@ -178,15 +178,15 @@ impl Registry {
         (who, role): (MemberSelector, u32),
         request: &Arc<str>,
     ) -> Result<MemberSelector, SourceRequestError> {
-        let is_unknown = |book: &DirectorySnapshot| {
-            matches!(who.find(book), Err(DirectoryError::Absent(_))) && book.ldap_directories().next().is_some()
+        let is_unknown = |book: &ModelSnapshot| {
+            matches!(who.find(book), Err(ModelError::Absent(_))) && book.ldap_directories().next().is_some()
         };
-        if !self.directory.may_govern() || !self.directory.read(is_unknown) {
+        if !self.model.may_govern() || !self.model.read(is_unknown) {
             return Ok(who);
         }
         // A request that will be refused leaves no account or group behind.
-        self.directory.read(|book| check_role(book, permit, role))?;
-        let is_administrator = self.directory.read(|book| rights::is_administrator(book, permit.holder()));
+        self.model.read(|book| check_role(book, permit, role))?;
+        let is_administrator = self.model.read(|book| rights::is_administrator(book, permit.holder()));
         match Box::pin(self.import_member(permit, auth, who, request)).await {
             // The reason names the directory's servers and accounts, and anybody can have a project.
             Err(SourceRequestError::Unavailable(why)) if !is_administrator => {
@@ -207,11 +207,11 @@ impl Registry {
     ) -> Result<MemberSelector, SourceRequestError> {
         if let MemberSelector::UserNamed(name) = &who {
             let name = self.import_person(permit.actor(), auth, name, request).await?;
-            let id = name.and_then(|name| self.directory.read(|book| Some(book.user(&name)?.is.id)));
+            let id = name.and_then(|name| self.model.read(|book| Some(book.user(&name)?.is.id)));
             return Ok(id.map_or(who, MemberSelector::User));
         }
         let MemberSelector::GroupOf(dn) = &who else { return Ok(who) };
-        let Some(source) = self.directory.read(|book| book.implied_source(LDAP_GROUP, dn))? else { return Ok(who) };
+        let Some(source) = self.model.read(|book| book.implied_source(LDAP_GROUP, dn))? else { return Ok(who) };
         let Some(directory) = self.directory_of(source).filter(|directory| !directory.disabled) else { return Ok(who) };
         let wanted = dn.clone();
         let found = ask(auth, &directory, |mut session| async move {
@@ -222,8 +222,8 @@ impl Registry {
             Ok(groups.into_iter().find(|group| group.dn == entry.dn))
         });
         let Some(group) = found.await? else { return Ok(who) };
-        let act = self.act(permit.actor(), request);
-        let create = self.directory.change(&act, |draft| {
+        let act = self.audit.act(permit.actor(), request);
+        let create = self.model.change(&act, |draft| {
             let name = onboarded_group_name(draft.book, permit, &group.name, source);
             draft.create_outside_group(if draft.book.group(&name).is_none() { &name } else { dn }, source, dn)
         });

@@ -1,22 +1,22 @@
 //! The administration of identity sources: listing and testing them, looking up users, and moving accounts and groups
 //! between them. Log-ins are in `auth::outside`.
 
-pub(super) mod harbor_settings;
+pub mod harbor_settings;
 mod linking;
 mod lookup;
-pub(super) mod test;
+pub(crate) mod test;
 
 use std::time::Duration;
 
+use api_types::identity::{DirectoryRefreshResp, IdentitySourceResp};
+use auth::Authenticator;
+use auth::external::{LoginFailure, RefreshOutcome};
+use auth::ldap::LdapFailure;
+use auth::policy::AdminPermit;
+use model::{ModelError, ModelSnapshot, source_kind};
 use protocol::record::governed::{LdapDirectory, SourceId};
-use wire::identity::{DirectoryRefreshResp, IdentitySourceResp};
 
-use super::Registry;
-use crate::auth::Authenticator;
-use crate::auth::ldap::LdapFailure;
-use crate::auth::outside::{LoginFailure, RefreshOutcome};
-use crate::directory::{DirectoryError, DirectorySnapshot, source_kind};
-use crate::policy::AdminPermit;
+use crate::Accounts;
 
 /// The failure of a request about a source.
 #[derive(Debug, thiserror::Error)]
@@ -26,7 +26,7 @@ pub enum SourceRequestError {
     Unavailable(String),
     /// The request is wrong or not allowed.
     #[error(transparent)]
-    Directory(#[from] DirectoryError),
+    Directory(#[from] ModelError),
 }
 
 impl From<LdapFailure> for SourceRequestError {
@@ -47,10 +47,10 @@ fn lacks_password(directory: &LdapDirectory) -> String {
     )
 }
 
-impl Registry {
+impl Accounts {
     /// Lists all sources, with their reachability from this site.
     pub async fn identity_sources(&self, _permit: &AdminPermit, auth: &Authenticator) -> Vec<IdentitySourceResp> {
-        let listed = |book: &DirectorySnapshot, source: SourceId| {
+        let listed = |book: &ModelSnapshot, source: SourceId| {
             let (name, disabled) = book.source_state(source).unwrap_or_default();
             let (SourceId::Ldap(id) | SourceId::Oidc(id)) = source;
             IdentitySourceResp {
@@ -67,15 +67,15 @@ impl Registry {
                 refresh_time: None,
             }
         };
-        let all: Vec<_> = self.directory.read(|book| book.source_ids().map(|it| (it, listed(book, it))).collect());
+        let all: Vec<_> = self.model.read(|book| book.source_ids().map(|it| (it, listed(book, it))).collect());
         let mut sources = Vec::new();
         for (source, mut shown) in all {
             if let Some(directory) = self.directory_of(source).filter(|directory| !directory.disabled) {
                 let contact = auth.directory_contact(directory.id);
-                shown.refresh_time = contact.refreshed.map(|at| wire::Time::at(Duration::from_millis(at.0)));
+                shown.refresh_time = contact.refreshed.map(|at| api_types::Time::at(Duration::from_millis(at.0)));
                 (shown.has_problem, shown.state) =
                     match (auth.search_password(&directory).await, contact.failure.or(contact.refresh_failure)) {
-                        (None, _) if self.directory.may_govern() => (true, lacks_password(&directory)),
+                        (None, _) if self.model.may_govern() => (true, lacks_password(&directory)),
                         (None, _) => (false, "asked through an authority".into()),
                         (Some(_), Some(why)) => (true, why),
                         (Some(_), None) if contact.tried.is_some() => (false, "answers".into()),
@@ -92,7 +92,7 @@ impl Registry {
 
     fn directory_of(&self, source: SourceId) -> Option<LdapDirectory> {
         let SourceId::Ldap(id) = source else { return None };
-        self.directory.read(|book| book.ldap_directory(id).cloned())
+        self.model.read(|book| book.ldap_directory(id).cloned())
     }
 
     /// Reads all users of a directory now.
@@ -102,12 +102,12 @@ impl Registry {
         auth: &Authenticator,
         id: u32,
     ) -> Result<DirectoryRefreshResp, SourceRequestError> {
-        let directory = self.directory_of(SourceId::Ldap(id)).ok_or(DirectoryError::Absent("directory"))?;
-        if !self.directory.may_govern() {
-            return Err(DirectoryError::NotHere.into());
+        let directory = self.directory_of(SourceId::Ldap(id)).ok_or(ModelError::Absent("directory"))?;
+        if !self.model.may_govern() {
+            return Err(ModelError::NotHere.into());
         }
         if directory.disabled {
-            return Err(DirectoryError::Invalid(format!("ldap/{} is disabled", directory.name)).into());
+            return Err(ModelError::Invalid(format!("ldap/{} is disabled", directory.name)).into());
         }
         match Box::pin(auth.refresh_directory(&directory)).await {
             Ok(RefreshOutcome { read, changed, refused, failed }) => {

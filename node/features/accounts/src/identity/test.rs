@@ -1,24 +1,24 @@
 //! `portolan identity test`: the steps of a log-in, each with its outcome. It writes nothing.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use api_types::identity::{IdentityTest, IdentityTestGroup, IdentityTestReq, IdentityTestStep};
+use auth::external::{DIRECTORY_LIMIT, DIRECTORY_PATIENCE, refusal_words};
+use auth::ldap::{GroupParents, LdapFailure, LdapGroup, LdapSession, PasswordVerdict, name_attribute};
+use auth::policy::AdminPermit;
+use auth::policy::roles::role_name;
+use auth::{Authenticator, ClientSecret};
+use base::cost::Mutex;
+use model::dn::group_base;
+use model::{ModelError, ModelSnapshot, OutsidePerson, group_key};
+use protocol::io::Clock;
 use protocol::record::governed::{Entity, LdapDirectory, SourceId};
-use protocol::seam::Clock;
-use wire::identity::{IdentityTest, IdentityTestGroup, IdentityTestReq, IdentityTestStep};
+use resources::invalid;
 
 use super::lookup::ask;
-use crate::auth::ldap::{GroupParents, LdapFailure, LdapGroup, LdapSession, PasswordVerdict, name_attribute};
-use crate::auth::outside::{DIRECTORY_LIMIT, DIRECTORY_PATIENCE, refusal_words};
-use crate::auth::{Authenticator, ClientSecret};
-use crate::directory::dn::group_base;
-use crate::directory::{DirectoryError, DirectorySnapshot, OutsidePerson, group_key};
-use crate::policy::AdminPermit;
-use crate::policy::roles::role_name;
-use crate::registry::Registry;
-use crate::registry::governed::invalid;
+use crate::Accounts;
 
 /// The most mapped groups whose existence is checked.
 const MAX_CHECKED: usize = 200;
@@ -163,8 +163,8 @@ impl TestPlan {
 }
 
 /// A group of a source, with the group that is mapped to it and the roles of that one.
-pub(in crate::registry) fn mapping(
-    book: &DirectorySnapshot,
+pub(crate) fn mapping(
+    book: &ModelSnapshot,
     source: SourceId,
     name: &str,
     makes_administrators: bool,
@@ -175,7 +175,7 @@ pub(in crate::registry) fn mapping(
     for project in group.iter().flat_map(|_| book.projects()) {
         let is_its = |entity| group.is_some_and(|group| entity == Entity::Group(group.is.id));
         for (key, member) in book.members(&project.scope).filter(|(key, _)| is_its(key.entity)) {
-            let role = crate::registry::members::weakest(member).unwrap_or_default();
+            let role = auth::policy::roles::weakest(member).unwrap_or_default();
             let role = role_name(role).or_else(|| book.role_by_id(role).map(|role| &*role.name)).unwrap_or("(deleted)");
             let part = key.repositories.as_ref().map(|pattern| format!("/{pattern}")).unwrap_or_default();
             gives.push(format!("{role} in {}{part}", project.name));
@@ -185,26 +185,26 @@ pub(in crate::registry) fn mapping(
     IdentityTestGroup { source_group: name.to_owned(), nested: false, group, gives }
 }
 
-impl Registry {
+impl Accounts {
     /// Tests a source, and a user there.
     ///
     /// # Errors
-    /// [`DirectoryError::Invalid`] if the request does not identify exactly one source. A failed step is part of the
+    /// `ModelError::Invalid` if the request does not identify exactly one source. A failed step is part of the
     /// response.
     pub async fn test_identity(
         &self,
         _permit: &AdminPermit,
         auth: &Authenticator,
         wanted: &IdentityTestReq,
-    ) -> Result<IdentityTest, DirectoryError> {
+    ) -> Result<IdentityTest, ModelError> {
         let typed = wanted.username.as_deref().filter(|name| !name.is_empty());
         let password = wanted.password.as_ref().map(|password| ClientSecret::new(password.reveal()));
-        let (sources, login) = self.directory.read(|book| tested(book, wanted.source.as_deref(), typed))?;
+        let (sources, login) = self.model.read(|book| tested(book, wanted.source.as_deref(), typed))?;
         let mut last = IdentityTest::default();
         for source in sources {
             last = match source {
                 SourceId::Ldap(_) => {
-                    let directory = self.directory_of(source).ok_or(DirectoryError::Absent("directory"))?;
+                    let directory = self.directory_of(source).ok_or(ModelError::Absent("directory"))?;
                     Box::pin(self.test_directory(auth, &directory, login.clone(), password.clone())).await
                 }
                 SourceId::Oidc(id) => Box::pin(self.test_provider(id, login.as_deref())).await?,
@@ -229,7 +229,7 @@ impl Registry {
             steps.add("source", false, "the directory is disabled, so nobody logs in through it");
         }
         let mut mapped = directory.admin_groups.clone();
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let own = book.groups().filter(|group| group.is.outside.is_some_and(|it| it.source == source));
             mapped.extend(own.map(|group| group.is.dn.clone()));
         });
@@ -244,21 +244,20 @@ impl Registry {
             self.test_account(&steps, &person);
             for group in theirs {
                 let makes_administrators = group.makes_administrators(directory);
-                let shown = self.directory.read(|book| mapping(book, source, &group.dn, makes_administrators));
+                let shown = self.model.read(|book| mapping(book, source, &group.dn, makes_administrators));
                 groups.push(IdentityTestGroup { nested: group.depth > 0, ..shown });
             }
             groups.sort_by_key(|group| (group.gives.is_empty(), group.group.is_empty(), group.source_group.clone()));
         }
         let steps = steps.all();
-        let source = self.directory.read(|book| book.source_label(source));
+        let source = self.model.read(|book| book.source_label(source));
         IdentityTest { source, passed: steps.iter().all(|step| step.passed), steps, groups }
     }
 
     /// The account that a log-in would use or create.
     fn test_account(&self, steps: &TestSteps, person: &OutsidePerson) {
-        let known =
-            self.directory.read(|book| book.account_for(person.source, &person.subject, &person.login).cloned());
-        match (known, self.directory.consider(|draft| draft.confirm_person(person, None))) {
+        let known = self.model.read(|book| book.account_for(person.source, &person.subject, &person.login).cloned());
+        match (known, self.model.consider(|draft| draft.confirm_person(person, None))) {
             (Some(user), _) if user.is.disabled => {
                 steps.add("account", false, format!("{0} is disabled here: `portolan user enable {0}`", user.name));
             }
@@ -281,10 +280,10 @@ impl Registry {
 
 /// Returns the sources to try, and the name to look up. Without a source, the name is a source's, or else a user's.
 fn tested(
-    book: &DirectorySnapshot,
+    book: &ModelSnapshot,
     source: Option<&str>,
     typed: Option<&str>,
-) -> Result<(Vec<SourceId>, Option<String>), DirectoryError> {
+) -> Result<(Vec<SourceId>, Option<String>), ModelError> {
     let typed = match (source.filter(|source| !source.is_empty()), typed) {
         (Some(source), _) => return Ok((vec![book.source_named(source)?], typed.map(str::to_owned))),
         (None, None) => return Err(invalid("name a source or a person to test")),
@@ -305,6 +304,7 @@ fn tested(
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

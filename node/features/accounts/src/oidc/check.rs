@@ -1,21 +1,19 @@
 //! Tests of a provider for administrators. They change nothing.
 
-use std::sync::PoisonError;
-
+use api_types::identity::{IdentityTest, IdentityTestStep};
+use api_types::oidc::OidcPingReq;
+use auth::policy::AdminPermit;
+use model::ModelError;
 use protocol::record::governed::{OidcProvider, SourceId};
-use wire::identity::{IdentityTest, IdentityTestStep};
-use wire::oidc::OidcPingReq;
+use resources::show_period;
 
+use super::claims::groups_claim;
 use super::client::{ProviderClient, endpoint};
 use super::flow::callback_path;
 use super::issuer::{IssuerClient, check_issuer_url};
-use super::person::groups_claim;
 use super::refresh::period;
-use crate::directory::DirectoryError;
-use crate::policy::AdminPermit;
-use crate::registry::Registry;
-use crate::registry::governed::show_period;
-use crate::registry::identity::test::mapping;
+use crate::Accounts;
+use crate::identity::test::mapping;
 
 /// The steps of a test so far.
 #[derive(Debug, Default)]
@@ -34,7 +32,7 @@ impl ProviderTest {
     }
 }
 
-impl Registry {
+impl Accounts {
     /// Checks that a URL is an issuer's.
     ///
     /// # Errors
@@ -46,13 +44,8 @@ impl Registry {
     }
 
     /// Runs the tests that need no browser, and reports the known data of the user `name`.
-    pub(in crate::registry) async fn test_provider(
-        &self,
-        id: u32,
-        name: Option<&str>,
-    ) -> Result<IdentityTest, DirectoryError> {
-        let provider =
-            self.directory.read(|book| book.oidc_provider(id).cloned()).ok_or(DirectoryError::Absent("provider"))?;
+    pub(crate) async fn test_provider(&self, id: u32, name: Option<&str>) -> Result<IdentityTest, ModelError> {
+        let provider = self.model.read(|book| book.oidc_provider(id).cloned()).ok_or(ModelError::Absent("provider"))?;
         let (source, mut test) = (SourceId::Oidc(id), ProviderTest::default());
         if provider.disabled {
             test.note::<()>("source", Err("the provider is disabled, so nobody logs in through it"));
@@ -62,7 +55,7 @@ impl Registry {
         {
             self.test_person(&provider, name, &mut test).await;
         }
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let shown = |group: &String| mapping(book, source, group, provider.admin_groups.contains(group));
             let mut groups: Vec<_> = test.groups.iter().map(shown).collect();
             groups.sort_by_key(|group| (group.gives.is_empty(), group.group.is_empty(), group.source_group.clone()));
@@ -72,12 +65,12 @@ impl Registry {
     }
 
     /// Returns whether this site has a problem with a provider, and a description of its state. Sends no request.
-    pub(in crate::registry) async fn provider_state(&self, id: u32) -> (bool, String) {
-        let provider = self.directory.read(|book| book.oidc_provider(id).cloned()).unwrap_or_default();
+    pub(crate) async fn provider_state(&self, id: u32) -> (bool, String) {
+        let provider = self.model.read(|book| book.oidc_provider(id).cloned()).unwrap_or_default();
         let has_secret =
             provider.public_client || self.client_secret(&provider).await.is_ok_and(|secret| secret.is_some());
         let last = self.oidc.last_failures.lock().get(&id).cloned();
-        match (self.directory.may_govern(), has_secret, last) {
+        match (self.model.may_govern(), has_secret, last) {
             (false, _, _) => (false, "asked through an authority".into()),
             (true, false, _) => (true, NO_SECRET.into()),
             (true, true, None) => (false, "not asked yet".into()),
@@ -115,7 +108,7 @@ impl Registry {
         });
         test.note("log-in", browser)?;
         let shares = |other: &&OidcProvider| other.id != provider.id && !other.disabled && callback_path(other) == path;
-        let other = self.directory.read(|book| book.oidc_providers().find(shares).map(|other| other.name.clone()));
+        let other = self.model.read(|book| book.oidc_providers().find(shares).map(|other| other.name.clone()));
         if let Some(other) = other.filter(|_| discovery.authorization_response_iss_parameter_supported != Some(true)) {
             let why = format!(
                 "{other} has the same redirect URI, and this provider does not name itself in its answers, so {other} could \
@@ -130,7 +123,7 @@ impl Registry {
 
     async fn test_person(&self, provider: &OidcProvider, name: &str, test: &mut ProviderTest) -> Option<()> {
         let source = SourceId::Oidc(provider.id);
-        let user = self.directory.read(|book| {
+        let user = self.model.read(|book| {
             let own =
                 book.person_called(name).filter(|user| user.is.outside.as_ref().is_some_and(|it| it.source == source));
             own.or_else(|| book.people_called(source, name).next()).cloned()
@@ -141,7 +134,7 @@ impl Registry {
         let (groups, can_ask) = self.last_groups(provider, user.is.id).await.unwrap_or_default();
         test.groups = groups;
         let standing =
-            self.directory.read(|book| match (book.is_shut_out(&user.is), book.is_confirmed(&user, self.now())) {
+            self.model.read(|book| match (book.is_shut_out(&user.is), book.is_confirmed(&user, self.clock.now())) {
                 (true, _) if user.is.disabled || provider.disabled => {
                     Err("the account or the provider is disabled here")
                 }

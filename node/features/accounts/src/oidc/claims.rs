@@ -1,12 +1,12 @@
 //! Maps a provider's claims to a user: name, mail address, groups and administrator status.
 
+use auth::jwt::{JwtClaims, quoted};
+use model::{Expression, OutsidePerson};
 use protocol::record::governed::{OidcProvider, SourceId};
 use serde_json::Value;
 
 use super::OidcError;
 use super::client::ProviderClient;
-use crate::auth::jwt::{JwtClaims, quoted};
-use crate::directory::{Expression, OutsidePerson};
 
 /// The claims that give the user name by default, the best first.
 const NAME_CLAIMS: [&str; 3] = ["preferred_username", "email", "name"];
@@ -20,14 +20,14 @@ pub(super) struct DescribedPerson {
 }
 
 /// The filter of a provider's groups. As in Harbor, a match anywhere in a name is enough.
-pub(in crate::registry) fn group_filter(provider: &OidcProvider) -> Result<Option<Expression>, String> {
+pub(crate) fn group_filter(provider: &OidcProvider) -> Result<Option<Expression>, String> {
     let text = &provider.group_filter;
     (!text.is_empty())
         .then(|| Expression::read(text).and_then(|_| Expression::read(&format!(".*(?:{text}).*"))))
         .transpose()
 }
 
-pub(in crate::registry) fn groups_claim(provider: &OidcProvider) -> &str {
+pub(crate) fn groups_claim(provider: &OidcProvider) -> &str {
     if provider.groups_claim.is_empty() { "groups" } else { &provider.groups_claim }
 }
 
@@ -110,6 +110,7 @@ impl ProviderClient<'_> {
 
 #[cfg(test)]
 mod tests {
+
     use serde_json::json;
 
     use super::*;

@@ -1,8 +1,9 @@
 //! Portolan as the client of one provider: requests to its endpoints, and the check of its ID tokens.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use auth::jwt::{Jwt, JwtClaims, JwtError, KeySet, quoted};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
@@ -11,8 +12,7 @@ use serde_json::Value;
 
 use super::OidcError;
 use super::issuer::{Discovery, IssuerClient, IssuerError, escaped, form};
-use crate::auth::jwt::{Jwt, JwtClaims, JwtError, KeySet, quoted};
-use crate::registry::Registry;
+use crate::Accounts;
 
 /// The time that a provider's discovery document and keys are cached.
 const KEPT: Duration = Duration::from_secs(300);
@@ -56,17 +56,17 @@ impl Denial {
 
 /// The client of one provider.
 pub(super) struct ProviderClient<'r> {
-    pub(super) registry: &'r Registry,
+    pub(super) accounts: &'r Accounts,
     pub(super) provider: OidcProvider,
     secret: Option<String>,
     pub(super) described: Arc<Described>,
 }
 
-impl Registry {
+impl Accounts {
     /// The client of a provider, if this site can be one.
     pub(super) async fn provider_client(&self, provider: OidcProvider) -> Result<ProviderClient<'_>, OidcError> {
         let secret = if provider.public_client { None } else { self.client_secret(&provider).await? };
-        if !self.directory.may_govern() || (secret.is_none() && !provider.public_client) {
+        if !self.model.may_govern() || (secret.is_none() && !provider.public_client) {
             return Err(OidcError::NoSecret(provider.name));
         }
         let known = self.oidc.described.lock().get(&provider.id).cloned();
@@ -74,7 +74,7 @@ impl Registry {
             Some(known) if known.provider == provider && self.clock.monotonic() < known.at + KEPT => known,
             Some(_) | None => self.describe_provider(&provider).await?,
         };
-        Ok(ProviderClient { registry: self, provider, secret, described })
+        Ok(ProviderClient { accounts: self, provider, secret, described })
     }
 
     pub(super) async fn describe_provider(&self, provider: &OidcProvider) -> Result<Arc<Described>, IssuerError> {
@@ -147,8 +147,8 @@ impl ProviderClient<'_> {
         let mut pairs = pairs.to_vec();
         pairs.extend(login.is_none().then_some(("client_id", id)));
         pairs.extend(secret.filter(|_| secret_in_form).map(|secret| ("client_secret", secret)));
-        let answer = self.described.http.send(self.registry, url, login, Some(form(pairs))).await;
-        let (status, body) = self.registry.oidc.noted(self.provider.id, answer)?;
+        let answer = self.described.http.send(self.accounts, url, login, Some(form(pairs))).await;
+        let (status, body) = self.accounts.oidc.noted(self.provider.id, answer)?;
         let is_final = !status.is_server_error() && status != StatusCode::TOO_MANY_REQUESTS;
         let said = |text: &str| quoted(&secret.map_or_else(|| text.to_owned(), |secret| text.replace(secret, "*****")));
         match body["error"].as_str() {
@@ -165,11 +165,11 @@ impl ProviderClient<'_> {
     pub(super) async fn verified(&self, token: &str) -> Result<JwtClaims, OidcError> {
         let refused = |why: JwtError| OidcError::Refused(format!("the provider's ID token is refused: {why}"));
         let (token, client) = (Jwt::parse(token).map_err(refused)?, &self.provider.client_id);
-        let verify = |by: &Described| token.verify(&by.keys, &by.discovery.issuer, client, self.registry.now());
+        let verify = |by: &Described| token.verify(&by.keys, &by.discovery.issuer, client, self.accounts.clock.now());
         match verify(&self.described) {
             // The provider has rotated its keys. Only it can cause this, so the fetch needs no limit.
             Err(JwtError::UnknownKey(_) | JwtError::Signature) => {
-                verify(&*self.registry.describe_provider(&self.provider).await?)
+                verify(&*self.accounts.describe_provider(&self.provider).await?)
             }
             outcome => outcome,
         }
@@ -188,7 +188,7 @@ impl ProviderClient<'_> {
         else {
             return Ok(None);
         };
-        match self.described.http.send(self.registry, url, Some(format!("Bearer {token}")), None).await? {
+        match self.described.http.send(self.accounts, url, Some(format!("Bearer {token}")), None).await? {
             (StatusCode::OK, Value::Object(claims)) => Ok(Some(JwtClaims(claims))),
             // A transient failure must not remove a user's groups.
             (status, _) if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {

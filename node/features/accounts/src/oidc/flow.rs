@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
+use api_types::oidc::{DeviceLogin, DevicePoll, DevicePollReq, LoginProvider};
+use auth::{Authenticator, ClientSecret, Principal, PrincipalKind};
+use base::workers::slots::Tenant;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ground::workers::places::Party;
+use model::ModelSnapshot;
 use protocol::record::governed::{OidcProvider, SourceId};
 use subtle::ConstantTimeEq as _;
-use wire::oidc::{DeviceLogin, DevicePoll, DevicePollReq, LoginProvider};
 
 use super::OidcError;
 use super::issuer::with_query;
 use super::steps::{Admission, LoginStep, StepOutcome, derived, standing_of};
-use crate::auth::{Authenticator, ClientSecret, Principal, PrincipalKind};
-use crate::directory::DirectorySnapshot;
-use crate::registry::Registry;
+use crate::Accounts;
 
 /// The path to which a provider redirects the browser. It is Harbor's, so a client registered for Harbor works
 /// unchanged.
@@ -73,34 +73,33 @@ pub(super) fn callback_path(provider: &OidcProvider) -> String {
     if provider.own_redirect_uri { format!("{CALLBACK_PATH}/{}", provider.name) } else { CALLBACK_PATH.to_owned() }
 }
 
-fn open_providers(book: &DirectorySnapshot) -> impl Iterator<Item = &OidcProvider> {
+fn open_providers(book: &ModelSnapshot) -> impl Iterator<Item = &OidcProvider> {
     book.oidc_providers().filter(|provider| !provider.disabled)
 }
 
-impl Registry {
+impl Accounts {
     /// The providers that the log-in page offers to anybody.
     #[must_use]
     pub fn login_providers(&self) -> Vec<LoginProvider> {
-        let offered = |book: &DirectorySnapshot, provider: &OidcProvider| LoginProvider {
+        let offered = |book: &ModelSnapshot, provider: &OidcProvider| LoginProvider {
             name: provider.name.clone(),
             label: super::harbor::label_of(book, provider).to_owned(),
             login_url: format!("/c/oidc/login?provider={}", provider.name),
         };
-        self.directory.read(|book| open_providers(book).map(|provider| offered(book, provider)).collect())
+        self.model.read(|book| open_providers(book).map(|provider| offered(book, provider)).collect())
     }
 
     /// The id of the provider with this name; without a name, of the only one.
     fn provider_called(&self, name: &str) -> Result<u32, OidcError> {
         let is_meant = |provider: &&OidcProvider| name.is_empty() || provider.name.eq_ignore_ascii_case(name);
-        match self.directory.read(|book| open_providers(book).filter(is_meant).map(|it| it.id).collect::<Vec<_>>())[..]
-        {
+        match self.model.read(|book| open_providers(book).filter(is_meant).map(|it| it.id).collect::<Vec<_>>())[..] {
             [id] => Ok(id),
-            _ => Err(OidcError::Absent(crate::auth::jwt::quoted(name))),
+            _ => Err(OidcError::Absent(auth::jwt::quoted(name))),
         }
     }
 
     fn callback_path_of(&self, provider: u32) -> Result<String, OidcError> {
-        let path = self.directory.read(|book| book.oidc_provider(provider).map(callback_path));
+        let path = self.model.read(|book| book.oidc_provider(provider).map(callback_path));
         path.ok_or_else(|| OidcError::Absent(provider.to_string()))
     }
 
@@ -109,7 +108,7 @@ impl Registry {
         &self,
         provider: &str,
         base: &str,
-        party: Party,
+        party: Tenant,
     ) -> Result<(BrowserLogin, String), OidcError> {
         let (provider, mut random) = (self.provider_called(provider)?, [0; 32]);
         self.entropy.fill(&mut random);
@@ -128,7 +127,7 @@ impl Registry {
         auth: &Authenticator,
         (login, answer): (&BrowserLogin, ProviderAnswer<'_>),
         base: &str,
-        party: Party,
+        party: Tenant,
     ) -> Result<ProviderLogin, OidcError> {
         if !bool::from(login.state().as_bytes().ct_eq(answer.state.as_bytes())) {
             return Err(OidcError::Refused("this log-in began in another browser: log in again".into()));
@@ -142,7 +141,7 @@ impl Registry {
             redirect_uri: format!("{base}{}", answer.path),
             code: answer.code.into(),
             issuer: answer.issuer.map(str::to_owned),
-            needs_key: !self.site().administers() || self.site().deletes_only_its_own(),
+            needs_key: !self.site.administers() || self.site.deletes_only_its_own(),
         };
         let StepOutcome::Admitted(admission) = self.login_step(login.provider, &step, party).await? else {
             return Err(unexpected());
@@ -156,7 +155,7 @@ impl Registry {
     }
 
     /// Begins a log-in of the command line.
-    pub async fn begin_device_login(&self, provider: &str, party: Party) -> Result<DeviceLogin, OidcError> {
+    pub async fn begin_device_login(&self, provider: &str, party: Tenant) -> Result<DeviceLogin, OidcError> {
         let outcome = self.login_step(self.provider_called(provider)?, &LoginStep::BeginDevice, party).await?;
         if let StepOutcome::Device(login) = outcome { Ok(login) } else { Err(unexpected()) }
     }
@@ -167,7 +166,7 @@ impl Registry {
         &self,
         auth: &Authenticator,
         asked: DevicePollReq,
-        party: Party,
+        party: Tenant,
     ) -> Result<(DevicePoll, Option<Principal>), OidcError> {
         let step = LoginStep::PollDevice { ticket: asked.ticket };
         match self.login_step(self.provider_called(&asked.provider)?, &step, party).await? {
@@ -182,16 +181,16 @@ impl Registry {
 
     /// The principal of an admission, once its records are at this site.
     async fn await_admission(&self, auth: &Authenticator, admission: &Admission) -> Result<Principal, OidcError> {
-        let is_here = |book: &DirectorySnapshot| {
+        let is_here = |book: &ModelSnapshot| {
             book.user_by_id(admission.user).is_some_and(|user| {
                 standing_of(user) == admission.standing
-                    && book.is_confirmed(user, self.now())
+                    && book.is_confirmed(user, self.clock.now())
                     && admission.key.as_ref().is_none_or(|key| book.access_key(user, key.id).is_some())
             })
         };
         let until = self.clock.monotonic() + ARRIVAL;
         while self.clock.monotonic() < until {
-            if self.directory.read(is_here)
+            if self.model.read(is_here)
                 && let Some(principal) = auth.by_provider(admission.user, admission.stamp)
             {
                 return Ok(principal);
@@ -203,9 +202,9 @@ impl Registry {
 
     /// Returns the URL that also logs a user out at their provider, if the provider is configured for that and
     /// reachable.
-    pub async fn provider_logout_url(&self, principal: &Principal, back_to: &str, party: Party) -> Option<String> {
+    pub async fn provider_logout_url(&self, principal: &Principal, back_to: &str, party: Tenant) -> Option<String> {
         let PrincipalKind::User(user) = principal.kind() else { return None };
-        let provider = self.directory.read(|book| match book.user_by_id(user)?.is.outside.as_ref()?.source {
+        let provider = self.model.read(|book| match book.user_by_id(user)?.is.outside.as_ref()?.source {
             SourceId::Oidc(id) => book.oidc_provider(id).filter(|provider| provider.logout).cloned(),
             SourceId::Ldap(_) => None,
         })?;

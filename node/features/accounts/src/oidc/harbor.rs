@@ -3,32 +3,31 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::oidc::OidcProviderReq;
+use auth::policy::ProjectPermit;
+use model::{HARBOR_PROVIDER, ModelError, ModelSnapshot, ModelTransaction, OIDC_GROUP, TextRules, group_key};
 use protocol::record::governed::OidcProvider;
+use resources::{GovernedResource, invalid};
 use serde_json::{Value, json};
-use wire::oidc::OidcProviderReq;
 
-use crate::directory::{
-    DirectoryDraft, DirectoryError, DirectorySnapshot, HARBOR_PROVIDER, OIDC_GROUP, Wording, group_key,
-};
-use crate::policy::ProjectPermit;
-use crate::registry::governed::{GovernedResource, OidcProviderKind, invalid};
-use crate::registry::members::{check_role, onboarded_group_name};
-use crate::registry::{MemberSelector, Registry};
+use crate::Accounts;
+use crate::members::{MemberSelector, check_role, onboarded_group_name};
+use crate::oidc_provider_kind::OidcProviderKind;
 
 /// The setting that is never shown.
-pub(in crate::registry) const CLIENT_SECRET: &str = "oidc_client_secret";
+pub const CLIENT_SECRET: &str = "oidc_client_secret";
 const MODE: &str = "auth_mode";
 const OIDC_MODE: &str = "oidc_auth";
 
 /// Returns a provider's label on the log-in page. Harbor's `oidc_name` is free text, so it is stored as the
 /// description.
-pub(super) fn label_of<'p>(book: &DirectorySnapshot, provider: &'p OidcProvider) -> &'p str {
+pub(super) fn label_of<'p>(book: &ModelSnapshot, provider: &'p OidcProvider) -> &'p str {
     let has_label = book.harbor_provider().is_some_and(|it| it.id == provider.id) && !provider.description.is_empty();
     if has_label { &provider.description } else { &provider.name }
 }
 
 /// The value of one of the settings; `None` while there is no such provider.
-pub(in crate::registry) fn shown(book: &DirectorySnapshot, name: &str) -> Option<Value> {
+pub fn shown(book: &ModelSnapshot, name: &str) -> Option<Value> {
     let it = book.harbor_provider()?;
     Some(match name {
         "oidc_admin_group" => json!(it.admin_groups.first().cloned().unwrap_or_default()),
@@ -50,7 +49,7 @@ pub(in crate::registry) fn shown(book: &DirectorySnapshot, name: &str) -> Option
 }
 
 /// Adds one setting to a request. Returns whether it is one of the provider's.
-fn translate(name: &str, value: &Value, to: &mut OidcProviderReq) -> Result<bool, DirectoryError> {
+fn translate(name: &str, value: &Value, to: &mut OidcProviderReq) -> Result<bool, ModelError> {
     let wrong = |what: &str| invalid(format!("{name}: it must be {what}"));
     let text = || value.as_str().map(str::to_owned).ok_or_else(|| wrong("text"));
     let flag = || value.as_bool().ok_or_else(|| wrong("true or false"));
@@ -79,7 +78,7 @@ fn translate(name: &str, value: &Value, to: &mut OidcProviderReq) -> Result<bool
 /// Any project owner can name groups of a provider, so half of the mesh's group limit is reserved for administrators.
 const MAX_ONBOARDED: usize = 100_000;
 
-impl Registry {
+impl Accounts {
     /// Returns the group mapped to a provider's group that a Harbor client adds to a project by name. As in Harbor, it
     /// is created if needed. Without a provider, the name is that of a local group.
     pub async fn onboard_provider_group(
@@ -87,30 +86,30 @@ impl Registry {
         permit: &ProjectPermit,
         (name, role): (String, u32),
         request: &Arc<str>,
-    ) -> Result<MemberSelector, DirectoryError> {
-        let Some(source) = self.directory.read(|book| book.implied_source(OIDC_GROUP, &name))? else {
+    ) -> Result<MemberSelector, ModelError> {
+        let Some(source) = self.model.read(|book| book.implied_source(OIDC_GROUP, &name))? else {
             return Ok(MemberSelector::GroupNamed(name));
         };
-        let find_or_create = |draft: &mut DirectoryDraft<'_>| {
+        let find_or_create = |draft: &mut ModelTransaction<'_>| {
             if let Some(group) = draft.book.groups_mapped_to(group_key(source, &name)).next() {
                 return Ok(group.is.id);
             }
             if draft.book.groups().len() >= MAX_ONBOARDED {
                 let why = format!("this mesh has {MAX_ONBOARDED} groups: an administrator has to create further ones");
-                return Err(DirectoryError::Refused(why));
+                return Err(ModelError::Refused(why));
             }
             check_role(draft.book, permit, role)?;
             draft.create_outside_group(&onboarded_group_name(draft.book, permit, &name, source), source, &name)
         };
-        self.directory.change(&self.act(permit.actor(), request), find_or_create).await.map(MemberSelector::Group)
+        self.model.change(&self.audit.act(permit.actor(), request), find_or_create).await.map(MemberSelector::Group)
     }
 
     /// Applies a change of settings to the provider.
-    pub(in crate::registry) fn configure_provider(
+    pub fn configure_provider(
         &self,
-        draft: &mut DirectoryDraft<'_>,
+        draft: &mut ModelTransaction<'_>,
         wanted: &BTreeMap<String, Value>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let (book, mut request, mut is_asked) = (draft.book, OidcProviderReq::default(), false);
         let (old, unset) = (book.harbor_provider(), [json!(""), json!("{}"), json!(false)]);
         // Skip values that are sent back unchanged, to preserve options that the settings can't express, such as a
@@ -136,11 +135,11 @@ impl Registry {
         let mut new = old.cloned().unwrap_or_else(fresh);
         OidcProviderKind::apply(&request, &mut new)?;
         if old != Some(&new) {
-            new = self.save_in_draft::<OidcProviderKind>(draft, None, old, new)?;
+            new = self.resources.save_in_draft::<OidcProviderKind>(draft, None, old, new)?;
         }
         let slot = OidcProviderKind::SECRET_RULES.slot(&new);
         if let Some(secret) = secret {
-            Wording::name(CLIENT_SECRET, 4096).check(secret)?;
+            TextRules::name(CLIENT_SECRET, 4096).check(secret)?;
             let sealed = self.store.secrets().seal(&*self.entropy, &slot, secret.as_bytes());
             draft.write_secret(sealed.map_err(|error| invalid(error.to_string()))?);
             draft.audit_secret(None, &new, "set");

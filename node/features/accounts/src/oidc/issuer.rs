@@ -5,23 +5,22 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::PoisonError;
 use std::time::Duration;
 
+use auth::jwt::{KeySet, quoted};
+use base::cost::Mutex;
 use bytes::Bytes;
-use ground::cost::Mutex;
+use client::{RemoteOrigin, Trust, UpstreamClient, UpstreamError};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{Method, Request, StatusCode, Uri};
+use model::{ModelError, TextRules};
+use resources::invalid;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::auth::jwt::{KeySet, quoted};
-use crate::directory::{DirectoryError, Wording};
-use crate::proxy::{RemoteOrigin, Trust, UpstreamClient, UpstreamError};
-use crate::registry::Registry;
-use crate::registry::governed::invalid;
+use crate::Accounts;
 
 const DISCOVERY: &str = "/.well-known/openid-configuration";
 /// The most bytes of a response.
@@ -34,7 +33,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// The reason an issuer gave no usable response, for an administrator.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
-pub(in crate::registry) struct IssuerError(pub(super) String);
+pub(crate) struct IssuerError(pub(super) String);
 
 impl From<UpstreamError> for IssuerError {
     fn from(error: UpstreamError) -> Self {
@@ -69,7 +68,7 @@ impl Endpoint {
 }
 
 /// Checks the URL of an issuer as an administrator types it.
-pub(in crate::registry) fn check_issuer_url(url: &str, insecure: bool) -> Result<(), IssuerError> {
+pub(crate) fn check_issuer_url(url: &str, insecure: bool) -> Result<(), IssuerError> {
     if let Some(issuer) = url.strip_suffix(DISCOVERY) {
         return Err(IssuerError(format!("give the issuer without {DISCOVERY}: {issuer}")));
     }
@@ -80,8 +79,8 @@ pub(in crate::registry) fn check_issuer_url(url: &str, insecure: bool) -> Result
 }
 
 /// Checks further certificates as an administrator gives them.
-pub(in crate::registry) fn check_certificates(pem: &str) -> Result<(), DirectoryError> {
-    Wording::text("certificates", MAX_CERTIFICATES).check(pem)?;
+pub(crate) fn check_certificates(pem: &str) -> Result<(), ModelError> {
+    TextRules::text("certificates", MAX_CERTIFICATES).check(pem)?;
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     if pem.is_empty() || (read.is_ok_and(|read| !read.is_empty()) && !pem.contains("PRIVATE KEY-----")) {
         return Ok(());
@@ -91,8 +90,8 @@ pub(in crate::registry) fn check_certificates(pem: &str) -> Result<(), Directory
 
 /// An issuer's discovery document. Workload issuers have no endpoints for users.
 #[derive(Clone, Debug, Deserialize)]
-pub(in crate::registry) struct Discovery {
-    pub(in crate::registry) issuer: String,
+pub(crate) struct Discovery {
+    pub(crate) issuer: String,
     pub(super) jwks_uri: String,
     pub(super) authorization_endpoint: Option<String>,
     pub(super) token_endpoint: Option<String>,
@@ -105,7 +104,7 @@ pub(in crate::registry) struct Discovery {
 }
 
 /// The client of one issuer.
-pub(in crate::registry) struct IssuerClient {
+pub(crate) struct IssuerClient {
     issuer: String,
     trust: Trust,
     /// Its endpoints may be on several hosts.
@@ -119,15 +118,15 @@ impl fmt::Debug for IssuerClient {
 }
 
 impl IssuerClient {
-    pub(in crate::registry) fn new(issuer: &str, certificates: &str, insecure: bool) -> Self {
+    pub(crate) fn new(issuer: &str, certificates: &str, insecure: bool) -> Self {
         let trust = Trust { authorities: certificates.into(), client: None, insecure };
         Self { issuer: issuer.to_owned(), trust, clients: Mutex::default() }
     }
 
     /// Fetches the issuer's discovery document and keys.
-    pub(in crate::registry) async fn discover(&self, registry: &Registry) -> Result<(Discovery, KeySet), IssuerError> {
+    pub(crate) async fn discover(&self, accounts: &Accounts) -> Result<(Discovery, KeySet), IssuerError> {
         let issuer = self.issuer.trim_end_matches('/');
-        let described = self.get(registry, &format!("{issuer}{DISCOVERY}"), None).await?;
+        let described = self.get(accounts, &format!("{issuer}{DISCOVERY}"), None).await?;
         let mut discovery: Discovery = serde_json::from_value(described).map_err(|error| {
             IssuerError(format!("{issuer}{DISCOVERY} describes no issuer: {}", quoted(&error.to_string())))
         })?;
@@ -143,7 +142,7 @@ impl IssuerClient {
         for url in discovery.authorization_endpoint.iter().chain(&discovery.end_session_endpoint) {
             self.check_url(url)?;
         }
-        let keys = self.get(registry, &discovery.jwks_uri, None).await?;
+        let keys = self.get(accounts, &discovery.jwks_uri, None).await?;
         let keys = KeySet::parse(&keys.to_string());
         let keys = keys.map_err(|why| IssuerError(format!("{} can't be used: {why}", quoted(&discovery.jwks_uri))))?;
         Ok((discovery, keys))
@@ -156,11 +155,11 @@ impl IssuerClient {
     /// Fetches a JSON object, and requires status 200.
     pub(super) async fn get(
         &self,
-        registry: &Registry,
+        accounts: &Accounts,
         url: &str,
         login: Option<String>,
     ) -> Result<Value, IssuerError> {
-        match self.send(registry, url, login, None).await? {
+        match self.send(accounts, url, login, None).await? {
             (StatusCode::OK, body) if body.is_object() => Ok(body),
             (StatusCode::OK, _) => Err(IssuerError(format!("{} answered with no JSON object", quoted(url)))),
             (status, _) => Err(IssuerError(format!("{} answered {status}", quoted(url)))),
@@ -170,7 +169,7 @@ impl IssuerClient {
     /// Gets a URL, or posts a form to it. A body that is not JSON is returned as `null`.
     pub(super) async fn send(
         &self,
-        registry: &Registry,
+        accounts: &Accounts,
         url: &str,
         login: Option<String>,
         form: Option<String>,
@@ -185,23 +184,23 @@ impl IssuerClient {
         }
         let request = request.body(Bytes::from(form.unwrap_or_default()));
         let request = request.map_err(|error| IssuerError(format!("no request can be made of it: {error}")))?;
-        let exchange = async { Box::pin(self.client(registry, &origin)?.exchange(request, MAX_ANSWER)).await };
+        let exchange = async { Box::pin(self.client(accounts, &origin)?.exchange(request, MAX_ANSWER)).await };
         let answer = tokio::select! {
             answer = Box::pin(exchange) => answer?,
-            () = registry.clock.sleep(PATIENCE) => {
+            () = accounts.clock.sleep(PATIENCE) => {
                 return Err(IssuerError(format!("{origin} did not answer within {} s", PATIENCE.as_secs())));
             }
         };
         Ok((answer.status(), serde_json::from_slice(answer.body()).unwrap_or_default()))
     }
 
-    fn client(&self, registry: &Registry, origin: &RemoteOrigin) -> Result<UpstreamClient, UpstreamError> {
+    fn client(&self, accounts: &Accounts, origin: &RemoteOrigin) -> Result<UpstreamClient, UpstreamError> {
         let clients = || self.clients.lock();
         let known = clients().get(origin).cloned();
         if let Some(client) = known {
             return Ok(client);
         }
-        let client = registry.mirror.service_client(origin.clone(), self.trust.clone())?;
+        let client = accounts.cache.service_client(origin.clone(), self.trust.clone())?;
         clients().insert(origin.clone(), client.clone());
         Ok(client)
     }

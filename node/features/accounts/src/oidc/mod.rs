@@ -5,26 +5,24 @@
 //! a stolen site has no secret and no refresh token, and can't assert a user's identity.
 
 mod check;
+pub(crate) mod claims;
 mod client;
-mod flow;
-pub(super) mod harbor;
-pub(super) mod issuer;
-pub(super) mod person;
-pub(super) mod refresh;
+pub(crate) mod flow;
+pub(crate) mod harbor;
+pub(crate) mod issuer;
+pub(crate) mod refresh;
 mod relay;
 mod steps;
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
-use ground::cost::Mutex;
-use ground::workers::places::{WorkLimits, WorkSlots};
+use base::cost::Mutex;
+use base::workers::slots::{WorkLimits, WorkSlots};
+use model::ModelError;
 use serde::{Deserialize, Serialize};
 
-use crate::directory::DirectoryError;
 use issuer::IssuerError;
-
-pub use flow::{BrowserLogin, CALLBACK_PATH, ProviderAnswer, ProviderLogin};
 
 /// Anybody can begin a log-in, and each step may wait for a provider.
 const STEPS: WorkLimits = WorkLimits { places: 32, places_each: 8, waiting: 1024, waiting_each: 128 };
@@ -87,20 +85,20 @@ impl From<IssuerError> for OidcError {
     }
 }
 
-impl From<DirectoryError> for OidcError {
-    fn from(error: DirectoryError) -> Self {
+impl From<ModelError> for OidcError {
+    fn from(error: ModelError) -> Self {
         match error {
-            DirectoryError::Meta(_) | DirectoryError::Contended | DirectoryError::NotHere => {
+            ModelError::Meta(_) | ModelError::Contended | ModelError::NotHere => {
                 tracing::warn!(%error, "a log-in at a provider could not be stored");
                 Self::Unavailable("the log-in could not be stored: try again".into())
             }
-            DirectoryError::Absent(_)
-            | DirectoryError::Exists(_)
-            | DirectoryError::Invalid(_)
-            | DirectoryError::Refused(_)
-            | DirectoryError::Full(_)
-            | DirectoryError::IdShareUsed
-            | DirectoryError::InUse(_) => Self::Refused(error.to_string()),
+            ModelError::Absent(_)
+            | ModelError::Exists(_)
+            | ModelError::Invalid(_)
+            | ModelError::Refused(_)
+            | ModelError::Full(_)
+            | ModelError::IdShareUsed
+            | ModelError::InUse(_) => Self::Refused(error.to_string()),
         }
     }
 }

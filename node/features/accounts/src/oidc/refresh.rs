@@ -5,18 +5,18 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use auth::jwt::JwtClaims;
+use base::workers::TaskScope;
+use model::{ModelError, ModelTransaction, OutsidePerson, UserEntry};
 use protocol::Timestamp;
 use protocol::record::governed::{OidcProvider, SourceId, SourceRefusal};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use storage::secrets::SecretSlot;
 
 use super::OidcError;
 use super::client::{Denial, ProviderClient};
-use crate::auth::jwt::JwtClaims;
-use crate::directory::{DirectoryDraft, DirectoryError, OutsidePerson, UserEntry};
-use crate::registry::Registry;
-use ground::workers::TaskScope;
-use storage::secrets::SecretSlot;
+use crate::Accounts;
 
 const PURPOSE: &str = "oidc-refresh";
 /// The default refresh interval per user.
@@ -98,7 +98,7 @@ fn bound_slot(provider: &OidcProvider, user: u32) -> SecretSlot {
     slot((provider.id, user)).bound_to(format!("token of {user} for {issuer} as {}", provider.client_id))
 }
 
-pub(in crate::registry) fn period(provider: &OidcProvider) -> Duration {
+pub(crate) fn period(provider: &OidcProvider) -> Duration {
     if provider.refresh == 0 { EVERY } else { Duration::from_secs(provider.refresh) }
 }
 
@@ -109,8 +109,8 @@ fn is_refusal(denial: &Denial) -> bool {
         || (denial.code == "invalid_request" && denial.description.starts_with("Refresh token"))
 }
 
-impl Registry {
-    async fn kept_grant(&self, provider: &OidcProvider, user: u32) -> Result<Option<KeptGrant>, DirectoryError> {
+impl Accounts {
+    async fn kept_grant(&self, provider: &OidcProvider, user: u32) -> Result<Option<KeptGrant>, ModelError> {
         Ok(self
             .store
             .secrets()
@@ -125,7 +125,7 @@ impl Registry {
         stored.map_err(|error| OidcError::Unavailable(format!("the provider's tokens could not be stored: {error}")))
     }
 
-    async fn forget_grant(&self, renewals: &mut Renewals, holder: Holder) -> Result<(), DirectoryError> {
+    async fn forget_grant(&self, renewals: &mut Renewals, holder: Holder) -> Result<(), ModelError> {
         renewals.holders.remove(&holder);
         Ok(self.store.secrets().remove(&slot(holder)).await?)
     }
@@ -139,13 +139,13 @@ impl Registry {
     /// them.
     pub(super) async fn last_groups(&self, provider: &OidcProvider, user: u32) -> Option<(Vec<String>, bool)> {
         let kept = self.kept_grant(provider, user).await.ok()??;
-        Some((kept.groups, kept.refresh_token.is_some() && kept.runs_out.is_none_or(|end| end > self.now())))
+        Some((kept.groups, kept.refresh_token.is_some() && kept.runs_out.is_none_or(|end| end > self.clock.now())))
     }
 
-    async fn confirm_at_provider(&self, person: &OutsidePerson) -> Result<UserEntry, DirectoryError> {
-        let act = self.directory.source_act(person.source);
-        let name = self.directory.change(&act, |draft| draft.confirm_person(person, None)).await?;
-        self.directory.read(|book| book.user(&name).cloned()).ok_or(DirectoryError::Absent("user"))
+    async fn confirm_at_provider(&self, person: &OutsidePerson) -> Result<UserEntry, ModelError> {
+        let act = self.model.source_act(person.source);
+        let name = self.model.change(&act, |draft| draft.confirm_person(person, None)).await?;
+        self.model.read(|book| book.user(&name).cloned()).ok_or(ModelError::Absent("user"))
     }
 
     /// Refreshes the users who are due. Without refresh tokens it does nothing. A stop of `scope` waits for the request
@@ -157,7 +157,7 @@ impl Registry {
             Vec::new()
         });
         for (id, user) in due.into_iter().take_while(|_| !scope.is_stopping()) {
-            let provider = self.directory.read(|book| book.oidc_provider(id).cloned());
+            let provider = self.model.read(|book| book.oidc_provider(id).cloned());
             let Some(provider) = provider.filter(|_| failures.get(&id).is_none_or(|count| *count < FAILURES)) else {
                 continue;
             };
@@ -167,17 +167,20 @@ impl Registry {
             };
             tracing::warn!(provider = provider.name, user, %error, "a person was not confirmed; their keys work for the offline period");
             let (count, mut renewals) = (failures.entry(id).or_default(), self.oidc.renewals.lock().await);
-            renewals.holders.entry((id, user)).and_modify(|last| *last = LastTry { at: self.now(), failed: true });
+            renewals
+                .holders
+                .entry((id, user))
+                .and_modify(|last| *last = LastTry { at: self.clock.now(), failed: true });
             *count += 1;
             if *count == FAILURES {
-                renewals.paused.insert(id, self.now().plus(RETRY.min(period(&provider))));
+                renewals.paused.insert(id, self.clock.now().plus(RETRY.min(period(&provider))));
             }
         }
     }
 
     /// Returns the holders to refresh, the longest waiting first. Deletes the tokens of deleted accounts and providers.
-    async fn due_holders(&self) -> Result<Vec<Holder>, DirectoryError> {
-        let (mut renewals, now) = (self.oidc.renewals.lock().await, self.now());
+    async fn due_holders(&self) -> Result<Vec<Holder>, ModelError> {
+        let (mut renewals, now) = (self.oidc.renewals.lock().await, self.clock.now());
         if !renewals.is_loaded {
             let read =
                 |name: &String| name.split_once('.').and_then(|(one, other)| one.parse().ok().zip(other.parse().ok()));
@@ -188,7 +191,7 @@ impl Registry {
         }
         renewals.paused.retain(|_, until| *until > now);
         let (mut due, mut gone) = (Vec::new(), Vec::new());
-        self.directory.read(|book| {
+        self.model.read(|book| {
             for (&(id, user), last) in &renewals.holders {
                 let source = book.user_by_id(user).and_then(|user| Some(user.is.outside.as_ref()?.source));
                 let Some(provider) = book.oidc_provider(id).filter(|_| source == Some(SourceId::Oidc(id))) else {
@@ -212,10 +215,9 @@ impl Registry {
     }
 
     async fn refresh_person(&self, provider: &OidcProvider, user: u32) -> Result<(), OidcError> {
-        let (holder, now, mut renewals) = ((provider.id, user), self.now(), self.oidc.renewals.lock().await);
-        let owner = |subject: &str| {
-            self.directory.read(|book| Some(book.person_of(SourceId::Oidc(provider.id), subject)?.is.id))
-        };
+        let (holder, now, mut renewals) = ((provider.id, user), self.clock.now(), self.oidc.renewals.lock().await);
+        let owner =
+            |subject: &str| self.model.read(|book| Some(book.person_of(SourceId::Oidc(provider.id), subject)?.is.id));
         let Some(kept) = self.kept_grant(provider, user).await?.filter(|kept| owner(&kept.subject) == Some(user))
         else {
             return Ok(self.forget_grant(&mut renewals, holder).await?);
@@ -237,30 +239,30 @@ impl Registry {
 impl ProviderClient<'_> {
     /// Writes the account of a user who has logged in, and stores their tokens.
     pub(super) async fn take_login(&self, person: &OutsidePerson, granted: &Value) -> Result<UserEntry, OidcError> {
-        let Self { registry, provider, .. } = self;
-        let mut renewals = registry.oidc.renewals.lock().await;
-        let user = registry.confirm_at_provider(person).await?;
+        let Self { accounts, provider, .. } = self;
+        let mut renewals = accounts.oidc.renewals.lock().await;
+        let user = accounts.confirm_at_provider(person).await?;
         let grant = KeptGrant::after(
-            registry.kept_grant(provider, user.is.id).await?,
+            accounts.kept_grant(provider, user.is.id).await?,
             &person.subject,
             granted,
-            registry.now(),
+            accounts.clock.now(),
         );
         let grant = grant.with_groups(person);
-        registry.keep_grant(provider, user.is.id, &grant).await?;
+        accounts.keep_grant(provider, user.is.id, &grant).await?;
         renewals.holders.insert((provider.id, user.is.id), LastTry { at: grant.received, failed: false });
         Ok(user)
     }
 
     async fn renew(&self, user: u32, kept: &KeptGrant, token: &str) -> Result<(), OidcError> {
-        let Self { registry, provider, .. } = self;
+        let Self { accounts, provider, .. } = self;
         let (source, answer) = (
             SourceId::Oidc(provider.id),
             self.grant(&[("grant_type", "refresh_token"), ("refresh_token", token)]).await?,
         );
-        let mut renewals = registry.oidc.renewals.lock().await;
+        let mut renewals = accounts.oidc.renewals.lock().await;
         // A log-in in the meantime is newer and wins.
-        if registry.kept_grant(provider, user).await?.as_ref() != Some(kept) {
+        if accounts.kept_grant(provider, user).await?.as_ref() != Some(kept) {
             return Ok(());
         }
         let granted = match answer {
@@ -272,30 +274,30 @@ impl ProviderClient<'_> {
                     reason = denial.description,
                     "a provider refuses a person"
                 );
-                let refuse = |draft: &mut DirectoryDraft<'_>| {
+                let refuse = |draft: &mut ModelTransaction<'_>| {
                     if let Some(person) = draft.book.person_of(source, &kept.subject) {
                         draft.refuse_person(person, SourceRefusal::SessionEnded);
                     }
-                    Ok::<_, DirectoryError>(())
+                    Ok::<_, ModelError>(())
                 };
-                registry.directory.change(&registry.directory.source_act(source), refuse).await?;
-                return Ok(registry.forget_grant(&mut renewals, (provider.id, user)).await?);
+                accounts.model.change(&accounts.model.source_act(source), refuse).await?;
+                return Ok(accounts.forget_grant(&mut renewals, (provider.id, user)).await?);
             }
             Err(denial) => return Err(denial.into_error()),
         };
         // Store it at once, whatever fails later: a provider that rotates tokens has just invalidated the old one.
-        let renewed = KeptGrant::after(Some(kept.clone()), &kept.subject, &granted, registry.now());
-        registry.keep_grant(provider, user, &renewed).await?;
+        let renewed = KeptGrant::after(Some(kept.clone()), &kept.subject, &granted, accounts.clock.now());
+        accounts.keep_grant(provider, user, &renewed).await?;
         drop(renewals);
         let person = Box::pin(self.renewed_person(kept, &granted)).await?;
-        let _renewals = registry.oidc.renewals.lock().await;
+        let _renewals = accounts.oidc.renewals.lock().await;
         let is_same_account =
-            registry.directory.read(|book| book.person_of(source, &kept.subject).is_some_and(|it| it.is.id == user));
-        if is_same_account && registry.kept_grant(provider, user).await?.as_ref() == Some(&renewed) {
-            registry.confirm_at_provider(&person).await?;
+            accounts.model.read(|book| book.person_of(source, &kept.subject).is_some_and(|it| it.is.id == user));
+        if is_same_account && accounts.kept_grant(provider, user).await?.as_ref() == Some(&renewed) {
+            accounts.confirm_at_provider(&person).await?;
             let named = renewed.clone().with_groups(&person);
             if named != renewed {
-                registry.keep_grant(provider, user, &named).await?;
+                accounts.keep_grant(provider, user, &named).await?;
             }
         }
         Ok(())

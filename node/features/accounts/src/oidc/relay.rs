@@ -5,15 +5,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::workers::places::Party;
+use base::workers::slots::Tenant;
 use mesh::ports::PortFuture;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
+use site::logins::{LoginChecks, LoginTurn, PROVIDER_HEAD};
 
 use super::OidcError;
 use super::steps::{LoginStep, StepOutcome};
-use crate::mesh::logins::{LoginChecks, LoginTurn, PROVIDER_HEAD};
-use crate::registry::Registry;
+use crate::Accounts;
 
 /// The most authorities that are asked for one step.
 const AUTHORITIES: usize = 8;
@@ -22,17 +22,17 @@ const PATIENCE: Duration = Duration::from_secs(15);
 
 type Outcome = Result<StepOutcome, OidcError>;
 
-impl Registry {
+impl Accounts {
     /// Carries out a step here if this site can, else at another authority.
-    pub(super) async fn login_step(&self, provider: u32, step: &LoginStep, party: Party) -> Outcome {
+    pub(super) async fn login_step(&self, provider: u32, step: &LoginStep, party: Tenant) -> Outcome {
         let place = self.oidc.steps.take(party).await.map_err(|full| OidcError::Unavailable(full.to_string()))?;
         let turn = LoginTurn { place: Arc::new(place), tasks: self.scope.clone(), patience: PATIENCE };
-        let here = self.site().records().present().me();
+        let here = self.site.records().present().me();
         let mut lacking = match Box::pin(self.step_here(provider, step, here)).await {
-            Err(error @ OidcError::NoSecret(_)) => self.directory.may_govern().then_some(error),
+            Err(error @ OidcError::NoSecret(_)) => self.model.may_govern().then_some(error),
             outcome => return outcome,
         };
-        for authority in self.site().other_authorities().await.into_iter().take(AUTHORITIES) {
+        for authority in self.site.other_authorities().await.into_iter().take(AUTHORITIES) {
             match Box::pin(self.step_at(authority, provider, step, &turn)).await {
                 Ok(Err(error @ OidcError::NoSecret(_))) => lacking = Some(error),
                 Ok(outcome) => return outcome,
@@ -45,7 +45,7 @@ impl Registry {
     }
 
     async fn step_here(&self, provider: u32, step: &LoginStep, asker: NodeKey) -> Outcome {
-        let found = self.directory.read(|book| book.oidc_provider(provider).filter(|it| !it.disabled).cloned());
+        let found = self.model.read(|book| book.oidc_provider(provider).filter(|it| !it.disabled).cloned());
         let found = found.ok_or_else(|| OidcError::Absent(provider.to_string()))?;
         self.provider_client(found).await?.step(step, asker).await
     }
@@ -58,16 +58,16 @@ impl Registry {
         turn: &LoginTurn,
     ) -> io::Result<Outcome> {
         let question = serde_json::to_vec(&(provider, step))?;
-        Ok(serde_json::from_slice(&self.site().ask_about_login((authority, PROVIDER_HEAD), question, turn).await?)?)
+        Ok(serde_json::from_slice(&self.site.ask_about_login((authority, PROVIDER_HEAD), question, turn).await?)?)
     }
 }
 
-impl LoginChecks for Registry {
+impl LoginChecks for Accounts {
     fn check_for(self: Arc<Self>, peer: NodeKey, question: Vec<u8>) -> PortFuture<'static, Vec<u8>> {
         Box::pin(async move {
             let (provider, step): (u32, LoginStep) = serde_json::from_slice(&question)?;
             // A site is limited like one client address.
-            let party = Party::Address(IpAddr::from(peer.0.first_chunk::<16>().copied().unwrap_or_default()));
+            let party = Tenant::Address(IpAddr::from(peer.0.first_chunk::<16>().copied().unwrap_or_default()));
             let outcome = match self.oidc.steps.take(party).await {
                 Ok(_place) => Box::pin(self.step_here(provider, &step, peer)).await,
                 Err(full) => Err(OidcError::Unavailable(full.to_string())),

@@ -5,26 +5,26 @@
 
 use std::collections::BTreeSet;
 
+use api_types::Hidden;
+use api_types::access_keys::AccessKeyCreated;
+use api_types::oidc::DeviceLogin;
+use auth::jwt::quoted;
+use auth::new_access_key;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use model::{ModelTransaction, UserEntry, is_hidden};
 use protocol::identity::NodeKey;
 use protocol::record::governed::KeyAccess;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-use wire::Hidden;
-use wire::access_keys::AccessKeyCreated;
-use wire::oidc::DeviceLogin;
+use site::accounts::At;
+use storage::meta::{ActorOrigin, AuditContext, Credential};
 
 use super::OidcError;
 use super::client::{Denial, ProviderClient, endpoint};
 use super::issuer::with_query;
-use crate::auth::jwt::quoted;
-use crate::auth::new_access_key;
-use crate::directory::{DirectoryDraft, UserEntry, is_hidden};
-use crate::mesh::accounts::At;
-use crate::registry::access_keys::{DAY, NewKey};
-use storage::meta::{Act, ActorOrigin, Credential};
+use crate::access_keys::{DAY, NewKey};
 
 /// The name prefix of a log-in's key, and its lifetime in days.
 type KeyTerms = (&'static str, u32);
@@ -128,7 +128,7 @@ impl ProviderClient<'_> {
             answer => return device_login(&answer.map_err(Denial::into_error)?),
         }
         let mut random = [0; 32];
-        self.registry.entropy.fill(&mut random);
+        self.accounts.entropy.fill(&mut random);
         let verifier = URL_SAFE_NO_PAD.encode(random);
         let challenge = hashed(&verifier);
         let proof = [("code_challenge", challenge.as_str()), ("code_challenge_method", "S256")];
@@ -187,12 +187,12 @@ impl ProviderClient<'_> {
                 "the provider left out a person's groups: they are too many"
             );
         }
-        let (registry, user) = (self.registry, Box::pin(self.take_login(&described.person, granted)).await?);
-        let roster = registry.site().records().present();
+        let (accounts, user) = (self.accounts, Box::pin(self.take_login(&described.person, granted)).await?);
+        let roster = accounts.site.records().present();
         if user.is.disabled {
             return Err(refused("this account is disabled here: ask an administrator"));
         }
-        if !registry.directory.read(|book| book.may_log_in_at(&At(&roster, asker), &user)) {
+        if !accounts.model.read(|book| book.may_log_in_at(&At(&roster, asker), &user)) {
             return Err(OidcError::Refused(format!(
                 "{0} may not log in at this site: that takes a role in one of its projects, or `portolan user login-at \
                  {0} SITE` at an authority",
@@ -213,14 +213,14 @@ impl ProviderClient<'_> {
         (word, days): KeyTerms,
         asker: NodeKey,
     ) -> Result<AccessKeyCreated, OidcError> {
-        let (registry, secret) = (self.registry, new_access_key(&*self.registry.entropy));
+        let (accounts, secret) = (self.accounts, new_access_key(&*self.accounts.entropy));
         let suffix: String = blake3::hash(secret.reveal().as_bytes()).to_hex().chars().take(8).collect();
         let key = NewKey { name: format!("{word}-{suffix}"), access: KeyAccess::Session, life: DAY * days, secret };
-        let request = format!("log-in at {}", registry.site().name_of(&asker)).into();
+        let request = format!("log-in at {}", accounts.site.name_of(&asker)).into();
         let via = ActorOrigin { credential: Credential::Provider, ..ActorOrigin::default() };
-        let act = Act { actor: user.name.clone(), at: registry.now(), request, via };
-        let store = |draft: &mut DirectoryDraft<'_>| key.store(draft, user.is.id, (BTreeSet::new(), false));
-        Ok(registry.directory.change(&act, store).await?)
+        let act = AuditContext { actor: user.name.clone(), at: accounts.clock.now(), request, via };
+        let store = |draft: &mut ModelTransaction<'_>| key.store(draft, user.is.id, (BTreeSet::new(), false));
+        Ok(accounts.model.change(&act, store).await?)
     }
 }
 

@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
+use api_types::live::{NodeSeries, SeriesPoints, SeriesTotals};
 use protocol::Timestamp;
-use wire::live::{NodeSeries, SeriesPoints, SeriesTotals};
 
 /// The finest step.
 pub(super) const STEP: Duration = Duration::from_secs(10);
@@ -170,6 +170,7 @@ impl History {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     /// A step at midnight, in 2027.

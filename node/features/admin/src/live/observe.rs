@@ -2,28 +2,25 @@
 //!
 //! There is no task for this. Listeners poll, a few times a second in total, so nothing runs without listeners.
 
-use crate::registry::live::journal::AUDITED;
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
+use api_types::live::ChangeTopic;
+use api_types::membership::PendingJoins;
+use audit::Hint;
+use auth::PrincipalKind;
+use auth::policy::{Permission, Resource, Verb, Visibility};
 use mesh::member::MeshSnapshot;
-use protocol::RepositoryName;
+use model::ModelSnapshot;
 use protocol::record::governed::LabelAssignmentKey;
 use protocol::record::{Record, RecordKind, ScopeId};
 use protocol::view::Topic;
-use storage::audit::{AuditFilter, AuditOrder};
+use storage::error::InternalError;
 use storage::meta::MetaError;
 use tokio::sync::Mutex;
-use wire::live::ChangeTopic;
-use wire::membership::PendingJoins;
 
-use super::journal::Hint;
-use super::{ChangeMark, HintsSince};
-use crate::auth::PrincipalKind;
-use crate::directory::DirectorySnapshot;
-use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb};
-use crate::registry::{InternalFault, Registry};
+use crate::Admin;
 
 /// The minimum time between two polls.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -31,8 +28,6 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The records read at once, and the pages read in one poll. The next poll resumes from there.
 const PAGE: usize = 256;
 const PAGES: usize = 16;
-
-
 
 #[derive(Debug, Default)]
 pub(super) struct Observer {
@@ -58,13 +53,9 @@ struct SiteSeen {
     condition: (bool, bool),
 }
 
-impl Registry {
-    
-
-    
-
+impl Admin {
     /// Polls for changes, unless another listener just did. It may be cancelled at any point.
-    pub async fn look_for_changes(&self, sight: &Sight) -> Result<(), InternalFault> {
+    pub async fn look_for_changes(&self, sight: &Visibility) -> Result<(), InternalError> {
         self.look_at_records().await?;
         if sight.holder() != PrincipalKind::Anonymous {
             self.look_at_site().await;
@@ -72,20 +63,10 @@ impl Registry {
         Ok(())
     }
 
-    
-
-    
-
-    
-
-    
-
-    
-
     async fn look_at_records(&self) -> Result<(), MetaError> {
         let mut guard = self.live.observer.records.lock().await;
         let (meta, now) = (self.store.meta(), self.clock.monotonic());
-        let Some(seen) = guard.as_mut().filter(|_| self.has_listeners()) else {
+        let Some(seen) = guard.as_mut().filter(|_| self.audit.has_listeners()) else {
             *guard = Some(RecordsSeen { at: now, place: self.store.meta().last_cursor().await? });
             return Ok(());
         };
@@ -99,24 +80,22 @@ impl Registry {
                 break;
             }
             // A listener reloads at once, and must find the change in the directory.
-            self.directory.refresh().await?;
+            self.model.refresh().await?;
             let trust = ScopeId::trust(meta.trust().mesh());
             let mut hints: BTreeSet<_> =
-                self.directory.read(|book| held.iter().filter_map(|held| hint_of(&held.record, book, trust)).collect());
+                self.model.read(|book| held.iter().filter_map(|held| hint_of(&held.record, book, trust)).collect());
             for held in &held {
                 if self.touches_conflict(&held.record).await? {
                     hints.insert(Hint::Administrators(ChangeTopic::Mesh));
                     break;
                 }
             }
-            self.hint(hints);
+            self.audit.hint(hints);
             seen.place = place;
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
         Ok(())
     }
-
-    
 
     /// Whether a record may have opened or settled a conflict. This site's own records follow all heads.
     async fn touches_conflict(&self, record: &Record) -> Result<bool, MetaError> {
@@ -135,14 +114,14 @@ impl Registry {
         if seen.as_ref().is_some_and(|seen| at.saturating_sub(seen.at) < PAUSE) {
             return;
         }
-        let picture = match self.mesh.member() {
+        let picture = match self.site.member() {
             Some(member) => member.picture().await,
             None => None,
         };
         let commits = *self.store.meta().commits().borrow();
         let pending = match seen.as_ref().filter(|seen| seen.pending.0 == commits) {
             Some(seen) => seen.pending.1.clone(),
-            None => self.mesh.pending().await.unwrap_or_default(),
+            None => self.site.pending().await.unwrap_or_default(),
         };
         let now = SiteSeen {
             at,
@@ -158,14 +137,14 @@ impl Registry {
                 (before.condition != now.condition, Hint::Administrators(ChangeTopic::Node)),
                 (before.condition != now.condition, Hint::Accounts(ChangeTopic::Session)),
             ];
-            self.hint(changes.into_iter().filter_map(|(has_changed, hint)| has_changed.then_some(hint)));
+            self.audit.hint(changes.into_iter().filter_map(|(has_changed, hint)| has_changed.then_some(hint)));
         }
         *seen = Some(now);
     }
 }
 
 /// Classifies a record by its audience. A kind that is not listed here is for administrators only.
-fn hint_of(record: &Record, book: &DirectorySnapshot, trust: ScopeId) -> Option<Hint> {
+fn hint_of(record: &Record, book: &ModelSnapshot, trust: ScopeId) -> Option<Hint> {
     let (body, scope) = (record.body()?, record.scope());
     if matches!(body.kind, RecordKind::REVOCATION | RecordKind::ENDORSEMENT) {
         // Records of any project may have become void or valid.

@@ -3,17 +3,17 @@
 //! The file is written a quarter of an hour after clients or transfers were counted, and when the node stops. So a quiet
 //! node writes nothing, and a crash loses the steps since the last write.
 
-use std::sync::{MutexGuard, OnceLock, PoisonError};
+use std::sync::{MutexGuard, OnceLock};
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use ground::telemetry::Metrics;
-use storage::note::Note;
-use wire::live::{ChangeTopic, NodeSeries};
+use api_types::live::{ChangeTopic, NodeSeries};
+use auth::policy::AdminPermit;
+use base::cost::Mutex;
+use base::telemetry::Metrics;
+use storage::state_file::StateFile;
 
 use super::history::{AMOUNTS, Figures, History, STEP, SeriesRange};
-use crate::policy::AdminPermit;
-use crate::registry::Registry;
+use crate::Admin;
 
 const SAVED_AFTER: Duration = Duration::from_secs(15 * 60);
 
@@ -26,7 +26,7 @@ const SKIPPED: u64 = 60;
 #[derive(Debug, Default)]
 pub(super) struct Recorder {
     samples: Mutex<Samples>,
-    file: OnceLock<Note>,
+    file: OnceLock<StateFile>,
 }
 
 #[derive(Debug, Default)]
@@ -69,15 +69,15 @@ impl Samples {
     }
 }
 
-impl Registry {
+impl Admin {
     /// The history of this node's figures.
     pub fn series(&self, _permit: &AdminPermit, range: SeriesRange) -> NodeSeries {
-        self.live.series.samples().history.series(range, self.now())
+        self.live.series.samples().history.series(range, self.clock.now())
     }
 
     /// Loads the history from its file, before the first sample. If the file is unreadable, the node starts without
     /// history.
-    pub async fn open_series(&self, file: Note) {
+    pub async fn open_series(&self, file: StateFile) {
         let file = self.live.series.file.get_or_init(|| file).clone();
         let read = move || file.read().map(|bytes| bytes.and_then(|bytes| History::decode(&bytes)));
         match self.scope.run_blocking("read the series", read).await {
@@ -91,23 +91,23 @@ impl Registry {
     pub async fn keep_series(&self, metrics: &Metrics) {
         const MILLIS: u64 = STEP.as_secs() * 1000;
         loop {
-            self.clock.sleep(Duration::from_millis(MILLIS - self.now().0 % MILLIS)).await;
+            self.clock.sleep(Duration::from_millis(MILLIS - self.clock.now().0 % MILLIS)).await;
             self.sample_series(metrics).await;
             let unsaved = self.live.series.samples().unsaved;
             if unsaved.is_some_and(|since| self.clock.monotonic().saturating_sub(since) >= SAVED_AFTER) {
-                let registry = self.clone();
-                let _ = self.scope.run_blocking("write the series", move || registry.save_series()).await;
+                let admin = self.clone();
+                let _ = self.scope.run_blocking("write the series", move || admin.save_series()).await;
             }
         }
     }
 
     /// Adds the counts since the last sample to the history.
     pub async fn sample_series(&self, metrics: &Metrics) {
-        let step = self.now().as_secs().saturating_sub(LATE) / STEP.as_secs();
+        let step = self.clock.now().as_secs().saturating_sub(LATE) / STEP.as_secs();
         let Ok(status) = self.local_status().await else { return };
-        let sites = self.mesh.shown().await.sites;
+        let sites = self.site.shown().await.sites;
         let lags = sites.iter().filter_map(|site| site.lag);
-        let (clients, caches) = (metrics.client_totals(), self.mirror.totals());
+        let (clients, caches) = (metrics.client_totals(), self.cache.totals());
         let figures = [
             clients.pulls,
             clients.pushes,
@@ -115,7 +115,7 @@ impl Registry {
             clients.served_bytes,
             clients.received_bytes,
             caches.fetched,
-            self.fetch.received_from_sites(),
+            self.transfers.received_from_sites(),
             caches.hits,
             caches.misses,
             clients.cache_saved_bytes,
@@ -125,9 +125,9 @@ impl Registry {
             sites.iter().filter(|site| site.is_offline()).count() as u64,
         ];
         self.live.series.samples().take(figures, step, self.clock.monotonic());
-        self.announce(ChangeTopic::Node);
+        self.audit.announce(ChangeTopic::Node);
         if sites.len() > 1 {
-            self.announce(ChangeTopic::Mesh);
+            self.audit.announce(ChangeTopic::Mesh);
         }
     }
 
@@ -135,7 +135,7 @@ impl Registry {
     pub fn save_series(&self) {
         self.live.series.samples().unsaved = None;
         let Some(file) = self.live.series.file.get() else { return };
-        if self.store.health().read_only().is_some() || self.room.is_refusing_uploads() {
+        if self.store.health().read_only().is_some() || self.disk.is_refusing_uploads() {
             return;
         }
         let bytes = self.live.series.samples().history.encode();
@@ -147,6 +147,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
+
     use protocol::Timestamp;
 
     use super::*;

@@ -1,19 +1,19 @@
 //! Replays a pre-join project's content into the mesh's project of the same name.
 //!
-//! The records come first ([`Voice`]). Then the bytes, which are already on disk, get their rows.
+//! The records come first ([`ReplaySource`]). Then the bytes, which are already on disk, get their rows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use model::ProjectEntry;
+use projects::immutable_in;
 use protocol::record::{HybridTime, MAX_ACTOR, RecordId, RecordKind, StoredRecord};
 use protocol::{Digest, Manifest, Reference, RepositoryName, Timestamp};
+use storage::meta::{LinkBlob, MetaStore, PublishManifest, RecordAt};
 use tokio::sync::mpsc;
 
 use super::{Migration, MigrationError, Progress};
-use crate::directory::ProjectEntry;
-use crate::registry::immutable::immutable_in;
-use crate::registry::repeated::Voice;
-use storage::meta::{LinkBlob, MetaStore, PublishManifest, RecordAt};
+use crate::replay::ReplaySource;
 
 /// Records replayed in one transaction.
 const PAGE: usize = 256;
@@ -76,7 +76,7 @@ impl Migration {
     ) -> Result<u64, MigrationError> {
         let (store, now) = (&self.parts.store, self.parts.clock.now());
         let immutable = self.parts.directory.read(|book| immutable_in(book, &new.name));
-        let voice = Voice { from: earlier, into: store.meta(), secret: &self.parts.secret, now, immutable };
+        let voice = ReplaySource { from: earlier, into: store.meta(), secret: &self.parts.secret, now, immutable };
         let said = voice.repeat(new, page, before).await?;
         if !said.is_empty() {
             store.meta().take_in(said, store.due()).await?;
@@ -141,7 +141,7 @@ impl Migration {
         if !is_absent {
             return Ok(false);
         }
-        let act = storage::meta::Act { at: *at, ..self.act() };
+        let act = storage::meta::AuditContext { at: *at, ..self.act() };
         let receive = PublishManifest::of(repository, *digest, &parsed, known.bytes, store.due(), act);
         Ok(store.receive(PublishManifest { sparse: true, ..receive }).await?)
     }

@@ -11,28 +11,29 @@ mod content;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use api_types::sites::{MigrationStatus, ProjectMigration};
+use auth::policy::AdminPermit;
+use base::cost::Mutex;
+use base::workers::TaskScope;
+use model::{DirectoryBeforeJoin, Model, ModelError, ProjectEntry, TakeoverReport};
 use protocol::ProjectName;
 use protocol::identity::NodeSecret;
+use protocol::io::{Clock, Entropy};
 use protocol::record::value::TagMode;
 use protocol::record::{GrantAction, HybridTime, RecordId, ScopeId};
-use protocol::seam::{Clock, Entropy};
 use serde::{Deserialize, Serialize};
-use wire::sites::{MigrationStatus, ProjectMigration};
-
-use super::twins::{has_others, is_merged};
-use super::{InternalFault, Registry};
-use crate::directory::{Directory, DirectoryBeforeJoin, DirectoryError, ProjectEntry, TakeoverReport};
-use crate::mesh::Site;
-use crate::policy::AdminPermit;
-use ground::workers::TaskScope;
+use site::Site;
 use storage::Store;
 use storage::audit::{AuditDraft, AuditEvent, AuditResource};
-use storage::meta::{Act, ActorOrigin, MetaError, MetaStore, Operation};
+use storage::error::InternalError;
+use storage::meta::{ActorOrigin, AuditContext, MetaError, MetaStore, Operation};
 use storage::store::{SparedBlobs, StoreError};
+
+use crate::Admin;
+use crate::duplicate_projects::{has_others, is_merged};
 
 /// The setting that stores [`Progress`].
 const PROGRESS: &str = "migration";
@@ -49,7 +50,7 @@ pub struct OpenMigration {
     /// The current store, with the blobs.
     pub store: Arc<Store>,
     /// The directory of accounts, projects and rules.
-    pub directory: Arc<Directory>,
+    pub directory: Arc<Model>,
     /// This site's mesh handle.
     pub site: Arc<Site>,
     /// The node's signing key.
@@ -145,12 +146,12 @@ impl Migration {
         self.show(|shown| shown.waits = waits);
         let Some(earlier) = self.parts.earlier.as_ref().ok().filter(|_| !is_to_wait) else { return Ok(false) };
         let mut progress = self.progress().await?;
-        let read = || Directory::before(&**earlier, &*self.parts.entropy);
+        let read = || Model::before(&**earlier, &*self.parts.entropy);
         let before = self.before.get_or_try_init(read).await?;
         let TakeoverReport { left, made } = match self.parts.directory.taken_over().await? {
             Some(taken) => taken,
             None => match self.govern(before).await {
-                Err(MigrationError::Directory(DirectoryError::NotHere)) => {
+                Err(MigrationError::Directory(ModelError::NotHere)) => {
                     TakeoverReport { left: ungoverned(before), made: BTreeSet::new() }
                 }
                 outcome => outcome?,
@@ -210,9 +211,9 @@ impl Migration {
         self.parts.earlier.as_deref().ok()
     }
 
-    fn act(&self) -> Act {
+    fn act(&self) -> AuditContext {
         let at = self.parts.clock.now();
-        Act { actor: "portolan".into(), at, request: "migration".into(), via: ActorOrigin::default() }
+        AuditContext { actor: "portolan".into(), at, request: "migration".into(), via: ActorOrigin::default() }
     }
 
     /// Imports the accounts and their rights.
@@ -297,10 +298,9 @@ impl Progress {
 /// Lists the items that a site without administration rights can't migrate.
 fn ungoverned(before: &DirectoryBeforeJoin) -> Vec<String> {
     let book = &before.book;
-    let people =
-        book.users().filter(|user| user.is.id != crate::directory::USER_ADMIN).map(|user| user.name.to_string());
+    let people = book.users().filter(|user| user.is.id != model::USER_ADMIN).map(|user| user.name.to_string());
     let groups = book.groups().map(|group| group.name.to_string());
-    let robots = book.robots().map(|robot| crate::auth::full_name(book, robot));
+    let robots = book.robots().map(|robot| auth::full_name(book, robot));
     let caches = book.projects().filter(|project| project.proxied.is_some()).map(|project| project.name.to_string());
     let kinds: [(&str, BTreeSet<String>); 4] = [
         ("users", people.collect()),
@@ -321,7 +321,7 @@ fn ungoverned(before: &DirectoryBeforeJoin) -> Vec<String> {
 
 /// A migration failure.
 #[derive(Debug, thiserror::Error)]
-pub enum MigrationError {
+pub(crate) enum MigrationError {
     /// An error of the pre-join or the current metadata.
     #[error(transparent)]
     Meta(#[from] MetaError),
@@ -330,7 +330,7 @@ pub enum MigrationError {
     Store(#[from] StoreError),
     /// A directory error.
     #[error(transparent)]
-    Directory(DirectoryError),
+    Directory(ModelError),
     /// A record can't be written.
     #[error("a record can't be rewritten: {0}")]
     Record(#[from] protocol::record::MalformedRecord),
@@ -339,13 +339,13 @@ pub enum MigrationError {
     Disk(io::Error),
 }
 
-impl From<DirectoryError> for MigrationError {
-    fn from(error: DirectoryError) -> Self {
+impl From<ModelError> for MigrationError {
+    fn from(error: ModelError) -> Self {
         Self::Directory(error)
     }
 }
 
-impl Registry {
+impl Admin {
     /// Returns the status of the remaining pre-join data.
     #[must_use]
     pub fn migration(&self, _permit: &AdminPermit) -> MigrationStatus {
@@ -353,7 +353,7 @@ impl Registry {
     }
 
     /// Discards the remaining pre-join data.
-    pub async fn end_migration(&self, permit: &AdminPermit, request: &Arc<str>) -> Result<(), InternalFault> {
+    pub async fn end_migration(&self, permit: &AdminPermit, request: &Arc<str>) -> Result<(), InternalError> {
         let Some(migration) = &self.migration else { return Ok(()) };
         let _turn = migration.turn.lock().await;
         let left = self.migration(permit);
@@ -366,7 +366,7 @@ impl Registry {
             before: serde_json::to_value(&left).ok(),
             ..AuditEvent::done(Operation::Delete, AuditResource::Site, "what was before it joined")
         };
-        self.sink().note(AuditDraft { act: self.act(permit.actor(), request), told });
+        self.audit.sink().note(AuditDraft { act: self.audit.act(permit.actor(), request), told });
         Ok(())
     }
 }

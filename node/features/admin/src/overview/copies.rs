@@ -1,7 +1,7 @@
 //! The problems of images that have too few copies. Pure.
 
-use wire::copies::{CopyCounts, CopyFinding};
-use wire::overview::ProblemKind;
+use api_types::copies::{CopyCounts, CopyFinding};
+use api_types::overview::ProblemKind;
 
 use super::problem::{Problem, sentence};
 

@@ -1,14 +1,14 @@
 //! The problems of this node, and the wording of those that other sites can have too. Pure.
 
+use api_types::https::CertificateStatus;
+use api_types::node::{NodeFault, NodeStatus};
+use api_types::overview::ProblemSeverity::{Error, Warning};
+use api_types::overview::{ProblemKind as Kind, rules};
+use api_types::sites::MeshOverview;
 use protocol::Timestamp;
-use wire::https::CertificateStatus;
-use wire::node::{NodeFault, NodeStatus};
-use wire::overview::ProblemSeverity::{Error, Warning};
-use wire::overview::{ProblemKind as Kind, rules};
-use wire::sites::MeshOverview;
+use site::period;
 
 use super::problem::Problem;
-use crate::mesh::period;
 
 pub(super) fn problems(status: &NodeStatus, mesh: &MeshOverview, now: Timestamp) -> Vec<Problem> {
     let site = &mesh.site;
@@ -18,8 +18,7 @@ pub(super) fn problems(status: &NodeStatus, mesh: &MeshOverview, now: Timestamp)
     if status.outage.stale_tags > 0 {
         let summary = format!("{site} serves earlier versions of tags, because it can't fetch the newest.");
         let advice = "Check the uplink. The site fetches the newest versions when it is back.";
-        let tags =
-            [format!("stale tags: {}", crate::mesh::some(status.outage.stale.iter().map(|tag| tag.image.as_str())))];
+        let tags = [format!("stale tags: {}", site::some(status.outage.stale.iter().map(|tag| tag.image.as_str())))];
         found.push(Problem::new(Kind::StaleTags, Warning, summary, advice).because(tags).command("portolan status"));
     }
     found.extend(clock(site, mesh.clock_behind));
@@ -86,7 +85,7 @@ pub(super) fn read_only(site: &str, cause: &str) -> Problem {
 
 /// A disk counts as nearly full by the default limit: sites do not report the limit that they have configured.
 pub(super) fn disk(site: &str, used: u64, refusing_uploads: Option<&str>) -> Option<Problem> {
-    let refuse_at = ground::config::Storage::default().refuse_uploads_at;
+    let refuse_at = base::config::Storage::default().refuse_uploads_at;
     let finding = rules::disk(used, refuse_at, refusing_uploads.is_some())?;
     let summary = match refusing_uploads {
         Some(_) => format!("{site} has too little disk space and refuses uploads."),

@@ -3,21 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use api_types::overview::{MissingImage, MissingImages, MissingState};
+use api_types::sites::SiteOverview;
+use auth::policy::{AdminPermit, ProjectPermit};
+use placement::{ANSWER, Lack, Parts, has_parts};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::{Digest, Timestamp};
+use site::{MeshError, before, period};
+use storage::error::InternalError;
 use storage::meta::MetaError;
-use wire::overview::{MissingImage, MissingImages, MissingState};
-use wire::sites::SiteOverview;
 
 use super::newest::{NewestImages, TaggedImage};
 use super::problem::sentence;
 use super::sites::out_of_sync_since;
-use crate::mesh::{MeshError, before, period};
-use crate::policy::{AdminPermit, ProjectPermit};
-use crate::registry::holders::{ANSWER, Lack, Parts, has_parts};
-use crate::registry::{InternalFault, Registry};
+use crate::Admin;
 
 /// The time a site may have kept running after it was last seen: statuses are rare, and reports by others are rounded.
 const UNSEEN: Duration = Duration::from_secs(3600);
@@ -28,29 +29,29 @@ type Held = BTreeSet<(ScopeId, Digest)>;
 /// A state with its reason.
 type Why = (MissingState, String);
 
-impl Registry {
+impl Admin {
     /// The node of a site; without a name, this one.
     ///
     /// # Errors
     /// [`MeshError`]: no site, or more than one, has that name.
     pub fn site_named(&self, _permit: &AdminPermit, site: Option<&str>) -> Result<NodeKey, MeshError> {
-        site.map_or(Ok(self.store.meta().author()), |site| self.mesh.node_of(&self.mesh.records().trust(), site))
+        site.map_or(Ok(self.store.meta().author()), |site| self.site.node_of(&self.site.records().trust(), site))
     }
 
-    /// See [`crate::mesh::Site::outage`].
+    /// See `Site::outage`.
     pub async fn outage(&self, permit: &ProjectPermit, names_sites: bool) -> Option<String> {
-        self.mesh.outage(&permit.project().scope, names_sites).await
+        self.site.outage(&permit.project().scope, names_sites).await
     }
 
     /// Returns those of the images that a site lacks. The site is queried unless it is offline.
-    pub async fn missing_at(&self, node: NodeKey, newest: &NewestImages) -> Result<MissingImages, InternalFault> {
-        let (mesh, now, roster) = (self.mesh.shown().await, self.clock.now(), self.mesh.records().present());
+    pub async fn missing_at(&self, node: NodeKey, newest: &NewestImages) -> Result<MissingImages, InternalError> {
+        let (mesh, now, roster) = (self.site.shown().await, self.clock.now(), self.site.records().present());
         let key = node.to_string();
         let site = mesh.sites.iter().find(|site| site.node == key).cloned();
         let site = SiteOverview { here: node == self.store.meta().author(), ..site.unwrap_or_default() };
         let is_for_site = |image: &&TaggedImage| site.here || roster.may_hold(&node, &image.scope);
         let held = self.held_at(node, &site, newest.images.iter().filter(is_for_site)).await?;
-        let claimed = match self.mesh.member().filter(|_| held.is_none()) {
+        let claimed = match self.site.member().filter(|_| held.is_none()) {
             Some(member) => {
                 let images = newest.images.iter().map(|image| (image.scope, image.artifact.digest));
                 member.claimed_by(node, images.collect()).await
@@ -58,21 +59,26 @@ impl Registry {
             None => Vec::new(),
         };
         let out_of_sync = out_of_sync_since(&site, &mesh, now).filter(|_| !site.here);
-        let (view, mut images) = (self.placement_view().await, Vec::new());
+        let (view, mut images) = (self.content.placement_view().await, Vec::new());
         for (index, image) in newest.images.iter().enumerate() {
             let why = if !site.here && !site.is_member() {
                 Some((MissingState::NotForSite, "The site was removed from the mesh, or its grant has expired.".into()))
             } else if !is_for_site(&image) {
                 let project = image.repository.project();
                 Some((MissingState::NotForSite, format!("The site was not invited for the project {project}.")))
-            } else if let Err(refusal) = self.check_region_of(&node, &image.repository) {
+            } else if let Err(refusal) = self.projects.check_region_of(&node, &image.repository) {
                 Some((MissingState::NotForSite, sentence(&refusal.to_string())))
-            } else if self.check_region(&image.repository).is_err() {
+            } else if self.projects.check_region(&image.repository).is_err() {
                 let reason =
                     "Residency keeps this repository from the site that asks, so the other site does not tell.";
                 Some((MissingState::Unknown, reason.into()))
             } else if let Some(held) = &held {
-                by_its_answer(image, held, &self.policy_platforms(&view, &node, &image.repository), out_of_sync)
+                by_its_answer(
+                    image,
+                    held,
+                    &self.placement.policy_platforms(&view, &node, &image.repository),
+                    out_of_sync,
+                )
             } else if claimed.get(index) == Some(&true) || self.was_pushed_at(image, &site).await? {
                 None
             } else {
@@ -109,8 +115,8 @@ impl Registry {
         let (mut held, mut late) = (Held::new(), self.clock.sleep(ANSWER));
         for (scope, parts) in by_scope {
             let parts = Vec::from_iter(parts);
-            let had = match self.mesh.member() {
-                _ if site.here => Some(self.mesh.has(&scope, &parts).await?),
+            let had = match self.site.member() {
+                _ if site.here => Some(self.site.has(&scope, &parts).await?),
                 Some(member) => tokio::select! {
                     had = has_parts(member, node, scope, &parts) => had,
                     () = &mut late => None,
@@ -124,7 +130,7 @@ impl Registry {
     }
 
     async fn was_pushed_at(&self, image: &TaggedImage, site: &SiteOverview) -> Result<bool, MetaError> {
-        let versions = self.tag_versions(&image.repository, &image.tag.name, 1).await?;
+        let versions = self.artifacts.tag_versions(&image.repository, &image.tag.name, 1).await?;
         Ok(versions.first().is_some_and(|version| version.via.as_ref().unwrap_or(&version.site) == &site.site))
     }
 }

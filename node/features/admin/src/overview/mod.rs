@@ -2,7 +2,7 @@
 //!
 //! Problems are found by pure functions over facts that are gathered first: `here` for this node, `sites` for the
 //! mesh, `copies` for images, and `work` for jobs, upstreams and open decisions. Rules that the command line applies too are in
-//! [`wire::overview::rules`].
+//! [`api_types::overview::rules`].
 
 mod copies;
 mod here;
@@ -14,59 +14,59 @@ mod sites;
 mod tests;
 mod work;
 
+use api_types::node::NodeStatus as Status;
+use api_types::overview::{MeshLinks, MeshProblems, SiteProjects};
+use auth::policy::AdminPermit;
+use model::ModelSnapshot;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
-use wire::overview::{MeshLinks, MeshProblems, SiteProjects};
+use site::{MeshError, taken_out};
+use storage::error::InternalError;
 
-use super::maintenance::Status;
-use super::{InternalFault, Registry};
-use crate::directory::DirectorySnapshot;
-use crate::mesh::{MeshError, taken_out};
-use crate::policy::AdminPermit;
-pub use newest::NewestImages;
+use crate::Admin;
 
-impl Registry {
+impl Admin {
     /// Lists the problems, the most serious first. Queries no other site.
-    pub async fn problems(&self, _permit: &AdminPermit) -> Result<MeshProblems, InternalFault> {
-        let (mesh, now) = (self.mesh.shown().await, self.clock.now());
+    pub async fn problems(&self, _permit: &AdminPermit) -> Result<MeshProblems, InternalError> {
+        let (mesh, now) = (self.site.shown().await, self.clock.now());
         let status = Status {
-            out_of_mesh: self.mesh.kept_out().or_else(|| taken_out(&mesh)),
-            contested_ids: self.directory.read(DirectorySnapshot::contested).iter().map(ToString::to_string).collect(),
+            out_of_mesh: self.site.kept_out().or_else(|| taken_out(&mesh)),
+            contested_ids: self.model.read(ModelSnapshot::contested).iter().map(ToString::to_string).collect(),
             made_twice: self.twins.waiting(),
-            catching_up: self.mesh.is_catching_up(),
-            outage: self.outage_status(),
-            deleted_unseen: self.deleted_unseen().await?,
+            catching_up: self.site.is_catching_up(),
+            outage: self.registry.outage_status(),
+            deleted_unseen: self.lifecycle.deleted_unseen().await?,
             ..self.local_status().await?
         };
-        let machines = match self.mesh.pending().await {
+        let machines = match self.site.pending().await {
             Ok(pending) => pending.machines,
             Err(MeshError::Meta(error)) => return Err(error.into()),
             Err(_) => Vec::new(),
         };
-        let links = self.mesh.own_links(&mesh).await;
+        let links = self.site.own_links(&mesh).await;
         let mut found = here::problems(&status, &mesh, now);
         found.extend(sites::problems(&sites::SiteFacts { mesh: &mesh, status: &status, links: &links, now }));
         let mut local = work::failed_jobs(&self.jobs.list(None).unwrap_or_default(), &status, now);
-        for (upstream, statistics) in self.mirror.standings() {
-            if self.directory.read(|book| book.upstreams().get(upstream.id) == Some(&upstream)) {
-                local.extend(work::upstream(&upstream.name, &statistics, self.mirror.last_error(&upstream).as_ref()));
+        for (upstream, statistics) in self.cache.standings() {
+            if self.model.read(|book| book.upstreams().get(upstream.id) == Some(&upstream)) {
+                local.extend(work::upstream(&upstream.name, &statistics, self.cache.last_error(&upstream).as_ref()));
             }
         }
         local.extend(work::pending_joins(&machines));
         found.extend(local.into_iter().map(|problem| problem.at(&mesh.site)));
-        found.extend(self.mesh.conflict_summary().await?.as_ref().map(work::conflicts));
+        found.extend(self.site.conflict_summary().await?.as_ref().map(work::conflicts));
         found.extend(status.deleted_unseen.iter().map(|project| work::unseen_pushes(project)));
-        found.extend(self.copy_counts().iter().flat_map(copies::problems));
+        found.extend(self.placement.copy_counts().iter().flat_map(copies::problems));
         Ok(problem::ranked(found))
     }
 
     /// The projects that a site receives.
     pub fn projects_at(&self, _permit: &AdminPermit, node: &NodeKey) -> SiteProjects {
-        let roster = self.mesh.records().present();
+        let roster = self.site.records().present();
         if roster.holds_all(node) {
             return SiteProjects { all: true, projects: Vec::new() };
         }
-        let projects = self.directory.read(|book| {
+        let projects = self.model.read(|book| {
             let held = book.projects().filter(|project| roster.may_hold(node, &project.scope));
             held.map(|project| project.name.to_string()).collect()
         });
@@ -75,6 +75,6 @@ impl Registry {
 
     /// The links between all sites.
     pub async fn links(&self, _permit: &AdminPermit) -> MeshLinks {
-        self.mesh.links(&self.scope).await
+        self.site.links(&self.scope).await
     }
 }

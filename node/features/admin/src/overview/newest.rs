@@ -2,14 +2,15 @@
 
 use std::cmp::Reverse;
 
-use ground::workers::breathe;
+use auth::policy::AdminPermit;
+use base::workers::breathe;
+use content::{ArtifactError, PlatformParts};
 use protocol::record::ScopeId;
 use protocol::{RepositoryName, Timestamp};
+use storage::error::InternalError;
 use storage::meta::{ArtifactOrder, ArtifactView, FindRepositories, ListingRange, MetaError, RepositoryKey, TagView};
 
-use crate::policy::AdminPermit;
-use crate::registry::placement::PlatformParts;
-use crate::registry::{InternalFault, Registry, ShelfError};
+use crate::Admin;
 
 /// Most images; also the most repositories that are looked into, and the most artifacts of each.
 const MAX_IMAGES: usize = 100;
@@ -38,21 +39,21 @@ pub(super) struct TaggedImage {
     pub(super) parts: PlatformParts,
 }
 
-impl Registry {
+impl Admin {
     /// Returns a future that finds the newest images outside of proxy caches. It may take long, so the caller chooses
     /// where it runs.
     pub fn newest_images(
         &self,
         _permit: &AdminPermit,
-    ) -> impl Future<Output = Result<NewestImages, ShelfError>> + Send + use<> {
+    ) -> impl Future<Output = Result<NewestImages, ArtifactError>> + Send + use<> {
         let this = self.clone();
         async move {
-            let NewestImages { images: found, mut more } = this.newest_tags().await.map_err(InternalFault::from)?;
+            let NewestImages { images: found, mut more } = this.newest_tags().await.map_err(InternalError::from)?;
             let (mut images, mut room) = (Vec::new(), MAX_PARTS);
             for image in found {
-                let parts = match this.platform_parts(&image.repository, image.artifact.digest).await {
+                let parts = match this.content.platform_parts(&image.repository, image.artifact.digest).await {
                     Ok(parts) => Some(parts).filter(|parts| parts.all.len() <= room),
-                    Err(ShelfError::TooMany { .. }) => None,
+                    Err(ArtifactError::TooMany { .. }) => None,
                     Err(error) => return Err(error),
                 };
                 let Some(parts) = parts else {
@@ -75,7 +76,7 @@ impl Registry {
             meta.find_repositories(FindRepositories { by: RepositoryKey::Updated, descending: true, ..all }).await?;
         let mut newest = NewestImages { images: Vec::new(), more: repositories.total > MAX_IMAGES as u64 };
         for repository in repositories.items.into_iter().map(|repository| repository.name) {
-            let project = self.directory.read(|book| book.project(&repository.project()).cloned());
+            let project = self.model.read(|book| book.project(&repository.project()).cloned());
             let Some(scope) = project.filter(|project| project.proxied.is_none()).map(|project| project.scope) else {
                 continue;
             };

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use api_types::overview::rules::Finding;
+use api_types::overview::{MeshProblem, MeshProblems, ProblemKind, ProblemSeverity};
 use protocol::Timestamp;
-use wire::overview::rules::Finding;
-use wire::overview::{MeshProblem, MeshProblems, ProblemKind, ProblemSeverity};
 
 /// The most problems of one kind in a response, so that no kind crowds out another.
 pub(super) const MAX_OF_KIND: usize = 20;

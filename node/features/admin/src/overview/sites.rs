@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use api_types::node::NodeStatus;
+use api_types::overview::ProblemSeverity::{Error, Notice, Warning};
+use api_types::overview::{LinkPath, MeshLink, ProblemKind as Kind, rules};
+use api_types::sites::{MeshOverview, SiteOverview, SiteState};
 use protocol::Timestamp;
-use wire::node::NodeStatus;
-use wire::overview::ProblemSeverity::{Error, Notice, Warning};
-use wire::overview::{LinkPath, MeshLink, ProblemKind as Kind, rules};
-use wire::sites::{MeshOverview, SiteOverview, SiteState};
+use site::{before, period, some};
 
 use super::here;
 use super::problem::{MAX_OF_KIND, Problem, counted};
-use crate::mesh::{before, period, some};
 
 /// Seconds without a reconciliation after which a site is behind. Sites reconcile about once a minute.
 const MAX_LAG: u64 = 600;

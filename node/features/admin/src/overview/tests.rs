@@ -1,17 +1,17 @@
 //! The rules of the overview, on facts that real nodes would take long to produce.
 
+use api_types::jobs::{JobInfo, JobState, JobTrigger};
+use api_types::node::NodeStatus;
+use api_types::overview::ProblemSeverity::{Error, Notice, Warning};
+use api_types::overview::{LinkPath, MeshLink, MeshProblem, MeshProblems, MissingState, ProblemKind as Kind};
+use api_types::sites::{MeshOverview, RecordLimitWarning, SiteAbsence, SiteHearsay, SiteOverview, SiteReport};
+use client::{Allowance, UpstreamError, UpstreamStatistics};
 use protocol::Timestamp;
-use wire::jobs::{JobInfo, JobState, JobTrigger};
-use wire::node::NodeStatus;
-use wire::overview::ProblemSeverity::{Error, Notice, Warning};
-use wire::overview::{LinkPath, MeshLink, MeshProblem, MeshProblems, MissingState, ProblemKind as Kind};
-use wire::sites::{MeshOverview, RecordLimitWarning, SiteAbsence, SiteHearsay, SiteOverview, SiteReport};
 
 use super::problem::{MAX_OF_KIND, ranked};
 use super::sites::SiteFacts;
 use super::{missing, sites, work};
-use crate::proxy::{Allowance, UpstreamError, UpstreamStatistics};
-use crate::registry::testing::healthy;
+use crate::testing::healthy;
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);
 

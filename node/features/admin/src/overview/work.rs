@@ -3,19 +3,19 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use api_types::jobs::{JobInfo, JobState, JobTrigger};
+use api_types::membership::PendingMachine;
+use api_types::node::NodeStatus;
+use api_types::overview::ProblemKind as Kind;
+use api_types::overview::ProblemSeverity::{Notice, Warning};
+use client::{UpstreamError, UpstreamStatistics};
+use jobs::JobKind as _;
+use lifecycle::{GcJob, ScrubJob};
+use placement::ReplicateJob;
 use protocol::Timestamp;
-use wire::jobs::{JobInfo, JobState, JobTrigger};
-use wire::membership::PendingMachine;
-use wire::node::NodeStatus;
-use wire::overview::ProblemKind as Kind;
-use wire::overview::ProblemSeverity::{Notice, Warning};
+use site::ConflictSummary;
 
 use super::problem::{Problem, counted};
-use crate::jobs::JobKind as _;
-use crate::mesh::ConflictSummary;
-use crate::proxy::{UpstreamError, UpstreamStatistics};
-use crate::registry::bringing::ReplicateJob;
-use crate::registry::jobs::{GcJob, ScrubJob};
 
 /// The time that a manually started job's failure is shown, since no later run may replace it.
 const MANUAL_FAILURE: Duration = Duration::from_secs(24 * 3600);

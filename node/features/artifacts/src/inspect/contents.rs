@@ -7,17 +7,20 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
+use api_types::inspect::{
+    ContentOrigin, ImageConfig, ImageContents, ImageLayer, OriginKind, TransferKind, TransferOutcome,
+};
+use auth::PrincipalKind;
+use auth::policy::{PULL, Permit, PullRight, Visibility, VisibleRepositories};
+use base::workers::breathe;
 use bytes::Bytes;
+use content::{BlobError, ManifestError, ReadableBlob};
 use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName};
 use serde::de::IgnoredAny;
-use wire::inspect::{ContentOrigin, ImageConfig, ImageContents, ImageLayer, OriginKind, TransferKind, TransferOutcome};
-
-use crate::auth::PrincipalKind;
-use crate::policy::{Permit, PullRight, Sight, VisibleRepositories};
-use crate::registry::mirror::{MirroredManifest, ProxiedRepository};
-use crate::registry::{BlobError, InternalFault, ManifestError, PULL, ReadableBlob, Registry};
-use ground::workers::breathe;
+use storage::error::InternalError;
 use storage::meta::StoredManifest;
+
+use crate::Artifacts;
 
 /// The largest layer that is served as a document.
 pub const MAX_DOCUMENT: u64 = 16 << 20;
@@ -53,11 +56,7 @@ fn may_be_json(blob: &Descriptor, most: u64) -> bool {
     blob.size <= most && !["gzip", "zstd"].iter().any(|packed| blob.media_type.as_str().ends_with(packed))
 }
 
-impl Registry {
-    
-
-    
-
+impl Artifacts {
     /// Parses that manifest. A large one waits for its turn, so the caller must have counted its memory.
     pub async fn inspect(
         &self,
@@ -66,13 +65,13 @@ impl Registry {
     ) -> Result<InspectedImage, ManifestError> {
         let kind = stored.media_type.clone();
         let parse = move |bytes: &Bytes| Manifest::parse(bytes, Some(&kind));
-        let parsed = self.fetch.parse_in_turn(permit.repository(), stored.bytes.clone(), parse).await??;
+        let parsed = self.transfers.parse_in_turn(permit.repository(), stored.bytes.clone(), parse).await??;
         Ok(InspectedImage { stored, parsed })
     }
 
     /// Fetches a layer to this site. Returns `false` without fetching if it can't be a document.
     pub async fn fetch_document(&self, permit: &Permit<PullRight>, layer: &Descriptor) -> Result<bool, BlobError> {
-        self.admit_blob(permit, &layer.digest).await?;
+        self.gates.admit_blob(permit, &layer.digest).await?;
         self.fetch_json(permit, layer, MAX_DOCUMENT).await
     }
 
@@ -92,14 +91,14 @@ impl Registry {
             return Ok(false);
         }
         if let ReadableBlob::Coming(download) =
-            self.read_blob_in(permit, self.place_for_look(permit), &blob.digest).await?
+            self.content.read_blob_in(permit, self.content.place_for_look(permit), &blob.digest).await?
         {
             download.whole().await?;
         }
         Ok(true)
     }
 
-    /// Reads a layer that [`Registry::fetch_document`] fetched; `None` if it is not JSON.
+    /// Reads a layer that [`Artifacts::fetch_document`] fetched; `None` if it is not JSON.
     pub async fn document(&self, permit: &Permit<PullRight>, layer: &Descriptor) -> Result<Option<String>, BlobError> {
         self.stored_json(permit.repository(), layer, MAX_DOCUMENT).await
     }
@@ -113,35 +112,31 @@ impl Registry {
         if !may_be_json(blob, most) {
             return Ok(None);
         }
-        self.check_patterns(name, &blob.digest).await?;
-        if !self.is_stored(&self.names_of(name), &blob.digest).await? {
+        self.content.check_patterns(name, &blob.digest).await?;
+        if !self.content.is_stored(&self.content.names_of(name), &blob.digest).await? {
             return Err(BlobError::Unknown);
         }
-        let bytes = self.store.read_whole(&blob.digest, blob.size, &self.scope).await.map_err(InternalFault::from)?;
+        let bytes = self.store.read_whole(&blob.digest, blob.size, &self.scope).await.map_err(InternalError::from)?;
         let text = bytes.and_then(|bytes| String::from_utf8(bytes.into()).ok());
         Ok(text.filter(|text| serde_json::from_str::<IgnoredAny>(text).is_ok()))
     }
-
-    
-
-    
 
     /// Describes an image from local data only. With `alone`, no other project counts for shared layers.
     pub async fn contents(
         &self,
         permit: &Permit<PullRight>,
-        (sight, alone): (&Sight, bool),
+        (sight, alone): (&Visibility, bool),
         image: &InspectedImage,
-    ) -> Result<ImageContents, InternalFault> {
+    ) -> Result<ImageContents, InternalError> {
         let (name, digest) = (permit.repository(), image.stored.digest);
-        let (names, project) = (self.names_of(name), alone.then(|| name.project()));
-        let seen = self.directory.read(|book| sight.repositories(book, PULL, project.as_ref()));
+        let (names, project) = (self.content.names_of(name), alone.then(|| name.project()));
+        let seen = self.model.read(|book| sight.repositories(book, PULL, project.as_ref()));
         let mut downloads = self.downloaded_blobs(permit, &names);
         if sight.holder() == PrincipalKind::Anonymous {
             let of_sites = downloads.values_mut().filter(|(origin, _)| origin.kind == OriginKind::Site);
             of_sites.for_each(|(origin, _)| origin.name = None);
         }
-        let pushed = self.fetch.was_pushed_here(name, &digest).await?.then(|| ContentOrigin {
+        let pushed = self.transfers.was_pushed_here(name, &digest).await?.then(|| ContentOrigin {
             kind: OriginKind::Push,
             name: None,
             reason: "The image was pushed to this site.".into(),
@@ -153,7 +148,7 @@ impl Registry {
                 Entry::Occupied(known) => *known.get(),
                 Entry::Vacant(new) => *new.insert(self.is_shared((&names, &digest), &layer.digest, &seen).await?),
             };
-            let here = self.is_stored(&names, &layer.digest).await?;
+            let here = self.content.is_stored(&names, &layer.digest).await?;
             let download = downloads.get(&layer.digest).filter(|(_, is_running)| here || *is_running);
             layers.push(ImageLayer {
                 digest: layer.digest,
@@ -196,7 +191,7 @@ impl Registry {
         permit: &Permit<PullRight>,
         names: &[RepositoryName],
     ) -> BTreeMap<Digest, (ContentOrigin, bool)> {
-        let (downloads, _) = self.fetch.transfers(|it| {
+        let (downloads, _) = self.transfers.transfers(|it| {
             it.kind == TransferKind::Blob && it.project == permit.project() && names.contains(&it.repository)
         });
         let oldest_first = downloads.iter().rev().filter(|it| it.outcome() != TransferOutcome::Failed);
@@ -211,7 +206,7 @@ impl Registry {
         (names, image): (&[RepositoryName], &Digest),
         blob: &Digest,
         seen: &VisibleRepositories,
-    ) -> Result<bool, InternalFault> {
+    ) -> Result<bool, InternalError> {
         for name in names {
             if self.manifests_naming(name, blob).await?.iter().any(|other| other != image) {
                 return Ok(true);
@@ -229,21 +224,24 @@ impl Registry {
     }
 
     /// Some manifests of a repository that name a blob and can be pulled: stored, remote or cached.
-    async fn manifests_naming(&self, name: &RepositoryName, blob: &Digest) -> Result<Vec<Digest>, InternalFault> {
+    async fn manifests_naming(&self, name: &RepositoryName, blob: &Digest) -> Result<Vec<Digest>, InternalError> {
         let meta = self.store.meta();
         let mut found = meta.pins_of(name, blob, 2).await?;
         found.extend(meta.recorded_blob(name, blob).await?.and_then(|recorded| recorded.manifest));
-        if let Some(place) = self.mirror.place(name).filter(|place| place.taken().is_ok()) {
-            found.extend(self.mirror.naming(&place, blob, 2));
+        if let Some(place) = self.cache.place(name).filter(|place| place.taken().is_ok()) {
+            found.extend(self.cache.naming(&place, blob, 2));
         }
         Ok(found)
     }
 }
 
-impl Registry {
+impl Artifacts {
     /// The manifest that a pull would get.
-    pub async fn manifest_to_inspect(&self, permit: &Permit<PullRight>, reference: &Reference) -> Result<StoredManifest, ManifestError> {
-        self.manifest_for_look(permit, reference).await
+    pub async fn manifest_to_inspect(
+        &self,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
+    ) -> Result<StoredManifest, ManifestError> {
+        self.content.manifest_for_look(permit, reference).await
     }
 }
-

@@ -3,31 +3,32 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::history::HistoryEntry;
+use api_types::inspect::RepositoryTag;
+use auth::PrincipalKind;
+use auth::policy::{Permission, ProjectPermit, Resource, Verb, Visibility};
+use base::workers::breathe;
+use content::{ArtifactError, proven};
 use protocol::{Digest, Reference, RepositoryName, Tag};
-use wire::history::HistoryEntry;
-use wire::inspect::RepositoryTag;
-
-use crate::auth::PrincipalKind;
-use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb};
-use crate::registry::artifacts::LIST_TAGS;
-use crate::registry::shelf::proven;
-use crate::registry::{InternalFault, Registry, ShelfError, cached};
-use ground::workers::breathe;
+use storage::error::InternalError;
 use storage::meta::TagView;
+
+use crate::listing::LIST_TAGS;
+use crate::{Artifacts, cached};
 
 /// The permission needed to see who pushed, since the history names members.
 const LIST_MEMBERS: Permission = Permission::new(Resource::Member, Verb::List);
 
-impl Registry {
+impl Artifacts {
     /// Returns all pushed and cached tags of a repository, for filtering.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownRepository`], [`ShelfError::TooMany`].
+    /// `ArtifactError::UnknownRepository`, `ArtifactError::TooMany`.
     pub async fn repository_tags(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
-    ) -> Result<Vec<TagView>, ShelfError> {
+    ) -> Result<Vec<TagView>, ArtifactError> {
         proven(permit, LIST_TAGS, name)?;
         self.repository_view(name).await?;
         let mut tags = self.pushed_tags(name).await?;
@@ -45,15 +46,15 @@ impl Registry {
         permit: &ProjectPermit,
         name: &RepositoryName,
         page: Vec<TagView>,
-    ) -> Result<Vec<RepositoryTag>, ShelfError> {
+    ) -> Result<Vec<RepositoryTag>, ArtifactError> {
         proven(permit, LIST_TAGS, name)?;
         let digests: BTreeSet<Digest> = page.iter().map(|tag| tag.digest).collect();
-        self.fetch_for_page(name, &Vec::from_iter(digests)).await?;
+        self.content.fetch_for_page(name, &Vec::from_iter(digests)).await?;
         let (images, mut artifacts, mut shown) = (self.images(name), BTreeMap::new(), Vec::new());
         for TagView { name: tag, digest, pushed, pulled, .. } in page {
             if let Entry::Vacant(entry) = artifacts.entry(digest) {
                 let own =
-                    self.store.meta().artifact(name, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
+                    self.store.meta().artifact(name, &Reference::Digest(digest)).await.map_err(InternalError::from)?;
                 let view = match (own, images.iter().find(|image| image.digest == digest)) {
                     (None, Some(image)) => self.cached_view(name, image).await?,
                     (own, _) => own,
@@ -80,17 +81,17 @@ impl Registry {
     /// the authors, and deleted tags. Only accounts see the sites.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`].
+    /// `ArtifactError::UnknownArtifact`.
     pub async fn visible_tag_history(
         &self,
-        (permit, sight): (&ProjectPermit, &Sight),
+        (permit, sight): (&ProjectPermit, &Visibility),
         name: &RepositoryName,
         tag: &Tag,
         limit: usize,
-    ) -> Result<Vec<HistoryEntry>, ShelfError> {
+    ) -> Result<Vec<HistoryEntry>, ArtifactError> {
         proven(permit, LIST_TAGS, name)?;
-        let knows_members = self.directory.read(|book| sight.has(book, LIST_MEMBERS, permit.name()));
-        let mut versions = self.tag_versions(name, tag, limit).await.map_err(InternalFault::from)?;
+        let knows_members = self.model.read(|book| sight.has(book, LIST_MEMBERS, permit.name()));
+        let mut versions = self.tag_versions(name, tag, limit).await.map_err(InternalError::from)?;
         if versions.is_empty() || !knows_members {
             self.look_up(name, &Reference::Tag(tag.clone())).await?;
         }

@@ -4,14 +4,16 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use api_types::inspect::{TransferList, TriedSource};
+use api_types::traffic::{DownloadSource, ImageDownloads, SiteTraffic, TrafficLink};
+use auth::policy::AdminPermit;
+use base::workers::breathe;
+use content::ArtifactError;
 use protocol::{Digest, Reference, RepositoryName, Tag};
-use wire::inspect::{TransferList, TriedSource};
-use wire::traffic::{DownloadSource, ImageDownloads, SiteTraffic, TrafficLink};
+use storage::error::InternalError;
+use transfer::TransferSubject;
 
-use crate::fetch::TransferSubject;
-use crate::policy::AdminPermit;
-use crate::registry::{InternalFault, Registry, ShelfError};
-use ground::workers::breathe;
+use crate::Artifacts;
 
 /// A filter for downloads.
 #[derive(Clone, Debug)]
@@ -33,19 +35,23 @@ struct Label {
     index: Option<Digest>,
 }
 
-impl Registry {
+impl Artifacts {
     /// Recent downloads, newest first. Those of a deleted project are left out, also when another one has its name.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownRepository`] when the filter names a project that does not exist.
-    pub async fn transfers(&self, _permit: &AdminPermit, filter: &TransferFilter) -> Result<TransferList, ShelfError> {
-        let scope = |name: &RepositoryName| self.directory.read(|book| Some(book.project(&name.project())?.scope));
+    /// `ArtifactError::UnknownRepository` when the filter names a project that does not exist.
+    pub async fn transfers(
+        &self,
+        _permit: &AdminPermit,
+        filter: &TransferFilter,
+    ) -> Result<TransferList, ArtifactError> {
+        let scope = |name: &RepositoryName| self.model.read(|book| Some(book.project(&name.project())?.scope));
         if filter.repository.as_ref().is_some_and(|name| scope(name).is_none()) {
-            return Err(ShelfError::UnknownRepository);
+            return Err(ArtifactError::UnknownRepository);
         }
-        let names = filter.repository.as_ref().map(|name| self.names_of(name));
+        let names = filter.repository.as_ref().map(|name| self.content.names_of(name));
         let (found, since) =
-            self.fetch.transfers(|it| names.as_ref().is_none_or(|names| names.contains(&it.repository)));
+            self.transfers.transfers(|it| names.as_ref().is_none_or(|names| names.contains(&it.repository)));
         let (mut labels, mut list) = (BTreeMap::new(), TransferList { transfers: Vec::new(), more: false, since });
         for record in found {
             let TransferSubject { project, repository, digest, image, .. } = &record.subject;
@@ -85,9 +91,9 @@ impl Registry {
         repository: &RepositoryName,
         tag: &Tag,
         cached: Option<Digest>,
-    ) -> Result<ImageDownloads, ShelfError> {
+    ) -> Result<ImageDownloads, ArtifactError> {
         let pushed = self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).await;
-        let digest = pushed.map_err(InternalFault::from)?.map(|artifact| artifact.digest).or(cached);
+        let digest = pushed.map_err(InternalError::from)?.map(|artifact| artifact.digest).or(cached);
         // Without a digest the filter would match the whole repository.
         let limit = if digest.is_some() { usize::MAX } else { 0 };
         let list =
@@ -100,17 +106,17 @@ impl Registry {
     /// The bytes that this site has received, sent and relayed since the node started.
     #[must_use]
     pub fn traffic(&self, _permit: &AdminPermit) -> SiteTraffic {
-        self.fetch.site_traffic()
+        self.transfers.site_traffic()
     }
 
-    async fn label(&self, name: &RepositoryName, manifest: &Digest) -> Result<Label, InternalFault> {
+    async fn label(&self, name: &RepositoryName, manifest: &Digest) -> Result<Label, InternalError> {
         breathe().await;
-        let (meta, place) = (self.store.meta(), self.mirror.place(name));
-        let cached_index = || self.mirror.naming(place.as_ref()?, manifest, 1).pop();
+        let (meta, place) = (self.store.meta(), self.cache.place(name));
+        let cached_index = || self.cache.naming(place.as_ref()?, manifest, 1).pop();
         let index = meta.named_by(name, manifest).await?.or_else(cached_index);
         for digest in [Some(*manifest), index].into_iter().flatten() {
             let pushed = meta.tags_of(name, &digest, 1).await?.pop().map(|tag| tag.name);
-            if let Some(tag) = pushed.or_else(|| self.mirror.tag_of(place.as_ref()?, &digest)) {
+            if let Some(tag) = pushed.or_else(|| self.cache.tag_of(place.as_ref()?, &digest)) {
                 return Ok(Label { tag: Some(tag), index });
             }
         }

@@ -2,22 +2,23 @@
 
 use std::cmp::Reverse;
 
-use wire::inspect::{DiskUsage, ProjectDiskUsage, UpstreamUsage};
-
-use crate::policy::{AdminPermit, Sight, SystemPermit};
-use crate::registry::{InternalFault, Registry};
-use ground::workers::breathe;
+use api_types::inspect::{DiskUsage, ProjectDiskUsage, UpstreamUsage};
+use auth::policy::{AdminPermit, SystemPermit, Visibility};
+use base::workers::breathe;
 use storage::blobs::BlobStoreError;
+use storage::error::InternalError;
 use storage::footprint::Footprint;
 use storage::store::StoreError;
 
-impl Registry {
+use crate::Artifacts;
+
+impl Artifacts {
     /// Every upstream, by name.
     #[must_use]
-    pub fn upstream_usage(&self, _permit: &SystemPermit, sight: &Sight) -> Vec<UpstreamUsage> {
-        let upstreams: Vec<_> = self.directory.read(|book| book.upstreams().all().cloned().collect());
-        let mut all: Vec<_> = upstreams.iter().map(|upstream| self.mirror.usage(upstream)).collect();
-        self.directory.read(|book| {
+    pub fn upstream_usage(&self, _permit: &SystemPermit, sight: &Visibility) -> Vec<UpstreamUsage> {
+        let upstreams: Vec<_> = self.model.read(|book| book.upstreams().all().cloned().collect());
+        let mut all: Vec<_> = upstreams.iter().map(|upstream| self.cache.usage(upstream)).collect();
+        self.model.read(|book| {
             for project in book.projects() {
                 let Some(proxied) = project.proxied.as_ref().filter(|_| sight.sees(book, &project.name)) else {
                     continue;
@@ -31,20 +32,20 @@ impl Registry {
     }
 
     /// Returns this node's disk usage. It reads running totals and does not scan blobs.
-    pub async fn disk_usage(&self, _permit: &AdminPermit) -> Result<DiskUsage, InternalFault> {
+    pub async fn disk_usage(&self, _permit: &AdminPermit) -> Result<DiskUsage, InternalError> {
         let (meta, mut projects) = (self.store.meta(), Vec::new());
-        for project in self.directory.read(|book| book.projects().cloned().collect::<Vec<_>>()) {
+        for project in self.model.read(|book| book.projects().cloned().collect::<Vec<_>>()) {
             projects.push(ProjectDiskUsage {
                 name: project.name.to_string(),
                 proxy: project.proxied.is_some(),
-                stored: meta.project_bytes(&project.name).await? + self.mirror.bytes(&project.scope),
-                quota: self.quota_of(&project.name),
+                stored: meta.project_bytes(&project.name).await? + self.cache.bytes(&project.scope),
+                quota: self.projects.quota_of(&project.name),
                 quota_used: meta.project_totals(&project.name).await?.bytes,
             });
             breathe().await;
         }
         projects.sort_by_key(|project| Reverse(project.stored));
-        let room = self.room.clone();
+        let room = self.disk.clone();
         let measure = move || Ok((room.footprint()?, room.status()?));
         let measured = self.scope.run_blocking("measure the data directory", measure).await?;
         let (Footprint { metadata, snapshots, uploads, audit, trash }, disk) =

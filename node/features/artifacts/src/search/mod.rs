@@ -3,26 +3,26 @@
 //! Only visible content is read and counted, so that the limits reveal nothing else. No other site is queried.
 
 mod saved;
-mod terms;
+pub(crate) mod terms;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::PoisonError;
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use ground::workers::breathe;
+use api_types::search::{FoundArtifact, FoundRepository, SearchMatches};
+use auth::policy::{LIST_ARTIFACTS, Visibility};
+use base::cost::Mutex;
+use base::workers::breathe;
+use content::{ArtifactError, MAX_LOOKED};
 use protocol::identity::NodeKey;
 use protocol::{Reference, RepositoryName, Tag};
 use serde_json::Value;
 use storage::meta::{ArtifactView, ListingRange, RepositoryKey, RepositoryView};
-use wire::search::{FoundArtifact, FoundRepository, SearchMatches};
 
 use self::terms::{SearchTerm, is_pair};
-use super::describe::{self, Described};
-use super::{LIST_ARTIFACTS, MAX_LOOKED, Registry, RepositoryQuery, ShelfError};
-use crate::policy::Sight;
-
-pub use terms::SearchTerms;
+use crate::Artifacts;
+use crate::describe::Described;
+use crate::repositories::RepositoryQuery;
+use terms::SearchTerms;
 
 /// Most repositories, and most artifacts, in one response.
 const MAX_FOUND: usize = 100;
@@ -96,29 +96,29 @@ fn built_in_labels(config: &[u8]) -> BTreeMap<String, String> {
     labels.into_iter().filter_map(|(key, value)| Some((key, value.as_str()?.to_owned()))).collect()
 }
 
-impl Registry {
+impl Artifacts {
     /// Whether a search may quote manifests that residency keeps out of a site's region.
     #[must_use]
-    pub fn search_is_confined(&self, sight: &Sight, search: &SearchTerms, site: &NodeKey) -> bool {
-        let searched: Vec<_> = self.directory.read(|book| {
+    pub fn search_is_confined(&self, sight: &Visibility, search: &SearchTerms, site: &NodeKey) -> bool {
+        let searched: Vec<_> = self.model.read(|book| {
             let named = book.projects().filter(|it| search.project.as_ref().is_none_or(|only| *only == it.name));
             named.filter(|it| !sight.repositories(book, LIST_ARTIFACTS, Some(&it.name)).is_nothing()).cloned().collect()
         });
-        searched.iter().any(|project| self.confines_any(site, project))
+        searched.iter().any(|project| self.projects.confines_any(site, project))
     }
 
     /// Whether residency keeps content of any project from a site.
     #[must_use]
     pub fn confines_anything(&self, site: &NodeKey) -> bool {
-        let all: Vec<_> = self.directory.read(|book| book.projects().cloned().collect());
-        all.iter().any(|project| self.confines_any(site, project))
+        let all: Vec<_> = self.model.read(|book| book.projects().cloned().collect());
+        all.iter().any(|project| self.projects.confines_any(site, project))
     }
 
     /// Finds the repositories and artifacts that match all terms.
     ///
     /// # Errors
-    /// [`ShelfError::TooMany`] if the caller sees too many repositories.
-    pub async fn search(&self, sight: &Sight, search: &SearchTerms) -> Result<SearchMatches, ShelfError> {
+    /// `ArtifactError::TooMany` if the caller sees too many repositories.
+    pub async fn search(&self, sight: &Visibility, search: &SearchTerms) -> Result<SearchMatches, ArtifactError> {
         let (end, project) = (self.clock.monotonic() + LONGEST, search.project.as_ref());
         let (by, descending) = (RepositoryKey::Name, false);
         let all =
@@ -132,7 +132,7 @@ impl Registry {
         };
         let repositories = self.survey_repositories(sight, project, all, note).await?;
         let mut open = open.into_inner();
-        let seen = self.directory.read(|book| sight.repositories(book, LIST_ARTIFACTS, project));
+        let seen = self.model.read(|book| sight.repositories(book, LIST_ARTIFACTS, project));
         let (mut found, mut left) = (SearchMatches::default(), MAX_LOOKED);
         for RepositoryView { name, description, artifacts: artifact_count, .. } in repositories {
             let terms = open.remove(&name).unwrap_or_default();
@@ -156,18 +156,18 @@ impl Registry {
         terms: &[&SearchTerm],
         (left, end): (&mut usize, Duration),
         found: &mut SearchMatches,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         if *left == 0 || self.clock.monotonic() > end {
             found.partial = true;
             return Ok(());
         }
-        let listed = self.listed_artifacts(name, ListingRange { offset: 0, limit: *left }).await?;
+        let listed = self.content.listed_artifacts(name, ListingRange { offset: 0, limit: *left }).await?;
         found.partial |= listed.as_ref().is_some_and(|listed| listed.total > *left as u64);
         let mut views = listed.map(|listed| listed.items).unwrap_or_default();
         views.extend(self.cached_artifacts(name, false).await?);
         *left = left.saturating_sub(views.len());
         let mut tags = match self.tags_by_digest(name).await {
-            Err(ShelfError::TooMany { .. }) => {
+            Err(ArtifactError::TooMany { .. }) => {
                 found.partial = true;
                 HashMap::new()
             }
@@ -182,7 +182,7 @@ impl Registry {
                 break;
             }
             let labels =
-                self.directory.read(|book| book.labels_on(name, &view.digest).map(|it| it.is.name.clone()).collect());
+                self.model.read(|book| book.labels_on(name, &view.digest).map(|it| it.is.name.clone()).collect());
             let facts = Facts { tags: tags.remove(&view.digest).unwrap_or_default(), labels, ..Facts::default() };
             self.match_artifact(name, &view, facts, terms, found).await?;
             breathe().await;
@@ -197,7 +197,7 @@ impl Registry {
         mut facts: Facts,
         terms: &[&SearchTerm],
         found: &mut SearchMatches,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), ArtifactError> {
         if facts.lacks(terms, |term| matches!(term, SearchTerm::Tag(_))) {
             return Ok(());
         }
@@ -205,13 +205,13 @@ impl Registry {
         let described = stored.map(|it| Described::read(&it));
         let is_unread = described.is_none();
         if let Some(described) = described {
-            let config = described.config.filter(|(_, size)| described.is_image() && *size <= describe::MAX_CONFIG);
+            let config = described.config.filter(|(_, size)| described.is_image() && *size <= content::MAX_CONFIG);
             (facts.kind, facts.annotations) = (described.kind, described.annotations);
             if facts.lacks(terms, |term| matches!(term, SearchTerm::Type(_) | SearchTerm::Annotation(_))) {
                 return Ok(());
             }
             if let Some((digest, _)) = config.filter(|_| facts.lacks(terms, |_| true)) {
-                facts.built_in = built_in_labels(&self.config(name, &digest).await?.unwrap_or_default());
+                facts.built_in = built_in_labels(&self.content.config(name, &digest).await?.unwrap_or_default());
             }
         }
         let Some(mut matches) = terms.iter().map(|term| facts.meets(term)).collect::<Option<Vec<_>>>() else {
@@ -225,7 +225,7 @@ impl Registry {
             digest: view.digest,
             tags: facts.tags.iter().take(MAX_TAGS).map(ToString::to_string).collect(),
             kind: facts.kind,
-            push_time: wire::time(view.pushed),
+            push_time: api_types::time(view.pushed),
             matches,
         });
         Ok(())

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use wire::search::SavedSearch;
+use api_types::search::SavedSearch;
+use auth::policy::{Visibility, VisibleModel};
+use model::{ModelError, TextRules, UserEntry};
+use resources::invalid;
+use storage::error::InternalError;
 
-use super::SearchTerms;
-use crate::directory::{DirectoryError, UserEntry, Wording};
-use crate::policy::{Sight, VisibleDirectory};
-use crate::registry::governed::invalid;
-use crate::registry::{InternalFault, Registry};
+use super::terms::SearchTerms;
+use crate::Artifacts;
 
 /// Most searches of one user, and the longest name.
 const MAX_SAVED: usize = 100;
@@ -22,23 +23,23 @@ fn owner_key(user: &UserEntry) -> String {
     format!("{}.{:?}/", user.is.id, user.name)
 }
 
-impl Registry {
+impl Artifacts {
     /// The prefix of the caller's row names; `None` for a robot.
-    fn saved_search_prefix(&self, sight: &Sight) -> Option<String> {
-        self.directory.read(|book| {
-            let user = VisibleDirectory { book, sight: *sight }.own_account()?;
+    fn saved_search_prefix(&self, sight: &Visibility) -> Option<String> {
+        self.model.read(|book| {
+            let user = VisibleModel::new(book, *sight).own_account()?;
             Some(format!("{ROWS}{}", owner_key(user)))
         })
     }
 
     /// Removes the searches of deleted accounts.
-    pub(in crate::registry) async fn drop_ownerless_searches(&self) -> Result<(), InternalFault> {
+    pub async fn drop_ownerless_searches(&self) -> Result<(), InternalError> {
         // The rows are read first, so the owner of each is in the directory unless they were deleted.
         let rows = self.store.meta().locals(ROWS.into()).await?;
         if rows.is_empty() {
             return Ok(());
         }
-        let owners: BTreeSet<_> = self.directory.read(|book| book.users().map(owner_key).collect());
+        let owners: BTreeSet<_> = self.model.read(|book| book.users().map(owner_key).collect());
         let has_owner = |row: &str| row.match_indices('/').any(|(end, _)| owners.contains(&row[..=end]));
         let ownerless = rows.iter().filter(|(row, _)| !has_owner(row));
         let removals: Vec<_> = ownerless.map(|(row, _)| (format!("{ROWS}{row}"), None)).collect();
@@ -49,7 +50,7 @@ impl Registry {
     }
 
     /// The caller's saved searches, by name.
-    pub async fn saved_searches(&self, sight: &Sight) -> Result<Vec<SavedSearch>, DirectoryError> {
+    pub async fn saved_searches(&self, sight: &Visibility) -> Result<Vec<SavedSearch>, ModelError> {
         let Some(prefix) = self.saved_search_prefix(sight) else { return Ok(Vec::new()) };
         let rows = self.store.meta().locals(prefix).await?;
         Ok(rows
@@ -59,19 +60,19 @@ impl Registry {
     }
 
     /// Saves a search under a name, replacing any with that name. `None` deletes it.
-    pub async fn save_search(&self, sight: &Sight, name: &str, q: Option<String>) -> Result<(), DirectoryError> {
+    pub async fn save_search(&self, sight: &Visibility, name: &str, q: Option<String>) -> Result<(), ModelError> {
         let _turn = self.saving_search.lock().await;
         let saved = self.saved_searches(sight).await?;
         let is_new = saved.iter().all(|search| search.name != name);
         match &q {
-            None if is_new => return Err(DirectoryError::Absent("saved search")),
+            None if is_new => return Err(ModelError::Absent("saved search")),
             None => {}
             Some(_) if is_new && saved.len() >= MAX_SAVED => {
                 let why = format!("the limit of {MAX_SAVED} is reached: delete another saved search first");
-                return Err(DirectoryError::Refused(why));
+                return Err(ModelError::Refused(why));
             }
             Some(q) => {
-                Wording::name("the name of a search", MAX_NAME).check(name)?;
+                TextRules::name("the name of a search", MAX_NAME).check(name)?;
                 SearchTerms::parse(q).map_err(invalid)?;
             }
         }

@@ -90,6 +90,7 @@ pub(super) fn is_pair(wanted: &str, key: &str, value: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

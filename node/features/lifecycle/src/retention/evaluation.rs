@@ -4,24 +4,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::workers::breathe;
+use api_types::retention::{RetentionPreview, RetentionTotals, RetentionVerdict};
+use auth::policy::{ProjectPermit, Resource, Verb};
+use base::workers::breathe;
+use content::{ArtifactError, PlacementView};
+use model::{ModelSnapshot, ProjectEntry, StoredItem as _};
+use placement::MANUAL;
 use protocol::media_type::{DOCKER_LIST, OCI_INDEX};
 use protocol::placement::PlacedImage;
 use protocol::record::RecordKind;
 use protocol::record::governed::{Label, PlacementPolicy};
 use protocol::retention::{KeptBecause, LastPulls, RetentionRules};
 use protocol::{Digest, RepositoryName, Timestamp};
+use resources::show_date;
+use storage::error::InternalError;
 use storage::meta::{ListingRange, RepositoryOrder, TagVersion};
-use wire::retention::{RetentionPreview, RetentionTotals, RetentionVerdict};
 
 use super::site_pulls::SitePulls;
 use super::{RetentionError, permitted, rules_of};
-use crate::directory::{DirectorySnapshot, ProjectEntry, StoredItem as _};
-use crate::policy::{ProjectPermit, Resource, Verb};
-use crate::registry::bringing::MANUAL;
-use crate::registry::governed::show_date;
-use crate::registry::placement::PlacementView;
-use crate::registry::{InternalFault, Registry, ShelfError};
+use crate::Lifecycle;
 
 /// The age at which a run queries the sites for their pulls again.
 const PULLS_STALE: Duration = Duration::from_secs(60);
@@ -49,7 +50,7 @@ pub struct PreviewQuery<'a> {
 /// The inputs of one run.
 #[derive(Debug)]
 pub(super) struct RetentionSurvey {
-    registry: Registry,
+    lifecycle: Lifecycle,
     pub(super) project: Arc<ProjectEntry>,
     pub(super) began: Timestamp,
     pub(super) totals: RetentionTotals,
@@ -102,7 +103,7 @@ fn is_idle_preheat(policy: &PlacementPolicy) -> bool {
 }
 
 /// Names an enabled rule that asks for a label which does not exist. It would keep nothing.
-fn missing_label(book: &DirectorySnapshot, project: &ProjectEntry) -> Option<String> {
+fn missing_label(book: &ModelSnapshot, project: &ProjectEntry) -> Option<String> {
     let labels = [None, Some(project.scope)].into_iter().flat_map(|scope| Label::all(book, scope));
     let known: BTreeSet<String> = labels.map(|label| label.name).collect();
     rules_of(book, project).iter().filter(|rule| !rule.disabled).find_map(|rule| {
@@ -112,11 +113,11 @@ fn missing_label(book: &DirectorySnapshot, project: &ProjectEntry) -> Option<Str
 }
 
 impl RetentionSurvey {
-    pub(super) fn new(registry: &Registry, project: Arc<ProjectEntry>, began: Timestamp) -> Self {
-        let fingerprint = registry.retention_fingerprint(&project);
-        let rules = Arc::new(RetentionRules::new(registry.directory.read(|book| rules_of(book, &project))));
+    pub(super) fn new(lifecycle: &Lifecycle, project: Arc<ProjectEntry>, began: Timestamp) -> Self {
+        let fingerprint = lifecycle.retention_fingerprint(&project);
+        let rules = Arc::new(RetentionRules::new(lifecycle.model.read(|book| rules_of(book, &project))));
         let mut survey = Self {
-            registry: registry.clone(),
+            lifecycle: lifecycle.clone(),
             project,
             began,
             totals: RetentionTotals::default(),
@@ -168,7 +169,7 @@ impl RetentionSurvey {
 
     /// Whether the rules are still those with which the run began.
     pub(super) fn is_current(&self) -> bool {
-        self.registry.retention_fingerprint(&self.project) == self.fingerprint
+        self.lifecycle.retention_fingerprint(&self.project) == self.fingerprint
     }
 
     /// Whether all sites answered. If not, an image may come back by a tag that is not known here yet.
@@ -177,10 +178,10 @@ impl RetentionSurvey {
     }
 
     /// Finds the images of tags in conflict. Only a dry run needs this walk over all topics: the store spares them in a run.
-    pub(super) async fn read_conflicts(&mut self) -> Result<(), InternalFault> {
-        let store = Arc::clone(&self.registry.store);
+    pub(super) async fn read_conflicts(&mut self) -> Result<(), InternalError> {
+        let store = Arc::clone(&self.lifecycle.store);
         let read = move || async move { store.meta().conflicts(MAX_CONFLICTS).await };
-        let conflicts = self.registry.scope.drive("list the tags in conflict", read).await??;
+        let conflicts = self.lifecycle.scope.drive("list the tags in conflict", read).await??;
         for conflict in conflicts {
             let is_tag_here = conflict.topic.scope == self.project.scope && conflict.topic.kind == RecordKind::TAG;
             let Some((name, _)) = conflict.topic.key.as_tag().filter(|_| is_tag_here) else { continue };
@@ -191,8 +192,8 @@ impl RetentionSurvey {
     }
 
     /// The repositories that the rules cover, by name.
-    pub(super) async fn repositories(&self) -> Result<Vec<RepositoryName>, InternalFault> {
-        let (meta, mut found, limit) = (self.registry.store.meta(), BTreeSet::new(), 1024);
+    pub(super) async fn repositories(&self) -> Result<Vec<RepositoryName>, InternalError> {
+        let (meta, mut found, limit) = (self.lifecycle.store.meta(), BTreeSet::new(), 1024);
         for offset in (0..).step_by(limit) {
             let slice = ListingRange { offset, limit };
             let page = meta.shown_repositories(Some(&self.project.name), RepositoryOrder::Name, slice).await?;
@@ -205,12 +206,12 @@ impl RetentionSurvey {
         Ok(found.into_iter().collect())
     }
 
-    async fn refresh_pulls(&mut self) -> Result<(), InternalFault> {
-        if self.asked.is_some_and(|at| self.registry.clock.monotonic() < at + PULLS_STALE) {
+    async fn refresh_pulls(&mut self) -> Result<(), InternalError> {
+        if self.asked.is_some_and(|at| self.lifecycle.clock.monotonic() < at + PULLS_STALE) {
             return Ok(());
         }
-        self.pulls = Box::pin(self.registry.pulls_at_all_sites(&self.project, self.rules.pull_horizon())).await?;
-        self.asked = Some(self.registry.clock.monotonic());
+        self.pulls = Box::pin(self.lifecycle.pulls_at_all_sites(&self.project, self.rules.pull_horizon())).await?;
+        self.asked = Some(self.lifecycle.clock.monotonic());
         if !self.pulls.awaited.is_empty() {
             let sites = listed(&self.pulls.awaited);
             self.warn(format!(
@@ -230,8 +231,8 @@ impl RetentionSurvey {
     }
 
     /// The images of a repository. Records lack the artifact type, so manifests are fetched if a rule counts by it.
-    async fn images(&self, view: &PlacementView, name: &RepositoryName) -> Result<Vec<PlacedImage>, ShelfError> {
-        let found = self.registry.inventory(view.rules(), name).await?;
+    async fn images(&self, view: &PlacementView, name: &RepositoryName) -> Result<Vec<PlacedImage>, ArtifactError> {
+        let found = self.lifecycle.placement.inventory(view.rules(), name).await?;
         let untyped = found
             .views
             .iter()
@@ -240,18 +241,18 @@ impl RetentionSurvey {
         if untyped.is_empty() || !self.rules.count_in(name.path()) {
             return Ok(found.images);
         }
-        self.registry.fetch_for_page(name, &untyped).await?;
-        Ok(self.registry.inventory(view.rules(), name).await?.images)
+        self.lifecycle.content.fetch_for_page(name, &untyped).await?;
+        Ok(self.lifecycle.placement.inventory(view.rules(), name).await?.images)
     }
 
     /// The verdicts on the images of a repository, newest first.
     pub(super) async fn judge(&mut self, name: &RepositoryName) -> Result<Vec<RetentionVerdict>, RetentionError> {
         self.refresh_pulls().await?;
-        let view = self.registry.placement_view().await;
+        let view = self.lifecycle.content.placement_view().await;
         let images = Box::pin(self.images(&view, name)).await?;
         let children = images.iter().filter(|image| !image.indexes.is_empty());
         self.index_counts = children.map(|image| (image.digest, image.indexes.len())).collect();
-        let missing = self.registry.directory.read(|book| missing_label(book, &self.project));
+        let missing = self.lifecycle.model.read(|book| missing_label(book, &self.project));
         if let Some(why) = &missing {
             self.warn(format!(
                 "{why}: nothing is deleted until you edit the rule, or create the label and put it on the images"
@@ -263,7 +264,7 @@ impl RetentionSurvey {
             (sites, _) => Some(format!("no rule keeps it, but it may be in use at {}", listed(sites))),
         };
         let judging = RepositoryJudging {
-            registry: self.registry.clone(),
+            lifecycle: self.lifecycle.clone(),
             project: Arc::clone(&self.project),
             name: name.clone(),
             rules: Arc::clone(&self.rules),
@@ -273,8 +274,8 @@ impl RetentionSurvey {
             view,
             doubt,
         };
-        let judged = self.registry.scope.drive("judge the images of a repository", move || judging.judge(images));
-        let RepositoryVerdicts { verdicts, guarded, overlooked } = judged.await.map_err(InternalFault::from)??;
+        let judged = self.lifecycle.scope.drive("judge the images of a repository", move || judging.judge(images));
+        let RepositoryVerdicts { verdicts, guarded, overlooked } = judged.await.map_err(InternalError::from)??;
         for (guard, images) in guarded {
             self.count_guarded(guard, images);
         }
@@ -294,7 +295,7 @@ impl RetentionSurvey {
 
 /// The inputs for one repository.
 struct RepositoryJudging {
-    registry: Registry,
+    lifecycle: Lifecycle,
     project: Arc<ProjectEntry>,
     name: RepositoryName,
     rules: Arc<RetentionRules>,
@@ -308,10 +309,10 @@ struct RepositoryJudging {
 
 impl RepositoryJudging {
     /// A client that pulls one platform by its digest uses the index too.
-    async fn count_pulls_for_indexes(&mut self) -> Result<(), InternalFault> {
+    async fn count_pulls_for_indexes(&mut self) -> Result<(), InternalError> {
         let mut open: Vec<(Digest, Timestamp)> = self.pulls.iter().map(|(digest, at)| (*digest, *at)).collect();
         while let Some((digest, at)) = open.pop() {
-            for parent in self.registry.store.meta().parents_of(&self.name, &digest, MAX_PARENTS).await? {
+            for parent in self.lifecycle.store.meta().parents_of(&self.name, &digest, MAX_PARENTS).await? {
                 if self.pulls.get(&parent).is_none_or(|known| *known < at) {
                     self.pulls.insert(parent, at);
                     open.push((parent, at));
@@ -345,19 +346,21 @@ impl RepositoryJudging {
 
     /// For each image, the rule or guard that keeps it, apart from its indexes. Counts the guards.
     async fn reasons(&self, images: &[PlacedImage], guarded: &mut BTreeMap<String, u64>) -> Vec<Option<String>> {
-        let (registry, name) = (&self.registry, &self.name);
+        let (lifecycle, name) = (&self.lifecycle, &self.name);
         let by_rules = self.rules.judge(name.path(), images, &self.pulls, self.began);
-        let (wanting, immutable) = (self.wanting_policies(images), registry.immutable_tags(name));
+        let (wanting, immutable) = (self.wanting_policies(images), lifecycle.projects.immutable_tags(name));
         let mut reasons = Vec::with_capacity(images.len());
         for ((image, by_rule), policy) in images.iter().zip(by_rules).zip(wanting) {
             let frozen = || image.tags.iter().find_map(|tag| immutable.rule_for(name, tag));
-            let may_be_a_part = image.tags.is_empty() && !registry.store.is_past_lease(image.pushed, self.began);
+            let may_be_a_part = image.tags.is_empty() && !lifecycle.store.is_past_lease(image.pushed, self.began);
             let reason = by_rule
                 .map(words)
                 .or_else(|| frozen().map(|rule| format!("immutable by the rule {rule}")))
                 .or_else(|| self.disputed.contains(&image.digest).then(|| "a tag in conflict names it".to_owned()))
                 .or_else(|| policy.map(|policy| format!("wanted by the replication policy {policy}")))
-                .or_else(|| registry.is_awaited(name, &image.digest).then(|| "a held tag waits for it".to_owned()))
+                .or_else(|| {
+                    lifecycle.gates.is_awaited(name, &image.digest).then(|| "a held tag waits for it".to_owned())
+                })
                 .or_else(|| may_be_a_part.then(|| "just pushed without a tag: an index may follow".to_owned()));
             if let Some(guard) = &reason
                 && !matches!(by_rule, Some(KeptBecause::Rule(_) | KeptBecause::Attachment))
@@ -375,7 +378,7 @@ impl RepositoryJudging {
         reasons
     }
 
-    async fn judge(mut self, mut images: Vec<PlacedImage>) -> Result<RepositoryVerdicts, InternalFault> {
+    async fn judge(mut self, mut images: Vec<PlacedImage>) -> Result<RepositoryVerdicts, InternalError> {
         self.count_pulls_for_indexes().await?;
         images.sort_unstable_by(|a, b| b.cmp_age(a));
         let (mut found, path) = (RepositoryVerdicts::default(), self.name.path());
@@ -394,7 +397,7 @@ impl RepositoryJudging {
                 reason = format!("{reason}: {tag} does not count as a version");
                 found.overlooked.push(format!("{path}:{tag}"));
             }
-            let (repository, pushed) = (path.to_owned(), wire::time(image.first_pushed));
+            let (repository, pushed) = (path.to_owned(), api_types::time(image.first_pushed));
             found.verdicts.push(RetentionVerdict {
                 repository,
                 digest: image.digest,
@@ -408,7 +411,7 @@ impl RepositoryJudging {
     }
 }
 
-impl Registry {
+impl Lifecycle {
     /// Previews a run. It writes nothing, and works at every site.
     pub async fn preview_retention(
         &self,
@@ -416,7 +419,7 @@ impl Registry {
         query: PreviewQuery<'_>,
     ) -> Result<RetentionPreview, RetentionError> {
         permitted(permit, Resource::TagRetention, Verb::Read)?;
-        let mut survey = RetentionSurvey::new(self, Arc::clone(permit.project()), self.now());
+        let mut survey = RetentionSurvey::new(self, Arc::clone(permit.project()), self.clock.now());
         survey.read_conflicts().await?;
         let (mut preview, mut skip) = (RetentionPreview::default(), query.slice.offset);
         for name in survey.repositories().await? {

@@ -4,18 +4,19 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use api_types::jobs::{JobInfo, JobRequest, JobState, JobTrigger};
+use api_types::retention::{RetentionExecution, RetentionTask, RetentionVerdict};
+use auth::policy::{ProjectPermit, Resource, Verb};
+use jobs::{JobError, JobKind as _, parameters_of};
+use model::{ModelError, ProjectEntry};
 use protocol::{RepositoryName, Timestamp};
 use serde_json::json;
 use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::{MetaError, Operation};
-use wire::jobs::{JobInfo, JobRequest, JobState, JobTrigger};
-use wire::retention::{RetentionExecution, RetentionTask, RetentionVerdict};
 
-use super::{RetentionError, RetentionJob, permitted};
-use crate::directory::{DirectoryError, ProjectEntry};
-use crate::jobs::{JobError, JobKind as _, parameters_of};
-use crate::policy::{ProjectPermit, Resource, Verb};
-use crate::registry::Registry;
+use super::job::RetentionJob;
+use super::{RetentionError, permitted};
+use crate::Lifecycle;
 
 /// The number of runs per project whose tasks and logs are kept.
 const KEPT_REPORTS: usize = 10;
@@ -82,8 +83,8 @@ impl RunReport {
             status: if succeeded { "Success" } else { "Error" }.to_owned(),
             // Harbor's code for every final state.
             status_code: 3,
-            start_time: wire::time(began),
-            end_time: wire::time(ended),
+            start_time: api_types::time(began),
+            end_time: api_types::time(ended),
             total: verdicts.len() as u64,
             retained: kept.len() as u64,
         };
@@ -101,8 +102,8 @@ fn execution(project: &ProjectEntry, job: JobInfo) -> RetentionExecution {
     RetentionExecution {
         id: job.number,
         policy_id: project.settings.id,
-        start_time: wire::time(Timestamp(job.created)),
-        end_time: job.ended.map(|at| wire::time(Timestamp(at))),
+        start_time: api_types::time(Timestamp(job.created)),
+        end_time: job.ended.map(|at| api_types::time(Timestamp(at))),
         status: status.to_owned(),
         trigger: if job.trigger == JobTrigger::Manual { "MANUAL" } else { "SCHEDULE" }.to_owned(),
         dry_run: job.parameters.get("dry_run") == Some(&json!(true)),
@@ -112,7 +113,7 @@ fn execution(project: &ProjectEntry, job: JobInfo) -> RetentionExecution {
     }
 }
 
-impl Registry {
+impl Lifecycle {
     /// The jobs of a project, the newest first.
     fn retention_jobs(&self, project: &ProjectEntry) -> Vec<JobInfo> {
         let mut jobs = self.jobs.list(Some(RetentionJob::RULES.name)).unwrap_or_default();
@@ -123,11 +124,8 @@ impl Registry {
         jobs
     }
 
-    fn retention_job(&self, project: &ProjectEntry, run: u64) -> Result<JobInfo, DirectoryError> {
-        self.retention_jobs(project)
-            .into_iter()
-            .find(|job| job.number == run)
-            .ok_or(DirectoryError::Absent("execution"))
+    fn retention_job(&self, project: &ProjectEntry, run: u64) -> Result<JobInfo, ModelError> {
+        self.retention_jobs(project).into_iter().find(|job| job.number == run).ok_or(ModelError::Absent("execution"))
     }
 
     pub(super) fn is_retention_busy(&self, project: &ProjectEntry) -> bool {
@@ -142,10 +140,7 @@ impl Registry {
             let (Ok(number), Ok(count)) = (number.parse::<u64>(), serde_json::from_slice::<u64>(&count)) else {
                 continue;
             };
-            if number == run
-                || older.contains(&number)
-                || self.jobs.get(&RetentionJob::RULES.id(number)).is_err()
-            {
+            if number == run || older.contains(&number) || self.jobs.get(&RetentionJob::RULES.id(number)).is_err() {
                 let logs = (1..=count).map(|task| log_name(number, task));
                 rows.extend(logs.chain([tasks_name(number), format!("{INDEX}{number}")]).map(|name| (name, None)));
             }
@@ -161,7 +156,7 @@ impl Registry {
     /// Starts a run and returns its id.
     ///
     /// # Errors
-    /// [`JobError::Conflict`] while another run of the project is in progress, and at a site that can't delete its
+    /// `JobError::Conflict` while another run of the project is in progress, and at a site that can't delete its
     /// images.
     pub async fn start_retention(
         &self,
@@ -177,7 +172,7 @@ impl Registry {
         }
         let (kind, parameters) =
             (RetentionJob::RULES.name.to_owned(), parameters_of(&RetentionJob::of(project, dry_run)));
-        let (wanted, act) = (JobRequest { kind, parameters, external: false }, self.act(permit.actor(), request));
+        let (wanted, act) = (JobRequest { kind, parameters, external: false }, self.audit.act(permit.actor(), request));
         let job = self.jobs.start(wanted, act).await?;
         self.note_retention(permit, request, &job, "run");
         Ok(job.number)
@@ -186,7 +181,7 @@ impl Registry {
     /// Asks a run to stop. What it has deleted stays deleted.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`], also for a run of another project.
+    /// `ModelError::Absent`, also for a run of another project.
     pub async fn stop_retention(
         &self,
         permit: &ProjectPermit,
@@ -203,14 +198,14 @@ impl Registry {
     fn note_retention(&self, permit: &ProjectPermit, request: &Arc<str>, job: &JobInfo, action: &str) {
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job/{}", job.id));
         let after = Some(json!({ "action": action, "parameters": job.parameters }));
-        self.note(permit.actor(), request, AuditEvent { after, ..event });
+        self.audit.note(permit.actor(), request, AuditEvent { after, ..event });
     }
 
     /// The runs of a project at this site, the newest first.
     ///
     /// # Errors
-    /// [`DirectoryError`] for another permit.
-    pub fn retention_executions(&self, permit: &ProjectPermit) -> Result<Vec<RetentionExecution>, DirectoryError> {
+    /// [`ModelError`] for another permit.
+    pub fn retention_executions(&self, permit: &ProjectPermit) -> Result<Vec<RetentionExecution>, ModelError> {
         let project = permitted(permit, Resource::TagRetention, Verb::List)?;
         Ok(self.retention_jobs(project).into_iter().map(|job| execution(project, job)).collect())
     }
@@ -218,7 +213,7 @@ impl Registry {
     /// The tasks of a run; none before its end.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`], also for a run of another project.
+    /// `ModelError::Absent`, also for a run of another project.
     pub async fn retention_tasks(
         &self,
         permit: &ProjectPermit,
@@ -232,9 +227,9 @@ impl Registry {
     /// The log of a task: a line for each image.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`], also for a run of another project.
+    /// `ModelError::Absent`, also for a run of another project.
     pub async fn retention_log(&self, permit: &ProjectPermit, run: u64, task: u64) -> Result<Vec<u8>, RetentionError> {
         self.retention_job(permitted(permit, Resource::TagRetention, Verb::Read)?, run)?;
-        Ok(self.store.meta().local(log_name(run, task)).await?.ok_or(DirectoryError::Absent("task"))?)
+        Ok(self.store.meta().local(log_name(run, task)).await?.ok_or(ModelError::Absent("task"))?)
     }
 }

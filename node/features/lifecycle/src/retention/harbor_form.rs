@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::record::governed::{ImmutableRule, KeepLimit, RetentionRule, TagSelection};
-use serde_json::json;
-use wire::retention::{
+use api_types::retention::{
     HarborSelector, HarborTagRule, RetentionTemplate, RetentionTemplates, SelectorTemplate, TemplateParameter,
 };
+use model::ModelError;
+use protocol::record::governed::{ImmutableRule, KeepLimit, RetentionRule, TagSelection};
+use serde_json::json;
 
-use crate::directory::DirectoryError;
-use crate::registry::governed::{RetentionRuleKind, tag_selection};
+use crate::retention_rule_kind::RetentionRuleKind;
 
 const DAY: u64 = 86_400;
 const ALWAYS: &str = "always";
@@ -116,12 +116,12 @@ pub(super) fn show_immutable(rule: &ImmutableRule) -> HarborTagRule {
     }
 }
 
-fn invalid(why: impl Into<String>) -> DirectoryError {
-    DirectoryError::Invalid(why.into())
+fn invalid(why: impl Into<String>) -> ModelError {
+    ModelError::Invalid(why.into())
 }
 
 /// Whether a selector's `extras` say that its pattern stands for untagged images too.
-fn untagged_flag(one: &HarborSelector) -> Result<Option<bool>, DirectoryError> {
+fn untagged_flag(one: &HarborSelector) -> Result<Option<bool>, ModelError> {
     let Some(extras) = one.extras.as_deref().filter(|text| !text.trim().is_empty()) else { return Ok(None) };
     let read = serde_json::from_str::<BTreeMap<String, bool>>(extras);
     let read = read.map_err(|_| invalid(format!("extras must be {{\"untagged\":true}} or false, not {extras:?}")))?;
@@ -129,7 +129,7 @@ fn untagged_flag(one: &HarborSelector) -> Result<Option<bool>, DirectoryError> {
 }
 
 /// The selectors of a rule, in a retention rule that has nothing else set.
-fn read_selectors(sent: &HarborTagRule) -> Result<RetentionRule, DirectoryError> {
+fn read_selectors(sent: &HarborTagRule) -> Result<RetentionRule, ModelError> {
     let mut rule = RetentionRule { untagged: true, ..RetentionRule::default() };
     let scopes = sent.scope_selectors.iter().flatten();
     if scopes.clone().any(|(key, _)| key != REPOSITORY) {
@@ -173,7 +173,7 @@ fn read_selectors(sent: &HarborTagRule) -> Result<RetentionRule, DirectoryError>
 }
 
 /// Parses and validates a rule, leaving id, name and position unset.
-pub(super) fn read_retention(sent: &HarborTagRule) -> Result<RetentionRule, DirectoryError> {
+pub(super) fn read_retention(sent: &HarborTagRule) -> Result<RetentionRule, ModelError> {
     if sent.action.as_deref().is_some_and(|action| !["", "retain"].contains(&action)) {
         return Err(invalid("the action of a retention rule must be retain"));
     }
@@ -200,10 +200,10 @@ pub(super) fn read_retention(sent: &HarborTagRule) -> Result<RetentionRule, Dire
 }
 
 /// Parses and validates a rule, leaving id and name unset.
-pub(super) fn read_immutable(sent: &HarborTagRule) -> Result<ImmutableRule, DirectoryError> {
+pub(super) fn read_immutable(sent: &HarborTagRule) -> Result<ImmutableRule, ModelError> {
     let RetentionRule { selection, labels, disabled, .. } = read_selectors(sent)?;
     if !labels.is_empty() {
         return Err(invalid("an immutability rule can't select by labels"));
     }
-    tag_selection::check(&selection).map(|()| ImmutableRule { disabled, selection, ..ImmutableRule::default() })
+    resources::check(&selection).map(|()| ImmutableRule { disabled, selection, ..ImmutableRule::default() })
 }

@@ -6,23 +6,23 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api_types::retention::{HarborTagRule, RetentionPolicy, RetentionScope, RetentionTrigger};
+use auth::policy::{ProjectPermit, Resource, Verb, still};
+use jobs::JobTiming;
+use model::{ModelError, ModelTransaction, ProjectChange, ProjectEntry, StoredItem as _};
+use projects::metadata::add_change;
+use projects::{ImmutableRuleKind, RETENTION_SCHEDULE};
 use protocol::record::governed::{ImmutableRule, RetentionRule};
+use resources::{GovernedResource as _, check_below_project, check_total};
 use serde_json::{Value, json};
-use wire::retention::{HarborTagRule, RetentionPolicy, RetentionScope, RetentionTrigger};
 
 use super::harbor_form::{read_immutable, read_retention, show_immutable, show_retention};
 use super::schedule::cron_in;
 use super::{has_policy, permitted, rules_of};
-use crate::directory::{DirectoryDraft, DirectoryError, ProjectChange, ProjectEntry, StoredItem as _};
-use crate::jobs::JobTiming;
-use crate::policy::{ProjectPermit, Resource, Verb};
-use crate::registry::Registry;
-use crate::registry::governed::tag_selection::{check_below_project, check_total};
-use crate::registry::governed::{GovernedResource as _, ImmutableRuleKind, RetentionRuleKind};
-use crate::registry::metadata::RETENTION_SCHEDULE;
-use crate::registry::projects::still;
+use crate::Lifecycle;
+use crate::retention_rule_kind::RetentionRuleKind;
 
-const ABSENT: DirectoryError = DirectoryError::Absent("retention policy");
+const ABSENT: ModelError = ModelError::Absent("retention policy");
 
 /// Picks an unused name, because Harbor's rules have none.
 fn free_name(taken: &mut BTreeSet<String>) -> String {
@@ -32,7 +32,7 @@ fn free_name(taken: &mut BTreeSet<String>) -> String {
 }
 
 /// The rules and the cron text of a policy that a client sent.
-fn read_policy(sent: &RetentionPolicy, project: &ProjectEntry) -> Result<(Vec<RetentionRule>, String), DirectoryError> {
+fn read_policy(sent: &RetentionPolicy, project: &ProjectEntry) -> Result<(Vec<RetentionRule>, String), ModelError> {
     let is_other = |text: Option<&String>, only: &str| text.is_some_and(|text| !text.is_empty() && text != only);
     let (scope, trigger) = (sent.scope.clone().unwrap_or_default(), sent.trigger.clone().unwrap_or_default());
     let (rules, limit) = (sent.rules.as_deref().unwrap_or_default(), RetentionRuleKind::SPEC.limit);
@@ -51,16 +51,16 @@ fn read_policy(sent: &RetentionPolicy, project: &ProjectEntry) -> Result<(Vec<Re
         let rules = rules.iter().map(read_retention).collect::<Result<_, _>>()?;
         return Ok((rules, cron.as_str().unwrap_or_default().to_owned()));
     };
-    Err(DirectoryError::Invalid(wrong))
+    Err(ModelError::Invalid(wrong))
 }
 
 /// Replaces the rules of a project with `wanted`. A rule whose Harbor form equals the one sent is left unchanged,
 /// including the fields that form can't express. A changed rule keeps its name if it was sent with its id.
 fn replace_rules(
-    draft: &mut DirectoryDraft<'_>,
+    draft: &mut ModelTransaction<'_>,
     project: &ProjectEntry,
     wanted: &[(Option<i64>, RetentionRule)],
-) -> Result<(), DirectoryError> {
+) -> Result<(), ModelError> {
     let (scope, mut unused) = (Some(project.scope), rules_of(draft.book, project));
     let mut names = unused.iter().map(|rule| rule.name.clone()).collect();
     let mut take = |is_it: &dyn Fn(&RetentionRule) -> bool| unused.iter().position(is_it).map(|at| unused.remove(at));
@@ -91,23 +91,23 @@ fn replace_rules(
     selections.pop().filter(|_| is_changed).map_or(Ok(()), |last| check_total(selections.into_iter(), &last))
 }
 
-impl Registry {
+impl Lifecycle {
     /// Whether the project of a permit has a retention policy.
     #[must_use]
     pub fn has_retention_policy(&self, permit: &ProjectPermit) -> bool {
-        self.directory.read(|book| has_policy(book, permit.project()))
+        self.model.read(|book| has_policy(book, permit.project()))
     }
 
     /// The policy of a project.
     ///
     /// # Errors
-    /// [`DirectoryError::Absent`].
-    pub fn retention_policy(&self, permit: &ProjectPermit) -> Result<RetentionPolicy, DirectoryError> {
+    /// `ModelError::Absent`.
+    pub fn retention_policy(&self, permit: &ProjectPermit) -> Result<RetentionPolicy, ModelError> {
         let project = permitted(permit, Resource::TagRetention, Verb::Read)?;
-        let rules = self.directory.read(|book| has_policy(book, project).then(|| rules_of(book, project)));
+        let rules = self.model.read(|book| has_policy(book, project).then(|| rules_of(book, project)));
         let (id, cron) = (Some(project.settings.id.into()), cron_in(project));
-        let next = JobTiming::cron(&cron).ok().and_then(|timing| timing.cron_after(self.now()));
-        let next = next.map(|at| ("next_scheduled_time".to_owned(), json!(wire::time(at))));
+        let next = JobTiming::cron(&cron).ok().and_then(|timing| timing.cron_after(self.clock.now()));
+        let next = next.map(|at| ("next_scheduled_time".to_owned(), json!(api_types::time(at))));
         let settings = Some(next.into_iter().chain([("cron".to_owned(), json!(cron))]).collect());
         Ok(RetentionPolicy {
             id,
@@ -125,20 +125,20 @@ impl Registry {
         verb: Verb,
         sent: Option<&RetentionPolicy>,
         request: &Arc<str>,
-    ) -> Result<(), DirectoryError> {
+    ) -> Result<(), ModelError> {
         let project = permitted(permit, Resource::TagRetention, verb)?;
         let (rules, cron) = sent.map(|sent| read_policy(sent, project)).transpose()?.unzip();
         let ids = sent.into_iter().flat_map(|sent| sent.rules.iter().flatten().map(|rule| rule.id));
         let wanted: Vec<_> = ids.zip(rules.unwrap_or_default()).collect();
         let mut change = ProjectChange::default();
-        change.set(RETENTION_SCHEDULE, cron.as_deref())?;
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+        add_change(&mut change, RETENTION_SCHEDULE, cron.as_deref())?;
+        let decide = |draft: &mut ModelTransaction<'_>| {
             still(draft.book, permit)?;
-            let project = Arc::clone(draft.book.project_of(&project.scope).ok_or(DirectoryError::Absent("project"))?);
+            let project = Arc::clone(draft.book.project_of(&project.scope).ok_or(ModelError::Absent("project"))?);
             match (has_policy(draft.book, &project), verb == Verb::Create) {
                 (true, true) => {
                     let id = project.settings.id;
-                    return Err(DirectoryError::Invalid(format!(
+                    return Err(ModelError::Invalid(format!(
                         "the project already has the retention policy {id}: update that"
                     )));
                 }
@@ -150,16 +150,16 @@ impl Registry {
             let is_same = cron.as_ref().is_some_and(|cron| !cron.is_empty() && *cron == cron_in(&project));
             if is_same { Ok(()) } else { draft.change_project(&project.name, &change) }
         };
-        self.directory.change(&self.act(permit.actor(), request), decide).await
+        self.model.change(&self.audit.act(permit.actor(), request), decide).await
     }
 
     /// The immutability rules of a project.
     ///
     /// # Errors
-    /// [`DirectoryError`] for another permit.
-    pub fn harbor_immutable_rules(&self, permit: &ProjectPermit) -> Result<Vec<HarborTagRule>, DirectoryError> {
+    /// [`ModelError`] for another permit.
+    pub fn harbor_immutable_rules(&self, permit: &ProjectPermit) -> Result<Vec<HarborTagRule>, ModelError> {
         let scope = Some(permitted(permit, Resource::ImmutableTag, Verb::List)?.scope);
-        Ok(self.directory.read(|book| ImmutableRule::all(book, scope)).iter().map(show_immutable).collect())
+        Ok(self.model.read(|book| ImmutableRule::all(book, scope)).iter().map(show_immutable).collect())
     }
 
     /// Updates the immutability rule with this id, or creates one. Returns its id.
@@ -169,15 +169,14 @@ impl Registry {
         id: Option<u32>,
         sent: &HarborTagRule,
         request: &Arc<str>,
-    ) -> Result<u32, DirectoryError> {
+    ) -> Result<u32, ModelError> {
         let verb = if id.is_some() { Verb::Update } else { Verb::Create };
         let scope = Some(permitted(permit, Resource::ImmutableTag, verb)?.scope);
         let (noun, limit) = (ImmutableRuleKind::SPEC.noun, ImmutableRuleKind::SPEC.limit);
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+        let decide = |draft: &mut ModelTransaction<'_>| {
             still(draft.book, permit)?;
             let all = ImmutableRule::all(draft.book, scope);
-            let old =
-                id.map(|id| all.iter().find(|rule| rule.id == id).ok_or(DirectoryError::Absent(noun))).transpose()?;
+            let old = id.map(|id| all.iter().find(|rule| rule.id == id).ok_or(ModelError::Absent(noun))).transpose()?;
             let only_switches = sent.tag_selectors.is_none() && sent.scope_selectors.is_none();
             let rule = match old {
                 Some(old) if only_switches => ImmutableRule { disabled: sent.disabled == Some(true), ..old.clone() },
@@ -185,7 +184,7 @@ impl Registry {
                     ImmutableRule { id: old.id, name: old.name.clone(), created: old.created, ..read_immutable(sent)? }
                 }
                 None if all.len() >= limit => {
-                    return Err(DirectoryError::Refused(format!(
+                    return Err(ModelError::Refused(format!(
                         "the limit of {limit} is reached: delete another {noun} first"
                     )));
                 }
@@ -195,10 +194,10 @@ impl Registry {
                 }
             };
             if old.is_none() && all.iter().any(|other| other.selection == rule.selection) {
-                return Err(DirectoryError::Exists(format!("an {noun} for these tags")));
+                return Err(ModelError::Exists(format!("an {noun} for these tags")));
             }
-            Ok(self.save_in_draft::<ImmutableRuleKind>(draft, scope, old, rule)?.id)
+            Ok(self.resources.save_in_draft::<ImmutableRuleKind>(draft, scope, old, rule)?.id)
         };
-        self.directory.change(&self.act(permit.actor(), request), decide).await
+        self.model.change(&self.audit.act(permit.actor(), request), decide).await
     }
 }

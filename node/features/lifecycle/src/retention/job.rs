@@ -3,20 +3,20 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use api_types::retention::{RetentionTotals, RetentionVerdict};
+use api_types::webhooks::RegistryEventType;
+use audit::SiteEvent;
+use jobs::{JobError, JobHandle, JobKind, JobRules};
+use model::{ModelError, ProjectEntry};
 use protocol::{ProjectName, RepositoryName};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use storage::meta::{ExpireImages, ExpiredImage};
-use wire::retention::{RetentionTotals, RetentionVerdict};
-use wire::webhooks::RegistryEventType;
 
 use super::RetentionError;
+use super::evaluation::RetentionSurvey;
 use super::executions::RunReport;
-use super::survey::RetentionSurvey;
-use crate::directory::{DirectoryError, ProjectEntry};
-use crate::jobs::{JobError, JobHandle, JobKind, JobRules};
-use crate::registry::Registry;
-use crate::registry::events::NotedEvent;
+use crate::Lifecycle;
 
 /// Images and tags that are deleted in one transaction. Pushes wait for at most one of these.
 const BATCH: usize = 1000;
@@ -26,7 +26,7 @@ const MAX_LISTED: usize = 50;
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::registry) struct RetentionJob {
+pub(crate) struct RetentionJob {
     project: ProjectName,
     #[serde(default)]
     dry_run: bool,
@@ -42,7 +42,7 @@ impl RetentionJob {
 
     async fn run_all(
         &self,
-        registry: &Registry,
+        lifecycle: &Lifecycle,
         job: &JobHandle,
         survey: &mut RetentionSurvey,
         report: &mut RunReport,
@@ -56,13 +56,13 @@ impl RetentionJob {
                 break;
             }
             job.progress(done as u64, Some(repositories.len() as u64), "repositories");
-            let began = registry.now();
+            let began = lifecycle.clock.now();
             let mut verdicts = survey.judge(name).await?;
-            let outcome = if self.dry_run { Ok(()) } else { delete(registry, job, survey, name, &mut verdicts).await };
+            let outcome = if self.dry_run { Ok(()) } else { delete(lifecycle, job, survey, name, &mut verdicts).await };
             survey.count(&verdicts);
-            report.add(name, (began, registry.now()), &verdicts, outcome.is_ok());
+            report.add(name, (began, lifecycle.clock.now()), &verdicts, outcome.is_ok());
             if !self.dry_run {
-                note_deleted(registry, job, (&survey.project, name), &verdicts, outcome.is_ok());
+                note_deleted(lifecycle, job, (&survey.project, name), &verdicts, outcome.is_ok());
             }
             outcome?;
             job.progress(done as u64 + 1, Some(repositories.len() as u64), "repositories");
@@ -72,7 +72,7 @@ impl RetentionJob {
 }
 
 impl JobKind for RetentionJob {
-    type Service = Registry;
+    type Service = Lifecycle;
     type Output = RetentionTotals;
     type Error = RetentionError;
 
@@ -83,27 +83,27 @@ impl JobKind for RetentionJob {
         ..JobRules::new("retention", "Delete the images of a project that no retention rule keeps")
     };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<RetentionTotals, RetentionError> {
-        let project = registry.jobs.project_of(job, &registry.directory, &self.project);
+    async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<RetentionTotals, RetentionError> {
+        let project = lifecycle.jobs.project_of(job, &lifecycle.model, &self.project);
         let project = project.filter(|it| self.scope.as_ref().is_none_or(|scope| *scope == it.scope.to_string()));
-        let project = project.ok_or(DirectoryError::Absent("project"))?;
-        if let Some(why) = registry.retention_obstacle(&project).filter(|_| !self.dry_run) {
+        let project = project.ok_or(ModelError::Absent("project"))?;
+        if let Some(why) = lifecycle.retention_obstacle(&project).filter(|_| !self.dry_run) {
             return Err(JobError::Conflict(why).into());
         }
-        let mut survey = RetentionSurvey::new(registry, project, job.created());
+        let mut survey = RetentionSurvey::new(lifecycle, project, job.created());
         let mut report = RunReport::new(job.info().number, self.dry_run);
-        let outcome = Box::pin(self.run_all(registry, job, &mut survey, &mut report)).await;
+        let outcome = Box::pin(self.run_all(lifecycle, job, &mut survey, &mut report)).await;
         survey.finish(self.dry_run);
         let RetentionTotals { images, deleted_images, deleted_tags, warnings } = &survey.totals;
         warnings.iter().for_each(|warning| job.log(warning));
         let verb = if self.dry_run { "would delete" } else { "deleted" };
         job.log(format!("{verb} {deleted_images} of {images} images, with {deleted_tags} tags"));
-        registry.keep_report(&survey.project, report).await?;
+        lifecycle.keep_report(&survey.project, report).await?;
         outcome.map(|()| survey.totals)
     }
 
-    fn check_names(&self, registry: &Registry) -> Result<(), String> {
-        let exists = registry.directory.read(|book| book.project(&self.project).is_some());
+    fn check_names(&self, lifecycle: &Lifecycle) -> Result<(), String> {
+        let exists = lifecycle.model.read(|book| book.project(&self.project).is_some());
         if exists { Ok(()) } else { Err(format!("there is no project {}", self.project)) }
     }
 
@@ -112,8 +112,8 @@ impl JobKind for RetentionJob {
     }
 
     /// Several projects may be due at once, so their jobs are started here.
-    async fn needed(registry: &Registry) -> Option<Self> {
-        if let Err(error) = Box::pin(registry.start_due_retention()).await {
+    async fn needed(lifecycle: &Lifecycle) -> Option<Self> {
+        if let Err(error) = Box::pin(lifecycle.start_due_retention()).await {
             tracing::warn!(%error, "scheduled retention did not start");
         }
         None
@@ -122,7 +122,7 @@ impl JobKind for RetentionJob {
 
 /// Sends the webhook event, with Harbor's fields, for a repository in which images were deleted.
 fn note_deleted(
-    registry: &Registry,
+    lifecycle: &Lifecycle,
     job: &JobHandle,
     (project, name): (&ProjectEntry, &RepositoryName),
     verdicts: &[RetentionVerdict],
@@ -146,13 +146,13 @@ fn note_deleted(
         "deleted_artifact": listed.collect::<Vec<_>>(),
     });
     let kind = RegistryEventType::TagRetention;
-    let event = NotedEvent { kind, project: project.name.clone(), image: None, tags: Vec::new(), details };
-    registry.note_event(event, Some(&job.act().actor));
+    let event = SiteEvent { kind, project: project.name.clone(), image: None, tags: Vec::new(), details };
+    lifecycle.audit.note_event(event, Some(&job.act().actor));
 }
 
 /// Deletes the images that are not kept, oldest first. Afterwards, even after an error, `verdicts` reflect the outcome.
 async fn delete(
-    registry: &Registry,
+    lifecycle: &Lifecycle,
     job: &JobHandle,
     survey: &mut RetentionSurvey,
     name: &RepositoryName,
@@ -163,7 +163,7 @@ async fn delete(
     doomed.sort_by_cached_key(|verdict| Reverse(survey.index_counts.get(&verdict.digest).copied()));
     let mut outcome = Ok(());
     while !doomed.is_empty() && outcome.is_ok() && !job.should_stop() {
-        if registry.is_read_only() {
+        if lifecycle.model.is_read_only() {
             survey.warn("the system is set read-only, so the run deleted nothing more".to_owned());
             break;
         }
@@ -183,10 +183,10 @@ async fn delete(
             images,
             began: survey.began,
             with_attachments: survey.heard_all(),
-            due: registry.store.due(),
+            due: lifecycle.store.due(),
             act: job.act(),
         };
-        match delete_batch(registry, expire).await {
+        match delete_batch(lifecycle, expire).await {
             Ok(deleted) => {
                 for verdict in batch.into_iter().filter(|verdict| !deleted.contains(&verdict.digest)) {
                     (verdict.kept, verdict.reason) =
@@ -206,14 +206,17 @@ async fn delete(
     outcome
 }
 
-async fn delete_batch(registry: &Registry, expire: ExpireImages) -> Result<BTreeSet<protocol::Digest>, RetentionError> {
+async fn delete_batch(
+    lifecycle: &Lifecycle,
+    expire: ExpireImages,
+) -> Result<BTreeSet<protocol::Digest>, RetentionError> {
     let (name, act) = (expire.repository.clone(), expire.act.clone());
     // The store spares images pulled since the run began.
-    registry.note_pulls().await?;
-    registry.store.make_room();
-    let deleted = registry.store.meta().expire_images(expire).await?;
+    lifecycle.placement.note_pulls().await?;
+    lifecycle.store.make_room();
+    let deleted = lifecycle.store.meta().expire_images(expire).await?;
     for digest in &deleted {
-        registry.forget_labels(&name, digest, &act).await;
+        lifecycle.registry.forget_labels(&name, digest, &act).await;
     }
     Ok(deleted.into_iter().collect())
 }

@@ -1,33 +1,22 @@
 //! The retention schedule and the choice of the site that runs it. State: for each project, the time up to which this
 //! site has followed its schedule.
 
-use crate::registry::retention::timing::OFF;
-use crate::registry::retention::timing::WORDS;
-use crate::registry::retention::timing::normal_schedule;
-use crate::registry::retention::timing::cron_of;
 use std::collections::BTreeSet;
 
+use jobs::{JobTiming, is_executor};
+use model::ProjectEntry;
+use projects::{RETENTION_SCHEDULE, RETENTION_WITHOUT_SITES, cron_of};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::RecordKind;
 use protocol::record::value::TagMode;
 use protocol::roster::Roster as _;
+use site::roster::SiteRoster;
 use storage::meta::MetaError;
 
-use super::{RetentionJob, rules_of};
-use crate::directory::{DirectoryError, ProjectEntry};
-use crate::jobs::{JobTiming, is_executor, with_seconds};
-use crate::mesh::roster::SiteRoster;
-use crate::registry::Registry;
-use crate::registry::metadata::{RETENTION_SCHEDULE, RETENTION_WITHOUT_SITES};
-
-
-
-
-
-
-
-
+use super::job::RetentionJob;
+use super::rules_of;
+use crate::Lifecycle;
 
 /// The six cron fields of a project's schedule; empty if it has none.
 pub(super) fn cron_in(project: &ProjectEntry) -> String {
@@ -40,14 +29,14 @@ pub(super) fn sites_done_without(project: &ProjectEntry) -> BTreeSet<String> {
     listed.map(|site| site.trim().to_owned()).filter(|site| !site.is_empty()).collect()
 }
 
-impl Registry {
+impl Lifecycle {
     /// Returns the reason why this site can't delete the images of a project; `None` if it can.
     pub(super) fn retention_obstacle(&self, project: &ProjectEntry) -> Option<String> {
         match &project.settings.mode {
-            TagMode::Home(home) if *home != self.mesh.name() => {
+            TagMode::Home(home) if *home != self.site.name() => {
                 Some(format!("only {home} deletes tags of this project: run retention there (--site {home})"))
             }
-            TagMode::Home(_) | TagMode::Converge => self.mesh.deletes_only_its_own().then(|| {
+            TagMode::Home(_) | TagMode::Converge => self.site.deletes_only_its_own().then(|| {
                 "this site may not delete what other sites pushed: run retention at an authority (--site NAME)"
                     .to_owned()
             }),
@@ -57,22 +46,22 @@ impl Registry {
     /// The home of the tags runs the schedule; without a home, one of the authorities that are present.
     async fn runs_schedule_of(&self, project: &ProjectEntry) -> bool {
         if let TagMode::Home(home) = &project.settings.mode {
-            return *home == self.mesh.name();
+            return *home == self.site.name();
         }
         let is_candidate = |roster: &SiteRoster, site: &NodeKey| {
-            roster.administers(site) && roster.may_hold(site, &project.scope) && self.mesh.may_delete(site)
+            roster.administers(site) && roster.may_hold(site, &project.scope) && self.site.may_delete(site)
         };
         let key = format!("retention {}", project.scope);
-        !self.holds_deletes() || is_executor(&self.mesh, self.store.meta().author(), &key, is_candidate).await
+        !self.holds_deletes() || is_executor(&self.site, self.store.meta().author(), &key, is_candidate).await
     }
 
     /// Starts the runs that are due. Runs that were missed while the node was down become one.
     pub(super) async fn start_due_retention(&self) -> Result<(), MetaError> {
-        let projects: Vec<_> = self.directory.read(|book| {
+        let projects: Vec<_> = self.model.read(|book| {
             let scopes = book.items().projects_with(RecordKind::RETENTION_RULE);
             scopes.filter_map(|scope| book.project_of(&scope).cloned()).collect()
         });
-        let (meta, now) = (self.store.meta(), self.now());
+        let (meta, now) = (self.store.meta(), self.clock.now());
         for project in projects {
             let cron = cron_in(&project);
             let Some(due) = JobTiming::cron(&cron).ok().and_then(|timing| timing.cron_up_to(now)) else { continue };
@@ -86,7 +75,7 @@ impl Registry {
             }
             meta.put_locals(vec![(name, serde_json::to_vec(&(cron, now)).ok())]).await?;
             // A due time from before the schedule or a rule was set is skipped: more rules may be about to follow.
-            let rules = self.directory.read(|book| rules_of(book, &project));
+            let rules = self.model.read(|book| rules_of(book, &project));
             let is_due =
                 (followed.is_some() || due > project.settings.updated) && rules.iter().all(|it| due > it.updated);
             if is_due && !self.is_retention_busy(&project) && self.runs_schedule_of(&project).await {
@@ -94,20 +83,5 @@ impl Registry {
             }
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn schedules_are_words_or_cron_fields() {
-        for (typed, cron) in
-            [("", ""), ("Daily", "0 0 0 * * *"), ("30 2 * * *", "0 30 2 * * *"), ("1 2 3 * * MON", "1 2 3 * * MON")]
-        {
-            assert_eq!(cron_of(&normal_schedule(typed).unwrap()), cron);
-        }
-        assert!(["1d", "0 0 0 31 2 *", "* *"].iter().all(|bad| normal_schedule(bad).is_err()));
     }
 }

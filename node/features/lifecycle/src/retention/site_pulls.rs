@@ -5,29 +5,29 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use ground::workers::aside::wait_aside;
-use ground::workers::breathe;
+use base::cost::Mutex;
+use base::workers::breathe;
+use base::workers::slot_pools::wait_aside;
 use mesh::link::Exchange;
-use mesh::ports::PortFuture;
+use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::retention::LastPulls;
 use protocol::roster::Roster as _;
 use protocol::{Digest, ProjectName, RepositoryName, Timestamp, canonical};
 use serde::{Deserialize, Serialize};
+use site::services::PULLS_HEAD;
 use storage::Store;
+use storage::error::InternalError;
 use storage::meta::{ArtifactOrder, ListingRange, MetaError, RepositoryOrder};
 use tokio::sync::mpsc;
 
 use super::rules_of;
 use super::schedule::sites_done_without;
-use crate::directory::ProjectEntry;
-use crate::mesh::services::{PULLS_HEAD, PullReports};
-use crate::registry::{InternalFault, Registry};
+use crate::Lifecycle;
 
 /// Sites queried concurrently.
 const AT_ONCE: usize = 32;
@@ -99,17 +99,17 @@ async fn read_ages(store: &Store, project: &ProjectName, within: u64, now: Times
     Ok(found)
 }
 
-impl Registry {
-    async fn pulls_here(&self, project: &ProjectName, within: u64) -> Result<Vec<Ages>, InternalFault> {
-        self.note_pulls().await?;
-        let (store, project, now) = (Arc::clone(&self.store), project.clone(), self.now());
+impl Lifecycle {
+    async fn pulls_here(&self, project: &ProjectName, within: u64) -> Result<Vec<Ages>, InternalError> {
+        self.placement.note_pulls().await?;
+        let (store, project, now) = (Arc::clone(&self.store), project.clone(), self.clock.now());
         let read = move || async move { read_ages(&store, &project, within, now).await };
         Ok(self.scope.drive("read the pulls of a project", read).await??)
     }
 
     /// A hash that is equal at sites with the same retention rules for a project.
     pub(super) fn retention_fingerprint(&self, project: &ProjectEntry) -> [u8; 32] {
-        let rules = self.directory.read(|book| rules_of(book, project));
+        let rules = self.model.read(|book| rules_of(book, project));
         let versions: Vec<_> = rules.iter().map(|rule| (rule.id, rule.updated, rule.unclear)).collect();
         blake3::derive_key("portolan retention rules 1", &canonical::encode(&versions))
     }
@@ -119,12 +119,12 @@ impl Registry {
         &self,
         project: &ProjectEntry,
         within: Duration,
-    ) -> Result<SitePulls, InternalFault> {
-        let (view, roster) = (self.placement_view().await, self.mesh.records().present());
+    ) -> Result<SitePulls, InternalError> {
+        let (view, roster) = (self.content.placement_view().await, self.site.records().present());
         let others = view.sites_for(project).filter(|site| site.key != *view.me());
         let mut silent: BTreeMap<NodeKey, String> = others.map(|site| (site.key, site.name.clone())).collect();
         let question = Question { project: project.scope, within: within.as_secs() };
-        let shown = if silent.is_empty() { Vec::new() } else { self.mesh.shown().await.sites };
+        let shown = if silent.is_empty() { Vec::new() } else { self.site.shown().await.sites };
         let away = shown.iter().filter(|site| !site.may_answer()).filter_map(|site| site.node.parse().ok());
         let away: BTreeSet<NodeKey> = away.collect();
         let asked = silent.keys().filter(|site| !away.contains(site)).copied().collect();
@@ -133,10 +133,10 @@ impl Registry {
         // A dry run releases its list slot meanwhile. If too many are waiting, the remaining sites count as
         // unresponsive.
         while let Ok(Some((site, answer, theirs))) = wait_aside(answers.recv()).await {
-            pulls.add(answer, self.now());
+            pulls.add(answer, self.clock.now());
             pulls.disagreeing.extend(silent.remove(&site).filter(|_| theirs != rules && roster.administers(&site)));
         }
-        pulls.add(self.pulls_here(&project.name, question.within).await?, self.now());
+        pulls.add(self.pulls_here(&project.name, question.within).await?, self.clock.now());
         let without = sites_done_without(project);
         for (site, name) in silent {
             let is_passed_over = !without.is_empty() && roster.is_one_of(&site, &without);
@@ -175,7 +175,7 @@ impl Registry {
     }
 
     async fn ask_site_for_pulls(&self, site: NodeKey, question: Question) -> io::Result<(Vec<Ages>, [u8; 32])> {
-        let member = self.mesh.member().ok_or(io::ErrorKind::NotConnected)?;
+        let member = self.site.member().ok_or(io::ErrorKind::NotConnected)?;
         let (mut send, mut recv) = tokio::select! {
             opened = member.open(site, PULLS_HEAD) => opened?,
             () = self.clock.sleep(CONNECT) => return Err(io::ErrorKind::TimedOut.into()),
@@ -194,7 +194,11 @@ impl Registry {
     }
 
     /// A project that the peer may not hold is treated like an unknown one: the stream ends without a response.
-    async fn answer_with_pulls(&self, peer: NodeKey, Exchange { mut send, mut recv, .. }: Exchange) -> io::Result<()> {
+    pub(crate) async fn answer_with_pulls(
+        &self,
+        peer: NodeKey,
+        Exchange { mut send, mut recv, .. }: Exchange,
+    ) -> io::Result<()> {
         recv.allow(1024);
         let frame = tokio::select! {
             frame = recv.next_within(512) => frame.map_err(io::Error::other)?,
@@ -202,8 +206,8 @@ impl Registry {
         };
         let question = frame.and_then(|frame| canonical::decode::<Question>(&frame).ok());
         let Question { project, within } = question.ok_or(io::ErrorKind::InvalidData)?;
-        let project = self.directory.read(|book| book.project_of(&project).cloned());
-        let Some(project) = project.filter(|it| self.mesh.records().present().may_hold(&peer, &it.scope)) else {
+        let project = self.model.read(|book| book.project_of(&project).cloned());
+        let Some(project) = project.filter(|it| self.site.records().present().may_hold(&peer, &it.scope)) else {
             return Ok(());
         };
         let pulls = {
@@ -216,5 +220,3 @@ impl Registry {
         send.finish().await.map_err(io::Error::other)
     }
 }
-
-

@@ -3,18 +3,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::bundle::BundleReport;
 use mesh::ports::RecordStore as _;
 use protocol::record::{ScopeId, StoredRecord, Timeliness};
 use protocol::roster::Roster as _;
 use protocol::{Digest, Reference, RepositoryName};
-use wire::bundle::BundleReport;
+use storage::meta::{AuditContext, PublishManifest};
 
 use super::format::MAX_RECORD_FILE;
 use super::import::{Received, open_records};
 use super::ledger::Ledger;
 use super::{BundleError, bounded, open_staged};
-use crate::registry::Registry;
-use storage::meta::{Act, PublishManifest};
+use crate::Placement;
 
 /// Records that are stored in one transaction.
 const BATCH: usize = 1024;
@@ -46,8 +46,12 @@ impl LeftOut {
     }
 }
 
-impl Registry {
-    pub(super) async fn apply_bundle(&self, mut received: Received, act: Act) -> Result<BundleReport, BundleError> {
+impl Placement {
+    pub(super) async fn apply_bundle(
+        &self,
+        mut received: Received,
+        act: AuditContext,
+    ) -> Result<BundleReport, BundleError> {
         let (mut left, statement) = (LeftOut::default(), received.statement.clone());
         received.new.records = 0;
         for file in &received.records {
@@ -67,7 +71,7 @@ impl Registry {
         // A bundle with skipped items may be imported again.
         if problems.is_empty() {
             ledger.note_imported(mark);
-            self.mesh.end_catch_up().await?;
+            self.site.end_catch_up().await?;
         }
         ledger.save(meta, &statement.exporter.key).await?;
         problems.extend(incomplete.iter().map(|name| {
@@ -80,7 +84,7 @@ impl Registry {
 
     /// Stores the records that this site would accept from a peer. Returns the number of new ones.
     async fn take_records(&self, records: Vec<StoredRecord>, left: &mut LeftOut) -> Result<u64, BundleError> {
-        let (store, now, count) = (self.mesh.records(), self.now(), records.len());
+        let (store, now, count) = (self.site.records(), self.clock.now(), records.len());
         let trust = ScopeId::trust(store.trust().mesh());
         let mut rest = records;
         rest.retain(|held| Timeliness::of(held.record.time(), now) == Timeliness::Due);
@@ -96,7 +100,7 @@ impl Registry {
             });
             // A grant may follow a record that its site wrote, so records about trust are not split.
             for batch in taken.chunks(if round == 0 { usize::MAX } else { BATCH }) {
-                let outcome = match self.mesh.member() {
+                let outcome = match self.site.member() {
                     Some(member) => member.take_carried(&**store, batch.to_vec()).await?,
                     None => store.take_in(batch.to_vec()).await?,
                 };
@@ -113,7 +117,7 @@ impl Registry {
     async fn take_content(
         &self,
         received: &mut Received,
-        act: &Act,
+        act: &AuditContext,
         left: &mut LeftOut,
     ) -> Result<BTreeSet<RepositoryName>, BundleError> {
         let statement = received.statement.clone();
@@ -173,12 +177,12 @@ impl Registry {
 
     /// Returns the scope in which a repository accepts a manifest and its blobs, or the reason it does not.
     async fn place_for(&self, name: &RepositoryName, digest: &Digest) -> Result<Result<ScopeId, String>, BundleError> {
-        let (meta, roster) = (self.store.meta(), self.mesh.records().present());
+        let (meta, roster) = (self.store.meta(), self.site.records().present());
         let scope = meta.scope(&name.project()).await?.filter(|scope| roster.may_hold(&roster.me(), scope));
         let Some(scope) = scope else {
             return Ok(Err("its project is deleted, or this site's grant does not include it".into()));
         };
-        if let Err(refusal) = self.check_region_of(&roster.me(), name) {
+        if let Err(refusal) = self.projects.check_region_of(&roster.me(), name) {
             return Ok(Err(refusal.to_string()));
         }
         // The blobs of a deleted image stay as long as an upload would, because a later bundle may rely on them.

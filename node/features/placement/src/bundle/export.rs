@@ -3,24 +3,24 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use api_types::bundle::{BundleExportReq, BundleReport};
+use auth::policy::AdminPermit;
 use bytes::Bytes;
 use protocol::broadcast::EncodedRecord;
 use protocol::canonical;
 use protocol::identity::NodeKey;
 use protocol::record::{MeshId, RecordId, ScopeId};
 use protocol::roster::Roster as _;
-use wire::bundle::{BundleExportReq, BundleReport};
-
-use super::format::{self, BLOCK, Entry, EntryKind, MAX_LIST, MAX_RECORDS, NamedKey, Part, Statement, padding};
-use super::ledger::{Ledger, Sent};
-use super::stock::mark;
-use super::{BundleError, bounded, open_staged};
-use crate::mesh::roster::SiteRoster;
-use crate::policy::AdminPermit;
-use crate::registry::Registry;
+use site::roster::SiteRoster;
 use storage::blobs::OpenBlob;
 use storage::meta::Operation;
 use storage::uploads::StagedBlob;
+
+use super::format::{BLOCK, Entry, EntryKind, MAX_LIST, MAX_RECORDS, NamedKey, Part, Statement, padding};
+use super::inventory::mark;
+use super::ledger::{Ledger, Sent};
+use super::{BundleError, bounded, format, open_staged};
+use crate::Placement;
 
 /// Bytes that are read from the disk at once.
 const PIECE: u64 = 512 << 10;
@@ -64,7 +64,7 @@ pub(super) struct Unconfirmed {
 /// The bytes of a bundle. Records wait in staged files; manifests and blobs are read from the store.
 #[derive(Debug)]
 pub struct BundleStream {
-    registry: Registry,
+    placement: Placement,
     length: u64,
     ready: VecDeque<Bytes>,
     entries: VecDeque<Entry>,
@@ -93,7 +93,7 @@ impl BundleStream {
             return Ok(Some(bytes));
         }
         if let Some((blob, at)) = self.reading.take().filter(|(blob, at)| *at < blob.size) {
-            let piece = self.registry.read_piece(blob.clone(), at, PIECE).await?;
+            let piece = self.placement.read_piece(blob.clone(), at, PIECE).await?;
             self.reading = Some((blob, at + piece.len() as u64));
             return Ok(Some(piece));
         }
@@ -101,7 +101,7 @@ impl BundleStream {
         let Some(entry) = self.entries.pop_front() else { return Ok(Some(vec![0; zeros + 2 * BLOCK].into())) };
         let blob = match entry.kind {
             EntryKind::Records(number) => self.records.get(number).map(open_staged).transpose()?,
-            EntryKind::Manifest | EntryKind::Blob => self.registry.store.open(&entry.part.digest)?,
+            EntryKind::Manifest | EntryKind::Blob => self.placement.store.open(&entry.part.digest)?,
             EntryKind::Inventory | EntryKind::Index => {
                 self.ready
                     .push_back(if entry.kind == EntryKind::Index { &self.index } else { &self.inventory }.clone());
@@ -117,13 +117,13 @@ impl BundleStream {
     }
 }
 
-impl Registry {
+impl Placement {
     /// Reports what a bundle would contain. Fetches manifests that only other sites have, and changes nothing else.
     pub async fn plan_bundle(&self, _: &AdminPermit, request: BundleExportReq) -> Result<BundleReport, BundleError> {
         Ok(self.prepare_aside(request, true).await?.1.report)
     }
 
-    /// Exports a bundle. Later bundles leave its content out only after [`Registry::confirm_bundle`].
+    /// Exports a bundle. Later bundles leave its content out only after [`Placement::confirm_bundle`].
     pub async fn export_bundle(
         &self,
         permit: &AdminPermit,
@@ -169,10 +169,10 @@ impl Registry {
         request: BundleExportReq,
         is_dry_run: bool,
     ) -> Result<(BundleStream, Unconfirmed), BundleError> {
-        let registry = self.clone();
+        let placement = self.clone();
         let work = move || async move {
-            let order = Box::pin(registry.order(request, is_dry_run)).await?;
-            Box::pin(registry.prepare(&order)).await
+            let order = Box::pin(placement.order(request, is_dry_run)).await?;
+            Box::pin(placement.prepare(&order)).await
         };
         self.scope.drive("plan a bundle", work).await?
     }
@@ -182,14 +182,14 @@ impl Registry {
             return Err(BundleError::Invalid("say what to export: a site, policies or images".into()));
         }
         let (meta, trust) = (self.store.meta(), self.store.meta().trust());
-        let key = request.site.as_ref().map(|site| self.mesh.node_of(&trust, site)).transpose()?;
+        let key = request.site.as_ref().map(|site| self.site.node_of(&trust, site)).transpose()?;
         if key == Some(meta.author()) {
             return Err(BundleError::Invalid("that is this site: name the site that will import the bundle".into()));
         }
         if let Some(key) = key.filter(|_| !is_dry_run) {
-            self.mesh.renew_unasked(key).await?;
+            self.site.renew_unasked(key).await?;
         }
-        let roster = self.mesh.records().refreshed().await;
+        let roster = self.site.records().refreshed().await;
         let mut receiver = None;
         if let Some((key, asked)) = key.zip(request.site.as_ref()) {
             let Some(site) = roster.site_name(&key) else {
@@ -222,11 +222,11 @@ impl Registry {
         let statement = Statement {
             format: format::FORMAT,
             mesh: order.mesh.to_string(),
-            exporter: NamedKey { site: self.mesh.name(), key: meta.author() },
+            exporter: NamedKey { site: self.site.name(), key: meta.author() },
             receiver: order.receiver.clone(),
             sequence: order.ledger.exported.saturating_add(1),
             incremental: order.receiver.is_some() && !order.ledger.sent.is_empty(),
-            created: self.now().0,
+            created: self.clock.now().0,
             image_count: content.images,
             record_count: chosen.ids.len() as u64,
             records,
@@ -255,7 +255,7 @@ impl Registry {
             (sent.records, sent.manifests) = (chosen.ids.iter().map(|id| mark(&id.0)).collect(), content.sent);
         }
         let stream = BundleStream {
-            registry: self.clone(),
+            placement: self.clone(),
             length: report.bytes,
             ready: [format::head(&meta.sign(format::CONTEXT, &text).0, &text).into()].into(),
             entries: statement.entries().collect(),

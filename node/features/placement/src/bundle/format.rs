@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use api_types::bundle::{BundleCounts, BundleReport};
 use protocol::identity::NodeKey;
 use protocol::{Digest, MediaType, RepositoryName};
 use serde::{Deserialize, Serialize};
-use wire::bundle::{BundleCounts, BundleReport};
 
 /// The version of the format.
 pub(super) const FORMAT: u32 = 1;
@@ -111,9 +111,9 @@ pub(super) struct NamedKey {
 }
 
 mod key_as_text {
-    use serde::{Deserialize, Deserializer, Serializer};
 
-    use super::NodeKey;
+    use protocol::identity::NodeKey;
+    use serde::{Deserialize, Deserializer, Serializer};
 
     pub(super) fn serialize<S: Serializer>(key: &NodeKey, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(key)
@@ -236,7 +236,7 @@ impl Statement {
             exporter: self.exporter.site.clone(),
             receiver: self.receiver.as_ref().map(|named| named.site.clone()),
             sequence: self.sequence,
-            created: wire::Time::at(Duration::from_millis(self.created)),
+            created: api_types::Time::at(Duration::from_millis(self.created)),
             // Two blocks each for the layout's marker, the signature and the end.
             bytes: length(7 * BLOCK, text.len() as u64) + entries,
             images: self.image_count,

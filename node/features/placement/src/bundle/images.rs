@@ -2,22 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base::workers::breathe;
+use content::{ImagePart, ImageParts, PlacementView};
+use model::ProjectEntry;
 use protocol::pattern::matches;
 use protocol::placement::{PlacedImage, PlacementRule};
 use protocol::record::{RecordKey, ScopeId};
 use protocol::{Digest, Reference, RepositoryName};
 use serde_json::{Value, json};
+use storage::meta::{ManifestLocation, Page};
+use transfer::FetchError;
 
 use super::BundleError;
 use super::export::Order;
 use super::format::{MAX_PARTS, ManifestPart};
-use super::stock::manifest_mark;
-use crate::directory::ProjectEntry;
-use crate::fetch::FetchError;
-use crate::registry::placement::{ImagePart, ImageParts, PlacementView};
-use crate::registry::{Page, Registry};
-use ground::workers::breathe;
-use storage::meta::ManifestLocation;
+use super::inventory::manifest_mark;
+use crate::Placement;
 
 /// Repositories that are read at once.
 const PAGE: usize = 256;
@@ -104,17 +104,17 @@ fn want(wanted: &mut Wanted, image: Digest, platforms: &BTreeSet<String>) {
     }
 }
 
-impl Registry {
+impl Placement {
     /// Scans all repositories for the images to export and for this site's inventory.
     pub(super) async fn choose_content(&self, order: &Order) -> Result<Content, BundleError> {
-        let (view, mut content) = (self.placement_view().await, Content::default());
+        let (view, mut content) = (self.content.placement_view().await, Content::default());
         self.check_policies(order, &view)?;
         let (mut after, mut unmatched) = (None, order.request.images.iter().collect::<BTreeSet<_>>());
         loop {
             let page = self.store.meta().repositories(Page { after, limit: PAGE }).await?;
             for name in &page.items {
                 breathe().await;
-                let project = self.directory.read(|book| book.project(&name.project()).cloned());
+                let project = self.model.read(|book| book.project(&name.project()).cloned());
                 let Some(project) = project.filter(|project| project.proxied.is_none()) else { continue };
                 let wanted = self.wanted_images(order, &view, (&project, name), &mut unmatched).await?;
                 let has_there = self.take_stock(order, (&project, name), !wanted.is_empty(), &mut content).await?;
@@ -143,7 +143,7 @@ impl Registry {
 
     fn check_policies(&self, order: &Order, view: &PlacementView) -> Result<(), BundleError> {
         for name in &order.request.policies {
-            let active: Vec<bool> = self.directory.read(|book| {
+            let active: Vec<bool> = self.model.read(|book| {
                 let rules =
                     book.projects().flat_map(|it| view.rules().of_project(it).into_iter().map(move |r| (r, it)));
                 rules.filter(|(rule, it)| is_called(rule, it, name)).map(|(rule, _)| rule.is_active()).collect()
@@ -182,13 +182,14 @@ impl Registry {
         }
         let images = self.placed_images(name).await?;
         if let Some(receiver) = &order.receiver {
-            let assigned = view.for_project(project).at_site(&receiver.key, name.path(), &images, self.now());
+            let assigned = view.for_project(project).at_site(&receiver.key, name.path(), &images, self.clock.now());
             for one in assigned.iter().filter(|one| is_asked(one.rule)) {
                 want(&mut wanted, images[one.image].digest, &one.rule.policy().platforms);
             }
         } else {
             for rule in rules {
-                let selected = images.iter().zip(rule.mismatches(&images, self.now())).filter(|(_, not)| not.is_none());
+                let selected =
+                    images.iter().zip(rule.mismatches(&images, self.clock.now())).filter(|(_, not)| not.is_none());
                 selected.for_each(|(image, _)| want(&mut wanted, image.digest, &rule.policy().platforms));
             }
         }
@@ -220,13 +221,13 @@ impl Registry {
     /// Returns whether a repository's bytes may go into this bundle. If not, adds the reason to the report.
     fn may_leave(&self, order: &Order, (project, name): (&ProjectEntry, &RepositoryName), into: &mut Content) -> bool {
         let Some(receiver) = &order.receiver else {
-            if self.residency_of(name).is_some() {
+            if self.projects.residency_of(name).is_some() {
                 into.notes.insert(format!("a policy restricts {name} to some regions: keep this file within them"));
             }
             return true;
         };
         let why = if order.may_hold(&project.scope) {
-            self.check_region_of(&receiver.key, name).err().map(|refusal| refusal.to_string())
+            self.projects.check_region_of(&receiver.key, name).err().map(|refusal| refusal.to_string())
         } else {
             Some(format!("the grant of {} does not include its project", receiver.site))
         };
@@ -255,7 +256,7 @@ impl Registry {
                     let mark = manifest_mark(&project.scope, name, digest);
                     into.alive.insert(mark);
                     if with_blobs && order.ledger.has_manifest(mark) {
-                        has_there.extend(self.parts_named(name, digest).await?.0);
+                        has_there.extend(self.content.parts_named(name, digest).await?.0);
                     }
                     if location == ManifestLocation::Stored && self.has_all_blobs(name, digest).await? {
                         into.whole.insert(mark);
@@ -335,7 +336,7 @@ impl Registry {
     ) -> Result<Option<ImageParts>, BundleError> {
         let mut why = FetchError::Absent;
         'fetching: for _ in 0..MAX_DEPTH {
-            let found = self.image_parts(image.name, image.digest, image.platforms).await?;
+            let found = self.content.image_parts(image.name, image.digest, image.platforms).await?;
             let is_needed = |part: &&ImagePart| {
                 // Only an index's content shows which child is for which platform.
                 (part.is_manifest && !image.platforms.is_empty())
@@ -351,9 +352,9 @@ impl Registry {
                     break 'fetching;
                 }
                 let fetched = if part.is_manifest {
-                    self.fetch.manifest(image.name, &part.digest).await.map(drop)
+                    self.transfers.manifest(image.name, &part.digest).await.map(drop)
                 } else {
-                    self.fetch.whole_blob(image.name, &part.digest).await
+                    self.transfers.whole_blob(image.name, &part.digest).await
                 };
                 into.unreachable =
                     if matches!(fetched, Err(FetchError::Unreachable(_))) { into.unreachable + 1 } else { 0 };
@@ -373,7 +374,7 @@ impl Registry {
 struct Image<'a> {
     scope: ScopeId,
     name: &'a RepositoryName,
-    digest: Digest,
+    pub digest: Digest,
     platforms: &'a BTreeSet<String>,
     /// The blobs that the receiver has in this repository.
     has_there: &'a BTreeSet<Digest>,

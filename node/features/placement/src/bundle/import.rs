@@ -4,6 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api_types::bundle::{BundleCounts, BundleReport};
+use auth::Actor;
+use auth::policy::AdminPermit;
 use bytes::Bytes;
 use protocol::broadcast::EncodedRecord;
 use protocol::digest::Hasher;
@@ -11,19 +14,16 @@ use protocol::record::{self, RecordId, ScopeId, StoredRecord, UnverifiedRecord};
 use protocol::trust::{Handshake, MeshTrust};
 use protocol::{Digest, Manifest, canonical};
 use serde_json::json;
-use wire::bundle::{BundleCounts, BundleReport};
-
-use super::format::{BundleRefusal, Entry, EntryKind, MAX_LIST, MAX_RECORD_FILE, ManifestPart, Statement};
-use super::ledger::Ledger;
-use super::reader::{Found, Reader};
-use super::stock::{Stock, mark};
-use super::{BundleError, open_staged};
-use crate::auth::Actor;
-use crate::policy::AdminPermit;
-use crate::registry::Registry;
 use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::Operation;
 use storage::uploads::{StagedBlob, StagingError, Writer};
+
+use super::format::{BundleRefusal, Entry, EntryKind, MAX_LIST, MAX_RECORD_FILE, ManifestPart, Statement};
+use super::inventory::{Inventory, mark};
+use super::ledger::Ledger;
+use super::reader::{Found, Reader};
+use super::{BundleError, open_staged};
+use crate::Placement;
 
 /// Most bytes of records about trust, which are evaluated in memory: more than 10,000 sites write in ten years.
 const MAX_TRUST: usize = 256 << 20;
@@ -42,7 +42,7 @@ pub(super) struct Received {
     pub(super) report: BundleReport,
     pub(super) records: Vec<StagedBlob>,
     pub(super) content: BTreeMap<Digest, StagedBlob>,
-    pub(super) stock: Stock,
+    pub(super) stock: Inventory,
     pub(super) new: BundleCounts,
     trust: Vec<StoredRecord>,
     trust_bytes: usize,
@@ -59,7 +59,7 @@ impl Received {
 /// An import in progress.
 #[derive(Debug)]
 pub struct BundleImport {
-    registry: Registry,
+    placement: Placement,
     by: (Actor, Arc<str>),
     is_dry_run: bool,
     reader: Reader,
@@ -70,8 +70,8 @@ pub struct BundleImport {
 impl Drop for BundleImport {
     fn drop(&mut self) {
         if let Some(received) = self.received.take() {
-            let scope = self.registry.scope.clone();
-            self.registry.scope.spawn("end of an import", async move {
+            let scope = self.placement.scope.clone();
+            self.placement.scope.spawn("end of an import", async move {
                 let _ = scope.run_blocking("remove staged files", move || drop(received)).await;
             });
         }
@@ -102,12 +102,12 @@ pub(super) fn open_records(mut file: &[u8]) -> Result<Vec<StoredRecord>, BundleR
     record::open_all(unverified).into_iter().zip(values).map(check).collect()
 }
 
-impl Registry {
+impl Placement {
     /// Begins an import. A dry run verifies the file and counts what is new, and stores nothing.
     #[must_use]
     pub fn import_bundle(&self, permit: &AdminPermit, is_dry_run: bool, request: &Arc<str>) -> BundleImport {
         let by = (permit.actor().clone(), Arc::clone(request));
-        BundleImport { registry: self.clone(), by, is_dry_run, reader: Reader::default(), sink: None, received: None }
+        BundleImport { placement: self.clone(), by, is_dry_run, reader: Reader::default(), sink: None, received: None }
     }
 
     pub(super) async fn refuse_replay(&self, received: &Received) -> Result<(), BundleError> {
@@ -138,7 +138,7 @@ impl Registry {
         if trust.lasting(&exporter).is_none() {
             return Err(BundleRefusal::Revoked(grant.site.clone()).into());
         }
-        if trust.handshake(&self.store.meta().author(), self.now(), false) == Handshake::RenewOnly {
+        if trust.handshake(&self.store.meta().author(), self.clock.now(), false) == Handshake::RenewOnly {
             return Err(BundleRefusal::Lapsed.into());
         }
         received.report.exporter.clone_from(&grant.site);
@@ -186,7 +186,7 @@ impl BundleImport {
         if let (Err(BundleError::Refused(why)), false) = (&outcome, self.is_dry_run) {
             let told = AuditEvent::done(Operation::Update, AuditResource::Site, "bundle").refused("BUNDLE_REFUSED");
             let after = Some(json!({ "reason": why.to_string() }));
-            self.registry.note(&self.by.0, &self.by.1, AuditEvent { after, ..told });
+            self.placement.audit.note(&self.by.0, &self.by.1, AuditEvent { after, ..told });
         }
         outcome
     }
@@ -194,24 +194,24 @@ impl BundleImport {
     async fn store(&mut self) -> Result<BundleReport, BundleError> {
         self.reader.finish()?;
         let mut received = self.received.take().ok_or(BundleRefusal::NotABundle)?;
-        let (registry, by, is_dry_run) = (self.registry.clone(), self.by.clone(), self.is_dry_run);
+        let (placement, by, is_dry_run) = (self.placement.clone(), self.by.clone(), self.is_dry_run);
         let work = move || async move {
             for part in &received.statement.manifests {
-                registry.manifest_of(&received, part).await?;
+                placement.manifest_of(&received, part).await?;
             }
             if is_dry_run {
                 return Ok(BundleReport { new: Some(received.new), ..received.report });
             }
-            let _turn = registry.bundles.applying.lock().await;
+            let _turn = placement.bundles.applying.lock().await;
             // The upload may have taken hours.
-            registry.refuse_replay(&received).await?;
-            registry.check_sites(&mut received).await?;
-            let report = Box::pin(registry.apply_bundle(*received, registry.act(&by.0, &by.1))).await?;
-            registry.note_bundle((&by.0, &by.1), Operation::Update, &report);
+            placement.refuse_replay(&received).await?;
+            placement.check_sites(&mut received).await?;
+            let report = Box::pin(placement.apply_bundle(*received, placement.audit.act(&by.0, &by.1))).await?;
+            placement.note_bundle((&by.0, &by.1), Operation::Update, &report);
             Ok(report)
         };
-        let scope = self.registry.scope.clone();
-        self.registry.scope.run("import a bundle", async move { scope.drive("store a bundle", work).await }).await??
+        let scope = self.placement.scope.clone();
+        self.placement.scope.run("import a bundle", async move { scope.drive("store a bundle", work).await }).await??
     }
 
     async fn read(&mut self, mut input: Bytes) -> Result<(), BundleError> {
@@ -223,7 +223,7 @@ impl BundleImport {
                     Some(Sink::Staged(writer)) => writer.append(bytes).await?,
                     Some(Sink::Hashed(hasher)) => {
                         hasher.update(&bytes);
-                        ground::workers::breathe().await;
+                        base::workers::breathe().await;
                     }
                     None => {}
                 },
@@ -234,7 +234,7 @@ impl BundleImport {
     }
 
     async fn accept(&mut self, statement: Arc<Statement>, report: BundleReport) -> Result<(), BundleError> {
-        let meta = self.registry.store.meta();
+        let meta = self.placement.store.meta();
         if statement.mesh != meta.trust().mesh().to_string() {
             return Err(BundleRefusal::OtherMesh.into());
         }
@@ -246,13 +246,13 @@ impl BundleImport {
             report,
             records: Vec::new(),
             content: BTreeMap::new(),
-            stock: Stock::default(),
+            stock: Inventory::default(),
             new: BundleCounts::default(),
             trust: Vec::new(),
             trust_bytes: 0,
             record_count: 0,
         }));
-        self.registry.refuse_replay(received).await
+        self.placement.refuse_replay(received).await
     }
 
     async fn begin(&mut self, entry: Entry) -> Result<(), BundleError> {
@@ -262,19 +262,19 @@ impl BundleImport {
             if received.record_count != received.statement.record_count {
                 return Err(malformed("the number of its records is wrong").into());
             }
-            self.registry.check_sites(received).await?;
+            self.placement.check_sites(received).await?;
         }
         let algorithm = entry.part.digest.algorithm();
         self.sink = Some(if entry.kind == EntryKind::Index || (entry.kind == EntryKind::Blob && self.is_dry_run) {
             Sink::Hashed(Box::new(Hasher::new(algorithm)))
         } else {
-            Sink::Staged(Box::new(self.registry.store.uploads().begin_unlisted(algorithm)?))
+            Sink::Staged(Box::new(self.placement.store.uploads().begin_unlisted(algorithm)?))
         });
         Ok(())
     }
 
     async fn end(&mut self, entry: Entry) -> Result<(), BundleError> {
-        let (registry, digest) = (&self.registry, entry.part.digest);
+        let (placement, digest) = (&self.placement, entry.part.digest);
         let received = self.received.as_mut().ok_or(BundleRefusal::NotABundle)?;
         let staged = match self.sink.take() {
             Some(Sink::Staged(writer)) => match writer.finish(&digest).await {
@@ -284,11 +284,11 @@ impl BundleImport {
             Some(Sink::Hashed(hasher)) if hasher.clone().finish() == digest => None,
             Some(Sink::Hashed(_)) | None => return Err(entry.damaged().into()),
         };
-        let meta = registry.store.meta();
+        let meta = placement.store.meta();
         match (entry.kind, staged) {
             (EntryKind::Records(_), Some(staged)) => {
-                let file = registry.read_piece(open_staged(&staged)?, 0, MAX_RECORD_FILE).await?;
-                let records = registry.scope.run_blocking("verify records", move || open_records(&file)).await??;
+                let file = placement.read_piece(open_staged(&staged)?, 0, MAX_RECORD_FILE).await?;
+                let records = placement.scope.run_blocking("verify records", move || open_records(&file)).await??;
                 let known = meta.held_records(records.iter().map(|held| held.record.id()).collect()).await?;
                 received.record_count += records.len() as u64;
                 received.new.records += records.len().saturating_sub(known.len()) as u64;
@@ -303,8 +303,8 @@ impl BundleImport {
                 received.records.push(staged);
             }
             (EntryKind::Inventory, Some(staged)) => {
-                let file = registry.read_piece(open_staged(&staged)?, 0, MAX_LIST).await?;
-                let stock = registry.scope.run_blocking("read an inventory", move || canonical::decode(&file)).await?;
+                let file = placement.read_piece(open_staged(&staged)?, 0, MAX_LIST).await?;
+                let stock = placement.scope.run_blocking("read an inventory", move || canonical::decode(&file)).await?;
                 received.stock = stock.map_err(|_| malformed("its inventory can't be read"))?;
             }
             (EntryKind::Manifest | EntryKind::Blob, staged) => {

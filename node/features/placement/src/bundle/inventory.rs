@@ -62,7 +62,7 @@ impl Group {
 
 /// A site's inventory of records and manifests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Stock {
+pub(super) struct Inventory {
     /// The highest sequence that the site has imported from the reader of this statement.
     pub(super) imported: u64,
     groups: BTreeMap<GroupKey, Group>,
@@ -70,7 +70,7 @@ pub(super) struct Stock {
     pub(super) manifests: BTreeSet<u64>,
 }
 
-impl Stock {
+impl Inventory {
     /// Adds a record. One of an unknown format has no number, and is never listed.
     pub(super) fn add(&mut self, record: &Record) {
         if let Some((key, number)) = place(record) {

@@ -4,10 +4,10 @@ use std::collections::{BTreeSet, VecDeque};
 
 use protocol::identity::NodeKey;
 use serde::{Deserialize, Serialize};
+use storage::meta::{MetaError, MetaStore};
 
 use super::format::Statement;
-use super::stock::Stock;
-use storage::meta::{MetaError, MetaStore};
+use super::inventory::Inventory;
 
 /// Sent bundles that are tracked separately; older ones are merged.
 const MAX_SENT: usize = 32;
@@ -32,7 +32,7 @@ pub(super) struct Ledger {
     /// Bundles for that site that its statement does not account for, oldest first.
     pub(super) sent: VecDeque<Sent>,
     /// That site's inventory, according to its newest bundle.
-    pub(super) stated: Stock,
+    pub(super) stated: Inventory,
     /// The highest sequence and the latest time of its bundles for this site.
     pub(super) heard: (u64, u64),
     /// The marks of its bundles that were imported completely.
@@ -56,7 +56,7 @@ impl Ledger {
     /// Assumes that the site has nothing.
     pub(super) fn start_over(&mut self) {
         self.sent.clear();
-        self.stated = Stock::default();
+        self.stated = Inventory::default();
     }
 
     pub(super) fn was_sent(&self, record: u64) -> bool {
@@ -86,7 +86,7 @@ impl Ledger {
 
     /// Records the site's inventory, unless a newer statement is known. It replaces the estimate for all bundles up to
     /// the last that the site imported, so the content of a lost bundle is sent again.
-    pub(super) fn note_stated(&mut self, statement: &Statement, stock: Stock) {
+    pub(super) fn note_stated(&mut self, statement: &Statement, stock: Inventory) {
         // A site restored from a backup reuses numbers, and a clock can go back; both at once is rare.
         if statement.sequence > self.heard.0 || statement.created > self.heard.1 {
             self.sent.retain(|sent| sent.sequence > stock.imported);

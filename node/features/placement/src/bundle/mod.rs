@@ -7,37 +7,35 @@
 
 mod apply;
 mod export;
-mod format;
+pub(crate) mod format;
 mod images;
 mod import;
+mod inventory;
 mod ledger;
-mod reader;
+pub(crate) mod reader;
 mod records;
-mod stock;
 #[cfg(test)]
 mod tests;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use api_types::bundle::BundleReport;
+use auth::Actor;
+use base::workers::LostTask;
 use bytes::Bytes;
+use content::ArtifactError;
 use serde_json::json;
-use wire::bundle::BundleReport;
-
-use super::{InternalFault, Registry, ShelfError};
-use crate::auth::Actor;
-use crate::mesh::MeshError;
-use ground::workers::LostTask;
+use site::MeshError;
 use storage::audit::{AuditEvent, AuditResource};
 use storage::blobs::OpenBlob;
+use storage::error::InternalError;
 use storage::meta::{MetaError, Operation};
 use storage::store::StoreError;
 use storage::uploads::{StagedBlob, StagingError};
 
-pub use export::BundleStream;
-pub use format::BundleRefusal;
-pub use import::BundleImport;
-pub use reader::BundleCheck;
+use crate::Placement;
+use format::BundleRefusal;
 
 /// Most problems that a report lists one by one.
 const MAX_PROBLEMS: usize = 100;
@@ -68,10 +66,10 @@ pub enum BundleError {
     Mesh(#[from] MeshError),
     /// Listing the images failed.
     #[error(transparent)]
-    Shelf(#[from] ShelfError),
+    Shelf(#[from] ArtifactError),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalFault),
+    Fault(#[from] InternalError),
 }
 
 macro_rules! faults {
@@ -85,11 +83,11 @@ macro_rules! faults {
 }
 
 faults! {
-    MetaError => InternalFault::from,
-    StoreError => InternalFault::from,
-    LostTask => InternalFault::from,
-    StagingError => |error| InternalFault::Store(StoreError::Uploads(error)),
-    std::io::Error => |error| InternalFault::Store(StoreError::Uploads(StagingError::Io(error))),
+    MetaError => InternalError::from,
+    StoreError => InternalError::from,
+    LostTask => InternalError::from,
+    StagingError => |error| InternalError::Store(StoreError::Uploads(error)),
+    std::io::Error => |error| InternalError::Store(StoreError::Uploads(StagingError::Io(error))),
 }
 
 /// Truncates a list of problems to its limit, and appends the number omitted.
@@ -105,7 +103,7 @@ fn open_staged(staged: &StagedBlob) -> Result<OpenBlob, BundleError> {
     Ok(OpenBlob { file: staged.open()?, size: staged.size() })
 }
 
-impl Registry {
+impl Placement {
     /// Reads at most `most` bytes of a file from `at`, on the blocking pool.
     async fn read_piece(&self, blob: OpenBlob, at: u64, most: u64) -> Result<Bytes, BundleError> {
         let read = self.scope.run_blocking("read a part of a bundle", move || {
@@ -124,6 +122,6 @@ impl Registry {
         let name = format!("bundle {sequence} from {exporter} for {}", receiver.as_deref().unwrap_or("any site"));
         let after = json!({ "id": id, "bytes": bytes, "images": images, "contents": contents, "new": new });
         let told = AuditEvent { after: Some(after), ..AuditEvent::done(operation, AuditResource::Site, name) };
-        self.note(actor, request, told);
+        self.audit.note(actor, request, told);
     }
 }

@@ -3,13 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use api_types::bundle::BundleReport;
 use bytes::Bytes;
 use protocol::digest::Hasher;
 use protocol::identity::{Signature, verify};
 use serde::Deserialize;
-use wire::bundle::BundleReport;
 
-use super::format::{self, BLOCK, BundleRefusal, CONTEXT, Entry, FORMAT, MAX_LIST, Statement, padding};
+use super::format;
+use super::format::{BLOCK, BundleRefusal, CONTEXT, Entry, FORMAT, MAX_LIST, Statement, padding};
 
 /// The offsets of the signature and the statement.
 const SIGNATURE_AT: usize = 3 * BLOCK;

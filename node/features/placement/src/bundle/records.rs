@@ -3,16 +3,16 @@
 //! Bundles may be imported in any order, so each repeats the records needed to evaluate its content until the receiver
 //! has stated that it has them: trust, projects, and the rules and descriptions of the bundle's images.
 
+use base::workers::breathe;
 use protocol::record::{HybridTime, Record, RecordId, RecordKind, ScopeId, StoredRecord};
+use storage::meta::RecordAt;
 
 use super::BundleError;
 use super::export::Order;
 use super::format::MAX_RECORDS;
 use super::images::Content;
-use super::stock::{Stock, mark};
-use crate::registry::Registry;
-use ground::workers::breathe;
-use storage::meta::RecordAt;
+use super::inventory::{Inventory, mark};
+use crate::Placement;
 
 /// Records that are read at once.
 const PAGE: usize = 512;
@@ -44,7 +44,7 @@ pub(super) struct ChosenRecords {
     /// Whether the receiver lacks more records than fit into a bundle.
     pub(super) has_more: bool,
     /// This site's records of the scopes that the receiver may hold.
-    pub(super) stock: Stock,
+    pub(super) stock: Inventory,
 }
 
 /// A record's role, and whether the bundle's content depends on it.
@@ -70,7 +70,7 @@ fn role(record: &Record, order: &Order, content: &Content) -> (Role, bool) {
     }
 }
 
-impl Registry {
+impl Placement {
     /// Calls `each` with the records of one scope, or of all.
     pub(super) async fn each_record(
         &self,
@@ -96,7 +96,7 @@ impl Registry {
 
     pub(super) async fn choose_records(&self, order: &Order, content: &Content) -> Result<ChosenRecords, BundleError> {
         let (mut chosen, mut stated, mut listed) =
-            (ChosenRecords::default(), order.ledger.stated.clone(), Stock::default());
+            (ChosenRecords::default(), order.ledger.stated.clone(), Inventory::default());
         if order.receiver.is_some() {
             let take_stock = |StoredRecord { record, value }| {
                 if !order.may_hold(&record.scope()) {

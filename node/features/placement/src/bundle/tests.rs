@@ -7,9 +7,10 @@ use protocol::record::{
 };
 use protocol::{Algorithm, Digest, canonical};
 
-use super::format::{self, BLOCK, NamedKey, Part, Statement, padding};
-use super::stock::Stock;
-use super::*;
+use super::format::{BLOCK, NamedKey, Part, Statement, padding};
+use super::inventory::Inventory;
+use super::{format, *};
+use crate::bundle::reader::BundleCheck;
 
 fn bundle() -> Vec<u8> {
     let secret = NodeSecret::from_seed([1; 32]);
@@ -86,7 +87,7 @@ fn record(seq: u64, actor: &str) -> Record {
 #[test]
 fn a_stock_lists_exactly_its_records_in_few_bytes_and_notices_a_fork() {
     let records: Vec<_> = (1..=1500).map(|seq| record(seq, "ann")).collect();
-    let (mut theirs, mut ours, has) = (Stock::default(), Stock::default(), |at: usize| at % 400 != 7);
+    let (mut theirs, mut ours, has) = (Inventory::default(), Inventory::default(), |at: usize| at % 400 != 7);
     for at in (0..1500).map(|n| n * 7 % 1500).filter(|at| has(*at)) {
         theirs.add(&records[at]);
         ours.add(&if at == 1400 { record(1401, "a copy of the machine") } else { records[at].clone() });

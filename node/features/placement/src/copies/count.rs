@@ -1,15 +1,15 @@
 //! Counts the copies of all images in the background, at authorities. State: the last count, in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{PoisonError, Weak};
 use std::time::Duration;
 
+use api_types::copies::CopyCounts;
+use content::ArtifactError;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
-use wire::copies::CopyCounts;
 
 use super::survey::{CopySurvey, ImageWalk};
-use crate::registry::{Registry, ShelfError};
+use crate::Placement;
 
 /// The interval between checks for changes.
 const LOOK: Duration = Duration::from_secs(5);
@@ -34,9 +34,9 @@ struct CountInputs {
     offline: BTreeSet<NodeKey>,
 }
 
-impl Registry {
+impl Placement {
     /// The last count; `None` before the first, and at a site that does not count.
-    pub(in crate::registry) fn copy_counts(&self) -> Option<CopyCounts> {
+    pub fn copy_counts(&self) -> Option<CopyCounts> {
         self.copies.counts.lock().clone()
     }
 
@@ -63,8 +63,8 @@ impl Registry {
 
     /// Returns `None` at a site that does not count: it is not an authority, or its mesh never had a second site.
     async fn count_inputs(&self) -> Option<CountInputs> {
-        let (roster, member) = (self.mesh.records().present(), self.mesh.member()?);
-        if !roster.administers(&roster.me()) || self.mesh.records().trust().nodes().count() < 2 {
+        let (roster, member) = (self.site.records().present(), self.site.member()?);
+        if !roster.administers(&roster.me()) || self.site.records().trust().nodes().count() < 2 {
             self.publish_counts(None);
             return None;
         }
@@ -80,26 +80,26 @@ impl Registry {
 
     fn publish_counts(&self, counts: Option<CopyCounts>) {
         let metrics = &self.metrics;
-            metrics.replication.set_images(counts.iter().flat_map(|counts| {
-                [
-                    ("none", counts.no_copy),
-                    ("unknown", counts.unknown),
-                    ("one", counts.one_copy),
-                    ("several", counts.several_copies),
-                    ("uncounted", counts.uncounted),
-                ]
-            }));
+        metrics.replication.set_images(counts.iter().flat_map(|counts| {
+            [
+                ("none", counts.no_copy),
+                ("unknown", counts.unknown),
+                ("one", counts.one_copy),
+                ("several", counts.several_copies),
+                ("uncounted", counts.uncounted),
+            ]
+        }));
         *self.copies.counts.lock() = counts;
     }
 
-    async fn count_copies(&self, offline: &BTreeSet<NodeKey>) -> Result<CopyCounts, ShelfError> {
+    async fn count_copies(&self, offline: &BTreeSet<NodeKey>) -> Result<CopyCounts, ArtifactError> {
         let (mut survey, mut walk) = (CopySurvey::new(self, None).await, ImageWalk::default());
         survey.offline.extend(offline);
         let sites = survey.roster.keys().len() as u64;
-        let mut counts = CopyCounts { counted: self.now(), sites, ..CopyCounts::default() };
+        let mut counts = CopyCounts { counted: self.clock.now(), sites, ..CopyCounts::default() };
         while let Some(batch) = Box::pin(walk.next(self)).await? {
             // Other sites deny having bytes that may not enter this region.
-            if total(&counts) >= MAX_IMAGES || self.check_region(&batch.repository).is_err() {
+            if total(&counts) >= MAX_IMAGES || self.projects.check_region(&batch.repository).is_err() {
                 counts.uncounted += batch.images.len() as u64;
                 continue;
             }

@@ -4,20 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use api_types::copies::{LastCopies, LastCopy, first_of};
+use auth::policy::AdminPermit;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName};
 use serde_json::json;
+use site::hand_over::HandOverRequest;
+use site::{MeshError, taken_out};
 use storage::meta::MetaError;
-use wire::copies::{LastCopies, LastCopy, first_of};
-use wire::membership::RemovedSite;
 
 use super::survey::{CopySurvey, ImageBatch, ImageWalk};
-use crate::mesh::hand_over::HandOverRequest;
-use crate::mesh::{MeshError, SiteEndReason, taken_out};
-use crate::policy::AdminPermit;
-use crate::registry::Registry;
+use crate::Placement;
 
 /// Most images that one check remembers, and so most that one round of a hand-over moves.
 const MAX_FOUND: usize = 50_000;
@@ -73,7 +72,7 @@ fn refusal(found: &LastCopies) -> Option<String> {
     })
 }
 
-impl Registry {
+impl Placement {
     /// The images that the mesh would lose with a site; `None` is this site. Changes nothing.
     ///
     /// # Errors
@@ -82,28 +81,27 @@ impl Registry {
         Ok(Box::pin(self.check_departure(self.departing_node(site)?)).await?.report())
     }
 
-    
-
     /// Takes this site out of the mesh, and returns the name of the authority that confirmed it. Without `force`, it has
     /// to have no last copy.
     pub async fn leave_mesh(&self, permit: &AdminPermit, force: bool, request: &Arc<str>) -> Result<String, MeshError> {
-        let (act, me) = (self.act(permit.actor(), request), self.store.meta().author());
-        let by = Box::pin(self.mesh.leave(act, || self.allow_departure(me, force))).await?;
+        let (act, me) = (self.audit.act(permit.actor(), request), self.store.meta().author());
+        let by = Box::pin(self.site.leave(act, || self.allow_departure(me, force))).await?;
         if force {
-            self.note_site(permit, &self.mesh.name(), json!({ "forced": true }), request);
+            self.audit.note_site(permit, &self.site.name(), json!({ "forced": true }), request);
         }
         Ok(by)
     }
 
     /// The node of a site that this one may remove, or this node if it can leave.
-    pub(super) fn departing_node(&self, site: Option<&str>) -> Result<NodeKey, MeshError> {
+    pub fn departing_node(&self, site: Option<&str>) -> Result<NodeKey, MeshError> {
         match site {
-            Some(site) => self.mesh.removable(site),
-            None => self.mesh.authorities_above().map(|_| self.store.meta().author()),
+            Some(site) => self.site.removable(site),
+            None => self.site.authorities_above().map(|_| self.store.meta().author()),
         }
     }
 
-    async fn allow_departure(&self, node: NodeKey, force: bool) -> Result<(), MeshError> {
+    /// Refuses the departure of a site that holds a last copy, unless it is forced.
+    pub async fn allow_departure(&self, node: NodeKey, force: bool) -> Result<(), MeshError> {
         if force {
             return Ok(());
         }
@@ -115,27 +113,27 @@ impl Registry {
     }
 
     pub(super) async fn check_departure(&self, node: NodeKey) -> Result<DepartureCheck, MeshError> {
-        let (site, checked_by) = (self.mesh.name_of(&node), self.mesh.name());
+        let (site, checked_by) = (self.site.name_of(&node), self.site.name());
         let summary = LastCopies { site, checked_by, reachable: true, ..LastCopies::default() };
         let (mut found, is_here) = (DepartureCheck { summary, images: Vec::new() }, node == self.store.meta().author());
         // A site that was already removed causes no further loss.
-        if self.mesh.records().trust().lasting(&node).is_none()
-            || (is_here && taken_out(&self.mesh.shown().await).is_some())
+        if self.site.records().trust().lasting(&node).is_none()
+            || (is_here && taken_out(&self.site.shown().await).is_some())
         {
             return Ok(found);
         }
         let (mut survey, mut walk) = (CopySurvey::new(self, Some(node)).await, ImageWalk::default());
-        if !is_here && !Box::pin(self.mesh.await_records_of(node)).await? {
+        if !is_here && !Box::pin(self.site.await_records_of(node)).await? {
             survey.offline.insert(node);
         }
-        self.directory.refresh().await.map_err(|error| MetaError::Engine(error.to_string()))?;
+        self.model.refresh().await.map_err(|error| MetaError::Engine(error.to_string()))?;
         let mut unable = BTreeSet::new();
         while let Some(batch) = Box::pin(walk.next(self)).await.map_err(|error| MetaError::Engine(error.to_string()))? {
             // The roster knows nothing of a site whose grant has lapsed.
             if survey.roster.place(&node).is_some() && !survey.roster.may_hold(&node, &batch.scope) {
                 continue;
             }
-            let only = if self.check_region(&batch.repository).is_ok() {
+            let only = if self.projects.check_region(&batch.repository).is_ok() {
                 Box::pin(parts_only_at(&mut survey, &batch, node)).await
             } else {
                 Box::pin(self.unconfirmed_parts(&survey, &batch, is_here, &mut unable)).await
@@ -186,7 +184,7 @@ impl Registry {
                 if at_stake.is_empty() || unable.contains(peer) {
                     continue;
                 }
-                match self.mesh.ask_to_take(*peer, &request, &AtomicU64::new(0)).await {
+                match self.site.ask_to_take(*peer, &request, &AtomicU64::new(0)).await {
                     Some(Ok(())) => continue 'images,
                     Some(Err(_)) => {}
                     None => unable.extend([*peer]),
@@ -215,10 +213,9 @@ async fn parts_only_at(survey: &mut CopySurvey<'_>, batch: &ImageBatch, node: No
     only.into_iter().collect()
 }
 
-impl Registry {
+impl Placement {
     /// Lets one site depart at a time, so that two do not count on each other's copies.
     pub async fn lock_departures(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.copies.removal.lock().await
     }
 }
-

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use api_types::copies::HandOverReport;
+use jobs::{JobHandle, JobKind, JobRules};
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 use serde::{Deserialize, Serialize};
-use wire::copies::HandOverReport;
+use site::MeshError;
+use site::hand_over::{HandOverOutcome, HandOverRequest};
 
 use super::departure::EndangeredImage;
-use crate::jobs::{JobHandle, JobKind, JobRules};
-use crate::mesh::MeshError;
-use crate::mesh::hand_over::{HandOverOutcome, HandOverRequest};
-use crate::registry::Registry;
+use crate::Placement;
 
 /// Most rounds. Each is followed by a check, which also finds what was pushed meanwhile.
 const ROUNDS: usize = 3;
@@ -29,13 +29,13 @@ const UPDATE: Duration = Duration::from_millis(500);
 /// The parameters of a run.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::registry) struct HandOverJob {
+pub(crate) struct HandOverJob {
     /// The departing site; `None` is this one.
     site: Option<String>,
 }
 
 impl JobKind for HandOverJob {
-    type Service = Registry;
+    type Service = Placement;
     type Output = HandOverReport;
     type Error = MeshError;
 
@@ -47,11 +47,11 @@ impl JobKind for HandOverJob {
         ..JobRules::new("hand-over", "Copy the images that only one site has to other sites")
     };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<HandOverReport, MeshError> {
-        let source = registry.departing_node(self.site.as_deref())?;
-        let mut run = HandOver { registry, job, source, silent: BTreeSet::new() };
+    async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<HandOverReport, MeshError> {
+        let source = placement.departing_node(self.site.as_deref())?;
+        let mut run = HandOver { placement, job, source, silent: BTreeSet::new() };
         let (mut handed_over, mut receivers, mut problems) = (0, BTreeSet::new(), BTreeMap::new());
-        let mut check = Box::pin(registry.check_departure(source)).await?;
+        let mut check = Box::pin(placement.check_departure(source)).await?;
         for _ in 0..ROUNDS {
             let open = Vec::from_iter(check.images.iter().filter(|it| !problems.contains_key(&it.shown.image)));
             if open.is_empty() || !check.is_reachable() {
@@ -72,7 +72,7 @@ impl JobKind for HandOverJob {
                 }
             }
             job.progress(open.len() as u64, Some(open.len() as u64), "images");
-            check = Box::pin(registry.check_departure(source)).await?;
+            check = Box::pin(placement.check_departure(source)).await?;
         }
         let mut remaining = check.report();
         for image in &mut remaining.images {
@@ -81,14 +81,14 @@ impl JobKind for HandOverJob {
         Ok(HandOverReport { handed_over, receivers: receivers.into_iter().collect(), remaining })
     }
 
-    fn check_names(&self, registry: &Registry) -> Result<(), String> {
-        registry.departing_node(self.site.as_deref()).map(drop).map_err(|error| error.to_string())
+    fn check_names(&self, placement: &Placement) -> Result<(), String> {
+        placement.departing_node(self.site.as_deref()).map(drop).map_err(|error| error.to_string())
     }
 }
 
 /// One run.
 struct HandOver<'a> {
-    registry: &'a Registry,
+    placement: &'a Placement,
     job: &'a JobHandle,
     source: NodeKey,
     /// Sites that did not respond, and are not contacted again.
@@ -99,20 +99,20 @@ impl HandOver<'_> {
     /// Offers an image to one site after another. Returns the name of the site that has all of it, or the reason none
     /// does.
     async fn image(&mut self, image: &EndangeredImage, (done, total): (u64, u64)) -> Result<String, String> {
-        let (registry, repository) = (self.registry, image.repository.clone());
+        let (placement, repository) = (self.placement, image.repository.clone());
         let request =
             HandOverRequest { scope: image.scope, repository, image: image.shown.digest, source: Some(self.source) };
         let (mut refusals, mut silent) = (Vec::new(), Vec::new());
         for peer in self.receivers(image).await {
-            let (site, received) = (registry.mesh.name_of(&peer), Arc::new(AtomicU64::new(0)));
+            let (site, received) = (placement.site.name_of(&peer), Arc::new(AtomicU64::new(0)));
             if !self.silent.contains(&peer) {
-                let mut offer = Box::pin(offer(registry, peer, &request, &received));
+                let mut offer = Box::pin(offer(placement, peer, &request, &received));
                 let outcome = loop {
                     let (name, mib) = (&image.shown.image, received.load(Ordering::Relaxed) >> 20);
                     self.job.progress(done, Some(total), &format!("{name} to {site}, {mib} MiB so far; images"));
                     tokio::select! {
                         outcome = &mut offer => break outcome,
-                        () = registry.clock.sleep(UPDATE) => {}
+                        () = placement.clock.sleep(UPDATE) => {}
                     }
                 };
                 match outcome {
@@ -127,7 +127,7 @@ impl HandOver<'_> {
             }
         }
         if !silent.is_empty() {
-            let sites = crate::mesh::some(silent.iter().map(String::as_str));
+            let sites = site::some(silent.iter().map(String::as_str));
             refusals.push(format!("{sites}: offline, or older than version 0.4"));
         }
         Err(if refusals.is_empty() { "no other site may hold it".into() } else { refusals.join("; ") })
@@ -136,32 +136,32 @@ impl HandOver<'_> {
     /// The sites whose rights and region allow an image. Metered ones come last; before that authorities come first, and
     /// then the departing site's region.
     async fn receivers(&self, image: &EndangeredImage) -> Vec<NodeKey> {
-        let (registry, roster) = (self.registry, self.registry.mesh.records().present());
+        let (placement, roster) = (self.placement, self.placement.site.records().present());
         let mut sites = vec![roster.me()];
-        sites.extend(registry.mesh.neighbours(|_| true).await);
+        sites.extend(placement.site.neighbours(|_| true).await);
         sites.retain(|site| {
             *site != self.source
                 && roster.may_hold(site, &image.scope)
-                && registry.check_region_of(site, &image.repository).is_ok()
+                && placement.projects.check_region_of(site, &image.repository).is_ok()
         });
-        let region = registry.mesh.region_of(&self.source);
+        let region = placement.site.region_of(&self.source);
         sites.sort_by_cached_key(|site| {
             let is_metered = roster.place(site).is_some_and(|place| place.is_metered);
-            (is_metered, !roster.administers(site), registry.mesh.region_of(site) != region)
+            (is_metered, !roster.administers(site), placement.site.region_of(site) != region)
         });
         sites
     }
 }
 
 async fn offer(
-    registry: &Registry,
+    placement: &Placement,
     site: NodeKey,
     request: &HandOverRequest,
     received: &Arc<AtomicU64>,
 ) -> Option<HandOverOutcome> {
-    if site == registry.store.meta().author() {
-        Some(Box::pin(registry.receive_image(request.clone(), Arc::clone(received))).await)
+    if site == placement.store.meta().author() {
+        Some(Box::pin(placement.receive_image(request.clone(), Arc::clone(received))).await)
     } else {
-        registry.mesh.ask_to_take(site, request, received).await
+        placement.site.ask_to_take(site, request, received).await
     }
 }

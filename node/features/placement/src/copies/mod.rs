@@ -13,15 +13,13 @@
 
 mod count;
 mod departure;
-mod hand_over;
+pub(crate) mod hand_over;
 mod receive;
 mod survey;
 
-use ground::cost::Mutex;
+use api_types::copies::CopyCounts;
+use base::cost::Mutex;
 use tokio::sync::Semaphore;
-use wire::copies::CopyCounts;
-
-pub(super) use hand_over::HandOverJob;
 
 /// Images that this site receives at the same time.
 const RECEIVING: usize = 4;

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use content::ImageParts;
 use protocol::Digest;
 use protocol::identity::NodeKey;
+use site::hand_over::{HandOverOutcome, HandOverRequest};
+use transfer::{DownloadPace, FetchError, SourceFuture};
 
-use crate::fetch::{DownloadPace, FetchError, SourceFuture};
-use crate::mesh::hand_over::{HandOverOutcome, HandOverRequest};
-use crate::registry::Registry;
-use crate::registry::placement::ImageParts;
+use crate::Placement;
 
 /// The time allowed for the records of a just-pushed image to arrive, and the interval between checks.
 const RECORDS_ARRIVE: Duration = Duration::from_secs(10);
@@ -49,14 +49,10 @@ impl DownloadPace for HandOverPace {
     }
 }
 
-impl Registry {
+impl Placement {
     /// Completes an image here if the request names a source, and reports whether it is complete. `received` counts the
     /// bytes.
-    pub(in crate::registry) async fn receive_image(
-        &self,
-        request: HandOverRequest,
-        received: Arc<AtomicU64>,
-    ) -> HandOverOutcome {
+    pub(crate) async fn receive_image(&self, request: HandOverRequest, received: Arc<AtomicU64>) -> HandOverOutcome {
         let _turn = self.copies.receiving.acquire().await.map_err(|closed| closed.to_string())?;
         let mut parts = self.requested_parts(&request).await?;
         if let Some(source) = request.source {
@@ -81,13 +77,13 @@ impl Registry {
     /// The parts of the image, if this site may keep it. Empty while its project or its records are unknown here.
     async fn requested_parts(&self, request: &HandOverRequest) -> Result<ImageParts, String> {
         let name = &request.repository;
-        if self.is_leaving() {
+        if self.site.is_leaving() {
             return Err("it is leaving the mesh".into());
-        } else if self.directory.read(|book| Some(book.project(&name.project())?.scope)) != Some(request.scope) {
+        } else if self.model.read(|book| Some(book.project(&name.project())?.scope)) != Some(request.scope) {
             return Ok(ImageParts::default());
         }
-        self.check_region(name).map_err(|refusal| refusal.to_string())?;
-        self.image_parts(name, request.image, &BTreeSet::new()).await.map_err(|error| error.to_string())
+        self.projects.check_region(name).map_err(|refusal| refusal.to_string())?;
+        self.content.image_parts(name, request.image, &BTreeSet::new()).await.map_err(|error| error.to_string())
     }
 
     /// Fetches the missing parts that were not tried yet, and returns whether there were any. A part that no site has does
@@ -100,15 +96,15 @@ impl Registry {
         tried: &mut BTreeSet<Digest>,
     ) -> Result<bool, String> {
         let missing: Vec<_> = parts.missing().filter(|part| tried.insert(part.digest)).copied().collect();
-        if missing.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.room.spare() {
+        if missing.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.disk.spare() {
             return Err("it has too little disk space".into());
         }
         for part in &missing {
             let pace: Arc<dyn DownloadPace> = Arc::<HandOverPace>::clone(pace);
             let fetched = if part.is_manifest {
-                self.fetch.paced_manifest(&request.repository, &part.digest, pace).await
+                self.transfers.paced_manifest(&request.repository, &part.digest, pace).await
             } else {
-                Box::pin(self.fetch.paced_blob(&request.repository, &part.digest, pace)).await
+                Box::pin(self.transfers.paced_blob(&request.repository, &part.digest, pace)).await
             };
             match fetched {
                 Ok(()) | Err(FetchError::Absent | FetchError::Unreachable(_)) => {}

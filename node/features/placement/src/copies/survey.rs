@@ -3,21 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use content::{ArtifactError, ImagePart};
 use mesh::exchange::MAX_ASKED;
 use mesh::member::CandidateGround;
+use model::PlacementRules;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName};
-use storage::meta::{ArtifactOrder, ListingRange};
+use site::keep::KeepRequest;
+use site::roster::SiteRoster;
+use storage::error::InternalError;
+use storage::meta::{ArtifactOrder, ListingRange, Page};
 use tokio::sync::mpsc;
 
-use crate::directory::PlacementRules;
-use crate::mesh::keep::KeepRequest;
-use crate::mesh::roster::SiteRoster;
-use crate::registry::holders::{ANSWER, has_parts};
-use crate::registry::placement::ImagePart;
-use crate::registry::{InternalFault, Page, Registry, ShelfError};
+use crate::Placement;
+use crate::holders::{ANSWER, has_parts};
 
 /// Repositories that are listed at once.
 const PAGE: usize = 256;
@@ -67,9 +68,9 @@ pub(super) struct ImageWalk {
 }
 
 impl ImageWalk {
-    pub(super) async fn next(&mut self, registry: &Registry) -> Result<Option<ImageBatch>, ShelfError> {
+    pub(super) async fn next(&mut self, placement: &Placement) -> Result<Option<ImageBatch>, ArtifactError> {
         while self.images.is_empty() && self.unreached.is_empty() {
-            if !self.next_repository(registry).await? {
+            if !self.next_repository(placement).await? {
                 return Ok(None);
             }
         }
@@ -80,11 +81,11 @@ impl ImageWalk {
             let next = self.images.pop_front().or_else(|| self.unreached.first().copied().map(by_digest));
             let Some((digest, name)) = next else { break };
             self.unreached.remove(&digest);
-            let parts = match registry.image_parts(&repository, digest, &all_platforms).await {
+            let parts = match placement.content.image_parts(&repository, digest, &all_platforms).await {
                 // Deleted since it was listed.
                 Ok(found) if found.parts.is_empty() => continue,
                 Ok(found) => found.parts,
-                Err(ShelfError::TooMany { .. }) => Vec::new(),
+                Err(ArtifactError::TooMany { .. }) => Vec::new(),
                 Err(error) => return Err(error),
             };
             for part in &parts {
@@ -97,22 +98,22 @@ impl ImageWalk {
     }
 
     /// Lists the images of the next repository. Returns whether there was one.
-    async fn next_repository(&mut self, registry: &Registry) -> Result<bool, ShelfError> {
-        ground::workers::breathe().await;
+    async fn next_repository(&mut self, placement: &Placement) -> Result<bool, ArtifactError> {
+        base::workers::breathe().await;
         if self.repositories.is_empty() && !self.is_on_last_page {
-            let page = registry.store.meta().repositories(Page { after: self.after.take(), limit: PAGE }).await;
-            let page = page.map_err(InternalFault::from)?;
+            let page = placement.store.meta().repositories(Page { after: self.after.take(), limit: PAGE }).await;
+            let page = page.map_err(InternalError::from)?;
             (self.after, self.is_on_last_page) = (page.items.last().map(ToString::to_string), !page.more);
             self.repositories = page.items.into();
         }
         let Some(name) = self.repositories.pop_front() else { return Ok(false) };
-        let project = registry.directory.read(|book| book.project(&name.project()).cloned());
+        let project = placement.model.read(|book| book.project(&name.project()).cloned());
         if let Some(project) = project {
             let all = ListingRange { offset: 0, limit: MAX_MANIFESTS };
-            let all = registry.store.meta().artifacts(&name, ArtifactOrder::Digest, all).await;
-            let all = all.map_err(InternalFault::from)?.into_iter().flat_map(|page| page.items);
+            let all = placement.store.meta().artifacts(&name, ArtifactOrder::Digest, all).await;
+            let all = all.map_err(InternalError::from)?.into_iter().flat_map(|page| page.items);
             self.unreached = all.map(|view| view.digest).collect();
-            let inventory = Box::pin(registry.inventory(&PlacementRules::default(), &name)).await?;
+            let inventory = Box::pin(placement.inventory(&PlacementRules::default(), &name)).await?;
             for image in inventory.images {
                 let reference =
                     image.tags.first().map_or_else(|| format!("@{}", image.digest), |tag| format!(":{tag}"));
@@ -126,7 +127,7 @@ impl ImageWalk {
 
 /// The queries to other sites during one walk.
 pub(super) struct CopySurvey<'a> {
-    registry: &'a Registry,
+    placement: &'a Placement,
     pub(super) roster: Arc<SiteRoster>,
     /// The departing site. If set, only the copies of sites that stay and may keep them count.
     departing: Option<NodeKey>,
@@ -139,23 +140,23 @@ pub(super) struct CopySurvey<'a> {
 }
 
 impl<'a> CopySurvey<'a> {
-    pub(super) async fn new(registry: &'a Registry, departing: Option<NodeKey>) -> Self {
-        let peers = registry.mesh.neighbours(|peer| Some(*peer) != departing).await;
-        let roster = registry.mesh.records().present();
-        Self { registry, roster, departing, peers, offline: BTreeSet::new(), staying: BTreeSet::new() }
+    pub(super) async fn new(placement: &'a Placement, departing: Option<NodeKey>) -> Self {
+        let peers = placement.site.neighbours(|peer| Some(*peer) != departing).await;
+        let roster = placement.site.records().present();
+        Self { placement, roster, departing, peers, offline: BTreeSet::new(), staying: BTreeSet::new() }
     }
 
     /// The other sites whose copies of a repository count.
     pub(super) fn holders(&self, scope: &ScopeId, repository: &RepositoryName) -> Vec<NodeKey> {
         let may_keep = |peer: &NodeKey| {
             self.roster.may_hold(peer, scope)
-                && (self.departing.is_none() || self.registry.check_region_of(peer, repository).is_ok())
+                && (self.departing.is_none() || self.placement.projects.check_region_of(peer, repository).is_ok())
         };
         self.peers.iter().copied().filter(may_keep).collect()
     }
 
     pub(super) fn offline_names(&self) -> Vec<String> {
-        let names: BTreeSet<String> = self.offline.iter().map(|peer| self.registry.mesh.name_of(peer)).collect();
+        let names: BTreeSet<String> = self.offline.iter().map(|peer| self.placement.site.name_of(peer)).collect();
         names.into_iter().collect()
     }
 
@@ -189,13 +190,14 @@ impl<'a> CopySurvey<'a> {
         wanted: &BTreeMap<Digest, usize>,
     ) -> BTreeMap<NodeKey, BTreeSet<Digest>> {
         let mut likely = BTreeMap::<NodeKey, BTreeSet<Digest>>::new();
-        let Some(member) = self.registry.mesh.member() else { return likely };
+        let Some(member) = self.placement.site.member() else { return likely };
         let authorities: Vec<NodeKey> = holders.iter().copied().filter(|peer| self.roster.administers(peer)).collect();
         for image in &batch.images {
             if !image.parts.iter().any(|part| wanted.contains_key(&part.digest)) {
                 continue;
             }
-            let pushers = self.registry.fetch.pushers_of(&batch.repository, &image.digest).await.unwrap_or_default();
+            let pushers =
+                self.placement.transfers.pushers_of(&batch.repository, &image.digest).await.unwrap_or_default();
             let candidates = member.candidates(batch.scope, vec![image.digest]).await.into_iter();
             let hinted = candidates.filter(|(_, ground)| *ground == CandidateGround::Hint).map(|(peer, _)| peer);
             for peer in hinted.chain(pushers).chain(authorities.iter().copied()) {
@@ -215,11 +217,11 @@ impl<'a> CopySurvey<'a> {
         let (answers, mut answered) = mpsc::channel(questions.len().max(1));
         for (peer, parts) in questions {
             self.offline.insert(peer);
-            let (registry, answers) = (self.registry.clone(), answers.clone());
-            self.registry.scope.spawn("copies at a site", async move {
+            let (placement, answers) = (self.placement.clone(), answers.clone());
+            self.placement.scope.spawn("copies at a site", async move {
                 let held = tokio::select! {
-                    held = Box::pin(parts_at(&registry, peer, scope, &parts)) => held,
-                    () = registry.scope.stopping() => None,
+                    held = Box::pin(parts_at(&placement, peer, scope, &parts)) => held,
+                    () = placement.scope.stopping() => None,
                 };
                 if let Some(held) = held {
                     let _ = answers.send((peer, held)).await;
@@ -244,7 +246,7 @@ impl<'a> CopySurvey<'a> {
         }
         let manifests = batch.images.iter().take(1).map(|image| (image.digest, Vec::new())).collect();
         let request = KeepRequest { scope: batch.scope, repository: batch.repository.clone(), manifests };
-        match self.registry.mesh.ask_to_keep(peer, &request).await.first() {
+        match self.placement.site.ask_to_keep(peer, &request).await.first() {
             Some(is_given) => self.staying.extend(is_given.then_some(peer)),
             None => self.offline.extend([peer]),
         }
@@ -253,12 +255,12 @@ impl<'a> CopySurvey<'a> {
 }
 
 /// Returns those of the parts that a site has; `None` if it does not respond.
-async fn parts_at(registry: &Registry, peer: NodeKey, scope: ScopeId, parts: &[Digest]) -> Option<Vec<Digest>> {
-    let (member, mut held) = (registry.mesh.member()?, Vec::new());
+async fn parts_at(placement: &Placement, peer: NodeKey, scope: ScopeId, parts: &[Digest]) -> Option<Vec<Digest>> {
+    let (member, mut held) = (placement.site.member()?, Vec::new());
     for some in parts.chunks(MAX_ASKED) {
         let had = tokio::select! {
             had = has_parts(member, peer, scope, some) => had?,
-            () = registry.clock.sleep(ANSWER) => return None,
+            () = placement.clock.sleep(ANSWER) => return None,
         };
         held.extend(some.iter().zip(had).filter(|(_, had)| *had).map(|(part, _)| *part));
     }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use model::{ModelError, TextRules};
 use protocol::placement::PlacementRule;
 use protocol::record::governed::{PlacementMode, PlacementPolicy};
+use resources::{ItemContext, check_short_name, invalid};
 
-use crate::directory::{DirectoryError, Wording};
-use crate::registry::bringing::Windows;
-use crate::registry::governed::{ItemContext, check_short_name, invalid};
+use crate::sync::windows::Windows;
 
 /// Most entries of one list, and of the list of sites.
 const MAX_LISTED: usize = 128;
@@ -97,13 +97,13 @@ fn lists(policy: &PlacementPolicy) -> [ListRule<'_>; 10] {
     ]
 }
 
-fn check_list(ListRule { field, entries, is_good, form }: &ListRule<'_>) -> Result<(), DirectoryError> {
+fn check_list(ListRule { field, entries, is_good, form }: &ListRule<'_>) -> Result<(), ModelError> {
     let most = if *field == "sites" { MAX_SITES } else { MAX_LISTED };
     if entries.len() > most {
         return Err(invalid(format!("{field} may have at most {most} entries, not {}: use patterns", entries.len())));
     }
     for entry in *entries {
-        Wording::name(field, MAX_ENTRY).check(entry)?;
+        TextRules::name(field, MAX_ENTRY).check(entry)?;
         if !is_good(entry) {
             let hint = if entry.contains(',') { ". Give several as a list, or repeat the flag" } else { "" };
             return Err(invalid(format!("{field}: {entry:?} must be {form}{hint}")));
@@ -141,13 +141,13 @@ fn broken_rule(policy: &PlacementPolicy) -> Option<String> {
 }
 
 /// Checks a policy by itself.
-pub(super) fn check_policy(policy: &PlacementPolicy) -> Result<(), DirectoryError> {
+pub(super) fn check_policy(policy: &PlacementPolicy) -> Result<(), ModelError> {
     check_short_name("a policy's name", &policy.name)?;
-    Wording::text("a description", 1024).check(&policy.description)?;
+    TextRules::text("a description", 1024).check(&policy.description)?;
     for (what, text) in
         [("versions", &policy.versions), ("schedule", &policy.schedule), ("time_zone", &policy.time_zone)]
     {
-        Wording { may_be_empty: true, ..Wording::name(what, MAX_ENTRY) }.check(text)?;
+        TextRules { may_be_empty: true, ..TextRules::name(what, MAX_ENTRY) }.check(text)?;
     }
     let lists = lists(policy);
     lists.iter().try_for_each(check_list)?;
@@ -163,7 +163,7 @@ pub(super) fn check_place(
     context: &ItemContext<'_>,
     old: Option<&PlacementPolicy>,
     new: &PlacementPolicy,
-) -> Result<(), DirectoryError> {
+) -> Result<(), ModelError> {
     let is_a_cache = |name: &str| {
         invalid(format!(
             "{name} is a proxy cache: its tags belong to the upstream, so no policy applies to it. Fill it with \

@@ -1,7 +1,7 @@
 //! The fields of a replication policy, as flags and as keys of a file.
 
-use crate::registry::governed::FieldInput::{Bytes, Count, Period, Rate, Set, Switch, Text, Word};
-use crate::registry::governed::FieldSpec;
+use resources::FieldInput::{Bytes, Count, Period, Rate, Set, Switch, Text, Word};
+use resources::FieldSpec;
 
 pub(super) const FIELDS: &[FieldSpec] = &[
     FieldSpec::new(

@@ -4,18 +4,19 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use content::PlacementView;
+use jobs::JobHandle;
 use mesh::member::CandidateGround;
 use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
+use site::keep::{KeepRequest, MAX_KEPT_BLOBS, MAX_KEPT_MANIFESTS, PROMISED_FOR};
+use storage::error::InternalError;
 use storage::meta::prune::PruneBlobs;
 
 use super::PruneTally;
 use super::unwanted::UnwantedBlobs;
-use crate::jobs::JobHandle;
-use crate::mesh::keep::{KeepRequest, MAX_KEPT_BLOBS, MAX_KEPT_MANIFESTS, PROMISED_FOR};
-use crate::registry::placement::PlacementView;
-use crate::registry::{InternalFault, Registry};
+use crate::Placement;
 
 /// Most sites that are asked about one batch, beyond the number of copies.
 const MAX_ASKED: usize = 16;
@@ -38,7 +39,7 @@ fn batches(manifests: BTreeMap<Digest, Vec<Digest>>) -> Vec<Batch> {
     all
 }
 
-impl Registry {
+impl Placement {
     /// Drops the blobs that enough other sites promise to keep.
     pub(super) async fn drop_unwanted(
         &self,
@@ -46,7 +47,7 @@ impl Registry {
         mut unwanted: UnwantedBlobs,
         job: &JobHandle,
         tally: &mut PruneTally,
-    ) -> Result<(), InternalFault> {
+    ) -> Result<(), InternalError> {
         let mut manifests = std::mem::take(&mut unwanted.manifests);
         let (name, all) = (&unwanted.repository, manifests.len());
         let marked = self.begin_dropping(manifests.values().flatten().copied().collect()).await?;
@@ -63,7 +64,7 @@ impl Registry {
                 (released, since) = (Arc::default(), self.clock.monotonic());
             }
             let keepers = self.gather_promises(view, &unwanted, &batch).await;
-            if job.should_stop() || !self.placement_rules().is_same(view.rules()) {
+            if job.should_stop() || !self.model.placement_rules().is_same(view.rules()) {
                 return Ok(());
             }
             let (kept, short): (Vec<_>, Vec<_>) =
@@ -86,7 +87,7 @@ impl Registry {
                     job.log(format!("{name}@{manifest} frees nothing: its layers are shared, or arrived recently"));
                     continue;
                 }
-                self.cancel_completion((unwanted.scope, name.clone(), manifest)).await?;
+                self.registry.cancel_completion((unwanted.scope, name.clone(), manifest)).await?;
                 let bytes: u64 = pruned.iter().map(|(_, size)| size).sum();
                 (tally.pruned, tally.bytes) = (tally.pruned + 1, tally.bytes + bytes);
                 job.progress(tally.pruned, None, "manifests");
@@ -106,8 +107,8 @@ impl Registry {
                 break;
             }
             let request = KeepRequest { scope: unwanted.scope, repository: unwanted.repository.clone(), manifests };
-            for (sites, is_given) in sites.into_iter().zip(self.mesh.ask_to_keep(peer, &request).await) {
-                sites.extend(is_given.then(|| self.mesh.name_of(&peer)));
+            for (sites, is_given) in sites.into_iter().zip(self.site.ask_to_keep(peer, &request).await) {
+                sites.extend(is_given.then(|| self.site.name_of(&peer)));
             }
         }
         keepers
@@ -115,8 +116,8 @@ impl Registry {
 
     /// The present sites that may have the repository: first those that announce most of the batch, then authorities.
     async fn likely_keepers(&self, view: &PlacementView, unwanted: &UnwantedBlobs, batch: &Batch) -> Vec<NodeKey> {
-        let Some(member) = self.mesh.member() else { return Vec::new() };
-        let (roster, mut hints) = (self.mesh.records().present(), BTreeMap::<NodeKey, usize>::new());
+        let Some(member) = self.site.member() else { return Vec::new() };
+        let (roster, mut hints) = (self.site.records().present(), BTreeMap::<NodeKey, usize>::new());
         for (manifest, _) in batch {
             for (peer, ground) in member.candidates(unwanted.scope, vec![*manifest]).await {
                 *hints.entry(peer).or_default() += usize::from(ground == CandidateGround::Hint);
@@ -125,7 +126,7 @@ impl Registry {
         let may_keep = |peer: &NodeKey| {
             peer != view.me()
                 && roster.may_hold(peer, &unwanted.scope)
-                && self.check_region_of(peer, &unwanted.repository).is_ok()
+                && self.projects.check_region_of(peer, &unwanted.repository).is_ok()
         };
         let mut peers: Vec<_> = hints.keys().copied().filter(may_keep).collect();
         peers.sort_by_cached_key(|peer| Reverse((hints.get(peer).copied(), roster.administers(peer))));

@@ -7,16 +7,16 @@ mod dropping;
 mod promises;
 mod unwanted;
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
-use ground::config::{Config, Period};
-use ground::cost::Mutex;
+use base::config::{Config, Period};
+use base::cost::Mutex;
+use content::ArtifactError;
+use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
+use model::PlacementRules;
 use serde::{Deserialize, Serialize};
 
-use super::{Registry, ShelfError};
-use crate::directory::PlacementRules;
-use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
+use crate::Placement;
 
 /// The interval between runs, unless an administrator sets another schedule.
 const EVERY: Duration = Duration::from_secs(600);
@@ -56,9 +56,9 @@ fn any_prunes(rules: &PlacementRules) -> bool {
 }
 
 impl JobKind for PruneJob {
-    type Service = Registry;
+    type Service = Placement;
     type Output = PruneTally;
-    type Error = ShelfError;
+    type Error = ArtifactError;
 
     const RULES: JobRules = JobRules {
         attempts: 1,
@@ -67,25 +67,25 @@ impl JobKind for PruneJob {
         ..JobRules::new("prune", "Drop the layers that no replication policy wants here")
     };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<PruneTally, ShelfError> {
+    async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<PruneTally, ArtifactError> {
         let (mut tally, mut after) = (PruneTally::default(), None);
-        if !any_prunes(&registry.placement_rules()) {
+        if !any_prunes(&placement.model.placement_rules()) {
             job.log("no enabled replication policy has prune set");
             return Ok(tally);
         }
         let unused_for = self.unused_for.map_or(UNUSED_FOR, |period| period.0);
         loop {
             // A run can be long, so the policies are read again for each page.
-            let view = registry.placement_view().await;
-            let page = registry.covered_repositories(&view, after.as_ref()).await?;
+            let view = placement.content.placement_view().await;
+            let page = placement.covered_repositories(&view, after.as_ref()).await?;
             for (project, name) in &page.items {
                 if job.should_stop() {
                     return Ok(tally);
                 }
-                match Box::pin(registry.unwanted_in(&view, project, name, unused_for)).await {
-                    Ok(Some(unwanted)) => Box::pin(registry.drop_unwanted(&view, unwanted, job, &mut tally)).await?,
+                match Box::pin(placement.unwanted_in(&view, project, name, unused_for)).await {
+                    Ok(Some(unwanted)) => Box::pin(placement.drop_unwanted(&view, unwanted, job, &mut tally)).await?,
                     Ok(None) => {}
-                    Err(why @ ShelfError::TooMany { .. }) => job.log(format!("{name} is not pruned: {why}")),
+                    Err(why @ ArtifactError::TooMany { .. }) => job.log(format!("{name} is not pruned: {why}")),
                     Err(error) => return Err(error),
                 }
             }
@@ -100,27 +100,27 @@ impl JobKind for PruneJob {
         tally.pruned == 0
     }
 
-    async fn default_schedule(registry: &Registry, _: &Config) -> Option<DefaultSchedule> {
-        Some(DefaultSchedule { every: EVERY, last_done: Some(registry.now()), ..DefaultSchedule::default() })
+    async fn default_schedule(placement: &Placement, _: &Config) -> Option<DefaultSchedule> {
+        Some(DefaultSchedule { every: EVERY, last_done: Some(placement.clock.now()), ..DefaultSchedule::default() })
     }
 
     /// A run follows each change of the policies, with the parameters of the schedule.
-    async fn needed(registry: &Registry) -> Option<Self> {
-        let rules = registry.placement_rules();
-        let mut started_for = registry.pruning.started_for.lock();
+    async fn needed(placement: &Placement) -> Option<Self> {
+        let rules = placement.model.placement_rules();
+        let mut started_for = placement.pruning.started_for.lock();
         if !any_prunes(&rules) || std::mem::replace(&mut *started_for, rules.clone()).is_same(&rules) {
             return None;
         }
-        let schedule = registry.jobs.schedule(Self::RULES.name).ok().filter(|it| it.when != "off")?;
+        let schedule = placement.jobs.schedule(Self::RULES.name).ok().filter(|it| it.when != "off")?;
         serde_json::from_value(schedule.parameters.into()).ok()
     }
 
-    async fn runs_here(&self, registry: &Registry) -> bool {
-        any_prunes(&registry.placement_rules())
+    async fn runs_here(&self, placement: &Placement) -> bool {
+        any_prunes(&placement.model.placement_rules())
     }
 }
 
-impl Registry {
+impl Placement {
     /// Requests a run within the next seconds, for example because the images that are wanted here have changed.
     pub(super) fn request_prune(&self) {
         *self.pruning.started_for.lock() = PlacementRules::default();

@@ -13,12 +13,13 @@ use std::time::Duration;
 
 use protocol::Digest;
 use protocol::identity::NodeKey;
+use site::hand_over::{HandOverFuture, HandOverRequest};
+use site::keep::{CopyKeeper, KeepFuture, KeepRequest, PROMISED_FOR};
+use storage::error::InternalError;
 use storage::meta::MetaError;
 use tokio::sync::MutexGuard;
 
-use crate::mesh::hand_over::{HandOverFuture, HandOverRequest};
-use crate::mesh::keep::{CopyKeeper, KeepFuture, KeepRequest, PROMISED_FOR};
-use crate::registry::{InternalFault, Registry};
+use crate::Placement;
 
 /// The prefix of the row names. The peer's key and the digest follow.
 const ROWS: &str = "keep/";
@@ -80,7 +81,7 @@ impl KeepLedger {
     }
 }
 
-impl Registry {
+impl Placement {
     /// Locks the ledger, loading stored promises and removing expired ones.
     async fn keep_ledger(&self) -> Result<MutexGuard<'_, KeepLedger>, MetaError> {
         let mut ledger = self.pruning.ledger.lock().await;
@@ -106,9 +107,9 @@ impl Registry {
         Ok(self.keep_ledger().await?.mark(blobs))
     }
 
-    async fn give_promises(&self, peer: NodeKey, request: KeepRequest) -> Result<Vec<bool>, InternalFault> {
+    async fn give_promises(&self, peer: NodeKey, request: KeepRequest) -> Result<Vec<bool>, InternalError> {
         let (meta, peer, name) = (self.store.meta(), peer.to_string(), &request.repository);
-        if meta.scope(&name.project()).await? != Some(request.scope) || self.check_region(name).is_err() {
+        if meta.scope(&name.project()).await? != Some(request.scope) || self.projects.check_region(name).is_err() {
             return Ok(vec![false; request.manifests.len()]);
         }
         let (mut ledger, mut given, mut rows) = (self.keep_ledger().await?, Vec::new(), Vec::new());
@@ -133,12 +134,12 @@ impl Registry {
         request: &KeepRequest,
         manifest: &Digest,
         blobs: &[Digest],
-    ) -> Result<bool, InternalFault> {
+    ) -> Result<bool, InternalError> {
         let (meta, name) = (self.store.meta(), &request.repository);
-        ground::workers::breathe().await;
+        base::workers::breathe().await;
         let pinned = meta.pinned_blobs(name, manifest).await?;
         for blob in blobs {
-            let size = self.blob_size(name, blob).await?.filter(|_| pinned.binary_search(blob).is_ok());
+            let size = self.content.blob_size(name, blob).await?.filter(|_| pinned.binary_search(blob).is_ok());
             if size.is_none() || self.store.open(blob)?.map(|file| file.size) != size {
                 return Ok(false);
             }
@@ -148,7 +149,7 @@ impl Registry {
     }
 }
 
-impl CopyKeeper for Registry {
+impl CopyKeeper for Placement {
     fn promise(&self, peer: NodeKey, request: KeepRequest) -> KeepFuture<'_> {
         Box::pin(async move { self.give_promises(peer, request).await.map_err(io::Error::other) })
     }
@@ -160,6 +161,7 @@ impl CopyKeeper for Registry {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     fn blobs(numbers: std::ops::Range<usize>) -> Vec<Digest> {

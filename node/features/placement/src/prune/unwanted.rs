@@ -4,16 +4,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ground::workers::breathe;
+use base::workers::breathe;
+use content::{ArtifactError, ImagePart, PlacementView, SMALL_BLOB};
+use model::ProjectEntry;
 use protocol::placement::{PlacementRule, ProjectPlacement};
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
+use storage::error::InternalError;
 use storage::meta::{ManifestLocation, MetaError};
 
-use crate::directory::ProjectEntry;
-use crate::registry::placement::{ImagePart, PlacementView, RepositoryInventory};
-use crate::registry::remote::SMALL_BLOB;
-use crate::registry::{InternalFault, Registry, ShelfError};
+use crate::Placement;
+use crate::inventory::RepositoryInventory;
 
 /// Manifests that are listed at once.
 const PAGE: usize = 256;
@@ -41,7 +42,7 @@ fn evicting<'a>(placement: &ProjectPlacement<'a>, path: &str) -> Option<&'a Plac
     pruning.filter(|_| placement.rules_of(path).all(PlacementRule::is_active))
 }
 
-impl Registry {
+impl Placement {
     /// Returns the blobs of a repository that this site may drop if other sites keep them; `None` if there are none.
     pub(super) async fn unwanted_in(
         &self,
@@ -49,20 +50,20 @@ impl Registry {
         project: &ProjectEntry,
         name: &RepositoryName,
         unused_for: Duration,
-    ) -> Result<Option<UnwantedBlobs>, ShelfError> {
+    ) -> Result<Option<UnwantedBlobs>, ArtifactError> {
         let (placement, path) = (view.for_project(project), name.path());
-        let is_forbidden = self.check_region(name).is_err();
+        let is_forbidden = self.projects.check_region(name).is_err();
         let rule = if is_forbidden { evicting(&placement, path) } else { placement.pruning_at(view.me(), path) };
         let Some(rule) = rule else { return Ok(None) };
         // Small blobs are stored with their manifests, wherever those are.
         let larger_than = (!is_forbidden).then_some(SMALL_BLOB);
-        let mut manifests = self.stored_blobs(name, larger_than).await.map_err(InternalFault::from)?;
+        let mut manifests = self.stored_blobs(name, larger_than).await.map_err(InternalError::from)?;
         if !is_forbidden && !manifests.is_empty() {
             let mut needed = self.needed_parts(view, &placement, name, unused_for).await?;
             for (manifest, blobs) in &manifests {
                 // A platform or a referrer may have been pulled by its digest alone.
                 let listed = self.store.meta().artifact(name, &Reference::Digest(*manifest)).await;
-                if self.is_recent(listed.map_err(InternalFault::from)?.and_then(|it| it.pulled), unused_for) {
+                if self.is_recent(listed.map_err(InternalError::from)?.and_then(|it| it.pulled), unused_for) {
                     needed.extend(blobs);
                 }
                 tokio::task::coop::consume_budget().await;
@@ -76,7 +77,7 @@ impl Registry {
     }
 
     fn is_recent(&self, pulled: Option<Timestamp>, unused_for: Duration) -> bool {
-        pulled.is_some_and(|pulled| self.now().since(pulled) < unused_for)
+        pulled.is_some_and(|pulled| self.clock.now().since(pulled) < unused_for)
     }
 
     /// The stored manifests of a repository that have blobs here, with those blobs.
@@ -91,7 +92,7 @@ impl Registry {
             for manifest in &page.items {
                 breathe().await;
                 for blob in meta.pinned_blobs(name, manifest).await? {
-                    if self.blob_size(name, &blob).await? > larger_than {
+                    if self.content.blob_size(name, &blob).await? > larger_than {
                         found.entry(*manifest).or_default().push(blob);
                     }
                     tokio::task::coop::consume_budget().await;
@@ -112,7 +113,7 @@ impl Registry {
         placement: &ProjectPlacement<'_>,
         name: &RepositoryName,
         unused_for: Duration,
-    ) -> Result<BTreeSet<Digest>, ShelfError> {
+    ) -> Result<BTreeSet<Digest>, ArtifactError> {
         self.note_pulls().await?;
         let inventory = self.inventory(view.rules(), name).await?;
         let wanted = self.rules_wanting_here(view, placement, name, &inventory).await?;
@@ -120,14 +121,14 @@ impl Registry {
         let (mut needed, all_platforms) = (BTreeSet::new(), BTreeSet::new());
         for (at, image) in inventory.views.iter().enumerate() {
             if wanted.contains_key(&at) || forerunners.contains(&at) || self.is_recent(image.pulled, unused_for) {
-                let parts = self.image_parts(name, image.digest, &all_platforms).await?.parts;
+                let parts = self.content.image_parts(name, image.digest, &all_platforms).await?.parts;
                 needed.extend(parts.iter().map(|part| part.digest));
             }
         }
         for image in wanted.keys().filter_map(|at| inventory.images.get(*at)) {
             for tag in image.tags.iter().filter_map(|tag| tag.parse().ok()) {
-                if let Some(fallback) = Box::pin(self.fallback_for(name, &tag, image.digest)).await? {
-                    let parts = self.image_parts(name, fallback.digest, &all_platforms).await?.parts;
+                if let Some(fallback) = Box::pin(self.registry.fallback_for(name, &tag, image.digest)).await? {
+                    let parts = self.content.image_parts(name, fallback.digest, &all_platforms).await?.parts;
                     needed.extend(parts.iter().map(|part| part.digest));
                 }
             }
@@ -143,7 +144,7 @@ impl Registry {
         name: &RepositoryName,
         inventory: &RepositoryInventory,
         wanted: &BTreeMap<usize, Vec<&PlacementRule>>,
-    ) -> Result<BTreeSet<usize>, ShelfError> {
+    ) -> Result<BTreeSet<usize>, ArtifactError> {
         let (mut awaited, mut others, mut missing) = (Vec::new(), Vec::new(), BTreeMap::<Digest, u64>::new());
         for (at, image) in inventory.images.iter().enumerate() {
             let Some(rule) = wanted.get(&at).and_then(|rules| rules.first()) else {
@@ -151,21 +152,21 @@ impl Registry {
                 continue;
             };
             let platforms = &rule.policy().platforms;
-            let parts = self.image_parts(name, image.digest, platforms).await?;
+            let parts = self.content.image_parts(name, image.digest, platforms).await?;
             if parts.missing().any(|part| !part.is_accessory) {
                 missing.extend(parts.missing().map(|part| (part.digest, part.size)));
                 awaited.push(platforms);
             }
         }
         let mut found = BTreeSet::new();
-        if missing.into_values().fold(0, u64::saturating_add) > self.room.spare() {
+        if missing.into_values().fold(0, u64::saturating_add) > self.disk.spare() {
             return Ok(found);
         }
         others.sort_unstable();
         others.truncate(MAX_FORERUNNERS);
         for (_, at, digest) in others {
             let Some(platforms) = awaited.last().copied() else { break };
-            let mut parts: Vec<ImagePart> = self.image_parts(name, digest, platforms).await?.parts;
+            let mut parts: Vec<ImagePart> = self.content.image_parts(name, digest, platforms).await?.parts;
             parts.retain(|part| !part.is_accessory);
             // An image of small blobs alone stays anyway, and must not take the place of another.
             if parts.iter().all(|part| part.is_here) && parts.iter().any(|part| part.size > SMALL_BLOB) {
@@ -177,15 +178,15 @@ impl Registry {
     }
 
     /// The rules that want each image at this site, by the image's index in the inventory.
-    pub(in crate::registry) async fn rules_wanting_here<'a>(
+    pub(crate) async fn rules_wanting_here<'a>(
         &self,
         view: &PlacementView,
         placement: &ProjectPlacement<'a>,
         name: &RepositoryName,
         inventory: &RepositoryInventory,
-    ) -> Result<BTreeMap<usize, Vec<&'a PlacementRule>>, InternalFault> {
+    ) -> Result<BTreeMap<usize, Vec<&'a PlacementRule>>, InternalError> {
         let last_pull = self.store.meta().repository(name).await?.and_then(|repository| repository.last_pull);
-        let (mut wanted, now) = (BTreeMap::<_, Vec<_>>::new(), self.now());
+        let (mut wanted, now) = (BTreeMap::<_, Vec<_>>::new(), self.clock.now());
         for assigned in placement.at_site(view.me(), name.path(), &inventory.images, now) {
             let pulled = inventory.views.get(assigned.image).and_then(|image| image.pulled);
             if assigned.rule.suits_pulls(pulled, last_pull, now) {
@@ -196,16 +197,16 @@ impl Registry {
     }
 
     /// The untagged images of a repository that an enabled policy selects; `None` if that can't be determined now.
-    pub(in crate::registry) async fn untagged_placed(&self, name: &RepositoryName) -> Option<BTreeSet<Digest>> {
-        let rules = self.placement_rules();
-        let project = self.directory.read(|book| book.project(&name.project()).cloned());
+    pub async fn untagged_placed(&self, name: &RepositoryName) -> Option<BTreeSet<Digest>> {
+        let rules = self.model.placement_rules();
+        let project = self.model.read(|book| book.project(&name.project()).cloned());
         let mut selecting = project.map(|project| rules.of_project(&project)).unwrap_or_default();
         selecting.retain(|rule| rule.is_active() && rule.policy().untagged && rule.covers_repository(name.path()));
         if selecting.is_empty() {
             return Some(BTreeSet::new());
         }
         let images = self.inventory(&rules, name).await.ok()?.images;
-        let judged = selecting.iter().flat_map(|rule| images.iter().zip(rule.mismatches(&images, self.now())));
+        let judged = selecting.iter().flat_map(|rule| images.iter().zip(rule.mismatches(&images, self.clock.now())));
         Some(judged.filter(|(_, mismatch)| mismatch.is_none()).map(|(image, _)| image.digest).collect())
     }
 }

@@ -7,7 +7,7 @@ use protocol::record::{RecordId, RecordKind, StoredRecord};
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use storage::meta::MetaError;
 
-use crate::registry::Registry;
+use crate::Placement;
 
 /// Records read at once.
 const PAGE: usize = 256;
@@ -84,7 +84,7 @@ impl Changes {
     }
 }
 
-impl Registry {
+impl Placement {
     /// Reads the records that have arrived.
     pub(super) async fn read_changes(&self, changes: &mut Changes) -> Result<(), MetaError> {
         let meta = self.store.meta();
@@ -101,7 +101,7 @@ impl Registry {
             if records.is_empty() {
                 return Ok(());
             }
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
     }
 
@@ -120,7 +120,7 @@ impl Registry {
                     next.push(owner);
                 }
             }
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
         Ok(recheck)
     }

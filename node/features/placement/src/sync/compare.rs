@@ -2,17 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use content::{ArtifactError, PlacementView};
+use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedImage, PlacedSite, PlacementRule, ProjectPlacement};
 use protocol::{Digest, RepositoryName};
 use serde_json::json;
+use storage::error::InternalError;
 
-use super::board::{Attempts, Missing, Share};
+use super::PolicyKey;
 use super::changes::Recheck;
-use super::{PolicyKey};
-use crate::directory::ProjectEntry;
-use crate::registry::placement::PlacementView;
-use crate::registry::{InternalFault, Registry, ShelfError};
+use super::work_queue::{Attempts, Missing, Share};
+use crate::Placement;
 
 /// A hash that is the same in all versions.
 pub(super) fn fingerprint(value: &serde_json::Value) -> u64 {
@@ -41,11 +42,11 @@ fn leaders(
     leaders
 }
 
-impl Registry {
+impl Placement {
     /// Compares a repository and puts the result in the work queue. Errors appear in the status of its policies.
     pub(super) async fn compare(&self, view: &PlacementView, name: &RepositoryName, recheck: Recheck) {
         let mut shares = Shares::new();
-        if let Some(project) = self.directory.read(|book| book.project(&name.project()).cloned()) {
+        if let Some(project) = self.model.read(|book| book.project(&name.project()).cloned()) {
             let scope = project.scope;
             for rule in view.rules().of_project(&project).into_iter().filter(|it| it.covers_repository(name.path())) {
                 let is_own = view.rules().in_scope(Some(scope)).any(|own| std::ptr::eq(own, rule));
@@ -70,11 +71,11 @@ impl Registry {
         name: &RepositoryName,
         recheck: Recheck,
         shares: &mut Shares<'_>,
-    ) -> Result<(), ShelfError> {
-        let Some(repository) = self.store.meta().repository(name).await.map_err(InternalFault::from)? else {
+    ) -> Result<(), ArtifactError> {
+        let Some(repository) = self.store.meta().repository(name).await.map_err(InternalError::from)? else {
             return Ok(());
         };
-        let (inventory, now) = (self.inventory(view.rules(), name).await?, self.now());
+        let (inventory, now) = (self.inventory(view.rules(), name).await?, self.clock.now());
         let images = &inventory.images;
         if images.is_empty() {
             return Ok(());
@@ -91,7 +92,7 @@ impl Registry {
         let rules: Vec<&PlacementRule> = shares.iter().map(|(_, rule, _)| *rule).collect();
         let placement = ProjectPlacement::new(project.name.as_str(), rules, near);
         let assigned = placement.at_site(view.me(), name.path(), images, now);
-        let recheck = self.with_owners(name, recheck).await.map_err(InternalFault::from)?;
+        let recheck = self.with_owners(name, recheck).await.map_err(InternalError::from)?;
         for (key, rule, share) in shares {
             share.fingerprint = hash;
             let known = {
@@ -135,14 +136,16 @@ impl Registry {
         rule: &PlacementRule,
         counted: &mut BTreeSet<Digest>,
     ) -> Option<u64> {
-        let Ok(parts) = self.image_parts(name, image.digest, &rule.policy().platforms).await else { return Some(0) };
+        let Ok(parts) = self.content.image_parts(name, image.digest, &rule.policy().platforms).await else {
+            return Some(0);
+        };
         let uncounted = parts.missing().filter(|part| counted.insert(part.digest));
         (!parts.is_whole()).then(|| self.bytes_to_go(uncounted.map(|part| (part.digest, part.size))))
     }
 
     /// Sums the sizes, minus the bytes that paused downloads have already fetched.
     pub(super) fn bytes_to_go(&self, parts: impl Iterator<Item = (Digest, u64)>) -> u64 {
-        let partial = self.bringing.partial.lock();
+        let partial = self.sync.partial.lock();
         parts
             .map(|(digest, size)| size.saturating_sub(*partial.get(&digest).unwrap_or(&0)))
             .fold(0, u64::saturating_add)

@@ -6,20 +6,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use content::PlacementView;
 use protocol::identity::NodeKey;
 use protocol::{RepositoryName, Timestamp};
 use serde_json::json;
+use site::roster::SiteRoster;
+use storage::error::InternalError;
 
-use super::board::PolicyWork;
 use super::changes::{Changes, Recheck};
 use super::compare::fingerprint;
+use super::job::ReplicateJob;
 use super::meter::PolicyMeter;
 use super::status::Published;
-use super::{ReplicateJob};
-use crate::mesh::roster::SiteRoster;
-use crate::registry::jobs::ScrubJob;
-use crate::registry::placement::PlacementView;
-use crate::registry::{InternalFault, Registry};
+use super::work_queue::PolicyWork;
+use crate::Placement;
 
 /// The shortest and the longest time between two rounds.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -67,17 +67,17 @@ struct Follower {
     published: Published,
 }
 
-impl Registry {
+impl Placement {
     /// Keeps the present images in sync with the wanted ones, for as long as the node runs.
     pub async fn follow_placement(&self) {
         let (mut commits, mut follower) = (self.store.meta().commits(), Follower::default());
-        let mut directory = self.directory.changes();
+        let mut directory = self.model.changes();
         loop {
             commits.mark_unchanged();
-            let ticket = self.bringing.asked.load(Ordering::Acquire);
-            let is_asked = ticket > *self.bringing.answered.borrow();
+            let ticket = self.sync.asked.load(Ordering::Acquire);
+            let is_asked = ticket > *self.sync.answered.borrow();
             match Box::pin(self.round(&mut follower, is_asked)).await {
-                Ok(true) => drop(self.bringing.answered.send_replace(ticket)),
+                Ok(true) => drop(self.sync.answered.send_replace(ticket)),
                 Ok(false) => {}
                 Err(error) => {
                     tracing::warn!(%error, "replication policies could not be evaluated; this is tried again");
@@ -94,7 +94,7 @@ impl Registry {
                 tokio::select! {
                     Ok(()) = commits.changed(), if has_policies => {}
                     Ok(()) = directory.changed(), if !has_policies => {}
-                    () = self.bringing.wake.notified() => {}
+                    () = self.sync.wake.notified() => {}
                     () = self.clock.sleep(TICK) => {}
                 }
             }
@@ -102,11 +102,11 @@ impl Registry {
     }
 
     /// Returns whether the work queue reflects everything committed before the round.
-    async fn round(&self, follower: &mut Follower, is_asked: bool) -> Result<bool, InternalFault> {
+    async fn round(&self, follower: &mut Follower, is_asked: bool) -> Result<bool, InternalError> {
         if is_asked {
-            self.directory.refresh().await?;
+            self.model.refresh().await?;
         }
-        let rules = self.placement_rules();
+        let rules = self.model.placement_rules();
         if rules.is_empty() {
             if follower.inputs.is_some() {
                 *follower = Follower { published: std::mem::take(&mut follower.published), ..Follower::default() };
@@ -121,9 +121,9 @@ impl Registry {
             self.note_pulls().await?;
         }
         self.read_changes(&mut follower.changes).await?;
-        self.directory.refresh().await?;
+        self.model.refresh().await?;
         let view = self.notice_inputs(follower).await?;
-        for name in std::mem::take(&mut *self.bringing.pulled.lock()) {
+        for name in std::mem::take(&mut *self.sync.pulled.lock()) {
             follower.changes.repositories.entry(name).or_default();
         }
         for (name, recheck) in std::mem::take(&mut follower.changes.repositories) {
@@ -137,9 +137,9 @@ impl Registry {
     }
 
     /// Starts over if policies, projects or sites have changed, or a scrub has ended.
-    async fn notice_inputs(&self, follower: &mut Follower) -> Result<PlacementView, InternalFault> {
-        let roster = self.mesh.records().present();
-        let view = self.placement_view().await;
+    async fn notice_inputs(&self, follower: &mut Follower) -> Result<PlacementView, InternalError> {
+        let roster = self.site.records().present();
+        let view = self.content.placement_view().await;
         let scrub = self.jobs.last_ended("scrub");
         let is_same = follower.inputs.as_ref().is_some_and(|(before, known)| {
             before.rules().is_same(view.rules()) && before.sites() == view.sites() && Arc::ptr_eq(known, &roster)
@@ -162,10 +162,10 @@ impl Registry {
     }
 
     /// Loads the view's policies into the work queue. Returns whether any is new or changed.
-    async fn take_policies(&self, view: &PlacementView) -> Result<bool, InternalFault> {
+    async fn take_policies(&self, view: &PlacementView) -> Result<bool, InternalError> {
         let (mut alive, mut has_edits) = (BTreeSet::new(), false);
         for (scope, rule) in view.rules().all() {
-            let name = |scope| self.directory.read(|book| Some(book.project_of(&scope)?.name.clone()));
+            let name = |scope| self.model.read(|book| Some(book.project_of(&scope)?.name.clone()));
             let (key, project) = ((scope, rule.policy().id), scope.and_then(name));
             if scope.is_some() && project.is_none() {
                 continue;
@@ -181,7 +181,7 @@ impl Registry {
             let Some(work) = board.policies.get_mut(&key) else { continue };
             work.project = project;
             let is_edited = work.meter.set_policy(rule.policy());
-            work.refresh(self.now());
+            work.refresh(self.clock.now());
             if is_edited {
                 work.stopped_until = Timestamp(0);
                 work.retry_now();
@@ -211,7 +211,7 @@ impl Registry {
         }
     }
 
-    async fn work_on_pass(&self, follower: &mut Follower, view: &PlacementView) -> Result<(), InternalFault> {
+    async fn work_on_pass(&self, follower: &mut Follower, view: &PlacementView) -> Result<(), InternalError> {
         let Some(pass) = &mut follower.pass else { return Ok(()) };
         let until = self.clock.monotonic() + SLICE;
         while self.clock.monotonic() < until {
@@ -247,14 +247,14 @@ impl Registry {
             work.shares.retain(|_, share| share.serial >= first_serial);
         }
         if board.policies.values().flat_map(|work| work.shares.values()).all(|share| share.missing.is_empty()) {
-            self.bringing.partial.lock().clear();
+            self.sync.partial.lock().clear();
         }
     }
 
     /// Cancels the backoff after failures when a site comes back.
     async fn notice_links(&self, follower: &mut Follower) {
         let now = self.clock.monotonic();
-        let Some(member) = self.mesh.member().filter(|_| now >= follower.reachable.1 + AGAIN) else { return };
+        let Some(member) = self.site.member().filter(|_| now >= follower.reachable.1 + AGAIN) else { return };
         let sites = member.picture().await.into_iter().flat_map(|picture| picture.sites);
         let there =
             sites.flat_map(|site| [site.fresh.then_some((site.key, false)), site.link.map(|_| (site.key, true))]);
@@ -270,7 +270,7 @@ impl Registry {
         let (now, mut jobs) = (self.clock.monotonic(), Vec::new());
         {
             let mut board = self.board();
-            board.policies.values_mut().for_each(|work| work.refresh(self.now()));
+            board.policies.values_mut().for_each(|work| work.refresh(self.clock.now()));
             let is_idle = |work: &PolicyWork| work.jobs == 0 && work.ordered.is_none_or(|at| now >= at + AGAIN);
             let ready = board.policies.iter().filter(|(_, work)| is_idle(work) && board.has_work(work, now));
             for key in ready.map(|(key, _)| *key).collect::<Vec<_>>() {

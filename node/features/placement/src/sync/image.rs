@@ -6,20 +6,20 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use api_types::replication_status::ReplicationState as State;
+use base::cost::Mutex;
+use content::ImagePart;
 use futures::future::join_all;
-use ground::cost::Mutex;
 use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 use protocol::transfer::SMALL_BLOB;
 use tokio::sync::watch;
-use wire::replication_status::ReplicationState as State;
+use transfer::{DownloadPace, FetchError, SourceError, SourceFuture};
 
-use super::board::{Claim, Outcome};
 use super::meter::{Allowance, PolicyMeter};
-use crate::fetch::{DownloadPace, FetchError, SourceError, SourceFuture};
-use crate::registry::Registry;
-use crate::registry::placement::ImagePart;
+use super::work_queue::{Claim, Outcome};
+use crate::Placement;
 
 /// The most times an image's parts are listed in one attempt. Each level of nested indexes takes a round.
 const ROUNDS: usize = 16;
@@ -34,7 +34,7 @@ const AT_ONCE: usize = 8;
 /// The rate limiter for the downloads of one image.
 #[derive(Debug)]
 pub(super) struct ImagePace {
-    registry: Registry,
+    placement: Placement,
     meter: Arc<PolicyMeter>,
     /// Whether a policy of a higher priority needs the link.
     pub(super) rests: AtomicBool,
@@ -50,9 +50,9 @@ pub(super) struct ImagePace {
 }
 
 impl ImagePace {
-    pub(super) fn new(registry: Registry, meter: Arc<PolicyMeter>) -> Arc<Self> {
+    pub(super) fn new(placement: Placement, meter: Arc<PolicyMeter>) -> Arc<Self> {
         let (rests, bytes, halt, refusal, leader, is_for_image) = Default::default();
-        Arc::new(Self { registry, meter, rests, bytes, halt, refusal, leader, is_for_image })
+        Arc::new(Self { placement, meter, rests, bytes, halt, refusal, leader, is_for_image })
     }
 
     /// Stops the downloads now. Received bytes are kept.
@@ -67,13 +67,13 @@ impl ImagePace {
     }
 
     async fn next_range(&self, left: u64) -> Result<u64, SourceError> {
-        let Registry { store, clock, room, .. } = &self.registry;
+        let Placement { store, clock, disk, .. } = &self.placement;
         loop {
             if let Some(why) = *self.halt.borrow() {
                 return Err(self.refuse(Outcome::Paused, why));
             } else if let Some((state, _)) = self.meter.barrier(clock.now()) {
                 return Err(self.refuse(Outcome::Paused, state.words()));
-            } else if room.spare() == 0 {
+            } else if disk.spare() == 0 {
                 return Err(self.refuse(Outcome::DiskFull, State::DiskFull.words()));
             }
             match if self.rests.load(Ordering::Relaxed) { Allowance::Wait(NAP) } else { self.meter.allow(left) } {
@@ -107,10 +107,10 @@ impl DownloadPace for ImagePace {
         self.meter.arrived(bytes);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         if self.is_for_image.load(Ordering::Relaxed) {
-            self.registry.bringing.partial.lock().insert(*digest, offset);
+            self.placement.sync.partial.lock().insert(*digest, offset);
         }
-        let metrics = &self.registry.metrics;
-            metrics.replication.fetched_bytes.inc_by(bytes);
+        let metrics = &self.placement.metrics;
+        metrics.replication.fetched_bytes.inc_by(bytes);
     }
 
     fn halted(&self) -> Pin<Box<dyn Future<Output = String> + Send + '_>> {
@@ -135,14 +135,14 @@ fn failed(error: &FetchError) -> Outcome {
     }
 }
 
-impl Registry {
+impl Placement {
     /// Makes one attempt to complete an image. An unavailable part does not block the other parts.
     pub(super) async fn bring_image(&self, claim: &Claim, pace: &Arc<ImagePace>) -> Outcome {
         let (policy, mut error) = (pace.meter.policy(), None);
         for round in 0..ROUNDS {
             let parts = match &claim.pulled_for {
-                Some(platforms) => self.pull_parts(&claim.repository, claim.digest, platforms).await,
-                None => self.image_parts(&claim.repository, claim.digest, &policy.platforms).await,
+                Some(platforms) => self.content.pull_parts(&claim.repository, claim.digest, platforms).await,
+                None => self.content.image_parts(&claim.repository, claim.digest, &policy.platforms).await,
             };
             let (missing, warning): (Vec<ImagePart>, _) = match parts {
                 Ok(parts) => (parts.missing().copied().collect(), parts.platform_warning()),
@@ -150,7 +150,7 @@ impl Registry {
             };
             if missing.is_empty() {
                 return warning.map_or(Outcome::Whole, |warning| Outcome::Failed(State::NoPlatform, warning));
-            } else if self.bytes_to_go(missing.iter().map(|it| (it.digest, it.size))) > self.room.spare() {
+            } else if self.bytes_to_go(missing.iter().map(|it| (it.digest, it.size))) > self.disk.spare() {
                 return Outcome::DiskFull;
             } else if round == 0
                 && let Some(leader) = self.region_leader(claim).await
@@ -190,12 +190,12 @@ impl Registry {
             let ImagePart { digest, is_manifest, .. } = parts.lock().pop_front()?;
             let pace: Arc<dyn DownloadPace> = Arc::<ImagePace>::clone(pace);
             let fetched = if is_manifest {
-                self.fetch.paced_manifest(&claim.repository, &digest, pace).await
+                self.transfers.paced_manifest(&claim.repository, &digest, pace).await
             } else {
-                Box::pin(self.fetch.paced_blob(&claim.repository, &digest, pace)).await
+                Box::pin(self.transfers.paced_blob(&claim.repository, &digest, pace)).await
             };
             if !matches!(fetched, Err(FetchError::Unreachable(_))) {
-                self.bringing.partial.lock().remove(&digest);
+                self.sync.partial.lock().remove(&digest);
             }
             if let Err(error) = fetched {
                 return Some(error);
@@ -206,13 +206,13 @@ impl Registry {
     /// Returns the site that fetches an image into this region, if it was pushed in another region and that site is not
     /// lost.
     async fn region_leader(&self, claim: &Claim) -> Option<NodeKey> {
-        let (leader, roster) = (claim.leader?, self.mesh.records().present());
+        let (leader, roster) = (claim.leader?, self.site.records().present());
         let region = |site: &NodeKey| roster.place(site).map(|place| place.region);
-        let pushers = self.fetch.pushers(&claim.repository, &claim.digest).await.unwrap_or_default();
+        let pushers = self.transfers.pushers(&claim.repository, &claim.digest).await.unwrap_or_default();
         if pushers.iter().any(|site| region(site) == region(&leader)) {
             return None;
         }
-        let picture = self.mesh.member()?.picture().await?;
+        let picture = self.site.member()?.picture().await?;
         picture.sites.iter().any(|site| site.key == leader && !site.is_lost).then_some(leader)
     }
 }

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use api_types::jobs::JobTrigger;
+use api_types::replication_status::ReplicationState as State;
+use api_types::webhooks::RegistryEventType;
+use audit::SiteEvent;
+use jobs::{JobHandle, JobKind, JobRules, JobStorage};
 use protocol::{Digest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
-use wire::jobs::JobTrigger;
-use wire::replication_status::ReplicationState as State;
-use wire::webhooks::RegistryEventType;
 
 use super::PolicyKey;
-use super::board::{Claim, Outcome, PolicyWork};
 use super::image::ImagePace;
 use super::meter::PolicyMeter;
-use crate::jobs::{JobHandle, JobKind, JobRules, JobStorage};
-use crate::registry::Registry;
-use crate::registry::events::NotedEvent;
+use super::work_queue::{Claim, Outcome, PolicyWork};
+use crate::Placement;
 
 /// The interval at which a job checks its windows and the other policies.
 const TICK: Duration = Duration::from_millis(250);
@@ -26,9 +26,10 @@ const TICK: Duration = Duration::from_millis(250);
 /// The time a policy pauses at a site after its job was stopped.
 const STOPPED: Duration = Duration::from_secs(3600);
 
+/// The parameters of the job.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::registry) struct ReplicateJob {
+pub struct ReplicateJob {
     policy: String,
     project: Option<String>,
     /// Two sites that were disconnected may have given one name to two policies.
@@ -37,7 +38,7 @@ pub(in crate::registry) struct ReplicateJob {
 
 /// The result of a job.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(in crate::registry) struct Replicated {
+pub struct Replicated {
     images: u64,
     bytes: u64,
 }
@@ -52,9 +53,9 @@ impl ReplicateJob {
         }
     }
 
-    fn key(&self, registry: &Registry) -> Result<PolicyKey, String> {
+    fn key(&self, placement: &Placement) -> Result<PolicyKey, String> {
         let is_meant = |key: &PolicyKey| self.id.is_none_or(|id| id == key.1);
-        let named = registry.policies_named(Some(&self.policy), self.project.as_deref());
+        let named = placement.policies_named(Some(&self.policy), self.project.as_deref());
         let found = named.into_iter().find(|(key, project, _)| is_meant(key) && *project == self.project);
         found.map(|(key, ..)| key).ok_or_else(|| {
             format!("there is no policy {:?}; a policy of a project also needs the parameter project", self.policy)
@@ -63,7 +64,7 @@ impl ReplicateJob {
 }
 
 impl JobKind for ReplicateJob {
-    type Service = Registry;
+    type Service = Placement;
     type Output = Replicated;
     type Error = String;
 
@@ -75,28 +76,29 @@ impl JobKind for ReplicateJob {
         attempts: 1,
         storage: JobStorage::AtEnd,
         runs_unstored: true,
-        while_read_only: true, ..JobRules::new("replicate", "Fetch the images that a replication policy wants at this site")
+        while_read_only: true,
+        ..JobRules::new("replicate", "Fetch the images that a replication policy wants at this site")
     };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<Replicated, String> {
+    async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<Replicated, String> {
         let is_requested = job.info().trigger != JobTrigger::Condition;
-        let key = match self.key(registry) {
+        let key = match self.key(placement) {
             Ok(key) => key,
             Err(why) if is_requested => return Err(why),
             Err(_) => return Ok(Replicated::default()),
         };
         if is_requested {
-            registry.catch_up().await;
-            registry.start_policy(&key, registry.now()).await;
+            placement.catch_up().await;
+            placement.start_policy(&key, placement.clock.now()).await;
         }
-        let Some(mut run) = Run::begin(registry, key, job) else { return Ok(Replicated::default()) };
+        let Some(mut run) = Run::begin(placement, key, job) else { return Ok(Replicated::default()) };
         run.work().await;
         if run.done.images > 0 {
             // A new image may have taken the place of an old one.
-            registry.request_prune();
+            placement.request_prune();
         }
         if run.meter.is_unsaved() {
-            run.meter.save(&registry.store, 0).await.map_err(|error| error.to_string())?;
+            run.meter.save(&placement.store, 0).await.map_err(|error| error.to_string())?;
         }
         match run.failures.values().next() {
             Some(error) => {
@@ -106,8 +108,8 @@ impl JobKind for ReplicateJob {
         }
     }
 
-    fn check_names(&self, registry: &Registry) -> Result<(), String> {
-        self.key(registry).map(drop)
+    fn check_names(&self, placement: &Placement) -> Result<(), String> {
+        self.key(placement).map(drop)
     }
 
     fn was_idle(done: &Replicated) -> bool {
@@ -117,7 +119,7 @@ impl JobKind for ReplicateJob {
 
 /// A running job.
 struct Run<'a> {
-    registry: &'a Registry,
+    placement: &'a Placement,
     key: PolicyKey,
     job: &'a JobHandle,
     meter: Arc<PolicyMeter>,
@@ -130,7 +132,8 @@ struct Run<'a> {
 
 impl Drop for Run<'_> {
     fn drop(&mut self) {
-        let (now, at, mut board) = (self.registry.clock.monotonic(), self.registry.now(), self.registry.board());
+        let (now, at, mut board) =
+            (self.placement.clock.monotonic(), self.placement.clock.now(), self.placement.board());
         for (claim, pace) in &self.running {
             pace.halt("its job has ended");
             board.settle(&self.key, claim, Outcome::Paused, now, at);
@@ -138,17 +141,17 @@ impl Drop for Run<'_> {
         if let Some(work) = board.policies.get_mut(&self.key) {
             work.jobs = work.jobs.saturating_sub(1);
         }
-        self.registry.bringing.wake.notify_one();
+        self.placement.sync.wake.notify_one();
     }
 }
 
 impl<'a> Run<'a> {
-    fn begin(registry: &'a Registry, key: PolicyKey, job: &'a JobHandle) -> Option<Self> {
-        let mut board = registry.board();
+    fn begin(placement: &'a Placement, key: PolicyKey, job: &'a JobHandle) -> Option<Self> {
+        let mut board = placement.board();
         let work = board.policies.get_mut(&key)?;
         (work.jobs, work.ordered) = (work.jobs + 1, None);
         let (running, done, failures, shown) = Default::default();
-        Some(Self { registry, key, job, meter: Arc::clone(&work.meter), running, done, failures, shown })
+        Some(Self { placement, key, job, meter: Arc::clone(&work.meter), running, done, failures, shown })
     }
 
     async fn work(&mut self) {
@@ -156,7 +159,7 @@ impl<'a> Run<'a> {
         while self.steer(&tell) {
             tokio::select! {
                 Some((pace, outcome)) = ended.recv() => self.settle(&pace, outcome),
-                () = self.registry.clock.sleep(TICK) => {}
+                () = self.placement.clock.sleep(TICK) => {}
             }
         }
         self.done.bytes += self.running.iter().map(|(_, pace)| pace.bytes.load(Ordering::Relaxed)).sum::<u64>();
@@ -164,17 +167,17 @@ impl<'a> Run<'a> {
 
     /// Starts, pauses and halts images. Returns whether the job continues.
     fn steer(&mut self, tell: &mpsc::Sender<(Arc<ImagePace>, Outcome)>) -> bool {
-        let Self { registry, key, job, .. } = *self;
-        let (now, must_stop, mut board) = (registry.clock.monotonic(), job.should_stop(), registry.board());
+        let Self { placement, key, job, .. } = *self;
+        let (now, must_stop, mut board) = (placement.clock.monotonic(), job.should_stop(), placement.board());
         let Some(work) = board.policies.get_mut(&key) else {
             job.log("the policy was deleted");
             return false;
         };
         if must_stop {
-            work.stopped_until = registry.now().plus(STOPPED);
+            work.stopped_until = placement.clock.now().plus(STOPPED);
             return false;
         }
-        work.refresh(registry.now());
+        work.refresh(placement.clock.now());
         let barrier = work.barrier.map(|(state, _)| state);
         let left = work.due(0).count() as u64;
         let is_outranked = board.policies.get(&key).is_some_and(|work| board.is_outranked(work));
@@ -191,9 +194,9 @@ impl<'a> Run<'a> {
         while !is_outranked
             && let Some(claim) = board.claim(&key, self.running.iter().all(|(claim, _)| !claim.is_retry), now)
         {
-            let pace = ImagePace::new(registry.clone(), Arc::clone(&self.meter));
+            let pace = ImagePace::new(placement.clone(), Arc::clone(&self.meter));
             self.running.push((claim.clone(), Arc::clone(&pace)));
-            registry.scope.spawn("replication of an image", attempt(registry.clone(), claim, pace, tell.clone()));
+            placement.scope.spawn("replication of an image", attempt(placement.clone(), claim, pace, tell.clone()));
         }
         let progress = (self.done.images, self.done.images + left);
         if std::mem::replace(&mut self.shown, progress) != progress {
@@ -210,8 +213,8 @@ impl<'a> Run<'a> {
     /// Notifies webhooks of the result of an image's replication.
     fn note(&self, claim: &Claim, status: &str, message: &str) {
         let details = serde_json::json!({ "status": status, "message": message });
-        let event = NotedEvent::of_image(RegistryEventType::Replication, (&claim.repository, claim.digest), details);
-        self.registry.note_event(NotedEvent { tags: claim.tag.iter().cloned().collect(), ..event }, None);
+        let event = SiteEvent::of_image(RegistryEventType::Replication, (&claim.repository, claim.digest), details);
+        self.placement.audit.note_event(SiteEvent { tags: claim.tag.iter().cloned().collect(), ..event }, None);
     }
 
     fn settle(&mut self, pace: &Arc<ImagePace>, outcome: Outcome) {
@@ -244,29 +247,35 @@ impl<'a> Run<'a> {
             }
             Outcome::Failed(..) | Outcome::Paused | Outcome::DiskFull => {}
         }
-        self.registry.board().settle(&self.key, &claim, outcome, self.registry.clock.monotonic(), self.registry.now());
+        self.placement.board().settle(
+            &self.key,
+            &claim,
+            outcome,
+            self.placement.clock.monotonic(),
+            self.placement.clock.now(),
+        );
     }
 }
 
 /// Always reports an outcome, even after a panic.
 async fn attempt(
-    registry: Registry,
+    placement: Placement,
     claim: Claim,
     pace: Arc<ImagePace>,
     tell: mpsc::Sender<(Arc<ImagePace>, Outcome)>,
 ) {
-    let (scope, own) = (registry.scope.clone(), Arc::clone(&pace));
+    let (scope, own) = (placement.scope.clone(), Arc::clone(&pace));
     let work = async move {
         tokio::select! {
-            outcome = Box::pin(registry.bring_image(&claim, &own)) => outcome,
-            () = registry.scope.stopping() => Outcome::Paused,
+            outcome = Box::pin(placement.bring_image(&claim, &own)) => outcome,
+            () = placement.scope.stopping() => Outcome::Paused,
         }
     };
     let outcome = scope.run("replication of an image", work).await;
     drop(tell.send((pace, outcome.unwrap_or_else(|lost| Outcome::Failed(State::Failing, lost.to_string())))).await);
 }
 
-impl Registry {
+impl Placement {
     /// Makes the images pushed up to `at` due, and cancels the pauses after failures and after a stop.
     pub(super) async fn start_policy(&self, key: &PolicyKey, at: Timestamp) {
         let meter = {
@@ -275,10 +284,10 @@ impl Registry {
             work.meter.start(at);
             work.stopped_until = Timestamp(0);
             work.retry_now();
-            work.refresh(self.now());
+            work.refresh(self.clock.now());
             Arc::clone(&work.meter)
         };
-        self.bringing.wake.notify_one();
+        self.sync.wake.notify_one();
         if let Err(error) = meter.save(&self.store, 0).await {
             tracing::warn!(%error, "the start of a policy could not be stored: a restart ends this run");
         }

@@ -6,19 +6,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use api_types::placement::LastKnownCopy;
+use api_types::replication_status::{LaggingImage, PolicyAtSite, ReplicationState as State};
+use content::{ArtifactError, PlacementView};
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedImage, PlacementRule};
 use protocol::record::ScopeId;
 use protocol::record::governed::PlacementPolicy;
 use protocol::{RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
-use wire::placement::LastKnownCopy;
-use wire::replication_status::{LaggingImage, PolicyAtSite, ReplicationState as State};
 
 use super::PolicyKey;
 use super::status::MAX_LAGGING;
-use crate::registry::placement::PlacementView;
-use crate::registry::{Registry, ShelfError};
+use crate::Placement;
 
 /// A report with the same figures replaces the stored one after this time.
 const RENEW: Duration = Duration::from_secs(60);
@@ -54,7 +54,7 @@ impl LastReport {
 
 /// The stored reports of some sites.
 #[derive(Debug, Default)]
-pub(in crate::registry) struct LastReports {
+pub(crate) struct LastReports {
     sites: BTreeMap<NodeKey, BTreeMap<PolicyKey, LastReport>>,
     changed: BTreeSet<NodeKey>,
 }
@@ -82,7 +82,7 @@ impl LastReports {
     }
 
     /// Returns the state of an image that a rule wants at a site, if the site's last report on that rule determines it.
-    pub(in crate::registry) fn copy(
+    pub(crate) fn copy(
         &self,
         site: &NodeKey,
         (view, project, rule): (&PlacementView, ScopeId, &PlacementRule),
@@ -124,9 +124,9 @@ fn row_name(site: &NodeKey) -> String {
     format!("placement.reported.{site}")
 }
 
-impl Registry {
+impl Placement {
     /// A row that can't be read counts as no report.
-    pub(in crate::registry) async fn last_reports(&self, sites: Vec<NodeKey>) -> LastReports {
+    pub(crate) async fn last_reports(&self, sites: Vec<NodeKey>) -> LastReports {
         let mut reports = LastReports::default();
         for site in sites {
             let row = self.store.meta().local(row_name(&site)).await.ok().flatten();
@@ -194,8 +194,8 @@ impl Registry {
         view: &PlacementView,
         silent: &SilentSites,
         reports: &LastReports,
-    ) -> Result<BTreeMap<(NodeKey, PolicyKey), Tally>, ShelfError> {
-        let (mut tallies, mut after, now) = (BTreeMap::<_, Tally>::new(), None, self.now());
+    ) -> Result<BTreeMap<(NodeKey, PolicyKey), Tally>, ArtifactError> {
+        let (mut tallies, mut after, now) = (BTreeMap::<_, Tally>::new(), None, self.clock.now());
         loop {
             let page = self.covered_repositories(view, after.as_ref()).await?;
             for (project, name) in &page.items {

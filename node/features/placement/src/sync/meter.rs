@@ -6,16 +6,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use api_types::replication_status::ReplicationState as State;
+use base::cost::Mutex;
 use protocol::Timestamp;
+use protocol::io::Clock;
 use protocol::record::governed::PlacementPolicy;
-use protocol::seam::Clock;
 use serde::{Deserialize, Serialize};
 use storage::Store;
 use storage::meta::MetaError;
-use wire::replication_status::ReplicationState as State;
 
-use super::{PolicyKey, Windows};
+use super::PolicyKey;
+use super::windows::Windows;
 
 /// Ranges begin at multiples of this.
 const GROUP: u64 = protocol::tree::GROUP as u64;
@@ -289,7 +290,8 @@ impl PolicyMeter {
 
 #[cfg(test)]
 mod tests {
-    use ground::world::stepped::Stepped;
+
+    use base::os::stepped::Stepped;
 
     use super::*;
 

@@ -8,36 +8,32 @@
 //! Only those responses, the month's bytes and the manual `starts` are stored. Everything else is recomputed after a
 //! restart.
 
-mod board;
 mod changes;
 mod compare;
 mod follow;
 mod image;
-mod last_known;
+pub(crate) mod job;
+pub(crate) mod last_known;
 mod meter;
 mod pulled;
-mod run;
-mod sites;
+pub(crate) mod sites;
 mod starts;
 mod status;
-mod windows;
+pub(crate) mod windows;
+mod work_queue;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
+use storage::error::InternalError;
 use tokio::sync::{Notify, watch};
 
-use super::Registry;
-pub(super) use last_known::LastReports;
-pub(super) use run::ReplicateJob;
-pub use sites::StatusQuery;
-pub use starts::PreheatStart;
-pub use windows::Windows;
+use crate::Placement;
 
 /// The schedule of a policy that only starts manually.
 pub const MANUAL: &str = "manual";
@@ -50,8 +46,8 @@ const CATCH_UP: Duration = Duration::from_secs(2);
 
 /// The state of this module in one registry.
 #[derive(Debug, Default)]
-pub(super) struct BringingState {
-    board: Mutex<board::Board>,
+pub(super) struct SyncState {
+    board: Mutex<work_queue::WorkQueue>,
     /// The bytes received so far of each unfinished blob.
     partial: Mutex<BTreeMap<Digest, u64>>,
     /// Repositories that were pulled since the last comparison.
@@ -64,32 +60,36 @@ pub(super) struct BringingState {
     starting: tokio::sync::Mutex<()>,
 }
 
-impl Registry {
-    fn board(&self) -> MutexGuard<'_, board::Board> {
-        self.bringing.board.lock()
+impl Placement {
+    fn board(&self) -> MutexGuard<'_, work_queue::WorkQueue> {
+        self.sync.board.lock()
     }
 
     /// Waits until the work queue reflects everything committed before this call. Returns `false` on timeout.
     async fn catch_up(&self) -> bool {
-        let ticket = self.bringing.asked.fetch_add(1, Ordering::AcqRel) + 1;
-        let mut answered = self.bringing.answered.subscribe();
-        self.bringing.wake.notify_one();
+        let ticket = self.sync.asked.fetch_add(1, Ordering::AcqRel) + 1;
+        let mut answered = self.sync.answered.subscribe();
+        self.sync.wake.notify_one();
         tokio::select! {
             done = async { answered.wait_for(|done| *done >= ticket).await.is_ok() } => done,
             () = self.clock.sleep(CATCH_UP) => false,
         }
     }
 
-    /// Stores the pull counts, and schedules a new comparison of the pulled repositories. Call it periodically, and
-    /// before the store closes.
-    pub async fn store_pull_counts(&self) {
-        let repositories = self.flush_pull_counts().await.unwrap_or_else(|error| {
+    /// Stores the pull counts. Call it periodically, and before the store closes.
+    pub async fn save_pull_counts(&self) {
+        if let Err(error) = self.note_pulls().await {
             tracing::warn!(%error, "pull counts could not be stored yet");
-            BTreeSet::new()
-        });
-        if !repositories.is_empty() && self.placement_rules().all().any(|(_, rule)| rule.depends_on_pulls()) {
-            self.bringing.pulled.lock().extend(repositories);
-            self.bringing.wake.notify_one();
         }
+    }
+
+    /// Stores the pull counts, and schedules a new comparison of the pulled repositories.
+    pub async fn note_pulls(&self) -> Result<(), InternalError> {
+        let repositories = self.registry.flush_pull_counts().await?;
+        if !repositories.is_empty() && self.model.placement_rules().all().any(|(_, rule)| rule.depends_on_pulls()) {
+            self.sync.pulled.lock().extend(repositories);
+            self.sync.wake.notify_one();
+        }
+        Ok(())
     }
 }

@@ -6,16 +6,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::replication_status::ReplicationState as State;
+use futures::future::BoxFuture;
 use protocol::record::governed::PlacementPolicy;
 use protocol::{Digest, RepositoryName};
-use wire::replication_status::ReplicationState as State;
+use transfer::DownloadPace;
 
 use super::PolicyKey;
-use super::board::{Claim, Outcome};
 use super::image::ImagePace;
 use super::meter::PolicyMeter;
-use crate::fetch::DownloadPace;
-use crate::registry::Registry;
+use super::work_queue::{Claim, Outcome};
+use crate::Placement;
 
 /// The interval between checks that the window is still open.
 const TICK: Duration = Duration::from_millis(250);
@@ -23,9 +24,19 @@ const TICK: Duration = Duration::from_millis(250);
 /// The key of the meter that applies where no policy does. Policies have ids from 1.
 const NO_POLICY: PolicyKey = (None, 0);
 
-impl Registry {
+impl Placement {
+    /// Runs the registry's completion of pulled images, with this service as its way to other sites.
+    pub(crate) async fn complete_pulled_images(self: Arc<Self>) {
+        let registry = Arc::clone(&self.registry);
+        let fetch = move |name, digest, platforms| -> BoxFuture<'static, _> {
+            let this = Arc::clone(&self);
+            Box::pin(async move { this.bring_pulled_image(&name, digest, &platforms).await })
+        };
+        registry.keep_images_whole(Arc::new(fetch)).await;
+    }
+
     /// Makes one attempt, and returns the obstacle if the image is still incomplete.
-    pub(in crate::registry) async fn bring_pulled_image(
+    pub(crate) async fn bring_pulled_image(
         &self,
         name: &RepositoryName,
         digest: Digest,
@@ -59,14 +70,14 @@ impl Registry {
 
     /// Returns the rate limiter for a blob that no client at this site waits for; `None` while the repository's
     /// policies block transfers.
-    pub(in crate::registry) async fn background_pace(&self, name: &RepositoryName) -> Option<Arc<dyn DownloadPace>> {
+    pub(crate) async fn background_pace(&self, name: &RepositoryName) -> Option<Arc<dyn DownloadPace>> {
         Some(ImagePace::new(self.clone(), self.meter_for(name).await.ok()?.1))
     }
 
     /// Returns the meter of the highest-priority covering policy that may transfer now, or else the reason to wait.
     async fn meter_for(&self, name: &RepositoryName) -> Result<(PolicyKey, Arc<PolicyMeter>), State> {
-        let project = self.directory.read(|book| book.project(&name.project()).cloned()).ok_or(State::Failing)?;
-        let view = self.placement_view().await;
+        let project = self.model.read(|book| book.project(&name.project()).cloned()).ok_or(State::Failing)?;
+        let view = self.content.placement_view().await;
         let mut rules = view.rules_at(view.me(), &project, name.path());
         rules.sort_by_key(|rule| Reverse(rule.policy().priority));
         let (mut board, mut obstacle) = (self.board(), None);
@@ -76,7 +87,7 @@ impl Registry {
             let Some(work) = board.policies.get_mut(&key).filter(|work| *work.policy() == *rule.policy()) else {
                 return Err(State::CatchingUp);
             };
-            work.refresh(self.now());
+            work.refresh(self.clock.now());
             match work.barrier {
                 Some((state, _)) => obstacle = obstacle.or(Some(state)),
                 None => return Ok((key, Arc::clone(&work.meter))),

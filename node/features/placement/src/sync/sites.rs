@@ -8,10 +8,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use ground::workers::places::WorkSlot;
+use api_types::replication_status::{PolicyAtSite, PolicyStatus, ReplicationState as State, ReplicationStatus};
+use auth::policy::AdminPermit;
+use base::cost::Mutex;
+use base::workers::slots::WorkSlot;
 use mesh::link::{Exchange, StreamError};
-use mesh::ports::PortFuture;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule};
@@ -19,17 +20,15 @@ use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use site::services::PLACEMENT_HEAD;
 use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::Operation;
 use tokio::sync::mpsc;
-use wire::replication_status::{PolicyAtSite, PolicyStatus, ReplicationState as State, ReplicationStatus};
 
+use super::PolicyKey;
 use super::last_known::LastReport;
 use super::status::MAX_LAGGING;
-use super::{PolicyKey};
-use crate::mesh::services::{PLACEMENT_HEAD, PlacementReports};
-use crate::policy::AdminPermit;
-use crate::registry::Registry;
+use crate::Placement;
 
 /// Sites polled concurrently.
 const AT_ONCE: usize = 32;
@@ -91,14 +90,14 @@ enum Asked {
 /// A site's reports, or the reason there are none.
 type Answer = Result<BTreeMap<PolicyKey, Report>, State>;
 
-impl Registry {
+impl Placement {
     /// The policies with this name and project, each with the name of its project.
     pub(super) fn policies_named(
         &self,
         name: Option<&str>,
         project: Option<&str>,
     ) -> Vec<(PolicyKey, Option<String>, PlacementRule)> {
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let all = book.placement_rules().all().filter(|(_, rule)| name.is_none_or(|it| it == rule.policy().name));
             let found = all.filter_map(|(scope, rule)| {
                 let of = scope.and_then(|scope| book.project_of(&scope)).map(|project| project.name.to_string());
@@ -129,10 +128,10 @@ impl Registry {
     /// then has figures even if its status was never requested. Nothing is sent while all sites are complete.
     pub async fn collect_site_reports(&self) {
         loop {
-            let sites = self.mesh.records().present().count();
+            let sites = self.site.records().present().count();
             self.clock.sleep(COLLECT.max(Duration::from_secs(sites as u64))).await;
             let policies = self.policies_named(None, None);
-            let is_authority = self.mesh.records().present().administers(&self.store.meta().author());
+            let is_authority = self.site.records().present().administers(&self.store.meta().author());
             if sites > 1 && is_authority && !policies.is_empty() {
                 Box::pin(self.ask_sites(policies, None, Asked::Outdated, None)).await;
             }
@@ -153,8 +152,8 @@ impl Registry {
         policies.first()?;
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, "job/replicate".to_owned());
         let details = json!({ "action": "run", "parameters": { "policy": name, "project": project } });
-        self.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
-        Some(Box::pin(self.ask_sites(policies, Some(self.now()), Asked::All, Some(turn))).await)
+        self.audit.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
+        Some(Box::pin(self.ask_sites(policies, Some(self.clock.now()), Asked::All, Some(turn))).await)
     }
 
     async fn ask_sites(
@@ -165,17 +164,17 @@ impl Registry {
         turn: Option<WorkSlot>,
     ) -> ReplicationStatus {
         policies.sort_by(|one, other| (&one.1, &one.2.policy().name).cmp(&(&other.1, &other.2.policy().name)));
-        let (view, roster) = (self.placement_view().await, self.mesh.records().present());
+        let (view, roster) = (self.content.placement_view().await, self.site.records().present());
         let me = *view.me();
         let may_hold = |site: &NodeKey, scope: &ScopeId| *site == me || roster.may_hold(site, scope);
         let selects = |site: &PlacedSite, (scope, _): &PolicyKey, rule: &PlacementRule| {
             rule.selects_site(site) && scope.is_none_or(|scope| may_hold(&site.key, &scope))
         };
         let (mut answers, mut questions) = (BTreeMap::<NodeKey, Answer>::new(), VecDeque::new());
-        let shown = self.mesh.shown().await.sites;
+        let shown = self.site.shown().await.sites;
         let shown: BTreeMap<NodeKey, _> =
             shown.iter().filter_map(|site| Some((site.node.parse().ok()?, site))).collect();
-        let (began, is_caught_up) = (self.now(), self.catch_up().await);
+        let (began, is_caught_up) = (self.clock.now(), self.catch_up().await);
         for site in view.sites() {
             let own = policies.iter().filter(|(key, _, rule)| selects(site, key, rule));
             let question = Question { policies: own.map(|(key, _, it)| (*key, it.policy().updated)).collect(), start };
@@ -307,7 +306,7 @@ impl Registry {
     async fn ask_site(&self, site: NodeKey, question: &Question) -> Answer {
         // A site drops a stream whose header it does not know.
         let broken = |error| if error == StreamError::Reset { State::OldVersion } else { State::Silent };
-        let (member, mut reports) = (self.mesh.member().ok_or(State::Silent)?, BTreeMap::new());
+        let (member, mut reports) = (self.site.member().ok_or(State::Silent)?, BTreeMap::new());
         for policies in question.policies.chunks(MAX_POLICIES) {
             let (mut send, mut recv) = member.open(site, PLACEMENT_HEAD).await.map_err(|_| State::Silent)?;
             recv.allow((policies.len() * (MAX_REPORT + 16)) as u64);
@@ -334,7 +333,7 @@ impl Registry {
             if question.policies.iter().all(knows) {
                 break;
             }
-            self.bringing.wake.notify_one();
+            self.sync.wake.notify_one();
             self.clock.sleep(LOOK).await;
         }
         for (key, _) in &question.policies {
@@ -344,7 +343,7 @@ impl Registry {
 
     /// A policy in a scope hidden from the requester is reported like an unknown one.
     fn reports(&self, question: &Question, is_caught_up: bool, is_shown: &dyn Fn(&ScopeId) -> bool) -> Vec<Report> {
-        let (board, times) = (self.board(), (self.clock.monotonic(), self.now()));
+        let (board, times) = (self.board(), (self.clock.monotonic(), self.clock.now()));
         let report = |(key, _): &(PolicyKey, Timestamp)| match board
             .policies
             .get(key)
@@ -359,7 +358,11 @@ impl Registry {
         question.policies.iter().map(report).collect()
     }
 
-    async fn answer_site(&self, peer: NodeKey, Exchange { mut send, mut recv, .. }: Exchange) -> io::Result<()> {
+    pub(crate) async fn answer_site(
+        &self,
+        peer: NodeKey,
+        Exchange { mut send, mut recv, .. }: Exchange,
+    ) -> io::Result<()> {
         recv.allow(2 * MAX_QUESTION as u64);
         let frame = tokio::select! {
             frame = recv.next_within(MAX_QUESTION) => frame.map_err(io::Error::other)?,
@@ -371,7 +374,7 @@ impl Registry {
             keys.len() == it.policies.len() && keys.len() <= MAX_POLICIES
         };
         let question = question.filter(is_sound).ok_or(io::ErrorKind::InvalidData)?;
-        let roster = self.mesh.records().present();
+        let roster = self.site.records().present();
         let is_shown = |scope: &ScopeId| roster.may_hold(&peer, scope);
         if roster.administers(&peer) {
             let own = question.policies.iter().filter(|(key, _)| key.0.as_ref().is_none_or(is_shown));
@@ -385,5 +388,3 @@ impl Registry {
         send.finish().await.map_err(io::Error::other)
     }
 }
-
-

@@ -1,12 +1,13 @@
 //! The starts of preheat policies, which Harbor's clients track as executions. State: the latest ones requested at this
 //! site, in one local value.
 
+use auth::policy::AdminPermit;
 use protocol::Timestamp;
 use protocol::record::governed::PlacementPolicy;
 use serde::{Deserialize, Serialize};
+use storage::error::InternalError;
 
-use crate::policy::AdminPermit;
-use crate::registry::{InternalFault, Registry};
+use crate::Placement;
 
 const ROW: &str = "preheat.starts";
 
@@ -24,8 +25,8 @@ pub struct PreheatStart {
     policy: (u32, Timestamp),
 }
 
-impl Registry {
-    async fn stored_starts(&self) -> Result<Vec<PreheatStart>, InternalFault> {
+impl Placement {
+    async fn stored_starts(&self) -> Result<Vec<PreheatStart>, InternalError> {
         let stored = self.store.meta().local(ROW.to_owned()).await?;
         Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())
     }
@@ -35,7 +36,7 @@ impl Registry {
         &self,
         _permit: &AdminPermit,
         policy: &PlacementPolicy,
-    ) -> Result<Vec<PreheatStart>, InternalFault> {
+    ) -> Result<Vec<PreheatStart>, InternalError> {
         let all = self.stored_starts().await?;
         Ok(all.into_iter().filter(|start| start.policy == (policy.id, policy.created)).collect())
     }
@@ -45,11 +46,11 @@ impl Registry {
         &self,
         _permit: &AdminPermit,
         policy: &PlacementPolicy,
-    ) -> Result<u32, InternalFault> {
-        let _turn = self.bringing.starting.lock().await;
+    ) -> Result<u32, InternalError> {
+        let _turn = self.sync.starting.lock().await;
         let mut all = self.stored_starts().await?;
         let id = all.first().map_or(0, |last| last.id).max(policy.id).saturating_add(1);
-        all.insert(0, PreheatStart { id, at: self.now(), policy: (policy.id, policy.created) });
+        all.insert(0, PreheatStart { id, at: self.clock.now(), policy: (policy.id, policy.created) });
         all.truncate(KEPT);
         self.store.meta().put_locals(vec![(ROW.to_owned(), serde_json::to_vec(&all).ok())]).await?;
         Ok(id)

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use api_types::live::ChangeTopic;
+use api_types::replication_status::{LaggingImage, PolicyAtSite, ReplicationState as State, ReplicationTrouble};
 use protocol::Timestamp;
 use protocol::record::ScopeId;
 use protocol::record::governed::PlacementMode;
 use serde_json::json;
-use wire::live::ChangeTopic;
-use wire::replication_status::{LaggingImage, PolicyAtSite, ReplicationState as State, ReplicationTrouble};
 
-use super::board::{Board, Missing, PolicyWork};
 use super::compare::fingerprint;
-use crate::registry::Registry;
+use super::work_queue::{Missing, PolicyWork, WorkQueue};
+use crate::Placement;
 
 /// Missing images that a status names.
 pub(super) const MAX_LAGGING: usize = 5;
@@ -41,7 +41,7 @@ fn shortened(text: &str) -> String {
     text[..text.floor_char_boundary(MAX_ERROR)].to_owned()
 }
 
-impl Board {
+impl WorkQueue {
     /// Returns a fingerprint that is equal at two sites with the same state of a policy, within the scopes that both
     /// may hold.
     pub(super) fn basis(&self, work: &PolicyWork, is_shared: &dyn Fn(&ScopeId) -> bool) -> u64 {
@@ -141,10 +141,10 @@ fn trouble(work: &PolicyWork, figures: &PolicyAtSite, at: Timestamp) -> Option<R
     })
 }
 
-impl Registry {
+impl Placement {
     /// Updates the metrics and the problems, and notifies listeners of changes.
     pub(super) fn publish_figures(&self, published: &mut Published) {
-        let (now, at, board) = (self.clock.monotonic(), self.now(), self.board());
+        let (now, at, board) = (self.clock.monotonic(), self.clock.now(), self.board());
         let has_jobs = board.policies.values().any(|work| work.jobs > 0);
         let has_finished = published.has_jobs && !has_jobs;
         if now < published.at + PERIOD && !has_finished || board.is_stale && !board.policies.is_empty() {
@@ -153,35 +153,34 @@ impl Registry {
         let all: Vec<_> = board.policies.values().map(|it| (it, board.figures(it, &|_| true, (now, at)))).collect();
         let troubles: Vec<_> = all.iter().filter_map(|(work, figures)| trouble(work, figures, at)).collect();
         let metrics = &self.metrics;
-            let (levels, sites) = (&metrics.replication, || all.iter().map(|(_, figures)| figures));
-            let percent = |(work, figures): &(&PolicyWork, PolicyAtSite)| {
-                let used = figures.month_bytes.saturating_mul(100).checked_div(work.policy().monthly_bytes);
-                if figures.state == State::BudgetUsed { Some(100) } else { used }
-            };
-            levels.wanted.set(sites().map(|it| it.wanted).sum());
-            levels.held.set(sites().map(|it| it.held).sum());
-            levels.pending_bytes.set(sites().map(|it| it.pending_bytes).fold(0, u64::saturating_add));
-            levels.lag.set(sites().map(|it| it.lag_seconds).max().unwrap_or(0));
-            levels.troubled.set(troubles.len() as u64);
-            levels.budget_used.set(all.iter().filter_map(percent).max().unwrap_or(0));
+        let (levels, sites) = (&metrics.replication, || all.iter().map(|(_, figures)| figures));
+        let percent = |(work, figures): &(&PolicyWork, PolicyAtSite)| {
+            let used = figures.month_bytes.saturating_mul(100).checked_div(work.policy().monthly_bytes);
+            if figures.state == State::BudgetUsed { Some(100) } else { used }
+        };
+        levels.wanted.set(sites().map(|it| it.wanted).sum());
+        levels.held.set(sites().map(|it| it.held).sum());
+        levels.pending_bytes.set(sites().map(|it| it.pending_bytes).fold(0, u64::saturating_add));
+        levels.lag.set(sites().map(|it| it.lag_seconds).max().unwrap_or(0));
+        levels.troubled.set(troubles.len() as u64);
+        levels.budget_used.set(all.iter().filter_map(percent).max().unwrap_or(0));
         let figures: Vec<_> = all.iter().map(|(_, it)| (it.state, it.wanted, it.held, it.pending_bytes)).collect();
         drop(board);
         let count = troubles.len().min(MAX_TROUBLES);
         if self.troubles.send_replace(troubles.into_iter().take(count).collect()).len() != count {
-            self.announce(ChangeTopic::Node);
+            self.audit.announce(ChangeTopic::Node);
         }
         if figures != published.figures {
-            self.announce(ChangeTopic::Replication);
+            self.audit.announce(ChangeTopic::Replication);
         }
         *published = Published { at: now, has_jobs, figures };
     }
 }
 
-impl Registry {
+impl Placement {
     /// The replication policies that fail or lag at this site.
     #[must_use]
     pub fn replication_troubles(&self) -> Vec<ReplicationTrouble> {
         self.troubles.borrow().clone()
     }
 }
-

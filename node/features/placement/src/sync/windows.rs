@@ -2,10 +2,9 @@
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
+use jobs::JobTiming;
 use protocol::Timestamp;
 use protocol::record::governed::{PlacementMode, PlacementPolicy};
-
-use crate::jobs::JobTiming;
 
 const DAY_NAMES: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 const EVERY_DAY: u8 = 0x7f;
@@ -26,7 +25,7 @@ struct Window {
 
 /// The time windows in which a policy may transfer.
 #[derive(Clone, Debug)]
-pub struct Windows {
+pub(crate) struct Windows {
     windows: Vec<Window>,
     zone: TimeZone,
     schedule: JobTiming,
@@ -101,7 +100,7 @@ impl Windows {
     ///
     /// # Errors
     /// A message for the user that describes the invalid value.
-    pub fn parse(policy: &PlacementPolicy) -> Result<Self, String> {
+    pub(crate) fn parse(policy: &PlacementPolicy) -> Result<Self, String> {
         let zone = match policy.time_zone.trim() {
             "" => TimeZone::UTC,
             name => TimeZone::get(name).ok().filter(|zone| !zone.is_unknown()).ok_or_else(|| {
@@ -122,19 +121,19 @@ impl Windows {
 
     /// Whether transfers are allowed at this time. Without windows they always are.
     #[must_use]
-    pub fn is_open_at(&self, now: Timestamp) -> bool {
+    pub(crate) fn is_open_at(&self, now: Timestamp) -> bool {
         self.windows.is_empty() || self.periods(now, 2).iter().any(|(opens, closes)| (*opens..*closes).contains(&now))
     }
 
     /// Returns the time the next window opens after `now`.
     #[must_use]
-    pub fn next_opening(&self, now: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn next_opening(&self, now: Timestamp) -> Option<Timestamp> {
         self.periods(now, DAYS_AHEAD).into_iter().map(|(opens, _)| opens).find(|opens| *opens > now)
     }
 
     /// Returns the closing time of the window open at `now`, or else of the next one; `None` if none ever closes.
     #[must_use]
-    pub fn next_closing(&self, now: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn next_closing(&self, now: Timestamp) -> Option<Timestamp> {
         let periods = self.periods(now, DAYS_AHEAD);
         // Windows that cover the whole week have become one period.
         periods.iter().map(|(_, closes)| *closes).find(|closes| *closes > now).filter(|_| periods.len() > 1)
@@ -142,27 +141,27 @@ impl Windows {
 
     /// The first time of the schedule after `now`.
     #[must_use]
-    pub fn next_start(&self, now: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn next_start(&self, now: Timestamp) -> Option<Timestamp> {
         let next = self.schedule.cron_after(self.wall_clock(now)?)?;
         self.instants(next)?.into_iter().filter(|at| *at > now).min()
     }
 
     /// The last time of the schedule up to `now`.
     #[must_use]
-    pub fn last_start(&self, now: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn last_start(&self, now: Timestamp) -> Option<Timestamp> {
         let last = self.schedule.cron_up_to(self.wall_clock(now)?)?;
         self.instants(last)?.into_iter().filter(|at| *at <= now).max()
     }
 
     /// The number of the calendar month, counted from the year 0.
     #[must_use]
-    pub fn month(&self, now: Timestamp) -> i32 {
+    pub(crate) fn month(&self, now: Timestamp) -> i32 {
         self.local(now).map_or(0, |at| i32::from(at.year()) * 12 + i32::from(at.month()))
     }
 
     /// Returns the start of the next calendar month.
     #[must_use]
-    pub fn next_month(&self, now: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn next_month(&self, now: Timestamp) -> Option<Timestamp> {
         self.instant(self.local(now)?.date().last_of_month(), MINUTES_OF_DAY)
     }
 
@@ -213,6 +212,7 @@ impl Windows {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     fn at(text: &str) -> Timestamp {

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::replication_status::ReplicationState as State;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::record::governed::{PlacementMode, PlacementPolicy};
 use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
-use wire::replication_status::ReplicationState as State;
 
 use super::PolicyKey;
 use super::meter::PolicyMeter;
@@ -125,7 +125,7 @@ pub(super) enum Outcome {
 
 /// The work queue of all policies at this site.
 #[derive(Debug, Default)]
-pub(super) struct Board {
+pub(super) struct WorkQueue {
     pub(super) policies: BTreeMap<PolicyKey, PolicyWork>,
     /// Counts comparisons of repositories.
     pub(super) serial: u64,
@@ -200,7 +200,7 @@ impl PolicyWork {
     }
 }
 
-impl Board {
+impl WorkQueue {
     /// Applies a comparison's result, preserving the history of attempts.
     pub(super) fn replace(&mut self, repository: &RepositoryName, mut shares: BTreeMap<PolicyKey, Share>) {
         self.serial += 1;
@@ -302,7 +302,8 @@ impl Board {
 
 #[cfg(test)]
 mod tests {
-    use ground::world::stepped::Stepped;
+
+    use base::os::stepped::Stepped;
 
     use super::*;
 
@@ -310,8 +311,8 @@ mod tests {
     const HIGH: PolicyKey = (None, 2);
 
     /// Builds two policies whose keys are their priorities. Each lacks images pushed at these times.
-    fn board(pushed: &[u8]) -> Board {
-        let (mut board, mut shares) = (Board::default(), BTreeMap::new());
+    fn board(pushed: &[u8]) -> WorkQueue {
+        let (mut board, mut shares) = (WorkQueue::default(), BTreeMap::new());
         for (key, priority) in [(LOW, 1), (HIGH, 2)] {
             let policy = PlacementPolicy { priority, ..PlacementPolicy::default() };
             let mut work =

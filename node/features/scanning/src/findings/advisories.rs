@@ -1,15 +1,14 @@
 //! The descriptions and links of vulnerabilities, which verdicts do not hold. State: those that were last read from reports.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::PoisonError;
 use std::time::Duration;
 
+use api_types::findings::VulnerabilityItem;
 use protocol::record::ScopeId;
 use scanners::{ReportedFinding, ScanReport};
-use wire::findings::VulnerabilityItem;
 
 use super::search::JudgedImage;
-use crate::registry::Registry;
+use crate::Scanning;
 
 /// The most advisories that are kept, and the most bytes of a description and of a link.
 const MAX_KEPT: usize = 8192;
@@ -45,7 +44,7 @@ impl Advisories {
     }
 }
 
-impl Registry {
+impl Scanning {
     /// Adds descriptions and links to findings whose images' reports can be fetched quickly.
     pub(super) async fn describe_findings(&self, items: &mut [(&JudgedImage, VulnerabilityItem)]) {
         let advisories = || self.findings.advisories.lock();
@@ -70,7 +69,7 @@ impl Registry {
     /// Returns an image's full report, if it is available before the deadline.
     pub(super) async fn report_of(&self, image: &JudgedImage, deadline: Duration) -> Option<ScanReport> {
         let scope = image.project.scope;
-        let verdicts = self.verdicts_of(scope, &image.repository, &image.digest).await.ok()?;
+        let verdicts = self.gates.verdicts_of(scope, &image.repository, &image.digest).await.ok()?;
         self.report_until((scope, &image.repository), &verdicts.first()?.verdict, deadline).await
     }
 }

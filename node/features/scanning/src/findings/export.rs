@@ -3,20 +3,22 @@
 //! No file is kept. It is written when it is downloaded, from the findings and the owner's rights of that moment.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
-use ground::workers::breathe;
-use ground::workers::places::Party;
+use api_types::findings::{ScanDataExportExecution, ScanDataExportRequest};
+use auth::PrincipalKind;
+use auth::policy::{Permission, ProjectPermit, Resource, Verb, Visibility, rights};
+use base::workers::breathe;
+use base::workers::slots::Tenant;
+use content::ArtifactError;
+use model::USER_ADMIN;
 use protocol::Timestamp;
 use scanners::ScanReport;
-use wire::findings::{ScanDataExportExecution, ScanDataExportRequest};
+use storage::error::InternalError;
 
 use super::search::{ImageChoice, JudgedImage};
-use crate::auth::PrincipalKind;
-use crate::directory::USER_ADMIN;
-use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb, rights};
-use crate::registry::{InternalFault, Registry, ShelfError};
+use crate::Scanning;
 
 /// The permission to request an export.
 pub const EXPORT_FINDINGS: Permission = Permission::new(Resource::ExportCve, Verb::Create);
@@ -63,7 +65,7 @@ pub enum ExportError {
     TooLarge,
     /// The findings can't be read.
     #[error(transparent)]
-    Shelf(#[from] ShelfError),
+    Shelf(#[from] ArtifactError),
     /// The file can't be written.
     #[error(transparent)]
     Csv(#[from] csv::Error),
@@ -72,7 +74,7 @@ pub enum ExportError {
 #[derive(Clone, Debug)]
 pub(super) struct Export {
     owner: PrincipalKind,
-    party: Party,
+    party: Tenant,
     project: u32,
     criteria: ScanDataExportRequest,
     made: Timestamp,
@@ -116,10 +118,10 @@ impl Sheet {
     }
 }
 
-impl Registry {
+impl Scanning {
     fn exports(&self) -> MutexGuard<'_, Vec<Export>> {
         let mut exports = self.findings.exports.lock();
-        exports.retain(|export| self.now().since(export.made) < LIFETIME);
+        exports.retain(|export| self.clock.now().since(export.made) < LIFETIME);
         exports
     }
 
@@ -138,7 +140,7 @@ impl Registry {
         // A counter would reveal how many exports others have made.
         let mut random = [0; 4];
         self.entropy.fill(&mut random);
-        let (id, owner, made) = (i64::from(u32::from_be_bytes(random) >> 1).max(1), permit.holder(), self.now());
+        let (id, owner, made) = (i64::from(u32::from_be_bytes(random) >> 1).max(1), permit.holder(), self.clock.now());
         let user_id = match owner {
             PrincipalKind::User(id) => id,
             PrincipalKind::Operator => USER_ADMIN,
@@ -151,11 +153,11 @@ impl Registry {
             status: "Success".into(),
             status_text: String::new(),
             trigger: "MANUAL".into(),
-            start_time: wire::time(made),
-            end_time: wire::time(made),
+            start_time: api_types::time(made),
+            end_time: api_types::time(made),
             file_present: true,
         };
-        let party = self.party_of(owner, None);
+        let party = self.projects.party_of(owner, None);
         let mut exports = self.exports();
         exports.insert(0, Export { owner, party, project: permit.project().settings.id, criteria, made, shown });
         let mut own = 0;
@@ -165,7 +167,7 @@ impl Registry {
         });
         if exports.len() > MAX_ALL {
             // Evict from the tenant with the most exports, since one account can have many robots.
-            let mut counts = HashMap::<Party, usize>::new();
+            let mut counts = HashMap::<Tenant, usize>::new();
             exports.iter().for_each(|export| *counts.entry(export.party).or_default() += 1);
             let oldest_of_most = (0..exports.len()).max_by_key(|at| counts.get(&exports[*at].party));
             exports.remove(oldest_of_most.unwrap_or(MAX_ALL));
@@ -175,9 +177,9 @@ impl Registry {
 
     /// The caller's exports of projects in which they may still read exports, the newest first, each with its project's id.
     #[must_use]
-    pub fn own_exports(&self, sight: &Sight) -> Vec<(u32, ScanDataExportExecution)> {
+    pub fn own_exports(&self, sight: &Visibility) -> Vec<(u32, ScanDataExportExecution)> {
         let own: Vec<_> = self.exports().iter().filter(|export| export.owner == sight.holder()).cloned().collect();
-        self.directory.read(|book| {
+        self.model.read(|book| {
             let may_read =
                 |id| book.project_by_id(id).is_some_and(|project| sight.has(book, READ_EXPORT, &project.name));
             own.into_iter()
@@ -200,7 +202,7 @@ impl Registry {
         let mut sheet = Sheet { writer: csv::Writer::from_writer(Vec::new()), rows: 0 };
         sheet.writer.write_record(COLUMNS)?;
 
-        let index = self.finding_index().await.map_err(|error| ShelfError::from(InternalFault::from(error)))?;
+        let index = self.finding_index().await.map_err(|error| ArtifactError::from(InternalError::from(error)))?;
         let images =
             self.judged_images(&index, (&Self::exported_findings(permit), &ImageChoice::default()), None).await;
         let (mut incomplete, text) = (Vec::new(), |id| index.texts.get(id));
@@ -249,11 +251,11 @@ impl Registry {
     }
 
     /// Whether an image is in a chosen repository, and it or an index above it has a chosen tag and all chosen labels.
-    async fn meets(&self, image: &JudgedImage, criteria: &ScanDataExportRequest) -> Result<bool, ShelfError> {
+    async fn meets(&self, image: &JudgedImage, criteria: &ScanDataExportRequest) -> Result<bool, ArtifactError> {
         let (repositories, tags) = (listed(criteria.repositories.as_ref()), listed(criteria.tags.as_ref()));
         let is_met = |patterns: &[&str], text: &str| patterns.iter().any(|pattern| rights::matches(pattern, text));
         let labels = criteria.labels.as_deref().unwrap_or_default();
-        let is_labelled = self.directory.read(|book| {
+        let is_labelled = self.model.read(|book| {
             image.place.parents.iter().chain([&image.digest]).any(|digest| {
                 let has =
                     |id: &i64| book.labels_on(&image.repository, digest).any(|label| i64::from(label.is.id) == *id);
@@ -273,6 +275,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

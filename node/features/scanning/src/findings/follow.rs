@@ -5,7 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ground::workers::breathe;
+use base::workers::breathe;
+use gates::verdict_topic;
 use protocol::record::{Record, RecordKind, ScopeId};
 use protocol::trust::MeshTrust;
 use protocol::{Digest, Reference, RepositoryName};
@@ -13,8 +14,7 @@ use storage::meta::MetaError;
 use tokio::sync::{MappedMutexGuard, MutexGuard};
 
 use super::index::{FindingIndex, ImagePlace};
-use crate::registry::Registry;
-use crate::registry::security::verdicts::verdict_topic;
+use crate::Scanning;
 
 /// Records read at once.
 const PAGE: usize = 256;
@@ -79,7 +79,7 @@ impl Follower {
     }
 }
 
-impl Registry {
+impl Scanning {
     /// The index, with all records that are stored by now.
     pub(super) async fn finding_index(&self) -> Result<MappedMutexGuard<'_, FindingIndex>, MetaError> {
         let (mut guard, meta) = (self.findings.follower.lock().await, self.store.meta());
@@ -118,8 +118,9 @@ impl Registry {
             let (scope, repository, digest) = &key;
             let place = self.place_of_image(repository, digest).await?;
             // The verdicts of deleted images are dropped. Caches change without records, so theirs are all kept.
-            let is_wanted = place.is_some() || self.mirror.place(repository).is_some();
-            let verdicts = if is_wanted { self.verdicts_of(*scope, repository, digest).await? } else { Vec::new() };
+            let is_wanted = place.is_some() || self.cache.place(repository).is_some();
+            let verdicts =
+                if is_wanted { self.gates.verdicts_of(*scope, repository, digest).await? } else { Vec::new() };
             let heads =
                 if is_wanted { meta.heads(&verdict_topic(*scope, repository, digest)).await? } else { Vec::new() };
             follower.index.set((*scope, repository, *digest), verdicts.first().map(|one| &*one.verdict), place);

@@ -2,29 +2,26 @@
 //! `export`). Everything is read from verdict records, so every site of a project returns the same results.
 
 mod advisories;
-mod export;
+pub(crate) mod export;
 mod follow;
 mod index;
-mod overview;
+pub(crate) mod overview;
 mod reports;
-mod search;
-mod summary;
+pub(crate) mod search;
+pub(crate) mod summary;
 
 use std::collections::HashSet;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use content::ArtifactError;
 use protocol::record::ScopeId;
 use protocol::record::governed::ScanVerdict;
 use protocol::{Digest, Reference, RepositoryName};
 use scanners::ScanReport;
+use storage::error::InternalError;
 
-use super::{InternalFault, Registry, ShelfError};
-
-pub use export::{EXPORT_FINDINGS, ExportError, READ_EXPORT};
-pub use overview::{ArtifactScans, OverviewParts};
-pub use search::{FindingKey, FindingQuery, FindingScope, ImageChoice, READ_FINDINGS, TextTest};
-pub use summary::SummaryParts;
+use crate::Scanning;
 
 /// The most manifests examined below one index.
 const MAX_BELOW: usize = 2048;
@@ -39,7 +36,7 @@ pub(super) struct FindingsState {
     exports: Mutex<Vec<export::Export>>,
 }
 
-impl Registry {
+impl Scanning {
     /// Returns a verdict's report if it is available before a deadline on the monotonic clock. It may be at another
     /// site.
     async fn report_until(
@@ -48,25 +45,25 @@ impl Registry {
         verdict: &ScanVerdict,
         deadline: Duration,
     ) -> Option<ScanReport> {
-        let (left, repository) = (deadline.checked_sub(self.clock.monotonic())?, self.recorded_name(repository));
+        let (left, repository) = (deadline.checked_sub(self.clock.monotonic())?, self.gates.recorded_name(repository));
         tokio::select! {
             report = Box::pin(self.full_report(scope, &repository, verdict)) => return report,
             () = self.clock.sleep(left) => {}
         }
         // The interrupted wait had released the list query's slot.
-        let _ = ground::workers::aside::wait_aside(std::future::ready(())).await;
+        let _ = base::workers::slot_pools::wait_aside(std::future::ready(())).await;
         None
     }
 
     /// Returns the non-index manifests among a manifest and its descendants. Nothing is fetched.
-    async fn leaves(&self, repository: &RepositoryName, top: &Digest) -> Result<Vec<Digest>, ShelfError> {
+    async fn leaves(&self, repository: &RepositoryName, top: &Digest) -> Result<Vec<Digest>, ArtifactError> {
         let (mut open, mut seen, mut leaves) = (vec![*top], HashSet::from([*top]), Vec::new());
         while let Some(digest) = open.pop() {
             let row = self.store.meta().artifact(repository, &Reference::Digest(digest)).await;
-            let children = match row.map_err(InternalFault::from)? {
-                Some(_) => self.parts_named(repository, &digest).await?.1,
+            let children = match row.map_err(InternalError::from)? {
+                Some(_) => self.content.parts_named(repository, &digest).await?.1,
                 None => {
-                    let cached = self.manifest_here(repository, &digest).await?;
+                    let cached = self.gates.manifest_here(repository, &digest).await?;
                     cached.iter().flat_map(|manifest| manifest.children()).map(|child| child.digest).collect()
                 }
             };
@@ -74,7 +71,7 @@ impl Registry {
                 leaves.push(digest);
             }
             open.extend(children.into_iter().rev().filter(|child| seen.len() < MAX_BELOW && seen.insert(*child)));
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
         Ok(leaves)
     }

@@ -1,24 +1,24 @@
 //! The state of an artifact's scan and SBOM, as lists of artifacts show it. An index merges its images.
 
-use crate::registry::describe::MADE_BY;
 use std::collections::{BTreeMap, HashSet};
 
+use api_types::Time;
+use api_types::content::{NativeReportSummary, SbomOverview, Scanner, VulnerabilitySummary};
+use api_types::scanning::ScanPhase;
+use artifacts::{Artifact, MADE_BY, SBOM_TYPES};
+use auth::PrincipalKind;
+use auth::policy::ProjectPermit;
+use content::ArtifactError;
+use gates::{ContentClass, SiteVerdict, why_unscannable};
 use protocol::record::ScopeId;
 use protocol::record::governed::{ScanGap, ScanVerdict, Severity};
 use protocol::{Digest, Reference, RepositoryName, Timestamp};
 use scanners::ScanReport;
+use storage::error::InternalError;
 use storage::meta::Page;
-use wire::Time;
-use wire::content::{NativeReportSummary, SbomOverview, Scanner, VulnerabilitySummary};
-use wire::scanning::ScanPhase;
 
-use crate::auth::PrincipalKind;
-use crate::policy::ProjectPermit;
-use crate::registry::scanning::adapter::SBOM_TYPES;
-use crate::registry::scanning::{ScanState, report_id};
-use crate::registry::security::content::{ContentClass, why_unscannable};
-use crate::registry::security::verdicts::SiteVerdict;
-use crate::registry::{Artifact, InternalFault, Registry, ShelfError};
+use crate::Scanning;
+use crate::engine::{ScanState, report_id};
 
 /// The most images examined for one response. Further artifacts are shown as not scanned.
 const MAX_IMAGES: usize = 4096;
@@ -100,8 +100,8 @@ impl Progress {
     }
 
     fn times(self) -> (Time, Time, i64) {
-        let seconds = self.ended.map_or(0, |ended| wire::number(ended.since(self.started).as_secs()));
-        (wire::time(self.started), self.ended.map_or(Time::NEVER, wire::time), seconds)
+        let seconds = self.ended.map_or(0, |ended| api_types::number(ended.since(self.started).as_secs()));
+        (api_types::time(self.started), self.ended.map_or(Time::NEVER, api_types::time), seconds)
     }
 }
 
@@ -170,22 +170,22 @@ fn scan_overview(artifact: &Digest, images: &[ImageScan], names_site: bool) -> O
         }),
         start_time,
         end_time,
-        complete_percent: wire::number((complete * 100 / images.len()) as u64),
+        complete_percent: api_types::number((complete * 100 / images.len()) as u64),
         scanner: oldest.map(|one| scanner_of(&one.verdict)),
         site: oldest.filter(|_| names_site).map(|one| one.site.clone()),
-        database_time: oldest.map(|one| wire::time(one.database)),
+        database_time: oldest.map(|one| api_types::time(one.database)),
         not_judged,
     })
 }
 
-impl Registry {
+impl Scanning {
     /// Returns the overviews of artifacts that were listed under this permit, in their order.
     pub async fn scan_overviews(
         &self,
         permit: &ProjectPermit,
         artifacts: &[Artifact],
         parts: OverviewParts,
-    ) -> Result<Vec<ArtifactScans>, ShelfError> {
+    ) -> Result<Vec<ArtifactScans>, ArtifactError> {
         let (scope, names_site) = (permit.project().scope, permit.holder() != PrincipalKind::Anonymous);
         let (mut all, mut looked) = (vec![ArtifactScans::default(); artifacts.len()], 0);
         for (Artifact { view, repository, .. }, scans) in artifacts.iter().zip(&mut all) {
@@ -210,25 +210,25 @@ impl Registry {
         scope: ScopeId,
         repository: &RepositoryName,
         artifact: &Digest,
-    ) -> Result<(Vec<ImageScan>, usize), ShelfError> {
+    ) -> Result<(Vec<ImageScan>, usize), ArtifactError> {
         let (leaves, mut images) = (self.leaves(repository, artifact).await?, Vec::new());
-        let index = if leaves.len() > 1 { self.manifest_here(repository, artifact).await? } else { None };
+        let index = if leaves.len() > 1 { self.gates.manifest_here(repository, artifact).await? } else { None };
         let children = index.iter().flat_map(|index| index.children());
         let attestations: HashSet<_> =
             children.filter(|child| child.annotations.contains_key(REFERENCE_TYPE)).map(|child| child.digest).collect();
-        let is_cache = self.mirror.place(repository).is_some();
+        let is_cache = self.cache.place(repository).is_some();
         for digest in leaves.iter().copied() {
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
             // The state is read first: a scan that has succeeded has written its verdict.
             let state = self.scan_state(scope, repository, &digest);
-            let verdicts = self.verdicts_of(scope, repository, &digest).await.map_err(InternalFault::from)?;
+            let verdicts = self.gates.verdicts_of(scope, repository, &digest).await.map_err(InternalError::from)?;
             let verdict = verdicts.into_iter().next();
             let scanned =
-                self.last_scanned((scope, repository, &digest), verdict.as_ref()).await.map_err(InternalFault::from)?;
+                self.last_scanned((scope, repository, &digest), verdict.as_ref()).await.map_err(InternalError::from)?;
             let (mut obstacle, mut is_uncached) = (None, false);
             if verdict.is_none() {
                 // An index may also name attestations, which nobody scans.
-                match self.manifest_here(repository, &digest).await? {
+                match self.gates.manifest_here(repository, &digest).await? {
                     Some(image) if ContentClass::of(&image) == ContentClass::Image => {
                         obstacle = why_unscannable(&image)
                     }
@@ -246,7 +246,7 @@ impl Registry {
         repository: &RepositoryName,
         artifact: &Digest,
         images: &[ImageScan],
-    ) -> Result<Option<SbomOverview>, ShelfError> {
+    ) -> Result<Option<SbomOverview>, ArtifactError> {
         let (mut all, mut own) = (Vec::new(), None);
         for image in images {
             let sbom = self.sbom_of(repository, image).await?;
@@ -274,10 +274,10 @@ impl Registry {
         &self,
         repository: &RepositoryName,
         image: &ImageScan,
-    ) -> Result<Option<(Digest, Timestamp)>, InternalFault> {
-        let (meta, name) = (self.store.meta(), self.recorded_name(repository));
+    ) -> Result<Option<(Digest, Timestamp)>, InternalError> {
+        let (meta, name) = (self.store.meta(), self.gates.recorded_name(repository));
         let made = async |digest: Digest| {
-            Ok::<_, InternalFault>(
+            Ok::<_, InternalError>(
                 meta.artifact(&name, &Reference::Digest(digest)).await?.map(|row| (digest, row.pushed)),
             )
         };

@@ -1,28 +1,25 @@
 //! The vulnerability report and the SBOM of one artifact.
 
-use crate::registry::artifacts::HARBOR_SBOM;
 use std::collections::HashMap;
 
+use artifacts::{HARBOR_SBOM, MAX_DOCUMENT, SBOM_TYPES};
+use auth::policy::ProjectPermit;
 use bytes::Bytes;
+use content::{ArtifactError, proven};
 use protocol::{Digest, Manifest, Reference, RepositoryName};
 use scanners::{ReportedFinding, ScanReport, ScannerName};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-use storage::meta::ArtifactView;
+use storage::error::InternalError;
 
-use super::READ_FINDINGS;
-use super::overview::{MADE_BY, merged_counts, merged_gaps, scanner_of};
-use crate::policy::ProjectPermit;
-use crate::registry::inspect::MAX_DOCUMENT;
-use crate::registry::scanning::adapter::SBOM_TYPES;
-use crate::registry::shelf::proven;
-use crate::registry::{InternalFault, Registry, ShelfError};
+use super::overview::{merged_counts, merged_gaps, scanner_of};
+use super::search::READ_FINDINGS;
+use crate::Scanning;
 
 /// The most full reports that are read for an index. Its other images are shown from their verdicts.
 const MAX_REPORTS: usize = 16;
 /// The most findings in one response.
 const MAX_FINDINGS: usize = 20_000;
-
 
 /// The digest and size of the document, if a manifest is an SBOM.
 fn sbom_layer(manifest: &Manifest) -> Option<(Digest, u64)> {
@@ -31,25 +28,25 @@ fn sbom_layer(manifest: &Manifest) -> Option<(Digest, u64)> {
     (is_harbors || SBOM_TYPES.contains(&layer.media_type.as_str())).then_some((layer.digest, layer.size))
 }
 
-impl Registry {
+impl Scanning {
     /// Returns Harbor's report for an image, or for all images of an index; `None` if none has a verdict. Findings that
     /// only an unavailable full report lists are counted in `unlisted`.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`].
+    /// `ArtifactError::UnknownArtifact`.
     pub async fn vulnerability_report(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         reference: &Reference,
-    ) -> Result<Option<Value>, ShelfError> {
+    ) -> Result<Option<Value>, ArtifactError> {
         proven(permit, READ_FINDINGS, name)?;
-        let (scope, artifact) = (permit.project().scope, self.look_up(name, reference).await?.digest);
+        let (scope, artifact) = (permit.project().scope, self.artifacts.look_up(name, reference).await?.digest);
         let (images, _) = self.image_scans(scope, name, &artifact).await?;
         let judged: Vec<_> =
             images.iter().filter_map(|image| Some((image.digest, &*image.verdict.as_ref()?.verdict))).collect();
         let Some((_, first)) = judged.first() else { return Ok(None) };
-        let wire::content::Scanner { name: scanner, vendor, version } = scanner_of(first);
+        let api_types::content::Scanner { name: scanner, vendor, version } = scanner_of(first);
         let mut merged = ScanReport {
             scanner: ScannerName { name: scanner, vendor, version },
             generated: images.iter().filter_map(|image| image.scanned).max().unwrap_or_default(),
@@ -82,55 +79,59 @@ impl Registry {
                     None => {}
                 }
             }
-            ground::workers::breathe().await;
+            base::workers::breathe().await;
         }
         let mut report = merged.to_harbor(&artifact);
         for (item, images) in report["vulnerabilities"].as_array_mut().into_iter().flatten().zip(found_in) {
             item["artifact_digests"] = json!(images);
         }
         let counts = merged_counts(&judged.iter().map(|(_, verdict)| *verdict).collect::<Vec<_>>());
-        let unlisted = counts.values().map(|(all, _)| all).sum::<i64>() - wire::number(merged.findings.len() as u64);
+        let unlisted =
+            counts.values().map(|(all, _)| all).sum::<i64>() - api_types::number(merged.findings.len() as u64);
         if unlisted > 0 {
             report["unlisted"] = json!(unlisted);
         }
         Ok(Some(report))
     }
 
-    
-
     /// The document of an SBOM, named by its own manifest or by its image; `None` if there is none that can be shown.
     ///
     /// # Errors
-    /// [`ShelfError::UnknownArtifact`].
+    /// `ArtifactError::UnknownArtifact`.
     pub async fn sbom_document(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,
         reference: &Reference,
-    ) -> Result<Option<Bytes>, ShelfError> {
+    ) -> Result<Option<Bytes>, ArtifactError> {
         let parsed =
             |stored: storage::meta::StoredManifest| Manifest::parse(&stored.bytes, Some(&stored.media_type)).ok();
-        let stored = self.manifest_for_addition(permit, name, reference).await?;
-        let (named, recorded) = (stored.digest, self.recorded_name(name));
-        let mut layer = parsed(stored).as_ref().and_then(sbom_layer).filter(|_| !self.is_denied(&named));
+        let stored = self.artifacts.manifest_for_addition(permit, name, reference).await?;
+        let (named, recorded) = (stored.digest, self.gates.recorded_name(name));
+        let mut layer = parsed(stored).as_ref().and_then(sbom_layer).filter(|_| !self.gates.is_denied(&named));
         if layer.is_none() {
             let (images, _) = self.image_scans(permit.project().scope, name, &named).await?;
             let Some(image) = images.iter().find(|image| image.digest == named) else { return Ok(None) };
             let Some((sbom, _)) = self.sbom_of(name, image).await? else { return Ok(None) };
-            let stored =
-                self.pushed_manifest(&recorded, &Reference::Digest(sbom)).await?.filter(|_| !self.is_denied(&sbom));
+            let stored = self
+                .content
+                .pushed_manifest(&recorded, &Reference::Digest(sbom))
+                .await?
+                .filter(|_| !self.gates.is_denied(&sbom));
             layer = stored.and_then(parsed).as_ref().and_then(sbom_layer);
         }
-        let Some((digest, size)) = layer.filter(|(digest, size)| *size <= MAX_DOCUMENT && !self.is_denied(digest))
+        let Some((digest, size)) =
+            layer.filter(|(digest, size)| *size <= MAX_DOCUMENT && !self.gates.is_denied(digest))
         else {
             return Ok(None);
         };
-        self.fetch.try_small_blob(&recorded, &digest, size).await;
-        let row = self.store.meta().blob(&recorded, &digest).await.map_err(InternalFault::from)?;
-        if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, &digest).await.is_err() {
+        self.transfers.try_small_blob(&recorded, &digest, size).await;
+        let row = self.store.meta().blob(&recorded, &digest).await.map_err(InternalError::from)?;
+        if row.is_none_or(|row| row.quarantined.is_some()) || self.content.check_patterns(name, &digest).await.is_err()
+        {
             return Ok(None);
         }
-        let bytes = self.store.read_whole(&digest, size, &self.scope).await.map_err(InternalFault::from)?;
+        let bytes = self.store.read_whole(&digest, size, &self.scope).await.map_err(InternalError::from)?;
         Ok(bytes.filter(|bytes| serde_json::from_slice::<IgnoredAny>(bytes).is_ok()))
     }
 }

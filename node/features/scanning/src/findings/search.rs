@@ -4,19 +4,21 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use ground::workers::breathe;
+use api_types::findings::VulnerabilityItem;
+use artifacts::LIST_TAGS;
+use auth::policy::{Permission, ProjectPermit, Resource, SystemPermit, Verb, Visibility, VisibleRepositories};
+use base::workers::breathe;
+use content::ArtifactError;
+use model::ProjectEntry;
 use protocol::record::governed::Severity;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use scanners::ScanReport;
+use storage::error::InternalError;
 use storage::meta::CountedPage;
-use wire::findings::VulnerabilityItem;
 
 use super::follow::MAX_PARENTS;
 use super::index::{FindingIndex, FindingRow, ImagePlace, IndexedImage, IndexedVerdict, TextId, Texts};
-use crate::directory::ProjectEntry;
-use crate::policy::{Permission, ProjectPermit, Resource, Sight, SystemPermit, Verb, VisibleRepositories};
-use crate::registry::artifacts::LIST_TAGS;
-use crate::registry::{InternalFault, Registry, ShelfError};
+use crate::Scanning;
 
 /// The permission to read the findings of a repository's images. Harbor requires the same for one image's report.
 pub const READ_FINDINGS: Permission = Permission::new(Resource::ArtifactAddition, Verb::Read);
@@ -179,7 +181,7 @@ pub(super) fn item(image: &JudgedImage, row: &FindingRow, texts: &Texts) -> Vuln
         package: texts.get(row.package).into(),
         version: texts.get(row.version).into(),
         fixed_version: texts.get(row.fixed).into(),
-        first_seen: wire::time(Timestamp(u64::from(row.first_seen) * 1000)),
+        first_seen: api_types::time(Timestamp(u64::from(row.first_seen) * 1000)),
         ..VulnerabilityItem::default()
     }
 }
@@ -208,20 +210,20 @@ fn chosen_repositories<'a>(
     chosen
 }
 
-impl Registry {
+impl Scanning {
     /// All images, for those with a permission for the security hub.
     #[must_use]
     pub fn all_findings(&self, permit: &SystemPermit) -> FindingScope {
         let is_hub = permit.permission().resource == Resource::SecurityHub;
         let repositories = if is_hub { VisibleRepositories::Everything } else { VisibleRepositories::Nothing };
-        let projects = self.directory.read(|book| book.projects().cloned().collect());
+        let projects = self.model.read(|book| book.projects().cloned().collect());
         FindingScope { projects, tags: repositories.clone(), repositories }
     }
 
     /// The images of a project in whose repositories the caller has [`READ_FINDINGS`].
     #[must_use]
-    pub fn project_findings(&self, permit: &ProjectPermit, sight: &Sight) -> FindingScope {
-        let [repositories, tags] = self.directory.read(|book| {
+    pub fn project_findings(&self, permit: &ProjectPermit, sight: &Visibility) -> FindingScope {
+        let [repositories, tags] = self.model.read(|book| {
             [READ_FINDINGS, LIST_TAGS].map(|permission| sight.repositories(book, permission, Some(permit.name())))
         });
         FindingScope { projects: vec![Arc::clone(permit.project())], repositories, tags }
@@ -240,9 +242,9 @@ impl Registry {
         query: &FindingQuery<'_>,
         part: (usize, usize),
         with_tags: bool,
-    ) -> Result<CountedPage<VulnerabilityItem>, ShelfError> {
+    ) -> Result<CountedPage<VulnerabilityItem>, ArtifactError> {
         let named = self.images_named_by(scope, &query.images).await?;
-        let index = self.finding_index().await.map_err(InternalFault::from)?;
+        let index = self.finding_index().await.map_err(InternalError::from)?;
         let images = self.judged_images(&index, (scope, &query.images), named.as_ref()).await;
         let mut found = matches(&images, &index.texts, query);
         let total = found.len() as u64;
@@ -267,11 +269,11 @@ impl Registry {
         &self,
         scope: &FindingScope,
         choice: &ImageChoice<'_>,
-    ) -> Result<Option<NamedImages>, ShelfError> {
+    ) -> Result<Option<NamedImages>, ArtifactError> {
         if choice.references.is_empty() {
             return Ok(None);
         }
-        let index = self.finding_index().await.map_err(InternalFault::from)?;
+        let index = self.finding_index().await.map_err(InternalError::from)?;
         let names: Vec<_> =
             chosen_repositories(&index, scope, choice).into_iter().map(|(_, name, _)| name.clone()).collect();
         drop(index);
@@ -295,13 +297,14 @@ impl Registry {
         let mut judged = Vec::new();
         for (project, name, images) in chosen_repositories(index, scope, choice) {
             let Some(named) = named.map_or(Some(&[][..]), |named| named.get(name).map(Vec::as_slice)) else { continue };
-            let (repository, proxied, cached) = (Arc::new(name.clone()), self.mirror.place(name), self.images(name));
+            let (repository, proxied, cached) =
+                (Arc::new(name.clone()), self.cache.place(name), self.artifacts.images(name));
             let cached: HashMap<_, _> = cached.iter().map(|one| (one.digest, one.is_listed)).collect();
             for (digest, image) in images.iter().filter(|(digest, _)| named.iter().all(|all| all.contains(*digest))) {
                 let in_cache = || {
                     let stands_alone = *cached.get(digest)?;
                     Some(ImagePlace {
-                        parents: self.mirror.naming(proxied.as_ref()?, digest, MAX_PARENTS),
+                        parents: self.cache.naming(proxied.as_ref()?, digest, MAX_PARENTS),
                         stands_alone,
                     })
                 };
@@ -323,15 +326,15 @@ impl Registry {
         name: &RepositoryName,
         scope: &FindingScope,
         references: &[Reference],
-    ) -> Result<Option<Vec<HashSet<Digest>>>, ShelfError> {
+    ) -> Result<Option<Vec<HashSet<Digest>>>, ArtifactError> {
         let mut named = Vec::new();
         for reference in references {
             if matches!(reference, Reference::Tag(_)) && !scope.tags.has(name) {
                 return Ok(None);
             }
-            match self.look_up(name, reference).await {
+            match self.artifacts.look_up(name, reference).await {
                 Ok(view) => named.push(self.leaves(name, &view.digest).await?.into_iter().collect()),
-                Err(ShelfError::UnknownArtifact) => return Ok(None),
+                Err(ArtifactError::UnknownArtifact) => return Ok(None),
                 Err(error) => return Err(error),
             }
         }
@@ -339,8 +342,8 @@ impl Registry {
     }
 
     /// The tags of an image and of the indexes that name it.
-    pub(super) async fn tags_above(&self, image: &JudgedImage) -> Result<BTreeSet<Tag>, InternalFault> {
-        let (mut tags, cached) = (BTreeSet::new(), self.images(&image.repository));
+    pub(super) async fn tags_above(&self, image: &JudgedImage) -> Result<BTreeSet<Tag>, InternalError> {
+        let (mut tags, cached) = (BTreeSet::new(), self.artifacts.images(&image.repository));
         for digest in image.place.parents.iter().chain([&image.digest]) {
             let pushed = self.store.meta().tags_of(&image.repository, digest, MAX_TAGS).await?;
             tags.extend(pushed.into_iter().map(|tag| tag.name));

@@ -4,15 +4,17 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use api_types::findings::{DangerousArtifact, DangerousCve, SecuritySummary, VulnerabilityItem};
+use api_types::number;
+use content::ArtifactError;
 use protocol::RepositoryName;
 use protocol::record::governed::Severity;
+use storage::error::InternalError;
 use storage::meta::{FindRepositories, ListingRange, RepositoryKey};
-use wire::findings::{DangerousArtifact, DangerousCve, SecuritySummary, VulnerabilityItem};
-use wire::number;
 
 use super::index::{FindingRow, Texts};
 use super::search::{FindingScope, ImageChoice, JudgedImage, item};
-use crate::registry::{InternalFault, Registry, ShelfError, shelf};
+use crate::Scanning;
 
 /// The number of worst vulnerabilities and images listed, as in Harbor.
 const WORST: usize = 5;
@@ -60,16 +62,16 @@ fn worst_cves<'a>(images: &'a [JudgedImage], texts: &Texts) -> Vec<(&'a JudgedIm
     worst.into_iter().map(|(image, row)| (image, item(image, row, texts))).collect()
 }
 
-impl Registry {
+impl Scanning {
     /// Counts the findings of the chosen images.
     pub async fn security_summary(
         &self,
         scope: &FindingScope,
         choice: &ImageChoice<'_>,
         parts: SummaryParts,
-    ) -> Result<SecuritySummary, ShelfError> {
+    ) -> Result<SecuritySummary, ArtifactError> {
         let named = self.images_named_by(scope, choice).await?;
-        let index = self.finding_index().await.map_err(InternalFault::from)?;
+        let index = self.finding_index().await.map_err(InternalError::from)?;
         let images = self.judged_images(&index, (scope, choice), named.as_ref()).await;
         let mut cves = if parts.cves { worst_cves(&images, &index.texts) } else { Vec::new() };
         drop(index);
@@ -106,7 +108,7 @@ impl Registry {
     }
 
     /// Counts the top-level artifacts in the chosen repositories, scanned or not.
-    async fn count_artifacts(&self, scope: &FindingScope, choice: &ImageChoice<'_>) -> Result<u64, ShelfError> {
+    async fn count_artifacts(&self, scope: &FindingScope, choice: &ImageChoice<'_>) -> Result<u64, ArtifactError> {
         let projects = scope.projects.iter().filter(|one| choice.project.is_none_or(|id| id == one.settings.id));
         let projects: Vec<_> = projects.collect();
         let is_chosen = |name: &RepositoryName| choice.repository.as_ref().is_none_or(|test| test(name.as_str()));
@@ -120,14 +122,14 @@ impl Registry {
             let find = FindRepositories { slice, ..find.clone() };
             async move { Ok(self.store.meta().find_repositories(find).await?) }
         };
-        let pushed = shelf::survey(read, |view| is_chosen(&view.name)).await?;
+        let pushed = artifacts::survey(read, |view| is_chosen(&view.name)).await?;
         let mut total = pushed.iter().map(|view| view.artifacts).sum();
         for project in projects.into_iter().filter(|project| project.proxied.is_some()) {
-            for name in self.mirror.repositories(&project.name) {
+            for name in self.cache.repositories(&project.name) {
                 if scope.repositories.has(&name) && is_chosen(&name) {
-                    total += self.images(&name).iter().filter(|image| image.is_listed).count() as u64;
+                    total += self.artifacts.images(&name).iter().filter(|image| image.is_listed).count() as u64;
                 }
-                ground::workers::breathe().await;
+                base::workers::breathe().await;
             }
         }
         Ok(total)

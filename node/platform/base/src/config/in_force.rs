@@ -1,9 +1,9 @@
 //! The configuration of a running node, as its administrators are shown it. No state.
 
-use super::Config;
-use super::keys::{self, Key};
+use super::keys::Key;
 use super::load::Origins;
 use super::origin::ConfigOrigin;
+use super::{Config, keys};
 use crate::egress::without_login;
 
 /// The keys whose whole value is a secret.

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::keys::{self, Key, Kind};
+use super::keys::{Key, Kind};
 use super::origin::{ConfigError, ConfigOrigin, Place};
-use super::{Config, KeyOrigins, check};
+use super::{Config, KeyOrigins, check, keys};
 
 /// What an environment variable that sets a key begins with.
 pub const ENV_PREFIX: &str = "PORTOLAN__";

@@ -4,7 +4,8 @@
 
 use std::fmt::Write;
 
-use super::keys::{self, Key, Kind, Section};
+use super::keys;
+use super::keys::{Key, Kind, Section};
 use super::load::env_name;
 
 const PREFACE: &str = "# Configuration
@@ -153,6 +154,6 @@ mod tests {
 
     #[test]
     fn the_configuration_for_developers_loads() {
-        parse_text(include_str!("../../../../config/node.dev.toml")).unwrap();
+        parse_text(include_str!("../../../../../config/node.dev.toml")).unwrap();
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Every client asks [`OutboundProxy`] for its route, and uses [`ProxyServer`] to talk to the proxy.
 
-pub mod block;
+pub mod cidr;
 mod server;
 #[cfg(test)]
 mod tests;
@@ -10,7 +10,8 @@ mod tests;
 use std::fmt;
 use std::net::IpAddr;
 
-use block::{AddressBlock, is_open};
+use cidr::{AddressBlock, is_open};
+
 pub use server::{Duplex, ProxyFailure, ProxyServer, ProxyUrlError, without_login};
 
 /// Exceptions to a proxy that comes from the environment, as in Docker and containerd.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use protocol::Timestamp;
-use protocol::seam::{Clock, Sleep};
+use protocol::io::{Clock, Sleep};
 
 /// Wall-clock and monotonic time of this machine.
 #[derive(Clone, Copy, Debug)]

@@ -5,12 +5,13 @@
 //! time, so nothing must be undone when that is fixed. A system clock that is ahead is not corrected, because anyone
 //! who could turn a site's clock back could revive expired grants.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use crate::cost::Mutex;
 use protocol::Timestamp;
-use protocol::seam::{Clock, Sleep};
+use protocol::io::{Clock, Sleep};
+
+use crate::cost::Mutex;
 
 /// A clock that corrects the system time forwards.
 #[derive(Debug)]
@@ -103,8 +104,9 @@ impl Clock for CorrectedClock {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
-    use crate::world::stepped::Stepped;
+    use crate::os::stepped::Stepped;
 
     const HOUR: Duration = Duration::from_secs(3600);
 

@@ -16,7 +16,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
-use protocol::seam::{Access, DirEntry, EntryKind, File, FileSystem, Space};
+use protocol::io::{Access, DirEntry, EntryKind, File, FileSystem, Space};
 use rustix::fs::{Advice, CWD, FallocateFlags, FlockOperation, RenameFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 
@@ -182,10 +182,11 @@ fn link_and_unlink(from: &Path, to: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::world::scratch::Scratch;
+    use crate::os::scratch::Scratch;
 
     #[test]
     fn a_file_is_private_and_read_where_it_was_written() {

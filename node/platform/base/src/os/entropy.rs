@@ -1,6 +1,6 @@
 //! Randomness of the operating system.
 
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 

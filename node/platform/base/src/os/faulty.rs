@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar};
 
-use crate::cost::Mutex;
-use protocol::seam::{Access, DirEntry, File, FileSystem, Space};
+use protocol::io::{Access, DirEntry, File, FileSystem, Space};
 
 use super::RealDisk;
+use crate::cost::Mutex;
 
 /// The calls a test may let fail or count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,7 +11,6 @@ mod disk;
 mod entropy;
 #[cfg(any(test, feature = "testing"))]
 pub mod faulty;
-pub mod given;
 mod memory;
 mod network;
 mod no_sync;
@@ -22,6 +21,7 @@ mod send_queue;
 mod socket_path;
 #[cfg(any(test, feature = "testing"))]
 pub mod stepped;
+pub mod trusted_certificates;
 #[cfg(any(test, feature = "testing"))]
 pub mod until;
 

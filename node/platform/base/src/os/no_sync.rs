@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use protocol::seam::{Access, DirEntry, File, FileSystem, Space};
+use protocol::io::{Access, DirEntry, File, FileSystem, Space};
 
 /// `inner` without its syncs.
 #[derive(Debug)]

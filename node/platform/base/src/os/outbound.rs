@@ -27,7 +27,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
 use tokio_rustls::TlsConnector;
 
-use super::given::believing;
+use super::trusted_certificates::believing;
 use super::{Network, RealNetwork};
 use crate::egress::{Duplex, EgressTarget, OutboundProxy, ProxyServer};
 
@@ -334,11 +334,12 @@ fn host_header(to: &Destination) -> HeaderValue {
 
 #[cfg(test)]
 mod tests {
+
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::world::certificates::{pem, self_signed};
+    use crate::os::certificates::{pem, self_signed};
 
     const BOUNDS: OutboundLimits =
         OutboundLimits { connect: Duration::from_secs(5), total: Duration::from_secs(5), body: 64 };

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 
 use super::RealEntropy;
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use protocol::Timestamp;
-use protocol::seam::{Clock, Sleep};
+use protocol::io::{Clock, Sleep};
 
 /// Clones are the same clock.
 #[derive(Clone, Debug, Default)]

@@ -13,7 +13,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 /// A verifier that also accepts pinned certificates. A typical self-signed certificate (`openssl req -x509`) is marked
 /// as a CA, which web PKI forbids for a server; a client configured with that exact certificate can still trust it.
 #[derive(Debug)]
-struct Given {
+struct ConfiguredRoots {
     usual: Arc<WebPkiServerVerifier>,
     given: Vec<CertificateDer<'static>>,
 }
@@ -31,10 +31,10 @@ pub fn believing(
         roots.add(certificate.clone()).map_err(|error| format!("a CA certificate can't be used: {error}"))?;
     }
     let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
-    Ok(Arc::new(Given { usual: usual.map_err(|error| error.to_string())?, given }))
+    Ok(Arc::new(ConfiguredRoots { usual: usual.map_err(|error| error.to_string())?, given }))
 }
 
-impl ServerCertVerifier for Given {
+impl ServerCertVerifier for ConfiguredRoots {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -82,14 +82,14 @@ impl ServerCertVerifier for Given {
 
 #[cfg(test)]
 mod tests {
+
     use std::time::Duration;
 
+    use rcgen::{CertificateParams, KeyPair, date_time_ymd};
     use rustls::crypto::ring::default_provider;
 
-    use rcgen::{CertificateParams, KeyPair, date_time_ymd};
-
     use super::*;
-    use crate::world::certificates::self_signed;
+    use crate::os::certificates::self_signed;
 
     #[test]
     fn a_server_is_believed_by_the_very_certificate_that_was_given() {

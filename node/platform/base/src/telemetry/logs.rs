@@ -9,7 +9,7 @@ use crate::config::{LogConfig, LogFormat};
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// The filter is neither a level nor a list of directives.
-    #[error("log.filter can't be read: {0}; write a level (info) or directives (info,node::http=debug)")]
+    #[error("log.filter can't be read: {0}; write a level (info) or directives (info,node::server=debug)")]
     Filter(#[from] ParseError),
     /// A subscriber is already set.
     #[error("logging was set up already")]
@@ -31,30 +31,70 @@ pub fn init(log: &LogConfig) -> Result<(), LogError> {
     set.map_err(|_| LogError::Twice)
 }
 
-/// Translates `node::MODULE` in a filter to the crate that the module is compiled in.
+/// The crates that serve the registry and its features.
+const REGISTRY: &str = "accounts admin artifacts audit cache content gates lifecycle placement projects registry replication resources scanning webhooks";
+
+/// The module paths of released filters, with the targets that have their code now. The first that matches counts.
+const MOVED: [(&str, &str); 20] = [
+    ("http::api", "rest"),
+    ("http", "server rest"),
+    ("registry::bringing", "placement::sync"),
+    ("registry::events", "webhooks"),
+    ("registry::mirror", "cache"),
+    ("registry::outside", "replication"),
+    ("registry::placement", "placement"),
+    ("registry::scanning", "scanning"),
+    ("registry::security", "gates"),
+    ("registry", REGISTRY),
+    ("directory", "model"),
+    ("fetch", "transfer"),
+    ("https", "tls"),
+    ("mesh", "site"),
+    ("policy", "auth::policy"),
+    ("proxy", "client"),
+    ("config", "base::config"),
+    ("telemetry", "base::telemetry"),
+    ("workers", "base::workers"),
+    ("world", "base::os"),
+];
+
+/// Translates `node::NAME` in a filter to the crate `node_NAME`, and released module paths to their present place.
 fn with_crate_names(filter: &str) -> String {
-    let translated = filter.split(',').map(|directive| {
-        let Some(rest) = directive.trim_start().strip_prefix("node::") else { return directive.to_owned() };
-        match rest.split(|c: char| !c.is_ascii_lowercase()).next().unwrap_or_default() {
-            "" | "app" | "http" => directive.to_owned(),
-            "storage" | "cli" => format!("node_{rest}"),
-            "config" | "telemetry" | "workers" | "world" => format!("node_ground::{rest}"),
-            _ => format!("node_services::{rest}"),
-        }
-    });
-    translated.collect::<Vec<_>>().join(",")
+    let translate = |directive: &str| {
+        let (target, level) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
+        let in_crates =
+            |crates: &str, rest: &str| crates.split(' ').map(|name| format!("node_{name}{rest}{level}")).collect();
+        let path = match target.trim_start().split_once("::").unwrap_or((target.trim_start(), "")) {
+            ("node_services", "") => {
+                return in_crates(&format!("auth client jobs model site tls transfer {REGISTRY}"), "");
+            }
+            ("node_ground", _) => return vec![directive.replacen("node_ground", "node_base", 1)],
+            ("node" | "node_services", path) if !path.is_empty() && !path.starts_with("app") => path,
+            _ => return vec![directive.to_owned()],
+        };
+        let below = |old: &str| path.strip_prefix(old).filter(|rest| rest.is_empty() || rest.starts_with("::"));
+        let moved = MOVED.iter().find_map(|(old, crates)| Some((*crates, below(old)?)));
+        moved.map_or_else(|| in_crates(path, ""), |(crates, rest)| in_crates(crates, rest))
+    };
+    filter.split(',').flat_map(translate).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::with_crate_names;
+    use super::*;
 
     #[test]
-    fn a_filter_finds_a_room_in_its_crate() {
-        assert_eq!(with_crate_names("node::telemetry::logs::tests"), module_path!());
-        assert_eq!(
-            with_crate_names("info,node=warn,node::http=debug,node::storage::audit=off,node::https=debug,mesh=off"),
-            "info,node=warn,node::http=debug,node_storage::audit=off,node_services::https=debug,mesh=off"
-        );
+    fn a_filter_names_crates_and_released_modules() {
+        for (filter, translated) in [
+            ("info,node=warn,node::app=off,mesh=off", "info,node=warn,node::app=off,mesh=off"),
+            ("node::storage::audit=off,node::gates", "node_storage::audit=off,node_gates"),
+            ("node::http=debug", "node_server=debug,node_rest=debug"),
+            ("node::https::acme=debug", "node_tls::acme=debug"),
+            ("node_services::registry::mirror::tags=trace", "node_cache::tags=trace"),
+            ("node_ground::workers=off", "node_base::workers=off"),
+        ] {
+            assert_eq!(with_crate_names(filter), translated);
+        }
+        assert!(with_crate_names("node_services=debug").contains("node_site=debug"));
     }
 }

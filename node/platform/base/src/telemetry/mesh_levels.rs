@@ -1,7 +1,6 @@
 //! Metrics of the mesh as this site sees it, updated periodically. The label `site` is for protected scrapes only.
 
 use std::collections::BTreeSet;
-use std::sync::PoisonError;
 use std::sync::atomic::AtomicU64;
 
 use prometheus_client::encoding::EncodeLabelSet;

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 
 /// Longest id accepted from a client.
 pub const MAX: usize = 64;

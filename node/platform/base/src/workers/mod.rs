@@ -4,8 +4,8 @@
 //! tasks finish their work, and returns when the last has ended. A panic is logged with the task's name and counted; it
 //! never takes the node down, and the task's work is reported as failed.
 
-pub mod aside;
-pub mod places;
+pub mod slot_pools;
+pub mod slots;
 
 use std::any::Any;
 use std::future::{Future, poll_fn};
@@ -195,8 +195,9 @@ fn gone(name: &'static str, error: &tokio::task::JoinError) -> LostTask {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
-    use crate::world::until::until;
+    use crate::os::until::until;
 
     #[tokio::test]
     async fn panics_are_counted_whoever_waits_and_end_nothing_else() {

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use super::places::{Party, WorkQueueFull, WorkSlot, WorkSlots};
+use super::slots::{Tenant, WorkQueueFull, WorkSlot, WorkSlots};
 
 /// The slots between which work moves.
 #[derive(Clone, Debug)]
@@ -14,14 +14,14 @@ pub struct SlotPools {
 }
 
 tokio::task_local! {
-    static CURRENT: (SlotPools, Party, Cell<Option<WorkSlot>>);
+    static CURRENT: (SlotPools, Tenant, Cell<Option<WorkSlot>>);
     /// Set within a wait, so that a wait inside it does not queue for a second slot.
     static IS_ASIDE: ();
 }
 
 impl SlotPools {
     /// Runs `work` with a working slot, which [`wait_aside`] can release.
-    pub async fn run<T>(self, party: Party, slot: WorkSlot, work: impl Future<Output = T>) -> T {
+    pub async fn run<T>(self, party: Tenant, slot: WorkSlot, work: impl Future<Output = T>) -> T {
         CURRENT.scope((self, party, Cell::new(Some(slot))), work).await
     }
 }
@@ -50,7 +50,8 @@ pub async fn wait_aside<T>(wait: impl Future<Output = T>) -> Result<T, WorkQueue
 
 #[cfg(test)]
 mod tests {
-    use super::super::places::WorkLimits;
+
+    use super::super::slots::WorkLimits;
     use super::*;
 
     #[tokio::test]
@@ -58,15 +59,15 @@ mod tests {
         let one = || WorkSlots::new(WorkLimits { places: 1, places_each: 1, waiting: 4, waiting_each: 4 });
         let pools = SlotPools { working: one(), waiting: one() };
         let (answer, answered) = tokio::sync::oneshot::channel();
-        let slot = pools.working.take(Party::User(1)).await.unwrap();
-        let first = pools.clone().run(Party::User(1), slot, wait_aside(answered));
+        let slot = pools.working.take(Tenant::User(1)).await.unwrap();
+        let first = pools.clone().run(Tenant::User(1), slot, wait_aside(answered));
         let second = async {
-            let slot = pools.working.take(Party::User(2)).await.unwrap();
-            assert_eq!(pools.clone().run(Party::User(2), slot, wait_aside(async {})).await, Err(WorkQueueFull));
+            let slot = pools.working.take(Tenant::User(2)).await.unwrap();
+            assert_eq!(pools.clone().run(Tenant::User(2), slot, wait_aside(async {})).await, Err(WorkQueueFull));
             answer.send(7).unwrap();
         };
         assert_eq!(tokio::join!(first, second).0, Ok(Ok(7)));
-        let slot = pools.working.take(Party::User(1)).await.unwrap();
-        assert_eq!(pools.clone().run(Party::User(1), slot, wait_aside(wait_aside(async { 8 }))).await, Ok(Ok(8)));
+        let slot = pools.working.take(Tenant::User(1)).await.unwrap();
+        assert_eq!(pools.clone().run(Tenant::User(1), slot, wait_aside(wait_aside(async { 8 }))).await, Ok(Ok(8)));
     }
 }

@@ -5,14 +5,15 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
+
+use tokio::sync::oneshot;
 
 use crate::cost::Mutex;
-use tokio::sync::oneshot;
 
 /// The tenant that work is accounted to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Party {
+pub enum Tenant {
     /// An anonymous client, by address or network.
     Address(IpAddr),
     /// A user, by ID.
@@ -73,15 +74,15 @@ pub struct WorkSlots {
 #[derive(Debug)]
 pub struct WorkSlot {
     of: WorkSlots,
-    party: Party,
+    party: Tenant,
 }
 
 #[derive(Debug, Default)]
 struct State {
     taken: usize,
-    shares: HashMap<Party, Share>,
+    shares: HashMap<Tenant, Share>,
     /// The parties that wait, the next one first; each once.
-    line: VecDeque<Party>,
+    line: VecDeque<Tenant>,
 }
 
 #[derive(Debug, Default)]
@@ -109,7 +110,7 @@ impl State {
     }
 
     /// Dequeues the next waiter and reserves a slot for it, if one is free.
-    fn next(&mut self, bounds: &WorkLimits) -> Option<(Party, oneshot::Sender<WorkSlot>)> {
+    fn next(&mut self, bounds: &WorkLimits) -> Option<(Tenant, oneshot::Sender<WorkSlot>)> {
         self.forget_gone();
         if self.taken >= bounds.places {
             return None;
@@ -150,13 +151,13 @@ impl WorkSlots {
     ///
     /// # Errors
     /// [`WorkQueueFull`], at once or when the request is dropped in favour of another party.
-    pub async fn take(&self, party: Party) -> Result<WorkSlot, WorkQueueFull> {
+    pub async fn take(&self, party: Tenant) -> Result<WorkSlot, WorkQueueFull> {
         let waiting = self.line_up(party)?;
         self.hand_on();
         waiting.await.map_err(|_| WorkQueueFull)
     }
 
-    fn line_up(&self, party: Party) -> Result<oneshot::Receiver<WorkSlot>, WorkQueueFull> {
+    fn line_up(&self, party: Tenant) -> Result<oneshot::Receiver<WorkSlot>, WorkQueueFull> {
         let mut state = self.state();
         state.forget_gone();
         let in_all: usize = state.shares.values().map(|share| share.waiting.len()).sum();
@@ -217,8 +218,8 @@ mod tests {
 
     use super::*;
 
-    const A: Party = Party::User(1);
-    const B: Party = Party::User(2);
+    const A: Tenant = Tenant::User(1);
+    const B: Tenant = Tenant::User(2);
 
     fn places() -> WorkSlots {
         WorkSlots::new(WorkLimits { places: 3, places_each: 2, waiting: 4, waiting_each: 3 })
@@ -227,7 +228,7 @@ mod tests {
     type Taking<'a> = Pin<Box<dyn Future<Output = Result<WorkSlot, WorkQueueFull>> + 'a>>;
 
     /// Requests a slot and polls once.
-    fn ask(places: &WorkSlots, party: Party) -> (Taking<'_>, Option<Result<WorkSlot, WorkQueueFull>>) {
+    fn ask(places: &WorkSlots, party: Tenant) -> (Taking<'_>, Option<Result<WorkSlot, WorkQueueFull>>) {
         let mut taking: Taking<'_> = Box::pin(places.take(party));
         let polled = poll(&mut taking);
         (taking, polled)

@@ -10,7 +10,7 @@ async fn answered(
     guards: Guards,
     answer: impl Fn(&Asked) -> Vec<Act> + Send + Sync + 'static,
 ) -> Result<(u64, Vec<u8>), UpstreamError> {
-    let evil = Evil::new(answer).await;
+    let evil = ScriptedUpstream::new(answer).await;
     let blob = soon(evil.upstream(guards).blob(&repository(), &Digest::sha256(b""), None, from)).await?;
     let incoming = blob.expect("it is there");
     Ok((incoming.offset(), all(incoming).await?))
@@ -53,7 +53,7 @@ async fn an_endless_blob_ends_one_byte_late() {
     };
     let refused = answered(0, Guards::default(), endless).await;
     assert_eq!(fault(refused), UpstreamViolation::Length { expected: 100_000, found: 100_001 });
-    let evil = Evil::new(endless).await;
+    let evil = ScriptedUpstream::new(endless).await;
     let upstream = evil.upstream(Guards::without(&[Guard::Length]));
     let mut incoming = soon(upstream.blob(&repository(), &Digest::sha256(b""), None, 0)).await.unwrap().unwrap();
     let mut came = 0;
@@ -70,7 +70,7 @@ async fn an_endless_blob_ends_one_byte_late() {
 
 #[tokio::test]
 async fn what_follows_an_answer_is_no_answer_to_the_next_question() {
-    let evil = Evil::new(|asked| match asked.number {
+    let evil = ScriptedUpstream::new(|asked| match asked.number {
         // More than the declared length, and the excess looks like another response.
         0 => {
             let mut bytes = head(200, &[("content-length", "5")]);
@@ -115,7 +115,7 @@ async fn a_range_is_the_one_that_was_asked_for_or_it_is_said_that_all_comes() {
 #[tokio::test]
 async fn who_refuses_a_part_is_asked_for_all_of_it_once() {
     for status in [400, 401, 403, 416, 501] {
-        let evil = Evil::new(move |asked| match asked.header("range") {
+        let evil = ScriptedUpstream::new(move |asked| match asked.header("range") {
             Some(_) => answer(status, &[], "no parts"),
             None => answer(200, &[], "0123456789"),
         })
@@ -136,7 +136,7 @@ async fn a_length_nobody_says_is_the_one_the_manifest_names() {
     };
     let rest = |_: &Asked| part("bytes 5-9/*", "56789");
     for (from, known, outcome) in [(0, 10, None), (0, 11, Some(10)), (0, 9, Some(10)), (5, 10, None)] {
-        let evil = Evil::new(move |asked| if from == 0 { chunked(asked) } else { rest(asked) }).await;
+        let evil = ScriptedUpstream::new(move |asked| if from == 0 { chunked(asked) } else { rest(asked) }).await;
         let upstream = evil.upstream(Guards::default());
         let incoming =
             soon(upstream.blob(&repository(), &Digest::sha256(b""), Some(known), from)).await.unwrap().unwrap();
@@ -160,10 +160,10 @@ async fn a_blob_is_not_taken_packed_and_not_beyond_the_limit() {
 }
 
 /// A blob that sends its first byte, and then one more for each permit.
-async fn slow(guards: Guards) -> (Evil, Arc<Semaphore>, UpstreamBlobStream) {
+async fn slow(guards: Guards) -> (ScriptedUpstream, Arc<Semaphore>, UpstreamBlobStream) {
     let go = Arc::new(Semaphore::new(0));
     let told = Arc::clone(&go);
-    let evil = Evil::new(move |_| {
+    let evil = ScriptedUpstream::new(move |_| {
         let mut begun = head(200, &[("content-length", "1000000")]);
         begun.push(b'x');
         vec![Act::Say(begun), Act::Each(Arc::clone(&told), vec![b'x'])]
@@ -215,7 +215,7 @@ async fn a_blob_that_drips_is_given_up() {
 
 #[tokio::test]
 async fn what_came_before_a_reset_can_be_gone_on_from() {
-    let evil = Evil::new(|asked| match asked.header("range") {
+    let evil = ScriptedUpstream::new(|asked| match asked.header("range") {
         None => {
             let mut half = head(200, &[("content-length", "300000")]);
             half.extend(&blob()[..100_000]);

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use base::os::scratch::Scratch;
+
 use super::*;
-use ground::world::scratch::Scratch;
 
 const PAIR: &str = "Basic YW5uOnNlY3JldA==";
 
@@ -32,7 +33,7 @@ async fn who_saw(
     guards: Guards,
     allowed: &[&str],
 ) -> (Vec<String>, Result<VerifiedManifest, UpstreamError>) {
-    let evil = Evil::new(move |asked| wants_token(realm, asked, r##""token":"t#""##)).await;
+    let evil = ScriptedUpstream::new(move |asked| wants_token(realm, asked, r##""token":"t#""##)).await;
     let upstream = evil.with(guards, |terms| {
         ann(terms);
         terms.realms = allowed.iter().map(|&host| host.to_owned()).collect();
@@ -68,7 +69,7 @@ async fn a_realm_behind_the_firewall_is_not_asked() {
 #[tokio::test]
 async fn a_token_is_asked_for_the_repository_and_nothing_more() {
     let said = r#""token":"","access_token":"t""#;
-    let evil = Evil::new(move |asked| wants_token("http://registry.test/token", asked, said)).await;
+    let evil = ScriptedUpstream::new(move |asked| wants_token("http://registry.test/token", asked, said)).await;
     let upstream = evil.with(Guards::default(), ann);
     pulled(&upstream, &latest()).await.unwrap();
     pulled(&upstream, &latest()).await.unwrap();
@@ -80,7 +81,7 @@ async fn a_token_is_asked_for_the_repository_and_nothing_more() {
 
 #[tokio::test]
 async fn a_token_that_was_answered_by_asking_for_the_password_is_not_shown_again() {
-    let evil = Evil::new(|asked| match asked.header("authorization") {
+    let evil = ScriptedUpstream::new(|asked| match asked.header("authorization") {
         Some(PAIR) if !asked.is("/token") => index(MANIFEST),
         Some("Bearer t") => answer(401, &[("www-authenticate", "Basic realm=\"harbor\"")], ""),
         _ => wants_token("http://registry.test/token", asked, r#""token":"t""#),
@@ -96,7 +97,7 @@ async fn a_token_that_was_answered_by_asking_for_the_password_is_not_shown_again
 
 /// Returns the result of a pull from an upstream that responds 401 twenty times, and the number of requests.
 async fn never_enough(guards: Guards) -> (Result<VerifiedManifest, UpstreamError>, usize) {
-    let evil = Evil::new(|asked| match asked.number {
+    let evil = ScriptedUpstream::new(|asked| match asked.number {
         0..40 if !asked.is("/token") => {
             answer(401, &[("www-authenticate", "Bearer realm=\"http://registry.test/token\"")], "")
         }
@@ -118,7 +119,7 @@ async fn who_is_never_satisfied_is_asked_twice() {
 
 /// Returns the number of tokens that two pulls request, `seconds` apart.
 async fn tokens(said: &'static str, seconds: u64, guards: Guards) -> usize {
-    let evil = Evil::new(move |asked| wants_token("http://registry.test/token", asked, said)).await;
+    let evil = ScriptedUpstream::new(move |asked| wants_token("http://registry.test/token", asked, said)).await;
     let upstream = evil.upstream(guards);
     pulled(&upstream, &latest()).await.unwrap();
     evil.clock.advance(Duration::from_secs(seconds));
@@ -142,7 +143,7 @@ async fn a_token_is_used_for_its_time_and_one_without_for_a_minute() {
 async fn a_token_that_fits_no_header_is_refused() {
     let long = |guards| async move {
         let said = format!("\"token\":\"{}\"", "t".repeat(20_000));
-        let evil = Evil::new(move |asked| wants_token("http://registry.test/token", asked, &said)).await;
+        let evil = ScriptedUpstream::new(move |asked| wants_token("http://registry.test/token", asked, &said)).await;
         pulled(&evil.upstream(guards), &latest()).await
     };
     assert_eq!(fault(long(Guards::default()).await), UpstreamViolation::Token);
@@ -157,7 +158,7 @@ async fn an_identity_token_is_posted_and_so_is_a_password_where_only_that_is_kno
         (identity, "grant_type=refresh_token&refresh_token=id%261"),
         (password, "grant_type=password&username=ann&password=secret"),
     ] {
-        let evil = Evil::new(|asked| match asked {
+        let evil = ScriptedUpstream::new(|asked| match asked {
             _ if asked.is("GET /token") => answer(405, &[], "no"),
             _ => wants_token("http://registry.test/token", asked, r#""access_token":"t""#),
         })
@@ -171,7 +172,7 @@ async fn an_identity_token_is_posted_and_so_is_a_password_where_only_that_is_kno
 
 #[tokio::test]
 async fn a_password_from_a_file_is_read_again_when_it_was_changed() {
-    let evil = Evil::new(|asked| match asked.header("authorization") {
+    let evil = ScriptedUpstream::new(|asked| match asked.header("authorization") {
         // ann:new
         Some("Basic YW5uOm5ldw==") => index(MANIFEST),
         _ => answer(401, &[("www-authenticate", "Basic realm=\"here\"")], ""),
@@ -193,8 +194,8 @@ async fn a_password_from_a_file_is_read_again_when_it_was_changed() {
 }
 
 /// A registry that accepts `ann:new` (its base64), directly or by a token service, and responds `no` to all others.
-async fn wants_new(by_token: bool, no: u16) -> Evil {
-    Evil::new(move |asked| {
+async fn wants_new(by_token: bool, no: u16) -> ScriptedUpstream {
+    ScriptedUpstream::new(move |asked| {
         let is_taken = asked.header("authorization") == Some("Basic YW5uOm5ldw==");
         let wants = if by_token { "Bearer realm=\"http://registry.test/token\"" } else { "Basic realm=\"here\"" };
         match asked {
@@ -256,7 +257,7 @@ async fn a_login_goes_where_it_was_given_for() {
     ];
     for (text, given_for, is_shown) in cases {
         std::fs::write(&file, text).unwrap();
-        let evil = Evil::new(|asked| match asked.header("authorization") {
+        let evil = ScriptedUpstream::new(|asked| match asked.header("authorization") {
             Some(_) => index(MANIFEST),
             None => answer(401, &[("www-authenticate", "Basic realm=\"here\"")], ""),
         })
@@ -287,7 +288,8 @@ async fn a_docker_config_is_read_however_it_was_saved() {
     for bytes in [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
         let dir = Scratch::new();
         std::fs::write(dir.path("config.json"), bytes).unwrap();
-        let evil = Evil::new(|asked| wants_token("http://registry.test/token", asked, r#""token":"t""#)).await;
+        let evil =
+            ScriptedUpstream::new(|asked| wants_token("http://registry.test/token", asked, r#""token":"t""#)).await;
         let upstream = evil
             .with(Guards::default(), |terms| terms.credentials = UpstreamCredentials::File(dir.path("config.json")));
         pulled(&upstream, &latest()).await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ground::egress::OutboundProxy;
+use base::egress::OutboundProxy;
 
 use super::*;
 
@@ -13,7 +13,7 @@ async fn who_does_not_begin_to_answer_is_given_up() {
     let stalled = |guards| async move {
         let go = Arc::new(Semaphore::new(0));
         let told = Arc::clone(&go);
-        let evil = Evil::new(move |_| {
+        let evil = ScriptedUpstream::new(move |_| {
             let mut acts = vec![Act::Wait(Arc::clone(&told))];
             acts.extend(index(MANIFEST));
             acts
@@ -40,7 +40,7 @@ async fn a_small_answer_that_drips_is_given_up() {
     let dripped = |guards| async move {
         let go = Arc::new(Semaphore::new(0));
         let told = Arc::clone(&go);
-        let evil = Evil::new(move |_| {
+        let evil = ScriptedUpstream::new(move |_| {
             let begun = head(200, &[("content-type", INDEX), ("content-length", &MANIFEST.len().to_string())]);
             let mut acts = vec![Act::Say(begun)];
             for byte in MANIFEST.bytes() {
@@ -76,7 +76,7 @@ fn unhurried(terms: &mut UpstreamTerms) {
 }
 
 /// Advances the clock by `step` at a time while awaiting a future, and also returns the elapsed time.
-async fn while_time_passes<T>(evil: &Evil, step: Duration, what: impl Future<Output = T>) -> (T, Duration) {
+async fn while_time_passes<T>(evil: &ScriptedUpstream, step: Duration, what: impl Future<Output = T>) -> (T, Duration) {
     let (start, what) = (evil.clock.monotonic(), Box::pin(what));
     let passing = async {
         loop {
@@ -96,7 +96,7 @@ async fn while_time_passes<T>(evil: &Evil, step: Duration, what: impl Future<Out
 #[tokio::test]
 async fn an_error_of_a_moment_is_waited_for() {
     for (status, headers) in [(500, None), (503, None), (429, None), (429, Some(("retry-after", "2")))] {
-        let evil = Evil::new(move |asked| match asked.number {
+        let evil = ScriptedUpstream::new(move |asked| match asked.number {
             0 | 1 => answer(status, headers.as_slice(), "later"),
             _ => index(MANIFEST),
         })
@@ -116,7 +116,7 @@ async fn an_error_of_a_moment_is_waited_for() {
 #[tokio::test]
 async fn nobody_makes_this_node_wait_as_long_as_they_like() {
     let day = |guards| async move {
-        let evil = Evil::new(|asked| match asked.number {
+        let evil = ScriptedUpstream::new(|asked| match asked.number {
             0 => answer(429, &[("retry-after", "86400")], ""),
             _ => index(MANIFEST),
         })
@@ -140,7 +140,7 @@ async fn nobody_makes_this_node_wait_as_long_as_they_like() {
 
 #[tokio::test]
 async fn who_wants_fewer_requests_gets_none_for_a_while() {
-    let evil = Evil::new(|asked| match asked.number {
+    let evil = ScriptedUpstream::new(|asked| match asked.number {
         0 => answer(429, &[("retry-after", "60")], ""),
         _ => index(MANIFEST),
     })
@@ -156,7 +156,7 @@ async fn who_wants_fewer_requests_gets_none_for_a_while() {
 
 #[tokio::test]
 async fn who_fails_again_and_again_is_left_alone() {
-    let evil = Evil::new(|asked| if asked.number < 5 { vec![Act::Reset] } else { index(MANIFEST) }).await;
+    let evil = ScriptedUpstream::new(|asked| if asked.number < 5 { vec![Act::Reset] } else { index(MANIFEST) }).await;
     let upstream = evil.upstream(Guards::default());
     for _ in 0..5 {
         assert!(matches!(pulled(&upstream, &latest()).await, Err(UpstreamError::Broken { .. })));
@@ -170,7 +170,7 @@ async fn who_fails_again_and_again_is_left_alone() {
 
 #[tokio::test]
 async fn so_many_connections_and_tags_do_not_wait_for_layers() {
-    let evil = Evil::new(|asked| match asked {
+    let evil = ScriptedUpstream::new(|asked| match asked {
         _ if asked.is("/blobs/") => {
             vec![Act::Say(head(200, &[("content-length", "10")])), Act::Wait(Arc::new(Semaphore::new(0)))]
         }
@@ -195,7 +195,9 @@ async fn so_many_connections_and_tags_do_not_wait_for_layers() {
 
 #[tokio::test]
 async fn requests_and_bytes_keep_their_pace() {
-    let evil = Evil::new(|asked| if asked.is("/blobs/") { answer(200, &[], blob()) } else { index(MANIFEST) }).await;
+    let evil =
+        ScriptedUpstream::new(|asked| if asked.is("/blobs/") { answer(200, &[], blob()) } else { index(MANIFEST) })
+            .await;
     let upstream = evil.with(Guards::default(), |terms| {
         unhurried(terms);
         terms.limits.requests_per_minute = 120;
@@ -218,7 +220,7 @@ async fn requests_and_bytes_keep_their_pace() {
 
 #[tokio::test]
 async fn who_would_wait_too_long_for_the_next_request_is_told_so() {
-    let evil = Evil::new(|_| index(MANIFEST)).await;
+    let evil = ScriptedUpstream::new(|_| index(MANIFEST)).await;
     let upstream = evil.with(Guards::default(), |terms| terms.limits.requests_per_minute = 1);
     assert!(pulled(&upstream, &latest()).await.is_ok());
     let late = pulled(&upstream, &latest()).await;
@@ -247,7 +249,7 @@ async fn plain_requests_are_forwarded_by_the_proxy_unless_an_address_rule_applie
         ("http://10.0.0.9", "", true, false, Some((PROXY, true))),
         ("http://10.0.0.9", "", true, true, Some(("10.0.0.9", false))),
     ] {
-        let evil = Evil::new(|_| index(MANIFEST)).await;
+        let evil = ScriptedUpstream::new(|_| index(MANIFEST)).await;
         let upstream = evil.with(Guards::default(), |terms| {
             through_proxy(terms, origin, direct);
             terms.private_is_direct = private_is_direct;
@@ -273,7 +275,7 @@ async fn a_refusal_of_the_proxy_is_an_outage_that_names_it() {
         ("https://registry.test", 407, "CONNECT registry.test:443 ", "refuses the login"),
         ("https://registry.test", 403, "CONNECT registry.test:443 ", "did not open a tunnel"),
     ] {
-        let evil = Evil::new(move |_| answer(status, &[], "")).await;
+        let evil = ScriptedUpstream::new(move |_| answer(status, &[], "")).await;
         let upstream = evil.with(Guards::default(), |terms| through_proxy(terms, origin, ""));
         let error = pulled(&upstream, &latest()).await.unwrap_err();
         assert!(evil.asked()[0].is(first_line) && error.is_passing(), "{error:?}");
@@ -284,13 +286,13 @@ async fn a_refusal_of_the_proxy_is_an_outage_that_names_it() {
 #[tokio::test]
 async fn a_party_does_not_wait_behind_the_queue_of_another() {
     for (connections, rate) in [(2, 0), (400, 60)] {
-        let evil = Evil::new(|_| index(MANIFEST)).await;
+        let evil = ScriptedUpstream::new(|_| index(MANIFEST)).await;
         let upstream = evil.with(Guards::default(), |terms| {
             unhurried(terms);
             (terms.limits.connections, terms.limits.requests_per_minute) = (connections, rate);
         });
         let pull = |user, tag: &str| {
-            let (upstream, tag) = (upstream.clone().for_party(Party::User(user)), tag.parse().unwrap());
+            let (upstream, tag) = (upstream.clone().for_party(Tenant::User(user)), tag.parse().unwrap());
             Box::pin(async move { pulled(&upstream, &tag).await.unwrap() })
         };
         let mut pulls: Vec<_> = (0..20).map(|_| pull(1, "loop")).chain([pull(2, "other")]).collect();
@@ -307,13 +309,13 @@ async fn a_party_does_not_wait_behind_the_queue_of_another() {
 #[tokio::test]
 async fn the_layers_of_one_party_leave_a_connection_to_others() {
     let stalled = || vec![Act::Say(head(200, &[("content-length", "10")])), Act::Wait(Arc::new(Semaphore::new(0)))];
-    let evil = Evil::new(move |_| stalled()).await;
+    let evil = ScriptedUpstream::new(move |_| stalled()).await;
     let upstream = evil.with(Guards::default(), |terms| terms.limits.connections = 5);
     let (name, digest, mut open) = (repository(), Digest::sha256(b""), Vec::new());
     for _ in 0..3 {
         open.push(soon(upstream.blob(&name, &digest, None, 0)).await.unwrap());
     }
-    let other = upstream.clone().for_party(Party::User(2));
+    let other = upstream.clone().for_party(Tenant::User(2));
     tokio::select! {
         biased;
         _ = upstream.blob(&name, &digest, None, 0) => panic!("one party has all four connections"),
@@ -324,9 +326,10 @@ async fn the_layers_of_one_party_leave_a_connection_to_others() {
 #[tokio::test]
 async fn the_failing_requests_of_one_party_pause_only_that_party() {
     for (users, is_paused_for_all) in [([1, 1, 1, 1, 1], false), ([1, 1, 2, 1, 1], true)] {
-        let evil = Evil::new(|asked| if asked.number < 5 { answer(500, &[], "") } else { index(MANIFEST) }).await;
+        let evil =
+            ScriptedUpstream::new(|asked| if asked.number < 5 { answer(500, &[], "") } else { index(MANIFEST) }).await;
         let upstream = evil.upstream(Guards::default());
-        let pull = async |user| pulled(&upstream.clone().for_party(Party::User(user)), &latest()).await;
+        let pull = async |user| pulled(&upstream.clone().for_party(Tenant::User(user)), &latest()).await;
         for user in users {
             assert!(matches!(pull(user).await, Err(UpstreamError::Failing { .. })));
         }

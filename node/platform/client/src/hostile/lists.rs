@@ -11,7 +11,7 @@ fn names(page: &Page) -> Vec<&str> {
 #[tokio::test]
 async fn pages_in_a_circle_end() {
     let circle = |guards| async move {
-        let evil = Evil::new(|asked| {
+        let evil = ScriptedUpstream::new(|asked| {
             // A loop that the order of the tags does not reveal.
             let next = if asked.number < 150 { "</v2/a/b/tags/list?page=2>; rel=\"next\"" } else { "" };
             answer(200, &[("link", next)], r#"{"tags":["a"]}"#)
@@ -23,7 +23,7 @@ async fn pages_in_a_circle_end() {
     assert_eq!((fault(refused), asked), (UpstreamViolation::Pages, 2));
     let (listed, asked) = circle(Guards::without(&[Guard::Pages])).await;
     assert!(listed.is_ok() && asked > 150, "the guard left out");
-    let evil = Evil::new(|asked| {
+    let evil = ScriptedUpstream::new(|asked| {
         let next = format!("<?page={}>; rel=\"next\"", asked.number);
         answer(200, &[("link", &next)], r#"{"tags":["a"]}"#)
     })
@@ -38,7 +38,7 @@ async fn pages_in_a_circle_end() {
 #[tokio::test]
 async fn a_catalog_in_a_circle_ends_and_its_token_opens_no_repository() {
     let circle = |guards| async move {
-        let evil = Evil::new(|asked| match asked {
+        let evil = ScriptedUpstream::new(|asked| match asked {
             _ if asked.is("/token") => {
                 let scope = asked.line.split("scope=").nth(1).unwrap_or_default();
                 answer(
@@ -73,7 +73,7 @@ async fn a_catalog_in_a_circle_ends_and_its_token_opens_no_repository() {
 
 #[tokio::test]
 async fn of_a_link_nothing_but_the_page_is_taken() {
-    let evil = Evil::new(|asked| match asked.number {
+    let evil = ScriptedUpstream::new(|asked| match asked.number {
         0 => answer(200, &[("link", "<http://inside.test/v2/secret/../x?last=b>; rel=\"next\"")], r#"{"tags":["a"]}"#),
         _ => answer(200, &[], r#"{"tags":["c"]}"#),
     })
@@ -85,7 +85,7 @@ async fn of_a_link_nothing_but_the_page_is_taken() {
 
 #[tokio::test]
 async fn a_million_tags_at_once_leave_the_few_that_were_asked_for() {
-    let evil = Evil::new(|_| {
+    let evil = ScriptedUpstream::new(|_| {
         let mut body = String::from(r#"{"name":"a/b","tags":["#);
         for number in 0..1_000_000 {
             write!(body, "\"t{number:07}\",").unwrap();
@@ -98,7 +98,8 @@ async fn a_million_tags_at_once_leave_the_few_that_were_asked_for() {
     let last = "t0499999".parse().unwrap();
     let page = soon(upstream.tags(&repository(), Some(&last), 3)).await.unwrap().unwrap();
     assert_eq!((names(&page), page.more), (vec!["t0500000", "t0500001", "t0500002"], true));
-    let evil = Evil::new(|_| answer(200, &[], format!("{}{}", " ".repeat(17_000_000), r#"{"tags":["a"]}"#))).await;
+    let evil =
+        ScriptedUpstream::new(|_| answer(200, &[], format!("{}{}", " ".repeat(17_000_000), r#"{"tags":["a"]}"#))).await;
     let refused = soon(evil.upstream(Guards::default()).tags(&repository(), None, 3)).await;
     assert!(matches!(fault(refused), UpstreamViolation::TooLarge(_)));
     let without = evil.upstream(Guards::without(&[Guard::Size]));
@@ -108,7 +109,7 @@ async fn a_million_tags_at_once_leave_the_few_that_were_asked_for() {
 #[tokio::test]
 async fn tags_in_an_order_of_their_own_are_found_all_the_same() {
     // By age, two at a time; `last` is a place in this list.
-    let evil = Evil::new(|asked| {
+    let evil = ScriptedUpstream::new(|asked| {
         let all = ["new", "c", "a", "old", "b"];
         let from = all.iter().position(|name| asked.is(&format!("last={name} "))).map_or(0, |at| at + 1);
         let page = &all[from..all.len().min(from + 2)];
@@ -132,7 +133,7 @@ async fn a_list_of_referrers_that_is_null_is_empty() {
     let one = format!(r#"[{{"mediaType":"{INDEX}","digest":"{subject}","size":2,"annotations":null}}]"#);
     for (listed, found) in [("null", 0), ("[]", 0), (one.as_str(), 1)] {
         let body = MANIFEST.replace("[]", listed);
-        let evil = Evil::new(move |_| answer(200, &[("content-type", INDEX)], &body)).await;
+        let evil = ScriptedUpstream::new(move |_| answer(200, &[("content-type", INDEX)], &body)).await;
         let referrers = soon(evil.upstream(Guards::default()).referrers(&repository(), &subject, None)).await;
         assert_eq!(referrers.unwrap().len(), found, "{listed}");
     }
@@ -152,7 +153,7 @@ async fn referrers_come_by_the_api_or_by_the_tag_that_stands_in_for_it() {
         serde_json::json!({ "schemaVersion": 2, "mediaType": INDEX, "manifests": all }).to_string()
     };
     let (first, second, tagged) = (listed(&["a/sbom"]), listed(&["a/signature"]), listed(&["a/old", "a/sbom"]));
-    let by_api = Evil::new(move |asked| match asked {
+    let by_api = ScriptedUpstream::new(move |asked| match asked {
         _ if asked.is("/referrers/") && asked.is("page=2") => answer(200, &[("content-type", INDEX)], &second),
         _ if asked.is("/referrers/") => {
             answer(200, &[("content-type", INDEX), ("link", "<?page=2>; rel=\"next\"")], &first)
@@ -161,7 +162,8 @@ async fn referrers_come_by_the_api_or_by_the_tag_that_stands_in_for_it() {
     })
     .await;
     let tag = format!("/manifests/sha256-{}", subject.hex());
-    let by_tag = Evil::new(move |asked| if asked.is(&tag) { index(&tagged) } else { answer(404, &[], "") }).await;
+    let by_tag =
+        ScriptedUpstream::new(move |asked| if asked.is(&tag) { index(&tagged) } else { answer(404, &[], "") }).await;
     let sbom = "a/sbom".parse().unwrap();
     for (evil, all) in [(by_api, 2), (by_tag, 2)] {
         let upstream = evil.upstream(Guards::default());
@@ -176,7 +178,7 @@ async fn referrers_come_by_the_api_or_by_the_tag_that_stands_in_for_it() {
 #[tokio::test]
 async fn all_pages_of_referrers_together_have_a_size() {
     let page = format!("{MANIFEST}{}", " ".repeat(3 << 20));
-    let evil = Evil::new(move |asked| {
+    let evil = ScriptedUpstream::new(move |asked| {
         let next = if asked.number < 8 { format!("<?page={}>; rel=\"next\"", asked.number) } else { String::new() };
         answer(200, &[("content-type", INDEX), ("link", &next)], &page)
     })

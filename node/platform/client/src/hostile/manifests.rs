@@ -13,7 +13,7 @@ async fn answered(
     guards: Guards,
     answer: impl Fn() -> Vec<Act> + Send + Sync + 'static,
 ) -> Result<VerifiedManifest, UpstreamError> {
-    let evil = Evil::new(move |_| answer()).await;
+    let evil = ScriptedUpstream::new(move |_| answer()).await;
     pulled(&evil.upstream(guards), reference).await
 }
 
@@ -45,7 +45,7 @@ async fn the_digest_that_is_said_of_a_tag_is_its_own() {
     let unreadable = answered(&latest(), Guards::default(), said("md5:00".into())).await;
     assert_eq!(fault(unreadable), UpstreamViolation::Unreadable("docker-content-digest"));
     // Without a declared digest the bytes are trusted, and HEAD yields nothing.
-    let evil = Evil::new(|asked| match asked {
+    let evil = ScriptedUpstream::new(|asked| match asked {
         _ if asked.is("HEAD") => vec![Act::Say(head(200, &[("content-type", INDEX), ("content-length", "7")]))],
         _ => answer(200, &[("content-type", INDEX)], MANIFEST),
     })

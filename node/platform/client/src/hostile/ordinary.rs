@@ -27,13 +27,10 @@ async fn referrers_come_from_the_tag_when_the_api_is_missing_and_not_when_it_fai
         // GitLab answers the tag with the subject itself.
         (404, UNTYPED, "", itself, Some(0)),
     ] {
-        let evil =
-            Evil::new(
-                move |asked| {
-                    if asked.is("/referrers/") { answer(status, &[header], body) } else { index(&signatures()) }
-                },
-            )
-            .await;
+        let evil = ScriptedUpstream::new(move |asked| {
+            if asked.is("/referrers/") { answer(status, &[header], body) } else { index(&signatures()) }
+        })
+        .await;
         let listed = soon(evil.upstream(Guards::default()).referrers(&repository(), &subject, None)).await;
         assert_eq!(listed.as_ref().ok().map(Vec::len), found, "{status} {header:?} {body}: {listed:?}");
     }
@@ -52,7 +49,7 @@ async fn a_ping_tells_a_registry_from_other_servers() {
         (200, ("content-type", "text/plain"), "hello", false),
         (404, HTML, "<html>", false),
     ] {
-        let evil = Evil::new(move |asked| {
+        let evil = ScriptedUpstream::new(move |asked| {
             if asked.host() == "elsewhere.test" { answer(200, &[], "{}") } else { answer(status, &[header], body) }
         })
         .await;
@@ -63,7 +60,7 @@ async fn a_ping_tells_a_registry_from_other_servers() {
 
 #[tokio::test]
 async fn a_registry_that_an_upstream_leads_to_is_asked_for_an_anonymous_token() {
-    let evil = Evil::new(|asked| match asked {
+    let evil = ScriptedUpstream::new(|asked| match asked {
         _ if asked.host() == "registry.test" => {
             answer(307, &[("location", "http://elsewhere.test/v2/c/d/manifests/latest")], "")
         }
@@ -82,7 +79,7 @@ async fn a_registry_that_an_upstream_leads_to_is_asked_for_an_anonymous_token() 
 async fn the_scope_of_a_challenge_is_taken_when_it_reads_the_same_repository() {
     for (scope, is_taken) in [("a/b:metadata_read", true), ("a/b:push", false), ("c/d:metadata_read", false)] {
         let challenge = format!("Bearer realm=\"http://registry.test/token\",scope=\"repository:{scope}\"");
-        let evil = Evil::new(move |asked| match asked {
+        let evil = ScriptedUpstream::new(move |asked| match asked {
             _ if asked.is("/token") => answer(200, &[], format!(r#"{{"token":"{}"}}"#, asked.is(scope))),
             _ if asked.header("authorization") == Some("Bearer true") => answer(200, &[], r#"{"tags":["a"]}"#),
             _ => answer(401, &[("www-authenticate", &challenge)], ""),
@@ -96,7 +93,7 @@ async fn the_scope_of_a_challenge_is_taken_when_it_reads_the_same_repository() {
 #[tokio::test]
 async fn the_next_page_is_found_among_several_link_headers() {
     for (other, tags) in [("</style>; rel=preload", Some(2)), ("<?last=z>; rel=next", None)] {
-        let evil = Evil::new(move |asked| match asked.number {
+        let evil = ScriptedUpstream::new(move |asked| match asked.number {
             0 => answer(200, &[("link", other), ("link", "<?last=a>; rel=next")], r#"{"tags":["a"]}"#),
             _ => answer(200, &[], r#"{"tags":["b"]}"#),
         })
@@ -108,7 +105,7 @@ async fn the_next_page_is_found_among_several_link_headers() {
 
 #[tokio::test]
 async fn quay_is_asked_for_the_page_that_is_wanted() {
-    let evil = Evil::new(|_| answer(200, &[], r#"{"tags":["c"]}"#)).await;
+    let evil = ScriptedUpstream::new(|_| answer(200, &[], r#"{"tags":["c"]}"#)).await;
     let quay = RegistryVendor::Quay.terms(Some("http://registry.test".parse().unwrap())).unwrap();
     let upstream = evil.with(Guards::default(), |terms| *terms = quay);
     soon(upstream.tags(&repository(), Some(&"b".parse().unwrap()), 9)).await.unwrap();
@@ -119,9 +116,10 @@ async fn quay_is_asked_for_the_page_that_is_wanted() {
 async fn the_first_byte_of_a_layer_may_take_forty_seconds() {
     let go = Arc::new(Semaphore::new(0));
     let told = Arc::clone(&go);
-    let evil =
-        Evil::new(move |_| std::iter::once(Act::Wait(Arc::clone(&told))).chain(answer(200, &[], "layer")).collect())
-            .await;
+    let evil = ScriptedUpstream::new(move |_| {
+        std::iter::once(Act::Wait(Arc::clone(&told))).chain(answer(200, &[], "layer")).collect()
+    })
+    .await;
     let (upstream, name, digest) = (evil.upstream(Guards::default()), repository(), Digest::sha256(b"layer"));
     let mut asking = Box::pin(upstream.blob(&name, &digest, None, 0));
     let waited = async {
@@ -144,7 +142,7 @@ async fn a_bundle_that_is_listed_as_an_empty_configuration_gets_its_own_type() {
     let bundle = MANIFEST.replace("[]", r#"[],"artifactType":"a/bundle""#);
     let digest = Digest::sha256(bundle.as_bytes());
     let entry = format!(r#"[{{"mediaType":"{INDEX}","digest":"{digest}","size":2,"artifactType":"{OCI_EMPTY}"}}]"#);
-    let evil = Evil::new(move |asked| match asked {
+    let evil = ScriptedUpstream::new(move |asked| match asked {
         _ if asked.is("/referrers/") => answer(404, &[], ""),
         _ if asked.is("/manifests/sha256-") => index(&MANIFEST.replace("[]", &entry)),
         _ => index(&bundle),
@@ -158,7 +156,7 @@ async fn a_bundle_that_is_listed_as_an_empty_configuration_gets_its_own_type() {
 #[tokio::test]
 async fn a_refused_referrers_tag_means_none_only_if_the_subject_can_be_read() {
     for can_be_read in [true, false] {
-        let evil = Evil::new(move |asked| {
+        let evil = ScriptedUpstream::new(move |asked| {
             let length = [("content-type", INDEX), ("content-length", "2")];
             if can_be_read && asked.is("HEAD ") { vec![Act::Say(head(200, &length))] } else { answer(403, &[], "") }
         })

@@ -9,8 +9,12 @@ fn moved(to: &str) -> Vec<Act> {
 }
 
 /// Pulls a manifest whose request is redirected to `to`, where the manifest is.
-async fn sent_to(to: &'static str, guards: Guards, secure: bool) -> (Evil, Result<VerifiedManifest, UpstreamError>) {
-    let evil = Evil::new(move |asked| if asked.is("/v2/a/b/") { moved(to) } else { index(MANIFEST) }).await;
+async fn sent_to(
+    to: &'static str,
+    guards: Guards,
+    secure: bool,
+) -> (ScriptedUpstream, Result<VerifiedManifest, UpstreamError>) {
+    let evil = ScriptedUpstream::new(move |asked| if asked.is("/v2/a/b/") { moved(to) } else { index(MANIFEST) }).await;
     let upstream = evil.with(guards, |terms| {
         if secure {
             terms.origin = "https://registry.test".parse().unwrap();
@@ -24,7 +28,7 @@ async fn sent_to(to: &'static str, guards: Guards, secure: bool) -> (Evil, Resul
 #[tokio::test]
 async fn a_redirect_is_followed_with_the_range_and_without_the_credentials() {
     let saw = |guards| async move {
-        let evil = Evil::new(|asked| match asked {
+        let evil = ScriptedUpstream::new(|asked| match asked {
             _ if asked.host() == "elsewhere.test" => {
                 assert_eq!(asked.header("range"), Some("bytes=5-"));
                 let mut part = head(206, &[("content-range", "bytes 5-9/10"), ("content-length", "5")]);
@@ -52,7 +56,7 @@ async fn a_redirect_is_followed_with_the_range_and_without_the_credentials() {
 async fn redirects_end() {
     for (circle, to) in [("in a circle", "/v2/a/b/manifests/latest"), ("to ever new places", "#")] {
         let pulled = |guards| async move {
-            let evil = Evil::new(move |asked| {
+            let evil = ScriptedUpstream::new(move |asked| {
                 let to = to.replace('#', &format!("/elsewhere/{}", asked.number));
                 if asked.number < 30 { moved(&to) } else { index(MANIFEST) }
             })

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use base::os::certificates::{pem, self_signed};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::*;
-use ground::world::certificates::{pem, self_signed};
 
 /// Signed by its own key, until 2030, as are the others.
 const AUTHORITY: &str = "-----BEGIN CERTIFICATE-----
@@ -56,7 +56,7 @@ fn certificate(pem: &str) -> CertificateDer<'static> {
 }
 
 /// Accepts clients with and without a certificate.
-pub(super) fn acceptor() -> TlsAcceptor {
+pub(crate) fn acceptor() -> TlsAcceptor {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = RootCertStore::empty();
     roots.add(certificate(AUTHORITY)).unwrap();
@@ -75,7 +75,7 @@ type Change = fn(&mut Trust);
 
 /// Pulls over TLS from this host, `days` from now.
 async fn secured(host: &str, days: u32, change: impl FnOnce(&mut Trust)) -> Result<VerifiedManifest, UpstreamError> {
-    let evil = Evil::new(|_| index(MANIFEST)).await;
+    let evil = ScriptedUpstream::new(|_| index(MANIFEST)).await;
     evil.clock.advance(Duration::from_secs(86_400) * days);
     let upstream = evil.with(Guards::default(), |terms| {
         terms.origin = host.parse().unwrap();
@@ -116,10 +116,10 @@ async fn a_server_that_signed_for_itself_is_believed_where_its_certificate_was_g
         .with_single_cert(vec![shown.clone()], PrivatePkcs8KeyDer::from(own.serialize_der()).into());
     let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
     for (given, days, is_believed) in [(&shown, 0, true), (&shown, 2000, false), (&other, 0, false)] {
-        let clock = Hand::new();
+        let clock = ManualClock::new();
         clock.advance(Duration::from_secs(86_400) * days);
         let trust = Trust { authorities: pem(given), ..Trust::default() };
-        let config = crate::proxy::tls::config(&trust, Arc::new(clock)).unwrap();
+        let config = crate::tls::config(&trust, Arc::new(clock)).unwrap();
         let (ours, theirs) = tokio::io::duplex(64 * 1024);
         let name = "registry.test".try_into().unwrap();
         let connecting = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, ours);
@@ -141,7 +141,7 @@ async fn our_own_certificate_is_shown_and_one_that_can_t_be_used_is_told_at_once
     // The server checks it, and rejects one from an unknown issuer.
     let foreign = ClientCertificate { chain: SERVER.into(), key: UpstreamSecret::new(pem(&key(2))) };
     assert!(secured("registry.test", 0, |trust| trust.client = Some(foreign)).await.is_err());
-    let evil = Evil::new(|_| Vec::new()).await;
+    let evil = ScriptedUpstream::new(|_| Vec::new()).await;
     for (chain, key) in [("", pem(&key(3))), (CLIENT, "no key".to_owned()), (CLIENT, pem(&key(9)))] {
         let client = Some(ClientCertificate { chain: chain.into(), key: UpstreamSecret::new(key) });
         let mut terms = evil.upstream(Guards::default()).terms().clone();

@@ -1,7 +1,6 @@
 //! Notation's two encodings, JWS and COSE, read into one form. Nothing is verified here.
 
 use coset::cbor::Value as Cbor;
-pub(super) use coset::iana::Algorithm;
 use coset::{ContentType, CoseSign1, Header, Label, RegisteredLabelWithPrivate, TaggedCborSerializable as _};
 use protocol::Timestamp;
 use serde::Deserialize;
@@ -9,6 +8,8 @@ use serde::Deserialize;
 use crate::certificate::{Certificate, MAX_CHAIN};
 use crate::encoding::{from_base64, from_rfc3339, from_seconds};
 use crate::{Rejection, RejectionKind};
+
+pub(super) use coset::iana::Algorithm;
 
 pub(super) const SCHEME: &str = "io.cncf.notary.signingScheme";
 pub(super) const EXPIRY: &str = "io.cncf.notary.expiry";

@@ -7,16 +7,18 @@ mod store;
 mod subject;
 
 use protocol::{Digest, Timestamp};
-use ring::signature::{self as algorithms, VerificationAlgorithm};
+use ring::signature as algorithms;
+use ring::signature::VerificationAlgorithm;
 use serde::Deserialize;
 
 use self::envelope::{Algorithm, EXPIRY, SCHEME, Signed};
-pub(crate) use self::store::TrustStore;
 use crate::encoding::to_rfc3339;
 use crate::key::KeyKind;
 use crate::outcome::printable;
 use crate::statement::other_image;
 use crate::{Claim, Rejection, RejectionKind, Verified};
+
+pub(crate) use self::store::TrustStore;
 
 const PAYLOAD_TYPE: &str = "application/vnd.cncf.notary.payload.v1+json";
 

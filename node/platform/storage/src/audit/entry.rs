@@ -11,8 +11,8 @@ use protocol::record::{RecordId, ScopeId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
-use super::words::{AuditResource, EventType};
-use crate::meta::{Act, Event, EventDetail, Operation};
+use super::event_types::{AuditResource, EventType};
+use crate::meta::{AuditContext, Event, EventDetail, Operation};
 
 /// Longest name of a resource, in characters.
 const NAME: usize = 512;
@@ -248,7 +248,7 @@ impl AuditEvent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditDraft {
     /// The actor, time, credential, address and request id.
-    pub act: Act,
+    pub act: AuditContext,
     /// The audited event.
     pub told: AuditEvent,
 }
@@ -265,7 +265,7 @@ pub struct AuditEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event: Option<u64>,
     /// The actor, time, credential, address and request id.
-    pub act: Act,
+    pub act: AuditContext,
     /// The audited event.
     pub told: AuditEvent,
     /// The hash that covers this line and all before it.

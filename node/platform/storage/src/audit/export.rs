@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use protocol::Timestamp;
-use protocol::seam::{Access, FileSystem};
+use protocol::io::{Access, FileSystem};
 
 use super::AuditError;
 use super::entry::{Line, read};

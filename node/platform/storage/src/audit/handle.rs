@@ -7,20 +7,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use base::workers::TaskScope;
 use protocol::Timestamp;
-use protocol::seam::{Clock, FileSystem};
+use protocol::io::{Clock, FileSystem};
 
-use super::bound;
 use super::index::{AuditFilter, AuditIndex, AuditOrder, AuditPage};
 use super::log::{AuditLog, HEAD, Head, segments};
 use super::parameters::PurgeParameters;
 use super::purge::{PurgeReport, PurgeRules};
 use super::sink::AuditSink;
 use super::verify::{AuditChainReport, verify};
-use super::{AuditEntry, AuditError};
+use super::{AuditEntry, AuditError, size_limit};
 use crate::Store;
-use crate::meta::{Act, MetaStore};
-use ground::workers::TaskScope;
+use crate::meta::{AuditContext, MetaStore};
 
 /// The time a reader waits for a flush before it reads without the latest entries.
 const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
@@ -200,7 +199,7 @@ impl Audit {
     pub async fn purge(
         self: &Arc<Self>,
         rules: PurgeRules,
-        act: Act,
+        act: AuditContext,
         stop: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Result<PurgeReport, AuditError> {
         let (this, runtime) = (Arc::clone(self), tokio::runtime::Handle::current());
@@ -210,7 +209,7 @@ impl Audit {
     async fn purge_now(
         &self,
         rules: &PurgeRules,
-        act: Act,
+        act: AuditContext,
         stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<PurgeReport, AuditError> {
         let _turn = self.turn.lock().await;
@@ -232,7 +231,7 @@ impl Audit {
     /// The purge that would shrink the log to about `most` bytes; `None` when the log is small enough.
     pub async fn purge_to_fit(&self, most: u64) -> Result<Option<PurgeParameters>, AuditError> {
         let (fs, dir, now) = (Arc::clone(&self.fs), self.dir.clone(), self.clock.now());
-        self.scope.run_blocking("audit size", move || bound::purge(&*fs, &dir, most, now)).await?
+        self.scope.run_blocking("audit size", move || size_limit::purge(&*fs, &dir, most, now)).await?
     }
 }
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use protocol::seam::File;
+use protocol::io::File;
 
 /// Bytes per read.
 const CHUNK: usize = 256 * 1024;

@@ -15,17 +15,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use protocol::Timestamp;
-use protocol::seam::{Access, EntryKind, File, FileSystem};
+use protocol::io::{Access, EntryKind, File, FileSystem};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::AuditError;
 use super::entry::{AuditDraft, AuditEntry, AuditEvent, Chain, Follows, Line, read, split};
+use super::event_types::AuditResource;
 use super::lines::{LONGEST, Lines, Next};
 use super::sink::AuditSink;
-use super::words::AuditResource;
 use crate::health::Health;
-use crate::meta::{Act, MetaStore, Operation};
+use crate::meta::{AuditContext, MetaStore, Operation};
 
 /// The setting the head is anchored in.
 pub const HEAD: &str = "audit.head";
@@ -311,8 +311,8 @@ impl AuditLog {
 }
 
 /// Returns the actor of the node's own entries.
-pub(super) fn of_the_node(at: Timestamp) -> Act {
-    Act { actor: "portolan".into(), at, request: "audit".into(), via: Default::default() }
+pub(super) fn of_the_node(at: Timestamp) -> AuditContext {
+    AuditContext { actor: "portolan".into(), at, request: "audit".into(), via: Default::default() }
 }
 
 async fn put_head(meta: &MetaStore, head: Head) -> Result<(), AuditError> {

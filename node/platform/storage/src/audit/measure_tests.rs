@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::os::scratch::Scratch;
+use base::os::{NoSync, RealClock, RealDisk};
 use protocol::Timestamp;
+use protocol::io::{Clock, FileSystem};
 use protocol::record::ScopeId;
-use protocol::seam::{Clock, FileSystem};
 
 use super::entry::{AuditDraft, AuditEntry, AuditEvent};
+use super::event_types::AuditResource;
 use super::index::{AuditFilter, AuditIndex, AuditOrder, TextMatch};
 use super::log::AuditLog;
-use super::words::AuditResource;
 use crate::health::Health;
-use crate::meta::{Act, Operation};
-use ground::world::scratch::Scratch;
-use ground::world::{NoSync, RealClock, RealDisk};
+use crate::meta::{AuditContext, Operation};
 
 const ENTRIES: u64 = 1_000_000;
 const PROJECTS: u64 = 200;
@@ -46,7 +46,10 @@ fn entry(n: u64) -> AuditEntry {
     AuditEntry::new(
         0,
         None,
-        AuditDraft { act: Act { actor, at: Timestamp(n * 1000), request: "r".into(), via: Default::default() }, told },
+        AuditDraft {
+            act: AuditContext { actor, at: Timestamp(n * 1000), request: "r".into(), via: Default::default() },
+            told,
+        },
     )
 }
 

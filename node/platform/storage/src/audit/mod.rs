@@ -17,8 +17,8 @@
 //!
 //! State: this module owns the directory `audit/` and the settings whose names begin with `audit.`.
 
-mod bound;
 pub mod entry;
+pub mod event_types;
 mod export;
 pub mod handle;
 pub mod index;
@@ -30,16 +30,17 @@ pub mod parameters;
 mod pulls;
 pub mod purge;
 pub mod sink;
+mod size_limit;
 #[cfg(test)]
 mod tests;
 pub mod verify;
-pub mod words;
 
 use std::io;
 
 use super::meta::MetaError;
 
 pub use entry::{AuditDraft, AuditEntry, AuditEvent, AuditOutcome, Chain};
+pub use event_types::{AuditResource, EventType};
 pub use export::export;
 pub use handle::{Audit, AuditParts};
 pub use index::{AuditFilter, AuditIndex, AuditOrder, AuditPage, TextMatch};
@@ -49,7 +50,6 @@ pub use pulls::PullKind;
 pub use purge::{PurgeReport, PurgeRules};
 pub use sink::AuditSink;
 pub use verify::{AuditChainReport, verify};
-pub use words::{AuditResource, EventType};
 
 /// An error in writing or reading the audit log.
 #[derive(Debug, thiserror::Error)]
@@ -77,5 +77,5 @@ pub enum AuditError {
     Stopped,
     /// The task ended without a result.
     #[error(transparent)]
-    Lost(#[from] ground::workers::LostTask),
+    Lost(#[from] base::workers::LostTask),
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::event_types::EventType;
 use super::purge::PurgeRules;
-use super::words::EventType;
 use crate::meta::Operation;
 
 /// Longest retention in hours, as Harbor's.

@@ -13,8 +13,8 @@ use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use serde_json::json;
 
 use super::entry::{AuditDraft, AuditEvent};
-use super::words::AuditResource;
-use crate::meta::{Act, ActorOrigin, Credential, Operation, VIA_MARK};
+use super::event_types::AuditResource;
+use crate::meta::{ActorOrigin, AuditContext, Credential, Operation, VIA_MARK};
 
 /// The period for which pulls are counted before their summaries are written.
 const MINUTE: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ impl PullKind {
         // A name must not imitate the marker of a forwarded change.
         let actor = actor.replace(VIA_MARK, " via ").into();
         AuditDraft {
-            act: Act { actor, at, request, via: ActorOrigin { credential, address, forwarded_by: None } },
+            act: AuditContext { actor, at, request, via: ActorOrigin { credential, address, forwarded_by: None } },
             told,
         }
     }
@@ -88,7 +88,7 @@ impl Unwritten {
     fn summary(self, mut last: AuditDraft) -> AuditDraft {
         let after = last.told.after.get_or_insert_with(|| json!({}));
         after["count"] = self.count.into();
-        after["since"] = json!(wire::time(self.first));
+        after["since"] = json!(api_types::time(self.first));
         last
     }
 }
@@ -190,7 +190,7 @@ impl PullSummaries {
                 let (at, request, via) = (pulls.last, Arc::clone(&pulls.request), ActorOrigin::default());
                 let told = AuditEvent::done(Operation::Pull, AuditResource::Artifact, super::sink::OTHERS);
                 let actor = if self.ends_when_full { "several accounts" } else { "anonymous" }.into();
-                return Some(pulls.summary(AuditDraft { act: Act { actor, at, request, via }, told }));
+                return Some(pulls.summary(AuditDraft { act: AuditContext { actor, at, request, via }, told }));
             }
             if !self.is_over(now) {
                 return None;
@@ -234,7 +234,7 @@ mod tests {
         let digest = Digest::sha256(&1_u32.to_be_bytes());
         assert_eq!(
             summary.told.after,
-            Some(json!({ "digest": digest, "count": 49, "since": wire::time(Timestamp(1000)) }))
+            Some(json!({ "digest": digest, "count": 49, "since": api_types::time(Timestamp(1000)) }))
         );
         assert_eq!((summary.act.at, &*summary.act.request), (Timestamp(49_000), "request-49"));
         assert!(sink.is_empty());

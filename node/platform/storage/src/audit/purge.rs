@@ -17,16 +17,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use protocol::Timestamp;
-use protocol::seam::{Access, File};
+use protocol::io::{Access, File};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::AuditError;
 use super::entry::{AuditDraft, AuditEntry, AuditEvent, Chain, Follows, Line, Stone, read, split};
+use super::event_types::{AuditResource, EventType};
 use super::lines::{Lines, Next};
 use super::log::{AuditLog, Segment, segments};
-use super::words::{AuditResource, EventType};
-use crate::meta::{Act, MetaStore, Operation};
+use crate::meta::{AuditContext, MetaStore, Operation};
 
 /// Maximum files per purge. The next purge handles the rest.
 const FILES: usize = 256;
@@ -128,7 +128,7 @@ impl AuditLog {
     pub async fn purge(
         &mut self,
         rules: &PurgeRules,
-        act: Act,
+        act: AuditContext,
         meta: &MetaStore,
     ) -> Result<PurgeReport, AuditError> {
         self.purge_unless(rules, act, meta, &|| false).await
@@ -141,7 +141,7 @@ impl AuditLog {
     pub async fn purge_unless(
         &mut self,
         rules: &PurgeRules,
-        act: Act,
+        act: AuditContext,
         meta: &MetaStore,
         stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<PurgeReport, AuditError> {

@@ -8,18 +8,18 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 use protocol::Timestamp;
 use protocol::record::ScopeId;
 use serde_json::json;
 
 use super::entry::{AuditDraft, AuditEvent};
+use super::event_types::{AuditResource, EventType};
 use super::log::of_the_node;
 use super::pulls::{PullKind, PullSummaries};
-use super::words::{AuditResource, EventType};
 use crate::meta::{Credential, Operation};
 
 /// Maximum queued entries. Each is at most a few kilobytes.
@@ -273,12 +273,13 @@ impl AuditSink {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
-    use crate::meta::{Act, ActorOrigin};
+    use crate::meta::{ActorOrigin, AuditContext};
 
     fn wrong(name: &str, from: u8, second: u64) -> AuditDraft {
         let via = ActorOrigin { address: Some([192, 0, 2, from].into()), ..ActorOrigin::default() };
-        let act = Act { actor: name.into(), at: Timestamp(second * 1000), request: "r".into(), via };
+        let act = AuditContext { actor: name.into(), at: Timestamp(second * 1000), request: "r".into(), via };
         AuditDraft { act, told: AuditEvent::done(Operation::Login, AuditResource::User, name).refused("UNAUTHORIZED") }
     }
 

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use protocol::Timestamp;
-use protocol::seam::{Access, FileSystem};
+use protocol::io::{Access, FileSystem};
 
 use super::AuditError;
 use super::entry::{Line, read};
+use super::event_types::EventType;
 use super::lines::{Lines, Next};
 use super::log::{Segment, segments};
 use super::parameters::PurgeParameters;
-use super::words::EventType;
 
 const HOUR: u64 = 3_600_000;
 

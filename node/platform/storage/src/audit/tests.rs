@@ -6,9 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::os::faulty::{Call, Faulty};
+use base::os::scratch::Scratch;
 use proptest::prelude::*;
 use protocol::Timestamp;
-use protocol::seam::{Clock, FileSystem};
+use protocol::io::{Clock, FileSystem};
 use simulations::SimDisk;
 
 use super::handle::anchor;
@@ -17,11 +19,8 @@ use super::verify::verify_now;
 use super::*;
 use crate::blobs::memory::MemoryBlobs;
 use crate::health::Health;
-use crate::meta::MetaStore;
-use crate::meta::{Act, MetaStore, Operation, StoredProject};
-use crate::uploads::testing::Yard;
-use ground::world::faulty::{Call, Faulty};
-use ground::world::scratch::Scratch;
+use crate::meta::{AuditContext, MetaStore, Operation, StoredProject};
+use crate::uploads::testing::TestDisk;
 
 /// Possible disk states checked per crash point.
 const STATES: usize = 8;
@@ -30,8 +29,8 @@ fn open(disk: &Faulty, dir: &Scratch) -> AuditLog {
     AuditLog::open(Arc::new(disk.clone()), dir.path("audit"), Health::new()).unwrap()
 }
 
-fn act(actor: &str, at: u64) -> Act {
-    Act { actor: actor.into(), at: Timestamp(at), request: "r".into(), via: Default::default() }
+fn act(actor: &str, at: u64) -> AuditContext {
+    AuditContext { actor: actor.into(), at: Timestamp(at), request: "r".into(), via: Default::default() }
 }
 
 async fn make(meta: &MetaStore, name: &str) {
@@ -53,7 +52,7 @@ fn login(n: u64) -> AuditDraft {
 fn everything(fs: &dyn FileSystem, dir: &Path) -> Vec<Vec<AuditEntry>> {
     let mut files = Vec::new();
     for segment in segments(fs, dir).unwrap() {
-        let file = fs.open(&dir.join(Segment::name(segment.first)), protocol::seam::Access::Read).unwrap();
+        let file = fs.open(&dir.join(Segment::name(segment.first)), protocol::io::Access::Read).unwrap();
         let mut bytes = vec![0; segment.len as usize];
         assert_eq!(file.read_full_at(&mut bytes, 0).unwrap(), bytes.len());
         let lines = bytes.split_inclusive(|byte| *byte == b'\n');
@@ -64,7 +63,7 @@ fn everything(fs: &dyn FileSystem, dir: &Path) -> Vec<Vec<AuditEntry>> {
 
 /// Files, and the positions of the store's events in them.
 fn written(dir: &Scratch) -> Vec<Vec<u64>> {
-    let files = everything(&ground::world::RealDisk, &dir.path("audit"));
+    let files = everything(&base::os::RealDisk, &dir.path("audit"));
     files.iter().map(|file| file.iter().filter_map(|entry| entry.event).collect()).collect()
 }
 
@@ -121,7 +120,7 @@ async fn a_full_queue_drops_and_says_how_many_and_what_is_switched_off_is_not_wr
     }
     assert_eq!(log.drain(&meta).await.unwrap(), 8193);
     assert_eq!(meta.counts().await.unwrap().outbox, 0, "an event that is not written does not wait for ever");
-    let files = everything(&ground::world::RealDisk, &dir.path("audit"));
+    let files = everything(&base::os::RealDisk, &dir.path("audit"));
     let last = files[0].last().unwrap();
     assert_eq!(last.told.after, Some(serde_json::json!({ "dropped": 808 })));
     assert_eq!(last.told.event_type().name(), "drop_audit");
@@ -147,7 +146,7 @@ async fn three_files(disk: &SimDisk, meta: &MetaStore) -> AuditLog {
 }
 
 fn put(fs: &dyn FileSystem, first: u64, bytes: &[u8]) {
-    let file = fs.open(&Path::new("/data/audit").join(Segment::name(first)), protocol::seam::Access::Write).unwrap();
+    let file = fs.open(&Path::new("/data/audit").join(Segment::name(first)), protocol::io::Access::Write).unwrap();
     file.set_len(0).unwrap();
     file.sync().unwrap();
     file.write_all_at(bytes, 0).unwrap();
@@ -205,7 +204,7 @@ async fn a_line_a_file_or_a_tail_that_is_gone_is_found() {
         fs.remove_file(&path).unwrap();
         let broken = look(&fs, dir, &meta).await.broken.unwrap();
         assert_eq!(broken.seq, first, "file {n}: {}", broken.why);
-        fs.open(&path, protocol::seam::Access::Create).unwrap();
+        fs.open(&path, protocol::io::Access::Create).unwrap();
         put(&*fs, first, &whole);
         assert_eq!(look(&fs, dir, &meta).await.broken, None);
     }
@@ -278,7 +277,7 @@ async fn a_purge_leaves_a_log_that_proves_itself_and_tampering_with_that_is_foun
         let bytes = bytes_of(&disk, segment.first);
         fs.remove_file(&dir.join(Segment::name(segment.first))).unwrap();
         assert!(look(&fs, dir, &meta).await.broken.is_some(), "file {}", segment.first);
-        fs.open(&dir.join(Segment::name(segment.first)), protocol::seam::Access::Create).unwrap();
+        fs.open(&dir.join(Segment::name(segment.first)), protocol::io::Access::Create).unwrap();
         put(&*fs, segment.first, &bytes);
     }
     let mut again = AuditLog::open(Arc::clone(&fs), dir.into(), Health::new()).unwrap();
@@ -382,7 +381,7 @@ fn what_recovery_cuts_is_kept_and_what_is_not_ours_is_put_aside() {
         assert_eq!(aside().len(), 2, "{:?}", aside());
         // A newer file of another format: the log goes on in the one before it.
         let old = b"{\"seq\":16,\"what\":\"of before\"}\n{\"seq\":17}\n".to_vec();
-        fs.open(&dir.join(Segment::name(16)), protocol::seam::Access::Create).unwrap();
+        fs.open(&dir.join(Segment::name(16)), protocol::io::Access::Create).unwrap();
         put(&*fs, 16, &old);
         let log = AuditLog::open(Arc::clone(&fs), dir.into(), Health::new()).unwrap();
         assert_eq!(log.head().seq, 15);
@@ -390,7 +389,7 @@ fn what_recovery_cuts_is_kept_and_what_is_not_ours_is_put_aside() {
         assert_eq!((name.ends_with(".torn-0"), kept), (true, old));
         // A partly written line is not worth saving, nor is an empty file.
         put(&*fs, 11, &[&whole[..], b"{\"seq\":16,\"act\":{\"ac"].concat());
-        fs.open(&dir.join(Segment::name(16)), protocol::seam::Access::Create).unwrap();
+        fs.open(&dir.join(Segment::name(16)), protocol::io::Access::Create).unwrap();
         AuditLog::open(Arc::clone(&fs), dir.into(), Health::new()).unwrap();
         assert_eq!((bytes_of(&disk, 11), aside().len()), (whole, 3));
         assert_eq!(look(&fs, dir, &meta).await.broken, None);
@@ -428,7 +427,7 @@ async fn a_log_that_nobody_bounds_has_a_bound() {
     let (total, first): (u64, u64) = (all.iter().map(|file| file.len).sum(), all[0].len);
     let now = Timestamp(5 * 3_600_000);
     for (most, hours) in [(total, None), (total - 1, Some(3)), (total - first - 1, Some(2)), (0, Some(1))] {
-        let purge = bound::purge(&disk, &dir.path("audit"), most, now).unwrap();
+        let purge = size_limit::purge(&disk, &dir.path("audit"), most, now).unwrap();
         assert_eq!(purge.as_ref().map(|purge| purge.audit_retention_hour), hours, "at most {most} of {total}");
         let rules = purge.map(|purge| purge.rules(now));
         assert!(rules.is_none_or(|rules| rules.types.len() >= EventType::all().filter(|of| !of.is_own()).count()));
@@ -437,7 +436,7 @@ async fn a_log_that_nobody_bounds_has_a_bound() {
 
 #[tokio::test]
 async fn a_purge_to_fit_removes_the_oldest_files() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
     let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
     let (fs, dir): (Arc<dyn FileSystem>, _) = (Arc::new(yard.disk.clone()), yard.dir.path("audit"));

@@ -10,16 +10,16 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use protocol::seam::{Access, FileSystem};
+use api_types::node::{AuditBreak, AuditCut, AuditHead, AuditVerification};
+use protocol::io::{Access, FileSystem};
 use serde::{Deserialize, Serialize};
-use wire::node::{AuditBreak, AuditCut, AuditHead, AuditVerification};
 
 use super::AuditError;
 use super::entry::{Chain, Line, read, split};
+use super::event_types::AuditResource;
 use super::lines::{Lines, Next};
 use super::log::{Head, Segment};
 use super::purge::{Fate, Signed};
-use super::words::AuditResource;
 use crate::meta::Operation;
 
 /// The result of a verification.

@@ -10,11 +10,12 @@
 use std::io::{self, Read, Write};
 use std::path::{Component, Path};
 
-use protocol::seam::File;
+use protocol::io::File;
 use serde::Serialize;
 
 use super::{BackupContents, BackupError, BackupHeader, BackupReport, Progress, about};
-use crate::layout::{self, InBackup};
+use crate::layout;
+use crate::layout::InBackup;
 use crate::meta::redb::MetadataCopy;
 
 /// The format this program writes.

@@ -10,16 +10,18 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol::seam::{Access, File, FileSystem};
+use protocol::io::{Access, File, FileSystem};
 use protocol::{Digest, Hasher, Timestamp};
 
-use super::archive::{self, ArchiveWriter};
-use super::{BackupContents, BackupError, BackupHeader, BackupReport, Progress, about, each_file, unless_absent};
+use super::archive::ArchiveWriter;
+use super::{
+    BackupContents, BackupError, BackupHeader, BackupReport, Progress, about, archive, each_file, unless_absent,
+};
 use crate::audit::log::{Segment, segments};
 use crate::blobs::files::{blob_path, tree_of};
-use crate::identity;
-use crate::layout::{self, InBackup, LOCK, METADATA};
+use crate::layout::{InBackup, LOCK, METADATA};
 use crate::meta::redb::{MetadataCopy, SnapshotFolder};
+use crate::{identity, layout};
 
 /// Maximum snapshots per back-up. Each round copies only the blobs added during the previous round.
 const ROUNDS: usize = 20;

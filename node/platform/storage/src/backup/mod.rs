@@ -7,20 +7,20 @@
 //! All of it runs in the command's process and blocks on the disk. A running node is only asked for snapshots.
 
 mod archive;
+mod create;
 mod restore;
-mod take;
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use protocol::seam::{EntryKind, FileSystem};
+use protocol::io::{EntryKind, FileSystem};
 use protocol::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::meta::MetaError;
 
+pub use create::{BackupSource, take};
 pub use restore::{check, restore};
-pub use take::{BackupSource, take};
 
 /// The header at the start of a back-up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

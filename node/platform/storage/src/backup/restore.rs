@@ -8,12 +8,13 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol::seam::{Access, File, FileSystem};
+use protocol::io::{Access, File, FileSystem};
 
-use super::archive::{self, Unpack};
-use super::{BackupError, BackupReport, Progress, about, each_file, unless_absent};
+use super::archive::Unpack;
+use super::{BackupError, BackupReport, Progress, about, archive, each_file, unless_absent};
 use crate::blobs::files::{blob_path, tree_of};
-use crate::layout::{self, InBackup, LOCK, METADATA, OF_THE_DISK, UNFINISHED_RESTORE};
+use crate::layout;
+use crate::layout::{InBackup, LOCK, METADATA, OF_THE_DISK, UNFINISHED_RESTORE};
 use crate::meta::redb::{MetadataCopy, mark_as_copy};
 
 /// Reads a whole back-up and compares it with its checksum. Writes nothing.

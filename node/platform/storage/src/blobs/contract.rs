@@ -2,19 +2,20 @@
 
 #[cfg(test)]
 mod suite {
+
     use std::sync::Arc;
     use std::time::Duration;
 
     use bytes::Bytes;
-    use protocol::seam::Clock;
+    use protocol::io::Clock;
     use protocol::{Algorithm, Digest};
 
     use crate::blobs::files::FileBlobs;
     use crate::blobs::memory::MemoryBlobs;
     use crate::blobs::{BlobStore, StagedBlob, Trash};
-    use crate::uploads::testing::{Yard, content};
+    use crate::uploads::testing::{TestDisk, content};
 
-    fn engines(yard: &Yard) -> Vec<Box<dyn BlobStore>> {
+    fn engines(yard: &TestDisk) -> Vec<Box<dyn BlobStore>> {
         let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
         let files = FileBlobs::open(
             Arc::new(yard.disk.clone()),
@@ -26,7 +27,7 @@ mod suite {
         vec![Box::new(files.unwrap()), Box::new(MemoryBlobs::new(clock))]
     }
 
-    async fn staged(yard: &Yard, algorithm: Algorithm, bytes: &[u8]) -> StagedBlob {
+    async fn staged(yard: &TestDisk, algorithm: Algorithm, bytes: &[u8]) -> StagedBlob {
         yard.uploads.stage(Bytes::copy_from_slice(bytes), &Digest::of(algorithm, bytes)).await.unwrap()
     }
 
@@ -40,7 +41,7 @@ mod suite {
 
     #[tokio::test]
     async fn a_committed_blob_is_read_back_and_its_staging_is_over() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         for blobs in engines(&yard) {
             for (algorithm, len) in [(Algorithm::Sha256, 0), (Algorithm::Sha256, 200_000), (Algorithm::Sha512, 65_536)]
             {
@@ -57,7 +58,7 @@ mod suite {
 
     #[tokio::test]
     async fn who_comes_second_leaves_nothing_and_an_open_blob_stays_readable() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         for blobs in engines(&yard) {
             let digest = Digest::sha256(b"abc");
             for replace in [false, false, true] {
@@ -74,7 +75,7 @@ mod suite {
 
     #[tokio::test]
     async fn removed_bytes_wait_in_the_trash_and_a_new_push_does_not_look_there() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         for blobs in engines(&yard) {
             let bytes = content(100_000);
             let digest = Digest::sha256(&bytes);
@@ -96,7 +97,7 @@ mod suite {
 
     #[tokio::test]
     async fn discarded_bytes_are_gone_at_once() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         for blobs in engines(&yard) {
             let bytes = content(100_000);
             let digest = Digest::sha256(&bytes);
@@ -110,7 +111,7 @@ mod suite {
 
     #[tokio::test]
     async fn bytes_in_the_trash_get_their_name_back() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         for blobs in engines(&yard) {
             let bytes = content(100_000);
             let digest = Digest::sha256(&bytes);
@@ -133,7 +134,7 @@ mod suite {
 
     #[tokio::test]
     async fn damaged_bytes_go_aside_and_good_ones_take_their_place() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         for blobs in engines(&yard) {
             let digest = Digest::sha256(b"abc");
             assert!(!blobs.quarantine(&digest).await.unwrap());
@@ -147,7 +148,7 @@ mod suite {
 
     #[tokio::test]
     async fn blobs_are_listed_in_order_page_by_page() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         for blobs in engines(&yard) {
             let mut all = Vec::new();
             for n in 0..40_u32 {

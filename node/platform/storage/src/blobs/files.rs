@@ -19,15 +19,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
 
-use ground::cost::Mutex;
-use protocol::seam::{Access, Clock, DirEntry, EntryKind, FileSystem};
+use base::cost::Mutex;
+use base::workers::{LostTask, TaskScope};
+use protocol::io::{Access, Clock, DirEntry, EntryKind, FileSystem};
 use protocol::{Algorithm, Digest, Timestamp};
 
 use super::handles::Handles;
-use super::{Answer, BlobStore, BlobStoreError, Listed, OpenBlob, StagedBlob, Trash};
+use super::{BlobFuture, BlobStore, BlobStoreError, Listed, OpenBlob, StagedBlob, Trash};
 use crate::Health;
 use crate::uploads::is_full;
-use ground::workers::{LostTask, TaskScope};
 
 const FAN_OUT: usize = 256;
 
@@ -243,7 +243,7 @@ impl Inner {
         self.quarantine.join(format!("{}-{}", digest.algorithm(), digest.hex()))
     }
 
-    fn open_if_there(&self, path: &Path) -> io::Result<Option<Arc<dyn protocol::seam::File>>> {
+    fn open_if_there(&self, path: &Path) -> io::Result<Option<Arc<dyn protocol::io::File>>> {
         match self.fs.open(path, Access::Read) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             opened => opened.map(Some),
@@ -334,7 +334,7 @@ impl Inner {
 }
 
 impl BlobStore for FileBlobs {
-    fn commit(&self, staged: StagedBlob, replace: bool) -> Answer<'_, ()> {
+    fn commit(&self, staged: StagedBlob, replace: bool) -> BlobFuture<'_, ()> {
         Box::pin(self.run("commit blob", move |inner| inner.commit(staged, replace)))
     }
 
@@ -370,42 +370,42 @@ impl BlobStore for FileBlobs {
         Ok(Some(super::DamagedBlob { data, tree: self.0.open_if_there(&tree_of(&path))? }))
     }
 
-    fn list_damaged(&self) -> Answer<'_, Vec<Digest>> {
+    fn list_damaged(&self) -> BlobFuture<'_, Vec<Digest>> {
         let digest = |entry: &DirEntry| entry.name.split('.').next()?.replacen('-', ":", 1).parse().ok();
         Box::pin(self.run("list quarantine", move |inner| {
             Ok(inner.fs.list(&inner.quarantine)?.iter().filter_map(digest).collect())
         }))
     }
 
-    fn remove<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool> {
+    fn remove<'a>(&'a self, digest: &'a Digest) -> BlobFuture<'a, bool> {
         let digest = *digest;
         Box::pin(self.run("remove blob", move |inner| inner.remove(&digest)))
     }
 
-    fn discard<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool> {
+    fn discard<'a>(&'a self, digest: &'a Digest) -> BlobFuture<'a, bool> {
         let digest = *digest;
         Box::pin(self.run("discard blob", move |inner| inner.discard(&digest)))
     }
 
-    fn quarantine<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool> {
+    fn quarantine<'a>(&'a self, digest: &'a Digest) -> BlobFuture<'a, bool> {
         let digest = *digest;
         Box::pin(self.run("quarantine blob", move |inner| inner.quarantine(&digest)))
     }
 
-    fn revive<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool> {
+    fn revive<'a>(&'a self, digest: &'a Digest) -> BlobFuture<'a, bool> {
         let digest = *digest;
         Box::pin(self.run("revive blob", move |inner| inner.revive(&digest)))
     }
 
-    fn in_trash(&self) -> Answer<'_, Trash> {
+    fn in_trash(&self) -> BlobFuture<'_, Trash> {
         Box::pin(self.run("look into the trash", |inner| inner.in_trash()))
     }
 
-    fn empty_trash(&self, before: Timestamp) -> Answer<'_, (u64, u64)> {
+    fn empty_trash(&self, before: Timestamp) -> BlobFuture<'_, (u64, u64)> {
         Box::pin(self.run("empty trash", move |inner| inner.empty_trash(before)))
     }
 
-    fn list(&self, after: Option<Digest>, limit: usize) -> Answer<'_, (Vec<Listed>, bool)> {
+    fn list(&self, after: Option<Digest>, limit: usize) -> BlobFuture<'_, (Vec<Listed>, bool)> {
         Box::pin(self.run("list blobs", move |inner| inner.list(after, limit)))
     }
 }
@@ -459,14 +459,15 @@ impl DirSync {
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::faulty::Call;
     use bytes::Bytes;
 
     use super::*;
     use crate::uploads::StagingError;
-    use crate::uploads::testing::{Yard, begin, content};
-    use ground::world::faulty::Call;
+    use crate::uploads::testing::{TestDisk, begin, content};
 
-    fn open(yard: &Yard) -> FileBlobs {
+    fn open(yard: &TestDisk) -> FileBlobs {
         let (fs, clock) = (Arc::new(yard.disk.clone()), Arc::new(yard.clock.clone()));
         FileBlobs::open(fs, yard.dir.root(), clock, yard.scope.clone(), yard.health.clone()).unwrap()
     }
@@ -479,7 +480,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_layout_is_the_documented_one_and_opening_it_again_is_cheap() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         let blobs = open(&yard);
         let bytes = content(70_000);
         let digest = Digest::sha256(&bytes);
@@ -495,7 +496,7 @@ mod tests {
 
     #[tokio::test]
     async fn commits_into_one_directory_share_syncs_and_none_goes_uncovered() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         let blobs = open(&yard);
         let mut staged = Vec::new();
         for bytes in neighbours(9) {
@@ -561,7 +562,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_failed_directory_sync_acknowledges_nothing_and_ends_writing() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         let blobs = open(&yard);
         let [a, b] = [&b"a"[..], b"b"].map(|bytes| (Bytes::from_static(bytes), Digest::sha256(bytes)));
         let waiting = yard.uploads.stage(b.0, &b.1).await.unwrap();
@@ -579,7 +580,7 @@ mod tests {
 
     #[tokio::test]
     async fn bytes_of_another_length_give_way_also_when_vouched_for() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         let blobs = open(&yard);
         let bytes = Bytes::from(content(100_000));
         let digest = Digest::sha256(&bytes);
@@ -592,7 +593,7 @@ mod tests {
 
     #[tokio::test]
     async fn revived_bytes_are_served_in_place_of_what_was_open() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         let blobs = open(&yard);
         let bytes = Bytes::from(content(100_000));
         let digest = Digest::sha256(&bytes);
@@ -606,7 +607,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_failed_rename_leaves_no_name_and_no_session() {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         let blobs = open(&yard);
         let bytes = content(100_000);
         let digest = Digest::sha256(&bytes);

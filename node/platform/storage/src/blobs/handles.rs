@@ -6,11 +6,10 @@
 //! notice, so a handle expires after one second.
 
 use std::collections::HashMap;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 use protocol::Digest;
 
 use super::OpenBlob;
@@ -103,10 +102,12 @@ impl Handles {
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::RealDisk;
+    use base::os::scratch::Scratch;
+    use protocol::io::{Access, FileSystem};
+
     use super::*;
-    use ground::world::RealDisk;
-    use ground::world::scratch::Scratch;
-    use protocol::seam::{Access, FileSystem};
 
     fn blob(scratch: &Scratch, size: u64) -> OpenBlob {
         let file = RealDisk.open(&scratch.path("file"), Access::Create).unwrap();

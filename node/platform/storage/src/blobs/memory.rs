@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use base::cost::Mutex;
 use bytes::Bytes;
-use ground::cost::Mutex;
-use protocol::seam::{Clock, File};
+use protocol::io::{Clock, File};
 use protocol::tree::TreeHasher;
 use protocol::{Digest, Timestamp};
 
-use super::{Answer, BlobStore, BlobStoreError, Listed, OpenBlob, StagedBlob, Trash};
+use super::{BlobFuture, BlobStore, BlobStoreError, Listed, OpenBlob, StagedBlob, Trash};
 
 /// An in-memory blob store.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl MemoryBlobs {
 }
 
 impl BlobStore for MemoryBlobs {
-    fn commit(&self, staged: StagedBlob, replace: bool) -> Answer<'_, ()> {
+    fn commit(&self, staged: StagedBlob, replace: bool) -> BlobFuture<'_, ()> {
         Box::pin(async move { Ok(self.take(staged, replace)?) })
     }
 
@@ -86,7 +86,7 @@ impl BlobStore for MemoryBlobs {
         Ok((size > 0).then(|| OpenBlob { file: Arc::new(MemoryFile(nodes.into())) as Arc<dyn File>, size }))
     }
 
-    fn remove<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool> {
+    fn remove<'a>(&'a self, digest: &'a Digest) -> BlobFuture<'a, bool> {
         Box::pin(async move {
             let now = self.clock.now();
             let mut state = self.state();
@@ -97,11 +97,11 @@ impl BlobStore for MemoryBlobs {
         })
     }
 
-    fn discard<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool> {
+    fn discard<'a>(&'a self, digest: &'a Digest) -> BlobFuture<'a, bool> {
         Box::pin(async move { Ok(self.state().blobs.remove(digest).is_some()) })
     }
 
-    fn quarantine<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool> {
+    fn quarantine<'a>(&'a self, digest: &'a Digest) -> BlobFuture<'a, bool> {
         Box::pin(async move {
             let mut state = self.state();
             let Some(bytes) = state.blobs.remove(digest) else { return Ok(false) };
@@ -110,7 +110,7 @@ impl BlobStore for MemoryBlobs {
         })
     }
 
-    fn revive<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool> {
+    fn revive<'a>(&'a self, digest: &'a Digest) -> BlobFuture<'a, bool> {
         Box::pin(async move {
             let mut state = self.state();
             let of_digest = state.trash.iter().enumerate().filter(|(_, (_, name, _))| name == digest);
@@ -121,7 +121,7 @@ impl BlobStore for MemoryBlobs {
         })
     }
 
-    fn in_trash(&self) -> Answer<'_, Trash> {
+    fn in_trash(&self) -> BlobFuture<'_, Trash> {
         Box::pin(async move {
             let mut trash = Trash::default();
             self.state().trash.iter().for_each(|(time, _, bytes)| trash.add(*time, bytes.len() as u64));
@@ -129,7 +129,7 @@ impl BlobStore for MemoryBlobs {
         })
     }
 
-    fn empty_trash(&self, before: Timestamp) -> Answer<'_, (u64, u64)> {
+    fn empty_trash(&self, before: Timestamp) -> BlobFuture<'_, (u64, u64)> {
         Box::pin(async move {
             let mut state = self.state();
             let (gone, kept) = std::mem::take(&mut state.trash).into_iter().partition(|(time, ..)| *time < before);
@@ -139,7 +139,7 @@ impl BlobStore for MemoryBlobs {
         })
     }
 
-    fn list(&self, after: Option<Digest>, limit: usize) -> Answer<'_, (Vec<Listed>, bool)> {
+    fn list(&self, after: Option<Digest>, limit: usize) -> BlobFuture<'_, (Vec<Listed>, bool)> {
         Box::pin(async move {
             let state = self.state();
             let start = after.map_or(Bound::Unbounded, Bound::Excluded);

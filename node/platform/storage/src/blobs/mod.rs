@@ -18,12 +18,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use protocol::Digest;
-use protocol::seam::File;
+use protocol::io::File;
 
 pub use crate::uploads::StagedBlob;
 
 /// The boxed future that a blob engine returns.
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, BlobStoreError>> + Send + 'a>>;
+pub type BlobFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, BlobStoreError>> + Send + 'a>>;
 
 /// An error from a blob engine.
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +90,7 @@ pub trait BlobStore: Debug + Send + Sync + 'static {
     /// Commits staged bytes under their digest. On return, the blob survives a power cut. If `replace` is false, an
     /// existing blob of the same length is kept and the staged bytes are dropped. If true, the existing blob is
     /// replaced (it is damaged or untrusted).
-    fn commit(&self, staged: StagedBlob, replace: bool) -> Answer<'_, ()>;
+    fn commit(&self, staged: StagedBlob, replace: bool) -> BlobFuture<'_, ()>;
 
     /// Opens a blob; `None` when there is none of that name. Does not block on the disk beyond the open itself.
     ///
@@ -114,13 +114,13 @@ pub trait BlobStore: Debug + Send + Sync + 'static {
     fn open_tree(&self, digest: &Digest) -> Result<Option<OpenBlob>, BlobStoreError>;
 
     /// Moves a blob to the trash, where a commit of the same digest does not see it. Returns whether it existed.
-    fn remove<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool>;
+    fn remove<'a>(&'a self, digest: &'a Digest) -> BlobFuture<'a, bool>;
 
     /// Deletes a blob permanently, for content that can be fetched again. Returns whether it existed.
-    fn discard<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool>;
+    fn discard<'a>(&'a self, digest: &'a Digest) -> BlobFuture<'a, bool>;
 
     /// Moves a damaged blob to the quarantine for inspection. Returns whether it existed.
-    fn quarantine<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool>;
+    fn quarantine<'a>(&'a self, digest: &'a Digest) -> BlobFuture<'a, bool>;
 
     /// Opens a blob in the quarantine; `None` when there is none, or the engine does not give damaged bytes back.
     ///
@@ -131,23 +131,23 @@ pub trait BlobStore: Debug + Send + Sync + 'static {
     }
 
     /// The blobs of which bytes or a tree are in the quarantine.
-    fn list_damaged(&self) -> Answer<'_, Vec<Digest>> {
+    fn list_damaged(&self) -> BlobFuture<'_, Vec<Digest>> {
         Box::pin(async { Ok(Vec::new()) })
     }
 
     /// Restores the newest copy of a digest from the trash, replacing any existing blob. On return, it survives a power
     /// cut. Returns whether there was a copy. The caller must verify the bytes. Used by a rebuild, whose rows may
     /// predate a garbage collection.
-    fn revive<'a>(&'a self, digest: &'a Digest) -> Answer<'a, bool>;
+    fn revive<'a>(&'a self, digest: &'a Digest) -> BlobFuture<'a, bool>;
 
     /// Unlinks what has been in the trash since before `before`; returns number and bytes.
-    fn empty_trash(&self, before: protocol::Timestamp) -> Answer<'_, (u64, u64)>;
+    fn empty_trash(&self, before: protocol::Timestamp) -> BlobFuture<'_, (u64, u64)>;
 
     /// Returns statistics of the trash.
-    fn in_trash(&self) -> Answer<'_, Trash>;
+    fn in_trash(&self) -> BlobFuture<'_, Trash>;
 
     /// Lists up to `limit` blobs after `after`, in digest order, and whether more follow. Listed blobs survive a power
     /// cut (unless the store is read-only): a file may be left from an unacknowledged commit, and a rebuild points rows
     /// at it.
-    fn list(&self, after: Option<Digest>, limit: usize) -> Answer<'_, (Vec<Listed>, bool)>;
+    fn list(&self, after: Option<Digest>, limit: usize) -> BlobFuture<'_, (Vec<Listed>, bool)>;
 }

@@ -6,7 +6,7 @@
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use protocol::identity::{NodeKey, NodeSecret};
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 
 use super::{ROOT, bytes_of, digits, parse_key};
@@ -114,9 +114,11 @@ fn cipher([memory, passes, lanes]: [u32; 3], salt: &[u8], passphrase: &str) -> R
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::RealEntropy;
+
     use super::super::key_text;
     use super::*;
-    use ground::world::RealEntropy;
 
     const CHEAP: [u32; 3] = [64, 1, 1];
 

@@ -1,14 +1,15 @@
 //! Creates, sequences and signs this node's records, the same way for every engine.
 //!
-//! An engine stores the [`Pen`] with its rows, in the same transaction as the records it wrote. A sequence number or
+//! An engine stores the [`AuthorState`] with its rows, in the same transaction as the records it wrote. A sequence number or
 //! time is thus durable exactly when its record is, and none is issued twice after a crash. A node writes under the
 //! grant in its membership; the proof of that grant is stored before any record is written under it.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ground::cost::RwLock;
+use base::cost::RwLock;
 use protocol::identity::{NodeKey, NodeSecret};
+use protocol::io::Entropy;
 use protocol::record::value::{
     self, BlobClaim, MAX_CHILDREN, ManifestValue, ProjectLife, ProjectSettings, TagMode, TagValue,
 };
@@ -17,13 +18,12 @@ use protocol::record::{
     RaiseBound, Record, RecordDraft, RecordId, RecordKey, RecordKind, RecordLookup, ScopeId, StoredRecord,
     ValueLayout as _,
 };
-use protocol::seam::Entropy;
 use protocol::trust::{IdBlock, MeshTrust};
 use protocol::view::{Topic, View, ViewStore};
 use protocol::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Act, MetaError, PublishManifest, StoredProject};
+use super::{AuditContext, MetaError, PublishManifest, StoredProject};
 
 /// Bytes of a blob's claim: two hashes of up to 64 and 32 bytes, lengths and the like.
 const CLAIM: usize = 64 + 32 + 16;
@@ -86,7 +86,7 @@ pub(super) const AHEAD: Duration = protocol::record::TOLERATED_AHEAD.saturating_
 
 /// The author's write position: incarnation, sequence number and time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Pen {
+pub(super) struct AuthorState {
     /// The incarnation of the sequence counter.
     pub(super) incarnation: Incarnation,
     /// The last sequence number issued in this incarnation.
@@ -165,13 +165,13 @@ impl Author {
     }
 
     /// Starts a new incarnation of the counter. Times continue after `last`.
-    pub(super) fn take_up(&self, last: HybridTime) -> Pen {
-        Pen { incarnation: Incarnation(u64::from_le_bytes(self.random())), seq: 0, last }
+    pub(super) fn take_up(&self, last: HybridTime) -> AuthorState {
+        AuthorState { incarnation: Incarnation(u64::from_le_bytes(self.random())), seq: 0, last }
     }
 
     /// Starts a new incarnation at `now` if the last issued time is too far ahead of the corrected clock. Returns
     /// whether it did.
-    pub(super) fn set_back(&self, pen: &mut Pen, now: Timestamp) -> bool {
+    pub(super) fn set_back(&self, pen: &mut AuthorState, now: Timestamp) -> bool {
         let was_ahead = pen.last.moment() > now.plus(AHEAD);
         if was_ahead {
             *pen = self.take_up(HybridTime::at(now));
@@ -215,11 +215,11 @@ impl Author {
     /// [`MalformedRecord`] if it exceeds a protocol limit; `pen` is then unchanged.
     pub(super) fn write(
         &self,
-        pen: &mut Pen,
+        pen: &mut AuthorState,
         topic: Topic,
         value: Option<&[u8]>,
         heads: &[RecordId],
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<Record, MalformedRecord> {
         let time = next_time(pen.last, act);
         let seq = pen.seq.saturating_add(1);
@@ -247,7 +247,7 @@ impl Author {
 
 /// Returns the next time after `last`. It becomes durable with its record, so the clock's bound is the last time
 /// itself, raised by each record's own transaction.
-fn next_time(last: HybridTime, act: &Act) -> HybridTime {
+fn next_time(last: HybridTime, act: &AuditContext) -> HybridTime {
     let mut clock = HybridClock::resume(last);
     loop {
         match clock.next(act.at) {
@@ -321,8 +321,8 @@ pub(crate) mod tests {
         tests_author()
     }
 
-    fn act(ms: u64, actor: &str) -> Act {
-        Act { actor: actor.into(), at: Timestamp(ms), request: "r".into(), via: Default::default() }
+    fn act(ms: u64, actor: &str) -> AuditContext {
+        AuditContext { actor: actor.into(), at: Timestamp(ms), request: "r".into(), via: Default::default() }
     }
 
     #[test]
@@ -340,7 +340,7 @@ pub(crate) mod tests {
         assert_eq!(before.moment(), Timestamp(20));
         assert_ne!(author.take_up(before).incarnation, pen.incarnation);
         // The clock was an hour ahead, and peers confirm that it is correct now.
-        let write = |pen: &mut Pen, now| author.write(pen, topic(), None, &[], &act(now, "a")).unwrap();
+        let write = |pen: &mut AuthorState, now| author.write(pen, topic(), None, &[], &act(now, "a")).unwrap();
         let place = |record: &Record| record.body().unwrap().position;
         let ahead = write(&mut pen, 3_600_000);
         assert!(write(&mut pen, 100).time() > ahead.time(), "by itself nobody knows which of the two is wrong");

@@ -4,16 +4,16 @@
 
 mod absent;
 mod blobs;
+mod duplicate_projects;
 mod entries;
 mod garbage;
 mod holds;
+mod listing;
 mod manifests;
-mod namesakes;
-mod others;
+mod other_sites;
 mod prune;
 mod random;
 mod records;
-mod shelf;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,19 +21,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::{ContentRoot, Digest, Manifest, ProjectName, RepositoryName, Tag, Timestamp};
 
-use super::redb::memory_disk::MemoryDisk;
-use super::redb::{OpenRedb, MetaStore};
+use super::redb::MetaStore;
 use super::{
-    Act, Candidate, Event, EventDetail, LinkBlob, MetaStore, MountBlob, Needed, Page, PublishManifest, PublishOutcome,
+    AuditContext, Candidate, Event, EventDetail, LinkBlob, MountBlob, Needed, Page, PublishManifest, PublishOutcome,
     StoredProject,
 };
-use crate::Health;
-use ground::workers::TaskScope;
 
 /// One `#[tokio::test]` per check.
 macro_rules! checks {
     ($($name:ident)+) => {
-        mod checks {
+        mod each {
             $(#[tokio::test] async fn $name() { super::$name(crate::meta::contract::Site::new()).await; })+
         }
     };
@@ -58,8 +55,13 @@ pub(super) fn at(ms: u64) -> Timestamp {
     Timestamp(ms)
 }
 
-pub(super) fn act(ms: u64) -> Act {
-    Act { actor: "tester".into(), at: at(ms), request: format!("request {ms}").into(), via: Default::default() }
+pub(super) fn act(ms: u64) -> AuditContext {
+    AuditContext {
+        actor: "tester".into(),
+        at: at(ms),
+        request: format!("request {ms}").into(),
+        via: Default::default(),
+    }
 }
 
 pub(super) fn repository(name: &str) -> RepositoryName {

@@ -5,13 +5,12 @@
 //! based on a change number and applies only if that is still the latest, so no lock has to span the read and the
 //! write.
 
-use protocol::ProjectName;
-use protocol::Timestamp;
 use protocol::record::value::Value;
 use protocol::record::{GrantAction, RecordKind, ScopeId};
 use protocol::view::Topic;
+use protocol::{ProjectName, Timestamp};
 
-use super::{Act, EventDetail};
+use super::{AuditContext, EventDetail};
 
 /// The effective value of a topic, as of its last change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +60,7 @@ pub struct Amendment {
     /// As in [`super::PublishManifest`].
     pub due: Timestamp,
     /// The actor and time.
-    pub act: Act,
+    pub act: AuditContext,
 }
 
 /// The outcome of an [`Amendment`].

@@ -4,7 +4,7 @@ use protocol::record::{RecordKind, ScopeId};
 use protocol::{Digest, ProjectName, RepositoryName, Tag};
 use serde::{Deserialize, Serialize};
 
-use super::Act;
+use super::AuditContext;
 
 /// A committed change, waiting to be written to the audit log and published.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,7 +12,7 @@ pub struct Event {
     /// Position: 1 or more; grows by one with each event, never reused.
     pub seq: u64,
     /// The actor, time and request id.
-    pub act: Act,
+    pub act: AuditContext,
     /// The details.
     pub what: EventDetail,
     /// The scope of its project at the time; a recreated project has a different one. `None` if it has no project.

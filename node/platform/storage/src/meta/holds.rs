@@ -9,12 +9,8 @@ use protocol::delete_hold::RETENTION_ACTOR;
 use protocol::record::ScopeId;
 use protocol::{Digest, Manifest, MediaType, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
-use wire::deleted::HoldTotals;
 
-use super::closed::ClosedProject;
-use super::{Act, ActorOrigin, Answer, Credential, LinkOf, PublishManifest};
-
-
+use super::{ActorOrigin, AuditContext, Credential, PublishManifest};
 
 /// A manifest on hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,11 +50,11 @@ pub(super) fn hold_key(project: &ScopeId, repository: &RepositoryName, digest: &
 }
 
 /// The act under which a retention rule signs its delete.
-pub(super) fn by_retention(act: &Act) -> Act {
-    Act { actor: format!("{RETENTION_ACTOR}{}", act.actor).into(), ..act.clone() }
+pub(super) fn by_retention(act: &AuditContext) -> AuditContext {
+    AuditContext { actor: format!("{RETENTION_ACTOR}{}", act.actor).into(), ..act.clone() }
 }
 
-impl Act {
+impl AuditContext {
     /// Whether the request was made directly at this site, and not through another one.
     pub(super) fn is_local(&self) -> bool {
         match self.via.credential {
@@ -109,8 +105,12 @@ impl ManifestHold {
     pub(super) fn restoring(&self, parts: &HoldParts, due: Timestamp) -> Option<PublishManifest> {
         let bytes = Bytes::copy_from_slice(&parts.manifest);
         let parsed = Manifest::parse(&bytes, Some(&self.media_type)).ok()?;
-        let act =
-            Act { actor: "portolan".into(), at: self.pushed, request: "hold".into(), via: ActorOrigin::default() };
+        let act = AuditContext {
+            actor: "portolan".into(),
+            at: self.pushed,
+            request: "hold".into(),
+            via: ActorOrigin::default(),
+        };
         let publish = PublishManifest::of(&self.repository, self.digest, &parsed, bytes, due, act);
         Some(PublishManifest { project: Some(self.project), sparse: true, ..publish })
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use protocol::record::{RecordId, ScopeId};
 use protocol::{ContentRoot, Digest, Manifest, MediaType, RepositoryName, Tag, Timestamp};
 
-use super::Act;
+use super::AuditContext;
 
 /// Intent: a blob whose bytes are durable becomes part of a repository.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ pub struct LinkBlob {
     /// The project's quota in bytes. A blob that a manifest of the repository already references counts at once.
     pub quota: Option<u64>,
     /// The actor and time.
-    pub act: Act,
+    pub act: AuditContext,
 }
 
 /// Intent: a blob of one repository becomes part of another.
@@ -48,12 +48,12 @@ pub struct MountBlob {
     /// As in [`LinkBlob`].
     pub quota: Option<u64>,
     /// The actor and time.
-    pub act: Act,
+    pub act: AuditContext,
 }
 
 /// Intent: a manifest that one project holds becomes part of another of the same name.
 #[derive(Clone, Debug)]
-pub struct BringOver {
+pub struct AdoptManifest {
     /// The repository name, in both projects.
     pub repository: RepositoryName,
     /// The manifest.
@@ -63,7 +63,7 @@ pub struct BringOver {
     /// The time until which unreferenced content is retained.
     pub due: Timestamp,
     /// The actor and time.
-    pub act: Act,
+    pub act: AuditContext,
 }
 
 /// Content that must be present before a manifest is accepted.
@@ -115,7 +115,7 @@ pub struct PublishManifest {
     /// The time until which newly unreferenced content is retained, such as a tag's previous target.
     pub due: Timestamp,
     /// The actor and time.
-    pub act: Act,
+    pub act: AuditContext,
 }
 
 impl PublishManifest {
@@ -127,7 +127,7 @@ impl PublishManifest {
         parsed: &Manifest,
         bytes: Bytes,
         due: Timestamp,
-        act: Act,
+        act: AuditContext,
     ) -> Self {
         let (required, optional): (Vec<_>, Vec<_>) =
             parsed.blobs().partition(|blob| !blob.media_type.is_non_distributable());
@@ -239,7 +239,7 @@ pub struct ExpireImages {
     /// As in [`PublishManifest`].
     pub due: Timestamp,
     /// The actor and time.
-    pub act: Act,
+    pub act: AuditContext,
 }
 
 /// The outcome of [`super::MetaStore::delete_tag`].
@@ -288,7 +288,7 @@ pub struct DecideTag {
     /// As in [`PublishManifest`].
     pub due: Timestamp,
     /// The actor and time.
-    pub act: Act,
+    pub act: AuditContext,
 }
 
 /// Intent: a user resolves a conflict on anything but a tag. The chosen head's value is rewritten in a record that
@@ -300,7 +300,7 @@ pub struct ChooseHead {
     /// As in [`PublishManifest`].
     pub due: Timestamp,
     /// The actor and time.
-    pub act: Act,
+    pub act: AuditContext,
 }
 
 /// The outcome of [`super::MetaStore::choose_head`].
@@ -335,7 +335,7 @@ pub enum DecideTagOutcome {
 
 /// The outcome of [`super::MetaStore::take_in`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Taken {
+pub struct Ingested {
     /// Records that were newly stored or gained their value.
     pub taken: Vec<RecordId>,
     /// Records that were skipped because no grant of their author is known yet.

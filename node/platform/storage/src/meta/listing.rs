@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use protocol::{Digest, MediaType, ProjectName, RepositoryName, Tag, Timestamp};
 
-use super::{Act, MetaError, MetaStore};
+use super::{AuditContext, MetaError, MetaStore};
 
 /// The highest id.
 pub const MAX_ID: u32 = i32::MAX.unsigned_abs();
@@ -206,7 +206,7 @@ pub async fn delete_in_steps(
     name: &RepositoryName,
     most: usize,
     due: Timestamp,
-    act: &Act,
+    act: &AuditContext,
 ) -> Result<DeletedRepository, MetaError> {
     let project = name.project();
     let scope = meta.scope(&project).await?;

@@ -21,12 +21,12 @@ pub mod entry;
 mod event;
 pub mod holds;
 mod intent;
+mod listing;
 pub mod prune;
 pub mod redate;
 pub mod redb;
 mod remote;
 mod rows;
-mod shelf;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -35,34 +35,32 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::manifest;
 use protocol::record::value::Value;
 use protocol::record::{HybridTime, RecordId, RecordKind, ScopeId, StoredRecord};
-use protocol::{ContentRoot, Digest, MediaType, ProjectName, RepositoryName, Timestamp};
+use protocol::{ContentRoot, Digest, MediaType, ProjectName, RepositoryName, Timestamp, manifest};
 use serde::{Deserialize, Serialize};
-pub use wire::node::{ContentCounts as Counts, LeasedGarbage as Waiting};
 
-pub use author::{Author, MeshMembership};
 pub use self::redb::MetaStore;
+#[cfg(any(test, feature = "testing"))]
+pub use self::redb::testing::tests_author;
+pub use api_types::node::{ContentCounts as Counts, LeasedGarbage as Waiting};
+pub use author::{Author, MeshMembership};
 pub use entry::{AmendOutcome, Amendment, TopicEntry, Write, is_governed};
 pub use event::{Event, EventDetail, GovernedChange, GovernedKind, Operation};
 pub use intent::{
-    BringOver, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedManifest, DeletedTag,
-    ExpireImages, ExpiredImage, LinkBlob, MountBlob, Needed, PublishManifest, PublishOutcome, Taken, UnlinkedBlob,
+    AdoptManifest, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedManifest, DeletedTag,
+    ExpireImages, ExpiredImage, Ingested, LinkBlob, MountBlob, Needed, PublishManifest, PublishOutcome, UnlinkedBlob,
 };
-pub use protocol::view::Topic;
-pub use remote::{ImageChanges, ManifestLocation, RecordedBlob};
-pub use shelf::{
+pub use listing::{
     ArtifactOrder, ArtifactView, CountedPage, DeletedRepository, DeletedTo, FindRepositories, ListingRange, MAX_ID,
     ManifestPulls, ProjectTotals, RepositoryFilter, RepositoryKey, RepositoryOrder, RepositoryView, TagView,
     delete_in_steps,
 };
-
-#[cfg(any(test, feature = "testing"))]
-pub use self::redb::testing::tests_author;
+pub use protocol::view::Topic;
+pub use remote::{ImageChanges, ManifestLocation, RecordedBlob};
 
 /// The boxed future that an intent returns.
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, MetaError>> + Send + 'a>>;
+pub type MetaFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, MetaError>> + Send + 'a>>;
 
 /// An error from a metadata engine. Facts about the requested content are returned as values, not errors.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -108,7 +106,7 @@ pub enum MetaError {
 
 /// The actor, time and request of an operation, written to the audit log with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Act {
+pub struct AuditContext {
     /// The principal's name.
     pub actor: Arc<str>,
     /// Wall-clock time.
@@ -296,7 +294,7 @@ pub struct LinkOf {
 
 /// GC's decision on a [`Candidate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum GcDecision {
     /// Needed: pinned by a live manifest, or not there any more. The candidate is dropped.
     Needed,
     /// A lease runs until then. The candidate waits.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
 
-use super::{Act, EventDetail};
+use super::{AuditContext, EventDetail};
 
 /// Intent: the blobs of one manifest leave a repository at this site.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ pub struct PruneBlobs {
     /// The sites that keep the manifest, for the event.
     pub kept_at: Vec<String>,
     /// The actor and time. A blob whose lease lasts beyond this time stays.
-    pub act: Act,
+    pub act: AuditContext,
 }
 
 /// The blobs that left the repository, with their sizes.

@@ -12,7 +12,7 @@ use protocol::trust::Grant;
 use protocol::view::Topic;
 
 use super::author::AHEAD;
-use super::{Act, Listing, MetaError, MetaStore, RecordAt};
+use super::{AuditContext, Listing, MetaError, MetaStore, RecordAt};
 
 /// Records read per batch.
 const PAGE: usize = 256;
@@ -43,12 +43,7 @@ pub async fn redate(meta: &MetaStore, now: Timestamp, due: Timestamp) -> Result<
     Ok(again)
 }
 
-async fn say_again(
-    meta: &MetaStore,
-    held: &StoredRecord,
-    now: Timestamp,
-    due: Timestamp,
-) -> Result<bool, MetaError> {
+async fn say_again(meta: &MetaStore, held: &StoredRecord, now: Timestamp, due: Timestamp) -> Result<bool, MetaError> {
     let Some(body) = held.record.body() else { return Ok(false) };
     let topic = Topic { scope: held.record.scope(), kind: body.kind, key: body.key.clone() };
     let is_head = meta.heads(&topic).await?.iter().any(|head| head.record.id() == held.record.id());
@@ -63,8 +58,12 @@ async fn say_again(
         let (serial, not_before) = (grant.serial.saturating_add(1), grant.not_before.min(now));
         value = Some(Grant { serial, not_before, ..grant }.encode_with(unknown));
     }
-    let act =
-        Act { actor: (&*body.actor).into(), at: now, request: "clock".into(), via: super::ActorOrigin::default() };
+    let act = AuditContext {
+        actor: (&*body.actor).into(),
+        at: now,
+        request: "clock".into(),
+        via: super::ActorOrigin::default(),
+    };
     let (mut head, mut earlier) = (held.record.id(), followed(meta, held, now).await?.into_iter());
     loop {
         let prev = std::iter::once(head).chain(earlier.by_ref().take(MAX_PREV - 1)).collect();

@@ -5,17 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::record::ScopeId;
 use protocol::record::value::ManifestValue;
 use protocol::{Digest, RepositoryName};
 
-use super::prune::{PruneBlobs, PrunedBlobs};
-use super::{Answer, Listing};
-
 /// Maximum changed images tracked individually.
 const MAX_CHANGES: usize = 16 * 1024;
-
-
 
 /// The location of a manifest's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

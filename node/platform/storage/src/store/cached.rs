@@ -1,14 +1,14 @@
 //! Cached content of other registries. It belongs to a repository without a record, is retained only by the long lease
 //! that its cache sets, and is removed on eviction. Content that a pushed manifest needs stays regardless of the cache.
 
+use base::workers::TaskScope;
 use bytes::Bytes;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Timestamp};
 
 use super::{Store, StoreError};
-use crate::meta::{Act, BlobRow, Candidate, LinkBlob, LinkOf, Verdict};
-use crate::reading::SmallBlobRead;
-use ground::workers::TaskScope;
+use crate::meta::{AuditContext, BlobRow, Candidate, GcDecision, LinkBlob, LinkOf};
+use crate::verify::SmallBlobRead;
 
 impl Store {
     /// Adds small, verified content to a repository. Returns `false` if its project does not exist.
@@ -17,7 +17,7 @@ impl Store {
         (repository, project): (&RepositoryName, ScopeId),
         digest: &Digest,
         bytes: Bytes,
-        act: Act,
+        act: AuditContext,
     ) -> Result<bool, StoreError> {
         let staged = self.engines.uploads.stage(bytes, digest).await?;
         self.commit_blob(staged, (repository, Some(project)), act).await
@@ -37,7 +37,7 @@ impl Store {
         (repository, project): (&RepositoryName, ScopeId),
         digest: &Digest,
         until: Timestamp,
-        act: Act,
+        act: AuditContext,
     ) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(digest).await;
         let row = self.meta().blob(repository, digest).await?.filter(|row| row.quarantined.is_none());
@@ -67,7 +67,7 @@ impl Store {
         let _lock = self.locks.lock(digest).await;
         // Evaluate at the maximum time, when every lease has expired.
         let verdict = self.meta().collect(&candidate, Timestamp(u64::MAX)).await?;
-        let Verdict::Free { size } = verdict else { return Ok(0) };
+        let GcDecision::Free { size } = verdict else { return Ok(0) };
         if self.is_spared(digest).await {
             return Ok(0);
         }
@@ -78,17 +78,17 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
+
     use std::sync::Arc;
 
     use super::*;
     use crate::blobs::memory::MemoryBlobs;
-    use crate::meta::MetaStore;
     use crate::meta::{MetaStore, StoredProject};
     use crate::store::SparedBlobs;
-    use crate::uploads::testing::Yard;
+    use crate::uploads::testing::TestDisk;
 
-    fn act() -> Act {
-        Act { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
+    fn act() -> AuditContext {
+        AuditContext { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
     }
 
     async fn scope_of(store: &Store, repository: &RepositoryName) -> ScopeId {
@@ -97,7 +97,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_cached_stays_as_long_as_its_cache_wants_and_what_others_hold_stays_beyond() {
-        let (yard, meta) = (Yard::new(), Arc::new(MetaStore::in_memory()));
+        let (yard, meta) = (TestDisk::new(), Arc::new(MetaStore::in_memory()));
         for name in ["hub", "shop"] {
             let name = name.parse().unwrap();
             let project = StoredProject { name, public: true, sparse: false, created: Timestamp(1) };
@@ -126,7 +126,8 @@ mod tests {
 
     #[tokio::test]
     async fn bytes_that_rows_are_still_to_come_for_stay_when_a_cache_lets_go() {
-        let (yard, meta, earlier) = (Yard::new(), Arc::new(MetaStore::in_memory()), Arc::new(MetaStore::in_memory()));
+        let (yard, meta, earlier) =
+            (TestDisk::new(), Arc::new(MetaStore::in_memory()), Arc::new(MetaStore::in_memory()));
         for meta in [&meta, &earlier] {
             let project =
                 StoredProject { name: "hub".parse().unwrap(), public: true, sparse: false, created: Timestamp(1) };

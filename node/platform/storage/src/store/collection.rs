@@ -7,7 +7,7 @@ use protocol::{Digest, Timestamp};
 
 use super::{GcMode, GcReport, Store, StoreError};
 use crate::meta::prune::{PruneBlobs, PrunedBlobs};
-use crate::meta::{Candidate, MetaError, Verdict};
+use crate::meta::{Candidate, GcDecision, MetaError};
 
 /// Candidates examined between two clock readings.
 const GC_BATCH: usize = 256;
@@ -61,10 +61,10 @@ impl Store {
                     GcMode::None | GcMode::Now => self.collect_one(candidate, now, doubt).await,
                 };
                 match verdict {
-                    Ok(Verdict::Needed) => {}
-                    Ok(Verdict::Leased(_)) => report.leased += 1,
-                    Ok(Verdict::Unlink) => report.unlinked += 1,
-                    Ok(Verdict::Free { size }) => {
+                    Ok(GcDecision::Needed) => {}
+                    Ok(GcDecision::Leased(_)) => report.leased += 1,
+                    Ok(GcDecision::Unlink) => report.unlinked += 1,
+                    Ok(GcDecision::Free { size }) => {
                         report.freed += 1;
                         report.freed_bytes += size;
                     }
@@ -128,22 +128,22 @@ impl Store {
         candidate: &Candidate,
         now: Timestamp,
         doubt: Option<Duration>,
-    ) -> Result<Verdict, StoreError> {
+    ) -> Result<GcDecision, StoreError> {
         let _lock = self.locks.lock(&candidate.digest).await;
         if let Some(doubt) = doubt {
             match self.meta().judge(candidate, now).await? {
-                Verdict::Leased(until) if !self.end_keep(&candidate.digest, until, doubt, now).await? => {
-                    return Ok(Verdict::Leased(until));
+                GcDecision::Leased(until) if !self.end_keep(&candidate.digest, until, doubt, now).await? => {
+                    return Ok(GcDecision::Leased(until));
                 }
                 // It is evaluated again when it is due.
-                Verdict::Needed if candidate.due > now => return Ok(Verdict::Needed),
-                Verdict::Leased(_) | Verdict::Needed | Verdict::Unlink | Verdict::Free { .. } => {}
+                GcDecision::Needed if candidate.due > now => return Ok(GcDecision::Needed),
+                GcDecision::Leased(_) | GcDecision::Needed | GcDecision::Unlink | GcDecision::Free { .. } => {}
             }
         }
         let verdict = self.meta().collect(candidate, now).await?;
-        if matches!(verdict, Verdict::Free { .. }) {
+        if matches!(verdict, GcDecision::Free { .. }) {
             if self.is_spared(&candidate.digest).await {
-                return Ok(Verdict::Unlink);
+                return Ok(GcDecision::Unlink);
             }
             self.engines.blobs.remove(&candidate.digest).await?;
         }

@@ -3,32 +3,31 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use base::os::scratch::Scratch;
+use base::os::stepped::Stepped;
 use bytes::Bytes;
 use protocol::Manifest;
-use protocol::seam::Space;
+use protocol::io::Space;
 
 use super::*;
 use crate::blobs::memory::MemoryBlobs;
-use crate::meta::MetaStore;
-use crate::meta::redb::{OpenRedb, MetaStore};
+use crate::meta::redb::{MetaStore, OpenMetaStore};
 use crate::meta::{PublishManifest, PublishOutcome, StoredProject};
-use crate::uploads::testing::Yard;
-use ground::world::scratch::Scratch;
-use ground::world::stepped::Stepped;
+use crate::uploads::testing::TestDisk;
 
 fn repository() -> RepositoryName {
     "a/b".parse().unwrap()
 }
 
-fn act() -> Act {
-    Act { actor: "alice".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
+fn act() -> AuditContext {
+    AuditContext { actor: "alice".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
 }
 
-async fn store(yard: &Yard, meta: Arc<MetaStore>) -> Arc<Store> {
+async fn store(yard: &TestDisk, meta: Arc<MetaStore>) -> Arc<Store> {
     store_over(yard, meta, MemoryBlobs::new(Arc::new(yard.clock.clone()))).await
 }
 
-async fn store_over(yard: &Yard, meta: Arc<MetaStore>, blobs: MemoryBlobs) -> Arc<Store> {
+async fn store_over(yard: &TestDisk, meta: Arc<MetaStore>, blobs: MemoryBlobs) -> Arc<Store> {
     let store = yard.store(meta, Arc::new(blobs));
     let project = StoredProject { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
     assert!(store.meta().create_project(project, act()).await.unwrap());
@@ -36,7 +35,7 @@ async fn store_over(yard: &Yard, meta: Arc<MetaStore>, blobs: MemoryBlobs) -> Ar
 }
 
 /// Pushes `count` unreferenced ten-byte blobs, and lets their leases expire.
-async fn garbage(yard: &Yard, store: &Store, count: usize) -> Vec<Digest> {
+async fn garbage(yard: &TestDisk, store: &Store, count: usize) -> Vec<Digest> {
     let mut all = Vec::new();
     for n in 0..count {
         let bytes = Bytes::from(format!("{n:010}"));
@@ -51,7 +50,7 @@ async fn garbage(yard: &Yard, store: &Store, count: usize) -> Vec<Digest> {
 
 #[tokio::test]
 async fn a_full_disk_gets_its_bytes_back_at_once() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let store = store(&yard, Arc::new(MetaStore::in_memory())).await;
     garbage(&yard, &store, 1).await;
     let report = store.collect_garbage(GcMode::None, || false).await.unwrap();
@@ -69,7 +68,7 @@ async fn a_full_disk_gets_its_bytes_back_at_once() {
 
 #[tokio::test]
 async fn a_full_disk_gets_bytes_back_that_went_to_the_trash_by_a_clock_that_was_wrong() {
-    let (yard, ahead) = (Yard::new(), Stepped::default());
+    let (yard, ahead) = (TestDisk::new(), Stepped::default());
     ahead.step(Duration::from_secs(10 * 365 * 86_400));
     let store = store_over(&yard, Arc::new(MetaStore::in_memory()), MemoryBlobs::new(Arc::new(ahead))).await;
     garbage(&yard, &store, 1).await;
@@ -80,8 +79,8 @@ async fn a_full_disk_gets_bytes_back_that_went_to_the_trash_by_a_clock_that_was_
 }
 
 /// Pushes an image of one layer; gives its digest.
-async fn image(yard: &Yard, store: &Store, layer: &[u8]) -> Digest {
-    let act = || Act { at: yard.clock.now(), ..act() };
+async fn image(yard: &TestDisk, store: &Store, layer: &[u8]) -> Digest {
+    let act = || AuditContext { at: yard.clock.now(), ..act() };
     let mut named = Vec::new();
     for bytes in [b"{}", layer] {
         let (bytes, digest) = (Bytes::copy_from_slice(bytes), Digest::sha256(bytes));
@@ -112,7 +111,7 @@ async fn what_was_deleted_gives_its_room_back_when_it_is_wanted_and_nobody_relie
         (GcMode::None, true, true, false),
         (GcMode::Dry, true, false, false),
     ] {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         let store = store(&yard, Arc::new(MetaStore::in_memory())).await;
         let pushed = image(&yard, &store, layer).await;
         let layer = Digest::sha256(layer);
@@ -139,7 +138,7 @@ async fn what_was_deleted_gives_its_room_back_when_it_is_wanted_and_nobody_relie
 #[tokio::test]
 async fn an_image_comes_back_from_the_trash_until_that_is_emptied() {
     for (emptied, found) in [(false, 3), (true, 0)] {
-        let yard = Yard::new();
+        let yard = TestDisk::new();
         let store = store(&yard, Arc::new(MetaStore::in_memory())).await;
         let pushed = image(&yard, &store, b"a layer").await;
         store.meta().delete_manifest(&repository(), &pushed, store.due(), act()).await.unwrap();
@@ -165,7 +164,7 @@ async fn an_image_comes_back_from_the_trash_until_that_is_emptied() {
 
 #[tokio::test]
 async fn a_run_ends_when_asked() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let store = store(&yard, Arc::new(MetaStore::in_memory())).await;
     garbage(&yard, &store, 5).await;
     let asked = AtomicUsize::new(0);
@@ -177,9 +176,9 @@ async fn a_run_ends_when_asked() {
 
 #[tokio::test]
 async fn a_damaged_candidate_holds_up_no_other() {
-    let (yard, dir) = (Yard::new(), Scratch::new());
+    let (yard, dir) = (TestDisk::new(), Scratch::new());
     let path = dir.path("meta.redb");
-    let meta = MetaStore::open(OpenRedb {
+    let meta = MetaStore::open(OpenMetaStore {
         fs: Arc::new(yard.disk.clone()),
         path: Path::new(&path).into(),
         cache: 1 << 20,

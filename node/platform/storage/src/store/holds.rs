@@ -4,17 +4,16 @@
 //! State: [`HoldWatch`], which a restart resets to the safe side, and a setting that records the holds that a full disk
 //! ended.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
+use api_types::deleted::{HoldTotals, HoldsEndedEarly};
 use protocol::delete_hold::HoldClock;
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use protocol::{ProjectName, Timestamp};
-use wire::deleted::{HoldTotals, HoldsEndedEarly};
 
 use super::{GcMode, GcReport, Store, StoreError};
 use crate::meta::holds::ManifestHold;
-use crate::meta::{Candidate, MetaError, Verdict};
+use crate::meta::{Candidate, GcDecision, MetaError};
 
 /// Holds read at once.
 const PAGE: usize = 256;
@@ -171,12 +170,12 @@ impl Store {
         for digest in kept {
             let candidate = Candidate { due: Timestamp(0), digest, link: None };
             match self.collect_one(&candidate, self.now(), doubt).await? {
-                Verdict::Free { size } => {
+                GcDecision::Free { size } => {
                     report.freed += 1;
                     report.freed_bytes += size;
                 }
-                Verdict::Leased(_) => report.leased += 1,
-                Verdict::Needed | Verdict::Unlink => {}
+                GcDecision::Leased(_) => report.leased += 1,
+                GcDecision::Needed | GcDecision::Unlink => {}
             }
         }
         if doubt.is_some() { self.empty_trash(report, true).await } else { Ok(()) }

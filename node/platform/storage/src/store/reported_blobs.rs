@@ -5,10 +5,9 @@
 //! restart, after which any older blob may have been reported.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
 use protocol::{Digest, RepositoryName, Timestamp};
 
 /// Maximum digests tracked, about 10 MB. Beyond that, all blobs count as reported.

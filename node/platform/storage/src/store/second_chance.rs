@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use base::workers::TaskScope;
 use protocol::record::ScopeId;
 use protocol::record::value::{BlobClaim, Value};
 use protocol::view::Topic;
@@ -9,9 +10,8 @@ use protocol::{Digest, RepositoryName};
 
 use super::{Store, StoreError};
 use crate::blobs::BlobStoreError;
-use crate::meta::{Act, LinkBlob};
-use crate::reading::Reading;
-use ground::workers::TaskScope;
+use crate::meta::{AuditContext, LinkBlob};
+use crate::verify::Reading;
 
 impl Store {
     /// Restores a deleted manifest and its blobs from the trash. The manifest's record in the project `from` shows that
@@ -21,7 +21,7 @@ impl Store {
         &self,
         (repository, from, into): (&RepositoryName, ScopeId, ScopeId),
         manifest: &Digest,
-        act: &Act,
+        act: &AuditContext,
         scope: &TaskScope,
     ) -> Result<(), StoreError> {
         self.revive_manifest(manifest).await?;

@@ -2,24 +2,23 @@
 
 use bytes::Bytes;
 use protocol::Algorithm;
-use protocol::seam::Space;
+use protocol::io::Space;
 
 use super::*;
 use crate::blobs::memory::MemoryBlobs;
-use crate::meta::StoredProject;
-use crate::meta::MetaStore;
+use crate::meta::{MetaStore, StoredProject};
 use crate::uploads::UploadId;
-use crate::uploads::testing::{Yard, begin};
+use crate::uploads::testing::{TestDisk, begin};
 
 struct Site {
-    yard: Yard,
+    yard: TestDisk,
     meta: MetaStore,
     store: Arc<Store>,
     id: UploadId,
 }
 
-fn act() -> Act {
-    Act { actor: "alice".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
+fn act() -> AuditContext {
+    AuditContext { actor: "alice".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
 }
 
 fn repository() -> RepositoryName {
@@ -33,7 +32,7 @@ fn digest() -> Digest {
 impl Site {
     /// Creates a store with a session that has received `abc`.
     async fn new() -> Self {
-        let (yard, meta) = (Yard::new(), MetaStore::in_memory());
+        let (yard, meta) = (TestDisk::new(), MetaStore::in_memory());
         let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
         let store = yard.store(Arc::new(meta.clone()), blobs);
         let id = yard.uploads.begin(begin(Algorithm::Sha256)).await.unwrap().id;

@@ -1,19 +1,19 @@
 //! The blocking half of a writer: each batch is hashed, added to the tree and written.
 //!
-//! A [`Pen`] runs on the blocking pool only, a batch at a time, and holds no thread in between. A crash loses
+//! A [`UploadFile`] runs on the blocking pool only, a batch at a time, and holds no thread in between. A crash loses
 //! everything after the last sidecar.
 
 use std::io;
 use std::sync::Arc;
 
-use protocol::seam::{Access, File};
+use protocol::io::{Access, File};
 use protocol::tree::{GROUP, TreeHasher};
 use protocol::{Algorithm, Digest, Hasher};
 
-use super::pace::SyncPace;
 use super::record::{Origin, Record};
 use super::session::SessionInfo;
 use super::table::Claim;
+use super::write_behind::SyncPace;
 use super::{StagedBlob, StagingError};
 
 /// Bytes between two writeback hints. Each also checks for free space.
@@ -30,7 +30,7 @@ const LONG: usize = 1 << 20;
 
 /// A session open for writing.
 #[derive(Debug)]
-pub(super) struct Pen {
+pub(super) struct UploadFile {
     claim: Claim,
     /// The session's state when it was opened, and in its current sidecar.
     opened: Arc<Record>,
@@ -48,7 +48,7 @@ pub(super) struct Pen {
     is_shared: bool,
 }
 
-impl Pen {
+impl UploadFile {
     /// Opens the session's file and truncates it to its checkpoint.
     pub(super) fn open(mut claim: Claim, record: Arc<Record>) -> Result<Self, StagingError> {
         claim.home.check_health()?;

@@ -8,8 +8,7 @@
 //! [`StagedBlob`] proves that a file's bytes match a digest and are synced. Only this module creates one, and
 //! [`crate::blobs::BlobStore::commit`] accepts nothing else.
 
-mod pace;
-mod pen;
+mod file;
 mod record;
 mod session;
 mod table;
@@ -17,6 +16,7 @@ mod table;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod write_behind;
 mod writer;
 
 use std::io;
@@ -24,12 +24,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::seam::{Access, Clock, Entropy, File, FileSystem};
+use base::workers::{LostTask, TaskScope};
+use protocol::io::{Access, Clock, Entropy, File, FileSystem};
 use protocol::{ContentRoot, Digest};
 
-use super::{Health, Room};
-use ground::workers::{LostTask, TaskScope};
-use pen::Pen;
+use super::{DiskSpace, Health};
+use file::UploadFile;
 use table::{Claim, Claimed, Home, Registered};
 
 pub use session::{NewUpload, SessionInfo, UploadId, UploadIdError};
@@ -187,7 +187,7 @@ pub struct OpenUploads {
     /// Whether the store may be written to.
     pub health: Health,
     /// Disk space admission.
-    pub room: Room,
+    pub room: DiskSpace,
     /// Bounds.
     pub limits: UploadLimits,
 }
@@ -342,7 +342,7 @@ impl Uploads {
         let (claim, record) = self.0.loose(digest.algorithm())?;
         let digest = *digest;
         let work = move || {
-            let mut pen = Pen::open(claim, record)?;
+            let mut pen = UploadFile::open(claim, record)?;
             pen.write(&bytes)?;
             pen.finish(&digest)
         };

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 use protocol::{Algorithm, RepositoryName, Timestamp};
 
 /// A session id: 128 random bits as 32 lower-case hexadecimal characters. It is unguessable, and is validated before it

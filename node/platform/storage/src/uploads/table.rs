@@ -11,19 +11,19 @@
 use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ground::cost::Mutex;
-use protocol::seam::{Access, Clock, Entropy, EntryKind, File, FileSystem};
+use base::cost::Mutex;
+use base::workers::TaskScope;
+use protocol::io::{Access, Clock, Entropy, EntryKind, File, FileSystem};
 use protocol::{Algorithm, Timestamp};
 use tokio::sync::{Notify, oneshot};
 
 use super::record::{Origin, Record};
 use super::session::{NewUpload, SessionInfo, UploadId};
 use super::{OpenUploads, StagingError, UploadLimits};
-use crate::{Health, Room};
-use ground::workers::TaskScope;
+use crate::{DiskSpace, Health};
 
 /// Longest sidecar read: names, two hash states and a tree of 2^40 groups fit ten times.
 const SIDECAR_MAX: u64 = 64 * 1024;
@@ -44,7 +44,7 @@ pub(super) struct Home {
     entropy: Arc<dyn Entropy>,
     scope: TaskScope,
     pub(super) health: Health,
-    pub(super) room: Room,
+    pub(super) room: DiskSpace,
     pub(super) limits: UploadLimits,
     table: Mutex<Table>,
     /// Notified whenever a claim ends.

@@ -1,20 +1,20 @@
 //! A test staging area on a real disk with fault injection.
 #![allow(missing_docs, clippy::unwrap_used, clippy::new_without_default, reason = "for tests only")]
 
+use base::os::RealEntropy;
+use base::os::faulty::Faulty;
+use base::os::scratch::Scratch;
+use base::os::stepped::Stepped;
 use protocol::Algorithm;
 
 use super::*;
 use crate::blobs::BlobStore;
 use crate::meta::MetaStore;
-use crate::store::{Engines, Leases};
-use crate::{RoomLimits, Store};
-use ground::world::RealEntropy;
-use ground::world::faulty::Faulty;
-use ground::world::scratch::Scratch;
-use ground::world::stepped::Stepped;
+use crate::store::{Backends, Leases};
+use crate::{DiskLimits, Store};
 
 /// One node's staging area and its dependencies.
-pub struct Yard {
+pub struct TestDisk {
     pub disk: Faulty,
     pub dir: Scratch,
     pub clock: Stepped,
@@ -24,7 +24,7 @@ pub struct Yard {
     pub limits: UploadLimits,
 }
 
-impl Yard {
+impl TestDisk {
     pub fn new() -> Self {
         Self::with(UploadLimits {
             max_blob: 100 << 20,
@@ -52,8 +52,8 @@ impl Yard {
     ) -> Uploads {
         let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
         let clock: Arc<dyn Clock> = Arc::new(clock.clone());
-        let room = RoomLimits { ballast: 0, refuse_uploads_at: 100, keep_free: 0 };
-        let room = Room::open(Arc::clone(&fs), dir.root().into(), room, Arc::clone(&clock)).unwrap();
+        let room = DiskLimits { ballast: 0, refuse_uploads_at: 100, keep_free: 0 };
+        let room = DiskSpace::open(Arc::clone(&fs), dir.root().into(), room, Arc::clone(&clock)).unwrap();
         Uploads::recover(OpenUploads {
             fs,
             dir: dir.path("uploads"),
@@ -69,15 +69,15 @@ impl Yard {
 
     /// A store over this yard's uploads and the given engines, with leases of an hour.
     pub fn store(&self, meta: Arc<MetaStore>, blobs: Arc<dyn BlobStore>) -> Arc<Store> {
-        self.store_within(meta, blobs, RoomLimits { ballast: 0, refuse_uploads_at: 100, keep_free: 0 })
+        self.store_within(meta, blobs, DiskLimits { ballast: 0, refuse_uploads_at: 100, keep_free: 0 })
     }
 
     /// Like `store`, with the given disk space limits.
-    pub fn store_within(&self, meta: Arc<MetaStore>, blobs: Arc<dyn BlobStore>, room: RoomLimits) -> Arc<Store> {
+    pub fn store_within(&self, meta: Arc<MetaStore>, blobs: Arc<dyn BlobStore>, room: DiskLimits) -> Arc<Store> {
         let (fs, clock): (Arc<dyn FileSystem>, Arc<dyn Clock>) =
             (Arc::new(self.disk.clone()), Arc::new(self.clock.clone()));
-        let room = Room::open(fs, self.dir.root().into(), room, Arc::clone(&clock)).unwrap();
-        let engines = Engines { meta, blobs, uploads: self.uploads.clone(), health: self.health.clone(), room };
+        let room = DiskSpace::open(fs, self.dir.root().into(), room, Arc::clone(&clock)).unwrap();
+        let engines = Backends { meta, blobs, uploads: self.uploads.clone(), health: self.health.clone(), room };
         let hour = Duration::from_secs(3600);
         Arc::new(Store::new(engines, Leases { blob: hour, exists: hour, trash: hour, hold: 30 * 24 * hour }, clock))
     }

@@ -7,16 +7,16 @@ use std::future::Future;
 use std::io;
 use std::task::{Context, Waker};
 
+use base::os::faulty::Call;
 use bytes::Bytes;
-use protocol::seam::Space;
+use protocol::Algorithm;
+use protocol::io::Space;
 use protocol::tree::{outboard_len, root_of};
 
-use super::testing::{Yard, begin, content};
+use super::testing::{TestDisk, begin, content};
 use super::*;
-use ground::world::faulty::Call;
-use protocol::Algorithm;
 
-impl Yard {
+impl TestDisk {
     /// Simulates kill -9 and a restart: nothing shuts down cleanly, and the disk stays as it is.
     fn restart(&mut self) {
         self.health = Health::new();
@@ -63,7 +63,7 @@ fn cause(error: &StagingError) -> String {
 
 #[tokio::test]
 async fn a_blob_of_any_size_is_staged_in_one_request() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     for algorithm in Algorithm::ALL {
         for len in [0, 1, 65_536, 65_537, 262_144, 262_145, 1_000_000] {
             let bytes = content(len);
@@ -83,7 +83,7 @@ async fn a_blob_of_any_size_is_staged_in_one_request() {
 #[tokio::test]
 async fn chunks_of_any_size_add_up_also_over_a_restart() {
     for restart in [false, true] {
-        let mut yard = Yard::new();
+        let mut yard = TestDisk::new();
         let bytes = content(900_000);
         let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
         let mut at = 0;
@@ -106,7 +106,7 @@ async fn chunks_of_any_size_add_up_also_over_a_restart() {
 
 #[tokio::test]
 async fn another_algorithm_at_the_end_is_a_second_pass() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let bytes = content(300_000);
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     let staged = yard.put(&id, &bytes, &Digest::of(Algorithm::Sha512, &bytes)).await.unwrap();
@@ -115,7 +115,7 @@ async fn another_algorithm_at_the_end_is_a_second_pass() {
 
 #[tokio::test]
 async fn a_wrong_digest_leaves_the_session_as_it_was() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let bytes = content(200_000);
     let right = Digest::sha256(&bytes);
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
@@ -131,7 +131,7 @@ async fn a_wrong_digest_leaves_the_session_as_it_was() {
 
 #[tokio::test]
 async fn staged_bytes_that_are_not_committed_leave_the_session() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let bytes = content(100_000);
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     let before = yard.patch(&id, &bytes[..10]).await.unwrap();
@@ -144,7 +144,7 @@ async fn staged_bytes_that_are_not_committed_leave_the_session() {
 
 #[tokio::test]
 async fn a_session_has_one_writer() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     let writer = yard.uploads.open(&id).await.unwrap();
     assert!(matches!(yard.uploads.open(&id).await, Err(StagingError::Busy)));
@@ -158,7 +158,7 @@ async fn a_session_has_one_writer() {
 
 #[tokio::test]
 async fn a_writer_dropped_in_the_middle_lets_go_at_its_checkpoint() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let bytes = content(700_000);
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     yard.patch(&id, &bytes[..5]).await.unwrap();
@@ -171,7 +171,7 @@ async fn a_writer_dropped_in_the_middle_lets_go_at_its_checkpoint() {
 
 #[tokio::test]
 async fn an_upload_of_one_request_leaves_nothing_when_it_is_dropped() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let mut writer = yard.uploads.begin_once(begin(SHA256)).await.unwrap();
     assert!(matches!(yard.uploads.info(&writer.info().id).await, Err(StagingError::Unknown)));
     writer.append(Bytes::from(content(600_000))).await.unwrap();
@@ -182,7 +182,7 @@ async fn an_upload_of_one_request_leaves_nothing_when_it_is_dropped() {
 
 #[tokio::test]
 async fn a_long_request_is_checkpointed_on_its_way() {
-    let mut yard = Yard::new();
+    let mut yard = TestDisk::new();
     let piece = Bytes::from(content(1 << 20));
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     let mut writer = yard.uploads.open(&id).await.unwrap();
@@ -200,7 +200,7 @@ async fn a_long_request_is_checkpointed_on_its_way() {
 
 #[tokio::test]
 async fn a_request_that_counts_whole_leaves_nothing_when_it_breaks_off() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     yard.patch(&id, b"before").await.unwrap();
     let piece = Bytes::from(content(70 << 20));
@@ -217,7 +217,7 @@ async fn a_request_that_counts_whole_leaves_nothing_when_it_breaks_off() {
 
 #[tokio::test]
 async fn what_a_broken_request_leaves_behind_the_checkpoint_takes_no_room() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let len = |id: &UploadId| yard.disk.file_len(&yard.dir.path("uploads").join(id.as_str())).unwrap();
     let [cut, refused] = [yard.uploads.begin(begin(SHA256)), yard.uploads.begin(begin(SHA256))];
     let (cut, refused) = (cut.await.unwrap().id, refused.await.unwrap().id);
@@ -235,7 +235,7 @@ async fn what_a_broken_request_leaves_behind_the_checkpoint_takes_no_room() {
 
 #[tokio::test]
 async fn no_room_for_another_file_is_no_room() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     yard.disk.fail(Call::Open, ".session", 0, io::ErrorKind::StorageFull);
     let outcome = yard.uploads.begin(begin(SHA256)).await;
     assert!(matches!(outcome, Err(StagingError::Full(_))), "{outcome:?}");
@@ -244,7 +244,7 @@ async fn no_room_for_another_file_is_no_room() {
 
 #[tokio::test]
 async fn a_session_taken_over_by_a_request_that_breaks_off_keeps_its_tree() {
-    let mut yard = Yard::new();
+    let mut yard = TestDisk::new();
     let bytes = content(1_000_000);
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     yard.patch(&id, &bytes[..400_000]).await.unwrap();
@@ -257,7 +257,7 @@ async fn a_session_taken_over_by_a_request_that_breaks_off_keeps_its_tree() {
 
 #[tokio::test]
 async fn a_wrong_digest_after_a_checkpoint_goes_back_before_it() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     let piece = vec![1; 65 << 20];
     let error = yard.put(&id, &piece, &Digest::sha256(b"x")).await.unwrap_err();
@@ -268,7 +268,7 @@ async fn a_wrong_digest_after_a_checkpoint_goes_back_before_it() {
 
 #[tokio::test]
 async fn a_restart_keeps_whole_sessions_and_nothing_else() {
-    let mut yard = Yard::new();
+    let mut yard = TestDisk::new();
     let kept = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     yard.patch(&kept, &content(70_000)).await.unwrap();
     let torn = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
@@ -290,7 +290,7 @@ async fn a_restart_keeps_whole_sessions_and_nothing_else() {
 
 #[tokio::test]
 async fn bytes_lost_in_a_crash_end_the_session_and_never_become_a_blob() {
-    let mut yard = Yard::new();
+    let mut yard = TestDisk::new();
     let bytes = content(100_000);
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     yard.patch(&id, &bytes).await.unwrap();
@@ -304,7 +304,7 @@ async fn bytes_lost_in_a_crash_end_the_session_and_never_become_a_blob() {
 
 #[tokio::test]
 async fn a_second_name_of_a_committed_blob_is_never_written_through() {
-    let mut yard = Yard::new();
+    let mut yard = TestDisk::new();
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     yard.patch(&id, b"committed").await.unwrap();
     let blob = yard.dir.path("blob");
@@ -316,7 +316,7 @@ async fn a_second_name_of_a_committed_blob_is_never_written_through() {
 
 #[tokio::test]
 async fn a_full_disk_fails_one_upload_and_no_other() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let bytes = content(600_000);
     let (a, b) =
         (yard.uploads.begin(begin(SHA256)).await.unwrap().id, yard.uploads.begin(begin(SHA256)).await.unwrap().id);
@@ -337,7 +337,7 @@ async fn a_full_disk_fails_one_upload_and_no_other() {
 
 #[tokio::test]
 async fn no_room_found_at_the_sync_is_that_uploads_problem() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     yard.disk.fail(Call::Sync, id.as_str(), 0, io::ErrorKind::StorageFull);
     let error = yard.put(&id, b"abc", &Digest::sha256(b"abc")).await.unwrap_err();
@@ -348,7 +348,7 @@ async fn no_room_found_at_the_sync_is_that_uploads_problem() {
 
 #[tokio::test]
 async fn a_failed_sync_turns_the_store_read_only() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     let mut running = yard.uploads.begin_once(begin(SHA256)).await.unwrap();
     yard.disk.fail(Call::Sync, id.as_str(), 0, io::ErrorKind::Other);
@@ -368,7 +368,7 @@ async fn a_failed_sync_turns_the_store_read_only() {
 
 #[tokio::test]
 async fn a_long_upload_is_synced_on_its_way_and_ends_when_that_fails() {
-    let (yard, part) = (Yard::new(), vec![1; 10 << 20]);
+    let (yard, part) = (TestDisk::new(), vec![1; 10 << 20]);
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     let before = yard.disk.syncs();
     for _ in 0..3 {

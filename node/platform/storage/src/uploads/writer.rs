@@ -12,10 +12,10 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use protocol::Digest;
-use protocol::seam::File;
+use protocol::io::File;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::pen::Pen;
+use super::file::UploadFile;
 use super::record::Record;
 use super::session::SessionInfo;
 use super::table::{Claim, Home, drain};
@@ -36,7 +36,7 @@ pub(super) const LONG_WRITERS: usize = 2;
 const FAST_AFTER: u32 = 32;
 
 type Batch = Vec<u8>;
-type Burst = Pin<Box<dyn Future<Output = Result<(Box<Pen>, Batch), StagingError>> + Send + Sync>>;
+type Burst = Pin<Box<dyn Future<Output = Result<(Box<UploadFile>, Batch), StagingError>> + Send + Sync>>;
 
 /// The exclusive writer of a session. Dropping it ends its blocking work after the current batch, and leaves the
 /// session at its last checkpoint.
@@ -44,7 +44,7 @@ pub struct Writer {
     home: Arc<Home>,
     turn: u64,
     info: SessionInfo,
-    desk: Desk,
+    desk: WriterState,
     batch: Batch,
     spare: Batch,
     /// The length of its batches while it has no long ones.
@@ -55,22 +55,22 @@ pub struct Writer {
     long_batches: Option<OwnedSemaphorePermit>,
 }
 
-enum Desk {
+enum WriterState {
     /// Nothing was written yet.
     Closed(Claim, Arc<Record>),
     /// Waits for the next batch.
-    Open(Box<Pen>),
+    Open(Box<UploadFile>),
     /// A batch is on the blocking pool.
     Writing(Burst),
     /// It failed or ended; the claim is with someone else.
     Gone,
 }
 
-impl Desk {
+impl WriterState {
     /// Blocks on the disk.
-    fn pen(self) -> Result<Box<Pen>, StagingError> {
+    fn pen(self) -> Result<Box<UploadFile>, StagingError> {
         match self {
-            Self::Closed(claim, record) => Ok(Box::new(Pen::open(claim, record)?)),
+            Self::Closed(claim, record) => Ok(Box::new(UploadFile::open(claim, record)?)),
             Self::Open(pen) => Ok(pen),
             Self::Writing(_) | Self::Gone => Err(std::io::Error::other("the upload's writer failed before").into()),
         }
@@ -84,7 +84,7 @@ impl Writer {
             home: Arc::clone(&claim.home),
             turn: claim.turn(),
             info: record.info.clone(),
-            desk: Desk::Closed(claim, record),
+            desk: WriterState::Closed(claim, record),
             batch: Batch::new(),
             spare: Batch::new(),
             waits: Some(0),
@@ -97,8 +97,8 @@ impl Writer {
     #[must_use]
     pub fn without_checkpoints(mut self) -> Self {
         match &mut self.desk {
-            Desk::Closed(claim, _) => claim.take_whole(),
-            Desk::Open(_) | Desk::Writing(_) | Desk::Gone => {}
+            WriterState::Closed(claim, _) => claim.take_whole(),
+            WriterState::Open(_) | WriterState::Writing(_) | WriterState::Gone => {}
         }
         self
     }
@@ -108,8 +108,8 @@ impl Writer {
     pub fn saved_every(mut self, bytes: u64) -> Self {
         self.waits = None;
         match &mut self.desk {
-            Desk::Closed(claim, _) => claim.save_every(bytes),
-            Desk::Open(_) | Desk::Writing(_) | Desk::Gone => {}
+            WriterState::Closed(claim, _) => claim.save_every(bytes),
+            WriterState::Open(_) | WriterState::Writing(_) | WriterState::Gone => {}
         }
         self
     }
@@ -121,10 +121,10 @@ impl Writer {
     /// I/O errors; [`StagingError::Unknown`] if those bytes were lost, and with them the session.
     pub async fn share(&mut self) -> Result<Arc<dyn File>, StagingError> {
         self.settle().await?;
-        let desk = std::mem::replace(&mut self.desk, Desk::Gone);
+        let desk = std::mem::replace(&mut self.desk, WriterState::Gone);
         let mut pen = self.home.blocking("open upload", move || desk.pen()).await?;
         let data = pen.share();
-        self.desk = Desk::Open(pen);
+        self.desk = WriterState::Open(pen);
         Ok(data)
     }
 
@@ -132,20 +132,20 @@ impl Writer {
     /// group. `None` until one was written.
     #[must_use]
     pub fn shared_tree(&self) -> Option<Arc<dyn File>> {
-        if let Desk::Open(pen) = &self.desk { pen.tree_file() } else { None }
+        if let WriterState::Open(pen) = &self.desk { pen.tree_file() } else { None }
     }
 
     /// Whether the appended bytes match `digest`. Makes nothing durable.
     pub async fn agrees(&mut self, digest: &Digest) -> Result<bool, StagingError> {
         self.flush().await?;
-        let (desk, digest) = (std::mem::replace(&mut self.desk, Desk::Gone), *digest);
+        let (desk, digest) = (std::mem::replace(&mut self.desk, WriterState::Gone), *digest);
         let work = move || {
             let pen = desk.pen()?;
             let agrees = pen.digest(digest.algorithm())? == digest;
             Ok((pen, agrees))
         };
         let (pen, agrees) = self.home.blocking("hash upload", work).await?;
-        self.desk = Desk::Open(pen);
+        self.desk = WriterState::Open(pen);
         Ok(agrees)
     }
 
@@ -161,12 +161,12 @@ impl Writer {
     /// Checkpoints all appended bytes and keeps the writer open.
     pub async fn save(&mut self) -> Result<(), StagingError> {
         self.flush().await?;
-        let desk = std::mem::replace(&mut self.desk, Desk::Gone);
+        let desk = std::mem::replace(&mut self.desk, WriterState::Gone);
         let work = move || {
             let mut pen = desk.pen()?;
             pen.save().map(|()| pen)
         };
-        self.desk = Desk::Open(self.home.blocking("save upload", work).await?);
+        self.desk = WriterState::Open(self.home.blocking("save upload", work).await?);
         Ok(())
     }
 
@@ -207,11 +207,12 @@ impl Writer {
 
     /// Counts a wait if the last batch is not written yet, and asks for long batches after enough of them.
     async fn note_wait(&mut self) -> Result<(), StagingError> {
-        let (Desk::Writing(burst), Some(waits), None) = (&mut self.desk, &mut self.waits, &self.long_batches) else {
+        let (WriterState::Writing(burst), Some(waits), None) = (&mut self.desk, &mut self.waits, &self.long_batches)
+        else {
             return Ok(());
         };
         if let Poll::Ready(outcome) = std::future::poll_fn(|context| Poll::Ready(burst.as_mut().poll(context))).await {
-            self.desk = Desk::Gone;
+            self.desk = WriterState::Gone;
             return self.put_down(outcome);
         }
         *waits = waits.saturating_add(1);
@@ -224,7 +225,7 @@ impl Writer {
     /// Starts writing the batch, once the one before is written.
     async fn hand_over(&mut self) -> Result<(), StagingError> {
         self.settle().await?;
-        let desk = std::mem::replace(&mut self.desk, Desk::Gone);
+        let desk = std::mem::replace(&mut self.desk, WriterState::Gone);
         let mut batch = std::mem::replace(&mut self.batch, std::mem::take(&mut self.spare));
         let home = Arc::clone(&self.home);
         let work = move || {
@@ -237,7 +238,7 @@ impl Writer {
         let mut burst: Burst = Box::pin(async move { home.blocking("write upload", work).await });
         // Polled once, so that it runs while the next batch fills.
         match std::future::poll_fn(|context| Poll::Ready(burst.as_mut().poll(context))).await {
-            Poll::Pending => self.desk = Desk::Writing(burst),
+            Poll::Pending => self.desk = WriterState::Writing(burst),
             Poll::Ready(outcome) => self.put_down(outcome)?,
         }
         Ok(())
@@ -245,24 +246,24 @@ impl Writer {
 
     /// Waits until nothing of this upload is on the blocking pool.
     async fn settle(&mut self) -> Result<(), StagingError> {
-        if let Desk::Writing(burst) = &mut self.desk {
+        if let WriterState::Writing(burst) = &mut self.desk {
             let outcome = burst.await;
-            self.desk = Desk::Gone;
+            self.desk = WriterState::Gone;
             self.put_down(outcome)?;
         }
         Ok(())
     }
 
-    fn put_down(&mut self, outcome: Result<(Box<Pen>, Batch), StagingError>) -> Result<(), StagingError> {
+    fn put_down(&mut self, outcome: Result<(Box<UploadFile>, Batch), StagingError>) -> Result<(), StagingError> {
         let (pen, spare) = outcome?;
-        self.desk = Desk::Open(pen);
+        self.desk = WriterState::Open(pen);
         self.spare = spare;
         Ok(())
     }
 
     /// Ends a PATCH: everything appended is in the file and in the sidecar's hash state. Returns the session.
     pub async fn checkpoint(self) -> Result<SessionInfo, StagingError> {
-        self.end(Pen::checkpoint).await
+        self.end(UploadFile::checkpoint).await
     }
 
     /// Ends the session: everything appended is hashed, compared with `expected` and synced.
@@ -276,10 +277,10 @@ impl Writer {
 
     async fn end<T: Send + 'static>(
         mut self,
-        last: impl FnOnce(Pen) -> Result<T, StagingError> + Send + 'static,
+        last: impl FnOnce(UploadFile) -> Result<T, StagingError> + Send + 'static,
     ) -> Result<T, StagingError> {
         self.settle().await?;
-        let desk = std::mem::replace(&mut self.desk, Desk::Gone);
+        let desk = std::mem::replace(&mut self.desk, WriterState::Gone);
         let batch = std::mem::take(&mut self.batch);
         let work = move || {
             let mut pen = desk.pen()?;
@@ -298,7 +299,7 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        if matches!(self.desk, Desk::Writing(_) | Desk::Gone) && self.turn != 0 {
+        if matches!(self.desk, WriterState::Writing(_) | WriterState::Gone) && self.turn != 0 {
             drain(&self.home, &self.info.id, self.turn);
         }
     }

@@ -2,11 +2,11 @@
 
 use std::error::Error as _;
 
+use base::os::outbound::OutboundError;
 use http::StatusCode;
 
 use super::AcmeSettings;
-use crate::https::Problem;
-use ground::world::outbound::OutboundError;
+use crate::Problem;
 
 /// The most characters of a cause: part of it is the CA's text.
 const MAX_CAUSE: usize = 600;

@@ -12,20 +12,20 @@ mod transport;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use ground::cost::Mutex;
+use base::cost::Mutex;
+use base::workers::TaskScope;
 use protocol::Timestamp;
-use protocol::seam::Clock;
+use protocol::io::Clock;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-
-use super::{CertificateSource, Problem, Status, Validity};
-use failure::Failure;
-use ground::workers::TaskScope;
-use schedule::Backoff;
 use storage::identity::{IdentityError, IdentityFiles};
+
+use crate::{CertificateSource, Problem, Status, Validity};
+use failure::Failure;
+use schedule::Backoff;
 use stored::Stored;
 use transport::Transport;
 

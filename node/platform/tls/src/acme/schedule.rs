@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::https::Validity;
+use crate::Validity;
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// The first and the longest wait after a transient failure, such as a CA that is not reached.

@@ -3,16 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use base::config;
+use base::egress::OutboundProxy;
+use base::os::outbound::{HttpClient, OutboundHttp, TrustedRoots};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use instant_acme::ExternalAccountKey;
-use protocol::seam::{Access, FileSystem};
+use protocol::io::{Access, FileSystem};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
 use super::stored::Subject;
-use ground::config;
-use ground::egress::OutboundProxy;
-use ground::world::outbound::{HttpClient, OutboundHttp, TrustedRoots};
 
 /// The maximum file size, enough for a system's whole bundle of roots.
 const MAX_FILE: usize = 1 << 20;

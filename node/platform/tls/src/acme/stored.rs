@@ -12,7 +12,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde::{Deserialize, Serialize};
 
 use super::schedule::Budget;
-use crate::https::{Validity, validity_of};
+use crate::{Validity, validity_of};
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Stored {

@@ -6,16 +6,16 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
+use base::os::outbound::{Destination, OutboundHttp, OutboundLimits};
 use bytes::Bytes;
 use http::header::{HOST, RETRY_AFTER};
 use http::{HeaderValue, Request, Response, Uri};
 use http_body_util::{BodyExt, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, Problem};
 use protocol::Timestamp;
-use protocol::seam::Clock;
+use protocol::io::Clock;
 
 use super::failure::Failure;
-use ground::world::outbound::{Destination, OutboundHttp, OutboundLimits};
 
 const BOUNDS: OutboundLimits =
     OutboundLimits { connect: Duration::from_secs(20), total: Duration::from_secs(60), body: 128 << 10 };
@@ -94,9 +94,11 @@ impl instant_acme::HttpClient for Transport {
 
 #[cfg(test)]
 mod tests {
+
+    use base::os::outbound::Answered;
+    use base::os::stepped::Stepped;
+
     use super::*;
-    use ground::world::outbound::Answered;
-    use ground::world::stepped::Stepped;
 
     /// Answers with this status and `Retry-After`.
     #[derive(Debug)]

@@ -1,9 +1,9 @@
 //! The effect of wrong clocks and stale views on changes and on the deletion of untagged images.
 
+use api_types::jobs::JobRequest;
 use protocol::{Digest, Manifest, Reference};
 use serde_json::{Value, json};
 use storage::meta::PublishManifest;
-use wire::jobs::JobRequest;
 
 use super::*;
 
@@ -16,7 +16,7 @@ impl Running {
         if let Some(subject) = subject {
             body["subject"] = json!({ "mediaType": INDEX, "digest": subject, "size": 1 });
         }
-        let (bytes, store) = (bytes::Bytes::from(body.to_string()), &self.node.store);
+        let (bytes, store) = (bytes::Bytes::from(body.to_string()), &self.node.handles.store);
         let (digest, parsed) = (Digest::sha256(&bytes), Manifest::parse(&bytes, None).unwrap());
         let name = "app/web".parse().unwrap();
         let publish = PublishManifest::of(&name, digest, &parsed, bytes, store.due(), act(&self.world));
@@ -28,15 +28,15 @@ impl Running {
 
     async fn lists(&self, reference: &str) -> bool {
         let reference: Reference = reference.parse().unwrap();
-        self.node.store.meta().artifact(&"app/web".parse().unwrap(), &reference).await.unwrap().is_some()
+        self.node.handles.store.meta().artifact(&"app/web".parse().unwrap(), &reference).await.unwrap().is_some()
     }
 
     /// Deletes what has been untagged for 30 days, and returns the number of manifests.
     async fn delete_untagged(&self) -> Value {
-        let jobs = self.node.upkeep.jobs();
+        let jobs = &self.node.handles.jobs;
         let parameters = [("older_than".to_owned(), json!("30d"))].into_iter().collect();
         let job = JobRequest { kind: "delete-untagged".into(), parameters, external: false };
-        let id = jobs.start(&self.node.registry, job, act(&self.world)).await.unwrap().id;
+        let id = jobs.start(job, act(&self.world)).await.unwrap().id;
         eventually("the job's end", async || jobs.get(&id).unwrap().state.has_ended()).await;
         jobs.get(&id).unwrap().result.unwrap()
     }
@@ -82,17 +82,18 @@ async fn an_untagged_image_ages_from_its_arrival_whatever_its_date() {
     shop.push("new", Some("latest"), None).await;
     shop.push("last", Some("last"), None).await;
     let first = Running::open(dir, config, world).await;
-    let history =
-        async || first.node.store.meta().tag_history(&"app/web".parse().unwrap(), &"latest".parse().unwrap(), 9).await;
+    let history = async || {
+        first.node.handles.store.meta().tag_history(&"app/web".parse().unwrap(), &"latest".parse().unwrap(), 9).await
+    };
     eventually("the pushes", async || first.lists(&by_digest).await && history().await.unwrap().len() == 2).await;
     eventually("all records", async || {
-        let picture = first.node.site.member().unwrap().picture().await.unwrap();
-        let is_read = first.node.store.meta().kept(picture.place, 1).await.unwrap().0.is_empty();
+        let picture = first.node.handles.site.member().unwrap().picture().await.unwrap();
+        let is_read = first.node.handles.store.meta().kept(picture.place, 1).await.unwrap().0.is_empty();
         first.lists("last").await && picture.agreed.is_some() && is_read
     })
     .await;
     assert_eq!(first.delete_untagged().await, 0);
-    first.node.site.mark_arrival(&mut None).await.unwrap();
+    first.node.handles.site.mark_arrival(&mut None).await.unwrap();
     right.turn(29);
     assert_eq!(first.delete_untagged().await, 0);
     right.turn(2);
@@ -117,7 +118,7 @@ async fn signatures_outlast_a_delete_that_another_site_can_still_overrule() {
     let (dir, config, world) = shop.stop().await;
     calendar.turn(31);
     assert_eq!(first.delete_untagged().await, 2);
-    first.node.store.release_holds(None).await.unwrap();
+    first.node.handles.store.release_holds(None).await.unwrap();
     assert_eq!(first.delete_untagged().await, 0, "the holds of such images may end at once");
     let away = first.stop().await;
     let shop = Running::open(dir, config, world).await;

@@ -10,7 +10,7 @@ use super::*;
 impl Running {
     /// Writes the project `app` as this site reads it, plus a field. Returns the unknown fields of the new record.
     async fn edit_app(&self, field: Option<FieldTag>) -> Result<NumberedFields, MetaError> {
-        let meta = self.node.store.meta();
+        let meta = self.node.handles.store.meta();
         let fields = field.map(|tag| NumberedFields::default().with(tag, &true)).unwrap_or_default();
         loop {
             let entries = meta.entries(0, 1000).await?;
@@ -32,7 +32,7 @@ impl Running {
     /// Writes a grant like that of another site, and nothing about a level.
     async fn admit_at_first_level(&self, site: &str) {
         use protocol::record::{ScopeId, ValueLayout as _};
-        let (meta, node) = (self.node.store.meta(), protocol::identity::NodeKey([7; 32]));
+        let (meta, node) = (self.node.handles.store.meta(), protocol::identity::NodeKey([7; 32]));
         let trust = meta.trust();
         let other = trust.nodes().filter(|other| *other != self.key()).find_map(|other| trust.lasting(&other)).unwrap();
         let grant = Grant { node, site: site.into(), ..trust.grant(&other).unwrap().clone() };
@@ -42,7 +42,7 @@ impl Running {
     }
 
     fn required(&self) -> FormatLevel {
-        self.node.store.meta().trust().levels(self.key()).required()
+        self.node.handles.store.meta().trust().levels(self.key()).required()
     }
 }
 
@@ -54,16 +54,16 @@ async fn a_numbered_field_waits_for_the_last_site_and_survives_edits() {
     // A site of this version that never ran holds nothing back. A site of the first level has only its grant.
     let ((dir, config), world) = (place(), world(&calendar));
     sites::take_up(&config, &world, &first.invite("shop", false).await, &mut |_| {}).await.unwrap();
-    assert_eq!(first.node.site.shown().await.level, FormatLevel::CURRENT.0);
+    assert_eq!(first.node.handles.site.shown().await.level, FormatLevel::CURRENT.0);
     first.admit_at_first_level("kiosk").await;
-    assert_eq!(first.node.site.shown().await.level_held_back_by, ["kiosk"]);
+    assert_eq!(first.node.handles.site.shown().await.level_held_back_by, ["kiosk"]);
     let refusal = first.edit_app(Some(FieldTag::optional(900))).await.unwrap_err().to_string();
     assert!(refusal.contains("needs mesh level 2") && refusal.contains("kiosk"), "{refusal}");
     assert!(first.edit_app(None).await.unwrap().is_empty());
 
     let shop = Running::open(dir, config, world).await;
-    first.node.site.end("kiosk", SiteEndReason::Retired, act(&first.world)).await.unwrap();
-    eventually("the level rises", async || first.node.site.shown().await.level == FormatLevel::CURRENT.0).await;
+    first.node.handles.site.end("kiosk", SiteEndReason::Retired, act(&first.world)).await.unwrap();
+    eventually("the level rises", async || first.node.handles.site.shown().await.level == FormatLevel::CURRENT.0).await;
     assert_eq!(first.required(), FormatLevel::FIRST);
     let fields = first.edit_app(Some(FieldTag::optional(900))).await.unwrap();
     assert!(!fields.is_empty() && first.required() == FormatLevel(2));
@@ -73,7 +73,7 @@ async fn a_numbered_field_waits_for_the_last_site_and_survives_edits() {
     let (_dir, config) = place();
     sites::take_up(&config, &first.world, &first.invite("van", false).await, &mut |_| {}).await.unwrap();
     first.edit_app(Some(FieldTag::critical(901))).await.unwrap();
-    eventually("the project is private", async || shop.node.site.records().private("app").is_some()).await;
+    eventually("the project is private", async || shop.node.handles.site.records().private("app").is_some()).await;
     assert!(matches!(first.edit_app(None).await, Err(MetaError::Level(LevelRefusal::NewerValue(RecordKind::PROJECT)))));
     shop.stop().await;
     first.stop().await;

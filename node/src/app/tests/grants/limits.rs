@@ -1,18 +1,19 @@
 //! The hello is no way around the limit on records about trust.
 
-use ::mesh::hello::{Door as _, HelloVerdict};
+use ::mesh::hello::HandshakeResult;
+use mesh::hello::Admission as _;
 use protocol::record::{HybridTime, Incarnation, Position, RecordDraft, ScopeId, StoredRecord, ValueLayout as _};
+use site::admission::SiteAdmission;
 
 use super::*;
-use crate::mesh::door::SiteDoor;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_grant_shown_in_a_hello_is_stored_only_if_an_authority_signed_it() {
     let calendar = Calendar::new();
     let first = Running::start(&calendar, None).await;
     let shop = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
-    let (store, records) = (Arc::clone(&first.node.store), Arc::clone(first.node.site.records()));
-    let door = SiteDoor { store, records, clock: Arc::clone(&first.world.clock) };
+    let (store, records) = (Arc::clone(&first.node.handles.store), Arc::clone(first.node.handles.site.records()));
+    let door = SiteAdmission { store, records, clock: Arc::clone(&first.world.clock) };
     let guest = NodeSecret::from_seed([7; 32]).key();
     let value = Grant::of_first_site(guest, "guest".into(), calendar.now()).to_bytes();
     for (signer, counts) in [(&shop, false), (&first, true)] {
@@ -28,9 +29,9 @@ async fn a_grant_shown_in_a_hello_is_stored_only_if_an_authority_signed_it() {
             prev: Vec::new(),
         };
         let record = draft.sign(&signer.node.secret).unwrap();
-        let (id, mut chain) = (record.id(), signer.node.store.meta().membership().chain.clone());
+        let (id, mut chain) = (record.id(), signer.node.handles.store.meta().membership().chain.clone());
         chain.push(StoredRecord { record, value: Some(value.as_slice().into()) });
-        assert_eq!(matches!(door.judge(guest, chain).await.unwrap(), HelloVerdict::Full(_)), counts);
+        assert_eq!(matches!(door.judge(guest, chain).await.unwrap(), HandshakeResult::Full(_)), counts);
         assert_eq!(door.store.meta().held_records(vec![id]).await.unwrap().len(), usize::from(counts));
     }
     drop(door);

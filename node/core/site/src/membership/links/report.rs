@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use api_types::overview::{LinkPath, MeshLink};
 use mesh::link::{LinkFigures, LinkTransport};
 use protocol::identity::NodeKey;
 use protocol::{Timestamp, canonical};
 use serde::{Deserialize, Serialize};
-use wire::overview::{LinkPath, MeshLink};
 
-use crate::mesh::before;
+use crate::before;
 
 /// Most links in a report.
 const MAX_LINKS: usize = 64;

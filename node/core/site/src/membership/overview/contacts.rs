@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api_types::sites::{MeshOverview, SiteOverview};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
-use wire::sites::{MeshOverview, SiteOverview};
 
-use crate::mesh::Site;
+use crate::Site;
 
 const ROW: &str = "mesh.contacts";
 
@@ -79,7 +79,8 @@ impl Site {
 
 #[cfg(test)]
 mod tests {
-    use wire::sites::SiteAbsence;
+
+    use api_types::sites::SiteAbsence;
 
     use super::*;
 

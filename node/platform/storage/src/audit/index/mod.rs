@@ -6,8 +6,8 @@
 //! from counts and lists. A query with several scans the shortest list and reads at most `SCAN` rows;
 //! [`AuditPage::complete`] shows whether it reached the end.
 
+mod insert;
 mod reader;
-mod taking;
 #[cfg(test)]
 mod tests;
 
@@ -15,19 +15,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use protocol::Timestamp;
+use protocol::io::{Access, FileSystem};
 use protocol::record::ScopeId;
-use protocol::seam::{Access, FileSystem};
 use redb::{Database, ReadableDatabase, TableDefinition};
 use serde::{Deserialize, Serialize};
 
 use super::AuditError;
 use super::entry::{AuditEntry, Line, read};
+use super::event_types::AuditResource;
 use super::lines::{Lines, Next};
 use super::log::{Segment, segments};
-use super::words::AuditResource;
 use crate::meta::Operation;
 use crate::meta::redb::backend::OnDisk;
-use taking::Taking;
+use insert::Taking;
 
 pub use reader::Reader;
 

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol::seam::{Access, File, FileSystem};
+use protocol::io::{Access, File, FileSystem};
 use redb::ReadOnlyTable;
 
 use super::super::AuditError;
 use super::super::entry::{AuditEntry, Line, read};
+use super::super::event_types::{AuditResource, EventType};
 use super::super::log::Segment;
-use super::super::words::{AuditResource, EventType};
-use super::taking::REFUSED;
+use super::insert::REFUSED;
 use super::{ALL, AuditFilter, AuditOrder, AuditPage, BLOCK, DONE, Place, TextMatch, failed};
 use crate::meta::Operation;
 

@@ -2,17 +2,16 @@
 
 use proptest::prelude::*;
 use proptest::sample::select;
-use protocol::seam::FileSystem;
+use protocol::io::FileSystem;
 use simulations::SimDisk;
 
 use super::super::entry::{AuditDraft, AuditEvent, AuditOutcome};
+use super::super::event_types::EventType;
 use super::super::log::AuditLog;
 use super::super::purge::PurgeRules;
-use super::super::words::EventType;
 use super::*;
 use crate::health::Health;
-use crate::meta::Act;
-use crate::meta::MetaStore;
+use crate::meta::{AuditContext, MetaStore};
 
 const DIR: &str = "/data/audit";
 /// Enough for three blocks, the last of them not full.
@@ -32,7 +31,10 @@ fn draft(n: u64) -> AuditDraft {
     let refused = n.is_multiple_of(7) || (n / BLOCK == 1 && n % BLOCK != 500);
     let told = if refused { told.refused("DENIED") } else { told };
     let actor = format!("user-{}", n % 5).into();
-    AuditDraft { act: Act { actor, at: Timestamp(n * 10), request: "r".into(), via: Default::default() }, told }
+    AuditDraft {
+        act: AuditContext { actor, at: Timestamp(n * 10), request: "r".into(), via: Default::default() },
+        told,
+    }
 }
 
 fn scope(project: &str) -> ScopeId {
@@ -141,7 +143,8 @@ async fn the_index_says_what_a_walk_over_all_entries_says() {
         if purged {
             let types = [EventType::parse("login_user").unwrap()].into();
             let rules = PurgeRules { before: Timestamp(ENTRIES * 7), types, ..PurgeRules::default() };
-            let act = Act { actor: "root".into(), at: Timestamp(1), request: "r".into(), via: Default::default() };
+            let act =
+                AuditContext { actor: "root".into(), at: Timestamp(1), request: "r".into(), via: Default::default() };
             assert!(log.purge(&rules, act, &meta).await.unwrap().purged > 0);
             index.catch_up(log.head().seq).unwrap();
         }

@@ -4,7 +4,7 @@ use protocol::Reference;
 use protocol::record::ScopeId;
 use protocol::record::value::{BlobClaim, ManifestValue};
 
-use super::others::{Others, meet};
+use super::other_sites::{Others, meet};
 use super::{Site, act, at, blob, checks, manifest, needed, repository, root, tag};
 use crate::meta::{ArtifactOrder, LinkBlob, ListingRange, PublishManifest, PublishOutcome};
 

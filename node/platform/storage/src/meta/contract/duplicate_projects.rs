@@ -7,11 +7,11 @@ use protocol::record::ScopeId;
 use protocol::record::value::{ManifestValue, ProjectSettings};
 use protocol::{Digest, Reference};
 
-use super::others::{Others, meet};
+use super::other_sites::{Others, meet};
 use super::{PublishManifest, Site, act, all, at, blob, checks, image, manifest, needed, repository, root, tag};
 use crate::meta::{
-    AmendOutcome, Amendment, ArtifactOrder, BringOver, FindRepositories, LinkBlob, LinkOf, ListingRange, MetaStore,
-    MountBlob, PublishOutcome, RepositoryKey, RepositoryOrder, Verdict, Write,
+    AdoptManifest, AmendOutcome, Amendment, ArtifactOrder, FindRepositories, GcDecision, LinkBlob, LinkOf,
+    ListingRange, MetaStore, MountBlob, PublishOutcome, RepositoryKey, RepositoryOrder, Write,
 };
 
 checks! {
@@ -180,7 +180,7 @@ async fn a_project_made_anew_starts_empty(site: Site) {
     for candidate in site.due(1000).await {
         let is_old = candidate.link.as_ref().is_some_and(|link| link.project == scope);
         let verdict = site.meta.collect(&candidate, at(1000)).await.unwrap();
-        freed += u64::from(is_old && matches!(verdict, Verdict::Unlink | Verdict::Free { .. }));
+        freed += u64::from(is_old && matches!(verdict, GcDecision::Unlink | GcDecision::Free { .. }));
     }
     assert_eq!(freed, 2, "the layer's link and the loose one");
     assert!(site.has_blob("app/web", "layer").await);
@@ -257,7 +257,7 @@ async fn what_is_said_again_in_the_project_with_the_name_is_brought_over_whole(s
     let meant = site.meta.scope(&name).await.unwrap().unwrap();
     let bring = |digest| {
         let (repository, due, act) = (repository("app/web"), at(900), act(70));
-        site.meta.bring_over(BringOver { repository, digest, from, due, act })
+        site.meta.bring_over(AdoptManifest { repository, digest, from, due, act })
     };
     assert!(!bring(image.digest).await.unwrap(), "no record of that project keeps it");
     others.sites[0].push(meant, &image.repository, &image.digest, &pushed(&image), "one", at(60)).unwrap();

@@ -1,7 +1,7 @@
 //! GC candidates, their evaluation and their collection.
 
 use super::{Site, act, at, blob, checks, manifest, needed, repository, tag};
-use crate::meta::{Candidate, LinkOf, PublishManifest, Verdict, Waiting};
+use crate::meta::{Candidate, GcDecision, LinkOf, PublishManifest, Waiting};
 
 checks! {
     a_link_nobody_needs_is_freed_after_its_lease
@@ -32,7 +32,7 @@ impl Site {
         Candidate { due: at(due), digest: blob(name), link: Some(LinkOf { repository, project }) }
     }
 
-    async fn collect(&self, candidate: &Candidate, now: u64) -> Verdict {
+    async fn collect(&self, candidate: &Candidate, now: u64) -> GcDecision {
         let judged = self.meta.judge(candidate, at(now)).await.unwrap();
         let verdict = self.meta.collect(candidate, at(now)).await.unwrap();
         assert_eq!(judged, verdict, "what is judged is what is done");
@@ -52,24 +52,24 @@ async fn a_link_nobody_needs_is_freed_after_its_lease(site: Site) {
     assert_eq!(site.due(49).await, []);
     let due = site.due(50).await;
     assert_eq!(due, [site.of_link(50, "p/a", "four").await]);
-    assert_eq!(site.collect(&due[0], 50).await, Verdict::Free { size: 4 });
+    assert_eq!(site.collect(&due[0], 50).await, GcDecision::Free { size: 4 });
     assert!(site.meta.held(&blob("four")).await.unwrap().is_none() && !site.has_blob("p/a", "four").await);
     assert_eq!((site.bytes_of("p").await, site.due(1000).await), (0, vec![]));
-    assert_eq!(site.collect(&due[0], 51).await, Verdict::Needed, "gone already");
+    assert_eq!(site.collect(&due[0], 51).await, GcDecision::Needed, "gone already");
 }
 
 async fn a_shared_blob_is_unlinked_only(site: Site) {
     site.project("p").await;
     site.link("p/a", "x", 50).await;
     site.link("p/b", "x", 60).await;
-    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 55).await, Verdict::Unlink);
+    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 55).await, GcDecision::Unlink);
     assert!(!site.has_blob("p/a", "x").await && site.has_blob("p/b", "x").await);
-    assert_eq!(site.collect(&site.of_link(60, "p/b", "x").await, 60).await, Verdict::Free { size: 1 });
+    assert_eq!(site.collect(&site.of_link(60, "p/b", "x").await, 60).await, GcDecision::Free { size: 1 });
     site.link("p/a", "m", 70).await;
     site.published(manifest("p/a", "m")).await;
     assert_eq!(
         site.collect(&site.of_link(70, "p/a", "m").await, 70).await,
-        Verdict::Unlink,
+        GcDecision::Unlink,
         "a manifest has the same bytes"
     );
     assert!(site.meta.held(&blob("m")).await.unwrap().is_some());
@@ -79,7 +79,7 @@ async fn a_pinned_blob_is_needed(site: Site) {
     site.project("p").await;
     site.link("p/a", "x", 50).await;
     site.pin("p/a", "m", &["x"]).await;
-    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 50).await, Verdict::Needed);
+    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 50).await, GcDecision::Needed);
     assert_eq!(site.due(1000).await, [], "the candidate is dropped");
     assert!(site.has_blob("p/a", "x").await);
 }
@@ -88,9 +88,9 @@ async fn a_candidate_waits_for_a_longer_lease(site: Site) {
     site.project("p").await;
     site.link("p/a", "x", 50).await;
     site.meta.hold_blob(&repository("p/a"), &blob("x"), at(60), at(80)).await.unwrap();
-    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 50).await, Verdict::Leased(at(80)));
+    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 50).await, GcDecision::Leased(at(80)));
     assert_eq!((site.due(79).await, site.due(80).await), (vec![], vec![site.of_link(80, "p/a", "x").await]));
-    assert_eq!(site.collect(&site.of_link(80, "p/a", "x").await, 80).await, Verdict::Free { size: 1 });
+    assert_eq!(site.collect(&site.of_link(80, "p/a", "x").await, 80).await, GcDecision::Free { size: 1 });
 }
 
 async fn unpinned_blobs_stay_until_due_whatever_older_candidates_say(site: Site) {
@@ -99,10 +99,10 @@ async fn unpinned_blobs_stay_until_due_whatever_older_candidates_say(site: Site)
     site.pin("p/a", "m", &["x"]).await;
     site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
     assert!(site.has_blob("p/a", "x").await);
-    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 100).await, Verdict::Leased(at(200)));
+    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 100).await, GcDecision::Leased(at(200)));
     assert_eq!(site.due(199).await, []);
     assert!(site.due(200).await.contains(&site.of_link(200, "p/a", "x").await));
-    assert_eq!(site.collect(&site.of_link(200, "p/a", "x").await, 200).await, Verdict::Free { size: 1 });
+    assert_eq!(site.collect(&site.of_link(200, "p/a", "x").await, 200).await, GcDecision::Free { size: 1 });
 }
 
 async fn a_second_manifest_keeps_the_pin(site: Site) {
@@ -112,7 +112,7 @@ async fn a_second_manifest_keeps_the_pin(site: Site) {
     site.pin("p/a", "m", &["x", "y"]).await;
     site.pin("p/a", "n", &["x"]).await;
     for name in ["x", "y"] {
-        assert_eq!(site.collect(&site.of_link(50, "p/a", name).await, 50).await, Verdict::Needed);
+        assert_eq!(site.collect(&site.of_link(50, "p/a", name).await, 50).await, GcDecision::Needed);
     }
     site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
     let due = site.due(1000).await;
@@ -130,9 +130,9 @@ async fn bytes_of_a_deleted_manifest_are_freed_when_due(site: Site) {
     delete(50, 20).await;
     site.published(manifest("p/a", "four")).await;
     delete(90, 40).await;
-    assert_eq!(site.collect(&of_bytes(50, "four"), 60).await, Verdict::Leased(at(90)), "the later promise holds");
+    assert_eq!(site.collect(&of_bytes(50, "four"), 60).await, GcDecision::Leased(at(90)), "the later promise holds");
     assert_eq!(site.due(90).await, [of_bytes(90, "four")]);
-    assert_eq!(site.collect(&of_bytes(90, "four"), 90).await, Verdict::Free { size: 4 });
+    assert_eq!(site.collect(&of_bytes(90, "four"), 90).await, GcDecision::Free { size: 4 });
     assert_eq!(site.meta.held(&blob("four")).await.unwrap(), None);
     assert_eq!(site.meta.counts().await.unwrap().bytes, 0);
 }
@@ -142,10 +142,10 @@ async fn what_came_back_is_needed(site: Site) {
     site.link("p/a", "x", 50).await;
     site.meta.unlink_blob(&repository("p/a"), &blob("x"), at(90), act(20)).await.unwrap();
     site.link_at("p/b", "x", 95, 30).await;
-    assert_eq!(site.collect(&of_bytes(90, "x"), 100).await, Verdict::Needed);
-    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 100).await, Verdict::Needed, "that link is gone");
+    assert_eq!(site.collect(&of_bytes(90, "x"), 100).await, GcDecision::Needed);
+    assert_eq!(site.collect(&site.of_link(50, "p/a", "x").await, 100).await, GcDecision::Needed, "that link is gone");
     assert!(site.has_blob("p/b", "x").await);
-    assert_eq!(site.collect(&site.of_link(95, "p/b", "x").await, 100).await, Verdict::Free { size: 1 });
+    assert_eq!(site.collect(&site.of_link(95, "p/b", "x").await, 100).await, GcDecision::Free { size: 1 });
 }
 
 async fn judging_and_listing_change_nothing(site: Site) {
@@ -153,7 +153,7 @@ async fn judging_and_listing_change_nothing(site: Site) {
     site.link("p/a", "x", 50).await;
     let before = site.meta.counts().await.unwrap();
     for candidate in site.due(50).await {
-        assert_eq!(site.meta.judge(&candidate, at(50)).await.unwrap(), Verdict::Free { size: 1 });
+        assert_eq!(site.meta.judge(&candidate, at(50)).await.unwrap(), GcDecision::Free { size: 1 });
     }
     assert_eq!(site.meta.counts().await.unwrap(), before);
     assert!(site.has_blob("p/a", "x").await && site.due(50).await.len() == 1);
@@ -185,10 +185,10 @@ async fn the_lease_of_a_push_ends_with_its_manifest(site: Site) {
     site.link("p/b", "x", 5000).await;
     site.pin("p/a", "m", &["x"]).await;
     site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
-    assert_eq!(site.collect(&site.of_link(200, "p/a", "x").await, 199).await, Verdict::Leased(at(200)));
-    assert_eq!(site.collect(&site.of_link(200, "p/a", "x").await, 200).await, Verdict::Unlink);
+    assert_eq!(site.collect(&site.of_link(200, "p/a", "x").await, 199).await, GcDecision::Leased(at(200)));
+    assert_eq!(site.collect(&site.of_link(200, "p/a", "x").await, 200).await, GcDecision::Unlink);
     assert!(site.has_blob("p/b", "x").await, "no manifest came there: that push has its lease");
-    assert_eq!(site.collect(&site.of_link(200, "p/b", "x").await, 4999).await, Verdict::Leased(at(5000)));
+    assert_eq!(site.collect(&site.of_link(200, "p/b", "x").await, 4999).await, GcDecision::Leased(at(5000)));
 }
 
 async fn a_push_after_the_manifest_has_a_lease_of_its_own(site: Site) {
@@ -198,10 +198,10 @@ async fn a_push_after_the_manifest_has_a_lease_of_its_own(site: Site) {
     site.link("p/a", "x", 500).await;
     site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
     assert!(site.due(499).await.iter().all(|candidate| candidate.link.is_none()));
-    assert_eq!(site.collect(&site.of_link(500, "p/a", "x").await, 300).await, Verdict::Leased(at(500)));
+    assert_eq!(site.collect(&site.of_link(500, "p/a", "x").await, 300).await, GcDecision::Leased(at(500)));
     assert!(!site.meta.end_keep(&blob("x"), at(500)).await.unwrap(), "a lease is no matter of deletes");
     site.pin("p/a", "n", &["x"]).await;
-    assert_eq!(site.collect(&site.of_link(500, "p/a", "x").await, 500).await, Verdict::Needed);
+    assert_eq!(site.collect(&site.of_link(500, "p/a", "x").await, 500).await, GcDecision::Needed);
 }
 
 async fn what_a_delete_left_goes_at_once_unless_it_is_leased(site: Site) {
@@ -212,7 +212,7 @@ async fn what_a_delete_left_goes_at_once_unless_it_is_leased(site: Site) {
     site.pin("p/a", "m", &["x", "y"]).await;
     site.meta.delete_manifest(&repository("p/a"), &blob("m"), at(200), act(100)).await.unwrap();
     site.meta.hold_blob(&repository("p/a"), &blob("y"), at(190), at(300)).await.unwrap();
-    for (name, verdict) in [("x", Verdict::Free { size: 1 }), ("y", Verdict::Leased(at(300)))] {
+    for (name, verdict) in [("x", GcDecision::Free { size: 1 }), ("y", GcDecision::Leased(at(300)))] {
         assert!(!site.meta.end_keep(&blob(name), at(199)).await.unwrap(), "another delete may have come");
         assert!(site.meta.end_keep(&blob(name), at(200)).await.unwrap());
         assert_eq!(site.collect(&site.of_link(200, "p/a", name).await, 101).await, verdict);

@@ -4,18 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use protocol::io::Space;
 use protocol::record::ScopeId;
-use protocol::seam::Space;
 use protocol::{Digest, Manifest, Reference};
 use serde_json::{Value, json};
 
-use super::others::{Others, meet};
+use super::other_sites::{Others, meet};
 use super::{Site, act, all, at, blob, checks, repository, tag};
 use crate::Store;
 use crate::blobs::memory::MemoryBlobs;
-use crate::meta::{Act, ActorOrigin, AmendOutcome, Amendment, Credential, PublishManifest, PublishOutcome, Write};
+use crate::meta::{
+    ActorOrigin, AmendOutcome, Amendment, AuditContext, Credential, PublishManifest, PublishOutcome, Write,
+};
 use crate::store::{GcMode, GcReport};
-use crate::uploads::testing::Yard;
+use crate::uploads::testing::TestDisk;
 
 checks! {
     held_content_is_out_of_service_and_returns_whole_with_one_undelete
@@ -30,14 +32,14 @@ const IMAGE: &str = "application/vnd.oci.image.manifest.v1+json";
 
 struct World {
     site: Site,
-    yard: Yard,
+    yard: TestDisk,
     store: Arc<Store>,
     others: Others,
     scope: ScopeId,
 }
 
-fn by(credential: Credential) -> Act {
-    Act { via: ActorOrigin { credential, ..ActorOrigin::default() }, ..act(20) }
+fn by(credential: Credential) -> AuditContext {
+    AuditContext { via: ActorOrigin { credential, ..ActorOrigin::default() }, ..act(20) }
 }
 
 fn descriptor(content: &str) -> Value {
@@ -55,7 +57,7 @@ fn index(layer: &str) -> Value {
 
 impl World {
     async fn new(site: Site) -> Self {
-        let (yard, (others, scope)) = (Yard::new(), site.among_others().await);
+        let (yard, (others, scope)) = (TestDisk::new(), site.among_others().await);
         let store = yard.store(Arc::clone(&site.meta), Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone()))));
         Self { site, yard, store, others, scope }
     }

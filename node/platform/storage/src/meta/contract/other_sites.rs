@@ -3,6 +3,8 @@
 //! The other sites are real `protocol` ledgers: an operator, who holds the node's own key in a separate incarnation and
 //! admits and revokes sites, and two sites that write freely.
 
+mod random;
+
 use std::sync::Arc;
 
 use protocol::identity::{NodeKey, NodeSecret};
@@ -21,10 +23,8 @@ use crate::meta::check::rows_follow_records;
 use crate::meta::redate::redate;
 use crate::meta::{
     Author, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedManifest, DeletedTag,
-    EventDetail, LinkOf, MetaStore, PublishManifest, PublishOutcome, Taken, tests_author,
+    EventDetail, Ingested, LinkOf, MetaStore, PublishManifest, PublishOutcome, tests_author,
 };
-
-mod random;
 
 checks! {
     a_site_nobody_let_in_is_not_listened_to
@@ -109,7 +109,7 @@ async fn all_of(meta: &MetaStore) -> Vec<StoredRecord> {
 }
 
 /// Exchanges all records between the engine and a ledger.
-pub(super) async fn meet(meta: &MetaStore, ledger: &mut Ledger) -> Taken {
+pub(super) async fn meet(meta: &MetaStore, ledger: &mut Ledger) -> Ingested {
     let taken = hear(meta, ledger.set().iter().cloned().collect()).await;
     for held in all_of(meta).await {
         ledger.take(held.record, held.value, at(100_000));
@@ -118,7 +118,7 @@ pub(super) async fn meet(meta: &MetaStore, ledger: &mut Ledger) -> Taken {
     taken
 }
 
-async fn hear(meta: &MetaStore, heard: Vec<StoredRecord>) -> Taken {
+async fn hear(meta: &MetaStore, heard: Vec<StoredRecord>) -> Ingested {
     meta.take_in(heard, at(500)).await.unwrap()
 }
 
@@ -165,7 +165,7 @@ async fn a_site_nobody_let_in_is_not_listened_to(site: Site) {
     // A ledger refuses to write a void record, so sign it directly, as a malicious site would.
     let value = crate::meta::author::tagged(Some(blob("n")), 0);
     let act = act(50);
-    let author = Author::root(secret(50), Arc::new(ground::world::RealEntropy));
+    let author = Author::root(secret(50), Arc::new(base::os::RealEntropy));
     let mut pen = author.take_up(Default::default());
     let topic = Topic::tag(scope, &repository("p/a"), &tag("t"));
     let record = author.write(&mut pen, topic, Some(&value), &[], &act).unwrap();
@@ -461,7 +461,7 @@ async fn a_value_that_was_missing_comes_later(site: Site) {
     }
     assert_eq!(hear(&*site.meta, vec![said.clone()]).await.taken, [id]);
     assert_eq!(site.names("t").await, Some(blob("n")));
-    assert_eq!(hear(&*site.meta, vec![said]).await, Taken::default(), "again is no harm");
+    assert_eq!(hear(&*site.meta, vec![said]).await, Ingested::default(), "again is no harm");
     site.sound().await;
 }
 
@@ -505,7 +505,7 @@ async fn scopes_that_come_to_nothing_cost_pushes_nothing() {
     // Admitted, but with no rights.
     others.operator.grant(&grant_of(50, &[]), "operator", at(60)).unwrap();
     meet(&*site.meta, &mut others.operator).await;
-    let author = Author::root(secret(50), Arc::new(ground::world::RealEntropy));
+    let author = Author::root(secret(50), Arc::new(base::os::RealEntropy));
     let mut pen = author.take_up(Default::default());
     let mut heard = Vec::new();
     let root = tests_author();

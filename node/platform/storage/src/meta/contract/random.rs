@@ -5,12 +5,11 @@ use std::fmt::Debug;
 use proptest::prelude::*;
 use protocol::Reference;
 
-use super::{Site, act, at, blob, manifest, needed, repository, tag};
-use crate::meta::check;
+use super::{act, at, blob, manifest, needed, repository, tag};
 use crate::meta::redb::memory_disk::MemoryDisk;
 use crate::meta::{
-    Answer, ArtifactOrder, FindRepositories, LinkBlob, LinkOf, ListingRange, ManifestPulls, MetaError, MetaStore,
-    MountBlob, Page, PublishManifest, RepositoryOrder, StoredProject, delete_in_steps,
+    ArtifactOrder, FindRepositories, LinkBlob, LinkOf, ListingRange, ManifestPulls, MetaError, MetaFuture, MetaStore,
+    MountBlob, Page, PublishManifest, RepositoryOrder, StoredProject, check, delete_in_steps,
 };
 
 const PROJECTS: [&str; 2] = ["p", "q"];
@@ -162,7 +161,7 @@ fn publish(repo: usize, which: usize, tags: &[usize], sparse: bool, lie: bool, n
 }
 
 /// Formats a result as text for comparison.
-async fn told<T: Debug>(answer: Answer<'_, T>) -> String {
+async fn told<T: Debug>(answer: MetaFuture<'_, T>) -> String {
     let answer: Result<T, MetaError> = answer.await;
     match answer {
         Err(refusal @ MetaError::OverQuota { .. }) => refusal.to_string(),

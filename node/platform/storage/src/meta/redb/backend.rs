@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 
-use ground::cost::Mutex;
-use protocol::seam::{Access, File, FileSystem};
+use base::cost::Mutex;
+use protocol::io::{Access, File, FileSystem};
 use redb::StorageBackend;
 
 /// Opens the existing database file and makes its directory entry durable.

@@ -11,7 +11,8 @@ use redb::ReadableTable;
 use serde::{Deserialize, Serialize};
 
 use super::failure::Failure;
-use super::tables::{self, ProjectNumber, Rows, StoredRepository};
+use super::tables;
+use super::tables::{ProjectNumber, Rows, StoredRepository};
 use super::writing::Writing;
 use crate::meta::{RecordedBlob, rows};
 

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use protocol::Digest;
-use protocol::seam::File;
+use protocol::io::File;
 use redb::{
     Builder, Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition, TableHandle as _,
 };
 
 use super::backend::{Frozen, OnDisk};
-use super::check_format;
 use super::failure::Failure;
-use super::tables::{self, Definition, View};
+use super::tables::{Definition, View};
+use super::{check_format, tables};
 use crate::meta::{BlobRow, MetaError};
 
 /// Page cache size. Everything is read once, in order.

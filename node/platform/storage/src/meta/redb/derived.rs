@@ -21,7 +21,8 @@ use protocol::{Digest, ProjectName, RepositoryName, Tag, Timestamp};
 
 use super::failure::Failure;
 use super::set::Set;
-use super::tables::{self, Kind, ProjectNumber, StoredRepository};
+use super::tables;
+use super::tables::{Kind, ProjectNumber, StoredRepository};
 use super::writing::Writing;
 use crate::meta::StoredProject;
 use crate::meta::rows::{ManifestRow, PartsRow, ProjectRow, TagRow};

@@ -1,6 +1,6 @@
 //! Entries in the embedded engine: the effective governed state, stored as rows.
 //!
-//! A row is derived from the heads of its topic; [`super::follow`] reports which changed. A deleted entry keeps an
+//! A row is derived from the heads of its topic; [`super::derived`] reports which changed. A deleted entry keeps an
 //! empty row, so that readers of later changes see the deletion.
 
 use protocol::ProjectName;
@@ -9,7 +9,8 @@ use protocol::record::value::{ProjectValue, Value};
 use protocol::view::{Topic, ViewChanges};
 
 use super::failure::Failure;
-use super::tables::{self, View};
+use super::tables;
+use super::tables::View;
 use super::writing::Writing;
 use crate::meta::closed::versions_for;
 use crate::meta::entry::{self, AmendOutcome, Amendment, TopicEntry, Write, has_entry};

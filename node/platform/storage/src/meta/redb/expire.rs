@@ -6,7 +6,8 @@ use protocol::view::{ImmutableTags, Topic};
 use protocol::{Digest, Tag, Timestamp};
 
 use super::failure::Failure;
-use super::tables::{self, StoredRepository};
+use super::tables;
+use super::tables::StoredRepository;
 use super::writing::Writing;
 use crate::meta::rows::TagRow;
 use crate::meta::{DeletedManifest, DeletedTag, ExpireImages, ExpiredImage};

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use protocol::{ContentRoot, Digest, ProjectName, RepositoryName, Tag, Timestamp};
 
 use super::failure::Failure;
-use super::tables::{self, Kind, StoredRepository};
+use super::tables::{Kind, StoredRepository};
 use super::writing::Writing;
-use super::{Act, MetaError, MetaStore};
+use super::{AuditContext, MetaError, MetaStore, tables};
 use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, RepositoryRow, TagRow};
 use crate::meta::{BlobRow, StoredProject};
 
@@ -53,7 +53,7 @@ impl MetaStore {
     ///
     /// # Errors
     /// [`MetaError`] when it can't be written.
-    pub async fn fill(&self, fill: Fill, act: &Act) -> Result<(), MetaError> {
+    pub async fn fill(&self, fill: Fill, act: &AuditContext) -> Result<(), MetaError> {
         let mut from = 0;
         while from < fill.projects {
             let to = fill.projects.min(from + BATCH);
@@ -70,7 +70,7 @@ fn told(error: MetaError) -> Failure {
 }
 
 impl Writing<'_> {
-    fn fill_project(&mut self, n: u32, fill: Fill, act: &Act) -> Result<(), Failure> {
+    fn fill_project(&mut self, n: u32, fill: Fill, act: &AuditContext) -> Result<(), Failure> {
         let name = Fill::project(n).map_err(told)?;
         let project = StoredProject { name, public: true, sparse: false, created: act.at };
         self.create_project(&project, act)?;
@@ -93,7 +93,7 @@ impl Writing<'_> {
     }
 
     /// Writes the rows of one artifact and returns its length.
-    fn fill_artifact(&mut self, at: &StoredRepository, a: u32, act: &Act) -> Result<u64, Failure> {
+    fn fill_artifact(&mut self, at: &StoredRepository, a: u32, act: &AuditContext) -> Result<u64, Failure> {
         let name = &at.name;
         let bytes = Bytes::from(format!(
             r#"{{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[],"annotations":{{"name":"{name}:{a}"}}}}"#

@@ -3,23 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::seam::Clock;
+use base::os::RealClock;
+use base::os::scratch::Scratch;
+use base::workers::TaskScope;
+use protocol::io::Clock;
 use protocol::{Reference, Timestamp};
 
-use super::{Fill, OpenRedb, MetaStore};
+use super::{Fill, MetaStore, OpenMetaStore};
 use crate::Health;
-use crate::meta::{Act, ArtifactOrder, FindRepositories, ListingRange, MetaStore, RepositoryOrder, tests_author};
-use ground::workers::TaskScope;
-use ground::world::RealClock;
-use ground::world::scratch::Scratch;
+use crate::meta::{ArtifactOrder, AuditContext, FindRepositories, ListingRange, RepositoryOrder, tests_author};
 
-fn act() -> Act {
-    Act { actor: "tester".into(), at: Timestamp(1000), request: "r".into(), via: Default::default() }
+fn act() -> AuditContext {
+    AuditContext { actor: "tester".into(), at: Timestamp(1000), request: "r".into(), via: Default::default() }
 }
 
 async fn filled(dir: &Scratch, fill: Fill) -> MetaStore {
-    let options = OpenRedb {
-        fs: Arc::new(ground::world::RealDisk),
+    let options = OpenMetaStore {
+        fs: Arc::new(base::os::RealDisk),
         path: dir.path("meta.redb"),
         cache: 256 << 20,
         sync: false,

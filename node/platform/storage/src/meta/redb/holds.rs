@@ -2,21 +2,21 @@
 
 use std::collections::BTreeSet;
 
+use api_types::deleted::HoldTotals;
 use protocol::delete_hold::{HoldCause, holds_deletes};
 use protocol::record::ScopeId;
 use protocol::view::{ProjectFacts, Topic};
 use protocol::{Digest, RepositoryName, Timestamp};
 use redb::ReadableTable;
-use wire::deleted::HoldTotals;
 
-use super::MetaStore;
 use super::failure::Failure;
-use super::tables::{self, StoredRepository, Tables, View};
+use super::tables::{StoredRepository, Tables, View};
 use super::writing::Writing;
+use super::{MetaStore, tables};
 use crate::meta::closed::ClosedProject;
-use crate::meta::holds::{HoldParts,  ManifestHold, by_retention, hold_key};
-use crate::meta::rows::{self, HeldRow, ManifestRow, PartsRow, TagRow};
-use crate::meta::{Act, Answer, EventDetail, LinkOf};
+use crate::meta::holds::{HoldParts, ManifestHold, by_retention, hold_key};
+use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, TagRow};
+use crate::meta::{AuditContext, EventDetail, LinkOf, MetaFuture, rows};
 
 impl Writing<'_> {
     /// Records that a stored manifest lost a tag. If a retention rule deletes it, its hold counts from this time.
@@ -38,7 +38,7 @@ impl Writing<'_> {
         (repository, scope): (&RepositoryName, ScopeId),
         digest: &Digest,
         due: Timestamp,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<(), Failure> {
         self.tell(
             act,
@@ -214,30 +214,29 @@ impl View {
 }
 
 impl MetaStore {
-/// Lists up to `limit` holds after `after`, by start time, each with whether an index on hold references it.
-    pub fn holds(&self, after: Option<ManifestHold>, limit: usize) -> Answer<'_, Vec<(ManifestHold, bool)>> {
+    /// Lists up to `limit` holds after `after`, by start time, each with whether an index on hold references it.
+    pub fn holds(&self, after: Option<ManifestHold>, limit: usize) -> MetaFuture<'_, Vec<(ManifestHold, bool)>> {
         self.read(|view| view.hold_page(after.as_ref(), limit))
     }
 
-/// The hold of a manifest.
-    pub fn hold_of<'a>(&'a self, place: &'a LinkOf, digest: &'a Digest) -> Answer<'a, Option<ManifestHold>> {
+    /// The hold of a manifest.
+    pub fn hold_of<'a>(&'a self, place: &'a LinkOf, digest: &'a Digest) -> MetaFuture<'a, Option<ManifestHold>> {
         self.read(|view| view.delete_holds()?.get(&hold_key(&place.project, &place.repository, digest)))
     }
 
-/// Ends a hold and returns the digests it retained, or none if it has ended or restarted since it was read. Bytes
+    /// Ends a hold and returns the digests it retained, or none if it has ended or restarted since it was read. Bytes
     /// that no repository holds become candidates due at time 0.
-    pub fn release_hold(&self, hold: ManifestHold) -> Answer<'_, Vec<Digest>> {
+    pub fn release_hold(&self, hold: ManifestHold) -> MetaFuture<'_, Vec<Digest>> {
         self.write(move |writing| writing.end_hold(&hold))
     }
 
-/// The number of holds, and the size of the first `limit` digests on hold that no live manifest needs.
-    pub fn hold_totals(&self, limit: usize) -> Answer<'_, HoldTotals> {
+    /// The number of holds, and the size of the first `limit` digests on hold that no live manifest needs.
+    pub fn hold_totals(&self, limit: usize) -> MetaFuture<'_, HoldTotals> {
         self.read(|view| view.count_holds(limit))
     }
 
-/// All deleted projects, by name. Those with unseen pushes come with at most `tags` of their tags.
-    pub fn closed_projects(&self, tags: usize) -> Answer<'_, Vec<ClosedProject>> {
+    /// All deleted projects, by name. Those with unseen pushes come with at most `tags` of their tags.
+    pub fn closed_projects(&self, tags: usize) -> MetaFuture<'_, Vec<ClosedProject>> {
         self.read(|view| view.closed(tags))
     }
 }
-

@@ -1,6 +1,6 @@
 //! Ingests records, both written by this node and received from peers.
 //!
-//! Both take the same path: the record's rows, the view of its topic, then the derived rows ([`super::follow`]), all in
+//! Both take the same path: the record's rows, the view of its topic, then the derived rows ([`super::derived`]), all in
 //! the transaction that makes the record durable.
 
 use std::collections::BTreeSet;
@@ -13,10 +13,11 @@ use protocol::trust::{MeshTrust, TrustImpact};
 use protocol::view::{StaleJudgements, Topic, View, ViewChanges};
 
 use super::failure::Failure;
-use super::records::{self, NumberRow, Place, VersionRow};
+use super::records;
+use super::records::{NumberRow, Place, VersionRow};
 use super::set::{Set, next};
 use super::writing::Writing;
-use crate::meta::{Act, Taken};
+use crate::meta::{AuditContext, Ingested};
 
 impl Writing<'_> {
     /// Reads or changes the view.
@@ -36,7 +37,7 @@ impl Writing<'_> {
         topic: &Topic,
         value: Option<&[u8]>,
         due: Timestamp,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<Option<Vec<u8>>, Failure> {
         let author = self.author;
         let prepared =
@@ -54,7 +55,7 @@ impl Writing<'_> {
         topic: Topic,
         value: Option<&[u8]>,
         due: Timestamp,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<RecordId, Failure> {
         self.view(|view, set, _| view.check_immutable(set, &topic, value))??;
         self.say_decided(topic, value, due, act)
@@ -66,7 +67,7 @@ impl Writing<'_> {
         topic: Topic,
         value: Option<&[u8]>,
         due: Timestamp,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<RecordId, Failure> {
         let value = self.prepare(&topic, value, due, act)?;
         let value = value.as_deref();
@@ -91,7 +92,7 @@ impl Writing<'_> {
         value: Option<Vec<u8>>,
         prev: Option<&[RecordId]>,
         due: Timestamp,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<RecordId, Failure> {
         let value = self.prepare(&topic, value.as_deref(), due, act)?;
         let prev = match prev {
@@ -115,8 +116,8 @@ impl Writing<'_> {
     }
 
     /// See [`crate::meta::MetaStore::take_in`]. A revocation among the records changes trust in the same transaction.
-    pub(super) fn take_in(&mut self, heard: &[StoredRecord], due: Timestamp) -> Result<Taken, Failure> {
-        let mut taken = Taken::default();
+    pub(super) fn take_in(&mut self, heard: &[StoredRecord], due: Timestamp) -> Result<Ingested, Failure> {
+        let mut taken = Ingested::default();
         let mut rest: Vec<&StoredRecord> = heard.iter().collect();
         loop {
             let (known, strangers): (Vec<&StoredRecord>, Vec<&StoredRecord>) =
@@ -132,7 +133,7 @@ impl Writing<'_> {
     }
 
     /// Ingests records of authors that ever had a grant. Returns whether any affects trust.
-    fn take_known(&mut self, heard: &[&StoredRecord], due: Timestamp, taken: &mut Taken) -> Result<bool, Failure> {
+    fn take_known(&mut self, heard: &[&StoredRecord], due: Timestamp, taken: &mut Ingested) -> Result<bool, Failure> {
         let (mut fresh, mut bears_on_trust) = (Vec::new(), false);
         for held in heard {
             let id = held.record.id();

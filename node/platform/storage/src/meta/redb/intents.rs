@@ -7,10 +7,13 @@ use protocol::view::Topic;
 use protocol::{Digest, RepositoryName, Timestamp};
 
 use super::failure::Failure;
-use super::tables::{self, Kind, StoredCandidate, StoredRepository};
+use super::tables;
+use super::tables::{Kind, StoredCandidate, StoredRepository};
 use super::writing::Writing;
 use crate::meta::rows::{HeldRow, LinkRow};
-use crate::meta::{Act, BlobRow, Candidate, EventDetail, LinkBlob, MountBlob, StoredProject, UnlinkedBlob, Verdict};
+use crate::meta::{
+    AuditContext, BlobRow, Candidate, EventDetail, GcDecision, LinkBlob, MountBlob, StoredProject, UnlinkedBlob,
+};
 
 /// Whether an intent targets the project that now has the name.
 pub(super) fn is_meant(project: Option<ScopeId>, named: &ScopeId) -> bool {
@@ -19,7 +22,7 @@ pub(super) fn is_meant(project: Option<ScopeId>, named: &ScopeId) -> bool {
 
 impl Writing<'_> {
     /// See [`crate::meta::MetaStore::create_project`].
-    pub(super) fn create_project(&mut self, project: &StoredProject, act: &Act) -> Result<bool, Failure> {
+    pub(super) fn create_project(&mut self, project: &StoredProject, act: &AuditContext) -> Result<bool, Failure> {
         let key = project.name.as_str().as_bytes();
         if self.tables.projects.has(key)? {
             return Ok(false);
@@ -123,7 +126,7 @@ impl Writing<'_> {
         repository: &RepositoryName,
         digest: &Digest,
         due: Timestamp,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<UnlinkedBlob, Failure> {
         let Some((_, at)) = self.tables.named(repository)? else { return Ok(UnlinkedBlob::Absent) };
         if self.tables.linked(&at, digest)?.is_none() {
@@ -141,14 +144,14 @@ impl Writing<'_> {
     }
 
     /// See [`crate::meta::MetaStore::collect`].
-    pub(super) fn collect(&mut self, candidate: &Candidate, now: Timestamp) -> Result<Verdict, Failure> {
-        let Some(candidate) = self.tables.candidate(candidate)? else { return Ok(Verdict::Needed) };
+    pub(super) fn collect(&mut self, candidate: &Candidate, now: Timestamp) -> Result<GcDecision, Failure> {
+        let Some(candidate) = self.tables.candidate(candidate)? else { return Ok(GcDecision::Needed) };
         let verdict = self.tables.judge(&candidate, now)?;
         self.tables.candidates.remove(&candidate.key())?;
         match verdict {
-            Verdict::Needed => {}
-            Verdict::Leased(until) => self.nominate(until, &candidate.digest, candidate.link.as_ref())?,
-            Verdict::Unlink | Verdict::Free { .. } => self.take(&candidate)?,
+            GcDecision::Needed => {}
+            GcDecision::Leased(until) => self.nominate(until, &candidate.digest, candidate.link.as_ref())?,
+            GcDecision::Unlink | GcDecision::Free { .. } => self.take(&candidate)?,
         }
         Ok(verdict)
     }
@@ -173,7 +176,7 @@ impl Writing<'_> {
     }
 
     /// See [`crate::meta::MetaStore::quarantine`].
-    pub(super) fn quarantine(&mut self, digest: &Digest, act: &Act) -> Result<(), Failure> {
+    pub(super) fn quarantine(&mut self, digest: &Digest, act: &AuditContext) -> Result<(), Failure> {
         let key = digest.to_key();
         let Some(mut row) = self.tables.held.get::<HeldRow>(&key)? else { return Ok(()) };
         if row.blob.quarantined.is_some() {

@@ -10,14 +10,14 @@ use protocol::view::Topic;
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
 use super::failure::Failure;
-use super::records;
-use super::tables::{self, ProjectNumber, Reading, Rows, StoredRepository, View};
+use super::tables::{ProjectNumber, Reading, Rows, StoredRepository, View};
 use super::writing::Writing;
-use crate::meta::rows::{self, ManifestRow, RepositoryRow, TagRow, UsageRow};
+use super::{records, tables};
+use crate::meta::rows::{ManifestRow, RepositoryRow, TagRow, UsageRow};
 use crate::meta::{
-    Act, ArtifactOrder, ArtifactView, CountedPage, DeletedRepository, DeletedTo, EventDetail, FindRepositories,
-    Listing, ListingRange, MAX_ID, ManifestLocation, ManifestPulls, ProjectTotals, RepositoryKey, RepositoryOrder,
-    RepositoryView, TagView, author,
+    ArtifactOrder, ArtifactView, AuditContext, CountedPage, DeletedRepository, DeletedTo, EventDetail,
+    FindRepositories, Listing, ListingRange, MAX_ID, ManifestLocation, ManifestPulls, ProjectTotals, RepositoryKey,
+    RepositoryOrder, RepositoryView, TagView, author, rows,
 };
 
 impl Writing<'_> {
@@ -153,7 +153,7 @@ impl Writing<'_> {
         &mut self,
         name: &RepositoryName,
         description: &str,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<bool, Failure> {
         let Some((_, at)) = self.tables.named(name)? else { return Ok(false) };
         let there = self.change_repository(&at, |row| {
@@ -172,7 +172,7 @@ impl Writing<'_> {
         name: &RepositoryName,
         (from, most): (&DeletedTo, usize),
         due: Timestamp,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<DeletedRepository, Failure> {
         let Some((scope, at)) = self.tables.named(name)? else { return Ok(DeletedRepository::Absent) };
         let row: Option<RepositoryRow> = self.tables.repositories.get(&at.key())?;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ground::cost::Mutex;
-use protocol::seam::{Access, DirEntry, EntryKind, File, FileSystem, Space};
+use base::cost::Mutex;
+use protocol::io::{Access, DirEntry, EntryKind, File, FileSystem, Space};
 
 /// The disk's fault settings and counters.
 #[derive(Debug, Default)]

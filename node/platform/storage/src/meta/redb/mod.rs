@@ -10,13 +10,21 @@
 pub(crate) mod backend;
 mod claims;
 mod copy;
+mod derived;
 mod entries;
 mod expire;
 mod failure;
 mod fill;
-mod follow;
+#[cfg(test)]
+mod fill_tests;
 mod holds;
+mod ingest;
 mod intents;
+#[cfg(test)]
+mod kept_tests;
+mod listing;
+#[cfg(any(test, feature = "testing"))]
+pub(super) mod memory_disk;
 mod operations;
 mod packing;
 mod prune;
@@ -29,54 +37,34 @@ mod remote;
 mod row_cache;
 mod set;
 mod shared;
-mod shelf;
 mod snapshot;
 mod tables;
-mod take;
+#[cfg(any(test, feature = "testing"))]
+pub(super) mod testing;
+#[cfg(test)]
+mod tests;
 mod untagged;
 mod upgrade;
 mod writer;
 mod writing;
 
-#[cfg(test)]
-mod fill_tests;
-#[cfg(test)]
-mod kept_tests;
-#[cfg(any(test, feature = "testing"))]
-pub(super) mod memory_disk;
-#[cfg(any(test, feature = "testing"))]
-pub(super) mod testing;
-#[cfg(test)]
-mod tests;
-
-use std::collections::BTreeMap;
 use std::future::ready;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use base::workers::TaskScope;
 use protocol::identity::NodeKey;
-use protocol::record::{FormatLevel, RecordId, ScopeId, StoredRecord};
-use protocol::seam::{Access, FileSystem};
+use protocol::io::{Access, FileSystem};
+use protocol::record::FormatLevel;
 use protocol::trust::MeshTrust;
-use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
-use tokio::sync::watch;
+use protocol::Timestamp;
 
 use self::failure::Failure;
-use self::reads::Hold;
 use self::shared::Shared;
 use self::tables::{FORMAT, FORMAT_SETTING, OLDEST_FORMAT, PROGRAM_SETTING, View};
 use self::writer::Queue;
-use super::{
-    Act, AmendOutcome, Amendment, Answer, ArtifactOrder, ArtifactView, Author, BlobRow, BringOver, Candidate,
-    ChooseHead, ChooseHeadOutcome, Conflict, CountedPage, Counts, DecideTag, DecideTagOutcome, DeletedManifest,
-    DeletedRepository, DeletedTag, DeletedTo, Event, EventDetail, FindRepositories, LinkBlob, LinkOf, Listing,
-    ListingRange, ManifestPulls, MeshMembership, MetaError, MountBlob, Page, ProjectTotals, PublishManifest,
-    PublishOutcome, RecordAt, Referrer, RepositoryOrder, RepositoryView, StoredManifest, StoredProject, TagVersion,
-    TagView, Taken, Topic, TopicEntry, UnlinkedBlob, Verdict, Waiting,
-};
+use super::{AuditContext, Author, MetaError, MetaFuture};
 use crate::Health;
-use crate::sealed::Sealer;
-use ground::workers::TaskScope;
 
 pub use copy::{MetadataCopy, mark_as_copy};
 pub use fill::Fill;
@@ -88,7 +76,7 @@ const NEW_CACHE: usize = 1024 * 1024;
 
 /// Options for opening the engine.
 #[derive(Clone, Debug)]
-pub struct OpenRedb {
+pub struct OpenMetaStore {
     /// The disk.
     pub fs: Arc<dyn FileSystem>,
     /// The database file, created with its tables if absent. Its directory must exist.
@@ -126,7 +114,7 @@ impl MetaStore {
     /// # Errors
     /// [`MetaError::Full`] when the disk is full, [`MetaError::Damaged`] when it can't be read, [`MetaError::Engine`]
     /// when the disk fails or a newer program wrote it.
-    pub fn open(options: OpenRedb) -> Result<Self, MetaError> {
+    pub fn open(options: OpenMetaStore) -> Result<Self, MetaError> {
         Self::open_after(options, 0)
     }
 
@@ -136,8 +124,8 @@ impl MetaStore {
     ///
     /// # Errors
     /// As [`MetaStore::open`].
-    pub fn open_after(options: OpenRedb, last_event: u64) -> Result<Self, MetaError> {
-        let OpenRedb { fs, path, cache, sync, health, author, scope } = options;
+    pub fn open_after(options: OpenMetaStore, last_event: u64) -> Result<Self, MetaError> {
+        let OpenMetaStore { fs, path, cache, sync, health, author, scope } = options;
         if fs.file_len(&path).map_err(|error| opening(&path, &error))?.is_none() {
             make(&*fs, &path, sync, &author)?;
         }
@@ -145,9 +133,14 @@ impl MetaStore {
         let shared = Arc::new(Shared::open(file, sync, cache, health, author, last_event)?);
         let queue = writer::start(Arc::clone(&shared), Arc::clone(&fs), path.clone(), scope)
             .map_err(|error| opening(&path, &error))?;
-        Ok(Self { shared, queue, fs, sync,
-#[cfg(any(test, feature = "testing"))]
-faults: testing::Faults::default() })
+        Ok(Self {
+            shared,
+            queue,
+            fs,
+            sync,
+            #[cfg(any(test, feature = "testing"))]
+            faults: testing::Faults::default(),
+        })
     }
 
     /// Creates a database that holds only the proof of its author's grant. The directory must exist and the file must
@@ -160,14 +153,14 @@ faults: testing::Faults::default() })
     }
 
     /// Runs a read immediately on this thread.
-    fn read<T: Send + 'static>(&self, read: impl FnOnce(&View) -> Result<T, Failure>) -> Answer<'static, T> {
+    fn read<T: Send + 'static>(&self, read: impl FnOnce(&View) -> Result<T, Failure>) -> MetaFuture<'static, T> {
         let answer = self.shared.view().and_then(|view| read(&view)).map_err(MetaError::from);
         Box::pin(ready(answer))
     }
 
     /// Makes the row of a blob unreadable, for tests of higher layers.
     #[cfg(test)]
-    pub(crate) async fn damage_held(&self, digest: &Digest) {
+    pub(crate) async fn damage_held(&self, digest: &protocol::Digest) {
         let key = digest.to_key();
         self.write(move |writing| writing.tables.held.put_raw(&key, b"\x09")).await.unwrap();
     }
@@ -176,7 +169,7 @@ faults: testing::Faults::default() })
     fn write<T: Send + 'static>(
         &self,
         work: impl Fn(&mut writing::Writing<'_>) -> Result<T, Failure> + Send + 'static,
-    ) -> Answer<'_, T> {
+    ) -> MetaFuture<'_, T> {
         Box::pin(self.queue.write(0, work))
     }
 }
@@ -284,5 +277,3 @@ fn check_format(found: &[u8]) -> Result<u32, MetaError> {
         Some(_) | None => Err(MetaError::Damaged(format!("format {} is invalid", found.escape_ascii()))),
     }
 }
-
-

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::failure::Failure;
-use super::tables::{self, Kind};
+use super::tables;
+use super::tables::Kind;
 use super::writing::Writing;
 use crate::meta::prune::{PruneBlobs, PrunedBlobs};
 

@@ -1,7 +1,7 @@
 //! The intents on manifests and tags, within one write transaction.
 //!
 //! As in [`super::intents`], all checks precede the first write. Tag targets and manifest liveness are derived from the
-//! records ([`super::follow`]). This module writes the records, and the rows of a manifest whose bytes arrive.
+//! records ([`super::derived`]). This module writes the records, and the rows of a manifest whose bytes arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,13 +13,15 @@ use redb::ReadableTable;
 
 use super::failure::Failure;
 use super::intents::is_meant;
-use super::tables::{self, Kind, ProjectNumber, StoredRepository, Tables, View};
+use super::tables;
+use super::tables::{Kind, ProjectNumber, StoredRepository, Tables, View};
 use super::writing::Writing;
-use crate::meta::author::{self, Era};
+use crate::meta::author::Era;
 use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, TagRow, UsageRow};
 use crate::meta::{
-    Act, BlobRow, BringOver, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedManifest,
-    DeletedTag, EventDetail, MetaError, PublishManifest, PublishOutcome, Referrer, TagVersion, called,
+    AdoptManifest, AuditContext, BlobRow, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome,
+    DeletedManifest, DeletedTag, EventDetail, MetaError, PublishManifest, PublishOutcome, Referrer, TagVersion, author,
+    called,
 };
 
 impl Writing<'_> {
@@ -102,8 +104,8 @@ impl Writing<'_> {
     }
 
     /// See [`crate::meta::MetaStore::bring_over`].
-    pub(super) fn bring_over(&mut self, bring: &BringOver) -> Result<bool, Failure> {
-        let BringOver { repository, digest, from, due, act } = bring;
+    pub(super) fn bring_over(&mut self, bring: &AdoptManifest) -> Result<bool, Failure> {
+        let AdoptManifest { repository, digest, from, due, act } = bring;
         let Some((scope, at)) = self.tables.named(repository)? else { return Ok(false) };
         if scope == *from || self.tables.project_number(from)?.is_none() {
             return Ok(false);
@@ -119,7 +121,7 @@ impl Writing<'_> {
         (scope, at): (&ScopeId, &StoredRepository),
         digest: &Digest,
         due: Timestamp,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<bool, Failure> {
         let Some(row) = self.tables.manifests.get::<ManifestRow>(&tables::item(there, digest))? else {
             return Ok(false);
@@ -127,7 +129,7 @@ impl Writing<'_> {
         let bytes = self.tables.manifest_bytes.raw(&digest.to_key())?;
         let parsed = bytes.and_then(|bytes| Some((Manifest::parse(&bytes, Some(&row.media_type)).ok()?, bytes)));
         let Some((parsed, bytes)) = parsed else { return Ok(false) };
-        let act = Act { at: row.pushed, ..act.clone() };
+        let act = AuditContext { at: row.pushed, ..act.clone() };
         let publish = PublishManifest::of(&at.name, *digest, &parsed, bytes, due, act);
         let pushed = row.pushed;
         let is_here = self.receive(scope, at, &PublishManifest { sparse: true, ..publish })?;
@@ -408,7 +410,7 @@ impl Writing<'_> {
         repository: &RepositoryName,
         tag: &Tag,
         due: Timestamp,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<DeletedTag, Failure> {
         let Some((scope, at)) = self.tables.named(repository)? else { return Ok(DeletedTag::Absent) };
         let row: Option<TagRow> = self.tables.tags.get(&tables::tag(&at, tag))?;
@@ -429,7 +431,7 @@ impl Writing<'_> {
         repository: &RepositoryName,
         digest: &Digest,
         due: Timestamp,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<DeletedManifest, Failure> {
         let Some((scope, at)) = self.tables.named(repository)? else { return Ok(DeletedManifest::Absent) };
         let key = tables::item(&at, digest);

@@ -11,7 +11,8 @@ use serde::de::DeserializeOwned;
 use super::failure::Failure;
 use super::row_cache::{FoundRow, KeptRows, PullTable};
 use super::shared::Shared;
-use super::tables::{self, ProjectNumber, StoredRepository, View};
+use super::tables;
+use super::tables::{ProjectNumber, StoredRepository, View};
 use crate::meta::rows::{self, HeldRow, ManifestRow, ProjectRow, TagRow};
 use crate::meta::{BlobRow, StoredManifest};
 

@@ -8,12 +8,13 @@ use protocol::view::{ProjectFacts, Topic, TopicView};
 use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
 use super::failure::Failure;
-use super::records::{self, Library};
-use super::tables::{self, Kind, StoredCandidate, StoredRepository, TOTALS, View};
-use crate::meta::rows::{self, HeldRow, LinkRow, PartsRow, ProjectRow, TagRow, Totals};
+use super::records::Library;
+use super::tables::{Kind, StoredCandidate, StoredRepository, TOTALS, View};
+use super::{records, tables};
+use crate::meta::rows::{HeldRow, LinkRow, PartsRow, ProjectRow, TagRow, Totals};
 use crate::meta::{
-    BlobRow, Candidate, Conflict, Counts, Event, LinkOf, Listing, MAX_HEADS, Page, RecordAt, Referrer, StoredProject,
-    TagVersion, TextRoom, Verdict, pushed_as,
+    BlobRow, Candidate, Conflict, Counts, Event, GcDecision, LinkOf, Listing, MAX_HEADS, Page, RecordAt, Referrer,
+    StoredProject, TagVersion, TextRoom, pushed_as, rows,
 };
 
 /// The result of the read phase of [`crate::meta::MetaStore::hold_blob`].
@@ -400,11 +401,11 @@ impl View {
         Ok(due)
     }
 
-    pub(super) fn verdict(&self, candidate: &Candidate, now: Timestamp) -> Result<Verdict, Failure> {
+    pub(super) fn verdict(&self, candidate: &Candidate, now: Timestamp) -> Result<GcDecision, Failure> {
         let tables = self.all()?;
         match tables.candidate(candidate)? {
             Some(candidate) => tables.judge(&candidate, now),
-            None => Ok(Verdict::Needed),
+            None => Ok(GcDecision::Needed),
         }
     }
 

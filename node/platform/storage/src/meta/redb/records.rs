@@ -12,7 +12,8 @@ use redb::ReadableTable;
 use serde::{Deserialize, Serialize};
 
 use super::failure::Failure;
-use super::tables::{self, Rows, Tables};
+use super::tables;
+use super::tables::{Rows, Tables};
 use crate::meta::rows;
 
 /// The size of a header's length prefix.

@@ -3,7 +3,8 @@
 use protocol::{Digest, RepositoryName};
 
 use super::failure::Failure;
-use super::tables::{self, View};
+use super::tables;
+use super::tables::View;
 use crate::meta::{Listing, Page};
 
 impl View {

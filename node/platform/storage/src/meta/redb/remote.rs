@@ -5,7 +5,6 @@
 //! the manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 
 use protocol::manifest::ManifestKind;
 use protocol::record::ScopeId;
@@ -15,16 +14,16 @@ use protocol::{Digest, RepositoryName, Timestamp};
 use redb::ReadableTable;
 use serde::{Deserialize, Serialize};
 
-use super::MetaStore;
 use super::claims::manifest_value;
 use super::failure::Failure;
 use super::records::{Library, NumberRow};
-use super::tables::{self, Kind, ProjectNumber, Rows, StoredRepository, Tables, View};
+use super::tables::{Kind, ProjectNumber, Rows, StoredRepository, Tables, View};
 use super::writing::Writing;
+use super::{MetaStore, tables};
 use crate::meta::prune::{PruneBlobs, PrunedBlobs};
 use crate::meta::remote::{attached_to, recorded_size};
-use crate::meta::rows::{self, ManifestRow, TagRow};
-use crate::meta::{Answer, ImageChanges, Listing, ManifestLocation, RecordedBlob, Referrer};
+use crate::meta::rows::{ManifestRow, TagRow};
+use crate::meta::{ImageChanges, Listing, ManifestLocation, MetaFuture, RecordedBlob, Referrer, rows};
 
 /// The key of the number of remote manifests, in the table of totals.
 const REMOTE_COUNT: &[u8] = b"remote manifests";
@@ -408,14 +407,14 @@ impl Writing<'_> {
 }
 
 impl MetaStore {
-/// A repository's manifests in one location, by digest.
+    /// A repository's manifests in one location, by digest.
     pub fn manifests_in<'a>(
         &'a self,
         repository: &'a RepositoryName,
         location: ManifestLocation,
         after: Option<Digest>,
         limit: usize,
-    ) -> Answer<'a, Listing<Digest>> {
+    ) -> MetaFuture<'a, Listing<Digest>> {
         self.read(|view| {
             let Some(at) = view.named(repository)? else { return Ok(Listing { items: Vec::new(), more: false }) };
             let Listing { items, more } =
@@ -424,28 +423,28 @@ impl MetaStore {
         })
     }
 
-/// The number of remote manifests in all projects. Costs no scan.
-    pub fn remote_count(&self) -> Answer<'_, u64> {
+    /// The number of remote manifests in all projects. Costs no scan.
+    pub fn remote_count(&self) -> MetaFuture<'_, u64> {
         self.read(View::remote_count)
     }
 
-/// Lists the remote manifests that every site fetches proactively, by repository and digest: referrers, children
+    /// Lists the remote manifests that every site fetches proactively, by repository and digest: referrers, children
     /// and cosign attachments of a stored manifest; this node's own pushes; those whose bytes are on this disk for
     /// another reason; and one for each blob that arrived here without a manifest that pins it.
     pub fn wanted_manifests(
         &self,
         after: Option<(RepositoryName, Digest)>,
         limit: usize,
-    ) -> Answer<'_, Listing<(RepositoryName, Digest)>> {
+    ) -> MetaFuture<'_, Listing<(RepositoryName, Digest)>> {
         self.read(|view| view.page_by_name(&view.wanted()?, after.as_ref(), limit))
     }
 
-/// A blob that the record of a remote manifest of this repository names.
+    /// A blob that the record of a remote manifest of this repository names.
     pub fn recorded_blob<'a>(
         &'a self,
         repository: &'a RepositoryName,
         blob: &'a Digest,
-    ) -> Answer<'a, Option<RecordedBlob>> {
+    ) -> MetaFuture<'a, Option<RecordedBlob>> {
         self.read(|view| {
             let Some(at) = view.named(repository)? else { return Ok(None) };
             view.claims()?.claimed_blob(&at, blob, |number| {
@@ -454,21 +453,24 @@ impl MetaStore {
         })
     }
 
-/// Lists the repositories of a project that hold bytes as a blob or a manifest, even if the project has lost its
+    /// Lists the repositories of a project that hold bytes as a blob or a manifest, even if the project has lost its
     /// name.
-    pub fn holders_in<'a>(&'a self, project: &'a ScopeId, digest: &'a Digest) -> Answer<'a, BTreeSet<RepositoryName>> {
+    pub fn holders_in<'a>(
+        &'a self,
+        project: &'a ScopeId,
+        digest: &'a Digest,
+    ) -> MetaFuture<'a, BTreeSet<RepositoryName>> {
         self.read(|view| view.holders_in(project, digest))
     }
 
-/// Unlinks blobs that live manifests name, in one transaction with an event: see [`super::prune`]. Bytes that nobody
+    /// Unlinks blobs that live manifests name, in one transaction with an event: see [`super::prune`]. Bytes that nobody
     /// holds any more become a GC candidate that is due at once.
-    pub fn prune_blobs(&self, prune: PruneBlobs) -> Answer<'_, PrunedBlobs> {
+    pub fn prune_blobs(&self, prune: PruneBlobs) -> MetaFuture<'_, PrunedBlobs> {
         self.write(move |writing| writing.prune_blobs(&prune))
     }
 
-/// The images that gained or lost a stored part since the last call. Kept in memory, for one caller.
+    /// The images that gained or lost a stored part since the last call. Kept in memory, for one caller.
     pub fn take_image_changes(&self) -> ImageChanges {
         std::mem::take(&mut *self.shared.images.lock())
     }
 }
-

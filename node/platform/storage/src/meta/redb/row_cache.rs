@@ -6,10 +6,10 @@
 //! first.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{PoisonError, RwLockWriteGuard};
+use std::sync::RwLockWriteGuard;
 
+use base::cost::RwLock;
 use bytes::Bytes;
-use ground::cost::RwLock;
 
 /// A table whose rows are cached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,8 +12,9 @@ use protocol::record::{Position, RecordId, RecordKey, RecordKind, RecordLookup, 
 use protocol::view::{AuthorLine, ProjectFacts, Rank, Topic, TopicView, VersionState, ViewStore};
 
 use super::failure::Failure;
-use super::records::{self, NumberRow, VersionRow};
-use super::tables::{self, Rows, Tables, Writable};
+use super::records::{NumberRow, VersionRow};
+use super::tables::{Rows, Tables, Writable};
+use super::{records, tables};
 
 /// The record set and stored view of one write transaction.
 #[derive(Debug)]

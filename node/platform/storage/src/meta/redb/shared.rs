@@ -5,10 +5,10 @@
 //! any other failure the store is read-only. So that pulls continue, the database is then reopened on [`Frozen`], which
 //! passes no write to the disk.
 
-use std::sync::{Arc, PoisonError, RwLockReadGuard};
+use std::sync::{Arc, RwLockReadGuard};
 
-use ground::cost::{CostUnit, RwLock, spend};
-use protocol::seam::File;
+use base::cost::{CostUnit, RwLock, spend};
+use protocol::io::File;
 use protocol::trust::MeshTrust;
 use redb::{Builder, Database, ReadTransaction, WriteTransaction};
 use tokio::sync::watch;
@@ -33,7 +33,7 @@ pub(super) struct Shared {
     /// The trust state according to the committed trust records.
     trust: RwLock<Arc<MeshTrust>>,
     /// Committed image changes that have not been consumed yet.
-    pub(super) images: ground::cost::Mutex<crate::meta::ImageChanges>,
+    pub(super) images: base::cost::Mutex<crate::meta::ImageChanges>,
     /// Counts commits that changed something.
     pub(super) commits: watch::Sender<u64>,
 }

@@ -16,7 +16,7 @@ use std::io;
 use std::path::Path;
 
 use protocol::Timestamp;
-use protocol::seam::{Access, FileSystem};
+use protocol::io::{Access, FileSystem};
 use redb::{ReadTransaction, ReadableTable as _};
 
 use self::file::{ChainRows, ChangeWriter, CheckedFile};

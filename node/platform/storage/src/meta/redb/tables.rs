@@ -113,7 +113,7 @@ tables! {
     acts = "trust_acts_1";
     /// [`super::records::moment`] → nothing: the records of a scope by time.
     moments = "record_times_1";
-    /// [`PEN`] → [`crate::meta::author::Pen`], which copies omit; [`CLOCK`] → the last time issued; [`KEY`] → the key
+    /// [`PEN`] → [`crate::meta::author::AuthorState`], which copies omit; [`CLOCK`] → the last time issued; [`KEY`] → the key
     /// of the author.
     author = "author_1";
     /// [`crate::meta::entry::key`] → [`rows::EntryRow`].

@@ -1,16 +1,20 @@
 //! Test support: metadata on a disk in memory, a fixed author, and injected errors.
-#![allow(clippy::unwrap_used, clippy::disallowed_types, reason = "for tests only: these locks are no cost of a request")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::disallowed_types,
+    reason = "for tests only: these locks are no cost of a request"
+)]
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use ground::workers::TaskScope;
+use base::workers::TaskScope;
 use protocol::identity::NodeSecret;
-use protocol::seam::Entropy;
+use protocol::io::Entropy;
 
 use super::memory_disk::MemoryDisk;
-use super::{MetaStore, OpenRedb};
+use super::{MetaStore, OpenMetaStore};
 use crate::Health;
 use crate::meta::{Author, MetaError};
 
@@ -37,7 +41,7 @@ impl MetaStore {
     pub(in crate::meta) fn on(disk: MemoryDisk) -> Self {
         let (fs, health, scope) = (Arc::new(disk), Health::new(), TaskScope::new());
         let author = tests_author();
-        Self::open(OpenRedb { fs, path: PATH.into(), cache: 1 << 20, sync: true, health, author, scope }).unwrap()
+        Self::open(OpenMetaStore { fs, path: PATH.into(), cache: 1 << 20, sync: true, health, author, scope }).unwrap()
     }
 
     /// Opens a copy of the store on `disk`, as a start after a crash finds it.

@@ -8,26 +8,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::workers::TaskScope;
 use protocol::identity::NodeSecret;
+use protocol::io::{Access, FileSystem};
 use protocol::record::value::{self, ProjectLife, ProjectSettings, Value};
 use protocol::record::{HybridTime, Incarnation, ScopeId, StoredRecord};
-use protocol::seam::{Access, FileSystem};
 use protocol::view::Topic;
 use protocol::{ContentRoot, Digest, ProjectName, RepositoryName, Timestamp};
 
 use super::memory_disk::MemoryDisk;
-use super::records::{self, NumberRow};
-use super::{OpenRedb, MetaStore, SnapshotFolder};
+use super::records::NumberRow;
+use super::{MetaStore, OpenMetaStore, SnapshotFolder, records};
 use crate::Health;
-use crate::meta::{Act, Author, LinkBlob, MetaError, MetaStore, PublishOutcome, StoredProject};
-use ground::workers::TaskScope;
+use crate::meta::{AuditContext, Author, LinkBlob, MetaError, PublishOutcome, StoredProject};
 
 const PATH: &str = "/data/meta.redb";
 const SNAPSHOTS: &str = "/data/snapshots";
 
 /// Returns the test author, with fresh randomness at each start.
 fn author() -> Author {
-    Author::root(NodeSecret::from_seed([7; 32]), Arc::new(ground::world::RealEntropy))
+    Author::root(NodeSecret::from_seed([7; 32]), Arc::new(base::os::RealEntropy))
 }
 
 struct Node {
@@ -43,7 +43,7 @@ impl Node {
 
     fn try_open(disk: &MemoryDisk, path: &str) -> Result<Self, MetaError> {
         let (health, scope) = (Health::new(), TaskScope::new());
-        let options = OpenRedb {
+        let options = OpenMetaStore {
             fs: Arc::new(disk.clone()),
             path: path.into(),
             cache: 1 << 20,
@@ -106,8 +106,8 @@ async fn join_all<T>(futures: Vec<impl Future<Output = T>>) -> Vec<T> {
     waiting.into_iter().filter_map(|(_, answer)| answer).collect()
 }
 
-fn act() -> Act {
-    Act { actor: "tester".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
+fn act() -> AuditContext {
+    AuditContext { actor: "tester".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
 }
 
 fn repository() -> RepositoryName {
@@ -455,7 +455,7 @@ async fn a_file_put_back_from_before_the_audit_log_begins_a_new_incarnation() {
     node.close().await;
     for (last_event, same) in [(1, true), (3, false), (4, true)] {
         let (health, scope) = (Health::new(), TaskScope::new());
-        let options = OpenRedb {
+        let options = OpenMetaStore {
             fs: Arc::new(disk.clone()),
             path: PATH.into(),
             cache: 1 << 20,
@@ -481,13 +481,13 @@ async fn records_of_another_node_are_not_gone_on_with() {
     let node = Node::with_project(&disk).await;
     node.close().await;
     let secret = NodeSecret::from_seed([8; 32]);
-    let options = OpenRedb {
+    let options = OpenMetaStore {
         fs: Arc::new(disk.clone()),
         path: PATH.into(),
         cache: 1 << 20,
         sync: true,
         health: Health::new(),
-        author: Author::root(secret, Arc::new(ground::world::RealEntropy)),
+        author: Author::root(secret, Arc::new(base::os::RealEntropy)),
         scope: TaskScope::new(),
     };
     match MetaStore::open(options).map(|_| ()) {
@@ -524,7 +524,7 @@ async fn a_damaged_record_is_told_with_its_table() {
 
 #[tokio::test]
 async fn as_many_publications_at_once_succeed_as_the_quota_has_room_for() {
-    let (disk, yard) = (MemoryDisk::default(), crate::uploads::testing::Yard::new());
+    let (disk, yard) = (MemoryDisk::default(), crate::uploads::testing::TestDisk::new());
     let node = Node::with_project(&disk).await;
     let blobs = Arc::new(crate::blobs::memory::MemoryBlobs::new(Arc::new(yard.clock.clone())));
     let store = yard.store(Arc::new(node.meta.clone()), blobs);

@@ -6,11 +6,11 @@ use protocol::{Digest, RepositoryName, Tag, Timestamp};
 use redb::ReadableTable;
 
 use super::failure::Failure;
-use super::records;
-use super::tables::{self, StoredRepository, Tables, View};
+use super::tables::{StoredRepository, Tables, View};
 use super::writing::Writing;
+use super::{records, tables};
 use crate::meta::rows::ManifestRow;
-use crate::meta::{Act, Listing, ManifestLocation, Page};
+use crate::meta::{AuditContext, Listing, ManifestLocation, Page};
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
     /// Whether a manifest is unreferenced and has no live subject.
@@ -68,7 +68,7 @@ impl Writing<'_> {
         digest: &Digest,
         pushed: Timestamp,
         due: Timestamp,
-        act: &Act,
+        act: &AuditContext,
     ) -> Result<bool, Failure> {
         let Some((scope, at)) = self.tables.named(repository)? else { return Ok(false) };
         let Some(row) = self.tables.listed(&at, digest)? else { return Ok(false) };

@@ -10,12 +10,13 @@ use protocol::record::ScopeId;
 use protocol::{Digest, ProjectName, Timestamp};
 use redb::{ReadableTable, TableDefinition, WriteTransaction};
 
+use super::derived::Touched;
 use super::failure::Failure;
-use super::follow::Touched;
 use super::set::next;
-use super::tables::{self, Definition, Kind, ProjectNumber, Rows, StoredRepository, Tables, Writable};
+use super::tables;
+use super::tables::{Definition, Kind, ProjectNumber, Rows, StoredRepository, Tables, Writable};
 use super::writing::Writing;
-use crate::meta::Act;
+use crate::meta::AuditContext;
 use crate::meta::rows::{LinkRow, ProjectRow, RepositoryRow};
 
 /// The time in milliseconds for which unreferenced content is retained after the upgrade: as long as a push was
@@ -190,7 +191,8 @@ impl Writing<'_> {
         let Some(shared) = numbers.of(name.as_str().as_bytes()) else { return Ok(()) };
         let now = self.pen.last.moment();
         let due = Timestamp(now.0.saturating_add(KEPT));
-        let act = Act { actor: "portolan".into(), at: now, request: "upgrade".into(), via: Default::default() };
+        let act =
+            AuditContext { actor: "portolan".into(), at: now, request: "upgrade".into(), via: Default::default() };
         for scope in scopes {
             let is_held = self.tables.held_scopes.has(&tables::named(name, scope))?;
             let project = Touched { name: name.clone(), number: self.number_project(scope)?, is_held };

@@ -4,22 +4,22 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::workers::TaskScope;
 use protocol::{Reference, RepositoryName};
 
 use super::super::memory_disk::MemoryDisk;
 use super::super::tables::{FORMAT_SETTING, View};
-use super::super::{OpenRedb, MetaStore};
+use super::super::{MetaStore, OpenMetaStore};
 use super::*;
 use crate::Health;
 use crate::meta::contract::{Site, act, at, blob, manifest, needed, repository, tag};
-use crate::meta::{AmendOutcome, Amendment, MetaStore, Write, check, tests_author};
-use ground::workers::TaskScope;
+use crate::meta::{AmendOutcome, Amendment, Write, check, tests_author};
 
 const PATH: &str = "/data/meta.redb";
 
 fn open(disk: &MemoryDisk) -> (Site, MetaStore, TaskScope) {
     let scope = TaskScope::new();
-    let options = OpenRedb {
+    let options = OpenMetaStore {
         fs: Arc::new(disk.clone()),
         path: PATH.into(),
         cache: 1 << 20,

@@ -6,14 +6,14 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use protocol::seam::FileSystem;
+use base::workers::TaskScope;
+use protocol::io::FileSystem;
 use tokio::sync::{mpsc, oneshot};
 
 use super::failure::Failure;
 use super::shared::Shared;
 use super::writing::Writing;
 use crate::meta::MetaError;
-use ground::workers::TaskScope;
 
 /// Maximum intents per transaction. Measured throughput does not grow beyond this, and the first of a group waits for
 /// the last.

@@ -13,15 +13,13 @@ use protocol::{Digest, RepositoryName, Timestamp};
 use redb::{ReadableTable, WriteTransaction};
 
 use super::failure::Failure;
-use super::records;
 use super::row_cache::{ChangedKeys, PullTable};
-use super::tables::{
-    self, CLOCK, Kind, PEN, ProjectNumber, StoredCandidate, StoredRepository, TOTALS, Tables, Writable,
-};
-use crate::meta::author::{Author, Pen};
+use super::tables::{CLOCK, Kind, PEN, ProjectNumber, StoredCandidate, StoredRepository, TOTALS, Tables, Writable};
+use super::{records, tables};
+use crate::meta::author::{Author, AuthorState};
 use crate::meta::rows::{HeldRow, LinkRow, ProjectRow, Totals, UsageRow};
 use crate::meta::{
-    Act, BlobRow, Candidate, Event, EventDetail, LinkOf, Verdict, Waiting, count_waiting, is_cache_lease,
+    AuditContext, BlobRow, Candidate, Event, EventDetail, GcDecision, LinkOf, Waiting, count_waiting, is_cache_lease,
 };
 
 /// All tables, open for writing, with the totals and the author.
@@ -30,7 +28,7 @@ pub(super) struct Writing<'t> {
     pub(super) tables: Tables<Writable<'t>>,
     pub(super) totals: Totals,
     pub(super) author: &'t Author,
-    pub(super) pen: Pen,
+    pub(super) pen: AuthorState,
     /// The trust state as of this transaction.
     pub(super) trust: Arc<MeshTrust>,
     /// Whether the record being applied was requested directly at this site, and not through another one.
@@ -38,7 +36,7 @@ pub(super) struct Writing<'t> {
     /// The manifest whose record a push is writing. Its rows follow, so it is not listed as remote.
     pub(super) pushing: Option<Digest>,
     pub(super) images: crate::meta::ImageChanges,
-    before: (Totals, Option<Pen>),
+    before: (Totals, Option<AuthorState>),
 }
 
 /// The results of a transaction, which apply once it commits.
@@ -61,7 +59,7 @@ impl<'t> Writing<'t> {
     ) -> Result<Self, Failure> {
         let tables = Tables::write(transaction)?;
         let totals = tables.totals.get(TOTALS)?.unwrap_or_default();
-        let before: Option<Pen> = tables.author.get(PEN)?;
+        let before: Option<AuthorState> = tables.author.get(PEN)?;
         let pen = match before {
             Some(pen) => pen,
             // The store is new or has lost its write position, so start a new incarnation.
@@ -100,7 +98,7 @@ impl<'t> Writing<'t> {
     }
 
     /// Emits an event for the project that now has the name.
-    pub(super) fn tell(&mut self, act: &Act, what: EventDetail) -> Result<(), Failure> {
+    pub(super) fn tell(&mut self, act: &AuditContext, what: EventDetail) -> Result<(), Failure> {
         let scope = self.scope_told(&what)?;
         self.tell_in(scope, act, what)
     }
@@ -111,7 +109,12 @@ impl<'t> Writing<'t> {
     }
 
     /// Emits an event for the project with this scope.
-    pub(super) fn tell_in(&mut self, scope: Option<ScopeId>, act: &Act, what: EventDetail) -> Result<(), Failure> {
+    pub(super) fn tell_in(
+        &mut self,
+        scope: Option<ScopeId>,
+        act: &AuditContext,
+        what: EventDetail,
+    ) -> Result<(), Failure> {
         let seq = self.totals.next_event.max(1);
         self.totals.next_event = seq + 1;
         self.tables.outbox.put(&tables::position(seq), &Event { seq, act: act.clone(), what, scope })
@@ -309,30 +312,30 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
     }
 
     /// Evaluates a candidate. The candidate is only a hint: links, pins and leases decide.
-    pub(super) fn judge(&self, candidate: &StoredCandidate, now: Timestamp) -> Result<Verdict, Failure> {
+    pub(super) fn judge(&self, candidate: &StoredCandidate, now: Timestamp) -> Result<GcDecision, Failure> {
         let digest = &candidate.digest;
         match &candidate.link {
             Some(at) => self.judge_link(at, digest, now),
             None => match self.held.get::<HeldRow>(&digest.to_key())? {
-                None => Ok(Verdict::Needed),
-                Some(_) if self.is_held(digest)? => Ok(Verdict::Needed),
-                Some(row) if row.keep > now => Ok(Verdict::Leased(row.keep)),
-                Some(row) => Ok(Verdict::Free { size: row.blob.size }),
+                None => Ok(GcDecision::Needed),
+                Some(_) if self.is_held(digest)? => Ok(GcDecision::Needed),
+                Some(row) if row.keep > now => Ok(GcDecision::Leased(row.keep)),
+                Some(row) => Ok(GcDecision::Free { size: row.blob.size }),
             },
         }
     }
 
-    fn judge_link(&self, at: &StoredRepository, digest: &Digest, now: Timestamp) -> Result<Verdict, Failure> {
-        let Some((link, blob)) = self.linked(at, digest)? else { return Ok(Verdict::Needed) };
+    fn judge_link(&self, at: &StoredRepository, digest: &Digest, now: Timestamp) -> Result<GcDecision, Failure> {
+        let Some((link, blob)) = self.linked(at, digest)? else { return Ok(GcDecision::Needed) };
         if self.pinned_by(at, digest)?.is_some() {
-            return Ok(Verdict::Needed);
+            return Ok(GcDecision::Needed);
         }
         let until = link.lease.max(self.held.promised::<HeldRow>(&digest.to_key())?.keep);
         if until > now {
-            return Ok(Verdict::Leased(until));
+            return Ok(GcDecision::Leased(until));
         }
         let shared = self.other_holder(at, digest)? || self.delete_hold_pins.has(&digest.to_key())?;
-        Ok(if shared { Verdict::Unlink } else { Verdict::Free { size: blob.size } })
+        Ok(if shared { GcDecision::Unlink } else { GcDecision::Free { size: blob.size } })
     }
 
     /// Sums up the content that waits for a lease to end, over the first `limit` candidates.
@@ -347,10 +350,10 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
             let found = StoredCandidate::read(key);
             let found = found.ok_or_else(|| self.candidates.damaged(key, "the candidate can't be read"))?;
             let until = match self.judge(&found, now) {
-                Ok(Verdict::Leased(until)) if is_cache_lease(until, now) => return Ok(true),
-                Ok(Verdict::Leased(until)) => until,
+                Ok(GcDecision::Leased(until)) if is_cache_lease(until, now) => return Ok(true),
+                Ok(GcDecision::Leased(until)) => until,
                 // A GC run skips and reports candidates that it can't evaluate.
-                Ok(Verdict::Needed | Verdict::Unlink | Verdict::Free { .. }) | Err(Failure::Damaged(_)) => {
+                Ok(GcDecision::Needed | GcDecision::Unlink | GcDecision::Free { .. }) | Err(Failure::Damaged(_)) => {
                     return Ok(true);
                 }
                 Err(failure) => return Err(failure),

@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test]
 async fn limits_hold() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let mut held = Vec::new();
     for _ in 0..5 {
         held.push(yard.uploads.begin(begin(SHA256)).await.unwrap().id);
@@ -31,14 +31,14 @@ async fn limits_hold() {
 }
 
 /// A node on which one principal may have two sessions for a day.
-fn two_each() -> Yard {
+fn two_each() -> TestDisk {
     let day = Duration::from_secs(24 * 3600);
-    Yard::with(UploadLimits { max_blob: 100 << 20, sessions: 10, per_principal: 2, idle: day, age: day })
+    TestDisk::with(UploadLimits { max_blob: 100 << 20, sessions: 10, per_principal: 2, idle: day, age: day })
 }
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-async fn fresh(yard: &Yard) -> Result<UploadId, StagingError> {
+async fn fresh(yard: &TestDisk) -> Result<UploadId, StagingError> {
     yard.uploads.begin(begin(SHA256)).await.map(|info| info.id)
 }
 
@@ -120,7 +120,7 @@ async fn downloads_of_the_node_keep_nobody_out_who_pushes() {
 #[tokio::test]
 async fn the_limit_of_all_lets_one_in_for_one_given_up() {
     let day = Duration::from_secs(24 * 3600);
-    let yard = Yard::with(UploadLimits { max_blob: 1 << 20, sessions: 2, per_principal: 2, idle: day, age: day });
+    let yard = TestDisk::with(UploadLimits { max_blob: 1 << 20, sessions: 2, per_principal: 2, idle: day, age: day });
     let first = fresh(&yard).await.unwrap();
     fresh(&yard).await.unwrap();
     yard.clock.step(10 * MINUTE);
@@ -133,7 +133,7 @@ async fn the_limit_of_all_lets_one_in_for_one_given_up() {
 
 #[tokio::test]
 async fn the_gate_closes_before_and_within_an_upload() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let mut writer = yard.uploads.begin_once(begin(SHA256)).await.unwrap();
     yard.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
     yard.clock.step(Duration::from_secs(1));
@@ -147,7 +147,7 @@ async fn the_gate_closes_before_and_within_an_upload() {
 
 #[tokio::test]
 async fn sessions_expire_when_idle_and_in_the_end_anyway() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let idle = yard.uploads.begin(begin(SHA256)).await.unwrap();
     let busy = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     assert_eq!(idle.expires, idle.created.plus(Duration::from_secs(60)));
@@ -169,7 +169,7 @@ async fn sessions_expire_when_idle_and_in_the_end_anyway() {
 
 #[tokio::test]
 async fn manifests_are_staged_when_they_are_what_they_are_said_to_be() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let bytes = Bytes::from(content(100_000));
     let wrong = yard.uploads.stage(bytes.clone(), &Digest::sha256(b"")).await;
     assert!(matches!(wrong, Err(StagingError::DigestMismatch { .. })));
@@ -183,7 +183,7 @@ async fn manifests_are_staged_when_they_are_what_they_are_said_to_be() {
 
 #[tokio::test]
 async fn a_request_given_up_while_it_ends_holds_nobody_up() {
-    let yard = Yard::new();
+    let yard = TestDisk::new();
     let bytes = content(100_000);
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     let mut writer = yard.uploads.open(&id).await.unwrap();

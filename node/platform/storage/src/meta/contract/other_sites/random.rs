@@ -3,18 +3,18 @@
 
 use proptest::prelude::*;
 use protocol::ledger::Ledger;
-use crate::meta::redb::memory_disk::MemoryDisk;
 use protocol::record::governed::Member;
 use protocol::record::value::{ManifestValue, ProjectSettings, TagMode, Value};
 use protocol::record::{RecordKey, RecordKind, ScopeId, StoredRecord};
 use protocol::trust::{Compromise, EndorsementLists, Revocation, RevocationVerdict, Target, list_digest};
 use protocol::{Reference, RepositoryName};
 
-use super::super::{Site, StoredProject, act, all, at, blob, manifest, repository, root, tag};
+use super::super::{StoredProject, act, all, at, blob, manifest, repository, root, tag};
 use super::{Others, hear, meet, scope_of, tell};
 use crate::meta::check::rows_follow_records;
+use crate::meta::redb::memory_disk::MemoryDisk;
 use crate::meta::{
-    Amendment, ArtifactOrder, ListingRange, MetaStore, RepositoryView, TagView, Taken, Topic, TopicEntry, Write,
+    Amendment, ArtifactOrder, Ingested, ListingRange, MetaStore, RepositoryView, TagView, Topic, TopicEntry, Write,
     delete_in_steps,
 };
 
@@ -317,12 +317,6 @@ fn cases() -> u32 {
     std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(48)
 }
 
-fn sorted(mut taken: Taken) -> Taken {
-    taken.taken.sort_unstable();
-    taken.strangers.sort_unstable();
-    taken
-}
-
 /// Runs a history. After each step the rows must agree with the records, and in the end with those after a restart.
 async fn check_history(steps: &[Step]) {
     let (disk, mut others) = (MemoryDisk::default(), Others::new());
@@ -353,8 +347,7 @@ proptest! {
 
 #[tokio::test]
 async fn a_project_that_is_opened_again_is_as_the_records_say() {
-    check_history(&[Here::Project(false), Here::Push(0, 0, false), Here::Close, Here::Reopen].map(Step::Here))
-        .await;
+    check_history(&[Here::Project(false), Here::Push(0, 0, false), Here::Close, Here::Reopen].map(Step::Here)).await;
 }
 
 /// The child sorts before its index in digest order.

@@ -1,108 +1,90 @@
 //! Blobs, their links and leases, and garbage collection.
 
-use std::collections::BTreeMap;
 use std::future::ready;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use protocol::identity::NodeKey;
-use protocol::record::{FormatLevel, RecordId, ScopeId, StoredRecord};
-use protocol::seam::{Access, FileSystem};
-use protocol::trust::MeshTrust;
-use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
-use tokio::sync::watch;
+use protocol::record::ScopeId;
+use protocol::{Digest, RepositoryName, Timestamp};
 
-use crate::meta::redb::failure::Failure;
 use crate::meta::redb::reads::Hold;
-use crate::meta::redb::shared::Shared;
-use crate::meta::redb::tables::{FORMAT, FORMAT_SETTING, OLDEST_FORMAT, PROGRAM_SETTING, View};
-use crate::meta::redb::writer::Queue;
 use crate::meta::{
-    Act, AmendOutcome, Amendment, Answer, ArtifactOrder, ArtifactView, Author, BlobRow, BringOver, Candidate,
-    ChooseHead, ChooseHeadOutcome, Conflict, CountedPage, Counts, DecideTag, DecideTagOutcome, DeletedManifest,
-    DeletedRepository, DeletedTag, DeletedTo, Event, EventDetail, FindRepositories, LinkBlob, LinkOf, Listing,
-    ListingRange, ManifestPulls, MeshMembership, MetaError, MetaStore, MountBlob, Page, ProjectTotals, PublishManifest,
-    PublishOutcome, RecordAt, Referrer, RepositoryOrder, RepositoryView, StoredManifest, StoredProject, TagVersion,
-    TagView, Taken, Topic, TopicEntry, UnlinkedBlob, Verdict, Waiting,
+    AuditContext, BlobRow, Candidate, GcDecision, LinkBlob, Listing, MetaError, MetaFuture, MetaStore, MountBlob,
+    UnlinkedBlob, Waiting,
 };
-use crate::Health;
-use crate::sealed::Sealer;
-use ground::workers::TaskScope;
 
 impl MetaStore {
-/// Returns a blob of a repository, or `None` if this repository does not link it, even if others do.
-    pub fn blob<'a>(&'a self, repository: &'a RepositoryName, digest: &'a Digest) -> Answer<'a, Option<BlobRow>> {
+    /// Returns a blob of a repository, or `None` if this repository does not link it, even if others do.
+    pub fn blob<'a>(&'a self, repository: &'a RepositoryName, digest: &'a Digest) -> MetaFuture<'a, Option<BlobRow>> {
         Box::pin(ready(self.shared.read_for_pull(|rows| rows.blob(repository, digest)).map_err(MetaError::from)))
     }
 
-/// Returns the row of bytes stored at this site, in any repository.
-    pub fn held<'a>(&'a self, digest: &'a Digest) -> Answer<'a, Option<BlobRow>> {
+    /// Returns the row of bytes stored at this site, in any repository.
+    pub fn held<'a>(&'a self, digest: &'a Digest) -> MetaFuture<'a, Option<BlobRow>> {
         self.read(|view| view.held_row(digest))
     }
 
-/// Lists the rows of all stored bytes after `after`, in digest order. Used to scrub and to find orphans.
-    pub fn all_held(&self, after: Option<Digest>, limit: usize) -> Answer<'_, Listing<(Digest, BlobRow)>> {
+    /// Lists the rows of all stored bytes after `after`, in digest order. Used to scrub and to find orphans.
+    pub fn all_held(&self, after: Option<Digest>, limit: usize) -> MetaFuture<'_, Listing<(Digest, BlobRow)>> {
         self.read(|view| view.all_held(after.as_ref(), limit))
     }
 
-/// Repositories that link a blob, at most `limit`, by name.
-    pub fn blob_repositories<'a>(&'a self, digest: &'a Digest, limit: usize) -> Answer<'a, Vec<RepositoryName>> {
+    /// Repositories that link a blob, at most `limit`, by name.
+    pub fn blob_repositories<'a>(&'a self, digest: &'a Digest, limit: usize) -> MetaFuture<'a, Vec<RepositoryName>> {
         self.read(|view| view.blob_repositories(digest, limit))
     }
 
-/// Whether any repository of a scope's project holds the bytes, as a blob or a manifest, even if the project has
+    /// Whether any repository of a scope's project holds the bytes, as a blob or a manifest, even if the project has
     /// lost its name.
-    pub fn is_in_project<'a>(&'a self, digest: &'a Digest, project: &'a ScopeId) -> Answer<'a, bool> {
+    pub fn is_in_project<'a>(&'a self, digest: &'a Digest, project: &'a ScopeId) -> MetaFuture<'a, bool> {
         self.read(|view| view.is_in_project(digest, project))
     }
 
-/// Links durable bytes into a repository. Writes the link, the lease and a GC candidate due when the lease ends.
+    /// Links durable bytes into a repository. Writes the link, the lease and a GC candidate due when the lease ends.
     /// Writes the blob's row only if it is new or quarantined, which ends the quarantine. A lease is only ever
     /// extended, and ends when a manifest of the repository references the blob. Returns `false`, and writes nothing,
     /// if the project does not exist. Fails with [`crate::meta::MetaError::OverQuota`] past [`LinkBlob::quota`].
-    pub fn link_blob(&self, link: LinkBlob) -> Answer<'_, bool> {
+    pub fn link_blob(&self, link: LinkBlob) -> MetaFuture<'_, bool> {
         #[cfg(any(test, feature = "testing"))]
-if let Some(error) = self.faults.next() {
-return Box::pin(ready(Err(error)));
-}
-self.write(move |writing| writing.link_blob(&link))
+        if let Some(error) = self.faults.next() {
+            return Box::pin(ready(Err(error)));
+        }
+        self.write(move |writing| writing.link_blob(&link))
     }
 
-/// Like [`MetaStore::link_blob`], for a blob that `from` links. Returns `None`, and writes nothing, if `from` does
+    /// Like [`MetaStore::link_blob`], for a blob that `from` links. Returns `None`, and writes nothing, if `from` does
     /// not link it, it is quarantined, either project is gone or has lost its name, or it would exceed the quota.
-    pub fn mount_blob(&self, mount: MountBlob) -> Answer<'_, Option<BlobRow>> {
+    pub fn mount_blob(&self, mount: MountBlob) -> MetaFuture<'_, Option<BlobRow>> {
         self.write(move |writing| writing.mount_blob(&mount))
     }
 
-/// A manifest of a repository that needs a blob, whether the blob is here or not.
-    pub fn pinned_by<'a>(&'a self, repository: &'a RepositoryName, blob: &'a Digest) -> Answer<'a, Option<Digest>> {
+    /// A manifest of a repository that needs a blob, whether the blob is here or not.
+    pub fn pinned_by<'a>(&'a self, repository: &'a RepositoryName, blob: &'a Digest) -> MetaFuture<'a, Option<Digest>> {
         self.read(|view| view.pinned_by(repository, blob))
     }
 
-/// The manifests of a repository that need a blob, by digest, at most `limit`.
+    /// The manifests of a repository that need a blob, by digest, at most `limit`.
     pub fn pins_of<'a>(
         &'a self,
         repository: &'a RepositoryName,
         blob: &'a Digest,
         limit: usize,
-    ) -> Answer<'a, Vec<Digest>> {
+    ) -> MetaFuture<'a, Vec<Digest>> {
         self.read(move |view| view.pins_of(repository, blob, limit))
     }
 
-/// Removes a blob from a repository unless a live manifest there needs it. Bytes that no repository holds any more
+    /// Removes a blob from a repository unless a live manifest there needs it. Bytes that no repository holds any more
     /// become a GC candidate due at `due`.
     pub fn unlink_blob<'a>(
         &'a self,
         repository: &'a RepositoryName,
         digest: &'a Digest,
         due: Timestamp,
-        act: Act,
-    ) -> Answer<'a, UnlinkedBlob> {
+        act: AuditContext,
+    ) -> MetaFuture<'a, UnlinkedBlob> {
         let (repository, digest) = (repository.clone(), *digest);
         self.write(move |writing| writing.unlink_blob(&repository, &digest, due, &act))
     }
 
-/// Looks up a blob for a pusher who will rely on it: like [`MetaStore::blob`], but the link lasts at least until
+    /// Looks up a blob for a pusher who will rely on it: like [`MetaStore::blob`], but the link lasts at least until
     /// `until`. A pinned blob needs no write, since deleting its manifest retains it until `due`. An unpinned blob
     /// whose lease ends before `until` gets a lease to `extend`, in a synced transaction. A quarantined blob is
     /// returned as it is, without a lease.
@@ -112,7 +94,7 @@ self.write(move |writing| writing.link_blob(&link))
         digest: &'a Digest,
         until: Timestamp,
         extend: Timestamp,
-    ) -> Answer<'a, Option<BlobRow>> {
+    ) -> MetaFuture<'a, Option<BlobRow>> {
         match self.shared.view().and_then(|view| view.hold(repository, digest, until)) {
             Ok(Hold::Known(answer)) => Box::pin(ready(Ok(answer))),
             Ok(Hold::Extend) => {
@@ -123,40 +105,40 @@ self.write(move |writing| writing.link_blob(&link))
         }
     }
 
-/// Lists up to `limit` GC candidates due at `now`, after `after`, ordered by due time, digest and repository.
+    /// Lists up to `limit` GC candidates due at `now`, after `after`, ordered by due time, digest and repository.
     /// Changes nothing.
-    pub fn candidates(&self, now: Timestamp, after: Option<Candidate>, limit: usize) -> Answer<'_, Vec<Candidate>> {
+    pub fn candidates(&self, now: Timestamp, after: Option<Candidate>, limit: usize) -> MetaFuture<'_, Vec<Candidate>> {
         self.read(|view| view.due(now, after.as_ref(), limit))
     }
 
-/// Returns the result that [`MetaStore::collect`] would have. Changes nothing.
-    pub fn judge<'a>(&'a self, candidate: &'a Candidate, now: Timestamp) -> Answer<'a, Verdict> {
+    /// Returns the result that [`MetaStore::collect`] would have. Changes nothing.
+    pub fn judge<'a>(&'a self, candidate: &'a Candidate, now: Timestamp) -> MetaFuture<'a, GcDecision> {
         self.read(|view| view.verdict(candidate, now))
     }
 
-/// Evaluates a candidate and applies the result, in one transaction. A candidate is only a hint and need not be
-    /// stored: links, pins, holders and leases decide. After [`Verdict::Free`] the row is gone and the caller removes
+    /// Evaluates a candidate and applies the result, in one transaction. A candidate is only a hint and need not be
+    /// stored: links, pins, holders and leases decide. After [`GcDecision::Free`] the row is gone and the caller removes
     /// the bytes, holding the digest's lock throughout.
-    pub fn collect<'a>(&'a self, candidate: &'a Candidate, now: Timestamp) -> Answer<'a, Verdict> {
+    pub fn collect<'a>(&'a self, candidate: &'a Candidate, now: Timestamp) -> MetaFuture<'a, GcDecision> {
         let candidate = candidate.clone();
         self.write(move |writing| writing.collect(&candidate, now))
     }
 
-/// Ends the grace period that a delete gave these bytes, if it lasts exactly until `until`. Returns whether it did.
+    /// Ends the grace period that a delete gave these bytes, if it lasts exactly until `until`. Returns whether it did.
     /// Leases from a push, a mount or [`MetaStore::hold_blob`] remain. The caller must ensure that no client still
     /// relies on a response about these bytes from when they were referenced.
-    pub fn end_keep<'a>(&'a self, digest: &'a Digest, until: Timestamp) -> Answer<'a, bool> {
+    pub fn end_keep<'a>(&'a self, digest: &'a Digest, until: Timestamp) -> MetaFuture<'a, bool> {
         let digest = *digest;
         self.write(move |writing| writing.end_keep(&digest, until))
     }
 
-/// Sums up the unreferenced content that is still leased, over the first `limit` candidates.
-    pub fn waiting(&self, now: Timestamp, limit: usize) -> Answer<'_, Waiting> {
+    /// Sums up the unreferenced content that is still leased, over the first `limit` candidates.
+    pub fn waiting(&self, now: Timestamp, limit: usize) -> MetaFuture<'_, Waiting> {
         self.read(|view| view.all()?.waiting(now, limit))
     }
 
-/// Marks bytes as damaged: see [`BlobRow::quarantined`]. Nothing happens when they are not held, or marked already.
-    pub fn quarantine<'a>(&'a self, digest: &'a Digest, act: Act) -> Answer<'a, ()> {
+    /// Marks bytes as damaged: see [`BlobRow::quarantined`]. Nothing happens when they are not held, or marked already.
+    pub fn quarantine<'a>(&'a self, digest: &'a Digest, act: AuditContext) -> MetaFuture<'a, ()> {
         let digest = *digest;
         self.write(move |writing| writing.quarantine(&digest, &act))
     }

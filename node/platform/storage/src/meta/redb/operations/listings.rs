@@ -1,58 +1,42 @@
 //! Listings of repositories, artifacts and tags.
 
-use std::collections::BTreeMap;
-use std::future::ready;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
 
-use protocol::identity::NodeKey;
-use protocol::record::{FormatLevel, RecordId, ScopeId, StoredRecord};
-use protocol::seam::{Access, FileSystem};
-use protocol::trust::MeshTrust;
-use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
-use tokio::sync::watch;
-
-use crate::meta::redb::failure::Failure;
-use crate::meta::redb::reads::Hold;
-use crate::meta::redb::shared::Shared;
-use crate::meta::redb::tables::{FORMAT, FORMAT_SETTING, OLDEST_FORMAT, PROGRAM_SETTING, View};
-use crate::meta::redb::writer::Queue;
+use crate::meta::redb::tables::View;
 use crate::meta::{
-    Act, AmendOutcome, Amendment, Answer, ArtifactOrder, ArtifactView, Author, BlobRow, BringOver, Candidate,
-    ChooseHead, ChooseHeadOutcome, Conflict, CountedPage, Counts, DecideTag, DecideTagOutcome, DeletedManifest,
-    DeletedRepository, DeletedTag, DeletedTo, Event, EventDetail, FindRepositories, LinkBlob, LinkOf, Listing,
-    ListingRange, ManifestPulls, MeshMembership, MetaError, MetaStore, MountBlob, Page, ProjectTotals, PublishManifest,
-    PublishOutcome, RecordAt, Referrer, RepositoryOrder, RepositoryView, StoredManifest, StoredProject, TagVersion,
-    TagView, Taken, Topic, TopicEntry, UnlinkedBlob, Verdict, Waiting,
+    ArtifactOrder, ArtifactView, AuditContext, CountedPage, Counts, DeletedRepository, DeletedTo, FindRepositories,
+    Listing, ListingRange, ManifestPulls, MetaFuture, MetaStore, Page, RepositoryOrder, RepositoryView, TagView,
 };
-use crate::Health;
-use crate::sealed::Sealer;
-use ground::workers::TaskScope;
 
 impl MetaStore {
-/// Lists by name the repositories to which a blob, a mount or a manifest was pushed. They remain after that content
+    /// Lists by name the repositories to which a blob, a mount or a manifest was pushed. They remain after that content
     /// is gone.
-    pub fn repositories(&self, page: Page) -> Answer<'_, Listing<RepositoryName>> {
+    pub fn repositories(&self, page: Page) -> MetaFuture<'_, Listing<RepositoryName>> {
         self.read(|view| view.repository_page(&page))
     }
 
-/// A repository.
-    pub fn repository<'a>(&'a self, name: &'a RepositoryName) -> Answer<'a, Option<RepositoryView>> {
+    /// A repository.
+    pub fn repository<'a>(&'a self, name: &'a RepositoryName) -> MetaFuture<'a, Option<RepositoryView>> {
         self.read(|view| view.repository(name))
     }
 
-/// Looks up a repository by its numeric id.
-    pub fn repository_by_id(&self, id: u32) -> Answer<'_, Option<RepositoryView>> {
+    /// Looks up a repository by its numeric id.
+    pub fn repository_by_id(&self, id: u32) -> MetaFuture<'_, Option<RepositoryView>> {
         self.read(|view| view.repository_by_id(id))
     }
 
-/// Sets a repository's description and emits an event. Returns `false` if it does not exist.
-    pub fn describe_repository<'a>(&'a self, name: &'a RepositoryName, description: String, act: Act) -> Answer<'a, bool> {
+    /// Sets a repository's description and emits an event. Returns `false` if it does not exist.
+    pub fn describe_repository<'a>(
+        &'a self,
+        name: &'a RepositoryName,
+        description: String,
+        act: AuditContext,
+    ) -> MetaFuture<'a, bool> {
         let name = name.clone();
         self.write(move |writing| writing.describe_repository(&name, &description, &act))
     }
 
-/// Performs one step of deleting a repository, in one transaction. `step` is the cursor and the maximum number of
+    /// Performs one step of deleting a repository, in one transaction. `step` is the cursor and the maximum number of
     /// tags and manifests. See [`crate::meta::delete_in_steps`].
     ///
     /// The steps delete all tags and manifests by records, as [`MetaStore::delete_manifest`] does, and then remove the
@@ -64,77 +48,77 @@ impl MetaStore {
         name: &'a RepositoryName,
         (from, most): (&'a DeletedTo, usize),
         due: Timestamp,
-        act: Act,
-    ) -> Answer<'a, DeletedRepository> {
+        act: AuditContext,
+    ) -> MetaFuture<'a, DeletedRepository> {
         let (name, from) = (name.clone(), from.clone());
         self.write(move |writing| writing.delete_repository(&name, (&from, most), due, &act))
     }
 
-/// Lists the repositories of one project or of all. Cost is proportional to offset plus page size, not to the
+    /// Lists the repositories of one project or of all. Cost is proportional to offset plus page size, not to the
     /// total.
     pub fn shown_repositories<'a>(
         &'a self,
         project: Option<&'a ProjectName>,
         order: RepositoryOrder,
         slice: ListingRange,
-    ) -> Answer<'a, CountedPage<RepositoryView>> {
+    ) -> MetaFuture<'a, CountedPage<RepositoryView>> {
         self.read(|view| view.shown_repositories(project, order, slice))
     }
 
-/// Searches repositories. Scans all names in the searched projects, and reads the rows of the page, or of all
+    /// Searches repositories. Scans all names in the searched projects, and reads the rows of the page, or of all
     /// matches if they are ordered by [`crate::meta::RepositoryKey::Updated`].
-    pub fn find_repositories(&self, find: FindRepositories) -> Answer<'_, CountedPage<RepositoryView>> {
+    pub fn find_repositories(&self, find: FindRepositories) -> MetaFuture<'_, CountedPage<RepositoryView>> {
         self.read(|view| view.find_repositories(&find))
     }
 
-/// Lists the artifacts of a repository, or returns `None` if it does not exist. Cost is proportional to offset plus
+    /// Lists the artifacts of a repository, or returns `None` if it does not exist. Cost is proportional to offset plus
     /// page size.
     pub fn artifacts<'a>(
         &'a self,
         repository: &'a RepositoryName,
         order: ArtifactOrder,
         slice: ListingRange,
-    ) -> Answer<'a, Option<CountedPage<ArtifactView>>> {
+    ) -> MetaFuture<'a, Option<CountedPage<ArtifactView>>> {
         self.read(|view| view.artifacts(repository, order, slice))
     }
 
-/// The artifact a reference names in a repository, stored or remote.
+    /// The artifact a reference names in a repository, stored or remote.
     pub fn artifact<'a>(
         &'a self,
         repository: &'a RepositoryName,
         reference: &'a Reference,
-    ) -> Answer<'a, Option<ArtifactView>> {
+    ) -> MetaFuture<'a, Option<ArtifactView>> {
         self.read(|view| view.artifact(repository, reference))
     }
 
-/// The tags that name a manifest, by name, at most `limit`.
+    /// The tags that name a manifest, by name, at most `limit`.
     pub fn tags_of<'a>(
         &'a self,
         repository: &'a RepositoryName,
         digest: &'a Digest,
         limit: usize,
-    ) -> Answer<'a, Vec<TagView>> {
+    ) -> MetaFuture<'a, Vec<TagView>> {
         self.read(|view| view.tags_naming(repository, digest, limit))
     }
 
-/// Lists the tags of a repository by name, or returns `None` if it does not exist. Cost is proportional to offset
+    /// Lists the tags of a repository by name, or returns `None` if it does not exist. Cost is proportional to offset
     /// plus page size.
     pub fn shown_tags<'a>(
         &'a self,
         repository: &'a RepositoryName,
         slice: ListingRange,
-    ) -> Answer<'a, Option<CountedPage<TagView>>> {
+    ) -> MetaFuture<'a, Option<CountedPage<TagView>>> {
         self.read(|view| view.shown_tags(repository, slice))
     }
 
-/// Records pulls, skipping those of deleted content. Pull times never decrease.
-    pub fn note_pulls(&self, pulls: Vec<ManifestPulls>) -> Answer<'_, ()> {
+    /// Records pulls, skipping those of deleted content. Pull times never decrease.
+    pub fn note_pulls(&self, pulls: Vec<ManifestPulls>) -> MetaFuture<'_, ()> {
         // The rows of each pull may be in separate pages.
         Box::pin(self.queue.write(pulls.len() * 4096, move |writing| writing.note_pulls(&pulls)))
     }
 
-/// Counts for status and metrics. Costs no scan.
-    pub fn counts(&self) -> Answer<'_, Counts> {
+    /// Counts for status and metrics. Costs no scan.
+    pub fn counts(&self) -> MetaFuture<'_, Counts> {
         self.read(View::counts)
     }
 }

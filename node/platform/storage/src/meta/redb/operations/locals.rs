@@ -1,80 +1,56 @@
 //! Values that stay on this node, and the outbox of events for the audit log.
 
-use std::collections::BTreeMap;
 use std::future::ready;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use protocol::identity::NodeKey;
-use protocol::record::{FormatLevel, RecordId, ScopeId, StoredRecord};
-use protocol::seam::{Access, FileSystem};
-use protocol::trust::MeshTrust;
-use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
-use tokio::sync::watch;
-
-use crate::meta::redb::failure::Failure;
-use crate::meta::redb::reads::Hold;
-use crate::meta::redb::shared::Shared;
-use crate::meta::redb::tables::{FORMAT, FORMAT_SETTING, OLDEST_FORMAT, PROGRAM_SETTING, View};
-use crate::meta::redb::writer::Queue;
-use crate::meta::{
-    Act, AmendOutcome, Amendment, Answer, ArtifactOrder, ArtifactView, Author, BlobRow, BringOver, Candidate,
-    ChooseHead, ChooseHeadOutcome, Conflict, CountedPage, Counts, DecideTag, DecideTagOutcome, DeletedManifest,
-    DeletedRepository, DeletedTag, DeletedTo, Event, EventDetail, FindRepositories, LinkBlob, LinkOf, Listing,
-    ListingRange, ManifestPulls, MeshMembership, MetaError, MetaStore, MountBlob, Page, ProjectTotals, PublishManifest,
-    PublishOutcome, RecordAt, Referrer, RepositoryOrder, RepositoryView, StoredManifest, StoredProject, TagVersion,
-    TagView, Taken, Topic, TopicEntry, UnlinkedBlob, Verdict, Waiting,
-};
-use crate::Health;
-use crate::sealed::Sealer;
-use ground::workers::TaskScope;
+use crate::meta::redb::tables;
+use crate::meta::{Event, MetaFuture, MetaStore};
 
 impl MetaStore {
-/// Reads a small local value stored with the metadata (format version, password verifier).
-    pub fn setting(&self, name: &'static str) -> Answer<'_, Option<Vec<u8>>> {
+    /// Reads a small local value stored with the metadata (format version, password verifier).
+    pub fn setting(&self, name: &'static str) -> MetaFuture<'_, Option<Vec<u8>>> {
         self.read(|view| view.setting(name))
     }
 
-/// Stores or replaces a setting.
-    pub fn put_setting(&self, name: &'static str, value: Vec<u8>) -> Answer<'_, ()> {
+    /// Stores or replaces a setting.
+    pub fn put_setting(&self, name: &'static str, value: Vec<u8>) -> MetaFuture<'_, ()> {
         self.write(move |writing| writing.tables.settings.put_raw(name.as_bytes(), &value))
     }
 
-/// Reads a local value that an [`Amendment`] stored for this node only.
-    pub fn local(&self, name: String) -> Answer<'_, Option<Vec<u8>>> {
+    /// Reads a local value that an [`Amendment`] stored for this node only.
+    pub fn local(&self, name: String) -> MetaFuture<'_, Option<Vec<u8>>> {
         self.read(|view| view.local(&name))
     }
 
-/// Stores local values in one transaction, without a record. `None` removes a value.
-    pub fn put_locals(&self, values: Vec<(String, Option<Vec<u8>>)>) -> Answer<'_, ()> {
+    /// Stores local values in one transaction, without a record. `None` removes a value.
+    pub fn put_locals(&self, values: Vec<(String, Option<Vec<u8>>)>) -> MetaFuture<'_, ()> {
         #[cfg(any(test, feature = "testing"))]
-if let Some(error) = self.faults.next() {
-return Box::pin(ready(Err(error)));
-}
-self.write(move |writing| writing.put_locals(&values))
+        if let Some(error) = self.faults.next() {
+            return Box::pin(ready(Err(error)));
+        }
+        self.write(move |writing| writing.put_locals(&values))
     }
 
-/// Lists the local values whose names start with `beginning`, as the rest of the name and the value.
-    pub fn locals(&self, beginning: String) -> Answer<'_, Vec<(String, Vec<u8>)>> {
+    /// Lists the local values whose names start with `beginning`, as the rest of the name and the value.
+    pub fn locals(&self, beginning: String) -> MetaFuture<'_, Vec<(String, Vec<u8>)>> {
         self.read(|view| view.locals(&beginning))
     }
 
-/// The oldest events not yet acknowledged, at most `limit`.
-    pub fn outbox(&self, limit: usize) -> Answer<'_, Vec<Event>> {
+    /// The oldest events not yet acknowledged, at most `limit`.
+    pub fn outbox(&self, limit: usize) -> MetaFuture<'_, Vec<Event>> {
         self.read(|view| view.events(limit))
     }
 
-/// Raises the next event position to at least `at_least`, and never lowers it. After a rebuild from an older copy,
+    /// Raises the next event position to at least `at_least`, and never lowers it. After a rebuild from an older copy,
     /// the audit log holds events that this store does not know, and their positions must not be reused.
-    pub fn raise_events(&self, at_least: u64) -> Answer<'_, ()> {
+    pub fn raise_events(&self, at_least: u64) -> MetaFuture<'_, ()> {
         self.write(move |writing| {
             writing.raise_events(at_least);
             Ok(())
         })
     }
 
-/// Drops events up to and including `seq`, which are durable elsewhere.
-    pub fn acknowledge(&self, seq: u64) -> Answer<'_, ()> {
+    /// Drops events up to and including `seq`, which are durable elsewhere.
+    pub fn acknowledge(&self, seq: u64) -> MetaFuture<'_, ()> {
         self.write(move |writing| writing.tables.outbox.remove_through(&tables::position(seq)))
     }
 }

@@ -2,84 +2,67 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use protocol::identity::NodeKey;
-use protocol::record::{FormatLevel, RecordId, ScopeId, StoredRecord};
-use protocol::seam::{Access, FileSystem};
-use protocol::trust::MeshTrust;
-use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
-use tokio::sync::watch;
+use protocol::record::ScopeId;
+use protocol::{Digest, ProjectName};
 
-use crate::meta::redb::failure::Failure;
-use crate::meta::redb::reads::Hold;
-use crate::meta::redb::shared::Shared;
-use crate::meta::redb::tables::{FORMAT, FORMAT_SETTING, OLDEST_FORMAT, PROGRAM_SETTING, View};
-use crate::meta::redb::writer::Queue;
+use crate::meta::redb::tables::View;
 use crate::meta::{
-    Act, AmendOutcome, Amendment, Answer, ArtifactOrder, ArtifactView, Author, BlobRow, BringOver, Candidate,
-    ChooseHead, ChooseHeadOutcome, Conflict, CountedPage, Counts, DecideTag, DecideTagOutcome, DeletedManifest,
-    DeletedRepository, DeletedTag, DeletedTo, Event, EventDetail, FindRepositories, LinkBlob, LinkOf, Listing,
-    ListingRange, ManifestPulls, MeshMembership, MetaError, MetaStore, MountBlob, Page, ProjectTotals, PublishManifest,
-    PublishOutcome, RecordAt, Referrer, RepositoryOrder, RepositoryView, StoredManifest, StoredProject, TagVersion,
-    TagView, Taken, Topic, TopicEntry, UnlinkedBlob, Verdict, Waiting,
+    AmendOutcome, Amendment, AuditContext, Listing, MetaError, MetaFuture, MetaStore, Page, ProjectTotals,
+    StoredProject, TopicEntry,
 };
-use crate::Health;
-use crate::sealed::Sealer;
-use ground::workers::TaskScope;
 
 impl MetaStore {
-/// A project.
-    pub fn project<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, Option<StoredProject>> {
+    /// A project.
+    pub fn project<'a>(&'a self, name: &'a ProjectName) -> MetaFuture<'a, Option<StoredProject>> {
         self.read(|view| view.project(name))
     }
 
-/// Creates a project. Returns `false`, and changes nothing, if the name exists.
-    pub fn create_project(&self, project: StoredProject, act: Act) -> Answer<'_, bool> {
+    /// Creates a project. Returns `false`, and changes nothing, if the name exists.
+    pub fn create_project(&self, project: StoredProject, act: AuditContext) -> MetaFuture<'_, bool> {
         self.write(move |writing| writing.create_project(&project, &act))
     }
 
-/// Projects by name.
-    pub fn projects(&self, page: Page) -> Answer<'_, Listing<StoredProject>> {
+    /// Projects by name.
+    pub fn projects(&self, page: Page) -> MetaFuture<'_, Listing<StoredProject>> {
         self.read(|view| view.project_page(&page))
     }
 
-/// The scope of the project that has a name.
-    pub fn scope<'a>(&'a self, project: &'a ProjectName) -> Answer<'a, Option<ScopeId>> {
+    /// The scope of the project that has a name.
+    pub fn scope<'a>(&'a self, project: &'a ProjectName) -> MetaFuture<'a, Option<ScopeId>> {
         Box::pin(ready(self.shared.read_for_pull(|rows| rows.scope(project)).map_err(MetaError::from)))
     }
 
-/// Every scope that is bound to a project's name, with the name; open, closed or void.
-    pub fn scopes(&self) -> Answer<'_, Vec<(ProjectName, ScopeId)>> {
+    /// Every scope that is bound to a project's name, with the name; open, closed or void.
+    pub fn scopes(&self) -> MetaFuture<'_, Vec<(ProjectName, ScopeId)>> {
         self.read(View::scopes)
     }
 
-/// Bytes a project stores here: of the manifests in its repositories and the blobs that are linked in one and pinned by a
+    /// Bytes a project stores here: of the manifests in its repositories and the blobs that are linked in one and pinned by a
     /// manifest of it, each digest once. What was uploaded and never published does not count.
-    pub fn project_bytes<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, u64> {
+    pub fn project_bytes<'a>(&'a self, name: &'a ProjectName) -> MetaFuture<'a, u64> {
         self.read(|view| view.project_bytes(name))
     }
 
-/// Returns the bytes that manifests and blobs of these sizes would add to [`ProjectTotals::bytes`] if the project
+    /// Returns the bytes that manifests and blobs of these sizes would add to [`ProjectTotals::bytes`] if the project
     /// published them.
-    pub fn added_bytes<'a>(&'a self, name: &'a ProjectName, sizes: &'a BTreeMap<Digest, u64>) -> Answer<'a, u64> {
+    pub fn added_bytes<'a>(&'a self, name: &'a ProjectName, sizes: &'a BTreeMap<Digest, u64>) -> MetaFuture<'a, u64> {
         self.read(|view| view.added_bytes(name, sizes))
     }
 
-/// Returns a project's totals, without a scan.
-    pub fn project_totals<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, ProjectTotals> {
+    /// Returns a project's totals, without a scan.
+    pub fn project_totals<'a>(&'a self, name: &'a ProjectName) -> MetaFuture<'a, ProjectTotals> {
         self.read(|view| view.project_totals(name))
     }
 
-/// Lists up to `limit` entries of governed state that changed after change `after`, each topic once, in the order
+    /// Lists up to `limit` entries of governed state that changed after change `after`, each topic once, in the order
     /// of their last changes. With 0, lists all topics that ever had an entry.
-    pub fn entries(&self, after: u64, limit: usize) -> Answer<'_, Vec<TopicEntry>> {
+    pub fn entries(&self, after: u64, limit: usize) -> MetaFuture<'_, Vec<TopicEntry>> {
         self.read(|view| view.entries_since(after, limit))
     }
 
-/// Applies an amendment, if no entry changed since its author read them.
-    pub fn amend(&self, amend: Amendment) -> Answer<'_, AmendOutcome> {
+    /// Applies an amendment, if no entry changed since its author read them.
+    pub fn amend(&self, amend: Amendment) -> MetaFuture<'_, AmendOutcome> {
         self.write(move |writing| writing.amend(&amend))
     }
 }

@@ -1,33 +1,18 @@
 //! Records, conflicts between them, and this node's identity as their author.
 
-use std::collections::BTreeMap;
-use std::future::ready;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::{FormatLevel, RecordId, ScopeId, StoredRecord};
-use protocol::seam::{Access, FileSystem};
+use protocol::record::{RecordId, StoredRecord};
 use protocol::trust::MeshTrust;
-use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 use tokio::sync::watch;
 
-use crate::meta::redb::failure::Failure;
-use crate::meta::redb::reads::Hold;
-use crate::meta::redb::shared::Shared;
-use crate::meta::redb::tables::{FORMAT, FORMAT_SETTING, OLDEST_FORMAT, PROGRAM_SETTING, View};
-use crate::meta::redb::writer::Queue;
 use crate::meta::{
-    Act, AmendOutcome, Amendment, Answer, ArtifactOrder, ArtifactView, Author, BlobRow, BringOver, Candidate,
-    ChooseHead, ChooseHeadOutcome, Conflict, CountedPage, Counts, DecideTag, DecideTagOutcome, DeletedManifest,
-    DeletedRepository, DeletedTag, DeletedTo, Event, EventDetail, FindRepositories, LinkBlob, LinkOf, Listing,
-    ListingRange, ManifestPulls, MeshMembership, MetaError, MetaStore, MountBlob, Page, ProjectTotals, PublishManifest,
-    PublishOutcome, RecordAt, Referrer, RepositoryOrder, RepositoryView, StoredManifest, StoredProject, TagVersion,
-    TagView, Taken, Topic, TopicEntry, UnlinkedBlob, Verdict, Waiting,
+    AuditContext, ChooseHead, ChooseHeadOutcome, Conflict, DecideTag, DecideTagOutcome, EventDetail, Ingested, Listing,
+    MeshMembership, MetaError, MetaFuture, MetaStore, RecordAt, Topic,
 };
-use crate::Health;
 use crate::sealed::Sealer;
-use ground::workers::TaskScope;
 
 impl MetaStore {
     /// Returns the cursor of the newest record. It bisects, because reading all records takes seconds.
@@ -43,16 +28,16 @@ impl MetaStore {
         Ok(low)
     }
 
-/// Ingests records from other sites, with any available values. The caller must have verified their signatures.
+    /// Ingests records from other sites, with any available values. The caller must have verified their signatures.
     /// Records of authors who never had a grant are skipped and reported. Content that is then no longer alive is
     /// removed as by [`MetaStore::delete_manifest`]. Idempotent, and a repeat may supply a missing value.
-    pub fn take_in(&self, heard: Vec<StoredRecord>, due: Timestamp) -> Answer<'_, Taken> {
+    pub fn take_in(&self, heard: Vec<StoredRecord>, due: Timestamp) -> MetaFuture<'_, Ingested> {
         let value = |held: &StoredRecord| held.value.as_ref().map_or(0, |value| value.len());
         let weight = heard.iter().map(|held| held.record.as_bytes().len() + value(held)).sum();
         Box::pin(self.queue.write(weight, move |writing| writing.take_in(&heard, due)))
     }
 
-/// Writes a trust record as this node and evaluates it at once. It follows all heads of its topic, and without a
+    /// Writes a trust record as this node and evaluates it at once. It follows all heads of its topic, and without a
     /// value it ends them. Content that is then no longer alive is removed as by [`MetaStore::delete_manifest`]. Emits
     /// the event `tell`, if given.
     pub fn testify(
@@ -60,9 +45,9 @@ impl MetaStore {
         topic: Topic,
         value: Option<Vec<u8>>,
         due: Timestamp,
-        act: Act,
+        act: AuditContext,
         tell: Option<EventDetail>,
-    ) -> Answer<'_, RecordId> {
+    ) -> MetaFuture<'_, RecordId> {
         Box::pin(self.queue.write(value.as_ref().map_or(0, Vec::len), move |writing| {
             let id = writing.testify(topic.clone(), value.clone(), None, due, &act)?;
             tell.iter().try_for_each(|what| writing.tell(&act, what.clone()))?;
@@ -70,7 +55,7 @@ impl MetaStore {
         }))
     }
 
-/// Like `testify`, but follows only the versions in `prev`, so other sites' concurrent versions remain heads.
+    /// Like `testify`, but follows only the versions in `prev`, so other sites' concurrent versions remain heads.
     /// Returns `None`, and writes nothing, if the first of them is no longer a head.
     pub fn restate(
         &self,
@@ -78,8 +63,8 @@ impl MetaStore {
         value: Option<Vec<u8>>,
         prev: Vec<RecordId>,
         due: Timestamp,
-        act: Act,
-    ) -> Answer<'_, Option<RecordId>> {
+        act: AuditContext,
+    ) -> MetaFuture<'_, Option<RecordId>> {
         Box::pin(self.queue.write(value.as_ref().map_or(0, Vec::len), move |writing| {
             if !writing.is_head(&topic, prev.first())? {
                 return Ok(None);
@@ -88,85 +73,85 @@ impl MetaStore {
         }))
     }
 
-/// Handles a clock that was ahead and is now correct. Returns whether new records would have been dated after it.
+    /// Handles a clock that was ahead and is now correct. Returns whether new records would have been dated after it.
     /// If so, a new incarnation begins, which uses the corrected time.
-    pub fn set_back(&self, now: Timestamp) -> Answer<'_, bool> {
+    pub fn set_back(&self, now: Timestamp) -> MetaFuture<'_, bool> {
         Box::pin(self.queue.write(0, move |writing| Ok(writing.author.set_back(&mut writing.pen, now))))
     }
 
-/// Lists up to `limit` topics with more than one head that is not a delete. Scans all topics. Observations of an
+    /// Lists up to `limit` topics with more than one head that is not a delete. Scans all topics. Observations of an
     /// upstream's tag never conflict: the latest wins.
-    pub fn conflicts(&self, limit: usize) -> Answer<'_, Vec<Conflict>> {
+    pub fn conflicts(&self, limit: usize) -> MetaFuture<'_, Vec<Conflict>> {
         self.read(|view| view.conflicts(limit))
     }
 
-/// Points a tag at the digest that a user chose, with a record that follows all heads. Also writes the row and an
+    /// Points a tag at the digest that a user chose, with a record that follows all heads. Also writes the row and an
     /// event.
-    pub fn decide_tag(&self, decide: DecideTag) -> Answer<'_, DecideTagOutcome> {
+    pub fn decide_tag(&self, decide: DecideTag) -> MetaFuture<'_, DecideTagOutcome> {
         self.write(move |writing| writing.decide_tag(&decide))
     }
 
-/// Resolves a conflict on anything but a tag, by repeating one head in a record that follows all of them. Emits an
+    /// Resolves a conflict on anything but a tag, by repeating one head in a record that follows all of them. Emits an
     /// event.
-    pub fn choose_head(&self, choose: ChooseHead) -> Answer<'_, ChooseHeadOutcome> {
+    pub fn choose_head(&self, choose: ChooseHead) -> MetaFuture<'_, ChooseHeadOutcome> {
         self.write(move |writing| writing.choose_head(&choose))
     }
 
-/// The mesh this node is in.
+    /// The mesh this node is in.
     pub fn membership(&self) -> Arc<MeshMembership> {
         self.shared.author.membership()
     }
 
-/// Switches to another of this node's grants, which must be stored here and valid.
+    /// Switches to another of this node's grants, which must be stored here and valid.
     pub fn adopt(&self, membership: MeshMembership) {
         self.shared.author.adopt(membership);
         self.shared.commits.send_modify(|commits| *commits += 1);
     }
 
-/// The key that signs this node's records.
+    /// The key that signs this node's records.
     pub fn author(&self) -> NodeKey {
         self.shared.author.key()
     }
 
-/// Signs a statement with this node's key. `context` provides domain separation between kinds of statements.
+    /// Signs a statement with this node's key. `context` provides domain separation between kinds of statements.
     pub fn sign(&self, context: &'static str, statement: &[u8]) -> protocol::identity::Signature {
         self.shared.author.secret().sign(&blake3::derive_key(context, statement))
     }
 
-/// The sealer for secrets that this node must read again.
+    /// The sealer for secrets that this node must read again.
     pub fn sealer(&self) -> Sealer {
         Sealer::of(self.shared.author.secret())
     }
 
-/// The trust state according to the committed trust records.
+    /// The trust state according to the committed trust records.
     pub fn trust(&self) -> Arc<MeshTrust> {
         self.shared.trust()
     }
 
-/// A counter that advances with each commit that changed something, and after [`MetaStore::adopt`], which changes
+    /// A counter that advances with each commit that changed something, and after [`MetaStore::adopt`], which changes
     /// this node's rights.
     pub fn commits(&self) -> watch::Receiver<u64> {
         self.shared.commits.subscribe()
     }
 
-/// Lists up to `limit` records in arrival order after the cursor `after` (0 for the start). Also returns the cursor
+    /// Lists up to `limit` records in arrival order after the cursor `after` (0 for the start). Also returns the cursor
     /// of the last one, or `after` if there are none. Each record is listed once, even if its value arrives later.
-    pub fn kept(&self, after: u64, limit: usize) -> Answer<'_, (Vec<StoredRecord>, u64)> {
+    pub fn kept(&self, after: u64, limit: usize) -> MetaFuture<'_, (Vec<StoredRecord>, u64)> {
         self.read(|view| view.arrived(after, limit))
     }
 
-/// Returns records by id, in the given order. Skips those that are not stored.
-    pub fn held_records(&self, ids: Vec<RecordId>) -> Answer<'_, Vec<StoredRecord>> {
+    /// Returns records by id, in the given order. Skips those that are not stored.
+    pub fn held_records(&self, ids: Vec<RecordId>) -> MetaFuture<'_, Vec<StoredRecord>> {
         self.read(|view| view.held_records(&ids))
     }
 
-/// Lists the stored records after `after`, in the order of [`RecordAt`].
-    pub fn records(&self, after: Option<RecordAt>, limit: usize) -> Answer<'_, Listing<StoredRecord>> {
+    /// Lists the stored records after `after`, in the order of [`RecordAt`].
+    pub fn records(&self, after: Option<RecordAt>, limit: usize) -> MetaFuture<'_, Listing<StoredRecord>> {
         self.read(|view| view.record_page(after.as_ref(), limit))
     }
 
-/// Returns the heads of a topic, the live one first and deletes last. Empty if the topic has no records.
-    pub fn heads<'a>(&'a self, topic: &'a Topic) -> Answer<'a, Vec<StoredRecord>> {
+    /// Returns the heads of a topic, the live one first and deletes last. Empty if the topic has no records.
+    pub fn heads<'a>(&'a self, topic: &'a Topic) -> MetaFuture<'a, Vec<StoredRecord>> {
         self.read(|view| view.heads(topic))
     }
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use protocol::seam::File;
+use protocol::io::File;
 
 use crate::meta::redb::tables::{FORMAT, OLDEST_FORMAT};
 

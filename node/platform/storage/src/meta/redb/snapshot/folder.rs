@@ -12,7 +12,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use protocol::Timestamp;
-use protocol::seam::{Access, EntryKind, FileSystem};
+use protocol::io::{Access, EntryKind, FileSystem};
 
 use super::file::CheckedFile;
 use super::restore::MetadataSnapshot;

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use protocol::seam::{Access, File, FileSystem};
+use protocol::io::{Access, File, FileSystem};
 use redb::{Builder, TableDefinition};
 
 use super::file::{ChainRows, CheckedFile, FileCursor};

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ground::workers::TaskScope;
+use base::workers::TaskScope;
 use redb::{ReadableDatabase as _, TableDefinition, TableHandle as _};
 use simulations::disk::{Fault, OpKind};
 use simulations::{Rng, SimDisk};
 
 use super::*;
 use crate::Health;
-use crate::meta::redb::OpenRedb;
+use crate::meta::redb::OpenMetaStore;
 use crate::meta::redb::backend::Frozen;
 use crate::meta::tests_author;
 use crate::snapshots::Snapshots;
@@ -32,7 +32,7 @@ impl Site {
         let (disk, scope) = (SimDisk::new(), TaskScope::new());
         let (fs, path, health, author) = (disk.file_system(), "/meta.redb".into(), Health::new(), tests_author());
         fs.create_dir_all(Path::new(DIR)).unwrap();
-        let options = OpenRedb { fs, path, cache: 1 << 20, sync: true, health, author, scope: scope.clone() };
+        let options = OpenMetaStore { fs, path, cache: 1 << 20, sync: true, health, author, scope: scope.clone() };
         let site = Self { disk, meta: MetaStore::open(options).unwrap(), scope };
         site.change((0..count).map(|key| (key, Some(key)))).await;
         site

@@ -2,10 +2,10 @@
 
 use redb::{ReadableTableMetadata as _, TableHandle as _};
 
-use super::{Arc, Author, Health, MemoryDisk, NodeSecret, OpenRedb, PATH, TaskScope};
+use super::{Arc, Author, Health, MemoryDisk, NodeSecret, OpenMetaStore, PATH, TaskScope};
 use crate::meta::contract::{Site, act, at, manifest, needed, tag};
 use crate::meta::redb::{MetaStore, tables};
-use crate::meta::{MeshMembership, MetaStore, tests_author};
+use crate::meta::{MeshMembership, tests_author};
 
 const PUSHES: u64 = 520;
 
@@ -14,9 +14,9 @@ const BUDGET: u64 = 3600;
 
 fn other_site() -> MetaStore {
     let membership = MeshMembership::clone(&tests_author().membership());
-    let author = Author::new(NodeSecret::from_seed([8; 32]), membership, Arc::new(ground::world::RealEntropy));
+    let author = Author::new(NodeSecret::from_seed([8; 32]), membership, Arc::new(base::os::RealEntropy));
     let (fs, health, scope) = (Arc::new(MemoryDisk::default()), Health::new(), TaskScope::new());
-    MetaStore::open(OpenRedb { fs, path: PATH.into(), cache: 1 << 24, sync: true, health, author, scope }).unwrap()
+    MetaStore::open(OpenMetaStore { fs, path: PATH.into(), cache: 1 << 24, sync: true, health, author, scope }).unwrap()
 }
 
 fn bytes_of_tables(meta: &MetaStore) -> Vec<(&'static str, u64, u64)> {

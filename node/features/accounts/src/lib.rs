@@ -1,0 +1,97 @@
+//! Administration of users, groups, robots, members and access keys, and of the identity sources: LDAP directories,
+//! OIDC providers and workload trusts.
+//!
+//! The crate `auth` checks credentials, and `model` holds the accounts. This one applies the permits and talks to providers.
+
+mod access_keys;
+pub mod identity;
+mod ldap_directory_kind;
+pub mod members;
+pub mod oidc;
+mod oidc_provider_kind;
+mod robots;
+mod role_kind;
+mod users;
+mod workload_trust_kind;
+mod workloads;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use audit::AuditTrail;
+use auth::UnknownIssuerKeys;
+use base::workers::TaskScope;
+use cache::ProxyCache;
+use model::Model;
+use protocol::io::{Clock, Entropy};
+use resources::Resources;
+use site::{Site, logins};
+use storage::Store;
+use wiring::{Handles, Registrations};
+
+pub use identity::SourceRequestError;
+pub use identity::harbor_settings::SEARCH_PASSWORD;
+pub use ldap_directory_kind::LdapDirectoryKind;
+pub use members::{MemberSelector, ProjectMembership};
+pub use oidc::OidcError;
+pub use oidc::flow::{BrowserLogin, CALLBACK_PATH, ProviderAnswer, ProviderLogin};
+pub use oidc::harbor::{CLIENT_SECRET, shown};
+pub use oidc_provider_kind::OidcProviderKind;
+pub use robots::{NewRobot, RequestedPermission, RobotUpdate, creator, gifts_of};
+pub use role_kind::RoleKind;
+pub use users::{NewPassword, NewUser, RequestOrigin, UserError};
+pub use workload_trust_kind::WorkloadTrustKind;
+
+/// The interval for checking whether a provider or a workload issuer has to be queried.
+const PROVIDERS_PERIOD: Duration = Duration::from_secs(1);
+
+/// Manages accounts and identity sources.
+#[derive(Clone, Debug)]
+pub struct Accounts {
+    store: Arc<Store>,
+    model: Arc<Model>,
+    site: Arc<Site>,
+    cache: ProxyCache,
+    audit: Arc<AuditTrail>,
+    resources: Arc<Resources>,
+    clock: Arc<dyn Clock>,
+    entropy: Arc<dyn Entropy>,
+    scope: TaskScope,
+    key_fetches: Arc<workloads::KeyFetches>,
+    oidc: Arc<oidc::OidcState>,
+}
+
+impl Accounts {
+    /// Creates the service.
+    #[must_use]
+    pub fn new(node: &Handles) -> Arc<Self> {
+        Arc::new(Self {
+            store: Arc::clone(&node.store),
+            model: Arc::clone(&node.model),
+            site: Arc::clone(&node.site),
+            cache: node.cache.clone(),
+            audit: Arc::clone(&node.audit),
+            resources: Arc::clone(&node.resources),
+            clock: Arc::clone(&node.clock),
+            entropy: Arc::clone(&node.entropy),
+            scope: node.scope.clone(),
+            key_fetches: Arc::default(),
+            oidc: Arc::default(),
+        })
+    }
+
+    /// Adds the service's background work and peer protocols to a node.
+    pub fn register(self: &Arc<Self>, node: &mut Registrations, unknown_keys: UnknownIssuerKeys) {
+        node.protocol(logins::PROVIDER_HEAD, self, |this, peer, exchange| logins::serve(this, peer, exchange));
+        let refresh = (Arc::clone(self), node.workers.scope().clone());
+        node.periodic("people of providers", PROVIDERS_PERIOD, &refresh, async |(this, scope)| {
+            Box::pin(this.refresh_provider_people(&scope)).await;
+        });
+        node.worker("keys of issuers", self, async move |this| {
+            loop {
+                this.clock.sleep(PROVIDERS_PERIOD).await;
+                Box::pin(this.fetch_issuer_keys(&unknown_keys)).await;
+            }
+        });
+    }
+}

@@ -1,0 +1,162 @@
+//! Administration of a node and its mesh: status and overview, settings, sites, conflicts, the control of jobs, live
+//! updates for the console, and the import of a node's data after it joined.
+//!
+//! It reports on the other features, so it lies above them.
+
+mod configuration;
+mod conflicts;
+mod duplicate_projects;
+mod forwarded_changes;
+mod import_job;
+mod inherited_jobs;
+mod job_control;
+mod job_service;
+mod live;
+mod migration;
+mod overview;
+mod project_details;
+mod replay;
+mod sites;
+mod statistics;
+mod status;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use accounts::Accounts;
+use artifacts::Artifacts;
+use audit::AuditTrail;
+use base::telemetry::Metrics;
+use base::workers::TaskScope;
+use cache::ProxyCache;
+use content::Content;
+use jobs::Jobs;
+use lifecycle::Lifecycle;
+use model::Model;
+use placement::Placement;
+use projects::Projects;
+use protocol::Timestamp;
+use protocol::identity::NodeSecret;
+use protocol::io::Clock;
+use registry::{Core, Registry};
+use scanning::Scanning;
+use site::Site;
+use storage::snapshots::Snapshots;
+use storage::{DiskSpace, Store};
+use transfer::Transfers;
+use wiring::{Handles, Registrations};
+
+use duplicate_projects::DuplicateProjects;
+
+pub use configuration::{ConfigurationError, configuration_items};
+pub use live::history::SeriesRange;
+pub use migration::{Migration, OpenMigration};
+pub use project_details::ProjectDetails;
+
+/// The dependencies of [`Admin`] beside the core.
+#[derive(Debug)]
+pub struct AdminParts {
+    /// The artifacts service.
+    pub artifacts: Arc<Artifacts>,
+    /// The accounts service.
+    pub accounts: Arc<Accounts>,
+    /// The scanning service.
+    pub scanning: Arc<Scanning>,
+    /// The placement service.
+    pub placement: Arc<Placement>,
+    /// The lifecycle service.
+    pub lifecycle: Arc<Lifecycle>,
+    /// The metadata snapshots.
+    pub snapshots: Snapshots,
+    /// The migration of this node's pre-join data, while it is unfinished.
+    pub migration: Option<Arc<Migration>>,
+    /// The node's key.
+    pub secret: NodeSecret,
+}
+
+/// Reports on the node and administers it.
+#[derive(Clone, Debug)]
+pub struct Admin {
+    store: Arc<Store>,
+    disk: DiskSpace,
+    model: Arc<Model>,
+    site: Arc<Site>,
+    transfers: Transfers,
+    cache: ProxyCache,
+    audit: Arc<AuditTrail>,
+    jobs: Arc<Jobs>,
+    projects: Arc<Projects>,
+    content: Arc<Content>,
+    registry: Arc<Registry>,
+    artifacts: Arc<Artifacts>,
+    accounts: Arc<Accounts>,
+    scanning: Arc<Scanning>,
+    placement: Arc<Placement>,
+    lifecycle: Arc<Lifecycle>,
+    metrics: Arc<Metrics>,
+    clock: Arc<dyn Clock>,
+    scope: TaskScope,
+    snapshots: Snapshots,
+    migration: Option<Arc<Migration>>,
+    twins: Arc<DuplicateProjects>,
+    live: Arc<live::LiveState>,
+    /// The wall-clock and the monotonic time of the start.
+    started: (Timestamp, Duration),
+    listen: Arc<OnceLock<Vec<String>>>,
+    /// The data directory, for display.
+    data: String,
+}
+
+impl Admin {
+    /// Creates the service.
+    #[must_use]
+    pub fn new(node: &Handles, core: &Core, parts: AdminParts) -> Arc<Self> {
+        Arc::new(Self {
+            store: Arc::clone(&node.store),
+            disk: node.disk.clone(),
+            model: Arc::clone(&node.model),
+            site: Arc::clone(&node.site),
+            transfers: node.transfers.clone(),
+            cache: node.cache.clone(),
+            audit: Arc::clone(&node.audit),
+            jobs: Arc::clone(&node.jobs),
+            projects: Arc::clone(&core.projects),
+            content: Arc::clone(&core.content),
+            registry: Arc::clone(&core.registry),
+            artifacts: parts.artifacts,
+            accounts: parts.accounts,
+            scanning: parts.scanning,
+            placement: parts.placement,
+            lifecycle: parts.lifecycle,
+            metrics: Arc::clone(&node.metrics),
+            clock: Arc::clone(&node.clock),
+            scope: node.scope.clone(),
+            snapshots: parts.snapshots,
+            migration: parts.migration,
+            twins: DuplicateProjects::new(
+                Arc::clone(&node.store),
+                Arc::clone(&node.model),
+                Arc::clone(&node.site),
+                parts.secret,
+                Arc::clone(&node.clock),
+            ),
+            live: Arc::default(),
+            started: (node.clock.now(), node.clock.monotonic()),
+            listen: Arc::default(),
+            data: node.config.storage.data.display().to_string(),
+        })
+    }
+
+    /// Adds the service's background work and peer protocols to a node.
+    pub fn register(self: &Arc<Self>, node: &mut Registrations) {
+        node.job::<import_job::ImportJob>(self);
+        if let Some(migration) = &self.migration {
+            node.worker("what was before this node joined", migration, Migration::follow);
+        }
+        node.worker("projects that were made twice", &self.twins, DuplicateProjects::follow);
+        node.worker("changes requested by stolen sites", self, async |this| this.follow_thefts().await);
+        node.worker("series", self, async |this| this.keep_series(&this.metrics).await);
+    }
+}

@@ -1,0 +1,125 @@
+//! The end of content: retention, untagged images, delete holds and undelete, garbage collection, and the other
+//! maintenance jobs of the store.
+//!
+//! Retention asks the gates and the placement what else keeps an image, so this crate lies above both.
+
+mod audit_purge;
+mod delete_holds;
+mod delete_untagged;
+mod direct_orders;
+mod gc;
+mod gc_view;
+mod late_records;
+mod retention;
+mod retention_rule_kind;
+mod scrub;
+mod snapshot;
+mod undelete;
+mod undelete_copy;
+mod untagged;
+
+use std::sync::Arc;
+
+use artifacts::Artifacts;
+use audit::AuditTrail;
+use base::telemetry::Metrics;
+use base::workers::TaskScope;
+use content::Content;
+use gates::Gates;
+use jobs::Jobs;
+use model::Model;
+use placement::Placement;
+use projects::Projects;
+use protocol::io::Clock;
+use registry::{Core, Registry};
+use resources::Resources;
+use site::Site;
+use site::services::PULLS_HEAD;
+use storage::Store;
+use storage::snapshots::Snapshots;
+use tokio::sync::Semaphore;
+use webhooks::Webhooks;
+use wiring::{Handles, Registrations};
+
+pub use audit_purge::{AuditPurgeJob, describe_report};
+pub use direct_orders::MaintenanceOrder;
+pub use gc::GcJob;
+pub use gc_view::GcOptions;
+pub use retention::evaluation::PreviewQuery;
+pub use retention::harbor_form::retention_templates;
+pub use retention::{RetentionError, has_policy};
+pub use retention_rule_kind::RetentionRuleKind;
+pub use scrub::ScrubJob;
+pub use untagged::UntaggedFilter;
+
+/// Deletes and restores content, and maintains the store.
+#[derive(Clone, Debug)]
+pub struct Lifecycle {
+    store: Arc<Store>,
+    model: Arc<Model>,
+    site: Arc<Site>,
+    audit: Arc<AuditTrail>,
+    jobs: Arc<Jobs>,
+    resources: Arc<Resources>,
+    projects: Arc<Projects>,
+    content: Arc<Content>,
+    gates: Arc<Gates>,
+    registry: Arc<Registry>,
+    artifacts: Arc<Artifacts>,
+    placement: Arc<Placement>,
+    webhooks: Arc<Webhooks>,
+    metrics: Arc<Metrics>,
+    clock: Arc<dyn Clock>,
+    scope: TaskScope,
+    snapshots: Snapshots,
+    /// Most bytes a scrub reads in a second.
+    scrub_rate: u64,
+    /// Peers' queries about pulls are processed one at a time.
+    pull_reports: Arc<Semaphore>,
+}
+
+impl Lifecycle {
+    /// Creates the service.
+    #[must_use]
+    pub fn new(
+        node: &Handles,
+        core: &Core,
+        artifacts: &Arc<Artifacts>,
+        placement: &Arc<Placement>,
+        webhooks: &Arc<Webhooks>,
+        snapshots: Snapshots,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            store: Arc::clone(&node.store),
+            model: Arc::clone(&node.model),
+            site: Arc::clone(&node.site),
+            audit: Arc::clone(&node.audit),
+            jobs: Arc::clone(&node.jobs),
+            resources: Arc::clone(&node.resources),
+            projects: Arc::clone(&core.projects),
+            content: Arc::clone(&core.content),
+            gates: Arc::clone(&core.gates),
+            registry: Arc::clone(&core.registry),
+            artifacts: Arc::clone(artifacts),
+            placement: Arc::clone(placement),
+            webhooks: Arc::clone(webhooks),
+            metrics: Arc::clone(&node.metrics),
+            clock: Arc::clone(&node.clock),
+            scope: node.scope.clone(),
+            snapshots,
+            scrub_rate: node.config.scrub.rate.0,
+            pull_reports: Arc::new(Semaphore::new(1)),
+        })
+    }
+
+    /// Adds the service's background work and peer protocols to a node.
+    pub fn register(self: &Arc<Self>, node: &mut Registrations) {
+        node.job::<retention::job::RetentionJob>(self);
+        node.job::<delete_untagged::DeleteUntaggedJob>(self);
+        node.job::<GcJob>(self);
+        node.job::<ScrubJob>(self);
+        node.job::<snapshot::SnapshotJob>(self);
+        node.job::<AuditPurgeJob>(self);
+        node.protocol(PULLS_HEAD, self, async |this, peer, exchange| this.answer_with_pulls(peer, exchange).await);
+    }
+}

@@ -1,0 +1,60 @@
+//! Read-only mode, against every route of the table and every request of the registry's own interface.
+
+use serde_json::{Value, json};
+use server::read_only::ALLOWED;
+
+use super::Edge;
+use super::matrix::REGISTRY;
+use crate::route::PREFIX;
+use crate::table;
+
+async fn set(edge: &Edge, is_on: bool) {
+    assert_eq!(edge.order("PUT", "/configurations", json!({ "read_only": is_on })).await.status, 200);
+}
+
+#[tokio::test]
+async fn read_only_mode_refuses_every_change_that_is_not_listed() {
+    let edge = Edge::start().await;
+    let digest = edge.push_image("open/app", Some("v1"), "app").await;
+    set(&edge, true).await;
+    let of_api = table::all().iter().map(|route| {
+        let path =
+            route.variables().fold(route.path.to_owned(), |path, name| path.replace(&format!("{{{name}}}"), "1"));
+        (route.method, format!("{PREFIX}{path}"), ALLOWED.contains(&route.operation))
+    });
+    let of_clients = REGISTRY.into_iter().chain([("PUT", "blobs/uploads/00000000000000000000000000000000")]);
+    let of_clients = of_clients.map(|(method, path)| {
+        let path = path.replace("{digest}", &digest.to_string()).replace("{blob}", &digest.to_string());
+        (method, format!("/v2/open/app/{path}"), false)
+    });
+    let mut allowed = 0;
+    for (method, target, is_allowed) in
+        of_api.chain(of_clients).filter(|(method, ..)| !["GET", "HEAD"].contains(method))
+    {
+        let answer = edge.admin(method, &target, "", br#"{"no such field":1}"#).await;
+        let is_refused = answer.status == 403 && String::from_utf8_lossy(&answer.body).contains("is set read-only");
+        assert_eq!(is_refused, !is_allowed, "{method} {target}: {answer:?}");
+        allowed += usize::from(is_allowed);
+    }
+    assert_eq!(allowed, ALLOWED.len(), "the list names an operation that is no change, or does not exist");
+    assert_eq!(edge.admin("GET", "/v2/open/app/manifests/v1", "", b"").await.status, 200);
+}
+
+#[tokio::test]
+async fn a_job_that_was_ordered_before_read_only_mode_deletes_nothing() {
+    let edge = Edge::start().await;
+    let digest = edge.push_image("open/app", Some("v1"), "app").await;
+    assert_eq!(edge.admin("DELETE", "/v2/open/app/manifests/v1", "", b"").await.status, 202);
+    let manifest = format!("/v2/open/app/manifests/{digest}");
+    let job = json!({ "kind": "delete-untagged", "parameters": { "older_than": "0s" } });
+    edge.steer("all", "pause").await;
+    assert_eq!(edge.order("POST", "/mesh/jobs", job.clone()).await.status, 200);
+    set(&edge, true).await;
+    edge.steer("all", "resume").await;
+    assert_eq!(edge.ended_job("delete-untagged-1").await["result"], 0);
+    assert_eq!(edge.order("POST", "/mesh/node/gc?untagged=true&older_than=0s", Value::Null).await.status, 403);
+    assert_eq!(edge.admin("GET", &manifest, "", b"").await.status, 200);
+    set(&edge, false).await;
+    assert_eq!(edge.order("POST", "/mesh/jobs", job).await.status, 200);
+    assert_eq!(edge.ended_job("delete-untagged-2").await["result"], 1);
+}

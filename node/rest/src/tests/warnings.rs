@@ -1,0 +1,88 @@
+//! A success that leaves something undone names it in a `Warning`, and one that does not has none.
+
+use serde_json::{Value, json};
+
+use super::Edge;
+use super::requests::number;
+
+/// Sends requests that must succeed. Each comes with a part of its warning, or with an empty text if it must have none.
+async fn expect_warnings(edge: &Edge, rows: &[(&str, &str, Value, &str)]) {
+    for (method, path, body, expected) in rows {
+        let answer = edge.order(method, path, body.clone()).await;
+        let warning = answer.header("warning").unwrap_or_default();
+        let is_right = warning.contains(expected) && warning.is_empty() == expected.is_empty();
+        assert!((200..300).contains(&answer.status) && is_right, "{method} {path} {body}: {answer:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_webhook_warns_of_the_setting_that_stops_its_events() {
+    const HOOKS: &str = "/projects/open/webhook/policies";
+    let edge = Edge::start().await;
+    let hook = |name: &str, host: &str, enabled: bool| json!({ "name": name, "url": format!("http://{host}:9/in"), "enabled": enabled, "event_types": ["push"] });
+    let first = format!("{HOOKS}/{}", number(&edge.order("POST", HOOKS, hook("first", "127.0.0.1", false)).await));
+    let rows = [
+        ("POST", HOOKS, hook("by-address", "127.0.0.1", true), "webhook_allowed_networks"),
+        ("POST", HOOKS, hook("by-name", "localhost", true), "webhook_allowed_networks"),
+        ("POST", HOOKS, hook("disabled", "127.0.0.1", false), ""),
+        ("PUT", &*first, json!({ "enabled": true }), "webhook_allowed_networks"),
+        ("PUT", "/configurations", json!({ "webhook_allowed_networks": "127.0.0.1" }), ""),
+        ("POST", HOOKS, hook("allowed", "127.0.0.1", true), ""),
+        ("PUT", "/configurations", json!({ "notification_enable": false }), ""),
+        ("POST", HOOKS, hook("switched-off", "127.0.0.1", true), "notification_enable"),
+    ];
+    expect_warnings(&edge, &rows).await;
+}
+
+#[tokio::test]
+async fn a_copy_names_the_tags_that_it_does_not_move() {
+    let edge = Edge::start().await;
+    let new = edge.push_image("open/new", Some("latest"), "new").await;
+    let old = edge.push_image("open/live", Some("latest"), "old").await;
+    let copy = |to: &str, from: &str| format!("/projects/open/repositories/{to}/artifacts?from=open/new{from}");
+    let latest = async || edge.shown_at("/projects/open/repositories/live/artifacts/latest").await["digest"].clone();
+    let [unused, taken] = ["fresh", "live"].map(|to| copy(to, &format!("@{new}")));
+    expect_warnings(&edge, &[("POST", &unused, Value::Null, ""), ("POST", &taken, Value::Null, "open/live: latest")])
+        .await;
+    assert_eq!(latest().await, json!(old));
+    expect_warnings(&edge, &[("POST", &copy("live", ":latest"), Value::Null, "")]).await;
+    assert_eq!(latest().await, json!(new));
+}
+
+#[tokio::test]
+async fn a_pause_of_all_queues_names_the_work_that_goes_on() {
+    let action = |action: &str| json!({ "action": action });
+    let rows = [
+        ("PUT", "/jobservice/queues/all", action("pause"), "webhook deliveries go on"),
+        ("PUT", "/jobservice/queues/all", action("resume"), ""),
+        ("PUT", "/jobservice/queues/gc", action("pause"), ""),
+    ];
+    expect_warnings(&Edge::start().await, &rows).await;
+}
+
+#[tokio::test]
+async fn a_garbage_collection_says_what_it_keeps() {
+    let (edge, now) = (Edge::start().await, json!({ "schedule": { "type": "Manual" } }));
+    expect_warnings(&edge, &[("POST", "/system/gc/schedule", now.clone(), "")]).await;
+    edge.ended_job("gc-1").await;
+    edge.push_image("open/app", Some("v1"), "app").await;
+    assert_eq!(edge.order("DELETE", "/projects/open/repositories/app", Value::Null).await.status, 200);
+    expect_warnings(&edge, &[("POST", "/system/gc/schedule", now, "are kept until")]).await;
+    edge.ended_job("gc-2").await;
+    let log = edge.order("GET", "/system/gc/2/log", Value::Null).await;
+    assert!(String::from_utf8_lossy(&log.body).contains("gc --now"), "{log:?}");
+    let run = edge.shown_at("/system/gc/2").await;
+    let result: Value = serde_json::from_str(run["job_parameters"].as_str().unwrap()).unwrap();
+    assert!(result["freed_space"] == 0 && result["kept_space"].as_u64() > Some(0), "{result}");
+}
+
+#[tokio::test]
+async fn a_repository_has_no_artifacts_before_its_first_push() {
+    let edge = Edge::start().await;
+    for query in ["", "?q=tags%3Dv1", "?sort=size"] {
+        assert_eq!(edge.shown_at(&format!("/projects/open/repositories/new/artifacts{query}")).await, json!([]));
+    }
+    for absent in ["/projects/open/repositories/new", "/projects/none/repositories/new/artifacts"] {
+        assert_eq!(edge.order("GET", absent, Value::Null).await.status, 404, "{absent}");
+    }
+}
