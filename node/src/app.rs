@@ -140,7 +140,7 @@ pub enum ServeError {
     /// The accounts.
     #[error("the accounts can't be opened: {0}")]
     Auth(#[from] AuthError),
-    /// The directory of governed state.
+    /// The model.
     #[error("accounts, projects and settings can't be read: {0}")]
     Directory(#[from] ModelError),
     /// The store.

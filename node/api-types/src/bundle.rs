@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Time;
 
-/// What a bundle is to hold. At least one of `site`, `policies` and `images` is needed.
+/// The content of a bundle to export. At least one of `site`, `policies` and `images` is needed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BundleExportReq {
@@ -47,7 +47,7 @@ pub struct BundleReport {
     pub contents: BundleCounts,
     /// For an import: what this site did not have before.
     pub new: Option<BundleCounts>,
-    /// What was asked for and left out, with the reason.
+    /// Requested items that were left out, each with the reason.
     pub problems: Vec<String>,
     pub notes: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! How a client reads answers and writes requests, so that it works with older and newer nodes.
+//! Rules for clients that read answers and write requests, so that they work with older and newer nodes.
 //!
 //! The server reads requests strictly. A client reads the same types through [`Received`], which skips unknown fields and takes
 //! absent or null fields as empty. That does not reach into `#[serde(flatten)]` or untagged enums: avoid them in answers.

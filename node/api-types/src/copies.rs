@@ -10,7 +10,7 @@ use crate::overview::rules::Finding;
 /// The images of the mesh by their number of copies. An image has as many copies as its rarest manifest or blob.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CopyCounts {
-    /// When the count began, in milliseconds since 1970.
+    /// The time when the count began, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub counted: Timestamp,
     /// The sites of the mesh at that time.
@@ -37,7 +37,7 @@ pub struct CopyCounts {
 /// Images that have too few copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyFinding {
-    /// How many images, and what they lack.
+    /// The number of images, and the parts they lack.
     pub summary: String,
     /// The first of them.
     pub examples: String,
@@ -112,7 +112,7 @@ pub struct LastCopies {
     pub images: Vec<LastCopy>,
     /// Other sites that did not answer. Their copies do not count.
     pub offline: Vec<String>,
-    /// Why the site can go only by force; null if it can go.
+    /// The reason why the site can go only by force; null if it can go.
     pub refusal: Option<String>,
 }
 
@@ -125,7 +125,7 @@ pub struct LastCopy {
     pub digest: Digest,
     /// The size of the parts that no other site has.
     pub bytes: u64,
-    /// Why it could not be checked or handed over.
+    /// The reason why it could not be checked or handed over.
     pub problem: Option<String>,
 }
 

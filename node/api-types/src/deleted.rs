@@ -4,7 +4,7 @@ use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What was deleted and may be restored.
+/// Deleted content that may be restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeletedContent {
     /// Those with unseen pushes first, then the newest.
@@ -15,7 +15,7 @@ pub struct DeletedContent {
     pub more: bool,
 }
 
-/// Who made a change.
+/// The author of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangeOrigin {
     /// The account.
@@ -70,7 +70,7 @@ pub struct ImageOnHold {
     pub deleted: Option<ChangeOrigin>,
     /// The ID of its project, if that is deleted.
     pub deleted_project: Option<String>,
-    /// When the hold ends, in milliseconds since 1970.
+    /// The time when the hold ends, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub until: Timestamp,
 }
@@ -83,7 +83,7 @@ pub struct HoldTotals {
     pub bytes: u64,
     /// Whether counting the bytes stopped at its limit.
     pub more: bool,
-    /// When the first hold ends, in milliseconds since 1970.
+    /// The time when the first hold ends, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub next_end: Option<Timestamp>,
     /// Set for one hold period after a nearly full disk ended holds early.
@@ -94,7 +94,7 @@ pub struct HoldTotals {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HoldsEndedEarly {
     pub manifests: u64,
-    /// When it last happened, in milliseconds since 1970.
+    /// The time when it last happened, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub at: Timestamp,
 }

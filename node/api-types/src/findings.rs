@@ -73,11 +73,11 @@ pub struct VulnerabilityItem {
     /// Empty if the image's full report can't be had in time.
     pub desc: String,
     pub links: Vec<String>,
-    /// When it was first seen in this image.
+    /// The time when it was first seen in this image.
     pub first_seen: Time,
 }
 
-/// Which findings to export.
+/// The selection of findings to export.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ScanDataExportRequest {

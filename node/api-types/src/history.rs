@@ -12,7 +12,7 @@ pub struct HistoryEntry {
     pub digest: Option<Digest>,
     /// The account that wrote this version.
     pub actor: String,
-    /// When it was written, in milliseconds since 1970.
+    /// The time when it was written, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub at: Timestamp,
     /// The ID of the record.

@@ -13,9 +13,9 @@ pub struct CertificateStatus {
     pub source: String,
     /// Null while there is no certificate.
     pub validity: Option<CertificateValidity>,
-    /// Why the last attempt to get a new certificate failed.
+    /// The reason why the last attempt to get a new certificate failed.
     pub problem: Option<CertificateProblem>,
-    /// When the node next asks a CA for a certificate, in milliseconds since 1970.
+    /// The time when the node next asks a CA for a certificate, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub next_attempt: Option<Timestamp>,
 }

@@ -22,11 +22,11 @@ pub struct IdentitySourceResp {
     pub people: u64,
     /// The number of groups that are mapped to it.
     pub groups: u64,
-    /// What this site knows about reaching it, in words.
+    /// This site's knowledge of its reachability, in words.
     pub state: String,
     /// Whether `state` needs attention.
     pub has_problem: bool,
-    /// When this site last read all its people.
+    /// The time when this site last read all its people.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refresh_time: Option<Time>,
 }
@@ -52,21 +52,21 @@ pub struct LdapDirectoryResp {
     pub bind_dn: String,
     /// `*****` if this site has the password of that account, otherwise empty.
     pub bind_password: String,
-    /// Where people are.
+    /// The base DN of users.
     pub base_dn: String,
     /// `subtree`, `one` or `base`.
     pub scope: String,
-    /// What a person must match to log in.
+    /// The filter that a user must match to log in.
     pub filter: String,
     /// Default: `sAMAccountName` on Active Directory, otherwise `uid`.
     pub name_attribute: String,
     /// Default: `objectGUID` on Active Directory, otherwise `entryUUID`.
     pub id_attribute: String,
-    /// Where groups are. Default: the domain of `base_dn`.
+    /// The base DN of groups. Default: the domain of `base_dn`.
     pub group_base_dn: String,
     /// `subtree`, `one` or `base`.
     pub group_scope: String,
-    /// What a group must match to count.
+    /// The filter that a group must match to count.
     pub group_filter: String,
     /// Default: `cn`.
     pub group_name_attribute: String,
@@ -78,7 +78,7 @@ pub struct LdapDirectoryResp {
     pub admin_groups: BTreeSet<String>,
     /// The time between two readings of all known people, such as `5m`.
     pub refresh: String,
-    /// How long a request may take outside a log-in, such as `5s`.
+    /// The timeout of a request outside a log-in, such as `5s`.
     pub timeout: String,
     pub creation_time: Time,
     pub update_time: Time,
@@ -118,7 +118,7 @@ pub struct LdapDirectoryReq {
     pub update_time: Option<Ignored>,
 }
 
-/// What a reading of all people of a directory found.
+/// The result of reading all users of a directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DirectoryRefreshResp {
     /// The accounts that were read.
@@ -131,7 +131,7 @@ pub struct DirectoryRefreshResp {
     pub failed: u64,
 }
 
-/// What to test. A test changes nothing.
+/// The subject of a test. A test changes nothing.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct IdentityTestReq {
@@ -159,24 +159,24 @@ pub struct IdentityTestStep {
     /// A short name, such as `connect`.
     pub step: String,
     pub passed: bool,
-    /// What happened, and what to do about a failure.
+    /// The outcome, with advice for a failure.
     pub outcome: String,
 }
 
 /// A group of a person at a source, and what it gives.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct IdentityTestGroup {
-    /// What the source calls it.
+    /// Its name at the source.
     pub source_group: String,
     /// Whether the person is in it through another group.
     pub nested: bool,
     /// The group that is mapped to it. Empty: none is.
     pub group: String,
-    /// What it gives: `developer in team`, `administrator of the system`.
+    /// The rights it gives: `developer in team`, `administrator of the system`.
     pub gives: Vec<String>,
 }
 
-/// How an account is tied to its source.
+/// The link between an account and its source.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct UserIdentity {
     /// `ldap/NAME` or `oidc/NAME`.
@@ -185,11 +185,12 @@ pub struct UserIdentity {
     pub name: String,
     /// The stable id there. Empty until the source has confirmed a person who was linked by name.
     pub id: String,
-    /// Why the source refuses the person: `gone`, `disabled`, `locked`, `expired` or `session_ended`. Empty: it does not.
+    /// The reason why the source refuses the person: `gone`, `disabled`, `locked`, `expired` or `session_ended`. Empty:
+    /// it does not.
     pub refused: String,
     /// The groups that the source puts the person in.
     pub groups: BTreeSet<String>,
-    /// When a confirmation by the source was last written.
+    /// The time when a confirmation by the source was last written.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub confirmation_time: Option<Time>,
     /// Until when the kept password counts while the directory is away.
@@ -217,7 +218,7 @@ pub struct UserLinkReq {
 pub struct GroupLinkReq {
     /// `ldap/NAME`, `oidc/NAME` or `local`.
     pub source: String,
-    /// What the source calls the group. A directory is asked for the distinguished name of a short one. Default: the
+    /// The group's name at the source. A directory is asked for the distinguished name of a short one. Default: the
     /// group's own name.
     pub source_group: Option<String>,
 }

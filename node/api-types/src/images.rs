@@ -1,4 +1,4 @@
-//! Where an image is and how it gets here: the sites that hold it, prefetching, and the plan for a pull.
+//! The location of an image and its way here: the sites that hold it, prefetching, and the plan for a pull.
 
 use protocol::{Digest, Timestamp};
 use schemars::JsonSchema;
@@ -28,7 +28,7 @@ pub struct ImageHolder {
     pub state: String,
     /// For a site that is away: seconds since it was last seen.
     pub seen: Option<u64>,
-    /// Why the site does not have the complete image.
+    /// The reason why the site does not have the complete image.
     pub reason: Option<String>,
 }
 
@@ -47,7 +47,7 @@ pub struct PrefetchReport {
     pub missing_platforms: u64,
 }
 
-/// How the node would answer a pull of a tag.
+/// The node's plan for answering a pull of a tag.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PullExplanation {
     pub image: String,

@@ -1,4 +1,4 @@
-//! What an image is made of, where its parts came from, and what upstreams and projects use.
+//! The parts of an image and their origins, and the usage of upstreams and projects.
 
 use std::collections::BTreeMap;
 
@@ -48,17 +48,17 @@ pub struct ImageLayer {
     pub here: bool,
     /// Whether another manifest that the caller may pull has it too, as far as this site knows.
     pub shared: bool,
-    /// How it came to this site, if that is known.
+    /// Its way to this site, if that is known.
     pub origin: Option<ContentOrigin>,
 }
 
-/// Where content came from.
+/// The origin of content.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ContentOrigin {
     pub kind: OriginKind,
     /// The name of the site or upstream. Null for a push, while no source has answered, and if the caller may not see it.
     pub name: Option<String>,
-    /// Why this source was chosen, in one sentence.
+    /// The reason why this source was chosen, in one sentence.
     pub reason: String,
 }
 
@@ -82,10 +82,10 @@ pub struct RepositoryTag {
     pub digest: Digest,
     /// The size of the artifact.
     pub size: u64,
-    /// When the tag was pushed or cached, in milliseconds since 1970.
+    /// The time when the tag was pushed or cached, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub push_time: Timestamp,
-    /// When it was last pulled at this site, in milliseconds since 1970.
+    /// The time when it was last pulled at this site, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub pull_time: Option<Timestamp>,
     /// The type of the artifact, as in the list of artifacts: `IMAGE`, `CHART` and so on. Empty while its manifest is out of reach.
@@ -110,7 +110,7 @@ pub struct TransferList {
 /// One download of a manifest or a blob.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Transfer {
-    /// When it began, in milliseconds since 1970.
+    /// The time when it began, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub at: Timestamp,
     pub repository: String,
@@ -124,17 +124,17 @@ pub struct Transfer {
     pub size: u64,
     /// The bytes that an earlier download had left on the disk.
     pub resumed_at: u64,
-    /// How long it took, or has taken so far.
+    /// Its duration so far.
     pub millis: u64,
     pub outcome: TransferOutcome,
-    /// Why it failed.
+    /// The reason why it failed.
     pub error: Option<String>,
     pub origin: ContentOrigin,
     /// The sources that were considered, in order.
     pub tried: Vec<TriedSource>,
 }
 
-/// What a download carries.
+/// The kind of content in a download.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TransferKind {
@@ -142,7 +142,7 @@ pub enum TransferKind {
     Blob,
 }
 
-/// How a download ended.
+/// The outcome of a download.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TransferOutcome {
@@ -156,9 +156,9 @@ pub enum TransferOutcome {
 pub struct TriedSource {
     /// The name of the site or upstream.
     pub source: String,
-    /// Why it has this place in the order.
+    /// The reason for its rank.
     pub why: String,
-    /// What it answered, or why it was not asked.
+    /// Its answer, or the reason it was not asked.
     pub outcome: String,
     /// The bytes that it sent.
     #[serde(default)]
@@ -176,7 +176,7 @@ pub struct UpstreamUsage {
     pub name: String,
     /// Null if it has not been asked yet.
     pub healthy: Option<bool>,
-    /// Why its last request failed.
+    /// The reason why its last request failed.
     pub problem: Option<String>,
     /// For how much longer it is skipped after failures.
     pub paused_seconds: Option<u64>,
@@ -206,7 +206,7 @@ pub struct UpstreamRateLimit {
     pub window_seconds: Option<u64>,
 }
 
-/// What takes room on the disk of a node, in bytes.
+/// The usage of a node's disk, in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DiskUsage {
     /// Largest first. Content that two projects share counts for both.
@@ -240,7 +240,7 @@ pub struct ProjectDiskUsage {
     pub stored: u64,
     /// Its storage limit.
     pub quota: Option<u64>,
-    /// What counts against that limit, including content at other sites.
+    /// The bytes that count against that limit, including content at other sites.
     pub quota_used: u64,
 }
 

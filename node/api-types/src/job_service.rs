@@ -13,7 +13,7 @@ pub struct WorkerPool {
     pub worker_pool_id: String,
     pub start_at: Time,
     pub heartbeat_at: Time,
-    /// How many jobs of all kinds together can run at once.
+    /// The number of jobs of all kinds that can run at once.
     pub concurrency: u64,
     pub host: String,
 }
@@ -25,7 +25,7 @@ pub struct JobWorker {
     pub pool_id: String,
     pub job_name: String,
     pub job_id: String,
-    /// When the job was created.
+    /// The time when the job was created.
     pub start_at: Time,
     /// Its progress.
     pub check_in: String,
@@ -41,7 +41,7 @@ pub struct JobQueue {
     pub paused: bool,
 }
 
-/// What is done with a queue.
+/// An action on a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum QueueAction {

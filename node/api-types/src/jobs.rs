@@ -40,7 +40,7 @@ impl JobState {
     }
 }
 
-/// What started a job.
+/// The trigger of a job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum JobTrigger {
@@ -53,13 +53,13 @@ pub enum JobTrigger {
     Condition,
 }
 
-/// How far the current attempt is.
+/// The progress of the current attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobProgress {
     pub done: u64,
     /// Absent when the total is unknown.
     pub total: Option<u64>,
-    /// What is counted, such as `blobs`.
+    /// The unit, such as `blobs`.
     pub unit: String,
 }
 
@@ -88,16 +88,16 @@ pub struct JobInfo {
     pub started_by: String,
     pub state: JobState,
     pub stop_requested: bool,
-    /// How often it began to run, restarts of the node included.
+    /// The number of attempts, restarts of the node included.
     pub attempts: u32,
     pub created: u64,
     pub ended: Option<u64>,
-    /// When the next attempt begins, after a failed one.
+    /// The time when the next attempt begins, after a failed one.
     pub retry_at: Option<u64>,
     pub progress: Option<JobProgress>,
-    /// What it did. Each kind has its own fields.
+    /// The result. Each kind has its own fields.
     pub result: Option<Value>,
-    /// Why the last attempt failed.
+    /// The reason why the last attempt failed.
     pub error: Option<String>,
 }
 
@@ -111,7 +111,7 @@ pub struct JobLogLine {
 /// The newest lines of a job's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobLog {
-    /// How many older lines were dropped.
+    /// The number of older lines that were dropped.
     pub dropped: u64,
     pub lines: Vec<JobLogLine>,
 }
@@ -128,7 +128,7 @@ pub struct JobRequest {
     pub external: bool,
 }
 
-/// How an external job ended.
+/// The outcome of an external job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum JobOutcome {
@@ -153,7 +153,7 @@ pub struct JobReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobSchedule {
     pub kind: String,
-    /// What jobs of this kind do.
+    /// The purpose of jobs of this kind.
     pub summary: String,
     /// `off`, an interval such as `12h`, or five or six cron fields in UTC.
     pub when: String,
@@ -161,7 +161,7 @@ pub struct JobSchedule {
     /// Whether the schedule comes from the node's configuration.
     pub is_default: bool,
     pub next_run: Option<u64>,
-    /// When a run last ended, also one that had nothing to do.
+    /// The time when a run last ended, also one that had nothing to do.
     pub last_run: Option<u64>,
     /// Whether the queue of this kind is paused: its jobs wait.
     #[serde(default)]

@@ -1,9 +1,9 @@
-//! What a page needs to stay current: its session, hints of changes, the history of figures, and the configuration.
+//! Live updates for a page: its session, hints of changes, the history of metrics, and the configuration.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Who the caller is, and the state of the site that answers.
+/// The caller, and the state of the site that answers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CallerSession {
     /// Null for visitors and robots.
@@ -57,7 +57,7 @@ pub enum ChangeTopic {
     Session,
 }
 
-/// What has changed, of the things that the caller may see. It is a hint to reload, and holds no data.
+/// Changes among the things that the caller may see. It is a hint to reload, and holds no data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangeHints {
     /// Send this as `after` or `Last-Event-ID` within five minutes to get what changes from now on.
@@ -70,7 +70,7 @@ pub struct ChangeHints {
 /// The recent history of a node's figures.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeSeries {
-    /// When the first step begins, in milliseconds since 1970. The last step may be incomplete.
+    /// The time when the first step begins, in milliseconds since 1970. The last step may be incomplete.
     pub start: u64,
     pub step_seconds: u64,
     pub series: SeriesPoints,

@@ -1,4 +1,4 @@
-//! How sites join and leave the mesh: invitations, enrolment, removal, and requests for the root key.
+//! Joining and leaving the mesh: invitations, enrolment, removal, and requests for the root key.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -116,7 +116,7 @@ pub struct PendingMachine {
     /// The name of the enrolment key that it used.
     pub key: String,
     pub from: Option<IpAddr>,
-    /// When it first asked, in milliseconds since 1970.
+    /// The time when it first asked, in milliseconds since 1970.
     pub since: u64,
 }
 
@@ -157,7 +157,8 @@ pub struct DenyReq {
 pub struct RemoveSiteReq {
     pub site: String,
     pub how: RemovalReason,
-    /// When the site was compromised, in milliseconds since 1970. Default: the time of an earlier revocation, or else now.
+    /// The time when the site was compromised, in milliseconds since 1970. Default: the time of an earlier revocation,
+    /// or else now.
     #[schemars(with = "Option<u64>")]
     pub since: Option<Timestamp>,
     /// Change nothing, and report the effect of removing the site as compromised.
@@ -168,7 +169,7 @@ pub struct RemoveSiteReq {
     pub force: bool,
 }
 
-/// Why a site is removed.
+/// The reason why a site is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RemovalReason {
@@ -229,15 +230,15 @@ pub struct RemovalPreview {
     pub since: Option<u64>,
     /// The time of the compromise by the revocation that this one repeats or corrects; null for a first one.
     pub earlier_since: Option<u64>,
-    /// What exists now and not afterwards. A tag that moves back is also in `returns`, with its other digest.
+    /// Items that exist now and not afterwards. A tag that moves back is also in `returns`, with its other digest.
     pub goes: AffectedItems,
-    /// What the site admitted, created or pushed, and still exists afterwards.
+    /// Items that the site admitted, created or pushed, and that still exist afterwards.
     pub stays: AffectedItems,
-    /// What the site deleted or had an authority delete before that time, and is still deleted afterwards.
+    /// Items that the site deleted or had an authority delete before that time, and that stay deleted.
     pub stays_deleted: AffectedItems,
-    /// What exists afterwards and not now.
+    /// Items that exist afterwards and not now.
     pub returns: AffectedItems,
-    /// What to check before going on.
+    /// Warnings to check before going on.
     pub warnings: Vec<String>,
 }
 
@@ -292,7 +293,8 @@ pub struct LeaveReceipt {
 pub struct RootActionReq {
     pub act: RootAction,
     pub site: String,
-    /// When the site was compromised, in milliseconds since 1970. Default: the time of an earlier revocation, or else now.
+    /// The time when the site was compromised, in milliseconds since 1970. Default: the time of an earlier revocation,
+    /// or else now.
     #[schemars(with = "Option<u64>")]
     pub since: Option<Timestamp>,
     /// For `revoke`: change nothing, and answer with `effect` and an empty request.

@@ -23,7 +23,7 @@ pub(crate) const LAST_RUN: &str = "the last ";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeStatus {
     pub version: String,
-    /// When the node started, in milliseconds since 1970.
+    /// The time when the node started, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub started: Timestamp,
     pub uptime_seconds: u64,
@@ -31,7 +31,7 @@ pub struct NodeStatus {
     pub listen: Vec<String>,
     /// The data directory.
     pub data: String,
-    /// Why the store refuses writes; null if it accepts them.
+    /// The reason why the store refuses writes; null if it accepts them.
     pub read_only: Option<String>,
     pub counts: ContentCounts,
     pub disk: DiskStatus,
@@ -45,7 +45,7 @@ pub struct NodeStatus {
     /// The time of the last metadata snapshot, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub snapshot: Option<Timestamp>,
-    /// Why the node is not taking part in its mesh, although it should.
+    /// The reason why the node is not taking part in its mesh, although it should.
     pub out_of_mesh: Option<String>,
     /// Notes on which sites are away, or that this site is cut off.
     pub other_sites: Vec<String>,
@@ -199,7 +199,7 @@ pub struct DiskStatus {
     pub total: u64,
     /// In bytes.
     pub available: u64,
-    /// Why uploads are refused; null if they are accepted.
+    /// The reason why uploads are refused; null if they are accepted.
     pub refusing_uploads: Option<String>,
     /// Whether the ballast file is in place.
     pub ballast: bool,
@@ -211,7 +211,7 @@ pub struct DiskStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Last{T}")]
 pub struct LastRun<T> {
-    /// When it ended, in milliseconds since 1970.
+    /// The time when it ended, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub ended: Timestamp,
     /// The report, or the error message.
@@ -259,7 +259,7 @@ pub struct LeasedGarbage {
     /// Distinct blobs and manifests.
     pub blobs: u64,
     pub bytes: u64,
-    /// When the last lease ends, in milliseconds since 1970.
+    /// The time when the last lease ends, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub until: Option<Timestamp>,
     /// Whether counting stopped at its limit.
@@ -271,7 +271,7 @@ pub struct LeasedGarbage {
 pub struct TrashContents {
     pub blobs: u64,
     pub bytes: u64,
-    /// When the last blob is removed, in milliseconds since 1970.
+    /// The time when the last blob is removed, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub until: Option<Timestamp>,
 }
@@ -307,7 +307,7 @@ impl ScrubReport {
 /// A new snapshot of the metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotReport {
-    /// When it was taken, in milliseconds since 1970.
+    /// The time when it was taken, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub snapshot: Timestamp,
 }

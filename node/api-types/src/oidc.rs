@@ -43,7 +43,7 @@ pub struct OidcProviderReq {
     /// True: the redirect URI is `/c/oidc/callback/NAME`. False: it is `/c/oidc/callback`. By default a new provider gets its
     /// own if another has that one.
     pub own_redirect_uri: Option<bool>,
-    /// How often the provider is asked about each person, such as `30m`. `0`: every hour.
+    /// The interval at which the provider is asked about each user, such as `30m`. `0`: every hour.
     pub refresh: Option<String>,
     pub disabled: Option<bool>,
     pub id: Option<Ignored>,
@@ -107,7 +107,7 @@ pub struct DeviceLoginReq {
     pub provider: String,
 }
 
-/// What the person has to open and confirm.
+/// The address and code that the user has to open and confirm.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct DeviceLogin {
     /// For [`DevicePollReq`].
@@ -135,6 +135,6 @@ pub struct DevicePoll {
     pub key: Option<AccessKeyCreated>,
     /// Whether the provider wants longer pauses.
     pub slow_down: bool,
-    /// What the person should know about this log-in.
+    /// A warning for the user about this log-in.
     pub warning: Option<String>,
 }

@@ -6,12 +6,12 @@ use protocol::{Digest, RepositoryName, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What needs an administrator's attention, as this site sees it.
+/// The problems that need an administrator's attention, as this site sees them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MeshProblems {
     /// The most serious first.
     pub problems: Vec<MeshProblem>,
-    /// How many less serious problems were left out.
+    /// The number of less serious problems that were left out.
     pub more: u64,
 }
 
@@ -24,20 +24,20 @@ pub struct MeshProblem {
     pub site: Option<String>,
     /// The project, upstream, job or machine that it concerns, if any.
     pub subject: Option<String>,
-    /// When it began, in milliseconds since 1970; null if that is not known.
+    /// The time when it began, in milliseconds since 1970; null if that is not known.
     #[schemars(with = "Option<u64>")]
     pub since: Option<Timestamp>,
-    /// What is wrong, in one sentence.
+    /// The problem, in one sentence.
     pub summary: String,
-    /// Why, as far as it is known.
+    /// The cause, as far as it is known.
     pub cause: Option<String>,
-    /// What to do next.
+    /// The next step.
     pub advice: String,
     /// A command that helps.
     pub command: Option<String>,
 }
 
-/// How serious a problem is.
+/// The severity of a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemSeverity {
@@ -133,10 +133,10 @@ pub struct MeshLink {
     pub sent_per_second: u64,
     /// Bytes per second from `to` to `from`.
     pub received_per_second: u64,
-    /// When the sites connected, in milliseconds since 1970.
+    /// The time when the sites connected, in milliseconds since 1970.
     #[schemars(with = "Option<u64>")]
     pub since: Option<Timestamp>,
-    /// When the figures were taken, in milliseconds since 1970.
+    /// The time when the figures were taken, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub measured: Timestamp,
 }
@@ -158,7 +158,7 @@ pub struct MissingImages {
     pub reachable: bool,
     /// The newest first.
     pub images: Vec<MissingImage>,
-    /// How many tags were checked.
+    /// The number of tags that were checked.
     pub checked: u64,
     /// Whether there are more tags than were checked.
     pub more: bool,
@@ -175,15 +175,15 @@ pub struct MissingImage {
     pub digest: Digest,
     /// In bytes, with its layers.
     pub size: u64,
-    /// When the tag was pushed, in milliseconds since 1970.
+    /// The time when the tag was pushed, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub pushed: Timestamp,
     pub state: MissingState,
-    /// Why the site lacks it, in one sentence.
+    /// The reason why the site lacks it, in one sentence.
     pub reason: String,
 }
 
-/// Why a site lacks an image.
+/// The reason why a site lacks an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MissingState {

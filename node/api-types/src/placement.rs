@@ -45,11 +45,11 @@ pub struct PolicyReq {
     pub pushed_within: Option<String>,
     /// The greatest age of the last pull of the repository at the site.
     pub pulled_within: Option<String>,
-    /// How many of the selected images of each repository count, the last pushed first.
+    /// The number of selected images that count in each repository, the last pushed first.
     pub newest: Option<u32>,
     /// Selectors, one of which a site must meet, such as `hq` or `region=eu&tier!=test`.
     pub sites: Option<Vec<String>>,
-    /// How many of the selected sites of each region hold an image.
+    /// The number of selected sites in each region that hold an image.
     pub min_copies: Option<u32>,
     /// The only regions in which the bytes of its repositories may be.
     pub allowed_regions: Option<Vec<String>>,
@@ -57,7 +57,7 @@ pub struct PolicyReq {
     pub mode: Option<String>,
     /// A cron expression, for the mode `scheduled`.
     pub schedule: Option<String>,
-    /// When bytes may move, such as `Mon-Fri 22:00-06:00`.
+    /// The times at which bytes may move, such as `Mon-Fri 22:00-06:00`.
     pub windows: Option<Vec<String>>,
     /// The time zone of windows and schedule. Default: UTC.
     pub time_zone: Option<String>,
@@ -134,7 +134,7 @@ pub struct PolicyPlanReq {
     pub offline: bool,
 }
 
-/// What policies place where, and what has to move for it.
+/// The placement that policies call for, and the transfers that it needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyPlan {
     /// The names of the policies.
@@ -153,7 +153,7 @@ pub struct PolicyPlan {
     pub sample: Vec<PlannedImage>,
     /// Whether there were more images than one plan takes, so that the figures cover only a part.
     pub truncated: bool,
-    /// What is probably not meant, in sentences.
+    /// Warnings about probable mistakes, in sentences.
     pub warnings: Vec<String>,
 }
 
@@ -166,7 +166,7 @@ pub struct PlannedSite {
     pub images: u64,
     /// Their bytes. A shared layer counts once.
     pub bytes: u64,
-    /// How many of them it does not hold whole; null if it was not asked or did not answer.
+    /// The number of them that it does not hold whole; null if it was not asked or did not answer.
     pub missing_images: Option<u64>,
     /// The bytes that it has to fetch.
     pub missing_bytes: Option<u64>,
@@ -193,7 +193,7 @@ pub struct PlannedImage {
     pub sites: Vec<String>,
 }
 
-/// How much of an image a site holds.
+/// The part of an image that a site holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum HeldState {
@@ -212,7 +212,7 @@ pub enum HeldState {
 pub struct PlacementMatrix {
     /// The columns, by name.
     pub sites: Vec<MatrixSite>,
-    /// How many sites the selector matches, of which `sites` are those from `site_offset` on.
+    /// The number of sites that the selector matches, of which `sites` are those from `site_offset` on.
     pub total_sites: u64,
     /// The images that a policy selects, by repository and then the last pushed first.
     pub images: Vec<MatrixImage>,
@@ -264,7 +264,7 @@ pub struct LastKnownCopy {
     pub as_of: protocol::Timestamp,
 }
 
-/// Why an image is at some sites and not at others.
+/// The reason why an image is at some sites and not at others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WhyHeld {
     pub repository: String,
@@ -285,11 +285,11 @@ pub struct WhyHeldAt {
     pub held: HeldState,
     /// Whether a client pushed the image there.
     pub pushed_here: bool,
-    /// What each policy of the repository says, those that want the image first.
+    /// The decision of each policy of the repository, those that want the image first.
     pub reasons: Vec<PlacementReason>,
 }
 
-/// What one policy says of one image at one site.
+/// The decision of one policy on one image at one site.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlacementReason {
     pub policy: String,

@@ -97,7 +97,7 @@ pub struct PreheatPolicyReq {
     pub update_time: Option<Ignored>,
 }
 
-/// How many sites of a policy are in each state.
+/// The number of a policy's sites in each state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PreheatMetrics {
     pub task_count: usize,
@@ -109,7 +109,7 @@ pub struct PreheatMetrics {
     pub stopped_task_count: usize,
 }
 
-/// How far all sites are with a policy now.
+/// The current progress of all sites with a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PreheatExecution {
     /// The id of a start by hand, or that of the policy for its own trigger.
@@ -120,11 +120,11 @@ pub struct PreheatExecution {
     pub status_message: String,
     pub metrics: PreheatMetrics,
     pub trigger: String,
-    /// When it was started by hand, or else when the policy was last changed.
+    /// The time when it was started by hand, or else when the policy was last changed.
     pub start_time: Time,
 }
 
-/// How far one site is with a policy now.
+/// The current progress of one site with a policy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PreheatTask {
     /// A number made from the name of the site.

@@ -30,7 +30,7 @@ pub struct Registry {
     pub ours: RegistryOurs,
 }
 
-/// What Harbor has no names for.
+/// The fields that Harbor does not have.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RegistryOurs {
@@ -90,7 +90,7 @@ macro_rules! requests {
             }
 
             impl $name {
-                /// What Harbor has no names for.
+                /// The fields that Harbor does not have.
                 pub fn ours(&self) -> RegistryOurs {
                     RegistryOurs {
                         realms: self.realms.clone(),
@@ -123,7 +123,7 @@ requests! {
         update_time: Ignored,
     }
 
-    /// What is to be different about a registry.
+    /// A change of a registry.
     RegistryUpdate {
         name: String,
         description: String,
@@ -170,7 +170,7 @@ pub struct RegistryPingResp {
     pub proxy: Option<String>,
 }
 
-/// What a request to create, update or ping a registry asks for. `None` leaves a field unchanged.
+/// The fields of a request to create, update or ping a registry. `None` leaves a field unchanged.
 #[derive(Clone, Debug)]
 pub struct RegistryChange {
     pub name: Option<String>,
@@ -223,7 +223,7 @@ impl From<RegistryPing> for RegistryChange {
     }
 }
 
-/// What can be done with a kind of registry.
+/// The capabilities of a kind of registry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
 pub struct RegistryInfo {
     #[serde(rename = "type")]
@@ -244,13 +244,13 @@ pub struct FilterStyle {
     pub values: Vec<String>,
 }
 
-/// What is known of a kind of registry before one is described.
+/// The defaults of a kind of registry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
 pub struct RegistryProviderInfo {
     pub endpoint_pattern: RegistryProviderEndpointPattern,
 }
 
-/// Where registries of a kind are.
+/// The addresses of a kind of registry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
 pub struct RegistryProviderEndpointPattern {
     pub endpoint_type: String,

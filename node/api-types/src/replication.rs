@@ -15,17 +15,17 @@ pub struct ReplicationPolicy {
     pub id: i64,
     /// Its name.
     pub name: String,
-    /// What it is for.
+    /// Its purpose.
     pub description: String,
-    /// Where it copies from. This registry has the id 0.
+    /// The source. This registry has the id 0.
     pub src_registry: Registry,
-    /// Where it copies to. This registry has the id 0.
+    /// The destination. This registry has the id 0.
     pub dest_registry: Registry,
-    /// What names begin with at the destination. Empty: names stay as they are.
+    /// The prefix of names at the destination. Empty: names stay as they are.
     pub dest_namespace: String,
-    /// How many leading components of a name the namespace replaces; -1 for all but the last.
+    /// The number of leading components of a name that the namespace replaces; -1 for all but the last.
     pub dest_namespace_replace_count: i32,
-    /// What starts it.
+    /// Its trigger.
     pub trigger: ReplicationTrigger,
     /// Its conditions. All must hold.
     pub filters: Vec<ReplicationFilter>,
@@ -44,9 +44,9 @@ pub struct ReplicationPolicy {
     pub copy_by_chunk: bool,
     /// Whether an execution is refused while another one runs.
     pub single_active_replication: bool,
-    /// When it was created.
+    /// The time when it was created.
     pub creation_time: Time,
-    /// When it was last changed.
+    /// The time when it was last changed.
     pub update_time: Time,
     /// The site that runs it and has its executions.
     pub site: String,
@@ -78,17 +78,17 @@ pub struct ReplicationPolicy {
 pub struct ReplicationPolicyReq {
     /// Its name.
     pub name: Option<String>,
-    /// What it is for.
+    /// Its purpose.
     pub description: Option<String>,
     /// The upstream it pulls from.
     pub src_registry: Option<ReplicationRegistryRef>,
     /// The upstream it pushes to.
     pub dest_registry: Option<ReplicationRegistryRef>,
-    /// What names begin with at the destination.
+    /// The prefix of names at the destination.
     pub dest_namespace: Option<String>,
-    /// How many leading components of a name the namespace replaces; -1 for all but the last.
+    /// The number of leading components of a name that the namespace replaces; -1 for all but the last.
     pub dest_namespace_replace_count: Option<i32>,
-    /// What starts it.
+    /// Its trigger.
     pub trigger: Option<ReplicationTrigger>,
     /// Its conditions.
     pub filters: Option<Vec<ReplicationFilter>>,
@@ -143,7 +143,7 @@ pub struct ReplicationRegistryRef {
     pub id: Option<u32>,
 }
 
-/// What starts a rule.
+/// The trigger of a rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ReplicationTrigger {
@@ -233,13 +233,13 @@ pub struct ReplicationExecution {
     pub policy_id: u32,
     /// Its state.
     pub status: ReplicationStatus,
-    /// Why it failed, or what it waits for.
+    /// The cause of its failure or of its wait.
     pub status_text: String,
     /// `manual`, `scheduled` or `event_based`.
     pub trigger: String,
-    /// When it was started.
+    /// The time when it was started.
     pub start_time: Time,
-    /// When it ended.
+    /// The time when it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end_time: Option<Time>,
     /// Its tasks.
@@ -277,13 +277,13 @@ pub struct ReplicationTask {
     pub src_resource: String,
     /// The repository at the destination.
     pub dst_resource: String,
-    /// When it began.
+    /// The time when it began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,
-    /// When it ended.
+    /// The time when it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end_time: Option<Time>,
-    /// Why it failed.
+    /// The reason why it failed.
     pub status_text: String,
     /// Bytes of the blobs it copied.
     pub bytes: u64,

@@ -1,4 +1,4 @@
-//! How far the sites are with the replication policies.
+//! The progress of the sites with the replication policies.
 
 use protocol::{Digest, RepositoryName, Timestamp};
 use schemars::JsonSchema;
@@ -32,8 +32,8 @@ pub struct PolicyAtSite {
     /// Empty if the site has no label `region`.
     pub region: String,
     pub state: ReplicationState,
-    /// When the wait ends, in milliseconds since 1970: the window opens, the schedule starts, the month begins, or the next
-    /// attempt is made.
+    /// The time when the wait ends, in milliseconds since 1970: the window opens, the schedule starts, the month
+    /// begins, or the next attempt is made.
     #[schemars(with = "Option<u64>")]
     pub until: Option<Timestamp>,
     /// Whether the figures follow from the same policies, sites and images that the answering site knows.
@@ -59,7 +59,7 @@ pub struct PolicyAtSite {
     pub lagging: Vec<LaggingImage>,
 }
 
-/// What a site is doing for a policy, or why it waits.
+/// A site's activity for a policy, or the cause of its wait.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicationState {
@@ -141,7 +141,7 @@ pub struct LaggingImage {
     pub digest: Digest,
     pub pending_bytes: u64,
     pub lag_seconds: u64,
-    /// Why the last attempt failed.
+    /// The reason why the last attempt failed.
     pub error: Option<String>,
 }
 

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{Ignored, Time};
 
-/// What Harbor's forms for a retention rule offer.
+/// The choices in Harbor's forms for a retention rule.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct RetentionTemplates {
     pub templates: Vec<RetentionTemplate>,
@@ -119,7 +119,7 @@ pub struct RetentionStopReq {
     pub action: String,
 }
 
-/// What a run did, or a dry run would do.
+/// The totals of a run or a dry run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RetentionTotals {
@@ -127,8 +127,8 @@ pub struct RetentionTotals {
     pub images: u64,
     pub deleted_images: u64,
     pub deleted_tags: u64,
-    /// What limited the run, such as a site that did not answer, or the guards that kept it from deleting anything.
-    /// A dry run also names tags that look like versions and do not count as one.
+    /// The limits of the run, such as a site that did not answer, or the guards that kept it from deleting anything. A
+    /// dry run also names tags that look like versions and do not count as one.
     pub warnings: Vec<String>,
 }
 
@@ -170,7 +170,7 @@ pub struct RetentionTask {
     pub retained: u64,
 }
 
-/// What a run would do with one image and all its tags.
+/// The decision of a run on one image and all its tags.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RetentionVerdict {
     /// Without the project.

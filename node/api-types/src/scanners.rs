@@ -97,7 +97,7 @@ pub struct ProjectScanner {
     pub uuid: String,
 }
 
-/// What a scanner says about itself.
+/// A scanner's description of itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ScannerAdapterMetadata {
     pub scanner: Scanner,
@@ -105,7 +105,7 @@ pub struct ScannerAdapterMetadata {
     pub properties: BTreeMap<String, String>,
 }
 
-/// What a scanner reads, and what it makes of it.
+/// The types that a scanner reads and produces.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ScannerCapability {
     /// `vulnerability` or `sbom`.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Time;
 
-/// What a scan is to produce.
+/// The product of a scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ScanType {
@@ -24,7 +24,7 @@ pub struct ScanRequest {
     pub scan_type: Option<ScanType>,
 }
 
-/// How far a scan is.
+/// The phase of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum ScanPhase {
     Pending,
@@ -59,9 +59,9 @@ pub struct ImageScan {
     pub report_id: String,
     pub start_time: Time,
     pub end_time: Time,
-    /// Why the last attempt failed.
+    /// The reason why the last attempt failed.
     pub error: Option<String>,
-    /// When the next attempt begins, after a failed one.
+    /// The time when the next attempt begins, after a failed one.
     pub retry_time: Time,
     /// The verdict that holds now. It may be older than the scan.
     pub verdict: Option<VerdictSummary>,
@@ -75,13 +75,13 @@ pub struct VerdictSummary {
     pub site: String,
     /// The scanner's name and version.
     pub scanner: String,
-    /// When the findings last changed.
+    /// The time when the findings last changed.
     pub changed: Time,
     /// The time of the newest vulnerability database for which it holds.
     pub database: Time,
     /// The numbers of findings by severity, in lower case.
     pub findings: BTreeMap<String, u32>,
-    /// How many findings have a fix.
+    /// The number of findings that have a fix.
     pub fixable: u32,
     /// The digest of the referrer with the SBOM.
     pub sbom: Option<String>,
@@ -112,9 +112,9 @@ pub struct ScanningStatus {
     pub projects: u64,
     /// The name and version of the built-in scanner; null if it is not installed.
     pub scanner: Option<String>,
-    /// When its vulnerability database was made, in milliseconds since 1970.
+    /// The time when its vulnerability database was made, in milliseconds since 1970.
     pub database: Option<u64>,
-    /// Why this site can't scan with it, with advice.
+    /// The reason why this site can't scan with it, with advice.
     pub obstacle: Option<String>,
     /// The other sites that scan.
     pub other_sites: Vec<String>,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Time;
 
-/// What a pull gets. Later is worse.
+/// The outcome of a pull. Later is worse.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PullOutcome {
@@ -26,15 +26,15 @@ pub struct PullObjection {
     /// `denied`, `unsigned`, `unverified`, `unscanned`, `unjudged`, `outdated`, `vulnerable`, `grace` or `unreadable`.
     pub rule: String,
     pub outcome: PullOutcome,
-    /// What is wrong.
+    /// The objection.
     pub message: String,
-    /// What can be done, and by whom.
+    /// The remedy, and who can apply it.
     pub advice: String,
     /// The vulnerability that the message names.
     pub cve: Option<String>,
 }
 
-/// What the check of a signature came to.
+/// The result of checking a signature.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SignatureStatus {
@@ -56,7 +56,7 @@ pub enum SignatureStatus {
 pub struct CheckedSignature {
     /// The manifest that holds it.
     pub manifest: String,
-    /// What it is attached to: the image, or an index that names the image.
+    /// Its subject: the image, or an index that names the image.
     pub subject: String,
     /// `cosign` or `notation`. Empty while it is pending.
     pub format: String,
@@ -89,11 +89,11 @@ pub struct DryRunImage {
     pub outcome: PullOutcome,
     /// Of all its platforms.
     pub objections: Vec<PullObjection>,
-    /// When it was last pulled at this site.
+    /// The time when it was last pulled at this site.
     pub pulled: Option<Time>,
 }
 
-/// What one site would refuse in a project if its gates were enforced now.
+/// The images that one site would refuse in a project if its gates were enforced now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GateDryRun {
     pub site: String,
@@ -132,6 +132,6 @@ pub struct HeldTagInfo {
     #[schemars(with = "Option<String>")]
     pub digest: Option<Digest>,
     pub pushed: Time,
-    /// What it waits for.
+    /// The objections that it waits on.
     pub objections: Vec<PullObjection>,
 }

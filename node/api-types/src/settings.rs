@@ -1,4 +1,4 @@
-//! What is set about the whole installation, on the wire. An item is here when it exists; setting any other is refused.
+//! The settings of the whole installation. Only the items here exist; setting any other is refused.
 
 use std::collections::BTreeMap;
 

@@ -19,7 +19,7 @@ pub struct MeshOverview {
     pub root_is_here: bool,
     /// The name of this site.
     pub site: String,
-    /// When this site's grant expires, in milliseconds since 1970.
+    /// The time when this site's grant expires, in milliseconds since 1970.
     pub grant_ends: u64,
     /// Whether this node listens for other sites.
     pub takes_part: bool,
@@ -96,7 +96,7 @@ pub struct SiteOverview {
     /// Whether the site may admit other sites.
     pub authority: bool,
     pub labels: BTreeMap<String, String>,
-    /// When its grant expires, in milliseconds since 1970.
+    /// The time when its grant expires, in milliseconds since 1970.
     pub grant_ends: u64,
     /// Seconds since the site was last seen; null if it has not been since this node started.
     pub last_seen: Option<u64>,
@@ -113,7 +113,7 @@ pub struct SiteOverview {
     /// The remote address of that connection.
     pub remote: Option<String>,
     pub status: Option<SiteReport>,
-    /// How often the site was disconnected for breaking the protocol, and the last reason.
+    /// The number of disconnections for breaking the protocol, and the last reason.
     pub blamed: Option<(u32, String)>,
     /// Set while the site is at or near a limit on the records it writes.
     pub record_limit: Option<RecordLimitWarning>,
@@ -127,7 +127,7 @@ pub struct SiteOverview {
     pub absence: Option<SiteAbsence>,
 }
 
-/// What other sites report about a site whose own status does not reach this one.
+/// Reports of other sites about a site whose own status does not reach this one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteHearsay {
     /// It has an error that needs an operator.
@@ -140,14 +140,14 @@ pub struct SiteHearsay {
 /// Since when a site is offline, and why.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteAbsence {
-    /// When it was lost, in milliseconds since 1970; null if this node did not witness that.
+    /// The time when it was lost, in milliseconds since 1970; null if this node did not witness that.
     #[schemars(with = "Option<u64>")]
     pub since: Option<Timestamp>,
     /// Whether it announced that it was shutting down.
     pub shut_down: bool,
     /// Whether it may well be running: only others could report on it, and no report has arrived yet.
     pub unreported: bool,
-    /// How its connection ended and why the last attempt to connect failed, as far as that is known.
+    /// The end of its connection and the failure of the last attempt to connect, as far as they are known.
     pub cause: Option<String>,
 }
 
@@ -156,9 +156,9 @@ pub struct SiteAbsence {
 pub struct RecordLimitWarning {
     /// `near`, `slowed` or `full`.
     pub state: String,
-    /// Which limit, in words.
+    /// The limit, in words.
     pub problem: String,
-    /// What to type at an authority.
+    /// The command to run at an authority.
     pub fix: String,
 }
 
@@ -236,12 +236,12 @@ pub struct SiteReport {
 }
 
 impl SiteReport {
-    /// Why the site's store refuses writes, if it does.
+    /// The reason why the site's store refuses writes, if it does.
     pub fn read_only(&self) -> Option<&str> {
         self.last_error.strip_prefix(READ_ONLY)
     }
 
-    /// Why the site refuses uploads, if it does.
+    /// The reason why the site refuses uploads, if it does.
     pub fn refusing_uploads(&self) -> Option<&str> {
         self.last_error.strip_prefix(REFUSES_UPLOADS)
     }
@@ -315,7 +315,7 @@ pub struct NamedSite {
 pub struct MigrationStatus {
     /// Whether any of that data is still kept outside the mesh.
     pub pending: bool,
-    /// Why the whole migration is waiting.
+    /// The reason why the whole migration is waiting.
     pub waits: Option<String>,
     pub projects: Vec<ProjectMigration>,
     /// Items that were skipped, each with advice.
@@ -329,6 +329,6 @@ pub struct ProjectMigration {
     /// Manifests moved so far.
     pub manifests: u64,
     pub done: bool,
-    /// Why this project is waiting.
+    /// The reason why this project is waiting.
     pub waits: Option<String>,
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::{Ignored, Time};
 
-/// What something may hold, and holds.
+/// A limit and its usage.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Quota {
     pub id: i64,
@@ -20,7 +20,7 @@ pub struct Quota {
     pub update_time: Time,
 }
 
-/// What something may hold from now on.
+/// A new limit.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct QuotaUpdateReq {
@@ -55,7 +55,7 @@ pub struct AuditLogExt {
     pub operation_description: String,
     pub operation_result: bool,
     pub op_time: Time,
-    /// How many repeats the entry sums up; `op_time` is that of the last. Absent for a single event.
+    /// The number of repeats that the entry sums up; `op_time` is that of the last. Absent for a single event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u64>,
     /// The time of the first of those repeats, for pulls.

@@ -91,11 +91,11 @@ pub struct RegistryEvent {
     pub repository: String,
     pub digest: String,
     pub tags: Vec<String>,
-    /// Who caused it.
+    /// The account that caused it.
     pub operator: String,
     /// The site where it happened. Empty outside a mesh.
     pub site: String,
-    /// What else is known, by the type.
+    /// Further details, by the type.
     pub details: Map<String, Value>,
     /// Send this as `since` or `Last-Event-ID` to get the events that follow.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -183,7 +183,7 @@ pub struct WebhookTargetObject {
     pub payload_format: Option<String>,
 }
 
-/// How the deliveries of a webhook stand at this site.
+/// The state of a webhook's deliveries at this site.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WebhookDeliveryState {
     /// `ok`, `failing`, `off`, or `elsewhere` if another site sends.
@@ -194,7 +194,7 @@ pub struct WebhookDeliveryState {
     pub pending: u64,
     /// Events that were never queued, because the queue was full.
     pub dropped: u64,
-    /// What is wrong, if anything.
+    /// The problem, if there is one.
     pub message: String,
 }
 
@@ -233,7 +233,7 @@ pub struct WebhookMetrics {
     pub running_task_count: i64,
 }
 
-/// What a delivery carries.
+/// The content of a delivery.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WebhookAttributes {
     pub event_type: String,
@@ -289,7 +289,7 @@ pub struct WebhookJob {
     pub update_time: Time,
 }
 
-/// When a webhook last had an event of one type.
+/// The time of a webhook's last event of one type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WebhookLastTrigger {
     pub policy_name: String,
@@ -306,7 +306,7 @@ pub struct WebhookPayloadFormats {
     pub formats: Vec<String>,
 }
 
-/// What webhooks can send.
+/// The event types and formats that webhooks support.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SupportedWebhookEventTypes {
     pub event_type: Vec<String>,

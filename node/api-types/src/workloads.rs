@@ -13,9 +13,9 @@ use crate::{Hidden, Ignored, Time};
 pub struct WorkloadTrustReq {
     pub name: Option<String>,
     pub description: Option<String>,
-    /// What `iss` of a token must be.
+    /// The required `iss` of a token.
     pub issuer: Option<String>,
-    /// What `aud` must contain: a name of this registry that no other service uses.
+    /// The value that `aud` must contain: a name of this registry that no other service uses.
     pub audience: Option<String>,
     /// Claims that must all match exactly, each as `NAME=VALUE`. At least one.
     pub claims: Option<BTreeSet<String>>,
@@ -61,7 +61,7 @@ pub struct WorkloadTestReq {
     pub token: Hidden,
 }
 
-/// What this site makes of a token.
+/// This site's evaluation of a token.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkloadTest {
     /// The robot that it logs in as; absent if it is refused.

@@ -16,7 +16,7 @@ use crate::transport::{API, project, segment};
 /// The pause between polls while following, and after the node could not be reached.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
 
-/// Which events.
+/// The selection of events.
 #[derive(Debug, Args)]
 pub(crate) struct Events {
     /// Keep printing new events, also after a restart of the node.

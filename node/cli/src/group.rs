@@ -35,7 +35,7 @@ pub(super) enum Group {
         /// The source that says who is in it: ldap/NAME or oidc/NAME. Default: members are added here.
         #[arg(long, value_name = "SOURCE")]
         source: Option<String>,
-        /// What the source calls the group. Default: its name here.
+        /// The group's name at the source. Default: its name here.
         #[arg(long, value_name = "NAME|DN", requires = "source")]
         source_group: Option<String>,
     },

@@ -104,8 +104,8 @@ pub(super) enum Mesh {
     Revoke {
         /// Site name.
         site: String,
-        /// When the site was compromised: 2h, "3 days ago", "2026-01-31 18:00+01:00", or milliseconds since 1970.
-        /// Default: the time of an earlier revocation, or else now.
+        /// The time when the site was compromised: 2h, "3 days ago", "2026-01-31 18:00+01:00", or milliseconds since
+        /// 1970. Default: the time of an earlier revocation, or else now.
         #[arg(long, value_name = "TIME")]
         since: Option<String>,
         /// Show what would go, stay and come back, and change nothing.

@@ -87,7 +87,7 @@ pub(super) enum Project {
         /// order.
         #[arg(long, value_name = "UPSTREAM")]
         upstream: Vec<String>,
-        /// When to check the upstreams for a changed tag: upstream-first, ttl=10m, local-first or pinned.
+        /// The rule for checking the upstreams for a changed tag: upstream-first, ttl=10m, local-first or pinned.
         #[arg(long, value_name = "WHEN", requires = "upstream")]
         freshness: Option<String>,
     },

@@ -87,7 +87,7 @@ pub(super) enum Robot {
         /// of its permissions that a robot can have. Default: push.
         #[arg(long, value_name = "RESOURCE:ACTION", value_delimiter = ',', num_args = 1..)]
         permission: Vec<String>,
-        /// Where a system robot's permissions apply: a project, * for all projects, or system.
+        /// The scope of a system robot's permissions: a project, * for all projects, or system.
         #[arg(long, value_name = "PROJECT|*|system")]
         on: Vec<String>,
         /// Days until the robot expires. Default: never.

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::failure::{Code, Failure};
 use super::plain;
 
-/// How data is written.
+/// An output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Format {
     /// Text and tables.

@@ -68,7 +68,7 @@ pub(super) enum Switch {
     Off,
 }
 
-/// What people are told about an account.
+/// The descriptive fields of an account.
 #[derive(Debug, Args)]
 pub(super) struct About {
     /// Email address.

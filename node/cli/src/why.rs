@@ -24,7 +24,7 @@ const SOURCES: [Field<DownloadSource>; 4] = [
     ("RECEIVED", |it| bytes(it.bytes)),
 ];
 
-/// What somebody wants to do.
+/// The action to explain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Act {
     /// Pull.

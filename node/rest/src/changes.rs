@@ -1,6 +1,6 @@
 //! Fair queueing of API changes by party. State: the queues.
 //!
-//! Changes of the directory are committed one at a time, so one account must not queue thousands of them in front of an
+//! Changes of the model are committed one at a time, so one account must not queue thousands of them in front of an
 //! administrator.
 
 use base::workers::slots::{Tenant, WorkLimits, WorkQueueFull, WorkSlots};

@@ -81,7 +81,7 @@ impl<'a> ApiRequest<'a> {
         self.call.gate().sight(&self.call.principal)
     }
 
-    /// Looks something up in the part of the directory that the caller may see.
+    /// Looks something up in the part of the model that the caller may see.
     pub(crate) fn visible<T>(&self, read: impl FnOnce(VisibleModel<'_>) -> T) -> T {
         self.call.gate().visible(&self.call.principal, read)
     }

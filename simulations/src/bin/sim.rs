@@ -29,7 +29,7 @@ struct Arguments {
 enum Command {
     /// Run many seeds of one scenario, or of all.
     Run {
-        /// How many seeds.
+        /// The number of seeds.
         #[arg(long, default_value_t = 50)]
         seeds: u64,
         /// The first of them.
@@ -40,7 +40,7 @@ enum Command {
     },
     /// Run schedules of verdicts, deletes, partitions, wrong clocks and upgrades, and print what was counted.
     Mishaps {
-        /// How many seeds.
+        /// The number of seeds.
         #[arg(long, default_value_t = 10_000)]
         seeds: u64,
         /// The first of them.

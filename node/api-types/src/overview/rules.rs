@@ -17,9 +17,9 @@ const NEARLY_FULL: u64 = 5;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     pub severity: ProblemSeverity,
-    /// What follows from it.
+    /// Its effect.
     pub effect: &'static str,
-    /// What to do or to type.
+    /// The remedy: an action or a command.
     pub fix: String,
 }
 

@@ -44,7 +44,7 @@ pub(crate) struct LinkGroup {
     /// The source: ldap/NAME, oidc/NAME or local.
     #[arg(long, value_name = "SOURCE")]
     to: String,
-    /// What the source calls the group. Default: its name here.
+    /// The group's name at the source. Default: its name here.
     #[arg(long, value_name = "NAME|DN")]
     source_group: Option<String>,
 }

@@ -16,7 +16,7 @@ use crate::failure::{Code, Failure};
 use crate::login::Login;
 use crate::{Session, secret};
 
-/// How the other registry is reached.
+/// The connection to the other registry.
 #[derive(Debug, Args)]
 pub(super) struct Access {
     /// User name at the source; required for Harbor. Default: the login in Docker's config.json, else anonymous.

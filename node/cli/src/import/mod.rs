@@ -50,13 +50,13 @@ pub(super) enum Import {
     Harbor(harbor::FromHarbor),
 }
 
-/// How it is done.
+/// The options of an import.
 #[derive(Clone, Copy, Debug, Args)]
 struct How {
     /// Show what would be imported, and change nothing. The count includes blobs that other repositories already have.
     #[arg(long)]
     dry_run: bool,
-    /// How many images, and how many blobs, to copy at the same time.
+    /// The number of images, and of blobs, to copy at the same time.
     #[arg(long, value_name = "NUMBER", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=32))]
     parallel: u8,
 }

@@ -10,7 +10,7 @@ use protocol::{Digest, RepositoryName, Tag};
 use super::layout::Listed;
 use crate::failure::{Code, Failure};
 
-/// Which content of a registry, and where it goes.
+/// The selection of a registry's content, and its destination.
 #[derive(Debug, Default, Args)]
 pub(super) struct Which {
     /// Only matching repositories: team/app, team/*, team/**. Default: all that the registry lists.

@@ -17,7 +17,7 @@ use crate::transport::API;
 /// The maximum number of images printed.
 const SHOWN: usize = 20;
 
-/// What to do about images that only the departing site has.
+/// The handling of images that only the departing site has.
 #[derive(Debug, Args)]
 pub(crate) struct LastCopyFlags {
     /// Go on even if images can't be handed over, or the site can't be asked. Such images are lost to the mesh.

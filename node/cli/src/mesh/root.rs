@@ -68,7 +68,7 @@ pub(crate) enum Root {
     },
 }
 
-/// What only the root may do.
+/// An operation that only the root may perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Act {
     /// Renew a grant that the root key issued.

@@ -52,7 +52,7 @@ const DOCKER_CA: &str = "portolan-docker.crt";
 const PODMAN_CA: &str = "portolan-podman.crt";
 const MAX_CA: u64 = 1 << 20;
 
-/// What runs containers here.
+/// A container runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Runtime {
     /// containerd, and tools that use its registry configuration.

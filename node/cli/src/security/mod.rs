@@ -92,7 +92,7 @@ pub(crate) struct Deny {
     /// A digest, or an image whose digest is looked up: PROJECT/REPOSITORY:TAG.
     #[arg(value_name = "DIGEST|IMAGE", required_unless_present = "list")]
     what: Option<String>,
-    /// Why. Everybody whose pull is refused reads it.
+    /// The reason. Everybody whose pull is refused reads it.
     #[arg(long, value_name = "TEXT", required_unless_present_any = ["lift", "list"])]
     reason: Option<String>,
     /// Serve it again.

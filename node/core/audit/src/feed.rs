@@ -57,7 +57,7 @@ pub(super) struct ChangeFeed {
     rights: Mutex<RightsCache>,
 }
 
-/// A version of the directory, and the hash of each listener's rights in it.
+/// A version of the model, and the hash of each listener's rights in it.
 type RightsCache = (u64, HashMap<(u8, u32), u64>);
 
 /// A mark that differs from an earlier one if anything may have changed since, including data hidden from the listener.
@@ -208,7 +208,7 @@ impl ChangeFeed {
         let known = after.and_then(|id| self.read_id(id, now));
         let recent = known.map(|(after, _)| (after, times.recent(after)));
         drop(times);
-        // A directory that is older than the hints would lack a new project, which then looks deleted.
+        // A model that is older than the hints would lack a new project, which then looks deleted.
         directory.read(|book| {
             let rights = self.rights_of(book, sight);
             let rights_changed = known.is_some_and(|(_, then)| then != rights);

@@ -19,7 +19,7 @@ use crate::policy::{Authorizer, Permission, rights, roles};
 const PASSWORD: &str = "Correct horse 1";
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// An authenticator and its directory.
+/// An authenticator and its model.
 struct House {
     auth: Authenticator,
     directory: Arc<Model>,

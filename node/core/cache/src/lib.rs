@@ -146,7 +146,7 @@ impl From<LostTask> for CacheError {
 pub struct OpenProxyCache {
     /// The content store.
     pub store: Arc<Store>,
-    /// The directory, which maps projects to upstreams.
+    /// The model, which maps projects to upstreams.
     pub directory: Arc<Model>,
     /// The blob downloader.
     pub fetch: Transfers,

@@ -57,7 +57,7 @@ impl Content {
     }
 
     /// Returns a value just read by the permit's name, unless that name has passed to another project. The store learns
-    /// of that before the directory, which issues the permits.
+    /// of that before the model, which issues the permits.
     pub async fn if_permitted<T>(&self, permit: &Permit<PullRight>, read: T) -> Result<Option<T>, InternalError> {
         let Some(project) = permit.project() else { return Ok(Some(read)) };
         Ok(self.projects.keeps_name(project, &permit.repository().project()).await?.then_some(read))

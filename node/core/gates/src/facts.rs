@@ -71,7 +71,7 @@ impl GuardedRepository {
     }
 }
 
-/// The commit count, the directory version, and the generation of facts that change without a commit.
+/// The commit count, the model version, and the generation of facts that change without a commit.
 type Stamp = (u64, u64, u64);
 
 pub(super) type FactsMemo = Memo<(RepositoryName, Digest), (Stamp, Arc<ManifestFacts>), { 16 << 20 }>;

@@ -32,7 +32,7 @@ type SignedImage = (ScopeId, RepositoryName, Digest);
 
 #[derive(Default)]
 struct Progress {
-    /// The directory version, and hashes of the mesh's and the project's signers for each project whose signatures are
+    /// The model version, and hashes of the mesh's and the project's signers for each project whose signatures are
     /// checked.
     signers: (u64, BTreeMap<ScopeId, (u64, u64)>),
     /// The last record that was read, in the order of arrival.
@@ -139,7 +139,7 @@ impl Gates {
             let is_idle = progress.signers.1.is_empty();
             let (records, place) =
                 meta.kept(progress.place, if is_idle { 0 } else { PAGE }).await.map_err(InternalError::from)?;
-            // The directory must know the projects of these records.
+            // The model must know the projects of these records.
             self.model.refresh().await.map_err(InternalError::from)?;
             let before = progress.place;
             self.notice_signers(progress);

@@ -47,11 +47,11 @@ pub struct GateReq {
     severity: Option<String>,
     /// Whether only findings with a fix count.
     fixable: Option<bool>,
-    /// How long a finding does not count after it was first seen in an image, such as `14d`.
+    /// The grace period of a finding after it was first seen in an image, such as `14d`.
     grace: Option<String>,
-    /// What an image without a current verdict gets: `deny` (the default) or `allow`.
+    /// The outcome for an image without a current verdict: `deny` (the default) or `allow`.
     unknown: Option<String>,
-    /// How long the first pulls of an image wait for its verdict. Default `10s`.
+    /// The time that the first pulls of an image wait for its verdict. Default `10s`.
     wait: Option<String>,
     /// The greatest age of the database behind a verdict. `0`: any age.
     max_age: Option<String>,

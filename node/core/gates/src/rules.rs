@@ -1,4 +1,4 @@
-//! The pull rules of one project, read from the directory: gates, Harbor's switches, exceptions, signers, denials.
+//! The pull rules of one project, read from the model: gates, Harbor's switches, exceptions, signers, denials.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -93,7 +93,7 @@ pub(super) type DenialReasons = Arc<HashMap<Digest, Arc<str>>>;
 /// The pull rules of one project.
 #[derive(Debug)]
 pub(super) struct ProjectRules {
-    /// The directory version that they were read from.
+    /// The model version that they were read from.
     pub(super) version: u64,
     pub(super) scope: ScopeId,
     pub(super) project: ProjectName,

@@ -1,4 +1,4 @@
-//! The current snapshot of the directory. Readers never wait for a copy, and writers never wait for a long read.
+//! The current snapshot of the model. Readers never wait for a copy, and writers never wait for a long read.
 //! State: the snapshot.
 
 use std::sync::Arc;

@@ -96,7 +96,7 @@ const PAGE: usize = 4096;
 /// The most attempts of a change that conflicts with concurrent ones.
 const TRIES: usize = 16;
 
-/// The reason that a change to the directory failed.
+/// The reason that a change to the model failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ModelError {
     /// The item does not exist.
@@ -134,7 +134,7 @@ pub enum ModelError {
     Meta(#[from] MetaError),
 }
 
-/// The directory of one node.
+/// The model of one node.
 #[derive(Debug)]
 pub struct Model {
     store: Arc<Store>,
@@ -168,7 +168,7 @@ impl Model {
         Ok(this)
     }
 
-    /// Reads the directory without a filter.
+    /// Reads the model without a filter.
     #[cfg(any(test, feature = "testing"))]
     pub fn read_in_test<T>(&self, ask: impl FnOnce(&ModelSnapshot) -> T) -> T {
         self.read(ask)

@@ -1,6 +1,6 @@
 //! Resources and actions, in the terms of Harbor's robot permissions. The built-in roles consist of them.
 //!
-//! Everything here is constant: custom roles are data of the directory and consist of the same [`Permission`]s.
+//! Everything here is constant: custom roles are data of the model and consist of the same [`Permission`]s.
 //! Decisions are made by [`super::Authorizer`].
 
 use std::fmt;

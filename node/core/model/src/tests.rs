@@ -1,4 +1,4 @@
-//! Tests of the directory over a real store.
+//! Tests of the model over a real store.
 
 use base::os::RealDisk;
 use base::os::scratch::Scratch;
@@ -17,7 +17,7 @@ use storage::uploads::testing::TestDisk;
 
 use crate::*;
 
-/// A directory over an in-memory backend.
+/// A model over an in-memory backend.
 pub(super) struct House {
     pub(super) directory: Arc<Model>,
     pub(super) store: Arc<Store>,

@@ -1,4 +1,4 @@
-//! Queries about a request's caller that need the whole directory. The results reveal nothing private.
+//! Queries about a request's caller that need the whole model. The results reveal nothing private.
 
 use std::net::IpAddr;
 
@@ -71,7 +71,7 @@ impl Projects {
         scope.is_some_and(|scope| self.site.records().present().may_hold(site, &scope))
     }
 
-    /// A number that grows with each change of the directory.
+    /// A number that grows with each change of the model.
     pub fn directory_version(&self) -> u64 {
         self.model.read(ModelSnapshot::last)
     }

@@ -1,5 +1,5 @@
 //! Replication of password verifiers, so that users can log in at each of their sites, even offline. A verifier goes
-//! only to the sites that need it. The directory owns the rows.
+//! only to the sites that need it. The model owns the rows.
 //!
 //! Whenever accounts, memberships or rights change, a site determines which verifiers it lacks, and requests just those
 //! until it has them. A site that was offline catches up the same way, and a mesh in which nothing is missing sends
@@ -40,7 +40,7 @@ const SITES: usize = 8;
 /// The timeout for one site.
 const ANSWER: Duration = Duration::from_secs(10);
 
-/// The debounce delay: changes come in bursts, and reach the directory a moment after the store.
+/// The debounce delay: changes come in bursts, and reach the model a moment after the store.
 const SETTLE: Duration = Duration::from_millis(100);
 
 /// The first and the longest backoff before requesting verifiers that no site had.

@@ -55,7 +55,7 @@ impl SiteBlobs {
         if !self.site.is_in(&scope, &digest).await.map_err(io::Error::other)? {
             return Ok(false);
         }
-        // A policy that came with the image may be stored and not yet in the directory.
+        // A policy that came with the image may be stored and not yet in the model.
         self.directory.refresh().await.map_err(io::Error::other)?;
         let is_confined = self.directory.read(|book| {
             let rules = book.placement_rules();

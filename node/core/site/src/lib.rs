@@ -1,4 +1,4 @@
-//! This node as a site: implements the ports of the mesh on top of the store and the directory.
+//! This node as a site: implements the ports of the mesh on top of the store and the model.
 //!
 //! - [`roster`]: the sites, and the scopes that each may hold;
 //! - [`records`]: reading records for peers, and storing theirs;

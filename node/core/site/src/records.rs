@@ -1,6 +1,6 @@
 //! The mesh's port to this node's records, implemented over the store. Owns the current roster.
 //!
-//! Records from other sites are in the metadata and in the directory before the mesh learns that they are stored. So
+//! Records from other sites are in the metadata and in the model before the mesh learns that they are stored. So
 //! once a peer reports that an account is disabled, it is disabled here.
 
 use std::sync::Arc;

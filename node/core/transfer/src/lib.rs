@@ -127,7 +127,7 @@ impl From<LostTask> for FetchError {
 pub struct OpenTransfers {
     /// The store for fetched content.
     pub store: Arc<Store>,
-    /// The directory of projects.
+    /// The model of projects.
     pub directory: Arc<Model>,
     /// The access to other sites.
     pub site: Arc<Site>,

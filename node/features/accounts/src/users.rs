@@ -1,4 +1,4 @@
-//! The account rules for users and groups. The directory applies its own rules separately.
+//! The account rules for users and groups. The model applies its own rules separately.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -16,7 +16,7 @@ const MAX_COMMENT: usize = 30;
 /// A failure to create or change an account.
 #[derive(Debug, thiserror::Error)]
 pub enum UserError {
-    /// The directory rejected the change.
+    /// The model rejected the change.
     #[error(transparent)]
     Directory(#[from] ModelError),
     /// The password is too weak.

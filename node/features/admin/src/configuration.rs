@@ -1,4 +1,4 @@
-//! Mesh-wide settings: the items, their valid values and their effects. The directory stores them; an unset item has
+//! Mesh-wide settings: the items, their valid values and their effects. The model stores them; an unset item has
 //! its default.
 //!
 //! Harbor's items that this node does not use (UAA, the authentication proxy) are shown with fixed values and can't be
@@ -185,7 +185,7 @@ pub enum ConfigurationError {
         /// The reason.
         why: String,
     },
-    /// A directory error.
+    /// A model error.
     #[error(transparent)]
     Directory(#[from] ModelError),
 }
@@ -397,7 +397,7 @@ impl Admin {
     }
 
     /// Applies the settings to in-memory state: the entry types that the audit log writes. Call it at startup and after
-    /// every directory change, which includes changes by other sites.
+    /// every model change, which includes changes by other sites.
     pub fn obey_configuration(&self) {
         let off = self.model.read(|book| book.configured_text(EVENTS_OFF)).unwrap_or_default();
         let off: BTreeSet<EventType> = words(&off).filter_map(EventType::parse).collect();

@@ -73,7 +73,7 @@ impl DuplicateProjects {
     pub(crate) async fn follow(self: Arc<Self>) {
         let mut seen: Option<(_, Arc<MeshTrust>)> = None;
         loop {
-            // Records about projects and their members change the directory; this site's rights follow from trust.
+            // Records about projects and their members change the model; this site's rights follow from trust.
             let (last, trust) = (self.directory.read(ModelSnapshot::last), self.store.meta().trust());
             let is_same = seen.as_ref().is_some_and(|(seen, by)| *seen == last && Arc::ptr_eq(by, &trust));
             if !is_same && self.site.member().is_some() && !self.site.is_leaving() {

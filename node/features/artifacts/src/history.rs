@@ -202,7 +202,7 @@ impl Artifacts {
         }
     }
 
-    /// Refreshes the directory, so that accounts reflect a decision before the caller gets the response.
+    /// Refreshes the model, so that accounts reflect a decision before the caller gets the response.
     pub async fn hear_of_accounts(&self) {
         if let Err(error) = self.model.refresh().await {
             tracing::warn!(%error, "account changes can't be read yet");

@@ -66,7 +66,7 @@ struct FailedChange {
 
 impl Replication {
     /// Starts the executions that schedules and records require. On a site without such rules it only reads the
-    /// directory.
+    /// model.
     pub(crate) async fn start_due_replication(&self) {
         let mut rules = self.model.read(|book| ReplicationRule::all(book, None));
         rules.retain(|rule| !rule.disabled && rule.trigger != RuleTrigger::Manual && rule.site == self.site.name());
@@ -178,7 +178,7 @@ impl Replication {
             if records.is_empty() {
                 break;
             }
-            // The directory must know the labels and projects of these records.
+            // The model must know the labels and projects of these records.
             self.model.refresh().await?;
             if watcher.is_none() {
                 let selection = RuleSelection::of(rule).map_err(ExecutionError::Refused)?;

@@ -55,7 +55,7 @@ struct Swept {
     cache_due: Duration,
 }
 
-/// The version of the directory, and the dates of the databases.
+/// The version of the model, and the dates of the databases.
 type ReviewedState = (u64, [Option<Timestamp>; 2]);
 
 #[derive(Default)]
@@ -77,7 +77,7 @@ struct Follower {
 }
 
 impl Scanning {
-    /// Finds and runs scans for as long as it is polled. Until a project asks for scans, it only reads the directory.
+    /// Finds and runs scans for as long as it is polled. Until a project asks for scans, it only reads the model.
     pub async fn follow_scans(&self) {
         tokio::join!(Box::pin(self.follow_projects()), Box::pin(self.work_off_scans()));
     }

@@ -46,7 +46,7 @@ struct Collector<'a> {
     webhooks: &'a Webhooks,
     /// The clock of the queues: for the age of events and the pauses after failures.
     clock: Arc<dyn Clock>,
-    /// The directory version and site name for which `hooks` is valid.
+    /// The model version and site name for which `hooks` is valid.
     basis: Option<(u64, String)>,
     /// The webhooks that this site sends.
     hooks: Hooks,
@@ -217,7 +217,7 @@ impl Collector<'_> {
         (heads.into_values().collect(), rows)
     }
 
-    /// Opens and erases queues when the directory has changed.
+    /// Opens and erases queues when the model has changed.
     async fn follow_directory(&mut self) -> Result<(), MetaError> {
         let webhooks = self.webhooks;
         let basis = Some((webhooks.model.read(ModelSnapshot::last), webhooks.site.name()));

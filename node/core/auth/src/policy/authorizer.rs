@@ -58,7 +58,7 @@ pub struct Authorizer {
 }
 
 impl Authorizer {
-    /// Creates an authorizer over the snapshot of `directory`.
+    /// Creates an authorizer over the snapshot of `model`.
     #[must_use]
     pub const fn new(directory: Arc<Model>) -> Self {
         Self { directory }

@@ -1,4 +1,4 @@
-//! The directory as one caller may see it. The HTTP server can't read the directory in any other way: `Directory::read`
+//! The model as one caller may see it. The HTTP server can't read the model in any other way: `Directory::read`
 //! is private to this crate. Each lookup here is filtered by the caller's [`Visibility`], or takes a permit.
 
 use std::collections::BTreeSet;
@@ -34,7 +34,7 @@ impl ProjectKey {
     }
 }
 
-/// The directory, filtered for one caller.
+/// The model, filtered for one caller.
 #[derive(Clone, Copy)]
 pub struct VisibleModel<'b> {
     pub(super) book: &'b ModelSnapshot,
@@ -42,7 +42,7 @@ pub struct VisibleModel<'b> {
 }
 
 impl Authorizer {
-    /// Reads the directory for a caller. `read` must not block.
+    /// Reads the model for a caller. `read` must not block.
     pub fn visible<T>(&self, principal: &Principal, read: impl FnOnce(VisibleModel<'_>) -> T) -> T {
         let sight = self.sight(principal);
         self.directory.read(|book| read(VisibleModel { book, sight }))

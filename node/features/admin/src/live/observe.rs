@@ -79,7 +79,7 @@ impl Admin {
             if held.is_empty() {
                 break;
             }
-            // A listener reloads at once, and must find the change in the directory.
+            // A listener reloads at once, and must find the change in the model.
             self.model.refresh().await?;
             let trust = ScopeId::trust(meta.trust().mesh());
             let mut hints: BTreeSet<_> =

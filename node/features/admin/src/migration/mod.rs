@@ -49,7 +49,7 @@ pub struct OpenMigration {
     pub forget: Box<dyn Fn() -> io::Result<()> + Send + Sync>,
     /// The current store, with the blobs.
     pub store: Arc<Store>,
-    /// The directory of accounts, projects and rules.
+    /// The model of accounts, projects and rules.
     pub directory: Arc<Model>,
     /// This site's mesh handle.
     pub site: Arc<Site>,
@@ -82,7 +82,7 @@ struct Progress {
 #[derive(Debug)]
 pub struct Migration {
     parts: OpenMigration,
-    /// The pre-join directory, read once. It never changes.
+    /// The pre-join model, read once. It never changes.
     before: tokio::sync::OnceCell<DirectoryBeforeJoin>,
     shown: Mutex<MigrationStatus>,
     /// Serializes the passes. The migration can only end between two of them.
@@ -328,7 +328,7 @@ pub(crate) enum MigrationError {
     /// The store.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// A directory error.
+    /// A model error.
     #[error(transparent)]
     Directory(ModelError),
     /// A record can't be written.

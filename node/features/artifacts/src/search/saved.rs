@@ -34,7 +34,7 @@ impl Artifacts {
 
     /// Removes the searches of deleted accounts.
     pub async fn drop_ownerless_searches(&self) -> Result<(), InternalError> {
-        // The rows are read first, so the owner of each is in the directory unless they were deleted.
+        // The rows are read first, so the owner of each is in the model unless they were deleted.
         let rows = self.store.meta().locals(ROWS.into()).await?;
         if rows.is_empty() {
             return Ok(());

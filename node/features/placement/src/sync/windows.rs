@@ -132,8 +132,8 @@ impl Windows {
     }
 
     /// Returns the closing time of the window open at `now`, or else of the next one; `None` if none ever closes.
-    #[must_use]
-    pub(crate) fn next_closing(&self, now: Timestamp) -> Option<Timestamp> {
+    #[cfg(test)]
+    fn next_closing(&self, now: Timestamp) -> Option<Timestamp> {
         let periods = self.periods(now, DAYS_AHEAD);
         // Windows that cover the whole week have become one period.
         periods.iter().map(|(_, closes)| *closes).find(|closes| *closes > now).filter(|_| periods.len() > 1)

@@ -10,7 +10,7 @@ use crate::egress::without_login;
 const SECRETS: [&str; 1] = ["mesh.join"];
 const MASK: &str = "*****";
 
-/// Where the values of a [`Config`] came from. Equal values make equal configurations, so all of these are equal.
+/// The origins of the values of a [`Config`]. Equal values make equal configurations, so all of these are equal.
 #[derive(Clone, Debug, Default)]
 pub struct KeyOrigins(pub(super) Origins);
 

@@ -1,4 +1,4 @@
-//! Which keys there are, and what each one takes.
+//! The configuration keys, and the type of each.
 //!
 //! Everything is read from the JSON schema of [`Config`], once; nothing is written down twice. The loader checks texts
 //! against it, and the reference is made from it.
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{ByteSize, Config, Period};
 
-/// What a key takes.
+/// The type of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Any text, paths too.
@@ -31,9 +31,9 @@ pub enum Kind {
 pub struct Key {
     /// Its full name: `http.listen`.
     pub path: String,
-    /// What it takes.
+    /// Its type.
     pub kind: Kind,
-    /// What it means.
+    /// Its description.
     pub doc: String,
     /// Its default, as TOML; `None` when unset means something of its own, or when it must be given.
     pub default: Option<String>,
@@ -46,7 +46,7 @@ pub struct Key {
 pub struct Section {
     /// Its full name: `http.tls`; empty for the whole.
     pub path: String,
-    /// What it is about.
+    /// Its description.
     pub doc: String,
     /// Keys that must be given once one of the table is.
     pub required: Vec<String>,
@@ -116,7 +116,7 @@ impl Keys {
 }
 
 impl Kind {
-    /// What the key takes, in words.
+    /// The key's type, in words.
     #[must_use]
     pub fn words(&self) -> String {
         match self {
@@ -202,7 +202,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// What a node stands for: references followed, the `null` of an optional one left out.
+    /// Resolves a schema node: follows references, and leaves out the `null` of an optional one.
     fn resolve(&self, node: &'a Value) -> &'a Value {
         let alternatives = node["anyOf"].as_array().into_iter().flatten();
         let node = alternatives.into_iter().find(|one| one["type"] != "null").unwrap_or(node);

@@ -1,4 +1,4 @@
-//! Where values come from, and in which order they win: flag > environment > drop-in > file > default.
+//! The sources of values, and their precedence: flag > environment > drop-in > file > default.
 //!
 //! The core is pure: [`load`] gets texts, variables and flags that were read already and answers with the
 //! configuration and the origin of each value, or with everything that is wrong, not just the first thing. Reading
@@ -13,7 +13,7 @@ use super::keys::{Key, Kind};
 use super::origin::{ConfigError, ConfigOrigin, Place};
 use super::{Config, KeyOrigins, check, keys};
 
-/// What an environment variable that sets a key begins with.
+/// The prefix of environment variables that set keys.
 pub const ENV_PREFIX: &str = "PORTOLAN__";
 
 /// A text, and the name of the file it came from.
@@ -32,7 +32,7 @@ pub struct Flag {
     pub name: &'static str,
     /// The key it sets: `http.listen`.
     pub key: &'static str,
-    /// What was given.
+    /// The given value.
     pub value: String,
 }
 
@@ -59,7 +59,7 @@ pub type Origins = BTreeMap<String, ConfigOrigin>;
 pub struct LoadedConfig {
     /// The values.
     pub config: Config,
-    /// Where each came from.
+    /// The origin of each value.
     pub origins: Origins,
 }
 
@@ -96,7 +96,7 @@ pub fn parse_text(text: &str) -> Result<LoadedConfig, Vec<ConfigError>> {
     load(&ConfigSources { file: Some(file), ..ConfigSources::default() })
 }
 
-/// What was gathered so far: for each key the value that wins, and everything wrong.
+/// The state of loading: for each key the value that wins, and all errors.
 #[derive(Default)]
 struct Gather {
     values: BTreeMap<String, toml::Value>,

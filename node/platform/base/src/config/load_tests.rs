@@ -1,4 +1,4 @@
-//! What loading promises: precedence, origins, and every error at once, each with its place.
+//! Tests of loading: precedence, origins, and all errors at once, each with its place.
 
 use super::*;
 use crate::config::{ByteSize, Sync};

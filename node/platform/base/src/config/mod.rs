@@ -1,4 +1,4 @@
-//! What an operator may set, as types.
+//! The configuration, as types.
 //!
 //! Each field gives a key's name, meaning, unit and default. The reference (`docs/configuration.md`), the JSON schema
 //! and `portolan config show` are generated from the fields. [`load`] defines the sources of values and their
@@ -62,12 +62,12 @@ pub struct Config {
     pub mirror: MirrorConfig,
     /// Logs.
     pub log: LogConfig,
-    /// Where the values came from. It is no key.
+    /// The origins of the values. It is no key.
     #[serde(skip)]
     pub origins: KeyOrigins,
 }
 
-/// Where a node listens for other sites that has joined a mesh and is not told where.
+/// The default address for other sites, at a node that has joined a mesh.
 pub const USUAL_MESH_LISTEN: &str = "0.0.0.0:7420";
 
 /// The mesh of sites. A node that has no `mesh.listen` and has not joined a mesh runs as a standalone registry.
@@ -98,12 +98,12 @@ pub struct Mesh {
     /// `portolan mesh join`.
     #[schemars(example = "portolan-join-1.…")]
     pub join: Option<String>,
-    /// Which manifests and image configurations of other sites this site stores in advance. The others are fetched when
-    /// somebody asks for them.
+    /// The manifests and image configurations of other sites that this site stores in advance. The others are fetched
+    /// on request.
     pub manifests: KeptManifests,
 }
 
-/// Which manifests of other sites are stored in advance.
+/// The manifests of other sites that are stored in advance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum KeptManifests {
@@ -116,7 +116,7 @@ pub enum KeptManifests {
     Used,
 }
 
-/// Where sites of one LAN look for each other.
+/// The interfaces on which sites of one LAN look for each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiscoveryMode {
     /// Nowhere.
@@ -128,7 +128,7 @@ pub enum DiscoveryMode {
 }
 
 impl Mesh {
-    /// Where sites of this LAN are looked for.
+    /// The interfaces on which this node looks for sites of its LAN.
     ///
     /// # Errors
     /// The text that is neither `off` nor an address.
@@ -143,7 +143,7 @@ impl Mesh {
         }
     }
 
-    /// Where others are told to find this node.
+    /// The addresses that this node advertises.
     ///
     /// # Errors
     /// The text that is no address.
@@ -280,7 +280,7 @@ pub struct HttpConfig {
     pub acme: Option<AcmeConfig>,
     /// Serve the web console at `/ui/` on the main listener.
     pub console: bool,
-    /// How long running requests may take to finish when the node stops.
+    /// The time that running requests may take to finish when the node stops.
     pub drain: Period,
 }
 
@@ -324,7 +324,7 @@ impl HttpConfig {
         texts.map(|text| read(text).map_err(|_| text.to_owned())).collect()
     }
 
-    /// What clients call this node, when the mesh is to vouch for it.
+    /// The names that clients use for this node, when the mesh is to vouch for it.
     ///
     /// # Errors
     /// [`NoHost`].
@@ -346,7 +346,7 @@ pub struct TlsConfig {
     pub key: PathBuf,
 }
 
-/// When data is forced to the disk.
+/// The rule for forcing data to the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Sync {
@@ -367,7 +367,7 @@ pub struct Storage {
     /// TPM unseals for the node. See `deploy/README.md`.
     #[schemars(example = "/run/credentials/portolan.service/node.key")]
     pub key: Option<PathBuf>,
-    /// When data is forced to the disk.
+    /// The rule for forcing data to the disk.
     pub sync: Sync,
     /// Memory for the metadata engine's page cache. The tags and manifests that are pulled may take as much again.
     pub metadata_cache: ByteSize,
@@ -377,9 +377,9 @@ pub struct Storage {
     pub refuse_uploads_at: u8,
     /// Refuse uploads when less than this much disk space is free, whatever the percentage.
     pub keep_free: ByteSize,
-    /// How often a snapshot of the metadata is taken.
+    /// The interval between snapshots of the metadata.
     pub snapshot_every: Period,
-    /// How many metadata snapshots are kept.
+    /// The number of metadata snapshots that are kept.
     pub snapshots_kept: u32,
 }
 
@@ -403,17 +403,17 @@ impl Default for Storage {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Gc {
-    /// How often garbage collection runs.
+    /// The interval between garbage collections.
     pub every: Period,
-    /// How long a pushed or mounted blob is kept before any manifest refers to it.
+    /// The time that a pushed or mounted blob is kept before any manifest refers to it.
     pub blob_lease: Period,
-    /// How long a blob is kept after a pushing client was told that it exists.
+    /// The time that a blob is kept after a pushing client was told that it exists.
     pub exists_lease: Period,
-    /// How long removed blobs stay in the trash, if disk space allows.
+    /// The time that removed blobs stay in the trash, if disk space allows.
     pub trash_ttl: Period,
     /// In a mesh: how long this site keeps the content of deleted or void images, if disk space allows.
     pub delete_hold: Period,
-    /// How long to keep a manifest that no tag or index refers to. Zero: until it is deleted explicitly.
+    /// The time to keep a manifest that no tag or index refers to. Zero: until it is deleted explicitly.
     pub untagged_after: Period,
 }
 
@@ -434,7 +434,7 @@ impl Default for Gc {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Scrub {
-    /// How often every blob is read. Zero: only on request.
+    /// The interval at which every blob is read. Zero: only on request.
     pub every: Period,
     /// Maximum bytes read per second.
     pub rate: ByteSize,
@@ -446,7 +446,7 @@ impl Default for Scrub {
     }
 }
 
-/// How projects are created.
+/// The rule for creating projects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[serde(rename = "Create")]
@@ -462,7 +462,7 @@ pub enum ProjectCreation {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Projects {
-    /// How projects are created.
+    /// The rule for creating projects.
     pub create: ProjectCreation,
 }
 
@@ -470,10 +470,10 @@ pub struct Projects {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Auth {
-    /// How long a bearer token is valid; at most five minutes.
+    /// The lifetime of a bearer token; at most five minutes.
     pub token_ttl: Period,
-    /// How long a verified password is accepted without hashing it again. Zero: nothing is cached, and the password is
-    /// hashed every time.
+    /// The time for which a verified password is accepted without hashing it again. Zero: nothing is cached, and the
+    /// password is hashed every time.
     pub credential_cache: Period,
 }
 
@@ -532,7 +532,7 @@ impl Default for LimitsConfig {
     }
 }
 
-/// How a log line looks.
+/// The format of a log line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
@@ -548,7 +548,7 @@ pub enum LogFormat {
 #[serde(default, deny_unknown_fields)]
 #[serde(rename = "Log")]
 pub struct LogConfig {
-    /// Which messages are logged: a level, or `tracing` directives.
+    /// The messages to log: a level, or `tracing` directives.
     pub filter: String,
     /// The format of log lines.
     pub format: LogFormat,

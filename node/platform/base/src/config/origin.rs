@@ -1,4 +1,4 @@
-//! Where a value came from, and what is wrong with it.
+//! The origin of a value, and errors in it.
 
 use std::fmt;
 
@@ -27,7 +27,7 @@ impl Place {
     }
 }
 
-/// Where a value came from. Later ones win.
+/// The origin of a value. Later ones win.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigOrigin {
     /// Nobody set it.
@@ -74,13 +74,13 @@ impl Serialize for ConfigOrigin {
 /// One thing that is wrong with the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConfigError {
-    /// Where it stands.
+    /// Its origin.
     pub origin: ConfigOrigin,
     /// The key, when it is about one.
     pub key: Option<String>,
-    /// What is wrong.
+    /// The problem.
     pub problem: String,
-    /// What was likely meant, or what to do.
+    /// The likely intent, or advice.
     pub hint: Option<String>,
 }
 

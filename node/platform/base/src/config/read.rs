@@ -11,7 +11,7 @@ use super::text;
 /// A configuration larger than this is a mistake.
 const MOST: u64 = 4 << 20;
 
-/// What the command line and the environment say about where to look.
+/// The files and flags that the command line and the environment name.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigRequest {
     /// The configuration file; its drop-in directory is beside it, the same name with `.d` at the end.

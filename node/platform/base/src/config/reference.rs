@@ -1,4 +1,4 @@
-//! What is written from the keys: `docs/configuration.md` and `config/node.example.toml`.
+//! Generates `docs/configuration.md` and `config/node.example.toml` from the keys.
 //!
 //! A test compares both with what is committed; `PORTOLAN_REWRITE_DOCS=1 cargo test --workspace --lib` writes them anew.
 

@@ -14,18 +14,18 @@ use super::{ByteSize, Period};
 pub struct ScanConfig {
     /// The program Trivy: a name to look for on `PATH`, a path, or `off`.
     pub trivy: String,
-    /// How many images are scanned at the same time.
+    /// The number of images that are scanned at the same time.
     pub at_once: u32,
-    /// How long a scanner may work on one image.
+    /// The timeout of a scanner for one image.
     pub timeout: Period,
     /// Trivy is ended when it uses more memory than this, not counting files that it maps. Zero: half the memory of the
     /// machine or the cgroup, divided by `at_once`, and at most 2 GiB.
     pub memory: ByteSize,
     /// The largest image that is scanned, and the most that Trivy may unpack from one.
     pub disk: ByteSize,
-    /// How often this site looks for a newer vulnerability database. Zero: only on request.
+    /// The interval at which this site looks for a newer vulnerability database. Zero: only on request.
     pub database_every: Period,
-    /// How long this site leaves an image to each site whose turn comes first, before it scans the image itself.
+    /// The time that this site leaves an image to each site whose turn comes first, before it scans the image itself.
     pub turn: Period,
 }
 

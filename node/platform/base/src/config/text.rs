@@ -8,7 +8,7 @@ use std::path::Path;
 
 use encoding_rs::Encoding;
 
-/// Why bytes are no text.
+/// The message for bytes that are no text.
 const UNKNOWN: &str = "its text is not UTF-8: save it as UTF-8";
 
 /// The text of a file of at most `most` bytes, with lines that end as everywhere here.
@@ -45,7 +45,7 @@ pub fn decode(bytes: &[u8]) -> io::Result<String> {
     Ok(if text.contains('\r') { text.replace("\r\n", "\n") } else { text.into_owned() })
 }
 
-/// Why the bytes are refused, with the line of the first one that is not UTF-8.
+/// The message for refused bytes, with the line of the first one that is not UTF-8.
 fn refusal(bytes: &[u8], encoding: &'static Encoding) -> String {
     let wrong = bytes.split(|byte| *byte == b'\n').position(|line| std::str::from_utf8(line).is_err());
     match wrong.filter(|_| encoding == encoding_rs::UTF_8) {

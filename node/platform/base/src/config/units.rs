@@ -15,7 +15,7 @@ pub struct ByteSize(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Period(pub Duration);
 
-/// Why a text is no size or period.
+/// An error in a size or a period.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnitError {
     /// No number, no unit, or another unit.
@@ -27,7 +27,7 @@ pub enum UnitError {
 }
 
 const SIZES: [(&str, u64); 5] = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
-/// What is read, in any case: the same with and without the B, and powers of 1000.
+/// The accepted units, in any case: the same with and without the B, and powers of 1000.
 const READ: [(&str, u64); 19] = [
     ("b", 1),
     ("k", 1000),
