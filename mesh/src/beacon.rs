@@ -233,7 +233,7 @@ mod tests {
             tasks.spawn("beacon", beacon.run(speaker, tell));
             told
         };
-        let mut heard = [begin(2), begin(3)];
+        let mut received = [begin(2), begin(3)];
         let passing = async {
             loop {
                 crate::test_support::settled().await;
@@ -241,12 +241,12 @@ mod tests {
             }
         };
         let hearing = async {
-            for (told, other) in heard.iter_mut().zip([3, 2]) {
+            for (told, other) in received.iter_mut().zip([3, 2]) {
                 // A site also receives its own beacons.
                 while told.recv().await.unwrap().site != secret(other).key() {}
             }
             let at = PeerAddress::Quic(SocketAddr::from(([127, 0, 0, 1], 7002)));
-            while heard[1].recv().await.unwrap() != (NearbySite { site: secret(2).key(), at }) {}
+            while received[1].recv().await.unwrap() != (NearbySite { site: secret(2).key(), at }) {}
         };
         tokio::select! {
             () = soon(hearing) => {}

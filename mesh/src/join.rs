@@ -171,7 +171,7 @@ pub(crate) fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Resul
     let chain: Option<Vec<StoredRecord>> = admission.chain.into_iter().map(read).collect();
     let chain = chain.ok_or(MeshJoinError::Malformed("a grant is not signed by its author"))?;
     let own: Option<RecordId> = chain.last().map(|held| held.record.id());
-    let trust = MeshTrust::evaluate(root, &chain);
+    let trust = MeshTrust::from_records(root, &chain);
     if let Some(own) = own.filter(|own| trust.grants_of(&me).any(|grant| grant == *own)) {
         // Any peer can offer a renewal, and the response is stored without checking record limits or dates.
         let path = trust.path(&own);

@@ -158,7 +158,7 @@ pub trait RecordStore: Debug + Send + Sync + 'static {
 
     /// Stores records whose signatures were verified. They are durable on return and must not be delivered before that.
     /// Idempotent.
-    fn take_in(&self, heard: Vec<record::StoredRecord>) -> PortFuture<'_, IntakeOutcome>;
+    fn ingest(&self, received: Vec<record::StoredRecord>) -> PortFuture<'_, IntakeOutcome>;
 
     /// Saves the peer state for the next start. Best effort: it may be lost.
     fn remember(&self, memory: SavedPeers) -> PortFuture<'_, ()>;

@@ -183,8 +183,8 @@ impl Admission for TestAdmission {
         self.mine.clone()
     }
 
-    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
-        let trust = MeshTrust::evaluate(self.root, &chain);
+    fn evaluate(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
+        let trust = MeshTrust::from_records(self.root, &chain);
         let verdict = match trust.handshake(&peer, self.clock.now(), false) {
             _ if self.closed_to == Some(peer) => HandshakeResult::Refused("revoked"),
             Handshake::Full(grant) => HandshakeResult::Full(grant),

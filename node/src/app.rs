@@ -165,17 +165,17 @@ pub enum ServeError {
 
 /// Returns the services that the commands need from the program, in this environment.
 #[must_use]
-pub fn host(world: Environment) -> CommandHost {
-    let (for_serve, for_rebuild, for_join) = (world.clone(), world.clone(), world.clone());
+pub fn host(env: Environment) -> CommandHost {
+    let (for_serve, for_rebuild, for_join) = (env.clone(), env.clone(), env.clone());
     CommandHost {
-        clock: world.clock,
-        file_system: world.fs,
+        clock: env.clock,
+        file_system: env.fs,
         serve: Arc::new(move |config| serve(&config, &for_serve).map_err(|e| e.to_string())),
         rebuild_index: Arc::new(move |config| rebuild_index(&config, &for_rebuild).map_err(|e| e.to_string())),
         join: Arc::new(move |config, token, with_data, tell| {
             join_mesh(&config, &for_join, &token, with_data, tell).map_err(|e| e.to_string())
         }),
-        entropy: world.entropy,
+        entropy: env.entropy,
     }
 }
 
@@ -184,54 +184,54 @@ fn runtime() -> Result<tokio::runtime::Runtime, ServeError> {
 }
 
 /// Runs a node until it is signalled to stop.
-pub fn serve(config: &Config, world: &Environment) -> Result<(), ServeError> {
+pub fn serve(config: &Config, env: &Environment) -> Result<(), ServeError> {
     telemetry::logs::init(&config.log)?;
-    let world = world_for(config, world);
+    let env = world_for(config, env);
     let runtime = runtime()?;
-    let outcome = runtime.block_on(run(config, &world));
+    let outcome = runtime.block_on(run(config, &env));
     // Threads that hang in the kernel must not keep the process alive: their state is recovered at the next start.
     runtime.shutdown_timeout(Duration::from_secs(1));
     outcome
 }
 
-fn world_for(config: &Config, world: &Environment) -> Environment {
+fn world_for(config: &Config, env: &Environment) -> Environment {
     match config.storage.sync {
-        config::Sync::On => world.clone(),
+        config::Sync::On => env.clone(),
         config::Sync::Off => {
             tracing::warn!("storage.sync is off: a power cut loses acknowledged pushes");
-            Environment { fs: Arc::new(NoSync::<dyn FileSystem>::new(Arc::clone(&world.fs))), ..world.clone() }
+            Environment { fs: Arc::new(NoSync::<dyn FileSystem>::new(Arc::clone(&env.fs))), ..env.clone() }
         }
     }
 }
 
 /// Serves. On failure, prints a generated administrator's password that was not yet shown, because no later start knows
 /// it.
-async fn run(config: &Config, world: &Environment) -> Result<(), ServeError> {
+async fn run(config: &Config, env: &Environment) -> Result<(), ServeError> {
     let mut untold = None;
-    let outcome = live(config, world, &mut untold).await;
+    let outcome = live(config, env, &mut untold).await;
     if let (Err(_), Some(password)) = (&outcome, &untold) {
-        cli::terminal::say(&welcome::made_in_vain(password));
+        cli::terminal::print_line(&welcome::made_in_vain(password));
     }
     outcome
 }
 
-async fn live(config: &Config, world: &Environment, untold: &mut Option<String>) -> Result<(), ServeError> {
+async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -> Result<(), ServeError> {
     let mut signals = Signals::listen().map_err(ServeError::Process)?;
     tokio::select! {
         // This may have to wait for a user.
-        taken = take_up_invitation(config, world) => taken?,
+        taken = take_up_invitation(config, env) => taken?,
         () = signals.next() => return Ok(()),
     }
     let proxy = config.proxy.outbound().unwrap_or_default();
     for cause in proxy.iter().flat_map(|proxy| &proxy.ignored) {
         tracing::warn!(cause, "a proxy variable is ignored");
     }
-    let acme = config.http.acme.as_ref().map(|table| acme::AcmeSettings::read(table, proxy, &*world.fs)).transpose()?;
+    let acme = config.http.acme.as_ref().map(|table| acme::AcmeSettings::read(table, proxy, &*env.fs)).transpose()?;
     let certificates = Arc::new(ports::Awaited::default());
-    let server = ports::take(config, &world.clock, &certificates).await?;
-    let node = Node::open(config, world, untold).await?;
+    let server = ports::take(config, &env.clock, &certificates).await?;
+    let node = Node::open(config, env, untold).await?;
     let open = |settings| {
-        AcmeClient::open(settings, papers(config, world), Arc::clone(&node.world.clock), node.workers.clone())
+        AcmeClient::open(settings, identity_files(config, env), Arc::clone(&node.env.clock), node.workers.clone())
     };
     let acme = acme.map(open).transpose()?;
     match &acme {
@@ -242,12 +242,12 @@ async fn live(config: &Config, world: &Environment, untold: &mut Option<String>)
         node.services.site.serves_https(source);
     }
     sites::warn_of_another_mesh(config, node.handles.store.meta().membership().root);
-    let world = &node.world;
+    let env = &node.env;
     let server = server.with_socket(&config.storage.data.join(cli::SOCKET))?;
     let bound = server.bound().clone();
     node.services.admin.listens_on(addresses(&bound));
     node.start_workers().await;
-    let part = MeshRuntime::take(node.means(config)).await?;
+    let part = MeshRuntime::take(node.runtime_config(config)).await?;
     let server = if config.mesh.https.is_some() { server.with_peers(part.peers()) } else { server };
     server.serve(&node.app, &node.requests)?;
     if let Some(acme) = acme {
@@ -256,7 +256,7 @@ async fn live(config: &Config, world: &Environment, untold: &mut Option<String>)
         registrations.workers.start();
     }
     node.app.readiness().ready();
-    node.announce(config, world, &bound);
+    node.announce(config, env, &bound);
     *untold = None;
     tracing::info!(listen = ?addresses(&bound), "ready");
     signals.next().await;
@@ -277,17 +277,16 @@ fn addresses(bound: &BoundAddresses) -> Vec<String> {
 }
 
 /// Accepts the configured invitation at the first start.
-async fn take_up_invitation(config: &Config, world: &Environment) -> Result<(), ServeError> {
+async fn take_up_invitation(config: &Config, env: &Environment) -> Result<(), ServeError> {
     let Some(token) = config.mesh.join.as_deref().filter(|token| !token.is_empty()) else { return Ok(()) };
     let data = &config.storage.data;
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
-    if world.fs.file_len(&data.join(METADATA)).map_err(unusable)?.is_some() || identity::is_in_a_mesh(&*world.fs, data)?
-    {
+    if env.fs.file_len(&data.join(METADATA)).map_err(unusable)?.is_some() || identity::is_in_a_mesh(&*env.fs, data)? {
         // It was accepted at an earlier start.
         return Ok(());
     }
     let tell = &mut |line: &str| tracing::info!("{line}");
-    let site = sites::take_up(config, world, token, tell).await?;
+    let site = sites::take_up(config, env, token, tell).await?;
     tracing::info!(site, "the invitation was accepted");
     Ok(())
 }
@@ -303,7 +302,7 @@ struct Node {
     protocols: OnceLock<Arc<PeerProtocols>>,
     secret: NodeSecret,
     /// The environment it was opened in, with the corrected clock.
-    world: Environment,
+    env: Environment,
     /// Requests and the tasks they start.
     requests: TaskScope,
     /// Periodic tasks.
@@ -317,52 +316,52 @@ struct Node {
 
 impl Node {
     /// Opens a node. A generated password is put into `made` at once, so it survives any later failure.
-    async fn open(config: &Config, world: &Environment, made: &mut Option<String>) -> Result<Self, ServeError> {
+    async fn open(config: &Config, env: &Environment, made: &mut Option<String>) -> Result<Self, ServeError> {
         let requests = TaskScope::new();
-        let time = Arc::new(CorrectedClock::new(Arc::clone(&world.clock)));
-        let world = &Environment { clock: Arc::<CorrectedClock>::clone(&time), ..world.clone() };
-        let first_start = world.fs.file_len(&config.storage.data.join(METADATA)).ok().flatten().is_none();
+        let time = Arc::new(CorrectedClock::new(Arc::clone(&env.clock)));
+        let env = &Environment { clock: Arc::<CorrectedClock>::clone(&time), ..env.clone() };
+        let first_start = env.fs.file_len(&config.storage.data.join(METADATA)).ok().flatten().is_none();
         let data = &config.storage.data;
-        data_directory::make(&*world.fs, data)?;
-        let ground = OpenedStorage::open(config, world, &requests)?;
+        data_directory::make(&*env.fs, data)?;
+        let opened = OpenedStorage::open(config, env, &requests)?;
         data_directory::warn_if_open(data);
-        let OpenedStorage { store, room, snapshots, health, audit, engines, secret, _lock } = ground;
-        let directory = Model::open(Arc::clone(&store), requests.clone()).await?;
+        let OpenedStorage { store, disk, snapshots, health, audit, engines, secret, _lock } = opened;
+        let model = Model::open(Arc::clone(&store), requests.clone()).await?;
         let is_founder = store.meta().membership().is_founder();
         if is_founder {
-            directory.make_library(&*world.entropy).await?;
+            model.make_library(&*env.entropy).await?;
         }
-        let (authenticator, password) = open_auth(config, world, (&store, &directory), &requests).await?;
+        let (authenticator, password) = open_auth(config, env, (&store, &model), &requests).await?;
         *made = password.as_ref().map(|password| password.reveal().to_owned());
-        let records = SiteRecords::open(Arc::clone(&store), Arc::clone(&directory), Arc::clone(&world.clock)).await?;
+        let records = SiteRecords::open(Arc::clone(&store), Arc::clone(&model), Arc::clone(&env.clock)).await?;
         let site = Site::new(OpenSite {
-            certificates: open_certificates(config, world, &store)?,
+            certificates: open_certificates(config, env, &store)?,
             store: Arc::clone(&store),
             records,
-            papers: papers(config, world),
+            identity_files: identity_files(config, env),
             time,
-            entropy: Arc::clone(&world.entropy),
+            entropy: Arc::clone(&env.entropy),
             advertised: mesh_runtime::advertised(config),
         });
         site.open_catch_up(first_start && !is_founder).await?;
         let audit = Audit::new(AuditParts {
             log: audit,
-            fs: Arc::clone(&world.fs),
+            fs: Arc::clone(&env.fs),
             dir: config.storage.data.join("audit"),
             sync: config.storage.sync == config::Sync::On,
             store: Arc::clone(&store),
-            clock: Arc::clone(&world.clock),
+            clock: Arc::clone(&env.clock),
             scope: requests.clone(),
         });
         let fetch = Transfers::new(OpenTransfers {
             store: Arc::clone(&store),
-            directory: Arc::clone(&directory),
+            model: Arc::clone(&model),
             site: Arc::clone(&site),
             scope: requests.clone(),
-            clock: Arc::clone(&world.clock),
+            clock: Arc::clone(&env.clock),
         });
-        let mirror = open_mirror(config, world, (&store, &directory, &fetch), &requests).await?;
-        let migration = pre_join::open(config, world, &engines).transpose().map(|earlier| {
+        let cache = open_cache(config, env, (&store, &model, &fetch), &requests).await?;
+        let migration = pre_join::open(config, env, &engines).transpose().map(|earlier| {
             // The mesh has the current data, and serving that is better than not starting.
             let earlier = earlier.map(|earlier| earlier).map_err(|error| {
                 tracing::error!(%error, "this node's data from before it joined can't be read");
@@ -371,24 +370,24 @@ impl Node {
                      a copy and restart, or discard the data: portolan mesh migration --end"
                 )
             });
-            let (fs, data) = (Arc::clone(&world.fs), data.clone());
+            let (fs, data) = (Arc::clone(&env.fs), data.clone());
             Migration::new(OpenMigration {
                 earlier,
                 forget: Box::new(move || pre_join::forget(&*fs, &data)),
                 store: Arc::clone(&store),
-                directory: Arc::clone(&directory),
+                model: Arc::clone(&model),
                 site: Arc::clone(&site),
                 secret: secret.clone(),
-                clock: Arc::clone(&world.clock),
-                entropy: Arc::clone(&world.entropy),
+                clock: Arc::clone(&env.clock),
+                entropy: Arc::clone(&env.entropy),
                 scope: requests.clone(),
             })
         });
-        let (clock, entropy) = (Arc::clone(&world.clock), Arc::clone(&world.entropy));
-        let audit = AuditTrail::new(audit, Arc::clone(&directory), Arc::clone(&clock), &*entropy);
+        let (clock, entropy) = (Arc::clone(&env.clock), Arc::clone(&env.entropy));
+        let audit = AuditTrail::new(audit, Arc::clone(&model), Arc::clone(&clock), &*entropy);
         let resources = Resources::new(
             Arc::clone(&store),
-            Arc::clone(&directory),
+            Arc::clone(&model),
             Arc::clone(&site),
             Arc::clone(&audit),
             Arc::clone(&clock),
@@ -401,23 +400,23 @@ impl Node {
             metrics: Arc::new(Metrics::new()),
             scope: requests.clone(),
             store,
-            disk: room,
-            model: directory,
+            disk: disk,
+            model: model,
             site,
             transfers: fetch,
-            cache: mirror,
+            cache: cache,
             audit,
             resources,
             clock,
             entropy,
         };
         let workers = TaskScope::new();
-        let mut registrations = Registrations::new(workers.clone(), Arc::clone(&world.clock));
+        let mut registrations = Registrations::new(workers.clone(), Arc::clone(&env.clock));
         let parts = FeatureParts { authenticator: &authenticator, snapshots, migration, secret: secret.clone() };
         let services = Services::new(&handles, parts, &mut registrations);
         metrics::watch(&handles, &services.admin, [requests.clone(), workers.clone(), engines.clone()]);
-        services.admin.obey_configuration();
-        services.admin.open_series(StateFile::at(Arc::clone(&world.fs), data, SERIES)).await;
+        services.admin.apply_settings();
+        services.admin.open_series(StateFile::at(Arc::clone(&env.fs), data, SERIES)).await;
         services.scanning.open_scanning(config).await;
         services.admin.open_jobs(std::mem::take(&mut registrations.jobs), config).await?;
         let app = AppState::new(RestApi::new(services.clone()).http_parts(&handles, authenticator, health));
@@ -429,7 +428,7 @@ impl Node {
             handles,
             services,
             secret,
-            world: world.clone(),
+            env: env.clone(),
             requests,
             workers,
             engines,
@@ -441,22 +440,22 @@ impl Node {
     }
 
     /// Returns the configuration of the mesh runtime.
-    fn means(&self, config: &Config) -> MeshRuntimeConfig {
+    fn runtime_config(&self, config: &Config) -> MeshRuntimeConfig {
         MeshRuntimeConfig {
             config: Arc::new(config.clone()),
-            world: self.world.clone(),
+            env: self.env.clone(),
             site: Arc::clone(&self.handles.site),
             secret: self.secret.clone(),
             admin: Arc::clone(&self.services.admin),
             store: Arc::clone(&self.handles.store),
-            directory: Arc::clone(&self.handles.model),
+            model: Arc::clone(&self.handles.model),
             scope: self.requests.clone(),
         }
     }
 
     /// Writes the address file for programs, and prints the address for users. A full disk does not prevent the start:
     /// pulls still work, and deletes free space.
-    fn announce(&self, config: &Config, world: &Environment, bound: &BoundAddresses) {
+    fn announce(&self, config: &Config, env: &Environment, bound: &BoundAddresses) {
         let address = WelcomeAddress::of(config, bound.main, &host_name());
         self.services.webhooks.listens_at(address.url.clone(), address.is_guess.then(|| address.registry.clone()));
         let mut own = config.clone();
@@ -468,10 +467,10 @@ impl Node {
         });
         self.handles.store.make_room();
         let main = format!("{}://{}", if bound.tls { "https" } else { "http" }, bound.main);
-        let mirror = bound.mirror.map(|mirror| format!("http://{mirror}"));
-        for (name, url) in [(cli::ADDRESS, Some(main)), (cli::MIRROR_ADDRESS, mirror)] {
+        let cache = bound.mirror.map(|cache| format!("http://{cache}"));
+        for (name, url) in [(cli::ADDRESS, Some(main)), (cli::MIRROR_ADDRESS, cache)] {
             let file = config.storage.data.join(name);
-            if let Err(error) = write_address(&*world.fs, &file, url.as_deref()) {
+            if let Err(error) = write_address(&*env.fs, &file, url.as_deref()) {
                 tracing::warn!(file = %file.display(), %error, "this node's address file can't be written");
             }
         }
@@ -482,7 +481,7 @@ impl Node {
             }
             (AdminPassword::Given, false) => welcome::started(&address, &data),
         };
-        cli::terminal::say(&text);
+        cli::terminal::print_line(&text);
     }
 
     async fn stop(&self, config: &Config, part: &MeshRuntime) -> Result<(), ServeError> {
@@ -493,7 +492,7 @@ impl Node {
         let mut left = self.requests.stop(config.http.drain.0 + WORKERS_END).await;
         left += self.workers.stop(WORKERS_END).await;
         self.services.placement.save_pull_counts().await;
-        self.handles.cache.look_after(true).await;
+        self.handles.cache.maintain(true).await;
         self.services.admin.sample_series(self.app.metrics()).await;
         let admin = Arc::clone(&self.services.admin);
         let _ = TaskScope::new().run_blocking("write the series", move || admin.save_series()).await;
@@ -506,25 +505,25 @@ impl Node {
 }
 
 /// The files that hold this node's identity.
-fn papers(config: &Config, world: &Environment) -> IdentityFiles {
-    let (fs, entropy) = (Arc::clone(&world.fs), Arc::clone(&world.entropy));
+fn identity_files(config: &Config, env: &Environment) -> IdentityFiles {
+    let (fs, entropy) = (Arc::clone(&env.fs), Arc::clone(&env.entropy));
     IdentityFiles { fs, data: config.storage.data.clone(), entropy }
 }
 
 /// Opens the certificates that are presented to clients when the mesh's own CA vouches for this site.
-fn open_certificates(config: &Config, world: &Environment, store: &Store) -> Result<Arc<Certificates>, ServeError> {
+fn open_certificates(config: &Config, env: &Environment, store: &Store) -> Result<Arc<Certificates>, ServeError> {
     let membership = store.meta().membership();
     let begins = membership.is_founder().then(|| MeshId::of(&membership.root));
-    let (clock, entropy) = (Arc::clone(&world.clock), Arc::clone(&world.entropy));
+    let (clock, entropy) = (Arc::clone(&env.clock), Arc::clone(&env.entropy));
     // Invalid hosts were rejected with the configuration.
     let names = config.http.hosts().unwrap_or_default();
-    Ok(Certificates::open(papers(config, world), names, begins, clock, entropy)?)
+    Ok(Certificates::open(identity_files(config, env), names, begins, clock, entropy)?)
 }
 
 async fn open_auth(
     config: &Config,
-    world: &Environment,
-    (store, directory): (&Arc<Store>, &Arc<Model>),
+    env: &Environment,
+    (store, model): (&Arc<Store>, &Arc<Model>),
     tasks: &TaskScope,
 ) -> Result<(Authenticator, Option<ClientSecret>), ServeError> {
     // A Kubernetes Secret made from a file ends with a line break.
@@ -532,9 +531,9 @@ async fn open_auth(
     let set = set.filter(|text| !text.is_empty()).map(ClientSecret::new);
     let parts = OpenAuth {
         store: Arc::clone(store),
-        directory: Arc::clone(directory),
-        clock: Arc::clone(&world.clock),
-        entropy: Arc::clone(&world.entropy),
+        model: Arc::clone(model),
+        clock: Arc::clone(&env.clock),
+        entropy: Arc::clone(&env.entropy),
         tasks: tasks.clone(),
         rules: AuthRules {
             token_ttl: config.auth.token_ttl.0,
@@ -546,26 +545,26 @@ async fn open_auth(
 }
 
 /// Opens the proxy cache, with this node's local settings for upstreams.
-async fn open_mirror(
+async fn open_cache(
     config: &Config,
-    world: &Environment,
-    (store, directory, fetch): (&Arc<Store>, &Arc<Model>, &Transfers),
+    env: &Environment,
+    (store, model, fetch): (&Arc<Store>, &Arc<Model>, &Transfers),
     scope: &TaskScope,
 ) -> Result<ProxyCache, ServeError> {
     let invalid = |error: String| ServeError::Process(io::Error::new(io::ErrorKind::InvalidInput, error));
     let through = config.proxy.outbound().map_err(|error| invalid(format!("proxy.through {error}")))?;
     let parts = OpenProxyCache {
         store: Arc::clone(store),
-        directory: Arc::clone(directory),
+        model: Arc::clone(model),
         fetch: fetch.clone(),
-        clock: Arc::clone(&world.clock),
-        entropy: Arc::clone(&world.entropy),
-        fs: Arc::clone(&world.fs),
+        clock: Arc::clone(&env.clock),
+        entropy: Arc::clone(&env.entropy),
+        fs: Arc::clone(&env.fs),
         network: Arc::new(RealNetwork),
         scope: scope.clone(),
         own: LocalUpstreamSettings { credentials: config.proxy.credentials.clone(), through },
         most: Some(config.proxy.cache.0).filter(|most| *most > 0),
-        note: StateFile::at(Arc::clone(&world.fs), &config.storage.data, "caches"),
+        note: StateFile::at(Arc::clone(&env.fs), &config.storage.data, "caches"),
     };
     let opened = scope.run_blocking("read what the caches hold", move || ProxyCache::open(parts)).await;
     opened.map_err(|lost| invalid(lost.to_string()))

@@ -131,8 +131,8 @@ mod tests {
 
     #[test]
     fn outside_is_416_and_nonsense_is_ignored() {
-        for outside in ["bytes=10-", "bytes=10-12", "bytes=-0", "bytes=5-3", "bytes=99999999999999999999-"] {
-            assert_eq!(RangeSet::parse(outside, 10), RangeSet::Unsatisfiable, "{outside}");
+        for external in ["bytes=10-", "bytes=10-12", "bytes=-0", "bytes=5-3", "bytes=99999999999999999999-"] {
+            assert_eq!(RangeSet::parse(external, 10), RangeSet::Unsatisfiable, "{external}");
         }
         assert_eq!(RangeSet::parse("bytes=0-0", 0), RangeSet::Unsatisfiable);
         for odd in ["", "bytes=", "bytes=a-b", "items=0-1", "bytes=+1-2", "bytes=1", "bytes=--1", "bytes=0x0-1"] {

@@ -108,7 +108,7 @@ mod tests {
                 grant.by_root(&root, Incarnation(life), Timestamp(1000), Vec::new()).unwrap()
             };
             let grants: Vec<_> = (1..).zip(labels).map(sign).collect();
-            let trust = MeshTrust::evaluate(root.key(), &grants);
+            let trust = MeshTrust::from_records(root.key(), &grants);
             assert_eq!(RecordAllowance::of(&trust, &site), limit.map(RecordAllowance::with_limit), "{labels:?}");
             assert_eq!(RecordAllowance::of(&trust, &root.key()), None);
         }

@@ -109,7 +109,7 @@ impl RetentionRules {
     /// Returns, for each image of a covered repository, the reason it is kept in a run that began at `now`. `None` if
     /// nothing here keeps it.
     #[must_use]
-    pub fn judge(
+    pub fn evaluate(
         &self,
         path: &str,
         images: &[PlacedImage],
@@ -233,7 +233,7 @@ mod tests {
         let images: Vec<_> = all.iter().map(image).collect();
         let pulls = all.iter().zip(&images).filter_map(|(one, image)| Some((image.digest, days_ago(one.2?)))).collect();
         let rules = RetentionRules::new(rules);
-        let verdicts = rules.judge("app", &images, &pulls, days_ago(0));
+        let verdicts = rules.evaluate("app", &images, &pulls, days_ago(0));
         assert_eq!(verdicts[5], Some(KeptBecause::Attachment));
         let names = all.iter().zip(verdicts).take(5).filter(|(_, verdict)| verdict.is_some());
         names.map(|(one, _)| one.0).collect::<Vec<_>>().join(" ")
@@ -318,7 +318,7 @@ mod tests {
             let rules = RetentionRules::new([RetentionRule { limit, selection, ..RetentionRule::default() }]);
             let mut left = images_of(images);
             for run in 1..=2 {
-                let verdicts = rules.judge("app", &left, &LastPulls::new(), days_ago(0));
+                let verdicts = rules.evaluate("app", &left, &LastPulls::new(), days_ago(0));
                 left = left.into_iter().zip(verdicts).filter_map(|(image, kept)| kept.and(Some(image))).collect();
                 let names: Vec<_> = left.iter().map(|image| image.tags[0].as_str()).collect();
                 assert_eq!(names.join(" "), expected, "run {run} of {limit:?} over {images}");

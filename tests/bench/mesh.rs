@@ -280,7 +280,7 @@ fn rest(ground: &Ground, plan: &Plan, report: &mut Report) {
         (mesh["fingerprint"] == self::mesh(&second)["fingerprint"] && others.iter().all(is_there)).then_some(())
     });
     for (number, site) in others.iter().enumerate() {
-        runtime.block_on(site.tell_images(number));
+        runtime.block_on(site.report_images(number));
     }
     for (_, node) in nodes {
         wait::until("all sites", GATHERED, || sees(node, plan.sites).then_some(()));

@@ -13,7 +13,7 @@ use tests::web::{Answer, Web};
 const PILOT: &str = "Passw0rd-of-the-pilot";
 
 /// Creates a user as the administrator.
-fn person(admin: &Web, name: &str) -> u64 {
+fn user(admin: &Web, name: &str) -> u64 {
     let user = json!({
         "username": name, "email": format!("{name}@shop.example"), "realname": name, "password": PILOT,
     });
@@ -51,7 +51,7 @@ fn what_ends_a_right_ends_it_at_once_for_tokens_too() {
     let admin = node.admin();
     push::project(&admin, "shop", false);
     push::image(&admin, "shop/app", "1", "app");
-    let ann = person(&admin, "ann");
+    let ann = user(&admin, "ann");
     let membership = member(&admin, "shop", "ann", 2);
     let web = node.web().signed_in("ann", PILOT);
     let manifest = "/v2/shop/app/manifests/1";
@@ -91,7 +91,7 @@ fn what_ends_a_right_ends_it_at_once_for_tokens_too() {
     let held = token(&web, "repository:shop/app:pull");
     delete(&admin, &format!("/api/v2.0/users/{ann}")).expect(200);
     assert_eq!(with_token(&node, &held, manifest), 401);
-    assert_ne!(person(&admin, "ann"), ann, "a number is never given out twice");
+    assert_ne!(user(&admin, "ann"), ann, "a number is never given out twice");
     assert_eq!(with_token(&node, &held, manifest), 401);
     assert!(matches!(node.web().signed_in("ann", PILOT).get(manifest).status, 401 | 403), "with no role yet");
 }
@@ -155,7 +155,7 @@ fn nobody_makes_a_robot_that_may_more_than_they_do() {
     for project in ["shop", "bank"] {
         push::project(&admin, project, false);
     }
-    person(&admin, "ann");
+    user(&admin, "ann");
     member(&admin, "shop", "ann", 1);
     let web = node.web().signed_in("ann", PILOT);
     let ask = |level: &str, permissions: Value| {
@@ -193,7 +193,7 @@ fn one_who_logged_in_can_not_tell_absent_from_forbidden_either() {
     push::project(&admin, "there", false);
     let image = push::image(&admin, "there/app", "1", "app");
     let layer = digest_of(&image.layers[0]);
-    person(&admin, "eve");
+    user(&admin, "eve");
     push::project(&admin, "eves", false);
     member(&admin, "eves", "eve", 1);
     let (_, name, secret) = robot(&admin, "project", "r", &pulls("eves"));
@@ -378,7 +378,7 @@ fn the_command_line_says_why_someone_is_denied() {
     let admin = node.admin();
     push::project(&admin, "shop", false);
     push::image(&admin, "shop/app", "1", "app");
-    let ann = person(&admin, "ann");
+    let ann = user(&admin, "ann");
     let why = |action: &str| {
         let arguments = ["why", "denied", "shop/app:1", "--as", "ann", "--action", action, "--output", "json"];
         let finished = node.cli(&arguments);
@@ -417,7 +417,7 @@ fn an_exported_log_is_the_log_line_by_line() {
     let admin = node.admin();
     push::project(&admin, "shop", false);
     push::image(&admin, "shop/app", "1", "app");
-    person(&admin, "ann");
+    user(&admin, "ann");
     admin.get("/v2/shop/app/manifests/1").expect(200);
     let export = |node: &TestNode, more: &[&str]| {
         let arguments = [&["audit", "export"], more].concat();

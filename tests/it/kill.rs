@@ -57,7 +57,7 @@ struct Known {
 
 impl Known {
     /// Records a push and whether it got a response.
-    fn note_push(&mut self, tag: &str, digest: &str, blobs: Vec<String>, answered: bool) {
+    fn record_push(&mut self, tag: &str, digest: &str, blobs: Vec<String>, answered: bool) {
         let may = self.tags.entry(tag.to_owned()).or_insert_with(|| vec![None]);
         if answered {
             may.clear();
@@ -69,7 +69,7 @@ impl Known {
         may.push(Some(digest.to_owned()));
     }
 
-    fn note_delete(&mut self, digest: &str, answered: bool) {
+    fn record_delete(&mut self, digest: &str, answered: bool) {
         self.images.remove(digest);
         self.deleted.push(digest.to_owned());
         for may in self.tags.values_mut() {
@@ -138,7 +138,7 @@ fn push_one(web: &Web, rng: &mut Rng, known: &mut Known, seed: &str) -> bool {
         answer.expect(201);
         true
     });
-    known.note_push(&tag, &digest, vec![first, second], answered);
+    known.record_push(&tag, &digest, vec![first, second], answered);
     answered
 }
 
@@ -149,7 +149,7 @@ fn delete_one(web: &Web, rng: &mut Rng, known: &mut Known) -> bool {
     }
     let digest = digests[rng.index(digests.len())].clone();
     let answer = send(web, "DELETE", &format!("/v2/kill/app/manifests/{digest}"), &[]);
-    known.note_delete(&digest, answer.is_some());
+    known.record_delete(&digest, answer.is_some());
     answer.is_some_and(|answer| {
         answer.expect(202);
         true

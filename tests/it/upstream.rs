@@ -9,8 +9,8 @@ use std::time::Duration;
 use base::os::{RealClock, RealDisk, RealEntropy, RealNetwork};
 use base::workers::TaskScope;
 use client::{
-    AddressBlock, Login, ManifestAnswer, RemoteName, UpstreamClient, UpstreamCredentials, UpstreamSeams,
-    UpstreamSecret, UpstreamTerms,
+    AddressBlock, Login, ManifestAnswer, RemoteName, UpstreamClient, UpstreamConfig, UpstreamCredentials, UpstreamIo,
+    UpstreamSecret,
 };
 use protocol::{Digest, Reference, Tag};
 use tempfile::TempDir;
@@ -47,20 +47,20 @@ fn registry(home: &Path, logins: bool) -> (Daemon, String) {
 }
 
 fn upstream(base: &str, login: Option<(&str, &str)>) -> UpstreamClient {
-    let mut terms = UpstreamTerms::new(base.parse().unwrap());
+    let mut terms = UpstreamConfig::new(base.parse().unwrap());
     terms.open = AddressBlock::PRIVATE.to_vec();
     if let Some((name, secret)) = login {
         terms.credentials =
             UpstreamCredentials::Fixed(Login::Password { name: name.into(), secret: UpstreamSecret::new(secret) });
     }
-    let seams = UpstreamSeams {
+    let io = UpstreamIo {
         clock: Arc::new(RealClock::new()),
         entropy: Arc::new(RealEntropy),
         fs: Arc::new(RealDisk),
         network: Arc::new(RealNetwork),
         scope: TaskScope::new(),
     };
-    UpstreamClient::new(terms, seams).unwrap()
+    UpstreamClient::new(terms, io).unwrap()
 }
 
 /// Pulls an image by its tag and a layer of it in two parts, and checks the lists.

@@ -116,12 +116,12 @@ fn build() -> PathBuf {
     let workshop = tempfile::tempdir_in(&cache).expect("a workshop beside the cache");
     let built = workshop.path().join("built");
     let sources = Builder::new(workshop.path(), &built).build();
-    let stand_ins: Vec<&String> = sources.iter().filter(|source| source.contains(STAND_IN)).collect();
-    for source in &stand_ins {
+    let proxy_projects_for: Vec<&String> = sources.iter().filter(|source| source.contains(STAND_IN)).collect();
+    for source in &proxy_projects_for {
         // Bypass output capture, so that a passing run shows the sources of its images.
         let _ = writeln!(std::io::stderr(), "image: {source}");
     }
-    let home = tools::directory().join(if stand_ins.is_empty() { RECIPE } else { STAND_INS });
+    let home = tools::directory().join(if proxy_projects_for.is_empty() { RECIPE } else { STAND_INS });
     if let Err(error) = fs::rename(&built, &home) {
         assert!(home.join("sources").exists(), "the images could not be kept: {error}");
     }

@@ -72,17 +72,17 @@ impl TestProvider {
     }
 
     /// Adds or changes a user. The id is also their login at the provider.
-    pub fn person(&mut self, id: &str, name: &str, groups: &[&str]) {
-        let mut people = self.state["people"].clone();
-        people[id] = json!({ "preferred_username": name, "email": format!("{id}@example.org"), "groups": groups });
-        self.set("people", people);
+    pub fn user(&mut self, id: &str, name: &str, groups: &[&str]) {
+        let mut users = self.state["people"].clone();
+        users[id] = json!({ "preferred_username": name, "email": format!("{id}@example.org"), "groups": groups });
+        self.set("people", users);
     }
 
     /// Disables a user.
     pub fn disable(&mut self, id: &str) {
-        let mut people = self.state["people"].clone();
-        people[id] = Value::Null;
-        self.set("people", people);
+        let mut users = self.state["people"].clone();
+        users[id] = Value::Null;
+        self.set("people", users);
     }
 
     /// A token with these claims, as a CI system or a cluster issues it. It lasts an hour unless they say otherwise.

@@ -23,7 +23,7 @@ pub const READER: &str = "cn=reader,dc=example,dc=org";
 pub const READER_PASSWORD: &str = "reader-secret-4711";
 
 /// The distinguished name of a user.
-pub fn person(name: &str) -> String {
+pub fn user(name: &str) -> String {
     format!("uid={name},{PEOPLE}")
 }
 
@@ -132,9 +132,9 @@ impl Slapd {
     }
 
     /// Adds a user.
-    pub fn add_person(&self, name: &str, password: &str) {
+    pub fn add_user(&self, name: &str, password: &str) {
         let names = format!("cn: {name} of LDAP\nsn: {name}\nmail: {name}@example.org");
-        self.change(&format!("dn: {}\nobjectClass: inetOrgPerson\n{names}\nuserPassword: {password}\n", person(name)));
+        self.change(&format!("dn: {}\nobjectClass: inetOrgPerson\n{names}\nuserPassword: {password}\n", user(name)));
     }
 
     /// Adds a group with these distinguished names as members. It can become empty of them.
@@ -149,6 +149,6 @@ impl Slapd {
 
     /// Disables a user as administrators of `OpenLDAP` do, or enables them again.
     pub fn set_disabled(&self, name: &str, disabled: bool) {
-        self.modify(&person(name), if disabled { "add" } else { "delete" }, "pwdAccountLockedTime", "000001010000Z");
+        self.modify(&user(name), if disabled { "add" } else { "delete" }, "pwdAccountLockedTime", "000001010000Z");
     }
 }

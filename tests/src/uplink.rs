@@ -204,34 +204,34 @@ impl End {
             site.write_all(TOO_MANY).await?;
             return site.shutdown().await;
         }
-        let (mut asks, mut hears) = tokio::io::split(site);
+        let (mut asks, mut receives) = tokio::io::split(site);
         let (mut says, mut registry) = TcpStream::connect(self.registry).await?.into_split();
         let up = async {
             tokio::io::copy(&mut asks, &mut registry).await?;
             registry.shutdown().await
         };
         let rate = if let Line::Slow(rate) = line { Some(rate) } else { None };
-        tokio::try_join!(up, self.down(&mut says, &mut hears, rate))?;
+        tokio::try_join!(up, self.down(&mut says, &mut receives, rate))?;
         Ok(())
     }
 
     async fn down(
         &self,
         says: &mut (impl AsyncRead + Unpin),
-        hears: &mut (impl AsyncWrite + Unpin),
+        receives: &mut (impl AsyncWrite + Unpin),
         rate: Option<u32>,
     ) -> io::Result<()> {
         let mut piece = vec![0; PIECE];
         loop {
             let length = says.read(&mut piece).await?;
             if length == 0 {
-                return hears.shutdown().await;
+                return receives.shutdown().await;
             }
             if let Some(rate) = rate {
                 tokio::time::sleep(Duration::from_secs(length as u64) / rate).await;
             }
             self.came_down.fetch_add(length as u64, Ordering::Relaxed);
-            hears.write_all(&piece[..length]).await?;
+            receives.write_all(&piece[..length]).await?;
         }
     }
 }

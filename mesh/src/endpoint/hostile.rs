@@ -62,9 +62,9 @@ fn hello(to: &Site) -> Vec<u8> {
 }
 
 fn said_to(to: NodeKey) -> Vec<u8> {
-    let door = Arc::new(TestAdmission::new(&MeshOf::root(1), EVIL, &ManualClock::new()));
+    let admission = Arc::new(TestAdmission::new(&MeshOf::root(1), EVIL, &ManualClock::new()));
     let (limits, guards) = (LinkLimits::default(), Guards::default());
-    hello::spoken(&HelloContext { me: secret(EVIL).key(), versions: Versions::OURS, limits, door, guards }, to)
+    hello::spoken(&HelloContext { me: secret(EVIL).key(), versions: Versions::OURS, limits, admission, guards }, to)
 }
 
 /// Opens a stream and sends these bytes.

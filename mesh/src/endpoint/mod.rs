@@ -150,17 +150,17 @@ impl Endpoint {
     pub fn open(
         config: EndpointConfig,
         secret: &NodeSecret,
-        door: Arc<dyn Admission>,
+        admission: Arc<dyn Admission>,
         clock: Arc<dyn Clock>,
         entropy: &dyn Entropy,
     ) -> Result<Self, EndpointError> {
-        Self::open_with(config, secret, door, clock, entropy, Guards::default())
+        Self::open_with(config, secret, admission, clock, entropy, Guards::default())
     }
 
     fn open_with(
         config: EndpointConfig,
         secret: &NodeSecret,
-        door: Arc<dyn Admission>,
+        admission: Arc<dyn Admission>,
         clock: Arc<dyn Clock>,
         entropy: &dyn Entropy,
         guards: Guards,
@@ -185,7 +185,7 @@ impl Endpoint {
             tls,
             by_tcp: Mutex::new((by_tcp, config.newcomers)),
             config,
-            host: HelloContext { me: secret.key(), versions: Versions::OURS, limits, door, guards },
+            host: HelloContext { me: secret.key(), versions: Versions::OURS, limits, admission, guards },
             setting: LinkContext { limits, guards, clock, tasks },
             tasks: Tasks::default(),
             tcp: listener.as_ref().and_then(|listener| listener.local_addr().ok()),
@@ -380,12 +380,12 @@ impl Inner {
                     met.link.close(CloseCode::TOO_MANY);
                 }
             }
-            Err(why) => self.tell_of(remote, peer, &why),
+            Err(why) => self.report_of(remote, peer, &why),
         }
     }
 
     /// Logs a rejected peer, at most once a minute so that a flood does not fill the log.
-    fn tell_of(&self, remote: SocketAddr, peer: NodeKey, why: &HelloError) {
+    fn report_of(&self, remote: SocketAddr, peer: NodeKey, why: &HelloError) {
         tracing::debug!(%remote, ?peer, %why, "a peer was not let in");
         if !why.is_wrong() {
             return;

@@ -25,8 +25,9 @@ impl Site {
         let clock = ManualClock::new();
         let mut config = EndpointConfig::new(SocketAddr::from(([127, 0, 0, 1], 0)));
         change(&mut config);
-        let door = Arc::new(TestAdmission::new(&MeshOf::root(1), node, &clock));
-        let endpoint = Endpoint::open_with(config, &secret(node), door, clock.seam(), &Fixed(node), guards).unwrap();
+        let admission = Arc::new(TestAdmission::new(&MeshOf::root(1), node, &clock));
+        let endpoint =
+            Endpoint::open_with(config, &secret(node), admission, clock.seam(), &Fixed(node), guards).unwrap();
         Self { endpoint, clock, key: secret(node).key() }
     }
 

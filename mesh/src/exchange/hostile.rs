@@ -133,8 +133,8 @@ async fn fetched(link: &Link, request: &PeerBlobRequest) -> Result<Option<Vec<u8
 }
 
 /// Runs `asking` while the other end serves.
-fn while_served<T>(far: Link, shelf: &Arc<Shelf>, asking: impl Future<Output = T>) -> impl Future<Output = T> {
-    let giver = Arc::new(BlobServer::new(Arc::clone(shelf) as Arc<_>, Arc::clone(shelf) as Arc<_>));
+fn while_served<T>(far: Link, index: &Arc<Shelf>, asking: impl Future<Output = T>) -> impl Future<Output = T> {
+    let giver = Arc::new(BlobServer::new(Arc::clone(index) as Arc<_>, Arc::clone(index) as Arc<_>));
     Box::pin(async move {
         tokio::select! {
             end = serve(far, giver) => panic!("the link ended: {end:?}"),
@@ -189,15 +189,15 @@ async fn and_over_quic() {
 async fn a_batch_is_answered_digest_by_digest() {
     let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
     let held = blobs();
-    let shelf = Shelf::of(&held);
+    let index = Shelf::of(&held);
     let asked: Vec<Digest> = (0..MAX_ASKED)
         .map(|n| Digest::sha256(held.get(n / 3).filter(|_| n % 3 == 0).unwrap_or(&content(n + 2))))
         .collect();
-    while_served(far, &shelf, async {
+    while_served(far, &index, async {
         let here = have(&near, &SCOPE, &asked).await.unwrap();
         assert_eq!(here.len(), MAX_ASKED);
         for (digest, here) in asked.iter().zip(here) {
-            assert_eq!(here, shelf.blobs.contains_key(digest));
+            assert_eq!(here, index.blobs.contains_key(digest));
         }
         assert_eq!(have(&near, &SCOPE, &[]).await, Err(PeerBlobError::Unaskable));
         assert_eq!(have(&near, &OTHER, &asked[..1]).await, Ok(vec![false]), "it is there, for another scope");
@@ -213,17 +213,17 @@ async fn without_the_right_what_is_here_looks_like_what_is_not() {
     let mut work = Vec::new();
     for probe in &probes {
         let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
-        let shelf = Shelf::of(std::slice::from_ref(&bytes));
-        assert_eq!(while_served(far, &shelf, fetched(&near, probe)).await, Ok(None));
-        assert_eq!(shelf.reads.load(Ordering::SeqCst), 0);
-        work.push(shelf.asked.lock().unwrap().clone());
+        let index = Shelf::of(std::slice::from_ref(&bytes));
+        assert_eq!(while_served(far, &index, fetched(&near, probe)).await, Ok(None));
+        assert_eq!(index.reads.load(Ordering::SeqCst), 0);
+        work.push(index.asked.lock().unwrap().clone());
     }
     assert_eq!(work[0], work[1], "the same work, so about the same time");
     // A wrong root does not reveal the blob's existence either.
     let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
-    let shelf = Shelf::of(std::slice::from_ref(&bytes));
+    let index = Shelf::of(std::slice::from_ref(&bytes));
     let other_root = PeerBlobRequest { root: Some(tree(b"x").0), ..probes[0].clone() };
-    while_served(far, &shelf, async {
+    while_served(far, &index, async {
         assert!(matches!(ask(&near, &other_root).await, Ok(PeerBlobAnswer::NotHere)));
         let allowed = PeerBlobRequest { scope: SCOPE, ..other_root };
         assert!(matches!(ask(&near, &allowed).await, Ok(PeerBlobAnswer::OtherRoot)));
@@ -237,8 +237,8 @@ async fn without_the_right_what_is_here_looks_like_what_is_not() {
 /// Returns how the link ends when a peer opens an exchange with this head; `None` if it was answered.
 async fn opened_with(head: Vec<u8>, guards: Guards) -> Option<LinkEnd> {
     let (near, far) = links(&ManualClock::new(), [Guards::default(), guards]);
-    let shelf = Shelf::of(&[content(3 * G)]);
-    let giver = Arc::new(BlobServer::new(Arc::clone(&shelf) as Arc<_>, Arc::clone(&shelf) as Arc<_>));
+    let index = Shelf::of(&[content(3 * G)]);
+    let giver = Arc::new(BlobServer::new(Arc::clone(&index) as Arc<_>, Arc::clone(&index) as Arc<_>));
     tokio::select! {
         _ = serve(far, giver) => near.end(),
         answered = soon(async {
@@ -264,8 +264,8 @@ async fn a_request_beyond_its_bounds_ends_the_link() {
     assert_eq!(opened_with(b"give me everything".to_vec(), Guards::default()).await, refused);
     assert_eq!(opened_with([head(WANT, &want(0, 1)), vec![0]].concat(), Guards::default()).await, refused);
     let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
-    let shelf = Shelf::of(&[]);
-    let giver = Arc::new(BlobServer::new(Arc::clone(&shelf) as Arc<_>, Arc::clone(&shelf) as Arc<_>));
+    let index = Shelf::of(&[]);
+    let giver = Arc::new(BlobServer::new(Arc::clone(&index) as Arc<_>, Arc::clone(&index) as Arc<_>));
     let asking = async {
         let (mut send, _recv) = near.open(&head(HAVE, &Question { version: VERSION, scope: SCOPE })).await.unwrap();
         send.send(canonical::encode(&vec![digest; MAX_ASKED + 1]).into()).await.unwrap();
@@ -281,9 +281,9 @@ async fn a_request_beyond_its_bounds_ends_the_link() {
 async fn read_at_once(guards: Guards) -> usize {
     let (near, far) = links(&ManualClock::new(), [Guards::default(), guards]);
     let many: Vec<Bytes> = (0..40).map(|n| content(G + n)).collect();
-    let shelf = Shelf::of(&many);
-    shelf.open.send_replace(false);
-    while_served(far, &shelf, async {
+    let index = Shelf::of(&many);
+    index.open.send_replace(false);
+    while_served(far, &index, async {
         let mut open = Vec::new();
         for bytes in &many {
             let PeerBlobRequest { scope, digest, root, offset, length, .. } = wanted(bytes);
@@ -291,7 +291,7 @@ async fn read_at_once(guards: Guards) -> usize {
             open.push(near.open(&head(WANT, &want)).await.unwrap());
         }
         settled().await;
-        shelf.waiting.load(Ordering::SeqCst)
+        index.waiting.load(Ordering::SeqCst)
     })
     .await
 }
@@ -327,22 +327,22 @@ async fn probing_has_a_pace() {
 async fn readers_of_the_same_piece_share_one_read() {
     let bytes = content(G);
     let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
-    let shelf = Shelf::of(std::slice::from_ref(&bytes));
-    shelf.open.send_replace(false);
-    while_served(far, &shelf, async {
+    let index = Shelf::of(std::slice::from_ref(&bytes));
+    index.open.send_replace(false);
+    while_served(far, &index, async {
         let mut readers = Vec::new();
         for _ in 0..8 {
             let PeerBlobAnswer::Here(one) = ask(&near, &wanted(&bytes)).await.unwrap() else { panic!("it is there") };
             readers.push(one);
         }
         settled().await;
-        shelf.open.send_replace(true);
+        index.open.send_replace(true);
         for one in readers {
             assert_eq!(all(*one).await.unwrap(), bytes);
         }
     })
     .await;
-    assert_eq!(shelf.reads.load(Ordering::SeqCst), 1);
+    assert_eq!(index.reads.load(Ordering::SeqCst), 1);
 }
 
 /// The behaviour of a hostile sender after the request.
@@ -480,8 +480,8 @@ async fn held_up(guards: Guards) -> bool {
     let clock = ManualClock::new();
     let (near, far) = links(&clock, [Guards::default(), guards]);
     let bytes = content(40 * G);
-    let shelf = Shelf::of(std::slice::from_ref(&bytes));
-    while_served(far, &shelf, async {
+    let index = Shelf::of(std::slice::from_ref(&bytes));
+    while_served(far, &index, async {
         let PeerBlobAnswer::Here(mut incoming) = ask(&near, &wanted(&bytes)).await.unwrap() else {
             panic!("it is there")
         };
@@ -509,9 +509,9 @@ async fn a_peer_that_takes_nothing_is_given_up() {
 #[tokio::test]
 async fn serving_ends_with_the_link() {
     let (near, far) = links(&ManualClock::new(), [Guards::default(); 2]);
-    let shelf = Shelf::of(&[content(G)]);
-    let giver = Arc::new(BlobServer::new(Arc::clone(&shelf) as Arc<_>, Arc::clone(&shelf) as Arc<_>));
+    let index = Shelf::of(&[content(G)]);
+    let giver = Arc::new(BlobServer::new(Arc::clone(&index) as Arc<_>, Arc::clone(&index) as Arc<_>));
     near.close(CloseCode::DONE);
     assert_eq!(soon(serve(far, giver)).await, LinkEnd::Theirs(CloseCode::DONE));
-    until(|| Arc::strong_count(&shelf) == 1).await;
+    until(|| Arc::strong_count(&index) == 1).await;
 }

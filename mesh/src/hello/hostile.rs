@@ -11,9 +11,9 @@ use crate::test_support::{ManualClock, MeshOf, TestAdmission, secret, settled, s
 const SITE: u8 = 2;
 const PEER: u8 = 3;
 
-fn host(town: TestAdmission, versions: Versions, guards: Guards) -> HelloContext {
-    let me = town.me();
-    HelloContext { me, versions, limits: LinkLimits::default(), door: Arc::new(town), guards }
+fn host(network: TestAdmission, versions: Versions, guards: Guards) -> HelloContext {
+    let me = network.me();
+    HelloContext { me, versions, limits: LinkLimits::default(), admission: Arc::new(network), guards }
 }
 
 /// A deadline that never expires.
@@ -61,11 +61,11 @@ async fn raw(frames: Vec<Vec<u8>>, guards: Guards) -> Result<(), HelloError> {
     let site = site(guards);
     let late = late();
     let (mut recv, met) = tokio::join!(soon(saying), soon(site.receive(far, late)));
-    let heard = soon(recv.next()).await;
+    let received = soon(recv.next()).await;
     match &met {
-        Ok(_) => assert!(heard.unwrap().is_some(), "a welcome"),
+        Ok(_) => assert!(received.unwrap().is_some(), "a welcome"),
         Err(why) => {
-            assert_eq!(heard, Err(StreamError::Ended(LinkEnd::Theirs(why.code()))), "a refusal is all that is said")
+            assert_eq!(received, Err(StreamError::Ended(LinkEnd::Theirs(why.code()))), "a refusal is all that is said")
         }
     }
     met.map(drop)
@@ -82,12 +82,12 @@ async fn sites_of_a_mesh_meet() {
     let (mesh, clock) = (MeshOf::root(1), ManualClock::new());
     for under in [None, Some(9)] {
         let (near, far) = links(PEER, SITE, [Guards::default(); 2]);
-        let mut town = TestAdmission::new(&mesh, PEER, &clock);
+        let mut network = TestAdmission::new(&mesh, PEER, &clock);
         if let Some(authority) = under {
-            town.mine = mesh.chain_under(authority, PEER);
+            network.mine = mesh.chain_under(authority, PEER);
         }
-        let grant = town.mine.last().unwrap().record.id();
-        let (ours, theirs) = (host(town, Versions::OURS, Guards::default()), site(Guards::default()));
+        let grant = network.mine.last().unwrap().record.id();
+        let (ours, theirs) = (host(network, Versions::OURS, Guards::default()), site(Guards::default()));
         let (ours, theirs) = tokio::join!(soon(ours.greet(near, late())), soon(theirs.receive(far, late())));
         let (ours, theirs) = (ours.unwrap(), theirs.unwrap());
         assert_eq!((ours.received, ours.version, theirs.version), (Some(PeerReception::Full), 2, 2));
@@ -129,14 +129,14 @@ async fn a_peer_whose_grant_was_revoked_is_refused_though_its_chain_holds() {
     for (guards, expected) in
         [(Guards::default(), Err(HelloError::NotAdmitted("revoked"))), (Guards::without(&[Guard::Grant]), Ok(()))]
     {
-        let mut town = TestAdmission::new(&mesh, SITE, &ManualClock::new());
-        town.closed_to = Some(secret(PEER).key());
+        let mut network = TestAdmission::new(&mesh, SITE, &ManualClock::new());
+        network.closed_to = Some(secret(PEER).key());
         let (near, far) = links(PEER, SITE, [Guards::default(), guards]);
         let (mut send, _recv) = soon(near.open(HEAD)).await.unwrap();
         send.send(Bytes::from(canonical::encode(&Message::Hello(honest(&mesh))))).await.unwrap();
         send.finish().await.unwrap();
         let late = late();
-        assert_eq!(soon(host(town, Versions::OURS, guards).receive(far, late)).await.map(drop), expected);
+        assert_eq!(soon(host(network, Versions::OURS, guards).receive(far, late)).await.map(drop), expected);
     }
 }
 

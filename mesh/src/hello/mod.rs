@@ -108,7 +108,7 @@ pub trait Admission: Debug + std::marker::Send + Sync + 'static {
     ///
     /// # Errors
     /// The site could not decide; the peer is rejected.
-    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult>;
+    fn evaluate(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult>;
 }
 
 /// A peer after mutual admission.
@@ -228,7 +228,7 @@ pub(crate) struct HelloContext {
     pub(crate) me: NodeKey,
     pub(crate) versions: Versions,
     pub(crate) limits: LinkLimits,
-    pub(crate) door: Arc<dyn Admission>,
+    pub(crate) admission: Arc<dyn Admission>,
     pub(crate) guards: Guards,
 }
 
@@ -263,10 +263,10 @@ impl HelloContext {
     async fn dialler(&self, link: &Link) -> Result<Part, HelloError> {
         let (send, recv) = link.open(HEAD).await?;
         say(send, &Message::Hello(self.introduction(link.peer()))).await?;
-        let Message::Welcome { by, version, received } = self.hear(recv).await? else {
+        let Message::Welcome { by, version, received } = self.read_message(recv).await? else {
             return Err(HelloError::Malformed("expected a welcome, received a hello"));
         };
-        let (grant, chain, common) = self.judge(link, by).await?;
+        let (grant, chain, common) = self.evaluate(link, by).await?;
         if version != common && self.guards.has(Guard::Version) {
             return Err(HelloError::Version);
         }
@@ -279,10 +279,10 @@ impl HelloContext {
         if exchange.head != HEAD {
             return Err(HelloError::Malformed("another exchange before the hello"));
         }
-        let Message::Hello(by) = self.hear(exchange.recv).await? else {
+        let Message::Hello(by) = self.read_message(exchange.recv).await? else {
             return Err(HelloError::Malformed("expected a hello, received a welcome"));
         };
-        let (grant, chain, version) = self.judge(link, by).await?;
+        let (grant, chain, version) = self.evaluate(link, by).await?;
         self.admit(link, grant, version);
         let received = if grant.is_some() { PeerReception::Full } else { PeerReception::RenewOnly };
         let welcome = Message::Welcome { by: self.introduction(link.peer()), version, received };
@@ -291,12 +291,12 @@ impl HelloContext {
     }
 
     fn introduction(&self, to: NodeKey) -> Introduction {
-        let chain = self.door.chain().iter().map(Shown::of).collect();
-        Introduction { versions: self.versions, mesh: self.door.mesh(), from: self.me, to, chain }
+        let chain = self.admission.chain().iter().map(Shown::of).collect();
+        Introduction { versions: self.versions, mesh: self.admission.mesh(), from: self.me, to, chain }
     }
 
     /// Reads the peer's single frame.
-    async fn hear(&self, mut recv: Recv) -> Result<Message, HelloError> {
+    async fn read_message(&self, mut recv: Recv) -> Result<Message, HelloError> {
         recv.allow(MAX_HELLO as u64 + 64);
         let frame = recv.next_within(MAX_HELLO).await?.ok_or(HelloError::Malformed("the peer sent nothing"))?;
         if recv.next_within(1).await?.is_some() && self.guards.has(Guard::Quiet) {
@@ -305,7 +305,7 @@ impl HelloContext {
         canonical::decode(&frame).map_err(|_| HelloError::Malformed("the hello can't be decoded"))
     }
 
-    async fn judge(
+    async fn evaluate(
         &self,
         link: &Link,
         by: Introduction,
@@ -314,7 +314,7 @@ impl HelloContext {
         if (by.from != peer || by.to != self.me || peer == self.me) && self.guards.has(Guard::Identity) {
             return Err(HelloError::Misbound);
         }
-        if by.mesh != self.door.mesh() && self.guards.has(Guard::Mesh) {
+        if by.mesh != self.admission.mesh() && self.guards.has(Guard::Mesh) {
             return Err(HelloError::Foreign);
         }
         let version = match self.versions.common(by.versions) {
@@ -326,7 +326,7 @@ impl HelloContext {
             return Ok((Some(RecordId::NONE), Vec::new(), version));
         }
         let chain = chain::checked(by.chain, &by.mesh, &by.from).map_err(HelloError::Chain)?;
-        let verdict = self.door.judge(peer, chain.clone()).await;
+        let verdict = self.admission.evaluate(peer, chain.clone()).await;
         match verdict.unwrap_or(HandshakeResult::Refused("this site can't check the peer's grant")) {
             HandshakeResult::Full(grant) => Ok((Some(grant), chain, version)),
             HandshakeResult::RenewOnly if !self.guards.has(Guard::Lapse) => Ok((Some(RecordId::NONE), chain, version)),

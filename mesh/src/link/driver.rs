@@ -110,7 +110,7 @@ impl Terms {
                     self.clock.sleep(wait).await;
                 }
                 let Some((send, recv)) = source.next().await else { return };
-                self.take_in(send, recv, &arrived);
+                self.ingest(send, recv, &arrived);
             }
         };
         tokio::select! {
@@ -121,7 +121,7 @@ impl Terms {
 
     /// Reads the head of an inbound stream and queues the stream for the link's `accept`. Never blocks: a stream over
     /// the limit, or whose head times out, is dropped.
-    fn take_in(&self, send: stream::ToPeer, recv: stream::FromPeer, arrived: &mpsc::Sender<Exchange>) {
+    fn ingest(&self, send: stream::ToPeer, recv: stream::FromPeer, arrived: &mpsc::Sender<Exchange>) {
         let (send, mut recv) = (Send::new(send, self.clone()), Recv::new(recv, self.clone()));
         let (clock, arrived) = (Arc::clone(&self.clock), arrived.clone());
         self.tasks.spawn("head of a stream", async move {

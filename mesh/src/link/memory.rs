@@ -146,7 +146,7 @@ impl Carrier {
     fn pipe(&self, at_sender: Place, at_receiver: Place) -> (ToPeer, FromPeer) {
         let (to, from) = mpsc::channel(UNDER_WAY);
         let wire = self.wire.clone();
-        (ToPeer { wire: wire.clone(), to, _place: at_sender }, FromPeer { wire, from, late: None, _place: at_receiver })
+        (ToPeer { wire: wire.clone(), to, _slot: at_sender }, FromPeer { wire, from, late: None, _slot: at_receiver })
     }
 
     pub(super) fn admit(&self, limits: &LinkLimits) {
@@ -171,7 +171,7 @@ enum Piece {
 pub(super) struct ToPeer {
     wire: Wire,
     to: mpsc::Sender<(Duration, Piece)>,
-    _place: Place,
+    _slot: Place,
 }
 
 impl ToPeer {
@@ -194,7 +194,7 @@ pub(super) struct FromPeer {
     from: mpsc::Receiver<(Duration, Piece)>,
     /// A chunk that has arrived but is not due yet, or the final end of the stream.
     late: Option<(Duration, Piece)>,
-    _place: Place,
+    _slot: Place,
 }
 
 impl FromPeer {

@@ -87,12 +87,12 @@ impl Meter {
     }
 
     /// The time of the last reading that found something new from the peer.
-    pub(super) fn last_heard(&self) -> Duration {
+    pub(super) fn last_received(&self) -> Duration {
         self.readings.lock().unwrap_or_else(PoisonError::into_inner).heard.0
     }
 
     /// Records the round trip of a keep-alive.
-    pub(super) fn note_round_trip(&self, time: Duration) {
+    pub(super) fn record_round_trip(&self, time: Duration) {
         self.count_received(PONG);
         *self.round_trip.lock().unwrap_or_else(PoisonError::into_inner) = Some(time);
     }

@@ -173,8 +173,8 @@ impl Link {
     }
 
     /// The time the peer was last seen alive, to the second.
-    pub(crate) fn last_heard(&self) -> Duration {
-        self.0.terms.meter.last_heard()
+    pub(crate) fn last_received(&self) -> Duration {
+        self.0.terms.meter.last_received()
     }
 
     /// Opens an exchange. Waits while the peer's stream limit is reached; drop the future to cancel.

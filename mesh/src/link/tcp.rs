@@ -90,12 +90,12 @@ struct Ask {
 
 pub(super) struct ToPeer {
     to: SendStream<Bytes>,
-    _place: Option<Place>,
+    _slot: Option<Place>,
 }
 
 pub(super) struct FromPeer {
     from: From,
-    _place: Option<Place>,
+    _slot: Option<Place>,
 }
 
 enum From {
@@ -136,7 +136,7 @@ async fn request(requests: &SendRequest<Bytes>, path: &str, place: Option<Place>
     let uri = format!("https://portolan{path}");
     let request = Request::builder().method(Method::POST).uri(uri).body(()).ok()?;
     let (answer, to) = ready.send_request(request, false).ok()?;
-    Some((ToPeer { to, _place: place.clone() }, FromPeer { from: From::Awaited(answer), _place: place }))
+    Some((ToPeer { to, _slot: place.clone() }, FromPeer { from: From::Awaited(answer), _slot: place }))
 }
 
 impl ToPeer {
@@ -197,7 +197,7 @@ impl Streams {
             Self::Requests { queue, slots, bounded } => {
                 let (to, from) = queue.recv().await?;
                 let place = if *bounded { Some(Arc::new(Arc::clone(slots).acquire_owned().await.ok()?)) } else { None };
-                (ToPeer { to, _place: place.clone() }, FromPeer { from: From::Body(from), _place: place })
+                (ToPeer { to, _slot: place.clone() }, FromPeer { from: From::Body(from), _slot: place })
             }
             Self::Calls { calls, pending, requests, slots } => {
                 while *pending == 0 {
@@ -315,7 +315,7 @@ async fn silence(ping: Option<PingPong>, terms: Terms) {
             pong = ping.ping(Ping::opaque()) => if pong.is_err() { return std::future::pending().await },
             () = terms.clock.sleep(terms.limits.idle) => return,
         }
-        terms.meter.note_round_trip(terms.clock.monotonic().saturating_sub(sent));
+        terms.meter.record_round_trip(terms.clock.monotonic().saturating_sub(sent));
     }
 }
 
@@ -452,7 +452,7 @@ impl Serving {
     /// Hands the stream to the oldest pending call.
     fn answer(&mut self, (to, from): (SendStream<Bytes>, RecvStream)) {
         if let Some(ask) = self.waiting.pop_front() {
-            let both = (ToPeer { to, _place: None }, FromPeer { from: From::Body(from), _place: None });
+            let both = (ToPeer { to, _slot: None }, FromPeer { from: From::Body(from), _slot: None });
             // If the caller has gone, the stream is dropped and the dialler sees a reset.
             let _ = ask.to.send(both);
         }

@@ -67,7 +67,7 @@ pub(super) struct Actor {
     pub(super) network: Arc<dyn Network>,
     pub(super) roster: Shared,
     pub(super) site: SiteMachine,
-    pub(super) shelf: IndexedRecords,
+    pub(super) index: IndexedRecords,
     pub(super) usage: AuthorUsage,
     /// As of the last tick.
     pub(super) limited: Limited,
@@ -102,7 +102,7 @@ pub(super) struct Actor {
     born: Duration,
     pub(super) serial: u64,
     pub(super) dialling: BTreeMap<NodeKey, u64>,
-    pub(super) book: AddressBook,
+    pub(super) address_book: AddressBook,
     next_remember: Duration,
     remember: bool,
     /// The cursor into the store's records.
@@ -130,11 +130,11 @@ impl Actor {
         let changes = store.changes();
         let roster = store.roster();
         let usage = AuthorUsage::new(ScopeId::trust(&mesh));
-        let (mut shelf, mut place) = (IndexedRecords::new(ScopeId::trust(&mesh)), 0);
+        let (mut index, mut place) = (IndexedRecords::new(ScopeId::trust(&mesh)), 0);
         loop {
             let (some, last) = store.kept(place, PAGE).await?;
             for stored in &some {
-                shelf.insert(stored);
+                index.insert(stored);
                 usage.count(stored, false);
             }
             if last == place {
@@ -148,11 +148,11 @@ impl Actor {
         let mut plan = SitePlan::new(ScopeId::trust(&mesh), roster.place(&me).is_some_and(|place| place.is_metered));
         plan.checks_rights = guards.has(Guard::Rights);
         let site = SiteMachine::new(secret, plan, memory.passive.clone(), now, clock.now(), seed());
-        let mut book = AddressBook::new(memory.addresses);
+        let mut address_book = AddressBook::new(memory.addresses);
         for (peer, addresses) in seeds {
-            book.told(peer, &addresses, now);
+            address_book.told(peer, &addresses, now);
         }
-        let (keeper, jobs) = mpsc::channel(record_ingest::QUEUE);
+        let (ingest, jobs) = mpsc::channel(record_ingest::QUEUE);
         let keeping = RecordIngest {
             store: Arc::clone(&store),
             clock: Arc::clone(&clock),
@@ -163,14 +163,14 @@ impl Actor {
         };
         tasks.spawn("records on their way in", keeping.run(events.clone()));
         let nat = super::nat::Nat::start(me, &network, &store, &services, &clock, &tasks, &events);
-        let carrier = Carrier { store, services, giver, clock, guards, tasks, events, keeper, nat };
+        let carrier = Carrier { store, services, giver, clock, guards, tasks, events, ingest, nat };
         Ok(Self {
             me,
             carrier,
             network,
             roster,
             site,
-            shelf,
+            index,
             usage,
             limited: Limited::default(),
             waiting: WaitingRecords::default(),
@@ -193,7 +193,7 @@ impl Actor {
             born: now,
             serial: 0,
             dialling: BTreeMap::new(),
-            book,
+            address_book,
             next_remember: now + REMEMBER_SOON,
             remember: false,
             place,
@@ -239,7 +239,7 @@ impl Actor {
             self.next_tick = now + TICK;
             self.linked = if self.conns.is_empty() { self.linked } else { now };
             self.tick_limits(now);
-            self.tell_of_this_site(now);
+            self.report_on_this_site(now);
             self.drive(SiteInput::Tick, now);
             self.try_quic(now);
             self.keep_memory(now);
@@ -259,10 +259,10 @@ impl Actor {
         }
     }
 
-    fn tell_of_this_site(&mut self, now: Duration) {
+    fn report_on_this_site(&mut self, now: Duration) {
         let mut fields = self.carrier.services.fields();
         fields.lag = now.saturating_sub(self.agreed().unwrap_or(self.born)).as_secs();
-        fields.counts.records = self.shelf.len() as u64;
+        fields.counts.records = self.index.len() as u64;
         for at in self.carrier.nat.mapped().iter().chain(&self.mirror.seen()).map(ToString::to_string) {
             if fields.addresses.len() < presence::MAX_ADDRESSES && !fields.addresses.contains(&at) {
                 fields.addresses.push(at);
@@ -304,10 +304,10 @@ impl Actor {
         if now < self.next_remember {
             return;
         }
-        let changed = self.book.take_changes().is_some() | std::mem::take(&mut self.remember);
+        let changed = self.address_book.take_changes().is_some() | std::mem::take(&mut self.remember);
         self.next_remember = now + if changed { REMEMBER_EVERY } else { REMEMBER_SOON };
         if changed {
-            let memory = SavedPeers { passive: self.passive.clone(), addresses: self.book.all() };
+            let memory = SavedPeers { passive: self.passive.clone(), addresses: self.address_book.all() };
             let store = Arc::clone(&self.carrier.store);
             self.carrier.tasks.spawn("memory of the mesh", async move {
                 if let Err(error) = store.remember(memory).await {
@@ -329,11 +329,11 @@ impl Actor {
             Event::Dialled(peer, serial, outcome) => self.dialled(peer, serial, outcome, now),
             Event::Closed(id, peer) => self.closed(id, peer, now),
             Event::Heard(id, peer, stream, bytes) if self.is_current(id, &peer) => {
-                self.heard(peer, stream, &bytes, now);
+                self.received(peer, stream, &bytes, now);
             }
             Event::Wrong(id, peer, why) if self.is_current(id, &peer) => self.blame(peer, why),
             Event::Declined(id, peer, declined) if self.is_current(id, &peer) => {
-                self.hear_declined(peer, declined, now)
+                self.receive_declined(peer, declined, now)
             }
             Event::MeetAsked(which, out) if self.is_live(&which) => {
                 self.streams.insert(which.id, out);
@@ -368,11 +368,11 @@ impl Actor {
                 drop(reply.send(known));
             }
             Event::Found(peer, serial, addresses) => self.found(peer, serial, addresses, now),
-            Event::Seen(by, at) if self.conns.contains_key(&by) => self.mirror.heard(by, at),
+            Event::Seen(by, at) if self.conns.contains_key(&by) => self.mirror.received(by, at),
             Event::Seen(..) => {}
             Event::Near(NearbySite { site, at }) => {
                 if site != self.me && self.roster.place(&site).is_some() {
-                    self.book.near(site, at, now);
+                    self.address_book.near(site, at, now);
                 }
             }
             Event::Introduce { peer, site, reply } => drop(reply.send(self.introduce(peer, site, now))),
@@ -400,10 +400,10 @@ impl Actor {
                 drop(reply.send((link, self.way(&peer))));
             }
             Command::There(most, reply) => drop(reply.send(self.some_there(most, now))),
-            Command::IsAt(site, addresses) => self.book.told(site, &addresses, now),
+            Command::IsAt(site, addresses) => self.address_book.told(site, &addresses, now),
             Command::Misled(peer, scope, asked, had) => self.site.holdings.answered(peer, scope, asked, had, now),
             Command::Hold(scope, image, holding) => drop(self.site.holdings.hold(scope, image, holding)),
-            Command::Has(record, reply) => drop(reply.send(self.shelf.has(&record))),
+            Command::Has(record, reply) => drop(reply.send(self.index.has(&record))),
             Command::Farewell(reply) => {
                 self.conns.values().for_each(|conn| conn.link.close(CloseCode::STOPS));
                 // The caller may no longer be waiting.
@@ -447,8 +447,8 @@ impl Actor {
         };
         MeshSnapshot {
             sites: keys.into_iter().map(site).collect(),
-            records: self.shelf.len() as u64,
-            fingerprint: self.shelf.fingerprint(),
+            records: self.index.len() as u64,
+            fingerprint: self.index.fingerprint(),
             agreed: self.agreed().map(|at| now.saturating_sub(at)),
             place: self.place,
             alone,
@@ -477,7 +477,7 @@ impl Actor {
             return;
         }
         let before = std::mem::replace(&mut self.roster, Arc::clone(&roster));
-        self.shelf.roster_changed();
+        self.index.roster_changed();
         self.swaps.keep(|peer| roster.place(peer).is_some());
         self.absences.keep(|peer| roster.place(peer).is_some());
         self.refused_by.retain(|peer| roster.place(peer).is_some());
@@ -514,7 +514,7 @@ impl Actor {
         // The ingest task reports the records that it stores, with their sender.
         let own: Vec<RecordInfo> =
             some.iter().filter(|stored| !self.arriving.contains(&stored.notice.id)).copied().collect();
-        self.on_shelf(&own, RecordArrival::Here, now);
+        self.in_index(&own, RecordArrival::Here, now);
         if goes_on || std::mem::take(&mut self.read_again) {
             self.read(place);
         }
@@ -544,17 +544,17 @@ impl Actor {
         if let Some(waiting) = waiting {
             self.waiting = waiting;
         }
-        self.on_shelf(&kept, came, now);
+        self.in_index(&kept, came, now);
         if let Some(why) = wrong {
             self.blame(from, why);
         }
     }
 
     /// Adds durably stored records to the index and forwards them to the neighbours.
-    fn on_shelf(&mut self, stored: &[RecordInfo], came: RecordArrival, now: Duration) {
+    fn in_index(&mut self, stored: &[RecordInfo], came: RecordArrival, now: Duration) {
         let mut notices = Vec::with_capacity(stored.len());
         for record in stored {
-            let is_new = self.shelf.insert(record);
+            let is_new = self.index.insert(record);
             if is_new && record.author == self.me {
                 self.usage.count(record, false);
             }

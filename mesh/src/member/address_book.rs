@@ -35,12 +35,12 @@ pub(super) struct AddressBook {
 impl AddressBook {
     /// Creates the book from stored addresses.
     pub(super) fn new(kept: Vec<(NodeKey, Vec<PeerAddress>)>) -> Self {
-        let mut book = Self::default();
+        let mut address_book = Self::default();
         for (peer, addresses) in kept {
-            book.told(peer, &addresses, Duration::ZERO);
+            address_book.told(peer, &addresses, Duration::ZERO);
         }
-        book.changed = false;
-        book
+        address_book.changed = false;
+        address_book
     }
 
     /// Records a successful connection to the peer at this address.
@@ -114,40 +114,40 @@ mod tests {
 
     #[test]
     fn what_worked_comes_first_and_all_is_bounded() {
-        let (peer, mut book) = (NodeKey([1; 32]), AddressBook::default());
-        book.told(peer, &[at(1), at(2)], Duration::ZERO);
-        book.worked(peer, at(3), Duration::ZERO);
-        book.worked(peer, at(2), Duration::ZERO);
-        assert_eq!(book.of(&peer), [at(2), at(3), at(1)]);
-        assert!(book.take_changes().is_some() && book.take_changes().is_none());
+        let (peer, mut address_book) = (NodeKey([1; 32]), AddressBook::default());
+        address_book.told(peer, &[at(1), at(2)], Duration::ZERO);
+        address_book.worked(peer, at(3), Duration::ZERO);
+        address_book.worked(peer, at(2), Duration::ZERO);
+        assert_eq!(address_book.of(&peer), [at(2), at(3), at(1)]);
+        assert!(address_book.take_changes().is_some() && address_book.take_changes().is_none());
         for port in 10..100 {
-            book.told(peer, &[at(port)], Duration::ZERO);
+            address_book.told(peer, &[at(port)], Duration::ZERO);
         }
-        let known = book.of(&peer);
+        let known = address_book.of(&peer);
         assert!(known.len() == MAX_EACH && known[0] == at(2) && known.contains(&at(99)));
-        book.told(peer, &[at(200), at(201), at(202)], Duration::ZERO);
-        assert!([2, 200, 201, 202].iter().all(|port| book.of(&peer).contains(&at(*port))), "all that is new");
+        address_book.told(peer, &[at(200), at(201), at(202)], Duration::ZERO);
+        assert!([2, 200, 201, 202].iter().all(|port| address_book.of(&peer).contains(&at(*port))), "all that is new");
         for n in 0..MAX_PEERS as u64 + 10 {
             let mut key = [9; 32];
             key[..8].copy_from_slice(&n.to_le_bytes());
-            book.told(NodeKey(key), &[at(1)], Duration::from_secs(n + 1));
+            address_book.told(NodeKey(key), &[at(1)], Duration::from_secs(n + 1));
         }
-        assert_eq!(book.all().len(), MAX_PEERS);
-        assert!(book.of(&peer).is_empty(), "the one that was of use longest ago went");
-        assert_eq!(AddressBook::new(book.all()).all(), book.all());
+        assert_eq!(address_book.all().len(), MAX_PEERS);
+        assert!(address_book.of(&peer).is_empty(), "the one that was of use longest ago went");
+        assert_eq!(AddressBook::new(address_book.all()).all(), address_book.all());
     }
 
     #[test]
     fn on_the_same_lan_a_peer_is_tried_there_first() {
-        let (peer, mut book) = (NodeKey([1; 32]), AddressBook::default());
-        book.worked(peer, at(1), Duration::ZERO);
-        book.near(peer, at(2), Duration::ZERO);
-        assert_eq!(book.of(&peer), [at(2), at(1)]);
-        book.worked(peer, at(2), Duration::ZERO);
-        assert_eq!(book.of(&peer), [at(2), at(1)]);
-        book.near(peer, at(3), Duration::ZERO);
-        book.worked(peer, at(1), Duration::ZERO);
-        assert_eq!(book.of(&peer), [at(1), at(2)], "nobody answered there");
+        let (peer, mut address_book) = (NodeKey([1; 32]), AddressBook::default());
+        address_book.worked(peer, at(1), Duration::ZERO);
+        address_book.near(peer, at(2), Duration::ZERO);
+        assert_eq!(address_book.of(&peer), [at(2), at(1)]);
+        address_book.worked(peer, at(2), Duration::ZERO);
+        assert_eq!(address_book.of(&peer), [at(2), at(1)]);
+        address_book.near(peer, at(3), Duration::ZERO);
+        address_book.worked(peer, at(1), Duration::ZERO);
+        assert_eq!(address_book.of(&peer), [at(1), at(2)], "nobody answered there");
     }
 
     #[test]

@@ -86,7 +86,7 @@ pub(super) struct Carrier {
     pub(super) guards: Guards,
     pub(super) tasks: Tasks,
     pub(super) events: mpsc::Sender<Event>,
-    pub(super) keeper: mpsc::Sender<Job>,
+    pub(super) ingest: mpsc::Sender<Job>,
     pub(super) nat: Arc<Nat>,
 }
 
@@ -293,11 +293,11 @@ impl Carrier {
                         } else {
                             RecordArrival::Reconciled(peer)
                         };
-                        let Ok(_place) = Arc::clone(&places).acquire_owned().await else { return };
+                        let Ok(_slot) = Arc::clone(&places).acquire_owned().await else { return };
                         // Report them first, or the store's notification could be mistaken for a local write.
                         let ids = parcels.iter().map(|(parcel, _)| parcel.id()).collect();
                         if self.events.send(Event::MeetRecords(which, ids)).await.is_err()
-                            || self.keeper.send(Job { from: peer, came, parcels, _place }).await.is_err()
+                            || self.ingest.send(Job { from: peer, came, parcels, _slot }).await.is_err()
                         {
                             return;
                         }

@@ -74,9 +74,9 @@ impl Declines {
     /// The initiator chooses the accounts: those that are full there. So a flood can't crowd out other records, and a
     /// peer that still has space gets the flood's share when it initiates.
     pub(super) fn omitted(&self, initiator: ExchangeInitiator, limited: &Limited) -> OmittedRecords {
-        let Some(heard) = &self.heard else { return OmittedRecords::default() };
+        let Some(received) = &self.heard else { return OmittedRecords::default() };
         OmittedRecords {
-            after: heard.horizon.map(|horizon| horizon.holds),
+            after: received.horizon.map(|horizon| horizon.holds),
             accounts: if initiator == ExchangeInitiator::Here { full_accounts(limited) } else { BTreeSet::new() },
         }
     }
@@ -90,7 +90,7 @@ impl Actor {
     /// Finds the authors at a limit, logs changes, and notifies the peers.
     pub(super) fn tick_limits(&mut self, now: Duration) {
         let mut limited = self.usage.limited(&*self.roster, now);
-        if self.conns.values().filter_map(|conn| conn.declines.heard.as_ref()).any(|heard| heard.credit.is_some())
+        if self.conns.values().filter_map(|conn| conn.declines.heard.as_ref()).any(|received| received.credit.is_some())
             && self.roster.allowance(&self.me).is_some()
         {
             let own = limited.states.entry(self.me).or_insert(RecordLimitState::Slowed);
@@ -110,7 +110,7 @@ impl Actor {
         self.limited = limited;
         let due = self.carrier.clock.now().plus(TOLERATED_AHEAD).0;
         let accepts = HybridTime::at(Timestamp((due / HORIZON_STEP + 1).saturating_mul(HORIZON_STEP)));
-        let horizon = Horizon { accepts, holds: accepts.max(self.shelf.newest()) };
+        let horizon = Horizon { accepts, holds: accepts.max(self.index.newest()) };
         let full = full_accounts(&self.limited);
         for (peer, conn) in &mut self.conns {
             let declined = Declined {
@@ -140,7 +140,7 @@ impl Actor {
         Some(line)
     }
 
-    pub(super) fn hear_declined(&mut self, peer: NodeKey, declined: Declined, now: Duration) {
+    pub(super) fn receive_declined(&mut self, peer: NodeKey, declined: Declined, now: Duration) {
         let Some(conn) = self.conns.get_mut(&peer) else { return };
         if conn.declines.heard.as_ref().is_some_and(|before| declined.is_wider_than(before)) {
             self.site.reconcile_soon(peer, now);
@@ -150,16 +150,16 @@ impl Actor {
 
     /// Removes the items that the peer would decline.
     pub(super) fn drop_declined(&mut self, peer: &NodeKey, scope: &ScopeId, items: &mut Vec<Item>) {
-        let Some(heard) = self.conns.get_mut(peer).and_then(|conn| conn.declines.heard.as_mut()) else { return };
+        let Some(received) = self.conns.get_mut(peer).and_then(|conn| conn.declines.heard.as_mut()) else { return };
         items.retain(|(time, id)| {
-            let Some((account, bytes)) = self.shelf.account_of(id) else { return false };
-            if heard.horizon.is_some_and(|horizon| *time > horizon.accepts) {
+            let Some((account, bytes)) = self.index.account_of(id) else { return false };
+            if received.horizon.is_some_and(|horizon| *time > horizon.accepts) {
                 return false;
             }
-            if heard.full.contains(&account) {
+            if received.full.contains(&account) {
                 return self.roster.is_endorsed(&account.author, scope, id);
             }
-            match &mut heard.credit {
+            match &mut received.credit {
                 Some(credit) if account.author == self.me && !account.bears_on_trust => {
                     let has_credit = *credit > 0;
                     *credit = credit.saturating_sub(weight(bytes));

@@ -30,7 +30,7 @@ const CONGESTION_PAUSE: Duration = Duration::from_secs(1);
 
 /// The actor's records, as the machine reads them.
 struct Records<'a> {
-    shelf: &'a mut IndexedRecords,
+    index: &'a mut IndexedRecords,
     roster: &'a dyn Roster,
     waiting: &'a WaitingRecords,
     conns: &'a BTreeMap<NodeKey, Conn>,
@@ -39,21 +39,21 @@ struct Records<'a> {
 
 impl NoticeLookup for Records<'_> {
     fn find(&self, short: &ShortRecordId) -> Option<Notice> {
-        self.shelf.find(short)
+        self.index.find(short)
     }
 }
 
 impl RecordIndex for Records<'_> {
     fn scopes(&self) -> Vec<ScopeId> {
-        self.shelf.scopes().to_vec()
+        self.index.scopes().to_vec()
     }
 
     fn roots(&mut self, omitted: &OmittedRecords, may: &dyn Fn(&ScopeId) -> bool) -> Roots {
-        self.shelf.without(omitted, self.roster).roots(may)
+        self.index.without(omitted, self.roster).roots(may)
     }
 
     fn snapshot(&mut self, omitted: &OmittedRecords, scope: &ScopeId) -> ScopeSnapshot {
-        self.shelf.without(omitted, self.roster).copy(scope)
+        self.index.without(omitted, self.roster).copy(scope)
     }
 
     fn omitted(&self, peer: &NodeKey, initiator: ExchangeInitiator) -> OmittedRecords {
@@ -68,15 +68,15 @@ impl RecordIndex for Records<'_> {
 impl Actor {
     /// Passes an input to the machine, and carries out its effects.
     pub(super) fn drive(&mut self, input: SiteInput<'_>, now: Duration) {
-        let Self { site, shelf, roster, waiting, conns, limited, .. } = self;
+        let Self { site, index, roster, waiting, conns, limited, .. } = self;
         let roster = &**roster;
-        for effect in site.handle(input, &mut Records { shelf, roster, waiting, conns, limited }, now, roster) {
+        for effect in site.handle(input, &mut Records { index, roster, waiting, conns, limited }, now, roster) {
             self.carry_out(effect, now);
         }
     }
 
     /// Handles a frame from one of a peer's three streams.
-    pub(super) fn heard(&mut self, peer: NodeKey, stream: Stream, frame: &Bytes, now: Duration) {
+    pub(super) fn received(&mut self, peer: NodeKey, stream: Stream, frame: &Bytes, now: Duration) {
         match stream {
             Stream::Talk => match wire::read_talk(frame) {
                 Some((topic, bytes)) => self.drive(SiteInput::Gossip(peer, topic, &bytes), now),
@@ -151,8 +151,8 @@ impl Actor {
     fn deliver(&mut self, from: NodeKey, parcels: Vec<(UnverifiedRecord, Option<Vec<u8>>)>, now: Duration) {
         let ids: Vec<_> = parcels.iter().map(|(parcel, _)| parcel.id()).collect();
         let place = self.conns.get(&from).and_then(|conn| Arc::clone(&conn.pushed).try_acquire_owned().ok());
-        let job = place.map(|_place| Job { from, came: RecordArrival::Pushed(from), parcels, _place });
-        match job.and_then(|job| self.carrier.keeper.try_send(job).ok()) {
+        let job = place.map(|_slot| Job { from, came: RecordArrival::Pushed(from), parcels, _slot });
+        match job.and_then(|job| self.carrier.ingest.try_send(job).ok()) {
             Some(()) => self.arriving.extend(ids),
             None => self.site.overloaded(from, &ids, now),
         }

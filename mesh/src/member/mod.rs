@@ -328,9 +328,9 @@ impl MeshMember {
         let usage = actor.usage.clone();
         let nat = Arc::clone(&actor.carrier.nat);
         tasks.spawn("member of the mesh", actor.run(queue));
-        let (door, arrivals) = (Arc::clone(&network), events.clone());
+        let (admission, arrivals) = (Arc::clone(&network), events.clone());
         tasks.spawn("arrivals of peers", async move {
-            while let Some(arrival) = door.accept().await {
+            while let Some(arrival) = admission.accept().await {
                 if arrivals.send(Event::Arrived(arrival)).await.is_err() {
                     break;
                 }
@@ -377,7 +377,7 @@ impl MeshMember {
 
     /// The measurements of this site's links, at most a second old: first the neighbours, then other sites with which
     /// blobs are moving.
-    pub async fn link_figures(&self) -> Arc<[LinkFigures]> {
+    pub async fn link_metrics(&self) -> Arc<[LinkFigures]> {
         self.ask(Command::Figures).await.unwrap_or_default()
     }
 
@@ -433,7 +433,7 @@ impl MeshMember {
                 break;
             }
             let infos: BTreeMap<_, _> = admitted.iter().map(|held| (held.record.id(), RecordInfo::of(held))).collect();
-            let IntakeOutcome { taken, strangers } = store.take_in(admitted).await?;
+            let IntakeOutcome { taken, strangers } = store.ingest(admitted).await?;
             // The actor counts this site's own records.
             let new = taken.iter().filter_map(|id| infos.get(id)).filter(|info| info.author != roster.me());
             new.for_each(|info| self.usage.count(info, false));

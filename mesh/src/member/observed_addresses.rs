@@ -30,7 +30,7 @@ impl ObservedAddresses {
     }
 
     /// Records the address at which a connected peer sees this site.
-    pub(super) fn heard(&mut self, by: NodeKey, at: SocketAddr) {
+    pub(super) fn received(&mut self, by: NodeKey, at: SocketAddr) {
         if at.port() != 0 && !at.ip().is_unspecified() && !at.ip().is_multicast() {
             self.said.insert(by, at);
         }
@@ -67,23 +67,23 @@ mod tests {
     #[test]
     fn one_liar_is_not_believed_and_several_are_as_long_as_they_are_there() {
         let mut mirror = ObservedAddresses::default();
-        mirror.heard(peer(1), at(666));
+        mirror.received(peer(1), at(666));
         assert!(mirror.seen().is_empty());
         for n in 2..5 {
-            mirror.heard(peer(n), at(7420));
+            mirror.received(peer(n), at(7420));
         }
         assert_eq!(mirror.seen(), [PeerAddress::Quic(at(7420))]);
         (2..4).for_each(|n| mirror.forget(&peer(n)));
         assert!(mirror.seen().is_empty());
         let mut without = ObservedAddresses::new(Guards::without(&[Guard::Several]));
-        without.heard(peer(1), at(666));
+        without.received(peer(1), at(666));
         assert_eq!(without.seen(), [PeerAddress::Quic(at(666))]);
     }
 
     #[test]
     fn behind_a_nat_with_a_port_for_each_peer_there_is_no_address() {
         let mut mirror = ObservedAddresses::default();
-        (1..50).for_each(|n| mirror.heard(peer(n), at(u16::from(n))));
+        (1..50).for_each(|n| mirror.received(peer(n), at(u16::from(n))));
         assert!(mirror.seen().is_empty());
     }
 
@@ -91,7 +91,7 @@ mod tests {
     fn few_are_told_and_what_most_say_comes_first() {
         let mut mirror = ObservedAddresses::default();
         for (n, port) in [(1, 1), (2, 1), (3, 2), (4, 2), (5, 2), (6, 3), (7, 3), (8, 0), (9, 0)] {
-            mirror.heard(peer(n), at(port));
+            mirror.received(peer(n), at(port));
         }
         assert_eq!(mirror.seen(), [PeerAddress::Quic(at(2)), PeerAddress::Quic(at(1))]);
     }

@@ -45,9 +45,9 @@ impl Actor {
         if let Some(status) = self.site.presence.status(peer) {
             let said: Vec<PeerAddress> = status.fields.addresses.iter().filter_map(|text| text.parse().ok()).collect();
             let now = self.now();
-            self.book.told(*peer, &said, now);
+            self.address_book.told(*peer, &said, now);
         }
-        self.book.of(peer)
+        self.address_book.of(peer)
     }
 
     pub(super) fn dial(&mut self, peer: NodeKey) {
@@ -114,15 +114,15 @@ impl Actor {
                         LinkTransport::Quic | LinkTransport::Memory => PeerAddress::Quic(remote),
                         LinkTransport::Tcp | LinkTransport::Relay => PeerAddress::Tcp(remote),
                     };
-                    self.book.worked(peer, address, now);
+                    self.address_book.worked(peer, address, now);
                 }
                 self.met(met, true, now);
             }
             Ok(met) => met.link.close(CloseCode::DONE),
             Err(why) => {
                 tracing::debug!(?peer, %why, "a peer was not reached");
-                self.absences.dial_failed(peer, why, self.book.of(&peer), now);
-                self.hear_refusal(peer, &why);
+                self.absences.dial_failed(peer, why, self.address_book.of(&peer), now);
+                self.receive_refusal(peer, &why);
                 if is_wanted && !self.conns.contains_key(&peer) {
                     self.drive(SiteInput::DialFailed(peer), now);
                 }
@@ -137,7 +137,7 @@ impl Actor {
         }
         if let (LinkTransport::Quic | LinkTransport::Memory, Some(remote)) = (met.link.path(), met.link.remote()) {
             // A dialler's source port is its listening port, unless a NAT changes it.
-            self.book.told(met.link.peer(), &[PeerAddress::Quic(remote)], now);
+            self.address_book.told(met.link.peer(), &[PeerAddress::Quic(remote)], now);
         }
         self.met(met, false, now);
     }
@@ -200,14 +200,14 @@ impl Actor {
         }
         let end = self.conns.get(&peer).and_then(|conn| conn.link.end());
         if let Some(end) = end {
-            let heard = self.conns.get(&peer).filter(|_| end == LinkEnd::Lost).map(|conn| conn.link.last_heard());
-            self.absences.link_ended(peer, end, heard.unwrap_or(now));
+            let received = self.conns.get(&peer).filter(|_| end == LinkEnd::Lost).map(|conn| conn.link.last_received());
+            self.absences.link_ended(peer, end, received.unwrap_or(now));
         }
         self.leave(&peer, CloseCode::DONE);
         self.drive(SiteInput::Closed(peer), now);
         match end {
             Some(LinkEnd::Theirs(CloseCode::STOPS)) => self.site.presence.lost(&peer, now),
-            Some(LinkEnd::Theirs(code)) => self.hear_refusal(peer, &HelloError::RefusedByPeer(code)),
+            Some(LinkEnd::Theirs(code)) => self.receive_refusal(peer, &HelloError::RefusedByPeer(code)),
             Some(LinkEnd::Lost) => self.sound(peer),
             Some(LinkEnd::Ours(_)) | None => {}
         }
@@ -232,15 +232,15 @@ impl Actor {
             Err(_) if self.conns.contains_key(&peer) => {}
             Err(why) => {
                 tracing::info!(?peer, %why, "a site is lost: its link broke, and it can't be reached");
-                self.absences.dial_failed(peer, why, self.book.of(&peer), now);
-                self.hear_refusal(peer, &why);
+                self.absences.dial_failed(peer, why, self.address_book.of(&peer), now);
+                self.receive_refusal(peer, &why);
                 self.site.presence.lost(&peer, now);
             }
         }
     }
 
     /// Handles a peer that drops or no longer admits this site. It gives no reason; usually this site was removed.
-    fn hear_refusal(&mut self, peer: NodeKey, why: &HelloError) {
+    fn receive_refusal(&mut self, peer: NodeKey, why: &HelloError) {
         let is_refused = matches!(why, HelloError::RefusedByPeer(CloseCode::DROPPED | CloseCode::NOT_ADMITTED));
         if is_refused && self.roster.place(&peer).is_some() && self.refused_by.insert(peer) {
             tracing::error!(

@@ -49,7 +49,7 @@ struct Reduced {
 
 /// The view of the index for one reconciliation.
 pub(super) struct Offered<'a> {
-    shelf: &'a mut IndexedRecords,
+    index: &'a mut IndexedRecords,
     omitted: &'a OmittedRecords,
     roster: &'a dyn Roster,
 }
@@ -102,15 +102,15 @@ impl Rack {
 impl Offered<'_> {
     /// As [`IndexedRecords::roots`].
     pub(super) fn roots(&mut self, may: impl Fn(&ScopeId) -> bool) -> Roots {
-        let scopes: Vec<ScopeId> = self.shelf.scopes.iter().copied().filter(may).collect();
+        let scopes: Vec<ScopeId> = self.index.scopes.iter().copied().filter(may).collect();
         let copies = scopes.into_iter().map(|scope| (scope, self.copy(&scope)));
         copies.filter(|(_, copy)| !copy.items.is_empty()).map(|(scope, copy)| (scope, copy.root)).collect()
     }
 
     /// As [`IndexedRecords::copy`].
     pub(super) fn copy(&mut self, scope: &ScopeId) -> ScopeSnapshot {
-        let whole = self.shelf.copy(scope);
-        let IndexedRecords { racks, accounts, account_numbers, .. } = &mut *self.shelf;
+        let whole = self.index.copy(scope);
+        let IndexedRecords { racks, accounts, account_numbers, .. } = &mut *self.index;
         let Some(rack) = racks.get_mut(scope) else { return whole };
         let end = whole.items.partition_point(|(time, _)| self.omitted.after.is_none_or(|after| *time <= after));
         let numbers = self.omitted.accounts.iter().filter_map(|account| account_numbers.get(account).copied());
@@ -149,7 +149,7 @@ impl IndexedRecords {
     }
 
     pub(super) fn without<'a>(&'a mut self, omitted: &'a OmittedRecords, roster: &'a dyn Roster) -> Offered<'a> {
-        Offered { shelf: self, omitted, roster }
+        Offered { index: self, omitted, roster }
     }
 
     /// Drops the reduced copies, because other records may be endorsed now.
@@ -272,22 +272,22 @@ mod tests {
 
     #[test]
     fn records_are_found_by_half_of_their_id_and_roots_follow_what_is_held() {
-        let mut shelf = empty();
+        let mut index = empty();
         // Out of order, some twice, some after a read.
         for n in (0..500).chain(100..200) {
             let one = stored((n % 3) as u8, n * 7919 % 501, n);
-            assert_eq!(shelf.insert(&one), !(100..200).contains(&n) || shelf.len() < 500);
+            assert_eq!(index.insert(&one), !(100..200).contains(&n) || index.len() < 500);
             if n % 37 == 0 {
-                shelf.roots(|_| true);
+                index.roots(|_| true);
             }
         }
-        assert_eq!((shelf.len(), shelf.scopes().len()), (500, 3));
+        assert_eq!((index.len(), index.scopes().len()), (500, 3));
         for n in 0..500 {
             let one = stored((n % 3) as u8, n * 7919 % 501, n);
-            assert_eq!(shelf.find(&ShortRecordId::of(&one.notice.id)), Some(one.notice));
-            assert!(shelf.has(&one.notice.id));
+            assert_eq!(index.find(&ShortRecordId::of(&one.notice.id)), Some(one.notice));
+            assert!(index.has(&one.notice.id));
         }
-        assert!(!shelf.has(&RecordId([9; 32])));
+        assert!(!index.has(&RecordId([9; 32])));
         for scope in 0..3 {
             let mut items: Vec<Item> = (0..500)
                 .filter(|n| n % 3 == u64::from(scope))
@@ -295,14 +295,14 @@ mod tests {
                 .map(|one| (one.time, one.notice.id))
                 .collect();
             items.sort_unstable();
-            let ScopeSnapshot { root, items: held, ahead } = shelf.copy(&ScopeId([scope; 32]));
+            let ScopeSnapshot { root, items: held, ahead } = index.copy(&ScopeId([scope; 32]));
             assert_eq!((*held).as_slice(), items.as_slice());
             assert_eq!(ahead.len(), 1, "of each scope one was said to lead");
             assert_eq!(root, DayHashes::of(&items).root(&items));
         }
-        let roots = shelf.roots(|scope| scope.0[0] != 1);
+        let roots = index.roots(|scope| scope.0[0] != 1);
         assert_eq!(roots.len(), 2, "only of what one may see");
-        assert_eq!(shelf.copy(&ScopeId([7; 32])).items.count(), 0);
+        assert_eq!(index.copy(&ScopeId([7; 32])).items.count(), 0);
     }
 
     #[test]
@@ -319,12 +319,12 @@ mod tests {
 
     #[test]
     fn a_copy_stays_as_it_was() {
-        let mut shelf = empty();
-        shelf.insert(&stored(1, 5, 1));
-        let ScopeSnapshot { root, items, .. } = shelf.copy(&ScopeId([1; 32]));
-        shelf.insert(&stored(1, 4, 2));
+        let mut index = empty();
+        index.insert(&stored(1, 5, 1));
+        let ScopeSnapshot { root, items, .. } = index.copy(&ScopeId([1; 32]));
+        index.insert(&stored(1, 4, 2));
         assert_eq!(items.len(), 1);
-        let ScopeSnapshot { root: later, items: more, .. } = shelf.copy(&ScopeId([1; 32]));
+        let ScopeSnapshot { root: later, items: more, .. } = index.copy(&ScopeId([1; 32]));
         assert!(later != root && more.len() == 2);
     }
 }

@@ -50,7 +50,7 @@ pub(super) struct Job {
     /// The records, with any values sent along.
     pub(super) parcels: Vec<(UnverifiedRecord, Option<Vec<u8>>)>,
     /// The sender's slot in the queue.
-    pub(super) _place: OwnedSemaphorePermit,
+    pub(super) _slot: OwnedSemaphorePermit,
 }
 
 /// The result of ingesting a batch.
@@ -102,8 +102,8 @@ struct Taking {
 }
 
 impl Taking {
-    fn new(keeper: &RecordIngest) -> Self {
-        let (roster, usage, began) = (keeper.store.roster(), keeper.usage.clone(), keeper.clock.monotonic());
+    fn new(ingest: &RecordIngest) -> Self {
+        let (roster, usage, began) = (ingest.store.roster(), ingest.usage.clone(), ingest.clock.monotonic());
         Self { roster, usage, began, outcomes: Vec::new(), good: Vec::new(), doubtful: Vec::new() }
     }
 
@@ -126,7 +126,7 @@ impl Taking {
     }
 
     async fn commit(&mut self, batch: &[(usize, StoredRecord)], store: &dyn RecordStore) {
-        match store.take_in(batch.iter().map(|(_, held)| held.clone()).collect()).await {
+        match store.ingest(batch.iter().map(|(_, held)| held.clone()).collect()).await {
             Ok(taken) => {
                 let mut new: BTreeSet<RecordId> = taken.taken.into_iter().collect();
                 for (number, held) in batch {
@@ -273,7 +273,7 @@ impl RecordIngest {
     /// Decides whether a record with a valid signature is stored, deferred or refused.
     fn sort(&mut self, record: Record, value: Option<Vec<u8>>, taking: &mut Taking) {
         let (id, number) = (record.id(), taking.outcomes.len() - 1);
-        match self.judge(&record, value.as_deref()) {
+        match self.evaluate(&record, value.as_deref()) {
             Err(wrong) => taking.refuse(id, Some(wrong)),
             Ok(Timeliness::TooFarAhead) => {
                 taking.outcomes[number].is_ahead = true;
@@ -322,7 +322,7 @@ impl RecordIngest {
         taking.keep(&*self.store).await;
     }
 
-    fn judge(&self, record: &Record, value: Option<&[u8]>) -> Result<Timeliness, &'static str> {
+    fn evaluate(&self, record: &Record, value: Option<&[u8]>) -> Result<Timeliness, &'static str> {
         // A sender that no longer holds the value omits it; a different value is a violation.
         if value.is_some() && record.check_value(value).is_err() && self.guards.has(Guard::Value) {
             return Err("a record whose value does not match its hash");

@@ -187,12 +187,12 @@ impl RecordStore for Store {
         Box::pin(async move { Ok(sheets) })
     }
 
-    fn take_in(&self, heard: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
+    fn ingest(&self, received: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
         Box::pin(async move {
             let _disk = self.disk.lock().await;
             let is_new = |id: &RecordId| !self.shelves.lock().unwrap().records.contains_key(id);
-            let taken = heard.iter().map(|held| held.record.id()).filter(is_new).collect();
-            heard.into_iter().for_each(|held| self.put(held));
+            let taken = received.iter().map(|held| held.record.id()).filter(is_new).collect();
+            received.into_iter().for_each(|held| self.put(held));
             Ok(IntakeOutcome { taken, strangers: Vec::new() })
         })
     }
@@ -301,12 +301,12 @@ impl Wires {
         if self.cut.lock().unwrap().contains(&pair(dialler, other)) {
             return Err(HelloError::NotReached);
         }
-        let door = self.doors.lock().unwrap().get(&other).cloned().ok_or(HelloError::NotReached)?;
+        let admission = self.doors.lock().unwrap().get(&other).cloned().ok_or(HelloError::NotReached)?;
         let wire = Wire::new(Arc::clone(&self.clock));
         let (ours, theirs) = wire.link(dialler, other, lane, LinkLimits::default());
         self.links.lock().unwrap().push((dialler, other, ours.clone()));
         self.served.lock().unwrap().extend((lane == Lane::Blob).then(|| (other, theirs.clone())));
-        door.try_send(Arrival::Peer(met(theirs, None))).map_err(|_| HelloError::Busy)?;
+        admission.try_send(Arrival::Peer(met(theirs, None))).map_err(|_| HelloError::Busy)?;
         Ok(ours)
     }
 
@@ -442,8 +442,8 @@ impl Scene {
     }
 
     pub(super) async fn start(&mut self, n: usize, guards: Guards) {
-        let (door, arrivals) = mpsc::channel(64);
-        self.wires.doors.lock().unwrap().insert(key(n), door);
+        let (admission, arrivals) = mpsc::channel(64);
+        self.wires.doors.lock().unwrap().insert(key(n), admission);
         let gate = Gate { me: key(n), wires: Arc::clone(&self.wires), arrivals: tokio::sync::Mutex::new(arrivals) };
         let at = PeerAddress::Quic(([127, 0, 0, 1], 7420).into());
         let parts = MemberParts {

@@ -116,7 +116,7 @@ impl NodeStatus {
     }
 
     /// The node's most serious problem. It names no content, so every site may see it.
-    pub fn ailment(&self) -> Option<String> {
+    pub fn problem(&self) -> Option<String> {
         self.faults().into_iter().find_map(|fault| match fault {
             NodeFault::ReadOnly(cause) => Some(format!("{READ_ONLY}{cause}")),
             NodeFault::RefusesUploads(cause) => Some(format!("{REFUSES_UPLOADS}{cause}")),

@@ -25,7 +25,7 @@ pub(super) fn check(status: &CertificateStatus, now: Timestamp) -> Check {
     if let Some(problem) = &status.problem {
         cause = format!("{cause}: {}", problem.cause);
     }
-    Check::judged(NAME, cause, api_types::overview::rules::certificate(status, now))
+    Check::evaluated(NAME, cause, api_types::overview::rules::certificate(status, now))
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub enum Tone {
 }
 
 /// Prints a message for the node's operator to stdout, outside any command's result.
-pub fn say(text: &str) {
+pub fn print_line(text: &str) {
     if STDOUT_IS_TAKEN.load(std::sync::atomic::Ordering::Relaxed) {
         let _ = io::stderr().write_all(text.as_bytes());
         return;

@@ -19,20 +19,20 @@ use crate::paged::Paged;
 use crate::q::{Field, Filter, ListQuery, Pattern, time};
 use crate::request::ApiRequest;
 
-pub(super) async fn get_logs(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    in_project(ask, old).await
+pub(super) async fn get_logs(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    in_project(req, old).await
 }
 
-pub(super) async fn get_log_exts(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    in_project(ask, new).await
+pub(super) async fn get_log_exts(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    in_project(req, new).await
 }
 
-pub(super) async fn list_audit_logs(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    everywhere(ask, old).await
+pub(super) async fn list_audit_logs(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    everywhere(req, old).await
 }
 
-pub(super) async fn list_audit_log_exts(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    everywhere(ask, new).await
+pub(super) async fn list_audit_log_exts(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    everywhere(req, new).await
 }
 
 pub(super) fn list_audit_log_event_types() -> Result<Response, Error> {
@@ -41,34 +41,34 @@ pub(super) fn list_audit_log_event_types() -> Result<Response, Error> {
 }
 
 /// Entries of the project of the path.
-async fn in_project<T: serde::Serialize>(ask: &ApiRequest<'_>, show: fn(&AuditEntry) -> T) -> Result<Response, Error> {
-    let list = ask.list()?;
-    let found = ask.call.services().audit.acts_in(ask.project()?, asked(&list)?).await.map_err(failed)?;
-    respond(ask, &list, &found, show)
+async fn in_project<T: serde::Serialize>(req: &ApiRequest<'_>, show: fn(&AuditEntry) -> T) -> Result<Response, Error> {
+    let list = req.list()?;
+    let found = req.call.services().audit.project_entries(req.project()?, asked(&list)?).await.map_err(failed)?;
+    respond(req, &list, &found, show)
 }
 
 /// Lists all entries for callers who may read the system's log, or else those of the projects whose log the caller may
 /// read.
-async fn everywhere<T: serde::Serialize>(ask: &ApiRequest<'_>, show: fn(&AuditEntry) -> T) -> Result<Response, Error> {
+async fn everywhere<T: serde::Serialize>(req: &ApiRequest<'_>, show: fn(&AuditEntry) -> T) -> Result<Response, Error> {
     const LIST: Permission = Permission::new(Resource::AuditLog, Verb::List);
-    let list = ask.list()?;
-    ask.logged_in()?;
-    let services = ask.call.services();
-    let found = match ask.permit_system(LIST) {
+    let list = req.list()?;
+    req.logged_in()?;
+    let services = req.call.services();
+    let found = match req.permit_system(LIST) {
         Ok(permit) => services.audit.acts(&permit, asked(&list)?).await,
-        Err(_) => services.audit.acts_seen(&ask.sight(), asked(&list)?).await,
+        Err(_) => services.audit.visible_entries(&req.visibility(), asked(&list)?).await,
     };
-    respond(ask, &list, &found.map_err(failed)?, show)
+    respond(req, &list, &found.map_err(failed)?, show)
 }
 
 fn respond<T: serde::Serialize>(
-    ask: &ApiRequest<'_>,
+    req: &ApiRequest<'_>,
     list: &ListQuery,
     found: &AuditPage,
     show: fn(&AuditEntry) -> T,
 ) -> Result<Response, Error> {
     let items = found.entries.iter().map(show).collect();
-    Paged { items, total: found.total, page: list.page }.respond(&ask.call.head.uri)
+    Paged { items, total: found.total, page: list.page }.respond(&req.call.head.uri)
 }
 
 /// Converts an entry to Harbor's older format, which has no outcome.

@@ -20,45 +20,45 @@ use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, Param, Route, of, post, routes};
 
 #[rustfmt::skip]
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "planBundle" => plan(ask).await,
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "planBundle" => plan(req).await,
         post("/mesh/bundles/plan", "mesh", Administrator, "What a bundle would hold, and its size.")
             .takes(of::<BundleExportReq>, &["images/*"]).gives(of::<BundleReport>);
-    "exportBundle" => export(ask).await,
+    "exportBundle" => export(req).await,
         post("/mesh/bundles/export", "mesh", Administrator, "A signed bundle of records and images, as a tar.")
             .takes(of::<BundleExportReq>, &["images/*"]).file();
-    "confirmBundle" => confirm(ask).await,
+    "confirmBundle" => confirm(req).await,
         post("/mesh/bundles/written", "mesh", Administrator, "Confirms that a bundle was stored, so that later ones leave its content out.")
             .takes(of::<BundleWrittenReq>, NO_PROJECT).gives(of::<BundleReport>);
-    "importBundle" => Box::pin(import(ask)).await,
+    "importBundle" => Box::pin(import(req)).await,
         post("/mesh/bundles/import", "mesh", Administrator, "Verifies and imports the bundle that is the body of the request.")
             .with(&[Param::flag("dry_run")]).gives(of::<BundleReport>);
 };
 
 /// Rejects forwarded requests, because sites exchange only small, complete responses.
-fn check_direct(ask: &ApiRequest<'_>) -> Result<(), Error> {
-    match ask.call.through() {
+fn check_direct(req: &ApiRequest<'_>) -> Result<(), Error> {
+    match req.call.through() {
         Some(_) => Err(error::bad_request("bundles can't pass through another site: connect to this site directly")),
         None => Ok(()),
     }
 }
 
-async fn plan(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    check_direct(ask)?;
-    let request = ask.read().await?;
-    ApiRequest::json(&ask.call.services().placement.plan_bundle(ask.administrator()?, request).await?)
+async fn plan(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    check_direct(req)?;
+    let request = req.read().await?;
+    ApiRequest::json(&req.call.services().placement.plan_bundle(req.administrator()?, request).await?)
 }
 
-async fn confirm(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    check_direct(ask)?;
-    let BundleWrittenReq { id } = ask.read().await?;
-    ApiRequest::json(&ask.call.services().placement.confirm_bundle(ask.administrator()?, &id).await?)
+async fn confirm(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    check_direct(req)?;
+    let BundleWrittenReq { id } = req.read().await?;
+    ApiRequest::json(&req.call.services().placement.confirm_bundle(req.administrator()?, &id).await?)
 }
 
-async fn export(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    check_direct(ask)?;
-    let (request, call) = (ask.read().await?, ask.call);
-    let mut stream = call.services().placement.export_bundle(ask.administrator()?, request, &call.id).await?;
+async fn export(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    check_direct(req)?;
+    let (request, call) = (req.read().await?, req.call);
+    let mut stream = call.services().placement.export_bundle(req.administrator()?, request, &call.id).await?;
     let ((sender, pieces), left, scope) = (mpsc::channel(2), stream.length(), call.app.parts.scope.clone());
     call.app.parts.scope.spawn("export of a bundle", async move {
         let send = async {
@@ -79,18 +79,18 @@ async fn export(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
     Ok(response)
 }
 
-async fn import(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    check_direct(ask)?;
-    let call = ask.call;
+async fn import(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    check_direct(req)?;
+    let call = req.call;
     let is_dry_run = call.query()?.one("dry_run")?.map_or(Some(false), crate::q::flag);
     let is_dry_run = is_dry_run.ok_or_else(|| error::unprocessable("dry_run must be true or false"))?;
-    let mut import = call.services().placement.import_bundle(ask.administrator()?, is_dry_run, &call.id);
-    while let Some(piece) = ask.body.next().await? {
+    let mut import = call.services().placement.import_bundle(req.administrator()?, is_dry_run, &call.id);
+    while let Some(piece) = req.body.next().await? {
         import.feed(piece).await?;
     }
     // The caller may have lost its rights during the upload.
     let permit =
-        call.gate().permit_administration(&call.principal).map_err(|denied| refused_by_system(call, denied))?;
+        call.authorizer().permit_administration(&call.principal).map_err(|denied| refused_by_system(call, denied))?;
     ApiRequest::json(&import.finish(&permit).await?)
 }
 

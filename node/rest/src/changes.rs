@@ -15,10 +15,10 @@ use crate::request::ApiRequest;
 use crate::route::{Matched, Route};
 
 /// A party waits only for its own changes.
-const TURNS: WorkLimits = WorkLimits { places: usize::MAX, places_each: 8, waiting: 2048, waiting_each: 512 };
+const TURNS: WorkLimits = WorkLimits { slots: usize::MAX, slots_each: 8, waiting: 2048, waiting_each: 512 };
 
 /// Changes of artifacts parse manifests and read all tags, so each runs on a thread of its own.
-const ARTIFACTS: WorkLimits = WorkLimits { places: 16, places_each: 4, waiting: 2048, waiting_each: 512 };
+const ARTIFACTS: WorkLimits = WorkLimits { slots: 16, slots_each: 4, waiting: 2048, waiting_each: 512 };
 
 #[derive(Debug)]
 pub(crate) struct ChangeShares {
@@ -34,17 +34,17 @@ impl ChangeShares {
 
 /// Runs the handler of a change in its party's turn.
 pub(super) async fn answer(call: &ApiContext, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
-    let (route, shares, party) = (matched.route, &call.api.changes, list_queries::party(call));
+    let (route, shares, tenant) = (matched.route, &call.api.changes, list_queries::tenant(call));
     if matches!(route.tag, "artifact" | "scan") {
         return run_on_own_thread(call, matched, body).await;
     }
     // A prefetch takes minutes, and has its own queue.
-    if route.operation == "prefetch" || call.gate().is_administrator(&call.principal) {
+    if route.operation == "prefetch" || call.authorizer().is_administrator(&call.principal) {
         return run(call, matched, body).await;
     }
-    let _turn = shares.turns.take(party).await.map_err(busy)?;
+    let _turn = shares.turns.take(tenant).await.map_err(busy)?;
     // Anybody may register, and a new name is compared with all others.
-    if route.operation == "createUser" && !matches!(party, Tenant::Robot(_)) {
+    if route.operation == "createUser" && !matches!(tenant, Tenant::Robot(_)) {
         return run_on_own_thread(call, matched, body).await;
     }
     run(call, matched, body).await
@@ -52,7 +52,7 @@ pub(super) async fn answer(call: &ApiContext, matched: Matched, body: &mut Recei
 
 async fn run_on_own_thread(call: &ApiContext, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
     let bytes = body.collect_short(MAX_BODY, "a request").await?;
-    let (turn, own) = (call.api.changes.artifacts.take(list_queries::party(call)).await.map_err(busy)?, call.clone());
+    let (turn, own) = (call.api.changes.artifacts.take(list_queries::tenant(call)).await.map_err(busy)?, call.clone());
     let work = move || async move {
         let _turn = turn;
         run(&own, matched, &mut Receiving::new(Source::Memory(bytes), own.app.parts.settings.idle)).await
@@ -66,9 +66,9 @@ async fn run(call: &ApiContext, matched: Matched, body: &mut Receiving) -> Resul
     check_places(call, matched.route, body).await?;
     call.confirm_caller(Challenge::administration)?;
     let handler = matched.route.handler;
-    let mut ask = ApiRequest::open(call, matched, body)?;
-    let response = handler(&mut ask).await?;
-    crate::live::announce(&ask);
+    let mut req = ApiRequest::open(call, matched, body)?;
+    let response = handler(&mut req).await?;
+    crate::live::announce(&req);
     Ok(response)
 }
 

@@ -15,21 +15,21 @@ use crate::request::ApiRequest;
 use crate::{error, q};
 
 /// The repository of the path. An invalid name is treated as not found.
-pub(super) fn repository(ask: &ApiRequest<'_>) -> Result<RepositoryName, Error> {
-    let project = ask.project()?.name();
-    let path = ask.matched.param("repository_name").unwrap_or_default();
+pub(super) fn repository(req: &ApiRequest<'_>) -> Result<RepositoryName, Error> {
+    let project = req.project()?.name();
+    let path = req.matched.param("repository_name").unwrap_or_default();
     format!("{project}/{path}").parse().map_err(|_| error::not_found("repository"))
 }
 
 /// The tag or digest of the path.
-pub(super) fn reference(ask: &ApiRequest<'_>) -> Result<Reference, Error> {
-    let text = ask.matched.param("reference").unwrap_or_default();
+pub(super) fn reference(req: &ApiRequest<'_>) -> Result<Reference, Error> {
+    let text = req.matched.param("reference").unwrap_or_default();
     text.parse().map_err(|_| error::not_found("artifact"))
 }
 
 /// Reads a boolean query parameter.
-pub(super) fn flag(ask: &ApiRequest<'_>, name: &'static str, default: bool) -> Result<bool, Error> {
-    match ask.call.query()?.one(name)? {
+pub(super) fn flag(req: &ApiRequest<'_>, name: &'static str, default: bool) -> Result<bool, Error> {
+    match req.call.query()?.one(name)? {
         None | Some("") => Ok(default),
         Some(text) => {
             q::flag(text).ok_or_else(|| error::unprocessable(format!("{name} in query must be of type boolean")))

@@ -17,7 +17,7 @@ use wiring::Handles;
 use crate::changes::ChangeShares;
 use crate::error::Error;
 use crate::forward_limits::ForwardLimits;
-use crate::live::events::StreamPlaces;
+use crate::live::events::StreamSlots;
 use crate::{deletes, router};
 
 type Answer = Result<Response, server::error::Error>;
@@ -29,7 +29,7 @@ pub struct RestApi {
     /// Each tenant's share of the changes in progress.
     pub(crate) changes: ChangeShares,
     /// The open event streams.
-    pub(crate) streams: StreamPlaces,
+    pub(crate) streams: StreamSlots,
     /// Requests that wait for another site.
     pub(crate) forwards: ForwardLimits,
 }
@@ -41,7 +41,7 @@ impl RestApi {
         Arc::new(Self {
             services,
             changes: ChangeShares::new(),
-            streams: StreamPlaces::new(),
+            streams: StreamSlots::new(),
             forwards: ForwardLimits::new(),
         })
     }
@@ -61,7 +61,7 @@ impl RestApi {
             site: Arc::clone(&node.site),
             model: Arc::clone(&node.model),
             api: Arc::<Self>::clone(self),
-            gate: Authorizer::new(Arc::clone(&node.model)),
+            authorizer: Authorizer::new(Arc::clone(&node.model)),
             authenticator,
             health,
             scope: node.scope.clone(),
@@ -135,7 +135,7 @@ pub(crate) async fn list_query<T: Send + 'static, F: Future<Output = Result<T, E
     query: impl FnOnce(ApiContext) -> F + Send + 'static,
 ) -> Result<T, Error> {
     let own = call.clone();
-    list_query_for(&call.app, list_queries::party(call), move || query(own)).await
+    list_query_for(&call.app, list_queries::tenant(call), move || query(own)).await
 }
 
 /// As [`list_query`], for work that outlives its request.

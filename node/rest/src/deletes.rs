@@ -34,12 +34,12 @@ pub(crate) async fn of_client(
             answer => answer,
         };
     };
-    let _place = forwarding::incoming_place(call).await?;
+    let _slot = forwarding::incoming_slot(call).await?;
     let project = ProjectKey::Name(name.project_str().to_owned());
     let is_its_project = call.services().projects.site_covers_project(&through.caller.node, &project);
     let answer = if is_its_project { here.await } else { Err(crate::error::not_found("project")) };
     let status = answer.as_ref().map_or_else(Error::status, Response::status);
-    refusals::note_over(call, &through.caller.site, status.as_u16());
+    refusals::log_forwarded_from(call, &through.caller.site, status.as_u16());
     answer
 }
 
@@ -83,7 +83,7 @@ pub(super) async fn by_authority(
         answered => answered?,
     };
     drop(place);
-    refusals::note_elsewhere(call, "an authority", answered.status);
+    refusals::log_forwarded_to(call, "an authority", answered.status);
     if is_unsupported(&answered) {
         return Err(crate::error::denied(format!(
             "{why}, and the authority is too old for this request: delete it there"

@@ -63,7 +63,7 @@ async fn protect_browsers(current: CurrentRequest, request: Request, next: Next)
 
 async fn answer(Extension(matched): Extension<Matched>, mut current: CurrentRequest) -> Result<Response, Error> {
     let (call, body) = current.parts();
-    let _place = forwarding::incoming_place(call).await?;
+    let _slot = forwarding::incoming_slot(call).await?;
     forwarding::check_suspension(call, &matched)?;
     forwarding::check(call, &matched, body).await?;
     crate::residency::check(call, &matched)?;
@@ -76,7 +76,7 @@ async fn answer(Extension(matched): Extension<Matched>, mut current: CurrentRequ
 /// Obtains the permit and calls the handler. A change that this site may not make goes to an authority.
 async fn here(call: &ApiContext, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
     let handler = matched.route.handler;
-    let surveys = matched.route.surveys;
+    let surveys = matched.route.list_queries;
     let deleted = deletes::target(&matched).map(|target| (target, matched.clone()));
     let answered = match ApiRequest::open(call, matched, body) {
         Ok(ApiRequest { matched, .. }) if surveys => list_query(call, |call| survey(call, matched)).await,
@@ -90,10 +90,10 @@ async fn here(call: &ApiContext, matched: Matched, body: &mut Receiving) -> Resu
                 let answer = deletes::by_authority(call, &name, reference.as_ref(), &error).await?;
                 if reference.is_none()
                     && answer.status().is_success()
-                    && let Ok(mut ask) = ApiRequest::open(call, matched, body)
+                    && let Ok(mut req) = ApiRequest::open(call, matched, body)
                 {
                     // The entry of an emptied repository is local to each site. If it stays, the content is gone all the same.
-                    let _ = handler(&mut ask).await;
+                    let _ = handler(&mut req).await;
                 }
                 Ok(answer)
             }
@@ -101,7 +101,7 @@ async fn here(call: &ApiContext, matched: Matched, body: &mut Receiving) -> Resu
         },
         (answered, Some(through)) => {
             let status = answered.as_ref().map_or_else(Error::status, Response::status);
-            refusals::note_over(call, &through.caller.site, status.as_u16());
+            refusals::log_forwarded_from(call, &through.caller.site, status.as_u16());
             answered
         }
         (answered, None) => answered,
@@ -118,7 +118,7 @@ async fn survey(call: ApiContext, matched: Matched) -> Result<Response, Error> {
 async fn read(call: &ApiContext, matched: Matched) -> Result<Response, Error> {
     let (handler, mut nothing) = (matched.route.handler, Receiving::nothing());
     let key = matched.project(call.headers()).ok().flatten();
-    let project = call.gate().visible(&call.principal, |seen| match key? {
+    let project = call.authorizer().visible(&call.principal, |seen| match key? {
         ProjectKey::Name(name) => seen.project(&name.parse().ok()?).cloned(),
         ProjectKey::Id(id) => seen.project_by_id(u32::try_from(id).ok()?).cloned(),
     });

@@ -28,18 +28,18 @@ const FILTERS: &[Param] = &[
     Param::text("type", Names::Nothing),
 ];
 
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "listRegistryEvents" => list(ask).await,
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "listRegistryEvents" => list(req).await,
         get("/mesh/event-log", "mesh", LoggedIn, "Events of the projects whose log the caller may read, the oldest first. `since` is a cursor, `start` (the default) or `now`.")
             .with(FILTERS).gives(of::<RegistryEventPage>);
-    "streamRegistryEvents" => stream(ask).await,
+    "streamRegistryEvents" => stream(req).await,
         get("/mesh/event-log/stream", "mesh", LoggedIn, "The same as server-sent events, after `Last-Event-ID` or `since` (default `now`). Needs `Accept: text/event-stream`.")
             .with(FILTERS).streams(of::<RegistryEvent>);
 };
 
-fn query_of(ask: &ApiRequest<'_>, default_since: &str) -> Result<EventQuery, Error> {
-    let (query, is_set) = (ask.call.query()?, |text: &&str| !text.is_empty());
-    let since = ask.call.deciding_header("last-event-id")?.filter(is_set).or(query.one("since")?.filter(is_set));
+fn query_of(req: &ApiRequest<'_>, default_since: &str) -> Result<EventQuery, Error> {
+    let (query, is_set) = (req.call.query()?, |text: &&str| !text.is_empty());
+    let since = req.call.deciding_header("last-event-id")?.filter(is_set).or(query.one("since")?.filter(is_set));
     Ok(EventQuery {
         since: since.unwrap_or(default_since).to_owned(),
         project: query.one("project")?.filter(is_set).map(str::to_owned),
@@ -50,13 +50,13 @@ fn query_of(ask: &ApiRequest<'_>, default_since: &str) -> Result<EventQuery, Err
 /// Reads a page as a survey: a cursor far back makes it long work.
 async fn page(
     (app, api): (&AppState, &Arc<RestApi>),
-    party: Tenant,
-    sight: Visibility,
+    tenant: Tenant,
+    visibility: Visibility,
     query: EventQuery,
 ) -> Result<RegistryEventPage, Error> {
     let own = Arc::clone(api);
-    list_query_for(app, party, move || async move {
-        Box::pin(own.services.webhooks.events(&sight, &query)).await.map_err(|why| match why {
+    list_query_for(app, tenant, move || async move {
+        Box::pin(own.services.webhooks.events(&visibility, &query)).await.map_err(|why| match why {
             EventError::Cursor => error::bad_request(why.to_string()),
             EventError::Meta(_) => Error::internal(why),
         })
@@ -64,22 +64,28 @@ async fn page(
     .await
 }
 
-async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
     ApiRequest::json(
-        &page((&ask.call.app, &ask.call.api), list_queries::party(ask.call), ask.sight(), query_of(ask, "start")?)
-            .await?,
+        &page(
+            (&req.call.app, &req.call.api),
+            list_queries::tenant(req.call),
+            req.visibility(),
+            query_of(req, "start")?,
+        )
+        .await?,
     )
 }
 
-async fn stream(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (call, sight, query) = (ask.call, ask.sight(), query_of(ask, "now")?);
-    let (place, party) = (events::take_place(call, sight).await?, list_queries::party(call));
-    let first = page((&call.app, &call.api), party, sight, query.clone()).await?;
+async fn stream(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (call, visibility, query) = (req.call, req.visibility(), query_of(req, "now")?);
+    let (slot, tenant) = (events::take_slot(call, visibility).await?, list_queries::tenant(call));
+    let first = page((&call.app, &call.api), tenant, visibility, query.clone()).await?;
     let caller = CheckedCaller::new(&call.principal, call.credentials().ok().as_ref());
     let (sender, receiver) = mpsc::channel(1);
-    let stream = LogStream { app: Arc::clone(&call.app), api: Arc::clone(&call.api), caller, party, sight, sender };
+    let stream =
+        LogStream { app: Arc::clone(&call.app), api: Arc::clone(&call.api), caller, tenant, visibility, sender };
     call.app.parts.scope.spawn("event log", async move {
-        let _place = place;
+        let _slot = slot;
         tokio::select! {
             _ = stream.run(query, first) => {}
             () = stream.sender.closed() => {}
@@ -93,8 +99,8 @@ struct LogStream {
     app: Arc<AppState>,
     api: Arc<RestApi>,
     caller: CheckedCaller,
-    party: Tenant,
-    sight: Visibility,
+    tenant: Tenant,
+    visibility: Visibility,
     sender: mpsc::Sender<Bytes>,
 }
 
@@ -127,7 +133,7 @@ impl LogStream {
             let mark = Some(self.api.services.webhooks.event_mark());
             if has_more || mark != answered {
                 // On a busy node the next tick tries again.
-                next = page((&self.app, &self.api), self.party, self.sight, query.clone()).await.ok();
+                next = page((&self.app, &self.api), self.tenant, self.visibility, query.clone()).await.ok();
                 answered = mark.filter(|_| next.is_some());
             }
         }

@@ -27,68 +27,68 @@ const SUMMARY: [Param; 3] =
     [Param::flag("with_dangerous_cve"), Param::flag("with_dangerous_artifact"), Param::text("q", Names::Nothing)];
 const SEARCH: [Param; 2] = [Param::flag("with_tag"), Param::flag("tune_count")];
 
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "getSecuritySummary" => Box::pin(summary(ask, everything(ask)?)).await,
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "getSecuritySummary" => Box::pin(summary(req, everything(req)?)).await,
         get("/security/summary", "securityhub", on_system(Resource::SecurityHub, Read), "The findings of all images, counted. `q` takes `project_id`, `repository_name`, `digest` and `tag`.")
-            .with(&SUMMARY).gives(of::<SecuritySummary>).surveys();
-    "ListVulnerabilities" => Box::pin(search(ask, everything(ask)?)).await,
+            .with(&SUMMARY).gives(of::<SecuritySummary>).list_queries();
+    "ListVulnerabilities" => Box::pin(search(req, everything(req)?)).await,
         get("/security/vul", "securityhub", on_system(Resource::SecurityHub, List), "Searches the findings of all images, the worst first. `q` takes `cve_id`, `severity`, `status`, `cvss_score_v3`, `package`, `project_id`, `repository_name`, `digest` and `tag`.")
             .lists(of::<VulnerabilityItem>).with(&SEARCH);
-    "getProjectSecuritySummary" => Box::pin(summary(ask, of_project(ask)?)).await,
+    "getProjectSecuritySummary" => Box::pin(summary(req, of_project(req)?)).await,
         get("/mesh/projects/{project_name_or_id}/findings/summary", "mesh", Handler, "As `/security/summary`, for the repositories of a project in which the caller has `artifact-addition:read`.")
-            .with(&SUMMARY).gives(of::<SecuritySummary>).surveys();
-    "listProjectFindings" => Box::pin(search(ask, of_project(ask)?)).await,
+            .with(&SUMMARY).gives(of::<SecuritySummary>).list_queries();
+    "listProjectFindings" => Box::pin(search(req, of_project(req)?)).await,
         get("/mesh/projects/{project_name_or_id}/findings", "mesh", Handler, "As `/security/vul`, for the repositories of a project in which the caller has `artifact-addition:read`.")
             .lists(of::<VulnerabilityItem>).with(&SEARCH);
-    "exportScanData" => export::create(ask).await,
+    "exportScanData" => export::create(req).await,
         post("/export/cve", "scan data export", Handler, "Prepares an export of one project's findings. Needs `export-cve:create` there.")
             .takes(of::<ScanDataExportRequest>, &["projects/*"]).gives(of::<ScanDataExportJob>);
-    "getScanDataExportExecutionList" => export::list(ask),
+    "getScanDataExportExecutionList" => export::list(req),
         get("/export/cve/executions", "scan data export", LoggedIn, "The caller's exports at this site.")
             .gives(of::<ScanDataExportExecutionList>);
-    "getScanDataExportExecution" => export::get(ask),
+    "getScanDataExportExecution" => export::get(req),
         get("/export/cve/execution/{execution_id}", "scan data export", LoggedIn, "One of the caller's exports.")
             .gives(of::<ScanDataExportExecution>);
-    "downloadScanData" => Box::pin(export::download(ask)).await,
+    "downloadScanData" => Box::pin(export::download(req)).await,
         get("/export/cve/download/{execution_id}", "scan data export", LoggedIn, "One of the caller's exports as CSV.")
-            .file().surveys();
-    "getSystemCVEAllowlist" => allowlist::get(ask),
+            .file().list_queries();
+    "getSystemCVEAllowlist" => allowlist::get(req),
         get("/system/CVEAllowlist", "SystemCVEAllowlist", LoggedIn, "The vulnerabilities that `prevent_vul` ignores in projects without a list of their own.")
             .gives(of::<CveAllowlist>);
-    "putSystemCVEAllowlist" => allowlist::set(ask).await,
+    "putSystemCVEAllowlist" => allowlist::set(req).await,
         put("/system/CVEAllowlist", "SystemCVEAllowlist", on_system(Resource::Configuration, Update), "Replaces the system's list of ignored vulnerabilities.")
             .takes(of::<CveAllowlist>, NO_PROJECT);
 };
 
-fn everything(ask: &ApiRequest<'_>) -> Result<FindingScope, Error> {
-    Ok(ask.call.services().scanning.all_findings(ask.system()?))
+fn everything(req: &ApiRequest<'_>) -> Result<FindingScope, Error> {
+    Ok(req.call.services().scanning.all_findings(req.system()?))
 }
 
-fn of_project(ask: &ApiRequest<'_>) -> Result<FindingScope, Error> {
+fn of_project(req: &ApiRequest<'_>) -> Result<FindingScope, Error> {
     const SEE_PROJECT: Permission = Permission::new(Resource::Project, Read);
-    let key = ask.matched.project(ask.call.headers())?.ok_or_else(|| error::not_found("project"))?;
-    let permit = ask.permit_project(SEE_PROJECT, &key).or_else(|_| ask.permit_project(READ_FINDINGS, &key))?;
-    let scope = ask.call.services().scanning.project_findings(&permit, &ask.sight());
+    let key = req.matched.project(req.call.headers())?.ok_or_else(|| error::not_found("project"))?;
+    let permit = req.permit_project(SEE_PROJECT, &key).or_else(|_| req.permit_project(READ_FINDINGS, &key))?;
+    let scope = req.call.services().scanning.project_findings(&permit, &req.visibility());
     if scope.is_nothing() {
-        ask.permit_project(READ_FINDINGS, &key)?;
+        req.permit_project(READ_FINDINGS, &key)?;
     }
     Ok(scope)
 }
 
-async fn summary(ask: &ApiRequest<'_>, scope: FindingScope) -> Result<Response, Error> {
-    let filter = Filter::parse(ask.call.query()?.one("q")?.unwrap_or_default())?;
+async fn summary(req: &ApiRequest<'_>, scope: FindingScope) -> Result<Response, Error> {
+    let filter = Filter::parse(req.call.query()?.one("q")?.unwrap_or_default())?;
     let parts = SummaryParts {
-        cves: flag(ask, "with_dangerous_cve", false)?,
-        artifacts: flag(ask, "with_dangerous_artifact", false)?,
+        cves: flag(req, "with_dangerous_cve", false)?,
+        artifacts: flag(req, "with_dangerous_artifact", false)?,
     };
-    ApiRequest::json(&ask.call.services().scanning.security_summary(&scope, &query::images(&filter)?, parts).await?)
+    ApiRequest::json(&req.call.services().scanning.security_summary(&scope, &query::images(&filter)?, parts).await?)
 }
 
-async fn search(ask: &ApiRequest<'_>, scope: FindingScope) -> Result<Response, Error> {
-    let (list, with_tags) = (ask.list()?, flag(ask, "with_tag", false)?);
+async fn search(req: &ApiRequest<'_>, scope: FindingScope) -> Result<Response, Error> {
+    let (list, with_tags) = (req.list()?, flag(req, "with_tag", false)?);
     // The count is exact in any case.
-    flag(ask, "tune_count", false)?;
+    flag(req, "tune_count", false)?;
     let part = [list.page.before(), list.page.size].map(|count| usize::try_from(count).unwrap_or(usize::MAX));
-    let found = ask.call.services().scanning.findings(&scope, &query::findings(&list)?, part.into(), with_tags).await?;
-    Paged { items: found.items, total: found.total, page: list.page }.respond(&ask.call.head.uri)
+    let found = req.call.services().scanning.findings(&scope, &query::findings(&list)?, part.into(), with_tags).await?;
+    Paged { items: found.items, total: found.total, page: list.page }.respond(&req.call.head.uri)
 }

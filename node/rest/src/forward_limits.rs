@@ -7,10 +7,10 @@ use base::workers::slots::{Tenant, WorkLimits, WorkQueueFull, WorkSlot, WorkSlot
 use protocol::identity::NodeKey;
 
 /// For one destination.
-const EACH_SITE: WorkLimits = WorkLimits { places: 16, places_each: 4, waiting: 512, waiting_each: 128 };
+const EACH_SITE: WorkLimits = WorkLimits { slots: 16, slots_each: 4, waiting: 512, waiting_each: 128 };
 
 /// For all destinations that are reached over an authority: fewer than a link has streams.
-const OVER_AUTHORITY: WorkLimits = WorkLimits { places: 48, places_each: 16, waiting: 512, waiting_each: 128 };
+const OVER_AUTHORITY: WorkLimits = WorkLimits { slots: 48, slots_each: 16, waiting: 512, waiting_each: 128 };
 
 /// For the requests that one site has forwarded to this one. A client that disconnects frees its slot at the sender,
 /// while the work continues here. None may wait, because it would hold one of the link's exchanges.
@@ -18,7 +18,7 @@ const FROM_SITE: WorkLimits = WorkLimits { waiting: 0, waiting_each: 0, ..OVER_A
 
 /// For queries to all sites about an image: half of the exchanges that a peer serves on a link, so that blobs keep the
 /// rest.
-const ALL_SITES: WorkLimits = WorkLimits { places: 8, places_each: 4, waiting: 512, waiting_each: 128 };
+const ALL_SITES: WorkLimits = WorkLimits { slots: 8, slots_each: 4, waiting: 512, waiting_each: 128 };
 
 /// Has at most one entry for each admitted site, and one for "any authority".
 #[derive(Debug)]
@@ -45,10 +45,10 @@ impl ForwardLimits {
         by_sender.entry(sender).or_insert_with(|| WorkSlots::new(FROM_SITE)).clone()
     }
 
-    /// Waits until `party` may send one more request to `site`, or to any authority.
+    /// Waits until `tenant` may send one more request to `site`, or to any authority.
     pub(super) async fn take(
         &self,
-        party: Tenant,
+        tenant: Tenant,
         site: Option<NodeKey>,
         over_authority: bool,
     ) -> Result<Vec<WorkSlot>, WorkQueueFull> {
@@ -56,9 +56,9 @@ impl ForwardLimits {
             let mut by_site = self.by_site.lock();
             by_site.entry(site).or_insert_with(|| WorkSlots::new(EACH_SITE)).clone()
         };
-        let mut taken = vec![places.take(party).await?];
+        let mut taken = vec![places.take(tenant).await?];
         if over_authority {
-            taken.push(self.over_authority.take(party).await?);
+            taken.push(self.over_authority.take(tenant).await?);
         }
         Ok(taken)
     }
@@ -77,7 +77,7 @@ mod tests {
         for _ in 0..100 {
             running.extend(places(1).take(Tenant::User(1)).await.ok());
         }
-        assert_eq!(running.len(), FROM_SITE.places_each);
+        assert_eq!(running.len(), FROM_SITE.slots_each);
         assert!(places(1).take(Tenant::User(2)).await.is_ok());
         assert!(places(2).take(Tenant::User(1)).await.is_ok());
     }
@@ -95,7 +95,7 @@ mod tests {
                 }
             };
             let stalled: Vec<_> = (0..200).filter_map(|request| take(request % 10, 1)).collect();
-            assert_eq!(stalled.len(), EACH_SITE.places);
+            assert_eq!(stalled.len(), EACH_SITE.slots);
             assert!(take(0, 2).is_some() && take(11, 2).is_some());
         }
     }

@@ -115,7 +115,7 @@ pub(super) async fn by_name(
     if here.administers() && !here.records().present().administers(&node) {
         may_reach(call, matched, &node, &collected)?;
     }
-    let _place = place(call, Some(node)).await?;
+    let _slot = place(call, Some(node)).await?;
     let answered = if here.administers() || here.records().present().administers(&node) {
         here.ask_site(node, &asked(call, collected, false)?, NAMED).await
     } else {
@@ -123,7 +123,7 @@ pub(super) async fn by_name(
         here.ask_authority(&asked(call, collected, true)?, NAMED).await
     };
     let answered = answered.map_err(Error::from)?;
-    refusals::note_elsewhere(call, name, answered.status);
+    refusals::log_forwarded_to(call, name, answered.status);
     Ok(Some(repeated(answered)))
 }
 
@@ -143,7 +143,7 @@ fn may_reach(call: &ApiContext, matched: &Matched, site: &NodeKey, body: &[u8]) 
     let Some(key) = matched.project(call.headers())? else { return Ok(()) };
     // A name that is hidden from the caller is forwarded like an absent one, or the response time would tell them
     // apart.
-    let is_known = call.gate().visible(&call.principal, |seen| match &key {
+    let is_known = call.authorizer().visible(&call.principal, |seen| match &key {
         ProjectKey::Name(name) => name.parse().is_ok_and(|name| seen.project(&name).is_some()),
         ProjectKey::Id(id) => u32::try_from(*id).is_ok_and(|id| seen.project_by_id(id).is_some()),
     });
@@ -176,18 +176,18 @@ fn check_for_secrets(body: &[u8]) -> Result<(), Error> {
 pub(super) async fn by_authority(call: &ApiContext, body: &mut Receiving) -> Result<Response, Error> {
     let collected = call.short_body(body, error::MAX_BODY).await?;
     let asked = asked(call, collected, false)?;
-    let _place = place(call, None).await?;
+    let _slot = place(call, None).await?;
     let before = call.services().projects.directory_version();
     let answered = call.services().site.ask_authority(&asked, CHANGE).await.map_err(Error::from)?;
-    refusals::note_elsewhere(call, "an authority", answered.status);
+    refusals::log_forwarded_to(call, "an authority", answered.status);
     if (200..300).contains(&answered.status) {
-        let heard = async {
+        let received = async {
             while call.services().projects.directory_version() == before {
                 call.app.clock().sleep(Duration::from_millis(20)).await;
             }
         };
         tokio::select! {
-            () = heard => {}
+            () = received => {}
             () = call.app.clock().sleep(HEARD) => {}
         }
     }
@@ -197,20 +197,20 @@ pub(super) async fn by_authority(call: &ApiContext, body: &mut Receiving) -> Res
 /// Waits until the caller may have one more request in flight to another site.
 pub(super) async fn place(call: &ApiContext, site: Option<NodeKey>) -> Result<Vec<WorkSlot>, Error> {
     let over_authority = !call.services().site.administers();
-    in_time(call.api.forwards.take(list_queries::party(call), site, over_authority)).await
+    in_time(call.api.forwards.take(list_queries::tenant(call), site, over_authority)).await
 }
 
 /// Takes the caller's slot for a request that another site has forwarded; `None` for a direct request.
-pub(super) async fn incoming_place(call: &ApiContext) -> Result<Option<WorkSlot>, Error> {
+pub(super) async fn incoming_slot(call: &ApiContext) -> Result<Option<WorkSlot>, Error> {
     let Some(through) = call.through() else { return Ok(None) };
     let places = call.api.forwards.incoming(through.caller.node);
-    let place = places.take(list_queries::party(call)).await;
-    place.map(Some).map_err(|_| Error::too_many(5, "too many forwarded requests are still running: try again"))
+    let slot = places.take(list_queries::tenant(call)).await;
+    slot.map(Some).map_err(|_| Error::too_many(5, "too many forwarded requests are still running: try again"))
 }
 
 /// Waits until the caller may ask all sites about an image.
 pub(super) async fn turn_to_ask_all(call: &ApiContext) -> Result<WorkSlot, Error> {
-    in_time(call.api.forwards.all_sites.take(list_queries::party(call))).await
+    in_time(call.api.forwards.all_sites.take(list_queries::tenant(call))).await
 }
 
 async fn in_time<T, E>(turn: impl Future<Output = Result<T, E>>) -> Result<T, Error> {
@@ -315,7 +315,7 @@ pub(super) async fn check(call: &ApiContext, matched: &Matched, body: &mut Recei
     let Some((node, _)) = partial(call) else { return Ok(()) };
     let covers = |key: &ProjectKey| call.services().projects.site_covers_project_for(&call.principal, &node, key);
     let knows_robot = |id: u32| {
-        let may = |verb| call.gate().permit_robot(&call.principal, verb, id).is_ok();
+        let may = |verb| call.authorizer().permit_robot(&call.principal, verb, id).is_ok();
         [Verb::Read, Verb::Update, Verb::Delete].into_iter().any(may)
     };
     let covers_robot =
@@ -324,7 +324,7 @@ pub(super) async fn check(call: &ApiContext, matched: &Matched, body: &mut Recei
         let project = call.services().resources.project_of_item(kind, id).flatten();
         project.is_some_and(|project| tells(call)(Some(&project.scope)))
     };
-    let prefix = call.gate().visible(&call.principal, |directory| directory.robot_prefix());
+    let prefix = call.authorizer().visible(&call.principal, |model| model.robot_prefix());
     let said = if matched.route.places.is_empty() {
         Value::Null
     } else {

@@ -26,45 +26,45 @@ const JOB: &str = "GARBAGE_COLLECTION";
 const ONE_WORKER: &str = "parameters.workers is kept, but garbage is collected by one worker";
 
 #[rustfmt::skip]
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "getGCHistory" => history(ask),
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "getGCHistory" => history(req),
         get("/system/gc", "gc", on_system(Gc, List), "Past and running garbage collections at this site.")
             .lists(of::<ExecHistory>);
-    "getGCSchedule" => schedule(ask),
+    "getGCSchedule" => schedule(req),
         get("/system/gc/schedule", "gc", on_system(Gc, Read), "The schedule of garbage collection at this site.")
             .gives(of::<ExecHistory>);
-    "createGCSchedule" => order(ask, true).await,
+    "createGCSchedule" => order(req, true).await,
         post("/system/gc/schedule", "gc", on_system(Gc, Create), "Schedules garbage collection, or starts one now.")
             .takes(of::<ScheduleReq>, NO_PROJECT).creates();
-    "updateGCSchedule" => order(ask, false).await,
+    "updateGCSchedule" => order(req, false).await,
         put("/system/gc/schedule", "gc", on_system(Gc, Update), "Changes the schedule of garbage collection.")
             .takes(of::<ScheduleReq>, NO_PROJECT);
-    "getGC" => ApiRequest::json(&shown(&run(ask)?.0)),
+    "getGC" => ApiRequest::json(&shown(&run(req)?.0)),
         get("/system/gc/{gc_id}", "gc", on_system(Gc, Read), "One garbage collection.")
             .gives(of::<ExecHistory>);
-    "stopGC" => { ask.call.services().admin.stop_gc(ask.system()?, number(ask)?, &ask.call.id).await?; Ok(ApiRequest::done()) },
+    "stopGC" => { req.call.services().admin.stop_gc(req.system()?, number(req)?, &req.call.id).await?; Ok(ApiRequest::done()) },
         put("/system/gc/{gc_id}", "gc", on_system(Gc, Stop), "Stops a garbage collection.");
-    "getGCLog" => Ok(crate::job_service::log_text(&run(ask)?.1)),
+    "getGCLog" => Ok(crate::job_service::log_text(&run(req)?.1)),
         get("/system/gc/{gc_id}/log", "gc", on_system(Gc, Read), "The log of one garbage collection.")
             .text();
 };
 
-fn number(ask: &ApiRequest<'_>) -> Result<u64, Error> {
-    u64::try_from(ask.matched.id("gc_id")?).map_err(Error::internal)
+fn number(req: &ApiRequest<'_>) -> Result<u64, Error> {
+    u64::try_from(req.matched.id("gc_id")?).map_err(Error::internal)
 }
 
-fn run(ask: &ApiRequest<'_>) -> Result<(JobInfo, JobLog), Error> {
-    Ok(ask.call.services().lifecycle.gc_run(ask.system()?, number(ask)?)?)
+fn run(req: &ApiRequest<'_>) -> Result<(JobInfo, JobLog), Error> {
+    Ok(req.call.services().lifecycle.gc_run(req.system()?, number(req)?)?)
 }
 
-fn history(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let runs = ask.call.services().lifecycle.gc_runs(ask.system()?);
-    list_runs(ask, runs.iter().map(shown))
+fn history(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let runs = req.call.services().lifecycle.gc_runs(req.system()?);
+    list_runs(req, runs.iter().map(shown))
 }
 
 /// Answers with the page of runs that the request asks for.
-pub(super) fn list_runs(ask: &ApiRequest<'_>, runs: impl Iterator<Item = ExecHistory>) -> Result<Response, Error> {
-    let page = sorted::page(&ask.list()?, runs, |run, key| match key {
+pub(super) fn list_runs(req: &ApiRequest<'_>, runs: impl Iterator<Item = ExecHistory>) -> Result<Response, Error> {
+    let page = sorted::page(&req.list()?, runs, |run, key| match key {
         "id" => Some(Field::Number(run.id)),
         "status" | "job_status" => Some(Field::Text(&run.job_status)),
         "trigger" | "job_kind" => Some(Field::Text(&run.job_kind)),
@@ -72,7 +72,7 @@ pub(super) fn list_runs(ask: &ApiRequest<'_>, runs: impl Iterator<Item = ExecHis
         "update_time" | "end_time" => run.update_time.timestamp().map(Field::at),
         _ => None,
     });
-    page.respond(&ask.call.head.uri)
+    page.respond(&req.call.head.uri)
 }
 
 /// Harbor's parameters of a job, with its result. The project is left out: the caller may not know of it.
@@ -116,8 +116,8 @@ fn shown(run: &JobInfo) -> ExecHistory {
     }
 }
 
-fn schedule(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let Some((schedule, next)) = ask.call.services().lifecycle.gc_schedule(ask.system()?) else {
+fn schedule(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let Some((schedule, next)) = req.call.services().lifecycle.gc_schedule(req.system()?) else {
         return ApiRequest::json(&json!({}));
     };
     let (kind, cron) = schedule.as_harbor();
@@ -161,9 +161,9 @@ fn timing(schedule: Option<ScheduleTimeReq>) -> Result<(String, Option<JobTiming
     }
 }
 
-async fn order(ask: &mut ApiRequest<'_>, creates: bool) -> Result<Response, Error> {
-    let asked: ScheduleReq = ask.read().await?;
-    let (services, permit, request) = (ask.call.services(), ask.system()?, &ask.call.id);
+async fn order(req: &mut ApiRequest<'_>, creates: bool) -> Result<Response, Error> {
+    let asked: ScheduleReq = req.read().await?;
+    let (services, permit, request) = (req.call.services(), req.system()?, &req.call.id);
     let options = options(&asked.parameters.unwrap_or_default())?;
     let (place, kept) = match timing(asked.schedule)? {
         (_, None) => {
@@ -175,6 +175,6 @@ async fn order(ask: &mut ApiRequest<'_>, creates: bool) -> Result<Response, Erro
             ("schedule".to_owned(), None)
         }
     };
-    let response = if creates { ask.created(&format!("/api/v2.0/system/gc/{place}")) } else { ApiRequest::done() };
+    let response = if creates { req.created(&format!("/api/v2.0/system/gc/{place}")) } else { ApiRequest::done() };
     Ok(ApiRequest::ignoring(ApiRequest::warning(response, kept.as_deref()), &[(options.workers > Some(1), ONE_WORKER)]))
 }

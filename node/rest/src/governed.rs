@@ -41,19 +41,19 @@ impl KindVisitor for KindTable {
         let route = route::get(collection, tag, need(Verb::List), routes.list.1).with(params.leak());
         let route =
             if routes.filters.contains(&"sort") { route.pages(of::<K::Answer>) } else { route.lists(of::<K::Answer>) };
-        self.0.push(read(route).serves(routes.list.0, |ask| Box::pin(list::<K>(ask))));
+        self.0.push(read(route).serves(routes.list.0, |req| Box::pin(list::<K>(req))));
         if let Some((id, summary)) = routes.create {
             let route = route::post(collection, tag, need(Verb::Create), summary).takes(of::<K::Create>, places);
-            self.0.push(write(route).creates().serves(id, |ask| Box::pin(create::<K>(ask))));
+            self.0.push(write(route).creates().serves(id, |req| Box::pin(create::<K>(req))));
         }
         let route = route::get(item, tag, need(Verb::Read), routes.get.1).gives(of::<K::Answer>);
-        self.0.push(read(route).serves(routes.get.0, |ask| Box::pin(get::<K>(ask))));
+        self.0.push(read(route).serves(routes.get.0, |req| Box::pin(get::<K>(req))));
         let route = route::put(item, tag, need(Verb::Update), routes.update.1).takes(of::<K::Update>, NO_PROJECT);
-        self.0.push(write(route).serves(routes.update.0, |ask| Box::pin(update::<K>(ask))));
+        self.0.push(write(route).serves(routes.update.0, |req| Box::pin(update::<K>(req))));
         if let Some((id, summary)) = routes.delete {
             let route = route::delete(item, tag, need(Verb::Delete), summary);
             let route = if K::ANSWERS_DELETE { route.gives(of::<K::Answer>) } else { route };
-            self.0.push(write(route).serves(id, |ask| Box::pin(delete::<K>(ask))));
+            self.0.push(write(route).serves(id, |req| Box::pin(delete::<K>(req))));
         }
     }
 }
@@ -75,22 +75,22 @@ const fn chooses_scope(spec: &KindSpec) -> bool {
 
 /// The permit for an operation in a project, or in the system.
 fn permit(
-    ask: &ApiRequest<'_>,
+    req: &ApiRequest<'_>,
     spec: &KindSpec,
     verb: Verb,
     project: Option<&ProjectKey>,
 ) -> Result<GovernedPermit, Error> {
     match (spec.access, project) {
-        (access, None) if access.is_open_to_accounts(verb) => Ok(GovernedPermit::Account(ask.logged_in()?.actor())),
+        (access, None) if access.is_open_to_accounts(verb) => Ok(GovernedPermit::Account(req.logged_in()?.actor())),
         (KindAccess::Administrator, None) => {
-            let permit = ask.call.gate().permit_administration(ask.principal());
-            permit.map(GovernedPermit::Administrator).map_err(|denied| refused_by_system(ask.call, denied))
+            let permit = req.call.authorizer().permit_administration(req.principal());
+            permit.map(GovernedPermit::Administrator).map_err(|denied| refused_by_system(req.call, denied))
         }
         (KindAccess::System(resource) | KindAccess::SystemOrProject(resource), None) => {
-            ask.permit_system(KindAccess::permission(resource, verb)).map(GovernedPermit::System)
+            req.permit_system(KindAccess::permission(resource, verb)).map(GovernedPermit::System)
         }
         (KindAccess::Project(resource) | KindAccess::SystemOrProject(resource), Some(project)) => {
-            ask.permit_project(KindAccess::permission(resource, verb), project).map(GovernedPermit::Project)
+            req.permit_project(KindAccess::permission(resource, verb), project).map(GovernedPermit::Project)
         }
         (_, _) => Err(Error::internal(format!("the path {} does not fit the access of its kind", spec.routes.path))),
     }
@@ -98,39 +98,39 @@ fn permit(
 
 /// The permit for the place that a request names: by its path, or by `scope` and `project_id`.
 fn place_permit(
-    ask: &ApiRequest<'_>,
+    req: &ApiRequest<'_>,
     spec: &KindSpec,
     verb: Verb,
     scope: (Option<&str>, Option<i64>),
 ) -> Result<GovernedPermit, Error> {
     let project = match scope {
-        _ if !chooses_scope(spec) => ask.matched.project(ask.call.headers())?,
+        _ if !chooses_scope(spec) => req.matched.project(req.call.headers())?,
         (Some("g"), _) => None,
         (Some("p"), Some(id @ 1..)) => Some(ProjectKey::Id(id)),
         (Some("p"), _) => return Err(error::bad_request("scope p needs a project_id")),
         _ => return Err(error::bad_request("scope must be g for the system or p for a project")),
     };
-    permit(ask, spec, verb, project.as_ref())
+    permit(req, spec, verb, project.as_ref())
 }
 
 /// The id in the path, and the permit for that item. An item that the caller may not see is answered like an absent one.
-pub(super) fn item_permit(ask: &ApiRequest<'_>, spec: &KindSpec, verb: Verb) -> Result<(u32, GovernedPermit), Error> {
+pub(super) fn item_permit(req: &ApiRequest<'_>, spec: &KindSpec, verb: Verb) -> Result<(u32, GovernedPermit), Error> {
     let absent = || error::not_found(spec.noun);
     let variable = spec.routes.id_variable();
-    let id = match ask.matched.param(variable).filter(|_| spec == ScannerKind::SPEC) {
+    let id = match req.matched.param(variable).filter(|_| spec == ScannerKind::SPEC) {
         Some(uuid) => crate::scanners::id_of(uuid)?,
-        None => u32::try_from(ask.matched.id(variable)?).map_err(|_| absent())?,
+        None => u32::try_from(req.matched.id(variable)?).map_err(|_| absent())?,
     };
     if !chooses_scope(spec) {
-        return Ok((id, place_permit(ask, spec, verb, (None, None))?));
+        return Ok((id, place_permit(req, spec, verb, (None, None))?));
     }
-    let Some(project) = ask.call.services().resources.project_of_item(spec, id) else {
-        return ask.logged_in().and_then(|_| Err(absent()));
+    let Some(project) = req.call.services().resources.project_of_item(spec, id) else {
+        return req.logged_in().and_then(|_| Err(absent()));
     };
     let project = project.map(|project| ProjectKey::Id(project.settings.id.into()));
     // A caller may see a project and still not its items.
-    let is_hidden = || project.is_some() && permit(ask, spec, Verb::Read, project.as_ref()).is_err();
-    match permit(ask, spec, verb, project.as_ref()) {
+    let is_hidden = || project.is_some() && permit(req, spec, Verb::Read, project.as_ref()).is_err();
+    match permit(req, spec, verb, project.as_ref()) {
         Err(error) if error.status() == StatusCode::NOT_FOUND => Err(absent()),
         Err(error) if error.status() == StatusCode::FORBIDDEN && is_hidden() => Err(absent()),
         permit => Ok((id, permit?)),
@@ -150,89 +150,89 @@ fn field<'a, K: ListedKind>(item: &'a K::Item, key: &str) -> Option<Field<'a>> {
     })
 }
 
-async fn list<K: ListedKind>(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (query, services) = (ask.call.query()?, ask.call.services());
+async fn list<K: ListedKind>(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (query, services) = (req.call.query()?, req.call.services());
     let mut filters = ListFilters::new();
-    for Param { name, .. } in ask.matched.route.params {
+    for Param { name, .. } in req.matched.route.params {
         filters.extend(query.one(name)?.filter(|value| !value.is_empty()).map(|value| (*name, value)));
     }
-    let asked = if ask.matched.route.listing == Listing::Queried {
-        ask.list()?
+    let asked = if req.matched.route.listing == Listing::Queried {
+        req.list()?
     } else {
         let sort = q::sort(query.one("sort")?.unwrap_or_default())?;
         ListQuery { filter: Filter::parse("")?, sort, page: Page::read(&query)? }
     };
     let project = filters.get("project_id").map(|id| id.parse::<i64>()).transpose();
     let project = project.map_err(|_| error::unprocessable("project_id in query must be a number"))?;
-    let permit = place_permit(ask, K::SPEC, Verb::List, (filters.get("scope").copied(), project))?;
+    let permit = place_permit(req, K::SPEC, Verb::List, (filters.get("scope").copied(), project))?;
     let items = services.resources.items::<K>(K::service(services), &permit, &filters).await?;
     let Paged { items, total, page } = sorted::page(&asked, items.into_iter(), |item, key| field::<K>(item, key));
     let mut shown = Vec::with_capacity(items.len());
     for item in items {
         shown.push(K::show(K::service(services), &item, project_id(&permit)).await?);
     }
-    Paged { items: shown, total, page }.respond(&ask.call.head.uri)
+    Paged { items: shown, total, page }.respond(&req.call.head.uri)
 }
 
-async fn create<K: ListedKind>(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    ask.logged_in()?;
-    let change: K::Change = ask.read::<K::Create>().await?.into();
-    let permit = place_permit(ask, K::SPEC, Verb::Create, K::requested_scope(&change))?;
+async fn create<K: ListedKind>(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    req.logged_in()?;
+    let change: K::Change = req.read::<K::Create>().await?.into();
+    let permit = place_permit(req, K::SPEC, Verb::Create, K::requested_scope(&change))?;
     let is_mixed = matches!(K::requested_scope(&change), (Some("g"), Some(1..)));
     // Harbor's clients send a project with a global label, which restricts nothing.
     if is_mixed && K::SPEC.record != protocol::record::RecordKind::LABEL {
         return Err(error::bad_request("scope g is the whole mesh: leave project_id out, or use the scope p"));
     }
-    let id = ask
+    let id = req
         .call
         .services()
         .resources
-        .save_item::<K>(K::service(ask.call.services()), &permit, None, change, &ask.call.id)
+        .save_item::<K>(K::service(req.call.services()), &permit, None, change, &req.call.id)
         .await?;
     let collection = K::SPEC.routes.collection_in(&project_id(&permit).unwrap_or_default().to_string());
-    let created = warned::<K>(ask, &permit, id, ask.created(&format!("{PREFIX}{collection}/{id}"))).await;
+    let created = warned::<K>(req, &permit, id, req.created(&format!("{PREFIX}{collection}/{id}"))).await;
     Ok(ApiRequest::ignoring(created, &[(is_mixed, "project_id is ignored with the scope g")]))
 }
 
-async fn get<K: ListedKind>(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (id, permit) = item_permit(ask, K::SPEC, Verb::Read)?;
-    let item = ask.call.services().resources.item::<K>(&permit, id)?;
-    ApiRequest::json(&K::show(K::service(ask.call.services()), &item, project_id(&permit)).await?)
+async fn get<K: ListedKind>(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (id, permit) = item_permit(req, K::SPEC, Verb::Read)?;
+    let item = req.call.services().resources.item::<K>(&permit, id)?;
+    ApiRequest::json(&K::show(K::service(req.call.services()), &item, project_id(&permit)).await?)
 }
 
-async fn update<K: ListedKind>(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
+async fn update<K: ListedKind>(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     // Checked before the body is read, and again after it: rights may change while it is uploaded.
-    item_permit(ask, K::SPEC, Verb::Update)?;
-    let change: K::Change = ask.read::<K::Update>().await?.into();
-    let (id, permit) = item_permit(ask, K::SPEC, Verb::Update)?;
+    item_permit(req, K::SPEC, Verb::Update)?;
+    let change: K::Change = req.read::<K::Update>().await?.into();
+    let (id, permit) = item_permit(req, K::SPEC, Verb::Update)?;
     let ((scope, project), own) = (K::requested_scope(&change), project_id(&permit));
     let moves = scope.is_some_and(|scope| scope == if own.is_some() { "g" } else { "p" })
         || project.is_some_and(|project| project != 0 && Some(project) != own.map(i64::from));
-    ask.call
+    req.call
         .services()
         .resources
-        .save_item::<K>(K::service(ask.call.services()), &permit, Some(id), change, &ask.call.id)
+        .save_item::<K>(K::service(req.call.services()), &permit, Some(id), change, &req.call.id)
         .await?;
-    let done = warned::<K>(ask, &permit, id, ApiRequest::done()).await;
+    let done = warned::<K>(req, &permit, id, ApiRequest::done()).await;
     Ok(ApiRequest::ignoring(done, &[(moves, "scope and project_id are ignored: create a new item there instead")]))
 }
 
 /// Adds the kind's warning about an item that was saved.
-async fn warned<K: ListedKind>(ask: &ApiRequest<'_>, permit: &GovernedPermit, id: u32, response: Response) -> Response {
-    let warning = K::warning(K::service(ask.call.services()), permit.project().map(|project| project.scope), id).await;
+async fn warned<K: ListedKind>(req: &ApiRequest<'_>, permit: &GovernedPermit, id: u32, response: Response) -> Response {
+    let warning = K::warning(K::service(req.call.services()), permit.project().map(|project| project.scope), id).await;
     ApiRequest::warning(response, warning.as_deref())
 }
 
-async fn delete<K: ListedKind>(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (id, permit) = item_permit(ask, K::SPEC, Verb::Delete)?;
-    let item = ask
+async fn delete<K: ListedKind>(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (id, permit) = item_permit(req, K::SPEC, Verb::Delete)?;
+    let item = req
         .call
         .services()
         .resources
-        .delete_item::<K>(K::service(ask.call.services()), &permit, id, &ask.call.id)
+        .delete_item::<K>(K::service(req.call.services()), &permit, id, &req.call.id)
         .await?;
     if K::ANSWERS_DELETE {
-        return ApiRequest::json(&K::show(K::service(ask.call.services()), &item, project_id(&permit)).await?);
+        return ApiRequest::json(&K::show(K::service(req.call.services()), &item, project_id(&permit)).await?);
     }
     Ok(ApiRequest::done())
 }

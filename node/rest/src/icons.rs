@@ -14,8 +14,8 @@ use crate::route::Need::Nothing;
 use crate::route::{Route, get, of, routes};
 
 #[rustfmt::skip]
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "getIcon" => icon(ask),
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "getIcon" => icon(req),
         get("/icons/{digest}", "icon", Nothing, "The picture that the field `icon` of an artifact or accessory names.")
             .gives(of::<ArtifactIcon>);
 };
@@ -51,8 +51,8 @@ pub(super) fn digest_of(kind: &str) -> String {
     found.map(|(_, (digest, _))| digest.clone()).unwrap_or_default()
 }
 
-fn icon(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let found = PICTURES.iter().find(|(digest, _)| Some(digest.as_str()) == ask.matched.param("digest"));
+fn icon(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let found = PICTURES.iter().find(|(digest, _)| Some(digest.as_str()) == req.matched.param("digest"));
     let (_, svg) = found.ok_or_else(|| error::not_found("icon"))?;
     let content = base64::engine::general_purpose::STANDARD.encode(svg);
     ApiRequest::json(&ArtifactIcon { content_type: "image/svg+xml".into(), content })

@@ -18,32 +18,32 @@ use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, Names, Param, Route, get, of, on_system, post, put, routes};
 use crate::users::{asker, id};
 
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "listIdentitySources" => Box::pin(sources(ask)).await,
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "listIdentitySources" => Box::pin(sources(req)).await,
         get("/identity/sources", "identity", Administrator, "All directories and providers, with what this site knows about reaching them.")
             .gives(of::<Vec<IdentitySourceResp>>);
-    "testIdentity" => Box::pin(test(ask)).await,
+    "testIdentity" => Box::pin(test(req)).await,
         post("/identity/test", "identity", Administrator, "Goes through a log-in with a source step by step, and changes nothing.")
             .takes(of::<IdentityTestReq>, NO_PROJECT).gives(of::<IdentityTest>);
-    "refreshDirectory" => Box::pin(refresh(ask)).await,
+    "refreshDirectory" => Box::pin(refresh(req)).await,
         post("/identity/directories/{directory_id}/refresh", "identity", Administrator, "Reads all known people of a directory now.")
             .gives(of::<DirectoryRefreshResp>);
-    "linkUser" => Box::pin(link_user(ask)).await,
+    "linkUser" => Box::pin(link_user(req)).await,
         put("/identity/users/{user_id}", "identity", Administrator, "Moves an account to a source, or makes it local. It keeps its roles.")
             .takes(of::<UserLinkReq>, NO_PROJECT).of_all_sites();
-    "linkGroup" => Box::pin(link_group(ask)).await,
+    "linkGroup" => Box::pin(link_group(req)).await,
         put("/identity/groups/{group_id}", "identity", Administrator, "Maps a group to a group of a source, or makes it local. It keeps its roles.")
             .takes(of::<GroupLinkReq>, NO_PROJECT).of_all_sites();
-    "pingLdap" => Box::pin(ping(ask)).await,
+    "pingLdap" => Box::pin(ping(req)).await,
         post("/ldap/ping", "ldap", on_system(R::Configuration, Update), "Tries the settings of a directory.")
             .takes(of::<LdapConf>, NO_PROJECT).gives(of::<LdapPingResult>);
-    "searchLdapUser" => Box::pin(search_people(ask)).await,
+    "searchLdapUser" => Box::pin(search_users(req)).await,
         get("/ldap/users/search", "ldap", on_system(R::LdapUser, List), "Finds people in the directories by part of their name.")
             .with(&[Param::text("username", Names::Nothing)]).gives(of::<Vec<LdapUser>>);
-    "importLdapUser" => Box::pin(import(ask)).await,
+    "importLdapUser" => Box::pin(import(req)).await,
         post("/ldap/users/import", "ldap", on_system(R::LdapUser, Create), "Creates the accounts of people in a directory. 404 lists those who got none.")
             .takes(of::<LdapImportUsers>, NO_PROJECT).of_all_sites();
-    "searchLdapGroup" => Box::pin(search_groups(ask)).await,
+    "searchLdapGroup" => Box::pin(search_groups(req)).await,
         get("/ldap/groups/search", "ldap", on_system(R::LdapUser, List), "Finds groups in the directories by part of their name, or by their distinguished name.")
             .with(&[Param::text("groupname", Names::Nothing), Param::text("groupdn", Names::Nothing)]).gives(of::<Vec<UserGroup>>);
 };
@@ -57,64 +57,64 @@ impl From<SourceRequestError> for Error {
     }
 }
 
-async fn sources(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+async fn sources(req: &ApiRequest<'_>) -> Result<Response, Error> {
     ApiRequest::json(
-        &ask.call.services().accounts.identity_sources(ask.administrator()?, ask.call.authenticator()).await,
+        &req.call.services().accounts.identity_sources(req.administrator()?, req.call.authenticator()).await,
     )
 }
 
-async fn test(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let wanted = ask.read().await?;
+async fn test(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let wanted = req.read().await?;
     ApiRequest::json(
-        &ask.call.services().accounts.test_identity(ask.administrator()?, ask.call.authenticator(), &wanted).await?,
+        &req.call.services().accounts.test_identity(req.administrator()?, req.call.authenticator(), &wanted).await?,
     )
 }
 
-async fn refresh(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (permit, id) = (ask.administrator()?, id(ask, "directory_id")?);
-    ApiRequest::json(&ask.call.services().accounts.refresh_directory(permit, ask.call.authenticator(), id).await?)
+async fn refresh(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (permit, id) = (req.administrator()?, id(req, "directory_id")?);
+    ApiRequest::json(&req.call.services().accounts.refresh_directory(permit, req.call.authenticator(), id).await?)
 }
 
-async fn link_user(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let wanted = ask.read().await?;
-    ask.call.services().accounts.link_user(ask.administrator()?, id(ask, "user_id")?, &wanted, asker(ask)).await?;
+async fn link_user(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let wanted = req.read().await?;
+    req.call.services().accounts.link_user(req.administrator()?, id(req, "user_id")?, &wanted, asker(req)).await?;
     Ok(ApiRequest::done())
 }
 
-async fn link_group(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let wanted = ask.read().await?;
-    let (permit, id) = (ask.administrator()?, id(ask, "group_id")?);
-    ask.call.services().accounts.link_group(permit, ask.call.authenticator(), (id, &wanted), &ask.call.id).await?;
+async fn link_group(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let wanted = req.read().await?;
+    let (permit, id) = (req.administrator()?, id(req, "group_id")?);
+    req.call.services().accounts.link_group(permit, req.call.authenticator(), (id, &wanted), &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
-async fn ping(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let settings = ask.read().await?;
+async fn ping(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let settings = req.read().await?;
     ApiRequest::json(
-        &ask.call.services().accounts.ping_directory(ask.system()?, ask.call.authenticator(), &settings).await?,
+        &req.call.services().accounts.ping_directory(req.system()?, req.call.authenticator(), &settings).await?,
     )
 }
 
-async fn search_people(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let query = ask.call.query()?;
+async fn search_users(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
     let part = query.one("username")?.unwrap_or_default();
     ApiRequest::json(
-        &ask.call.services().accounts.search_directory_people(ask.system()?, ask.call.authenticator(), part).await?,
+        &req.call.services().accounts.search_directory_users(req.system()?, req.call.authenticator(), part).await?,
     )
 }
 
-async fn search_groups(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let query = ask.call.query()?;
+async fn search_groups(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
     let wanted = (query.one("groupname")?.unwrap_or_default(), query.one("groupdn")?.unwrap_or_default());
     let groups =
-        ask.call.services().accounts.search_directory_groups(ask.system()?, ask.call.authenticator(), wanted).await?;
+        req.call.services().accounts.search_directory_groups(req.system()?, req.call.authenticator(), wanted).await?;
     if groups.is_empty() { Err(error::not_found("group")) } else { ApiRequest::json(&groups) }
 }
 
-async fn import(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let LdapImportUsers { ldap_uid_list } = ask.read().await?;
-    let (services, auth) = (ask.call.services(), ask.call.authenticator());
-    let failed = services.accounts.import_people(ask.system()?, auth, &ldap_uid_list, &ask.call.id).await?;
+async fn import(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let LdapImportUsers { ldap_uid_list } = req.read().await?;
+    let (services, auth) = (req.call.services(), req.call.authenticator());
+    let failed = services.accounts.import_users(req.system()?, auth, &ldap_uid_list, &req.call.id).await?;
     if failed.is_empty() {
         return Ok(ApiRequest::done());
     }

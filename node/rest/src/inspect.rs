@@ -27,67 +27,67 @@ use crate::route::{Names, Param, Route, get, of, on_project, on_system, routes};
 
 const LIMIT: Param = Param::number("limit", Names::Nothing);
 
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "getContents" => Box::pin(contents(ask)).await,
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "getContents" => Box::pin(contents(req)).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/contents", "mesh", on_project(Resource::Repository, Pull), "The manifest, configuration and layers of an artifact. Does not count as a pull.")
             .gives(of::<ImageContents>);
-    "getDocument" => Box::pin(document(ask)).await,
+    "getDocument" => Box::pin(document(req)).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/documents/{layer_digest}", "mesh", on_project(Resource::Repository, Pull), "A layer that is a JSON document of at most 16 MiB, such as an SBOM. Sent as application/json.")
             .file();
-    "listRepositoryTags" => list_tags(ask).await,
+    "listRepositoryTags" => list_tags(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/tags", "mesh", on_project(Resource::Tag, List), "The tags of a repository, with their artifacts.")
             .lists(of::<RepositoryTag>);
-    "getRepositoryTagHistory" => tag_history(ask).await,
+    "getRepositoryTagHistory" => tag_history(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/history", "mesh", on_project(Resource::Tag, List), "The versions of a tag, newest first. Actors and deleted tags are for callers who may list the members; sites are for accounts.")
-            .with(&[LIMIT]).gives(of::<Vec<HistoryEntry>>).surveys();
-    "listTransfers" => transfers(ask).await,
+            .with(&[LIMIT]).gives(of::<Vec<HistoryEntry>>).list_queries();
+    "listTransfers" => transfers(req).await,
         get("/mesh/node/transfers", "mesh", Administrator, "This node's recent downloads, and why each came from where it did.")
-            .with(&[Param::text("repository", Names::Image), Param::text("digest", Names::Nothing), LIMIT]).gives(of::<TransferList>).surveys();
-    "getTraffic" => ApiRequest::json(&ask.call.services().artifacts.traffic(ask.administrator()?)),
+            .with(&[Param::text("repository", Names::Image), Param::text("digest", Names::Nothing), LIMIT]).gives(of::<TransferList>).list_queries();
+    "getTraffic" => ApiRequest::json(&req.call.services().artifacts.traffic(req.administrator()?)),
         get("/mesh/node/traffic", "mesh", Administrator, "The bytes that this node has received and sent, by peer, link and class.")
             .gives(of::<SiteTraffic>);
-    "listUpstreamUsage" => ApiRequest::json(&ask.call.services().artifacts.upstream_usage(ask.system()?, &ask.sight())),
+    "listUpstreamUsage" => ApiRequest::json(&req.call.services().artifacts.upstream_usage(req.system()?, &req.visibility())),
         get("/mesh/upstreams", "mesh", on_system(Resource::Registry, List), "The health and use of each upstream at this node.")
-            .gives(of::<Vec<UpstreamUsage>>).surveys();
-    "getDiskUsage" => ApiRequest::json(&ask.call.services().artifacts.disk_usage(ask.administrator()?).await?),
+            .gives(of::<Vec<UpstreamUsage>>).list_queries();
+    "getDiskUsage" => ApiRequest::json(&req.call.services().artifacts.disk_usage(req.administrator()?).await?),
         get("/mesh/node/usage", "mesh", Administrator, "What takes room on this node's disk, by project and by kind.")
-            .gives(of::<DiskUsage>).surveys();
+            .gives(of::<DiskUsage>).list_queries();
 };
 
 /// The manifest of the path, and the caller's share of memory for it.
-async fn inspect(ask: &ApiRequest<'_>) -> Result<(Permit<PullRight>, InspectedImage, MemoryShare), Error> {
-    let (services, permit) = (ask.call.services(), ask.call.permit::<PullRight>(&repository(ask)?)?);
+async fn inspect(req: &ApiRequest<'_>) -> Result<(Permit<PullRight>, InspectedImage, MemoryShare), Error> {
+    let (services, permit) = (req.call.services(), req.call.permit::<PullRight>(&repository(req)?)?);
     let stored =
-        services.artifacts.manifest_to_inspect(&permit, &reference(ask)?).await.map_err(ArtifactError::from)?;
+        services.artifacts.manifest_to_inspect(&permit, &reference(req)?).await.map_err(ArtifactError::from)?;
     // As bytes, and parsed: short annotations take several times their text.
-    let share = reserve(ask, 8 * stored.bytes.len() as u64)?;
+    let share = reserve(req, 8 * stored.bytes.len() as u64)?;
     let image = services.artifacts.inspect(&permit, stored).await.map_err(ArtifactError::from)?;
     Ok((permit, image, share))
 }
 
 /// Reserves memory for building a response. The finished response takes its own share.
-fn reserve(ask: &ApiRequest<'_>, bytes: u64) -> Result<MemoryShare, Error> {
-    let share = ask.call.app.unread.take(list_queries::party(ask.call), bytes);
+fn reserve(req: &ApiRequest<'_>, bytes: u64) -> Result<MemoryShare, Error> {
+    let share = req.call.app.unread.take(list_queries::tenant(req.call), bytes);
     share.ok_or_else(|| Error::too_many(1, "too many large answers are under way: read them, then ask again"))
 }
 
-async fn contents(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let ((permit, image, share), sight) = (inspect(ask).await?, ask.sight());
-    ask.call.services().artifacts.fetch_config(&permit, &image).await;
+async fn contents(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let ((permit, image, share), visibility) = (inspect(req).await?, req.visibility());
+    req.call.services().artifacts.fetch_config(&permit, &image).await;
     // A forwarding site that holds only some projects reads the answer, also if an authority relays it to here.
-    let may_be_relayed = ask.call.through().is_some() && !ask.call.services().site.administers();
-    let alone = may_be_relayed || !crate::forwarding::tells(ask.call)(None);
-    list_query(ask.call, move |call| async move {
+    let may_be_relayed = req.call.through().is_some() && !req.call.services().site.administers();
+    let alone = may_be_relayed || !crate::forwarding::tells(req.call)(None);
+    list_query(req.call, move |call| async move {
         let _share = share;
-        ApiRequest::json(&call.services().artifacts.contents(&permit, (&sight, alone), &image).await?)
+        ApiRequest::json(&call.services().artifacts.contents(&permit, (&visibility, alone), &image).await?)
     })
     .await
 }
 
-async fn document(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let digest: Option<Digest> = ask.matched.param("layer_digest").and_then(|text| text.parse().ok());
+async fn document(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let digest: Option<Digest> = req.matched.param("layer_digest").and_then(|text| text.parse().ok());
     // The share stays while the layer is fetched: its descriptor can be nearly as large as the manifest.
-    let (permit, image, _share) = inspect(ask).await?;
+    let (permit, image, _share) = inspect(req).await?;
     let layer = image.layers().find(|layer| Some(layer.digest) == digest).cloned();
     drop(image);
     let layer = layer.ok_or_else(|| error::not_found("layer"))?;
@@ -95,11 +95,11 @@ async fn document(ask: &ApiRequest<'_>) -> Result<Response, Error> {
         let most = MAX_DOCUMENT >> 20;
         error::bad_request(format!("this layer is not a JSON document of at most {most} MiB: pull it with a client"))
     };
-    if !ask.call.services().artifacts.fetch_document(&permit, &layer).await? {
+    if !req.call.services().artifacts.fetch_document(&permit, &layer).await? {
         return Err(no_document());
     }
-    let share = reserve(ask, layer.size)?;
-    let text = list_query(ask.call, move |call| async move {
+    let share = reserve(req, layer.size)?;
+    let text = list_query(req.call, move |call| async move {
         let _share = share;
         Ok(call.services().artifacts.document(&permit, &layer).await?)
     });
@@ -115,23 +115,27 @@ async fn document(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     Ok(response)
 }
 
-async fn list_tags(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (list, permit, name, services) = (ask.list()?, ask.project()?, repository(ask)?, ask.call.services());
+async fn list_tags(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (list, permit, name, services) = (req.list()?, req.project()?, repository(req)?, req.call.services());
     let Paged { items, total, page } = tags::page_of(&list, services.artifacts.repository_tags(permit, &name).await?);
     Paged { items: services.artifacts.tag_details(permit, &name, items).await?, total, page }
-        .respond(&ask.call.head.uri)
+        .respond(&req.call.head.uri)
 }
 
-async fn tag_history(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let tag = ask.matched.param("tag_name").unwrap_or_default().parse().map_err(|_| error::not_found("tag"))?;
-    let (name, limit) = (repository(ask)?, count(&ask.call.query()?, "limit", 100, 1000)?);
+async fn tag_history(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let tag = req.matched.param("tag_name").unwrap_or_default().parse().map_err(|_| error::not_found("tag"))?;
+    let (name, limit) = (repository(req)?, count(&req.call.query()?, "limit", 100, 1000)?);
     ApiRequest::json(
-        &ask.call.services().artifacts.visible_tag_history((ask.project()?, &ask.sight()), &name, &tag, limit).await?,
+        &req.call
+            .services()
+            .artifacts
+            .visible_tag_history((req.project()?, &req.visibility()), &name, &tag, limit)
+            .await?,
     )
 }
 
-async fn transfers(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let query = ask.call.query()?;
+async fn transfers(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
     let given = |name| Ok::<_, Error>(query.one(name)?.filter(|text| !text.is_empty()));
     let repository = given("repository")?.map(str::parse).transpose();
     let digest = given("digest")?.map(str::parse).transpose();
@@ -140,5 +144,5 @@ async fn transfers(ask: &ApiRequest<'_>) -> Result<Response, Error> {
         digest: digest.map_err(|error| error::bad_request(format!("digest: {error}")))?,
         limit: count(&query, "limit", 200, MAX_TRANSFERS)?,
     };
-    ApiRequest::json(&ask.call.services().artifacts.transfers(ask.administrator()?, &filter).await?)
+    ApiRequest::json(&req.call.services().artifacts.transfers(req.administrator()?, &filter).await?)
 }

@@ -19,34 +19,34 @@ const NO_QUEUES: &str = "scans of single images and webhook deliveries go on, be
     setting notification_enable switches webhooks off";
 
 #[rustfmt::skip]
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "getWorkerPools" => ApiRequest::json(&[ask.call.services().admin.worker_pool(ask.system()?)]),
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "getWorkerPools" => ApiRequest::json(&[req.call.services().admin.worker_pool(req.system()?)]),
         get("/jobservice/pools", "jobservice", on_system(Monitor, List), "This site, as the one pool of workers.")
             .gives(of::<Vec<WorkerPool>>);
-    "getWorkers" => workers(ask),
+    "getWorkers" => workers(req),
         get("/jobservice/pools/{pool_id}/workers", "jobservice", on_system(Monitor, List), "The running jobs. The pool is the name of this site, or `all`.")
             .gives(of::<Vec<JobWorker>>);
-    "stopRunningJob" => { ask.call.services().admin.stop_running(ask.system()?, named(ask, "job_id"), &ask.call.id).await?; Ok(ApiRequest::done()) },
+    "stopRunningJob" => { req.call.services().admin.stop_running(req.system()?, named(req, "job_id"), &req.call.id).await?; Ok(ApiRequest::done()) },
         put("/jobservice/jobs/{job_id}", "jobservice", on_system(Monitor, Stop), "Stops a job, or with `all` every running one.");
-    "actionGetJobLog" => Ok(log_text(&ask.call.services().admin.jobs(ask.administrator()?).log(named(ask, "job_id"))?)),
+    "actionGetJobLog" => Ok(log_text(&req.call.services().admin.jobs(req.administrator()?).log(named(req, "job_id"))?)),
         get("/jobservice/jobs/{job_id}/log", "jobservice", Administrator, "The log of a job.")
             .text();
-    "listJobQueues" => ApiRequest::json(&ask.call.services().admin.job_queues(ask.system()?)),
+    "listJobQueues" => ApiRequest::json(&req.call.services().admin.job_queues(req.system()?)),
         get("/jobservice/queues", "jobservice", on_system(Monitor, List), "The waiting jobs of each kind.")
             .gives(of::<Vec<JobQueue>>);
-    "actionPendingJobs" => steer(ask).await,
+    "actionPendingJobs" => steer(req).await,
         put("/jobservice/queues/{job_type}", "jobservice", on_system(Monitor, Stop), "Stops the waiting jobs of a kind, or pauses or resumes it. The type can also be `all` or `SCHEDULER`.")
             .takes(of::<QueueActionReq>, NO_PROJECT);
-    "listSchedules" => ask.list()?.page.of(ask.call.services().admin.schedule_tasks(ask.system()?)).respond(&ask.call.head.uri),
+    "listSchedules" => req.list()?.page.of(req.call.services().admin.schedule_tasks(req.system()?)).respond(&req.call.head.uri),
         get("/schedules", "schedule", on_system(Monitor, List), "The schedules of this site that are on.")
             .pages(of::<ScheduleTask>);
-    "getSchedulePaused" => ApiRequest::json(&SchedulerStatus { paused: ask.call.services().admin.is_schedule_paused(ask.system()?, named(ask, "job_type"))? }),
+    "getSchedulePaused" => ApiRequest::json(&SchedulerStatus { paused: req.call.services().admin.is_schedule_paused(req.system()?, named(req, "job_type"))? }),
         get("/schedules/{job_type}/paused", "schedule", on_system(Monitor, List), "Whether the schedule of a kind is paused, or with `all` every one.")
             .gives(of::<SchedulerStatus>);
 };
 
-fn named<'a>(ask: &'a ApiRequest<'_>, variable: &str) -> &'a str {
-    ask.matched.param(variable).unwrap_or_default()
+fn named<'a>(req: &'a ApiRequest<'_>, variable: &str) -> &'a str {
+    req.matched.param(variable).unwrap_or_default()
 }
 
 /// A log as Harbor's clients get it.
@@ -56,18 +56,18 @@ pub(super) fn log_text(log: &JobLog) -> Response {
     ApiRequest::text(dropped.into_iter().chain(lines).collect::<String>())
 }
 
-fn workers(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (services, permit, pool) = (ask.call.services(), ask.system()?, named(ask, "pool_id"));
+fn workers(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (services, permit, pool) = (req.call.services(), req.system()?, named(req, "pool_id"));
     if pool != "all" && pool != services.admin.worker_pool(permit).worker_pool_id {
         return Err(error::not_found("pool"));
     }
     ApiRequest::json(&services.admin.job_workers(permit))
 }
 
-async fn steer(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let QueueActionReq { action } = ask.read().await?;
-    let queue = named(ask, "job_type");
-    ask.call.services().admin.steer_queue(ask.system()?, queue, action, &ask.call.id).await?;
+async fn steer(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let QueueActionReq { action } = req.read().await?;
+    let queue = named(req, "job_type");
+    req.call.services().admin.steer_queue(req.system()?, queue, action, &req.call.id).await?;
     let is_partial = queue.eq_ignore_ascii_case("all") && action != QueueAction::Resume;
     Ok(ApiRequest::warning(ApiRequest::done(), is_partial.then_some(NO_QUEUES)))
 }

@@ -10,72 +10,72 @@ use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, Names, Param, Route, delete, get, of, post, put, routes};
 
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "listNodeJobs" => list(ask),
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "listNodeJobs" => list(req),
         get("/mesh/jobs", "mesh", Administrator, "The jobs of this site, the newest first.")
             .pages(of::<JobInfo>).with(&[Param::text("kind", Names::Nothing)]);
-    "startNodeJob" => start(ask).await,
+    "startNodeJob" => start(req).await,
         post("/mesh/jobs", "mesh", Administrator, "Starts a job without waiting for it.")
             .takes(of::<JobRequest>, NO_PROJECT).gives(of::<JobInfo>);
-    "getNodeJob" => ApiRequest::json(&jobs(ask)?.get(id(ask))?),
+    "getNodeJob" => ApiRequest::json(&jobs(req)?.get(id(req))?),
         get("/mesh/jobs/{job}", "mesh", Administrator, "The state, progress and result of a job.")
             .gives(of::<JobInfo>);
-    "getNodeJobLog" => ApiRequest::json(&jobs(ask)?.log(id(ask))?),
+    "getNodeJobLog" => ApiRequest::json(&jobs(req)?.log(id(req))?),
         get("/mesh/jobs/{job}/log", "mesh", Administrator, "The newest lines of a job's log.")
             .gives(of::<JobLog>);
-    "stopNodeJob" => ApiRequest::json(&ask.call.services().admin.stop_job(ask.administrator()?, id(ask), &ask.call.id).await?),
+    "stopNodeJob" => ApiRequest::json(&req.call.services().admin.stop_job(req.administrator()?, id(req), &req.call.id).await?),
         post("/mesh/jobs/{job}/stop", "mesh", Administrator, "Asks a job to stop.")
             .gives(of::<JobInfo>);
-    "retryNodeJob" => ApiRequest::json(&ask.call.services().admin.retry_job(ask.administrator()?, id(ask), &ask.call.id).await?),
+    "retryNodeJob" => ApiRequest::json(&req.call.services().admin.retry_job(req.administrator()?, id(req), &req.call.id).await?),
         post("/mesh/jobs/{job}/retry", "mesh", Administrator, "Starts a new job like one that failed or was stopped.")
             .gives(of::<JobInfo>);
-    "reportNodeJob" => report(ask).await,
+    "reportNodeJob" => report(req).await,
         post("/mesh/jobs/{job}/report", "mesh", Administrator, "Reports on a job whose work the client does, such as an import.")
             .takes(of::<JobReport>, NO_PROJECT).gives(of::<JobInfo>);
-    "listJobSchedules" => ApiRequest::json(&jobs(ask)?.schedules()),
+    "listJobSchedules" => ApiRequest::json(&jobs(req)?.schedules()),
         get("/mesh/job-schedules", "mesh", Administrator, "The kinds of jobs and their schedules at this site.")
             .gives(of::<Vec<JobSchedule>>);
-    "getJobSchedule" => ApiRequest::json(&jobs(ask)?.schedule(kind(ask))?),
+    "getJobSchedule" => ApiRequest::json(&jobs(req)?.schedule(kind(req))?),
         get("/mesh/job-schedules/{job_kind}", "mesh", Administrator, "The schedule of a kind of job.")
             .gives(of::<JobSchedule>);
-    "setJobSchedule" => { let wanted = ask.read().await?; schedule(ask, Some(wanted)).await },
+    "setJobSchedule" => { let wanted = req.read().await?; schedule(req, Some(wanted)).await },
         put("/mesh/job-schedules/{job_kind}", "mesh", Administrator, "Sets the schedule of a kind of job at this site.")
             .takes(of::<JobScheduleRequest>, NO_PROJECT).gives(of::<JobSchedule>);
-    "resetJobSchedule" => schedule(ask, None).await,
+    "resetJobSchedule" => schedule(req, None).await,
         delete("/mesh/job-schedules/{job_kind}", "mesh", Administrator, "Returns to the configured schedule.")
             .gives(of::<JobSchedule>);
 };
 
-fn jobs<'a>(ask: &'a ApiRequest<'_>) -> Result<&'a Jobs, Error> {
-    Ok(ask.call.services().admin.jobs(ask.administrator()?))
+fn jobs<'a>(req: &'a ApiRequest<'_>) -> Result<&'a Jobs, Error> {
+    Ok(req.call.services().admin.jobs(req.administrator()?))
 }
 
-fn id<'a>(ask: &'a ApiRequest<'_>) -> &'a str {
-    ask.matched.param("job").unwrap_or_default()
+fn id<'a>(req: &'a ApiRequest<'_>) -> &'a str {
+    req.matched.param("job").unwrap_or_default()
 }
 
-fn kind<'a>(ask: &'a ApiRequest<'_>) -> &'a str {
-    ask.matched.param("job_kind").unwrap_or_default()
+fn kind<'a>(req: &'a ApiRequest<'_>) -> &'a str {
+    req.matched.param("job_kind").unwrap_or_default()
 }
 
-fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let found = jobs(ask)?.list(ask.call.query()?.one("kind")?)?;
-    ask.list()?.page.of(found).respond(&ask.call.head.uri)
+fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let found = jobs(req)?.list(req.call.query()?.one("kind")?)?;
+    req.list()?.page.of(found).respond(&req.call.head.uri)
 }
 
-async fn start(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let request = ask.read().await?;
-    ApiRequest::json(&ask.call.services().admin.start_job(ask.administrator()?, request, &ask.call.id).await?)
+async fn start(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let request = req.read().await?;
+    ApiRequest::json(&req.call.services().admin.start_job(req.administrator()?, request, &req.call.id).await?)
 }
 
-async fn report(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let report = ask.read().await?;
-    ApiRequest::json(&jobs(ask)?.report(id(ask), report).await?)
+async fn report(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let report = req.read().await?;
+    ApiRequest::json(&jobs(req)?.report(id(req), report).await?)
 }
 
-async fn schedule(ask: &ApiRequest<'_>, wanted: Option<JobScheduleRequest>) -> Result<Response, Error> {
+async fn schedule(req: &ApiRequest<'_>, wanted: Option<JobScheduleRequest>) -> Result<Response, Error> {
     ApiRequest::json(
-        &ask.call.services().admin.schedule_job(ask.administrator()?, kind(ask), wanted, &ask.call.id).await?,
+        &req.call.services().admin.schedule_job(req.administrator()?, kind(req), wanted, &req.call.id).await?,
     )
 }
 

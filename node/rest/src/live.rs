@@ -22,68 +22,72 @@ use crate::{RestApi, error};
 
 const AFTER: &[Param] = &[Param::text("after", Names::Nothing)];
 
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "getSession" => session(ask).await,
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "getSession" => session(req).await,
         get("/mesh/session", "mesh", Nothing, "Who the caller is, and whether this site is cut off or read-only. Visitors get fewer fields.")
             .gives(of::<CallerSession>);
-    "streamEvents" => events::stream(ask).await,
+    "streamEvents" => events::stream(req).await,
         get("/mesh/events", "mesh", Handler, "Server-sent events that say what has changed, of the things that the caller may see. Needs `Accept: text/event-stream`.")
             .with(AFTER).streams(of::<ChangeHints>);
-    "listChanges" => changes(ask).await,
+    "listChanges" => changes(req).await,
         get("/mesh/changes", "mesh", Handler, "What has changed since the id `after`, of the things that the caller may see.")
             .with(AFTER).gives(of::<ChangeHints>);
-    "getSeries" => series(ask),
+    "getSeries" => series(req),
         get("/mesh/node/series", "mesh", Administrator, "The history of this node's figures. `range` is `hour` (the default), `day` or `month`. `only_totals` leaves the steps out.")
             .with(&[Param::text("range", Names::Nothing), Param::flag("only_totals")]).gives(of::<NodeSeries>);
-    "getNodeConfiguration" => configuration(ask),
+    "getNodeConfiguration" => configuration(req),
         get("/mesh/node/configuration", "mesh", Administrator, "The configuration that this node was started with, and the origin of each value.")
             .gives(of::<NodeConfiguration>);
 };
 
-async fn session(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let site = ask.call.services().admin.site_for_session(&ask.sight()).await;
-    let may_create_project = ask.call.gate().permit_create_project(ask.principal()).is_ok();
-    ApiRequest::json(&CallerSession { user: ask.visible(|seen| seen.session_user()), may_create_project, ..site })
+async fn session(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let site = req.call.services().admin.site_for_session(&req.visibility()).await;
+    let may_create_project = req.call.authorizer().permit_create_project(req.principal()).is_ok();
+    ApiRequest::json(&CallerSession { user: req.visible(|seen| seen.session_user()), may_create_project, ..site })
 }
 
-async fn changes(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (services, sight, query) = (ask.call.services(), ask.sight(), ask.call.query()?);
+async fn changes(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (services, visibility, query) = (req.call.services(), req.visibility(), req.call.query()?);
     let after = query.one("after")?.filter(|id| !id.is_empty());
-    services.admin.look_for_changes(&sight).await?;
+    services.admin.poll_changes(&visibility).await?;
     ApiRequest::json(
-        &hints_since((&ask.call.app, &ask.call.api), list_queries::party(ask.call), sight, after).await?.hints,
+        &hints_since((&req.call.app, &req.call.api), list_queries::tenant(req.call), visibility, after).await?.hints,
     )
 }
 
 /// Finds the caller's hints as a survey: a project's administrator can make its rights costly to apply.
 async fn hints_since(
     (app, api): (&AppState, &Arc<RestApi>),
-    party: Tenant,
-    sight: Visibility,
+    tenant: Tenant,
+    visibility: Visibility,
     after: Option<&str>,
 ) -> Result<HintsSince, Error> {
     let (own, after) = (Arc::clone(api), after.map(str::to_owned));
-    list_query_for(app, party, move || async move { Ok(own.services.audit.changes_since(&sight, after.as_deref())) })
-        .await
+    list_query_for(
+        app,
+        tenant,
+        move || async move { Ok(own.services.audit.changes_since(&visibility, after.as_deref())) },
+    )
+    .await
 }
 
-fn series(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let range = match ask.call.query()?.one("range")? {
+fn series(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let range = match req.call.query()?.one("range")? {
         None | Some("hour") => SeriesRange::Hour,
         Some("day") => SeriesRange::Day,
         Some("month") => SeriesRange::Month,
         Some(_) => return Err(error::bad_request("range must be hour, day or month")),
     };
-    let mut history = ask.call.services().admin.series(ask.administrator()?, range);
-    if crate::node::flag(&ask.call.query()?, "only_totals")? {
+    let mut history = req.call.services().admin.series(req.administrator()?, range);
+    if crate::node::flag(&req.call.query()?, "only_totals")? {
         history.series = SeriesPoints::default();
     }
     ApiRequest::json(&history)
 }
 
-fn configuration(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ask.administrator()?;
-    let keys = ask.call.app.parts.settings.config.in_force().into_iter().map(|(key, value, origin)| ConfigurationKey {
+fn configuration(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    req.administrator()?;
+    let keys = req.call.app.parts.settings.config.in_force().into_iter().map(|(key, value, origin)| ConfigurationKey {
         key: key.path.clone(),
         value,
         origin: origin.to_string(),
@@ -94,9 +98,9 @@ fn configuration(ask: &ApiRequest<'_>) -> Result<Response, Error> {
 
 /// Announces a successful change whose effect may be local to this site: descriptions, cached content, schedules, holds,
 /// and the log-ins of upstreams. Changes that write records are found by those.
-pub(super) fn announce(ask: &ApiRequest<'_>) {
-    let (services, path) = (ask.call.services(), ask.matched.route.path);
-    if let (Ok(permit), Some(repository)) = (ask.project(), ask.matched.param("repository_name"))
+pub(super) fn announce(req: &ApiRequest<'_>) {
+    let (services, path) = (req.call.services(), req.matched.route.path);
+    if let (Ok(permit), Some(repository)) = (req.project(), req.matched.param("repository_name"))
         && let Ok(repository) = format!("{}/{repository}", permit.project().name).parse()
     {
         services.audit.announce_repository(permit, repository);

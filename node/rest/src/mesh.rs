@@ -42,65 +42,65 @@ fn invite_of(asked: InviteReq) -> Result<SiteToInvite, Error> {
     })
 }
 
-pub(super) async fn label_site(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let SiteLabels { site, labels } = ask.read().await?;
-    let labels = ask.call.services().admin.label_site(ask.administrator()?, &site, labels).await?;
+pub(super) async fn label_site(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let SiteLabels { site, labels } = req.read().await?;
+    let labels = req.call.services().admin.label_site(req.administrator()?, &site, labels).await?;
     ApiRequest::json(&SiteLabels { site, labels })
 }
 
-pub(super) fn show_migration(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&ask.call.services().admin.migration(ask.administrator()?))
+pub(super) fn show_migration(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&req.call.services().admin.migration(req.administrator()?))
 }
 
-pub(super) async fn end_migration(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn end_migration(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (call, permit) = (req.call, req.administrator()?);
     call.services().admin.end_migration(permit, &call.id).await?;
     Ok(ApiRequest::done())
 }
 
-pub(super) async fn list_pending(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&ask.call.services().admin.pending(ask.administrator()?).await?)
+pub(super) async fn list_pending(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&req.call.services().admin.pending(req.administrator()?).await?)
 }
 
-pub(super) async fn ping_site(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let query = ask.call.query()?;
+pub(super) async fn ping_site(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
     let site = query.one("site")?.ok_or_else(|| error::bad_request("site is missing"))?;
-    ApiRequest::json(&ask.call.services().admin.ping_site(ask.administrator()?, site).await?)
+    ApiRequest::json(&req.call.services().admin.ping_site(req.administrator()?, site).await?)
 }
 
-pub(super) async fn test_reachability(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&ask.call.services().admin.reachability(ask.administrator()?).await?)
+pub(super) async fn test_reachability(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&req.call.services().admin.reachability(req.administrator()?).await?)
 }
 
-pub(super) async fn get_mesh(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&ask.call.services().admin.mesh(ask.administrator()?).await)
+pub(super) async fn get_mesh(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&req.call.services().admin.mesh(req.administrator()?).await)
 }
 
-pub(super) async fn invite_site(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: InviteReq = ask.read().await?;
-    let (services, permit, replaces) = (ask.call.services(), ask.administrator()?, asked.replace);
+pub(super) async fn invite_site(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: InviteReq = req.read().await?;
+    let (services, permit, replaces) = (req.call.services(), req.administrator()?, asked.replace);
     let invite = invite_of(asked)?;
     let token = if replaces {
-        Box::pin(services.admin.replace_site(permit, invite, &ask.call.id)).await?
+        Box::pin(services.admin.replace_site(permit, invite, &req.call.id)).await?
     } else {
-        services.admin.invite(permit, invite, &ask.call.id).await?
+        services.admin.invite(permit, invite, &req.call.id).await?
     };
     ApiRequest::json(&JoinToken { token })
 }
 
-pub(super) async fn invite_sites(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked = ask.read::<InviteBatchReq>().await?.sites.into_iter();
+pub(super) async fn invite_sites(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked = req.read::<InviteBatchReq>().await?.sites.into_iter();
     if asked.as_slice().iter().any(|one| one.replace) {
         return Err(error::bad_request("a batch can't replace sites: send one invitation for each"));
     }
     let invites = asked.map(invite_of).collect::<Result<_, _>>()?;
-    let tokens = ask.call.services().admin.invite_all(ask.administrator()?, invites, &ask.call.id).await?;
+    let tokens = req.call.services().admin.invite_all(req.administrator()?, invites, &req.call.id).await?;
     let invitations = tokens.into_iter().map(|(site, token)| SiteToken { site, token }).collect();
     ApiRequest::json(&InviteBatch { invitations })
 }
 
-pub(super) async fn enrol_sites(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked = ask.read::<EnrolReq>().await?;
+pub(super) async fn enrol_sites(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked = req.read::<EnrolReq>().await?;
     let enrol = NewEnrolmentKey {
         addresses: addresses(&asked.addresses)?,
         good_for: hours(asked.hours),
@@ -109,26 +109,26 @@ pub(super) async fn enrol_sites(ask: &mut ApiRequest<'_>) -> Result<Response, Er
         projects: asked.projects,
         may_delete: asked.may_delete,
     };
-    let token = ask.call.services().admin.enrol(ask.administrator()?, enrol, &ask.call.id).await?;
+    let token = req.call.services().admin.enrol(req.administrator()?, enrol, &req.call.id).await?;
     ApiRequest::json(&JoinToken { token })
 }
 
-pub(super) async fn approve_site(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let ApproveReq { machine, site, labels } = ask.read().await?;
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn approve_site(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let ApproveReq { machine, site, labels } = req.read().await?;
+    let (call, permit) = (req.call, req.administrator()?);
     let site = call.services().admin.approve(permit, &machine, site, labels, &call.id).await?;
     ApiRequest::json(&NamedSite { site })
 }
 
-pub(super) async fn deny_site(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked = ask.read::<DenyReq>().await?;
-    let (services, permit) = (ask.call.services(), ask.administrator()?);
+pub(super) async fn deny_site(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked = req.read::<DenyReq>().await?;
+    let (services, permit) = (req.call.services(), req.administrator()?);
     match asked {
         DenyReq { machine: Some(machine), invitation: None } => {
-            services.admin.deny(permit, &machine, &ask.call.id).await?
+            services.admin.deny(permit, &machine, &req.call.id).await?
         }
         DenyReq { machine: None, invitation: Some(name) } => {
-            services.admin.withdraw(permit, &name, &ask.call.id).await?
+            services.admin.withdraw(permit, &name, &req.call.id).await?
         }
         DenyReq { .. } => {
             return Err(error::bad_request("set either machine or invitation"));
@@ -137,12 +137,12 @@ pub(super) async fn deny_site(ask: &mut ApiRequest<'_>) -> Result<Response, Erro
     Ok(ApiRequest::done())
 }
 
-pub(super) async fn end_site(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let RemoveSiteReq { site, how, since, preview, force } = ask.read::<RemoveSiteReq>().await?;
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn end_site(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let RemoveSiteReq { site, how, since, preview, force } = req.read::<RemoveSiteReq>().await?;
+    let (call, permit) = (req.call, req.administrator()?);
     if preview {
         return ApiRequest::json(&RemovalAnswer::Preview(
-            call.services().admin.outlook(permit, &site, since, VerdictSigner::ThisSite).await?,
+            call.services().admin.revocation_preview(permit, &site, since, VerdictSigner::ThisSite).await?,
         ));
     }
     let removed = match how {
@@ -157,28 +157,28 @@ pub(super) async fn end_site(ask: &mut ApiRequest<'_>) -> Result<Response, Error
     ApiRequest::json(&RemovalAnswer::Removed(removed))
 }
 
-pub(super) async fn find_last_copies(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let LastCopiesReq { site } = ask.read().await?;
-    ApiRequest::json(&ask.call.services().placement.last_copies(ask.administrator()?, site.as_deref()).await?)
+pub(super) async fn find_last_copies(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let LastCopiesReq { site } = req.read().await?;
+    ApiRequest::json(&req.call.services().placement.last_copies(req.administrator()?, site.as_deref()).await?)
 }
 
-pub(super) async fn suspend_site(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let NamedSite { site } = ask.read().await?;
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn suspend_site(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let NamedSite { site } = req.read().await?;
+    let (call, permit) = (req.call, req.administrator()?);
     call.services().admin.suspend_site(permit, &site, &call.id).await?;
     Ok(ApiRequest::done())
 }
 
-pub(super) async fn leave_mesh(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let LeaveReq { force } = ask.read().await?;
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn leave_mesh(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let LeaveReq { force } = req.read().await?;
+    let (call, permit) = (req.call, req.administrator()?);
     let by = call.services().placement.leave_mesh(permit, force, &call.id).await?;
     ApiRequest::json(&LeaveReceipt { by })
 }
 
-pub(super) async fn ask_root(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let RootActionReq { act, site, since, preview, labels } = ask.read().await?;
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn ask_root(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let RootActionReq { act, site, since, preview, labels } = req.read().await?;
+    let (call, permit) = (req.call, req.administrator()?);
     if labels.is_some() && act != RootAction::Renew {
         return Err(error::bad_request("only renew takes labels"));
     }
@@ -187,7 +187,8 @@ pub(super) async fn ask_root(ask: &mut ApiRequest<'_>) -> Result<Response, Error
     }
     let mut answer = RootSigningRequest::default();
     if act == RootAction::Revoke {
-        answer.effect = Some(call.services().admin.outlook(permit, &site, since, VerdictSigner::Root).await?);
+        answer.effect =
+            Some(call.services().admin.revocation_preview(permit, &site, since, VerdictSigner::Root).await?);
     }
     if preview == Some(true) {
         return if answer.effect.is_some() {
@@ -207,12 +208,12 @@ pub(super) async fn ask_root(ask: &mut ApiRequest<'_>) -> Result<Response, Error
     ApiRequest::json(&RootSigningRequest { request: request.to_string(), asks: request.lines(), ..answer })
 }
 
-pub(super) async fn hear_root(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
+pub(super) async fn receive_root(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     // A signed revocation lists the records that stay valid, so it can exceed the usual body limit.
-    let RootSignedReq { signed } = ask.read_within(MAX_TEXT + 1024).await?;
+    let RootSignedReq { signed } = req.read_within(MAX_TEXT + 1024).await?;
     let signed: SignedRootStatements =
         signed.parse().map_err(|why: site::root::RootTextError| error::bad_request(why.to_string()))?;
-    let (call, permit) = (ask.call, ask.administrator()?);
-    let said = call.services().admin.hear_root(permit, signed, &call.id).await?;
+    let (call, permit) = (req.call, req.administrator()?);
+    let said = call.services().admin.receive_root(permit, signed, &call.id).await?;
     ApiRequest::json(&RootApplied { said })
 }

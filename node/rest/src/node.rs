@@ -21,8 +21,8 @@ use crate::error;
 use crate::error::Error;
 use crate::request::ApiRequest;
 
-pub(super) async fn get_node_status(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn get_node_status(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (call, permit) = (req.call, req.administrator()?);
     let status = call.services().admin.status(permit).await?;
     let proxy = call.app.parts.settings.config.proxy.outbound().unwrap_or_default();
     let outbound_proxy = proxy.map(|proxy| OutboundProxyStatus {
@@ -34,42 +34,42 @@ pub(super) async fn get_node_status(ask: &ApiRequest<'_>) -> Result<Response, Er
     ApiRequest::json(&NodeStatus { silent_proxy: call.app.silent_proxy(), outbound_proxy, ..status })
 }
 
-pub(super) async fn collect_garbage(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn collect_garbage(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (call, permit) = (req.call, req.administrator()?);
     let (haste, untagged) = garbage(&call.query()?)?;
     ApiRequest::json(&Box::pin(call.services().lifecycle.collect_garbage(permit, haste, untagged, &call.id)).await?)
 }
 
-pub(super) async fn scrub_node(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn scrub_node(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (call, permit) = (req.call, req.administrator()?);
     ApiRequest::json(&Box::pin(call.services().lifecycle.scrub(permit)).await?)
 }
 
-pub(super) async fn snapshot_node(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn snapshot_node(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (call, permit) = (req.call, req.administrator()?);
     let at = Box::pin(call.services().lifecycle.snapshot(permit)).await?;
     ApiRequest::json(&SnapshotReport { snapshot: at })
 }
 
-pub(super) async fn verify_audit(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn verify_audit(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (call, permit) = (req.call, req.administrator()?);
     let found = Box::pin(call.services().audit.verify_audit(permit)).await.map_err(Error::internal)?;
     ApiRequest::json(&AuditVerification::from(found))
 }
 
-pub(super) async fn get_tag_history(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn get_tag_history(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (call, permit) = (req.call, req.administrator()?);
     history(call, permit).await
 }
 
-pub(super) async fn list_conflicts(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn list_conflicts(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (call, permit) = (req.call, req.administrator()?);
     ApiRequest::json(&call.services().admin.conflicts(permit).await?)
 }
 
-pub(super) async fn decide_conflict(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: VersionReq = ask.read().await?;
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn decide_conflict(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: VersionReq = req.read().await?;
+    let (call, permit) = (req.call, req.administrator()?);
     match asked {
         VersionReq { repository: Some(repository), tag: Some(tag), digest: Some(digest), record: None } => {
             let digest =
@@ -85,9 +85,9 @@ pub(super) async fn decide_conflict(ask: &mut ApiRequest<'_>) -> Result<Response
     }
 }
 
-pub(super) async fn undelete(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: VersionReq = ask.read().await?;
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn undelete(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: VersionReq = req.read().await?;
+    let (call, permit) = (req.call, req.administrator()?);
     let (repository, reference) = match asked {
         VersionReq { repository: Some(name), tag: Some(tag), digest: None, record: None } => {
             (name, Reference::Tag(tag))
@@ -116,15 +116,15 @@ pub(super) async fn undelete(ask: &mut ApiRequest<'_>) -> Result<Response, Error
     ApiRequest::json(&ChosenManifest { digest, not_here })
 }
 
-pub(super) async fn list_deleted(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn list_deleted(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (call, permit) = (req.call, req.administrator()?);
     let query = call.query()?;
     let (project, limit) = (project_in(&query)?, count(&query, "limit", 100, 10_000)?);
     ApiRequest::json(&Box::pin(call.services().lifecycle.deleted_content(permit, project.as_ref(), limit)).await?)
 }
 
-pub(super) async fn release_deleted(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (call, permit) = (ask.call, ask.administrator()?);
+pub(super) async fn release_deleted(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (call, permit) = (req.call, req.administrator()?);
     let project = project_in(&call.query()?)?;
     ApiRequest::json(&Box::pin(call.services().lifecycle.release_holds(permit, project.as_ref(), &call.id)).await?)
 }

@@ -10,25 +10,25 @@ use crate::request::ApiRequest;
 use crate::route::Need::{Administrator, Nothing};
 use crate::route::{NO_PROJECT, Route, get, of, post, routes};
 
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "listLoginProviders" => ApiRequest::json(&ask.call.services().accounts.login_providers()),
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "listLoginProviders" => ApiRequest::json(&req.call.services().accounts.login_providers()),
         get("/identity/login-providers", "identity", Nothing, "The providers that a log-in page offers. To log out there too, send the browser to `/c/oidc/logout`.")
             .gives(of::<Vec<LoginProvider>>);
-    "testWorkloadToken" => test_token(ask).await,
+    "testWorkloadToken" => test_token(req).await,
         post("/identity/workload-test", "identity", Administrator, "Explains what each workload trust says to a token at this site.")
             .takes(of::<WorkloadTestReq>, NO_PROJECT).gives(of::<WorkloadTest>);
-    "pingOIDC" => Box::pin(ping(ask)).await,
+    "pingOIDC" => Box::pin(ping(req)).await,
         post("/system/oidc/ping", "oidc", Administrator, "Tests whether a URL is that of an OpenID Connect issuer.")
             .takes(of::<OidcPingReq>, NO_PROJECT);
 };
 
-async fn test_token(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: WorkloadTestReq = ask.read().await?;
-    ApiRequest::json(&ask.call.services().accounts.test_workload(ask.administrator()?, asked.token.reveal())?)
+async fn test_token(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: WorkloadTestReq = req.read().await?;
+    ApiRequest::json(&req.call.services().accounts.test_workload(req.administrator()?, asked.token.reveal())?)
 }
 
-async fn ping(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: OidcPingReq = ask.read().await?;
-    ask.call.services().accounts.ping_issuer(ask.administrator()?, &asked).await.map_err(error::bad_request)?;
+async fn ping(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: OidcPingReq = req.read().await?;
+    req.call.services().accounts.ping_issuer(req.administrator()?, &asked).await.map_err(error::bad_request)?;
     Ok(ApiRequest::done())
 }

@@ -123,26 +123,22 @@ fn failure_page(error: OidcError) -> Response {
     page(ApiRequest::status(Error::from(error).status()), "You are not logged in", &message, ("Back to Portolan", HOME))
 }
 
-fn note_refusal(call: &ApiContext, error: &OidcError) {
+fn record_refusal(call: &ApiContext, error: &OidcError) {
     if matches!(error, OidcError::Refused(_)) {
         let nobody = Principal::anonymous().from(call.client.address);
-        call.services().audit.note_failed_login("(at a provider)", &nobody.actor(), &call.id);
+        call.services().audit.log_failed_login("(at a provider)", &nobody.actor(), &call.id);
     }
 }
 
 async fn begin(current: CurrentRequest) -> Result<Response, Error> {
     let (call, query) = (&current.call, current.call.query()?);
     let (provider, base) = (query.one("provider")?.unwrap_or_default(), call.base());
-    let (login, url) = match Box::pin(call.services().accounts.begin_browser_login(
-        provider,
-        &base,
-        list_queries::party(call),
-    ))
-    .await
-    {
-        Ok(begun) => begun,
-        Err(error) => return Ok(failure_page(error)),
-    };
+    let (login, url) =
+        match Box::pin(call.services().accounts.begin_browser_login(provider, &base, list_queries::tenant(call))).await
+        {
+            Ok(begun) => begun,
+            Err(error) => return Ok(failure_page(error)),
+        };
     let back_to = URL_SAFE_NO_PAD.encode(target(query.one("redirect_url")?));
     let value = format!("{}.{}.{back_to}", login.provider, login.seed.reveal());
     let mut response = redirect(ApiRequest::done(), &url)?;
@@ -168,7 +164,7 @@ async fn callback(current: CurrentRequest) -> Result<Response, Error> {
                 call.authenticator(),
                 (&login, answer),
                 &base,
-                list_queries::party(call),
+                list_queries::tenant(call),
             ))
             .await
         }
@@ -180,7 +176,7 @@ async fn callback(current: CurrentRequest) -> Result<Response, Error> {
             )))
         }
     };
-    let mut response = match outcome.inspect_err(|error| note_refusal(call, error)) {
+    let mut response = match outcome.inspect_err(|error| record_refusal(call, error)) {
         Ok(admitted) => welcome(call, admitted, &back_to)?,
         Err(error) => failure_page(error),
     };
@@ -206,7 +202,8 @@ async fn log_out(mut current: CurrentRequest) -> Result<Response, Error> {
     let response = session::end(call).await?;
     let home = format!("{}{HOME}", call.base());
     let url =
-        Box::pin(call.services().accounts.provider_logout_url(&call.principal, &home, list_queries::party(call))).await;
+        Box::pin(call.services().accounts.provider_logout_url(&call.principal, &home, list_queries::tenant(call)))
+            .await;
     redirect(response, url.as_deref().unwrap_or(HOME))
 }
 
@@ -223,7 +220,7 @@ async fn begin_device(mut current: CurrentRequest) -> Result<Response, Error> {
     let (call, body) = current.parts();
     let asked: DeviceLoginReq = device_request(call, body).await?;
     let login =
-        Box::pin(call.services().accounts.begin_device_login(&asked.provider, list_queries::party(call))).await?;
+        Box::pin(call.services().accounts.begin_device_login(&asked.provider, list_queries::tenant(call))).await?;
     ApiRequest::json(&login).map(unstored)
 }
 
@@ -232,11 +229,11 @@ async fn poll_device(mut current: CurrentRequest) -> Result<Response, Error> {
     let call = &*call;
     let asked: DevicePollReq = device_request(call, body).await?;
     let polled =
-        Box::pin(call.services().accounts.poll_device_login(call.authenticator(), asked, list_queries::party(call)))
+        Box::pin(call.services().accounts.poll_device_login(call.authenticator(), asked, list_queries::tenant(call)))
             .await;
-    let (poll, principal) = polled.inspect_err(|error| note_refusal(call, error))?;
+    let (poll, principal) = polled.inspect_err(|error| record_refusal(call, error))?;
     if let Some(principal) = principal {
-        call.services().audit.note_login(&principal.from(call.client.address).actor(), &call.id);
+        call.services().audit.log_login(&principal.from(call.client.address).actor(), &call.id);
     }
     ApiRequest::json(&poll).map(unstored)
 }

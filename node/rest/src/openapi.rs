@@ -64,7 +64,7 @@ const ERRORS: [SharedError; 9] = [
         status: "429",
         name: "TooManyRequests",
         description: "Too many lists and searches are running.",
-        applies: |route| route.surveys,
+        applies: |route| route.list_queries,
     },
     SharedError { status: "500", name: "InternalError", description: "The node failed.", applies: |_| true },
 ];

@@ -15,34 +15,34 @@ use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, Names, Param, Route, get, of, post, routes};
 use crate::{content, error};
 
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "planPolicies" => Box::pin(plan(ask)).await,
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "planPolicies" => Box::pin(plan(req)).await,
         post("/mesh/placement/plan", "placement", Administrator, "The images, sites and bytes of all policies, of one, or of one that is not saved. Changes nothing.")
             .takes(of::<PolicyPlanReq>, NO_PROJECT).gives(of::<PolicyPlan>);
-    "getPlacementMatrix" => Box::pin(matrix(ask)).await,
+    "getPlacementMatrix" => Box::pin(matrix(req)).await,
         get("/mesh/placement/matrix", "placement", Administrator, "Which image is wanted and held at which site: at most 100 images and 50 sites. `site` is a selector, `repository` a part of a name, `policy` an id.")
             .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::number("policy", Names::Nothing), Param::text("site", Names::Nothing), Param::number("site_offset", Names::Nothing), Param::text("after", Names::Nothing), Param::number("limit", Names::Nothing)])
-            .gives(of::<PlacementMatrix>).surveys();
-    "whyHeld" => Box::pin(why_held(ask)).await,
+            .gives(of::<PlacementMatrix>).list_queries();
+    "whyHeld" => Box::pin(why_held(req)).await,
         get("/mesh/placement/why", "placement", Administrator, "What each policy says of an image at each site, and whether the site holds it.")
-            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing)]).gives(of::<WhyHeld>).surveys();
-    "listPolicyVersions" => Box::pin(history(ask)).await,
+            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing)]).gives(of::<WhyHeld>).list_queries();
+    "listPolicyVersions" => Box::pin(history(req)).await,
         get("/mesh/placement/history", "placement", Administrator, "The versions of a policy of a project or of the mesh, also of a deleted one, the newest first.")
             .with(&[Param::needed("policy_name", Names::Nothing), Param::text("project", Names::Project)]).pages(of::<PolicyVersion>);
 };
 
-async fn plan(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let request: PolicyPlanReq = ask.read().await?;
-    let plan = Box::pin(ask.call.services().placement.plan_policies(ask.administrator()?, &request)?);
-    ApiRequest::json(&list_query(ask.call, |_| async { Ok(plan.await?) }).await?)
+async fn plan(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let request: PolicyPlanReq = req.read().await?;
+    let plan = Box::pin(req.call.services().placement.plan_policies(req.administrator()?, &request)?);
+    ApiRequest::json(&list_query(req.call, |_| async { Ok(plan.await?) }).await?)
 }
 
 fn number<T: FromStr>(name: &str, text: Option<&str>) -> Result<Option<T>, Error> {
     text.map(str::parse).transpose().map_err(|_| error::unprocessable(format!("{name} in query must be a number")))
 }
 
-async fn matrix(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let query = ask.call.query()?;
+async fn matrix(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
     let given = |name| Ok::<_, Error>(query.one(name)?.filter(|text| !text.is_empty()));
     let query = MatrixQuery {
         project: given("project")?,
@@ -53,19 +53,19 @@ async fn matrix(ask: &ApiRequest<'_>) -> Result<Response, Error> {
         after: given("after")?,
         limit: number("limit", given("limit")?)?,
     };
-    ApiRequest::json(&ask.call.services().placement.placement_matrix(ask.administrator()?, query).await?)
+    ApiRequest::json(&req.call.services().placement.placement_matrix(req.administrator()?, query).await?)
 }
 
-async fn why_held(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (query, (name, reference)) = (ask.call.query()?, content::mirrored::image_in_query(ask)?);
+async fn why_held(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (query, (name, reference)) = (req.call.query()?, content::mirrored::image_in_query(req)?);
     let site = query.one("site")?.filter(|site| !site.is_empty());
-    ApiRequest::json(&ask.call.services().placement.why_held(ask.administrator()?, (&name, &reference), site).await?)
+    ApiRequest::json(&req.call.services().placement.why_held(req.administrator()?, (&name, &reference), site).await?)
 }
 
-async fn history(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let query = ask.call.query()?;
+async fn history(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
     let (project, name) = (query.one("project")?.filter(|name| !name.is_empty()), query.one("policy_name")?);
     let versions =
-        ask.call.services().placement.policy_history(ask.administrator()?, project, name.unwrap_or_default()).await?;
-    Page::read(&query)?.of(versions).respond(&ask.call.head.uri)
+        req.call.services().placement.policy_history(req.administrator()?, project, name.unwrap_or_default()).await?;
+    Page::read(&query)?.of(versions).respond(&req.call.head.uri)
 }

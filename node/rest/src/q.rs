@@ -362,7 +362,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_judged(text in "[a-c=~,\\[\\]{}()\\\\%0-9 \"']{0,60}", held in ".{0,20}", number: i64) {
+        fn any_text_is_evaluated(text in "[a-c=~,\\[\\]{}()\\\\%0-9 \"']{0,60}", held in ".{0,20}", number: i64) {
             if let Ok(read) = Filter::parse(&text) {
                 for field in [Field::Text(&held), Field::Number(number), Field::Time(number), Field::Set(&[&held])] {
                     let _ = read.matches(|_| Some(field));

@@ -23,23 +23,23 @@ pub(super) fn list_registry_provider_infos() -> Result<Response, Error> {
     ApiRequest::json(&providers())
 }
 
-pub(super) async fn ping(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: RegistryPing = ask.read().await?;
+pub(super) async fn ping(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: RegistryPing = req.read().await?;
     let known = asked.id.map(|id| u32::try_from(id).map_err(|_| error::not_found("registry"))).transpose()?;
-    let permit = ask.permit_system(ask.system()?.permission())?;
+    let permit = req.permit_system(req.system()?.permission())?;
     let proxy =
-        Box::pin(ask.call.services().cache.ping_upstream(&ask.call.services().resources, permit, known, asked.into()))
+        Box::pin(req.call.services().cache.ping_upstream(&req.call.services().resources, permit, known, asked.into()))
             .await?;
     ApiRequest::json(&RegistryPingResp { proxy })
 }
 
 /// Returns the options of a rule that pulls from the registry. The id 0 is this registry, as the source of a push rule.
-pub(super) fn info(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    if ask.matched.param("id") == Some("0") {
+pub(super) fn info(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    if req.matched.param("id") == Some("0") {
         return ApiRequest::json(&source_info("harbor", "This registry", &["manual", "scheduled", "event_based"]));
     }
-    let (id, permit) = item_permit(ask, UpstreamKind::SPEC, Verb::Read)?;
-    let services = ask.call.services().resources.item::<UpstreamKind>(&permit, id)?;
+    let (id, permit) = item_permit(req, UpstreamKind::SPEC, Verb::Read)?;
+    let services = req.call.services().resources.item::<UpstreamKind>(&permit, id)?;
     let about = KINDS.iter().find(|(kind, _)| *kind == services.kind).map_or("", |(_, about)| about);
     ApiRequest::json(&source_info(&services.kind, about, &["manual", "scheduled"]))
 }

@@ -11,11 +11,11 @@ use crate::route::{Names, Param, Route, get, of, post, routes};
 use crate::{error, forwarding};
 
 #[rustfmt::skip]
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "getReplicationStatus" => status(ask).await,
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "getReplicationStatus" => status(req).await,
         get("/mesh/replication-status", "placement", Administrator, "Asks the sites how far they are with the replication policies. Metered sites are asked only with `metered`.")
             .with(&[Param::text("policy", Names::Nothing), Param::text("project", Names::Project), Param::flag("metered")]).gives(of::<ReplicationStatus>);
-    "runPolicy" => run(ask).await,
+    "runPolicy" => run(req).await,
         post("/mesh/replication-runs", "placement", Administrator, "Starts a replication policy now at the sites that answer. Its windows and its budget still apply.")
             .with(&[Param::needed("policy", Names::Nothing), Param::text("project", Names::Project)]).gives(of::<ReplicationStatus>);
 };
@@ -24,21 +24,21 @@ fn unknown() -> Error {
     Error::absent("NOT_FOUND", "there is no such policy")
 }
 
-async fn status(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (services, permit, query) = (ask.call.services(), ask.administrator()?, ask.call.query()?);
+async fn status(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (services, permit, query) = (req.call.services(), req.administrator()?, req.call.query()?);
     let query = StatusQuery {
         policy: query.one("policy")?,
         project: query.one("project")?,
         metered: crate::node::flag(&query, "metered")?,
     };
-    let turn = forwarding::turn_to_ask_all(ask.call).await?;
+    let turn = forwarding::turn_to_ask_all(req.call).await?;
     ApiRequest::json(&services.placement.replication_status(permit, query, turn).await.ok_or_else(unknown)?)
 }
 
-async fn run(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (services, permit, query) = (ask.call.services(), ask.administrator()?, ask.call.query()?);
+async fn run(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (services, permit, query) = (req.call.services(), req.administrator()?, req.call.query()?);
     let policy = query.one("policy")?.ok_or_else(|| error::bad_request("the parameter policy is required"))?;
     let named = (policy, query.one("project")?);
-    let turn = forwarding::turn_to_ask_all(ask.call).await?;
-    ApiRequest::json(&services.placement.run_policy(permit, named, &ask.call.id, turn).await.ok_or_else(unknown)?)
+    let turn = forwarding::turn_to_ask_all(req.call).await?;
+    ApiRequest::json(&services.placement.run_policy(permit, named, &req.call.id, turn).await.ok_or_else(unknown)?)
 }

@@ -54,7 +54,7 @@ impl<'a> ApiRequest<'a> {
 
     /// Obtains the access that the route requires, with the errors of [`ApiRequest::open`].
     pub(super) fn access(call: &ApiContext, matched: &Matched) -> Result<Access, Error> {
-        let gate = call.gate();
+        let gate = call.authorizer();
         Ok(match matched.route.need {
             Need::Nothing | Need::Handler => Access::Open,
             Need::LoggedIn if call.principal.is_anonymous() || !call.principal.scope_allows_administration() => {
@@ -77,13 +77,13 @@ impl<'a> ApiRequest<'a> {
     }
 
     /// The caller's visibility.
-    pub(crate) fn sight(&self) -> Visibility {
-        self.call.gate().sight(&self.call.principal)
+    pub(crate) fn visibility(&self) -> Visibility {
+        self.call.authorizer().visibility(&self.call.principal)
     }
 
     /// Looks something up in the part of the model that the caller may see.
     pub(crate) fn visible<T>(&self, read: impl FnOnce(VisibleModel<'_>) -> T) -> T {
-        self.call.gate().visible(&self.call.principal, read)
+        self.call.authorizer().visible(&self.call.principal, read)
     }
 
     /// The permit of a route that needs one in its project.
@@ -120,7 +120,7 @@ impl<'a> ApiRequest<'a> {
     /// # Errors
     /// As [`ApiRequest::open`].
     pub(crate) fn permit_project(&self, permission: Permission, key: &ProjectKey) -> Result<ProjectPermit, Error> {
-        let permit = self.call.gate().permit_project(&self.call.principal, permission, key);
+        let permit = self.call.authorizer().permit_project(&self.call.principal, permission, key);
         permit.map_err(|denied| lacks(self.call, denied, permission))
     }
 
@@ -141,7 +141,7 @@ impl<'a> ApiRequest<'a> {
         permission: Permission,
         repository: &RepositoryName,
     ) -> Result<ProjectPermit, Error> {
-        let permit = self.call.gate().permit_in_repository(&self.call.principal, permission, repository);
+        let permit = self.call.authorizer().permit_in_repository(&self.call.principal, permission, repository);
         permit.map_err(|denied| lacks(self.call, denied, permission))
     }
 
@@ -150,7 +150,7 @@ impl<'a> ApiRequest<'a> {
     /// # Errors
     /// As [`ApiRequest::open`].
     pub(crate) fn permit_system(&self, permission: Permission) -> Result<SystemPermit, Error> {
-        let permit = self.call.gate().permit_system(&self.call.principal, permission);
+        let permit = self.call.authorizer().permit_system(&self.call.principal, permission);
         permit.map_err(|denied| refused_by_system(self.call, denied))
     }
 
@@ -188,7 +188,7 @@ impl<'a> ApiRequest<'a> {
     /// As [`ApiRequest::read`].
     pub(crate) async fn read_within<T: DeserializeOwned>(&mut self, most: usize) -> Result<T, Error> {
         let body = self.call.short_body(self.body, most).await?;
-        let (gate, principal) = (self.call.gate(), &self.call.principal);
+        let (gate, principal) = (self.call.authorizer(), &self.call.principal);
         let again = match &self.access {
             Access::Administrator(_) => gate.permit_administration(principal).map(Access::Administrator),
             Access::System(permit) => gate.permit_system(principal, permit.permission()).map(Access::System),
@@ -270,8 +270,8 @@ fn project(call: &ApiContext, matched: &Matched, permission: Permission) -> Resu
         format!("{project}/{path}").parse::<RepositoryName>().ok()
     };
     let permit = match in_repository() {
-        Some(repository) => call.gate().permit_in_repository(&call.principal, permission, &repository),
-        None => call.gate().permit_project(&call.principal, permission, &key),
+        Some(repository) => call.authorizer().permit_in_repository(&call.principal, permission, &repository),
+        None => call.authorizer().permit_project(&call.principal, permission, &key),
     };
     permit.map_err(|denied| lacks(call, denied, permission))
 }

@@ -46,13 +46,13 @@ fn check_regions(call: &ApiContext, matched: &Matched) -> Result<(), Error> {
     }
     // A project hidden from the caller is rejected later, like one that does not exist.
     let key = matched.project(call.headers())?;
-    let project = call.gate().visible(&call.principal, |seen| match key? {
+    let project = call.authorizer().visible(&call.principal, |seen| match key? {
         ProjectKey::Name(name) => seen.project(&name.parse().ok()?).cloned(),
         ProjectKey::Id(id) => seen.project_by_id(u32::try_from(id).ok()?).cloned(),
     });
     let (Some(project), site) = (project, &through.caller.node) else { return Ok(()) };
     match path.map(|path| format!("{}/{path}", project.name).parse::<RepositoryName>()) {
-        Some(Ok(repository)) if call.gate().visible(&call.principal, |seen| seen.has_rights_in(&repository)) => {
+        Some(Ok(repository)) if call.authorizer().visible(&call.principal, |seen| seen.has_rights_in(&repository)) => {
             Ok(call.services().projects.check_region_of(site, &repository).map_err(FetchError::from)?)
         }
         None if call.services().projects.confines_any(site, &project) => Err(error::denied(
@@ -66,7 +66,7 @@ fn check_regions(call: &ApiContext, matched: &Matched) -> Result<(), Error> {
 /// A search quotes annotations, and the labels in configurations.
 fn check_search(call: &ApiContext, site: &NodeKey) -> Result<(), Error> {
     let terms = SearchTerms::parse(call.query()?.one("q")?.unwrap_or_default()).map_err(error::bad_request)?;
-    if call.services().artifacts.search_is_confined(&call.gate().sight(&call.principal), &terms, site) {
+    if call.services().artifacts.search_is_confined(&call.authorizer().visibility(&call.principal), &terms, site) {
         return Err(error::denied(
             "a replication policy keeps content of a searched project out of the forwarding site's region: name \
              another project with project:NAME, or connect to this site directly",

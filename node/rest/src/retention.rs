@@ -34,131 +34,131 @@ const PREVIEW: &[Param] = &[
     Param::number("limit", Names::Nothing),
 ];
 
-pub(super) const ROUTES: &[Route] = routes! { |ask|
+pub(super) const ROUTES: &[Route] = routes! { |req|
     "getRentenitionMetadata" => ApiRequest::json(&retention_templates()),
         get("/retentions/metadatas", "Retention", LoggedIn, "The templates and selectors of retention rules.")
             .gives(of::<RetentionTemplates>).of_all_sites();
-    "createRetention" => create(ask).await,
+    "createRetention" => create(req).await,
         post("/retentions", "Retention", Handler, "Creates the retention policy of a project.")
             .takes(of::<RetentionPolicy>, &["scope/ref"]).of_named().creates();
-    "getRetention" => ApiRequest::json(&ask.call.services().lifecycle.retention_policy(&permit(ask, Read)?)?),
+    "getRetention" => ApiRequest::json(&req.call.services().lifecycle.retention_policy(&permit(req, Read)?)?),
         get("/retentions/{retention_id}", "Retention", Handler, "The retention rules of a project, and their schedule.")
             .gives(of::<RetentionPolicy>).of_named();
-    "updateRetention" => update(ask).await,
+    "updateRetention" => update(req).await,
         put("/retentions/{retention_id}", "Retention", Handler, "Replaces the retention rules and their schedule.")
             .takes(of::<RetentionPolicy>, NO_PROJECT).of_named();
-    "deleteRetention" => remove(ask).await,
+    "deleteRetention" => remove(req).await,
         delete("/retentions/{retention_id}", "Retention", Handler, "Deletes the retention rules and their schedule.")
             .of_named();
-    "triggerRetentionExecution" => start(ask).await,
+    "triggerRetentionExecution" => start(req).await,
         post("/retentions/{retention_id}/executions", "Retention", Handler, "Starts a run of retention at this site.")
             .takes(of::<RetentionRunReq>, NO_PROJECT).of_named().creates();
-    "listRetentionExecutions" => executions(ask),
+    "listRetentionExecutions" => executions(req),
         get("/retentions/{retention_id}/executions", "Retention", Handler, "The runs at this site, the newest first.")
             .pages(of::<RetentionExecution>).of_named();
-    "operateRetentionExecution" => stop(ask).await,
+    "operateRetentionExecution" => stop(req).await,
         patch("/retentions/{retention_id}/executions/{eid}", "Retention", Handler, "Stops a run.")
             .takes(of::<RetentionStopReq>, NO_PROJECT).of_named();
-    "listRetentionTasks" => tasks(ask).await,
+    "listRetentionTasks" => tasks(req).await,
         get("/retentions/{retention_id}/executions/{eid}/tasks", "Retention", Handler, "What a run did in each repository.")
             .pages(of::<RetentionTask>).of_named();
-    "getRetentionTaskLog" => log(ask).await,
+    "getRetentionTaskLog" => log(req).await,
         get("/retentions/{retention_id}/executions/{eid}/tasks/{tid}", "Retention", Handler, "What a run did with each image of a repository, and why.")
             .text().of_named();
-    "previewRetention" => preview(ask).await,
+    "previewRetention" => preview(req).await,
         get("/projects/{project_name_or_id}/retention-preview", "Retention", on_project(TagRetention, Read), "What a run would do with each image, and why.")
-            .with(PREVIEW).gives(of::<RetentionPreview>).surveys();
-    "ListImmuRules" => immutable_rules(ask),
+            .with(PREVIEW).gives(of::<RetentionPreview>).list_queries();
+    "ListImmuRules" => immutable_rules(req),
         get("/projects/{project_name_or_id}/immutabletagrules", "immutable", on_project(ImmutableTag, List), "The immutability rules, in Harbor's form.")
             .lists(of::<HarborTagRule>);
-    "CreateImmuRule" => save_immutable(ask, None).await,
+    "CreateImmuRule" => save_immutable(req, None).await,
         post("/projects/{project_name_or_id}/immutabletagrules", "immutable", on_project(ImmutableTag, Create), "Creates an immutability rule from Harbor's form.")
             .takes(of::<HarborTagRule>, NO_PROJECT).creates();
-    "UpdateImmuRule" => { let (id, _) = item_permit(ask, ImmutableRuleKind::SPEC, Update)?; save_immutable(ask, Some(id)).await },
+    "UpdateImmuRule" => { let (id, _) = item_permit(req, ImmutableRuleKind::SPEC, Update)?; save_immutable(req, Some(id)).await },
         put("/projects/{project_name_or_id}/immutabletagrules/{immutable_rule_id}", "immutable", on_project(ImmutableTag, Update), "Changes an immutability rule from Harbor's form.")
             .takes(of::<HarborTagRule>, NO_PROJECT);
-    "DeleteImmuRule" => remove_immutable(ask).await,
+    "DeleteImmuRule" => remove_immutable(req).await,
         delete("/projects/{project_name_or_id}/immutabletagrules/{immutable_rule_id}", "immutable", on_project(ImmutableTag, Delete), "Deletes an immutability rule.");
 };
 
 /// The permit for the policy in the path. The policy of a hidden project is answered like an absent one.
-fn permit(ask: &ApiRequest<'_>, verb: Verb) -> Result<ProjectPermit, Error> {
-    ask.logged_in()?;
-    let project = ProjectKey::Id(ask.matched.id("retention_id")?);
-    match ask.permit_project(Permission::new(TagRetention, verb), &project) {
+fn permit(req: &ApiRequest<'_>, verb: Verb) -> Result<ProjectPermit, Error> {
+    req.logged_in()?;
+    let project = ProjectKey::Id(req.matched.id("retention_id")?);
+    match req.permit_project(Permission::new(TagRetention, verb), &project) {
         Err(error) if error.status() != StatusCode::NOT_FOUND => Err(error),
-        Ok(permit) if ask.call.services().lifecycle.has_retention_policy(&permit) => Ok(permit),
+        Ok(permit) if req.call.services().lifecycle.has_retention_policy(&permit) => Ok(permit),
         Ok(_) | Err(_) => Err(error::not_found("retention policy")),
     }
 }
 
-fn number(ask: &ApiRequest<'_>, variable: &str) -> Result<u64, Error> {
-    ask.matched.id(variable).map(i64::unsigned_abs)
+fn number(req: &ApiRequest<'_>, variable: &str) -> Result<u64, Error> {
+    req.matched.id(variable).map(i64::unsigned_abs)
 }
 
-async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    ask.logged_in()?;
-    let sent: RetentionPolicy = ask.read().await?;
+async fn create(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    req.logged_in()?;
+    let sent: RetentionPolicy = req.read().await?;
     let project = sent.scope.as_ref().and_then(|scope| scope.project).filter(|id| *id > 0);
     let project = project.ok_or_else(|| error::bad_request("scope.ref must be the id of a project"))?;
-    let permit = ask.permit_project(Permission::new(TagRetention, Create), &ProjectKey::Id(project))?;
-    ask.call.services().lifecycle.save_retention_policy(&permit, Create, Some(&sent), &ask.call.id).await?;
-    Ok(ask.created(&format!("{PREFIX}/retentions/{project}")))
+    let permit = req.permit_project(Permission::new(TagRetention, Create), &ProjectKey::Id(project))?;
+    req.call.services().lifecycle.save_retention_policy(&permit, Create, Some(&sent), &req.call.id).await?;
+    Ok(req.created(&format!("{PREFIX}/retentions/{project}")))
 }
 
-async fn update(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
+async fn update(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     // Checked before the body is read, and again after it: rights may change while it is uploaded.
-    permit(ask, Update)?;
-    let sent: RetentionPolicy = ask.read().await?;
-    ask.call
+    permit(req, Update)?;
+    let sent: RetentionPolicy = req.read().await?;
+    req.call
         .services()
         .lifecycle
-        .save_retention_policy(&permit(ask, Update)?, Update, Some(&sent), &ask.call.id)
+        .save_retention_policy(&permit(req, Update)?, Update, Some(&sent), &req.call.id)
         .await?;
     Ok(ApiRequest::done())
 }
 
-async fn remove(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ask.call.services().lifecycle.save_retention_policy(&permit(ask, Delete)?, Delete, None, &ask.call.id).await?;
+async fn remove(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    req.call.services().lifecycle.save_retention_policy(&permit(req, Delete)?, Delete, None, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
-async fn start(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    permit(ask, Update)?;
-    let RetentionRunReq { dry_run } = ask.read().await?;
-    let permit = permit(ask, Update)?;
-    let run = ask.call.services().lifecycle.start_retention(&permit, dry_run == Some(true), &ask.call.id).await?;
-    Ok(ask.created(&format!("{PREFIX}/retentions/{}/executions/{run}", permit.project().settings.id)))
+async fn start(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    permit(req, Update)?;
+    let RetentionRunReq { dry_run } = req.read().await?;
+    let permit = permit(req, Update)?;
+    let run = req.call.services().lifecycle.start_retention(&permit, dry_run == Some(true), &req.call.id).await?;
+    Ok(req.created(&format!("{PREFIX}/retentions/{}/executions/{run}", permit.project().settings.id)))
 }
 
-async fn stop(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    permit(ask, Update)?;
-    if ask.read::<RetentionStopReq>().await?.action != "stop" {
+async fn stop(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    permit(req, Update)?;
+    if req.read::<RetentionStopReq>().await?.action != "stop" {
         return Err(error::bad_request("action must be stop"));
     }
-    ask.call.services().lifecycle.stop_retention(&permit(ask, Update)?, number(ask, "eid")?, &ask.call.id).await?;
+    req.call.services().lifecycle.stop_retention(&permit(req, Update)?, number(req, "eid")?, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
-fn executions(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let found = ask.call.services().lifecycle.retention_executions(&permit(ask, List)?)?;
-    ask.list()?.page.of(found).respond(&ask.call.head.uri)
+fn executions(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let found = req.call.services().lifecycle.retention_executions(&permit(req, List)?)?;
+    req.list()?.page.of(found).respond(&req.call.head.uri)
 }
 
-async fn tasks(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let found = ask.call.services().lifecycle.retention_tasks(&permit(ask, List)?, number(ask, "eid")?).await?;
-    ask.list()?.page.of(found).respond(&ask.call.head.uri)
+async fn tasks(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let found = req.call.services().lifecycle.retention_tasks(&permit(req, List)?, number(req, "eid")?).await?;
+    req.list()?.page.of(found).respond(&req.call.head.uri)
 }
 
-async fn log(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let permit = permit(ask, Read)?;
+async fn log(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let permit = permit(req, Read)?;
     Ok(ApiRequest::text(
-        ask.call.services().lifecycle.retention_log(&permit, number(ask, "eid")?, number(ask, "tid")?).await?,
+        req.call.services().lifecycle.retention_log(&permit, number(req, "eid")?, number(req, "tid")?).await?,
     ))
 }
 
-async fn preview(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let query = ask.call.query()?;
+async fn preview(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
     let count = |name: &'static str| -> Result<Option<u64>, Error> {
         let read = query.one(name)?.map(str::parse).transpose();
         read.map_err(|_| error::unprocessable(format!("{name} in query must be a number, 0 or more")))
@@ -170,7 +170,7 @@ async fn preview(ask: &ApiRequest<'_>) -> Result<Response, Error> {
         only_deleted: only_deleted.ok_or_else(|| error::unprocessable("only_deleted must be true or false"))?,
         slice: ListingRange { offset: count("offset")?.unwrap_or_default(), limit },
     };
-    ApiRequest::json(&Box::pin(ask.call.services().lifecycle.preview_retention(ask.project()?, asked)).await?)
+    ApiRequest::json(&Box::pin(req.call.services().lifecycle.preview_retention(req.project()?, asked)).await?)
 }
 
 fn immutable_field<'a>(rule: &'a HarborTagRule, key: &str) -> Option<Field<'a>> {
@@ -181,28 +181,28 @@ fn immutable_field<'a>(rule: &'a HarborTagRule, key: &str) -> Option<Field<'a>> 
     }
 }
 
-fn immutable_rules(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let rules = ask.call.services().lifecycle.harbor_immutable_rules(ask.project()?)?;
-    sorted::page(&ask.list()?, rules.into_iter(), immutable_field).respond(&ask.call.head.uri)
+fn immutable_rules(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let rules = req.call.services().lifecycle.harbor_immutable_rules(req.project()?)?;
+    sorted::page(&req.list()?, rules.into_iter(), immutable_field).respond(&req.call.head.uri)
 }
 
-async fn save_immutable(ask: &mut ApiRequest<'_>, id: Option<u32>) -> Result<Response, Error> {
-    let sent: HarborTagRule = ask.read().await?;
+async fn save_immutable(req: &mut ApiRequest<'_>, id: Option<u32>) -> Result<Response, Error> {
+    let sent: HarborTagRule = req.read().await?;
     let saved =
-        ask.call.services().lifecycle.save_harbor_immutable_rule(ask.project()?, id, &sent, &ask.call.id).await?;
-    let project = ask.project()?.project().settings.id;
+        req.call.services().lifecycle.save_harbor_immutable_rule(req.project()?, id, &sent, &req.call.id).await?;
+    let project = req.project()?.project().settings.id;
     Ok(id.map_or_else(
-        || ask.created(&format!("{PREFIX}/projects/{project}/immutabletagrules/{saved}")),
+        || req.created(&format!("{PREFIX}/projects/{project}/immutabletagrules/{saved}")),
         |_| ApiRequest::done(),
     ))
 }
 
-async fn remove_immutable(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (id, permit) = item_permit(ask, ImmutableRuleKind::SPEC, Delete)?;
-    ask.call
+async fn remove_immutable(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (id, permit) = item_permit(req, ImmutableRuleKind::SPEC, Delete)?;
+    req.call
         .services()
         .resources
-        .delete_item::<ImmutableRuleKind>(&ask.call.services().projects, &permit, id, &ask.call.id)
+        .delete_item::<ImmutableRuleKind>(&req.call.services().projects, &permit, id, &req.call.id)
         .await?;
     Ok(ApiRequest::done())
 }

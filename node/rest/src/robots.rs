@@ -5,7 +5,7 @@ pub(crate) mod why;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use accounts::{NewRobot, RequestedPermission, RobotUpdate, UserError, creator, gifts_of};
+use accounts::{NewRobot, RequestedPermission, RobotUpdate, UserError, creator, permissions_of};
 use api_types::time;
 use api_types::users::{
     Access, OwnedRobot, PermissionPair, Permissions, Robot, RobotCreate, RobotCreated, RobotPermission, RobotReq,
@@ -26,37 +26,37 @@ use crate::route::ProjectKey;
 use crate::users::id;
 use crate::{error, forwarding, request, sorted};
 
-pub(super) fn get_robot(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (_, robot) = existing(ask, Verb::Read)?;
-    ApiRequest::json(&ask.visible(|directory| shown(directory, &robot)))
+pub(super) fn get_robot(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (_, robot) = existing(req, Verb::Read)?;
+    ApiRequest::json(&req.visible(|model| shown(model, &robot)))
 }
 
-pub(super) async fn delete_robot(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (permit, robot) = existing(ask, Verb::Delete)?;
-    let robots = ask.call.services().accounts.robots_made_by(
-        &ask.sight(),
+pub(super) async fn delete_robot(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (permit, robot) = existing(req, Verb::Delete)?;
+    let robots = req.call.services().accounts.robots_made_by(
+        &req.visibility(),
         PrincipalKind::Robot(robot.is.is.id),
-        forwarding::tells(ask.call),
+        forwarding::tells(req.call),
     );
-    ask.call.services().accounts.delete_robot(&permit, robot.is.is.id, &ask.call.id).await?;
+    req.call.services().accounts.delete_robot(&permit, robot.is.is.id, &req.call.id).await?;
     ApiRequest::json(&RobotsLeft { robots })
 }
 
 /// A permit over the robots of a project, or of the system.
-fn permit(ask: &ApiRequest<'_>, action: Verb, project: Option<&ProjectKey>) -> Result<RobotPermit, Error> {
-    let permit = ask.call.gate().permit_robots(ask.principal(), action, project);
+fn permit(req: &ApiRequest<'_>, action: Verb, project: Option<&ProjectKey>) -> Result<RobotPermit, Error> {
+    let permit = req.call.authorizer().permit_robots(req.principal(), action, project);
     permit.map_err(|denied| match project {
-        Some(_) => request::refused(ask.call, denied),
-        None => request::refused_by_system(ask.call, denied),
+        Some(_) => request::refused(req.call, denied),
+        None => request::refused_by_system(req.call, denied),
     })
 }
 
 /// The robot in the path, if the caller may perform this action on it; otherwise it is not found.
-fn existing(ask: &ApiRequest<'_>, action: Verb) -> Result<(RobotPermit, RobotEntry), Error> {
-    ask.logged_in()?;
-    ask.call.gate().permit_robot(ask.principal(), action, id(ask, "robot_id")?).map_err(|denied| match denied {
+fn existing(req: &ApiRequest<'_>, action: Verb) -> Result<(RobotPermit, RobotEntry), Error> {
+    req.logged_in()?;
+    req.call.authorizer().permit_robot(req.principal(), action, id(req, "robot_id")?).map_err(|denied| match denied {
         AccessDenial::Absent => error::not_found("robot"),
-        AccessDenial::Challenge | AccessDenial::Forbidden => request::refused(ask.call, denied),
+        AccessDenial::Challenge | AccessDenial::Forbidden => request::refused(req.call, denied),
     })
 }
 
@@ -68,9 +68,9 @@ fn level(robot: &RobotEntry) -> &'static str {
     if robot.scope.is_some() { "project" } else { "system" }
 }
 
-fn shown(directory: VisibleModel<'_>, robot: &RobotEntry) -> Robot {
+fn shown(model: VisibleModel<'_>, robot: &RobotEntry) -> Robot {
     let mut places: BTreeMap<String, Vec<Access>> = BTreeMap::new();
-    for RequestedPermission { namespace, permission } in gifts_of(robot) {
+    for RequestedPermission { namespace, permission } in permissions_of(robot) {
         let word = |text: &str| Some(text.to_owned());
         let (resource, action) = (word(permission.resource.as_str()), word(permission.action.as_str()));
         places.entry(namespace).or_default().push(Access { resource, action, effect: word("allow") });
@@ -86,7 +86,7 @@ fn shown(directory: VisibleModel<'_>, robot: &RobotEntry) -> Robot {
     };
     Robot {
         id: robot.is.is.id.into(),
-        name: directory.robot_name(robot),
+        name: model.robot_name(robot),
         description: robot.is.is.description.clone(),
         level: level(robot).to_owned(),
         duration: Some(robot.is.is.days.map_or(-1, i64::from)),
@@ -126,17 +126,17 @@ struct Row {
     stored: String,
 }
 
-pub(super) fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ask.logged_in()?;
-    let asked = ask.list()?;
-    let permit = permit(ask, Verb::List, asked_project(&asked)?.as_ref())?;
-    let page = ask.visible(|directory| {
-        let prefix = directory.robot_prefix();
-        let mut robots: Vec<_> = directory.robots(&permit).collect();
+pub(super) fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    req.logged_in()?;
+    let asked = req.list()?;
+    let permit = permit(req, Verb::List, asked_project(&asked)?.as_ref())?;
+    let page = req.visible(|model| {
+        let prefix = model.robot_prefix();
+        let mut robots: Vec<_> = model.robots(&permit).collect();
         // The newest first, as Harbor has them.
         robots.sort_unstable_by_key(|robot| std::cmp::Reverse(robot.is.is.id));
         let rows = robots.into_iter().map(|robot| {
-            let full = directory.robot_name(robot);
+            let full = model.robot_name(robot);
             let stored = full.strip_prefix(&prefix).unwrap_or(&full).to_owned();
             Row { robot: Arc::clone(robot), full, stored }
         });
@@ -146,9 +146,9 @@ pub(super) fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
             [&*row.full, &*row.stored, &*row.robot.is.name].into_iter().any(|name| wanted.accepts(Field::Text(name)))
         };
         let rows = rows.filter(|row| name.is_none_or(|wanted| spellings(row, wanted)));
-        sorted::page(&asked, rows, |row, key| field(&row.robot, key)).map(|row| shown(directory, &row.robot))
+        sorted::page(&asked, rows, |row, key| field(&row.robot, key)).map(|row| shown(model, &row.robot))
     });
-    page.respond(&ask.call.head.uri)
+    page.respond(&req.call.head.uri)
 }
 
 /// A robot in the list of all robots.
@@ -158,18 +158,18 @@ struct OwnedRow {
     project: Option<String>,
 }
 
-pub(super) fn list_all(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (asked, permit) = (ask.list()?, ask.administrator()?);
-    let page = ask.visible(|directory| {
-        let rows = directory.all_robots(permit).map(|(robot, project)| OwnedRow {
+pub(super) fn list_all(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (asked, permit) = (req.list()?, req.administrator()?);
+    let page = req.visible(|model| {
+        let rows = model.all_robots(permit).map(|(robot, project)| OwnedRow {
             robot: Arc::clone(robot),
-            name: directory.robot_name(robot),
+            name: model.robot_name(robot),
             project: project.map(ToString::to_string),
         });
         let page = sorted::page(&asked, rows, owned_field);
-        page.map(|row| OwnedRobot { robot: shown(directory, &row.robot), project: row.project })
+        page.map(|row| OwnedRobot { robot: shown(model, &row.robot), project: row.project })
     });
-    page.respond(&ask.call.head.uri)
+    page.respond(&req.call.head.uri)
 }
 
 fn owned_field<'r>(row: &'r OwnedRow, key: &str) -> Option<Field<'r>> {
@@ -197,7 +197,7 @@ fn field<'r>(entry: &'r RobotEntry, key: &str) -> Option<Field<'r>> {
 }
 
 /// Parses the requested permissions from their API form.
-fn gifts(permissions: &[RobotPermission]) -> Result<Vec<RequestedPermission>, Error> {
+fn permissions(permissions: &[RobotPermission]) -> Result<Vec<RequestedPermission>, Error> {
     let mut gifts = Vec::new();
     for RobotPermission { kind, namespace, access } in permissions {
         let namespace = namespace.as_deref().unwrap_or_default();
@@ -260,30 +260,36 @@ fn given(error: model::ModelError) -> Error {
     error.into()
 }
 
-pub(super) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    ask.logged_in()?;
-    let asked: RobotCreate = ask.read().await?;
+pub(super) async fn create(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    req.logged_in()?;
+    let asked: RobotCreate = req.read().await?;
     let days = days(asked.duration.unwrap_or_default())?;
     let wanted = asked.permissions.unwrap_or_default();
-    let gifts = gifts(&wanted)?;
+    let permissions = permissions(&wanted)?;
     let project = match asked.level.as_deref() {
         Some("system") => None,
         Some("project") => Some(only_project(&wanted)?),
         Some(_) | None => return Err(error::bad_request("level must be system or project")),
     };
-    let permit = permit(ask, Verb::Create, project.as_ref())?;
+    let permit = permit(req, Verb::Create, project.as_ref())?;
     let name = asked.name.unwrap_or_default();
     let (description, disabled) = (asked.description.unwrap_or_default(), asked.disable.unwrap_or_default());
-    let new =
-        NewRobot { name, gifts, days, description, disabled, ignore_pulls: asked.ignore_pulls.unwrap_or_default() };
-    let services = ask.call.services();
-    let made = services.accounts.create_robot(&permit, ask.call.authenticator(), new, &ask.call.id).await;
+    let new = NewRobot {
+        name,
+        permissions,
+        days,
+        description,
+        disabled,
+        ignore_pulls: asked.ignore_pulls.unwrap_or_default(),
+    };
+    let services = req.call.services();
+    let made = services.accounts.create_robot(&permit, req.call.authenticator(), new, &req.call.id).await;
     let (id, secret) = made.map_err(given)?;
-    let made = ask.visible(|directory| {
-        let robot = directory.robot(&permit, id)?;
+    let made = req.visible(|model| {
+        let robot = model.robot(&permit, id)?;
         Some(RobotCreated {
             id: id.into(),
-            name: directory.robot_name(robot),
+            name: model.robot_name(robot),
             secret: secret.reveal().to_owned(),
             creation_time: time(robot.is.is.created),
             expires_at: expires_at(robot),
@@ -291,7 +297,7 @@ pub(super) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> 
     });
     let mut response = ApiRequest::json(&made.ok_or_else(|| error::not_found("robot"))?)?;
     *response.status_mut() = StatusCode::CREATED;
-    response.headers_mut().extend(std::mem::take(ask.created(&format!("/api/v2.0/robots/{id}")).headers_mut()));
+    response.headers_mut().extend(std::mem::take(req.created(&format!("/api/v2.0/robots/{id}")).headers_mut()));
     Ok(ApiRequest::ignoring(
         response,
         &[(
@@ -301,33 +307,33 @@ pub(super) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> 
     ))
 }
 
-pub(super) async fn update(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    existing(ask, Verb::Update)?;
-    let asked: RobotReq = ask.read().await?;
-    let (permit, robot) = existing(ask, Verb::Update)?;
-    let full = ask.visible(|directory| directory.robot_name(&robot));
+pub(super) async fn update(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    existing(req, Verb::Update)?;
+    let asked: RobotReq = req.read().await?;
+    let (permit, robot) = existing(req, Verb::Update)?;
+    let full = req.visible(|model| model.robot_name(&robot));
     if asked.name.is_some_and(|name| name != full) || asked.level.is_some_and(|said| said != level(&robot)) {
         return Err(error::bad_request("a robot's name and level can't be changed"));
     }
     let wish = RobotUpdate {
-        gifts: asked.permissions.as_deref().map(gifts).transpose()?,
+        permissions: asked.permissions.as_deref().map(permissions).transpose()?,
         days: asked.duration.map(days).transpose()?,
         description: asked.description,
         disabled: asked.disable,
         ignore_pulls: asked.ignore_pulls,
     };
-    let change = ask.call.services().accounts.change_robot(&permit, robot.is.is.id, &wish, &ask.call.id);
+    let change = req.call.services().accounts.change_robot(&permit, robot.is.is.id, &wish, &req.call.id);
     change.await.map_err(given)?;
     Ok(ApiRequest::done())
 }
 
-pub(super) async fn refresh(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    existing(ask, Verb::Update)?;
-    let asked: RobotSecReq = ask.read().await?;
-    let (services, auth) = (ask.call.services(), ask.call.authenticator());
+pub(super) async fn refresh(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    existing(req, Verb::Update)?;
+    let asked: RobotSecReq = req.read().await?;
+    let (services, auth) = (req.call.services(), req.call.authenticator());
     let chosen = match asked.secret.map(|secret| ClientSecret::new(secret.reveal())) {
         Some(secret) if may_be_robot_secret(&secret) => {
-            Some(auth.keep_robot_secret(&secret, ask.call.party()).await.map_err(UserError::from)?)
+            Some(auth.keep_robot_secret(&secret, req.call.tenant()).await.map_err(UserError::from)?)
         }
         Some(secret) if !secret.reveal().is_empty() => {
             return Err(error::bad_request(
@@ -337,16 +343,16 @@ pub(super) async fn refresh(ask: &mut ApiRequest<'_>) -> Result<Response, Error>
         }
         Some(_) | None => None,
     };
-    let (permit, robot) = existing(ask, Verb::Update)?;
+    let (permit, robot) = existing(req, Verb::Update)?;
     let made =
-        services.accounts.refresh_robot(&permit, auth, (robot.is.is.id, chosen), &ask.call.id).await.map_err(given)?;
+        services.accounts.refresh_robot(&permit, auth, (robot.is.is.id, chosen), &req.call.id).await.map_err(given)?;
     ApiRequest::json(&RobotSec { secret: made.map_or_else(String::new, |secret| secret.reveal().to_owned()) })
 }
 
 /// The permissions that robots can have: the full list for callers who may create system robots, and only project
 /// permissions for callers who may create project robots.
-pub(super) fn vocabulary(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (of_system, of_any) = ask.call.gate().makes_robots(ask.logged_in()?);
+pub(super) fn vocabulary(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (of_system, of_any) = req.call.authorizer().makes_robots(req.logged_in()?);
     if !of_any {
         return Err(error::forbidden());
     }
@@ -375,7 +381,7 @@ mod tests {
     fn only_words_of_the_vocabulary_at_places_that_fit_are_gifts() {
         let pull = [("repository", "pull")];
         assert_eq!(
-            gifts(&[asked("project", "*", &pull), asked("system", "/", &[("project", "list")])]).unwrap().len(),
+            permissions(&[asked("project", "*", &pull), asked("system", "/", &[("project", "list")])]).unwrap().len(),
             2
         );
         for bad in [
@@ -387,11 +393,11 @@ mod tests {
             vec![asked("project", "*", &[("*", "pull")])],
             vec![asked("project", "*", &[("repository", "")])],
         ] {
-            assert_eq!(gifts(&bad).unwrap_err().status(), 400, "{bad:?}");
+            assert_eq!(permissions(&bad).unwrap_err().status(), 400, "{bad:?}");
         }
         let mut deny = asked("project", "*", &pull);
         deny.access.as_mut().unwrap()[0].effect = Some("deny".into());
-        assert_eq!(gifts(&[deny]).unwrap_err().status(), 400);
+        assert_eq!(permissions(&[deny]).unwrap_err().status(), 400);
     }
 
     #[test]

@@ -215,7 +215,7 @@ pub(crate) struct RouteSpec {
     pub(crate) last_param: Option<Param>,
     pub(crate) listing: Listing,
     /// Whether the response may need a long scan: see `server::list_queries`.
-    pub(crate) surveys: bool,
+    pub(crate) list_queries: bool,
     pub(crate) body: Option<SchemaOf>,
     /// The paths at which the body names projects.
     pub(crate) places: Places,
@@ -248,7 +248,7 @@ macro_rules! methods {
                     params: &[],
                     last_param: None,
                     listing: Listing::No,
-                    surveys: false,
+                    list_queries: false,
                     body: None,
                     places: NO_PROJECT,
                     reach: None,
@@ -297,12 +297,12 @@ impl RouteSpec {
 
     /// Marks a route about deleted or later projects with the name in its path. A site that holds the present one does
     /// not hold those.
-    pub(crate) const fn of_namesakes(mut self) -> Self {
+    pub(crate) const fn of_same_name(mut self) -> Self {
         self.reach = Some(Reach::Nothing);
         self
     }
 
-    /// See [`Self::of_namesakes`].
+    /// See [`Self::of_same_name`].
     pub(crate) fn is_of_namesakes(&self) -> bool {
         self.reach == Some(Reach::Nothing)
     }
@@ -340,19 +340,19 @@ impl RouteSpec {
     pub(crate) const fn lists(mut self, item: SchemaOf) -> Self {
         self.answer = Answer::List(item);
         self.listing = Listing::Queried;
-        self.surveys()
+        self.list_queries()
     }
 
     /// Answers a page of a list.
     pub(crate) const fn pages(mut self, item: SchemaOf) -> Self {
         self.answer = Answer::List(item);
         self.listing = Listing::Pages;
-        self.surveys()
+        self.list_queries()
     }
 
     /// Marks a route that may need a long scan, as every list does.
-    pub(crate) const fn surveys(mut self) -> Self {
-        self.surveys = true;
+    pub(crate) const fn list_queries(mut self) -> Self {
+        self.list_queries = true;
         self
     }
 

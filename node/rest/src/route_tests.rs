@@ -83,8 +83,8 @@ fn what_needs_no_login_is_a_short_list() {
 #[test]
 fn whatever_lists_is_a_survey_and_a_survey_changes_nothing() {
     for route in table::all() {
-        assert!(route.surveys || route.listing == Listing::No, "{}", route.path);
-        assert!(!route.surveys || (route.method == "GET" && route.body.is_none()), "{}", route.path);
+        assert!(route.list_queries || route.listing == Listing::No, "{}", route.path);
+        assert!(!route.list_queries || (route.method == "GET" && route.body.is_none()), "{}", route.path);
     }
 }
 
@@ -213,7 +213,7 @@ fn numbers_in_paths_are_positive_and_plain() {
 
 proptest! {
     #[test]
-    fn any_path_is_judged(path in ".{0,80}") {
+    fn any_path_is_evaluated(path in ".{0,80}") {
         let _ = find(&Method::GET, &path);
         let _ = find(&Method::PUT, &format!("{PREFIX}/projects/{path}"));
         let _ = find(&Method::GET, &format!("{PREFIX}/projects/p/repositories/{path}/artifacts/{path}"));

@@ -11,33 +11,33 @@ use crate::route::Need::{Handler, LoggedIn};
 use crate::route::{NO_PROJECT, Names, Param, Route, delete, get, of, put, routes};
 
 #[rustfmt::skip]
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "searchContent" => Box::pin(search(ask)).await,
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "searchContent" => Box::pin(search(req)).await,
         get("/mesh/search", "search", Handler, "Searches the names, descriptions, tags, labels and annotations that the caller may see. `q` has words, and terms that begin with `project:`, `type:`, `tag:`, `label:` or `annotation:`.")
-            .with(&[Param::needed("q", Names::Nothing)]).gives(of::<SearchMatches>).surveys();
-    "listSavedSearches" => ApiRequest::json(&ask.call.services().artifacts.saved_searches(&ask.sight()).await?),
+            .with(&[Param::needed("q", Names::Nothing)]).gives(of::<SearchMatches>).list_queries();
+    "listSavedSearches" => ApiRequest::json(&req.call.services().artifacts.saved_searches(&req.visibility()).await?),
         get("/mesh/saved-searches", "search", LoggedIn, "The searches that the caller saved at this site.")
             .gives(of::<Vec<SavedSearch>>);
-    "saveSearch" => { let SavedSearchReq { q, .. } = ask.read().await?; save(ask, Some(q)).await },
+    "saveSearch" => { let SavedSearchReq { q, .. } = req.read().await?; save(req, Some(q)).await },
         put("/mesh/saved-searches/{search_name}", "search", LoggedIn, "Saves a search, in place of one with this name.")
             .takes(of::<SavedSearchReq>, NO_PROJECT);
-    "deleteSavedSearch" => save(ask, None).await,
+    "deleteSavedSearch" => save(req, None).await,
         delete("/mesh/saved-searches/{search_name}", "search", LoggedIn, "Deletes a saved search.");
 };
 
-async fn search(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    if !ask.principal().is_anonymous() {
-        ask.logged_in()?;
+async fn search(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    if !req.principal().is_anonymous() {
+        req.logged_in()?;
     }
-    let terms = SearchTerms::parse(ask.call.query()?.one("q")?.unwrap_or_default()).map_err(error::bad_request)?;
-    ApiRequest::json(&ask.call.services().artifacts.search(&ask.sight(), &terms).await?)
+    let terms = SearchTerms::parse(req.call.query()?.one("q")?.unwrap_or_default()).map_err(error::bad_request)?;
+    ApiRequest::json(&req.call.services().artifacts.search(&req.visibility(), &terms).await?)
 }
 
-async fn save(ask: &ApiRequest<'_>, q: Option<String>) -> Result<Response, Error> {
-    ask.call
+async fn save(req: &ApiRequest<'_>, q: Option<String>) -> Result<Response, Error> {
+    req.call
         .services()
         .artifacts
-        .save_search(&ask.sight(), ask.matched.param("search_name").unwrap_or_default(), q)
+        .save_search(&req.visibility(), req.matched.param("search_name").unwrap_or_default(), q)
         .await?;
     Ok(ApiRequest::done())
 }

@@ -16,67 +16,67 @@ use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
 use crate::route::{NO_PROJECT, Names, Param, Route, delete, get, of, on_project, put, routes};
 
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "getAdmission" => Box::pin(admission(ask)).await,
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "getAdmission" => Box::pin(admission(req)).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/admission", "gate", on_project(Resource::Repository, Pull), "Whether this site serves an artifact to an account that may only pull, and its checked signatures.")
-            .gives(of::<ImageAdmission>).surveys();
-    "dryRunGates" => Box::pin(dry_run(ask)).await,
+            .gives(of::<ImageAdmission>).list_queries();
+    "dryRunGates" => Box::pin(dry_run(req)).await,
         get("/mesh/projects/{project_name}/dry-run", "gate", on_project(Resource::Metadata, Read), "What this site would refuse if the project's gates were enforced now. Repeat with `after` while the answer has `next`.")
-            .with(&[Param::text("gate", Names::Nothing), Param::text("after", Names::Nothing), Param::flag("only_here")]).gives(of::<GateDryRun>).surveys();
-    "listHeldTags" => Box::pin(held_tags(ask)).await,
+            .with(&[Param::text("gate", Names::Nothing), Param::text("after", Names::Nothing), Param::flag("only_here")]).gives(of::<GateDryRun>).list_queries();
+    "listHeldTags" => Box::pin(held_tags(req)).await,
         get("/mesh/projects/{project_name}/held-tags", "gate", on_project(Resource::Artifact, List), "Pushed tags that wait until their images pass the gates.")
             .pages(of::<HeldTagInfo>);
-    "dropHeldTag" => drop_held_tag(ask).await,
+    "dropHeldTag" => drop_held_tag(req).await,
         delete("/mesh/projects/{project_name}/repositories/{repository_name}/held-tags/{tag_name}", "gate", on_project(Resource::Tag, Delete), "End the wait of a tag without setting it.");
-    "listDenials" => Page::read(&ask.call.query()?)?.of(ask.call.services().gates.denied_digests(ask.administrator()?)).respond(&ask.call.head.uri),
+    "listDenials" => Page::read(&req.call.query()?)?.of(req.call.services().gates.denied_digests(req.administrator()?)).respond(&req.call.head.uri),
         get("/mesh/denials", "gate", Administrator, "The digests that no site serves.")
             .pages(of::<DeniedDigest>);
-    "denyDigest" => deny(ask).await,
+    "denyDigest" => deny(req).await,
         put("/mesh/denials/{denied_digest}", "gate", Administrator, "Stop an image or a layer at all sites, in all projects and caches.")
             .takes(of::<DenialReq>, NO_PROJECT).of_all_sites();
-    "liftDenial" => set_denial(ask, None).await,
+    "liftDenial" => set_denial(req, None).await,
         delete("/mesh/denials/{denied_digest}", "gate", Administrator, "Serve a denied digest again.")
             .of_all_sites();
 };
 
-async fn admission(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let permit = ask.call.permit::<PullRight>(&repository(ask)?)?;
+async fn admission(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let permit = req.call.permit::<PullRight>(&repository(req)?)?;
     ApiRequest::json(
-        &ask.call.services().gates.admission(&permit, &reference(ask)?).await.map_err(ArtifactError::from)?,
+        &req.call.services().gates.admission(&permit, &reference(req)?).await.map_err(ArtifactError::from)?,
     )
 }
 
-async fn dry_run(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let query = ask.call.query()?;
+async fn dry_run(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
     let given = |name| Ok::<_, Error>(query.one(name)?.filter(|text| !text.is_empty()));
-    let only_here = flag(ask, "only_here", false)?;
+    let only_here = flag(req, "only_here", false)?;
     let query = DryRunQuery { gate: given("gate")?, after: given("after")?, only_here };
-    ApiRequest::json(&ask.call.services().gates.dry_run(ask.project()?, &ask.sight(), query).await?)
+    ApiRequest::json(&req.call.services().gates.dry_run(req.project()?, &req.visibility(), query).await?)
 }
 
-async fn held_tags(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (permit, services) = (ask.project()?, ask.call.services());
-    let mut page = Page::read(&ask.call.query()?)?.of(services.gates.held_tags(permit, &ask.sight()));
+async fn held_tags(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (permit, services) = (req.project()?, req.call.services());
+    let mut page = Page::read(&req.call.query()?)?.of(services.gates.held_tags(permit, &req.visibility()));
     for held in &mut page.items {
         services.gates.explain_held(permit, held).await.map_err(ArtifactError::from)?;
     }
-    page.respond(&ask.call.head.uri)
+    page.respond(&req.call.head.uri)
 }
 
-async fn drop_held_tag(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let tag: Tag = ask.matched.param("tag_name").unwrap_or_default().parse().map_err(|_| error::not_found("tag"))?;
-    ask.call.services().gates.drop_held_tag(ask.project()?, (&repository(ask)?, &tag), &ask.call.id).await?;
+async fn drop_held_tag(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let tag: Tag = req.matched.param("tag_name").unwrap_or_default().parse().map_err(|_| error::not_found("tag"))?;
+    req.call.services().gates.drop_held_tag(req.project()?, (&repository(req)?, &tag), &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
-async fn deny(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let DenialReq { reason } = ask.read().await?;
-    set_denial(ask, Some(&reason)).await
+async fn deny(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let DenialReq { reason } = req.read().await?;
+    set_denial(req, Some(&reason)).await
 }
 
-async fn set_denial(ask: &ApiRequest<'_>, reason: Option<&str>) -> Result<Response, Error> {
-    let digest = ask.matched.param("denied_digest").unwrap_or_default().parse::<Digest>();
+async fn set_denial(req: &ApiRequest<'_>, reason: Option<&str>) -> Result<Response, Error> {
+    let digest = req.matched.param("denied_digest").unwrap_or_default().parse::<Digest>();
     let digest = digest.map_err(|why| error::bad_request(format!("digest: {why}")))?;
-    ask.call.services().gates.deny_digest(ask.administrator()?, &digest, reason, &ask.call.id).await?;
+    req.call.services().gates.deny_digest(req.administrator()?, &digest, reason, &req.call.id).await?;
     Ok(ApiRequest::done())
 }

@@ -72,7 +72,7 @@ pub(super) fn start(
         call.authenticator().carry_in_session(&mut session, name, secret);
     }
     end_old(call);
-    call.services().audit.note_login(&principal.actor(), &call.id);
+    call.services().audit.log_login(&principal.actor(), &call.id);
     let mut response = cookie(call, session.reveal(), None)?;
     if let Ok(token) = HeaderValue::try_from(call.authenticator().second_token(&session)) {
         response.headers_mut().insert(CSRF, token);
@@ -92,7 +92,7 @@ pub(super) async fn end(call: &mut ApiContext) -> Result<Response, Error> {
     }
     end_old(call);
     if !call.principal.is_anonymous() {
-        call.services().audit.note_logout(&call.principal.actor(), &call.id);
+        call.services().audit.log_logout(&call.principal.actor(), &call.id);
     }
     cookie(call, "", Some(0))
 }

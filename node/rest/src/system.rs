@@ -92,13 +92,13 @@ pub(super) fn info(call: &ApiContext) -> Result<Response, Error> {
     ApiRequest::json(&info)
 }
 
-pub(super) async fn volumes(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let disk = ask.call.services().admin.volumes(ask.system()?).await?;
+pub(super) async fn volumes(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let disk = req.call.services().admin.volumes(req.system()?).await?;
     ApiRequest::json(&SystemInfo { storage: vec![Storage { total: disk.total, free: disk.available }] })
 }
 
-pub(super) async fn statistics(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let found = ask.call.services().admin.statistics(&ask.sight()).await?;
+pub(super) async fn statistics(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let found = req.call.services().admin.statistics(&req.visibility()).await?;
     ApiRequest::json(&Statistic {
         private_project_count: number(found.private_projects),
         private_repo_count: number(found.private_repositories),
@@ -115,16 +115,16 @@ fn token_minutes(call: &ApiContext) -> i64 {
     i64::try_from(call.authenticator().token_ttl().as_secs().div_ceil(60)).unwrap_or(i64::MAX)
 }
 
-pub(super) fn configurations(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let items = ask.call.services().admin.configuration(ask.system()?, token_minutes(ask.call));
+pub(super) fn configurations(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let items = req.call.services().admin.configuration(req.system()?, token_minutes(req.call));
     let items = items.into_iter().map(|one| (one.name.to_owned(), Item { value: one.value, editable: one.editable }));
     ApiRequest::json(&items.collect::<InternalConfig>())
 }
 
-pub(super) async fn configure(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let wanted: BTreeMap<String, Value> = ask.read().await?;
-    let services = ask.call.services();
-    services.admin.configure(ask.system()?, token_minutes(ask.call), &wanted, &ask.call.id).await.map_err(|error| {
+pub(super) async fn configure(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let wanted: BTreeMap<String, Value> = req.read().await?;
+    let services = req.call.services();
+    services.admin.configure(req.system()?, token_minutes(req.call), &wanted, &req.call.id).await.map_err(|error| {
         match error {
             ConfigurationError::Unknown(_) | ConfigurationError::Invalid { .. } => {
                 error::bad_request(error.to_string())

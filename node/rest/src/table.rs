@@ -91,205 +91,205 @@ pub(crate) fn all() -> &'static [Route] {
     &ALL
 }
 
-const LISTED: &[Route] = routes! { |ask|
+const LISTED: &[Route] = routes! { |req|
     "getPing" => system::get_ping(),
         get("/ping", "ping", Nothing, "Answers \"Pong\".")
             .text();
-    "getHealth" => system::health(ask.call),
+    "getHealth" => system::health(req.call),
         get("/health", "health", Nothing, "The health of this node's components.")
             .gives(of::<OverallHealthStatus>);
-    "getSystemInfo" => system::info(ask.call),
+    "getSystemInfo" => system::info(req.call),
         get("/systeminfo", "systeminfo", Nothing, "General information about this node. Anonymous callers get fewer fields.")
             .gives(of::<GeneralInfo>);
-    "getVolumes" => system::volumes(ask).await,
+    "getVolumes" => system::volumes(req).await,
         get("/systeminfo/volumes", "systeminfo", system(R::SystemVolumes, Read), "Size and free space of the disks.")
             .gives(of::<SystemInfo>);
-    "getCert" => system::get_cert(ask.call),
+    "getCert" => system::get_cert(req.call),
         get("/systeminfo/getcert", "systeminfo", Nothing, "The certificate of the mesh's own CA, if this node serves HTTPS with it.")
             .file();
-    "search" => search::search(ask).await,
+    "search" => search::search(req).await,
         get("/search", "search", Handler, "Searches the projects and repositories that the caller may see.")
-            .with(&[Param::needed("q", Names::Nothing)]).gives(of::<SearchResult>).surveys();
-    "getStatistic" => system::statistics(ask).await,
+            .with(&[Param::needed("q", Names::Nothing)]).gives(of::<SearchResult>).list_queries();
+    "getStatistic" => system::statistics(req).await,
         get("/statistics", "statistic", LoggedIn, "Counts of the projects and repositories that the caller may see.")
-            .gives(of::<Statistic>).surveys();
-    "listProjects" => project::list(ask).await,
+            .gives(of::<Statistic>).list_queries();
+    "listProjects" => project::list(req).await,
         get("/projects", "project", Handler, "The projects that the caller may see.")
             .lists(of::<Project>).with(&[Param::text("name", Names::Nothing), Param::flag("public"), Param::text("owner", Names::Nothing), Param::flag("with_detail")]);
-    "headProject" => project::head(ask),
+    "headProject" => project::head(req),
         head("/projects", "project", LoggedIn, "Whether a project with this name exists.")
             .with(&[Param::needed("project_name", Names::Project)]);
-    "createProject" => project::create(ask).await,
+    "createProject" => project::create(req).await,
         post("/projects", "project", Handler, "Creates a project.")
             .takes(of::<ProjectReq>, &["project_name"]).creates().of_named();
-    "getProject" => project::get(ask).await,
+    "getProject" => project::get(req).await,
         get("/projects/{project_name_or_id}", "project", project(R::Project, Read), "A project.")
-            .gives(of::<Project>).surveys();
-    "updateProject" => project::update(ask).await,
+            .gives(of::<Project>).list_queries();
+    "updateProject" => project::update(req).await,
         put("/projects/{project_name_or_id}", "project", project(R::Project, Update), "Changes a project.")
             .takes(of::<ProjectReq>, NO_PROJECT);
-    "deleteProject" => project::delete(ask).await,
+    "deleteProject" => project::delete(req).await,
         delete("/projects/{project_name_or_id}", "project", project(R::Project, Delete), "Deletes a project that has no repositories.");
-    "getProjectDeletable" => project::deletable(ask).await,
+    "getProjectDeletable" => project::deletable(req).await,
         get("/projects/{project_name_or_id}/_deletable", "project", project(R::Project, Delete), "Whether a project can be deleted, and why not.")
             .gives(of::<ProjectDeletable>);
-    "getProjectSummary" => project::summary(ask).await,
+    "getProjectSummary" => project::summary(req).await,
         get("/projects/{project_name_or_id}/summary", "project", project(R::Project, Read), "Counts and quota of a project.")
-            .gives(of::<ProjectSummary>).surveys();
-    "listArtifactsOfProject" => artifacts::list_of_project(ask).await,
+            .gives(of::<ProjectSummary>).list_queries();
+    "listArtifactsOfProject" => artifacts::list_of_project(req).await,
         get("/projects/{project_name_or_id}/artifacts", "project", Handler, "Artifacts of all the project's repositories that the caller may see.")
             .lists(of::<Artifact>).with(&WITH).with_flag("latest_in_repository");
-    "getLogs" => audit::get_logs(ask).await,
+    "getLogs" => audit::get_logs(req).await,
         get("/projects/{project_name}/logs", "project", project(R::Log, List), "The audit log of a project, in the format of older clients.")
             .lists(of::<AuditLog>);
-    "getLogExts" => audit::get_log_exts(ask).await,
+    "getLogExts" => audit::get_log_exts(req).await,
         get("/projects/{project_name}/auditlog-exts", "project", project(R::Log, List), "The audit log of a project.")
             .lists(of::<AuditLogExt>);
-    "listProjectMetadatas" => metadata::list(ask),
+    "listProjectMetadatas" => metadata::list(req),
         get("/projects/{project_name_or_id}/metadatas/", "projectMetadata", project(R::Metadata, List), "All settings of a project.")
             .gives(of::<Words>);
-    "addProjectMetadatas" => metadata::add(ask).await,
+    "addProjectMetadatas" => metadata::add(req).await,
         post("/projects/{project_name_or_id}/metadatas/", "projectMetadata", project(R::Metadata, Create), "Adds settings to a project.")
             .takes(of::<Words>, NO_PROJECT);
-    "getProjectMetadata" => metadata::get(ask),
+    "getProjectMetadata" => metadata::get(req),
         get("/projects/{project_name_or_id}/metadatas/{meta_name}", "projectMetadata", project(R::Metadata, Read), "One setting of a project.")
             .gives(of::<Words>);
-    "updateProjectMetadata" => metadata::update(ask).await,
+    "updateProjectMetadata" => metadata::update(req).await,
         put("/projects/{project_name_or_id}/metadatas/{meta_name}", "projectMetadata", project(R::Metadata, Update), "Changes one setting of a project.")
             .takes(of::<Words>, NO_PROJECT);
-    "deleteProjectMetadata" => metadata::delete(ask).await,
+    "deleteProjectMetadata" => metadata::delete(req).await,
         delete("/projects/{project_name_or_id}/metadatas/{meta_name}", "projectMetadata", project(R::Metadata, Delete), "Removes one setting of a project.");
-    "listProjectMembers" => members::list(ask),
+    "listProjectMembers" => members::list(req),
         get("/projects/{project_name_or_id}/members", "member", project(R::Member, List), "Members of a project.")
             .pages(of::<ProjectMemberEntity>).with(&[Param::text("entityname", Names::Nothing)]);
-    "createProjectMember" => members::create(ask).await,
+    "createProjectMember" => members::create(req).await,
         post("/projects/{project_name_or_id}/members", "member", project(R::Member, Create), "Adds a member to a project.")
             .takes(of::<ProjectMember>, NO_PROJECT).creates();
-    "getProjectMember" => members::get(ask),
+    "getProjectMember" => members::get(req),
         get("/projects/{project_name_or_id}/members/{mid}", "member", project(R::Member, Read), "A member of a project.")
             .gives(of::<ProjectMemberEntity>);
-    "updateProjectMember" => members::update(ask).await,
+    "updateProjectMember" => members::update(req).await,
         put("/projects/{project_name_or_id}/members/{mid}", "member", project(R::Member, Update), "Changes the role of a member.")
             .takes(of::<RoleRequest>, NO_PROJECT);
-    "deleteProjectMember" => members::delete(ask).await,
+    "deleteProjectMember" => members::delete(req).await,
         delete("/projects/{project_name_or_id}/members/{mid}", "member", project(R::Member, Delete), "Removes a member from a project.").gives(of::<RobotsLeft>);
-    "listAllRepositories" => repositories::list_all(ask).await,
+    "listAllRepositories" => repositories::list_all(req).await,
         get("/repositories", "repository", Handler, "The repositories that the caller may see.")
             .lists(of::<Repository>);
-    "listRepositories" => repositories::list(ask).await,
+    "listRepositories" => repositories::list(req).await,
         get("/projects/{project_name}/repositories", "repository", Handler, "The project's repositories that the caller may see.")
             .lists(of::<Repository>);
-    "getRepository" => repositories::get(ask).await,
+    "getRepository" => repositories::get(req).await,
         get("/projects/{project_name}/repositories/{repository_name}", "repository", project(R::Repository, Read), "A repository.")
-            .gives(of::<Repository>).surveys();
-    "updateRepository" => repositories::update(ask).await,
+            .gives(of::<Repository>).list_queries();
+    "updateRepository" => repositories::update(req).await,
         put("/projects/{project_name}/repositories/{repository_name}", "repository", project(R::Repository, Update), "Changes the description of a repository.")
             .takes(of::<RepositoryReq>, NO_PROJECT);
-    "deleteRepository" => repositories::delete(ask).await,
+    "deleteRepository" => repositories::delete(req).await,
         delete("/projects/{project_name}/repositories/{repository_name}", "repository", project(R::Repository, Delete), "Deletes a repository and its artifacts.");
-    "listArtifacts" => artifacts::list(ask).await,
+    "listArtifacts" => artifacts::list(req).await,
         get("/projects/{project_name}/repositories/{repository_name}/artifacts", "artifact", project(R::Artifact, List), "Artifacts of a repository.")
             .lists(of::<Artifact>).with(&WITH);
-    "CopyArtifact" => artifacts::copy(ask).await,
+    "CopyArtifact" => artifacts::copy(req).await,
         post("/projects/{project_name}/repositories/{repository_name}/artifacts", "artifact", project(R::Artifact, Create), "Copies an artifact from another repository, which the caller must be allowed to pull.")
             .with(&[Param::needed("from", Names::Image)]).creates();
-    "getArtifact" => artifacts::get(ask).await,
+    "getArtifact" => artifacts::get(req).await,
         get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}", "artifact", project(R::Artifact, Read), "An artifact by tag or digest.")
-            .gives(of::<Artifact>).with(&WITH).with_flag("with_signature").surveys();
-    "deleteArtifact" => artifacts::delete(ask).await,
+            .gives(of::<Artifact>).with(&WITH).with_flag("with_signature").list_queries();
+    "deleteArtifact" => artifacts::delete(req).await,
         delete("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}", "artifact", project(R::Artifact, Delete), "Deletes an artifact with its tags.");
-    "createTag" => tags::create(ask).await,
+    "createTag" => tags::create(req).await,
         post("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/tags", "artifact", project(R::Tag, Create), "Creates a tag for an artifact.")
             .takes(of::<TagReq>, NO_PROJECT).creates();
-    "listTags" => tags::list(ask).await,
+    "listTags" => tags::list(req).await,
         get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/tags", "artifact", project(R::Tag, List), "Tags of an artifact.")
             .lists(of::<Tag>).with(&[Param::flag("with_immutable_status")]);
-    "deleteTag" => tags::delete(ask).await,
+    "deleteTag" => tags::delete(req).await,
         delete("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/tags/{tag_name}", "artifact", project(R::Tag, Delete), "Deletes a tag; the artifact stays.");
-    "listAccessories" => artifacts::accessories(ask).await,
+    "listAccessories" => artifacts::accessories(req).await,
         get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/accessories", "artifact", project(R::Accessory, List), "Signatures, SBOMs and other artifacts that refer to an artifact.")
             .lists(of::<Accessory>);
-    "getAddition" => artifacts::addition(ask).await,
+    "getAddition" => artifacts::addition(req).await,
         get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/additions/{addition}", "artifact", project(R::ArtifactAddition, Read), "The build history, the vulnerabilities or the SBOM of an image; the readme, licence or files of another artifact; the values or dependencies of a chart.")
-            .text().surveys();
-    "addLabel" => artifacts::add_label(ask).await,
+            .text().list_queries();
+    "addLabel" => artifacts::add_label(req).await,
         post("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/labels", "artifact", project(R::ArtifactLabel, Create), "Puts a label on an artifact.")
             .takes(of::<LabelReq>, NO_PROJECT);
-    "removeLabel" => artifacts::remove_label(ask).await,
+    "removeLabel" => artifacts::remove_label(req).await,
         delete("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/labels/{label_id}", "artifact", project(R::ArtifactLabel, Delete), "Takes a label off an artifact.");
-    "listUsers" => users::list(ask),
+    "listUsers" => users::list(req),
         get("/users", "user", system(R::User, List), "Accounts.")
             .lists(of::<UserResp>).with(&[Param::text("username", Names::Nothing), Param::text("email", Names::Nothing)]);
-    "createUser" => users::create(ask).await,
+    "createUser" => users::create(req).await,
         post("/users", "user", Handler, "Creates an account. Needs an administrator unless self-registration is on.")
             .takes(of::<UserCreationReq>, NO_PROJECT).creates().of_all_sites();
-    "getCurrentUserInfo" => users::current(ask),
+    "getCurrentUserInfo" => users::current(req),
         get("/users/current", "user", LoggedIn, "The caller's account.")
             .gives(of::<UserResp>);
-    "searchUsers" => users::search(ask),
+    "searchUsers" => users::search(req),
         get("/users/search", "user", LoggedIn, "Finds accounts by part of their name.")
             .pages(of::<UserSearchRespItem>).with(&[Param::needed("username", Names::Nothing)]);
-    "getCurrentUserPermissions" => users::permissions(ask),
+    "getCurrentUserPermissions" => users::permissions(req),
         get("/users/current/permissions", "user", LoggedIn, "The caller's permissions.")
             .with(&[Param::text("scope", Names::Nothing), Param::flag("relative")]).gives(of::<Vec<PermissionPair>>);
-    "getUser" => users::get_user(ask),
+    "getUser" => users::get_user(req),
         get("/users/{user_id}", "user", Handler, "An account: the caller's own, or any for an administrator.")
             .gives(of::<UserResp>);
-    "updateUserProfile" => users::describe(ask).await,
+    "updateUserProfile" => users::describe(req).await,
         put("/users/{user_id}", "user", Handler, "Changes the name, email address and comment of an account.")
             .takes(of::<UserProfile>, NO_PROJECT).of_all_sites();
-    "deleteUser" => users::delete_user(ask).await,
+    "deleteUser" => users::delete_user(req).await,
         delete("/users/{user_id}", "user", Handler, "Deletes an account.").gives(of::<RobotsLeft>).of_all_sites();
-    "setUserSysAdmin" => users::promote(ask).await,
+    "setUserSysAdmin" => users::promote(req).await,
         put("/users/{user_id}/sysadmin", "user", Administrator, "Gives or removes administrator rights.")
             .takes(of::<UserSysAdminFlag>, NO_PROJECT).of_all_sites();
-    "updateUserPassword" => users::password(ask).await,
+    "updateUserPassword" => users::password(req).await,
         put("/users/{user_id}/password", "user", Handler, "Changes a password.")
             .takes(of::<PasswordReq>, NO_PROJECT).of_all_sites();
-    "setCliSecret" => Box::pin(crate::access_keys::set_cli_secret(ask)).await,
+    "setCliSecret" => Box::pin(crate::access_keys::set_cli_secret(req)).await,
         put("/users/{user_id}/cli_secret", "user", Handler, "Changes the secret for clients that cannot open a browser.")
             .takes(of::<CliSecretReq>, NO_PROJECT).of_all_sites();
-    "listUserGroups" => groups::list(ask),
+    "listUserGroups" => groups::list(req),
         get("/usergroups", "usergroup", system(R::UserGroup, List), "Groups.")
             .pages(of::<UserGroup>).with(&[Param::text("ldap_group_dn", Names::Nothing), Param::text("group_name", Names::Nothing)]);
-    "createUserGroup" => groups::create(ask).await,
+    "createUserGroup" => groups::create(req).await,
         post("/usergroups", "usergroup", system(R::UserGroup, Create), "Creates a group.")
             .takes(of::<UserGroupReq>, NO_PROJECT).creates().of_all_sites();
-    "searchUserGroups" => groups::search(ask),
+    "searchUserGroups" => groups::search(req),
         get("/usergroups/search", "usergroup", LoggedIn, "Finds groups by part of their name.")
             .pages(of::<UserGroupSearchItem>).with(&[Param::needed("groupname", Names::Nothing)]);
-    "getUserGroup" => groups::get_user_group(ask),
+    "getUserGroup" => groups::get_user_group(req),
         get("/usergroups/{group_id}", "usergroup", system(R::UserGroup, Read), "A group.")
             .gives(of::<UserGroup>);
-    "updateUserGroup" => groups::update_user_group(ask).await,
+    "updateUserGroup" => groups::update_user_group(req).await,
         put("/usergroups/{group_id}", "usergroup", system(R::UserGroup, Update), "Renames a group.")
             .takes(of::<UserGroupReq>, NO_PROJECT).of_all_sites();
-    "deleteUserGroup" => groups::delete_user_group(ask).await,
+    "deleteUserGroup" => groups::delete_user_group(req).await,
         delete("/usergroups/{group_id}", "usergroup", system(R::UserGroup, Delete), "Deletes a group.").of_all_sites();
-    "ListRobot" => robots::list(ask),
+    "ListRobot" => robots::list(req),
         get("/robots", "robot", Handler, "Robots of the system, or of the project the query names.")
             .lists(of::<Robot>);
-    "CreateRobot" => robots::create(ask).await,
+    "CreateRobot" => robots::create(req).await,
         post("/robots", "robot", Handler, "Creates a robot; its secret is shown this once.")
             .takes(of::<RobotCreate>, &["permissions/*/namespace"]).gives(of::<RobotCreated>).creates().of_named();
-    "GetRobotByID" => robots::get_robot(ask),
+    "GetRobotByID" => robots::get_robot(req),
         get("/robots/{robot_id}", "robot", Handler, "A robot.")
             .gives(of::<Robot>);
-    "UpdateRobot" => robots::update(ask).await,
+    "UpdateRobot" => robots::update(req).await,
         put("/robots/{robot_id}", "robot", Handler, "Changes a robot.")
             .takes(of::<RobotReq>, &["permissions/*/namespace"]).of_named();
-    "RefreshSec" => robots::refresh(ask).await,
+    "RefreshSec" => robots::refresh(req).await,
         patch("/robots/{robot_id}", "robot", Handler, "Gives a robot a new secret.")
             .takes(of::<RobotSecReq>, NO_PROJECT).gives(of::<RobotSec>).of_named();
-    "DeleteRobot" => robots::delete_robot(ask).await,
+    "DeleteRobot" => robots::delete_robot(req).await,
         delete("/robots/{robot_id}", "robot", Handler, "Deletes a robot.").gives(of::<RobotsLeft>).of_named();
-    "getPermissions" => robots::vocabulary(ask),
+    "getPermissions" => robots::vocabulary(req),
         get("/permissions", "permissions", Handler, "The permissions that robots can have. For callers who may create robots.")
-            .gives(of::<Permissions>).surveys();
-    "pingRegistry" => registries::ping(ask).await,
+            .gives(of::<Permissions>).list_queries();
+    "pingRegistry" => registries::ping(req).await,
         post("/registries/ping", "registry", system(R::Registry, Read), "Tests the connection to an upstream registry, saved or described in the body.")
             .takes(of::<RegistryPing>, NO_PROJECT).gives(of::<RegistryPingResp>);
-    "getRegistryInfo" => registries::info(ask),
+    "getRegistryInfo" => registries::info(req),
         get("/registries/{id}/info", "registry", system(R::Registry, Read), "The capabilities of an upstream registry.")
             .gives(of::<RegistryInfo>);
     "listRegistryProviderTypes" => registries::list_registry_provider_types(),
@@ -298,182 +298,182 @@ const LISTED: &[Route] = routes! { |ask|
     "listRegistryProviderInfos" => registries::list_registry_provider_infos(),
         get("/replication/adapterinfos", "registry", system(R::ReplicationAdapter, List), "The public addresses of each type of upstream registry.")
             .gives(of::<RegistryProviderInfos>);
-    "listAuditLogs" => audit::list_audit_logs(ask).await,
+    "listAuditLogs" => audit::list_audit_logs(req).await,
         get("/audit-logs", "auditlog", Handler, "The audit log of the projects that the caller administers, in the format of older clients.")
             .lists(of::<AuditLog>);
-    "listAuditLogExts" => audit::list_audit_log_exts(ask).await,
+    "listAuditLogExts" => audit::list_audit_log_exts(req).await,
         get("/auditlog-exts", "auditlog", Handler, "The audit log: all of it for an administrator, else the projects that the caller administers.")
             .lists(of::<AuditLogExt>);
     "listAuditLogEventTypes" => audit::list_audit_log_event_types(),
         get("/auditlog-exts/events", "auditlog", system(R::AuditLog, List), "The event types of the audit log.")
             .gives(of::<Vec<AuditLogEventType>>);
-    "getPurgeHistory" => purge::get_purge_history(ask),
+    "getPurgeHistory" => purge::get_purge_history(req),
         get("/system/purgeaudit", "purge", system(R::PurgeAudit, List), "Past and running purges of the audit log.")
             .lists(of::<ExecHistory>);
-    "getPurgeSchedule" => purge::get_purge_schedule(ask),
+    "getPurgeSchedule" => purge::get_purge_schedule(req),
         get("/system/purgeaudit/schedule", "purge", system(R::PurgeAudit, Read), "The schedule for purging the audit log.")
             .gives(of::<ExecHistory>);
-    "createPurgeSchedule" => purge::create_purge_schedule(ask).await,
+    "createPurgeSchedule" => purge::create_purge_schedule(req).await,
         post("/system/purgeaudit/schedule", "purge", system(R::PurgeAudit, Create), "Schedules purges of the audit log, or starts one now.")
             .takes(of::<ScheduleReq>, NO_PROJECT).creates();
-    "updatePurgeSchedule" => purge::update_purge_schedule(ask).await,
+    "updatePurgeSchedule" => purge::update_purge_schedule(req).await,
         put("/system/purgeaudit/schedule", "purge", system(R::PurgeAudit, Update), "Changes the schedule for purging the audit log.")
             .takes(of::<ScheduleReq>, NO_PROJECT);
-    "getPurgeJob" => purge::get_purge_job(ask),
+    "getPurgeJob" => purge::get_purge_job(req),
         get("/system/purgeaudit/{purge_id}", "purge", system(R::PurgeAudit, Read), "One purge of the audit log.")
             .gives(of::<ExecHistory>);
-    "stopPurge" => purge::stop_purge(ask).await,
+    "stopPurge" => purge::stop_purge(req).await,
         put("/system/purgeaudit/{purge_id}", "purge", system(R::PurgeAudit, Stop), "Stops a purge of the audit log.");
-    "getPurgeJobLog" => purge::get_purge_job_log(ask),
+    "getPurgeJobLog" => purge::get_purge_job_log(req),
         get("/system/purgeaudit/{purge_id}/log", "purge", system(R::PurgeAudit, Read), "The log of one purge.")
             .text();
     "getInternalconfig" => system::get_internalconfig(),
         get("/internalconfig", "configure", Handler, "Reserved for Harbor's own services. Always refused.")
             .gives(of::<InternalConfig>);
-    "getConfigurations" => system::configurations(ask),
+    "getConfigurations" => system::configurations(req),
         get("/configurations", "configure", system(R::Configuration, Read), "The settings of the mesh.")
             .gives(of::<ConfigurationsResponse>);
-    "updateConfigurations" => system::configure(ask).await,
+    "updateConfigurations" => system::configure(req).await,
         put("/configurations", "configure", system(R::Configuration, Update), "Changes settings of the mesh.")
             .takes(of::<Configurations>, NO_PROJECT);
-    "getNodeStatus" => node::get_node_status(ask).await,
+    "getNodeStatus" => node::get_node_status(req).await,
         get("/mesh/node/status", "mesh", Administrator, "Counts and condition of this node.")
             .gives(of::<NodeStatus>);
-    "collectGarbage" => node::collect_garbage(ask).await,
+    "collectGarbage" => node::collect_garbage(req).await,
         post("/mesh/node/gc", "mesh", Administrator, "Deletes blobs that no manifest refers to.")
             .with(&[Param::flag("dry_run"), Param::flag("now"), Param::flag("untagged"), Param::text("older_than", Names::Nothing), Param::text("project", Names::Project)])
             .gives(of::<GcReport>);
-    "scrubNode" => node::scrub_node(ask).await,
+    "scrubNode" => node::scrub_node(req).await,
         post("/mesh/node/scrub", "mesh", Administrator, "Reads every blob and compares it with its digest.")
             .gives(of::<ScrubReport>);
-    "snapshotNode" => node::snapshot_node(ask).await,
+    "snapshotNode" => node::snapshot_node(req).await,
         post("/mesh/node/snapshot", "mesh", Administrator, "Writes a snapshot of this node's metadata.")
             .gives(of::<SnapshotReport>);
-    "getTagHistory" => node::get_tag_history(ask).await,
+    "getTagHistory" => node::get_tag_history(req).await,
         get("/mesh/node/history", "mesh", Administrator, "The earlier digests of a tag.")
-            .with(&[Param::needed("repository", Names::Image), Param::needed("tag", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<Vec<HistoryEntry>>).surveys();
-    "listConflicts" => node::list_conflicts(ask).await,
+            .with(&[Param::needed("repository", Names::Image), Param::needed("tag", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<Vec<HistoryEntry>>).list_queries();
+    "listConflicts" => node::list_conflicts(req).await,
         get("/mesh/node/conflicts", "mesh", Administrator, "Tags and records that sites disagree about.")
-            .gives(of::<Vec<OpenConflict>>).surveys();
-    "decideConflict" => node::decide_conflict(ask).await,
+            .gives(of::<Vec<OpenConflict>>).list_queries();
+    "decideConflict" => node::decide_conflict(req).await,
         post("/mesh/node/conflicts", "mesh", Administrator, "Resolves one conflict.")
             .takes(of::<VersionReq>, &["repository"]).gives(of::<ConflictResolution>);
-    "undelete" => node::undelete(ask).await,
+    "undelete" => node::undelete(req).await,
         post("/mesh/node/undelete", "mesh", Administrator, "Restores a deleted tag or manifest.")
             .takes(of::<VersionReq>, &["repository"]).with(&[Param::text("deleted_project", Names::Nothing)]).gives(of::<ChosenManifest>);
-    "listDeleted" => node::list_deleted(ask).await,
+    "listDeleted" => node::list_deleted(req).await,
         get("/mesh/node/deleted", "mesh", Administrator, "Deleted projects, and the deleted images that this site holds.")
-            .with(&[Param::text("project", Names::Project), Param::number("limit", Names::Nothing)]).gives(of::<DeletedContent>).surveys();
-    "releaseDeleted" => node::release_deleted(ask).await,
+            .with(&[Param::text("project", Names::Project), Param::number("limit", Names::Nothing)]).gives(of::<DeletedContent>).list_queries();
+    "releaseDeleted" => node::release_deleted(req).await,
         post("/mesh/node/deleted/release", "mesh", Administrator, "Ends this site's holds on deleted images.")
             .with(&[Param::text("project", Names::Project)]).gives(of::<GcReport>);
-    "verifyAudit" => node::verify_audit(ask).await,
+    "verifyAudit" => node::verify_audit(req).await,
         post("/mesh/node/audit/verify", "mesh", Administrator, "Verifies the hash chain of the audit log.")
             .gives(of::<AuditVerification>);
-    "getMesh" => mesh::get_mesh(ask).await,
+    "getMesh" => mesh::get_mesh(req).await,
         get("/mesh/sites", "mesh", Administrator, "The sites of the mesh, as this one sees them.")
             .gives(of::<MeshOverview>);
-    "inviteSite" => mesh::invite_site(ask).await,
+    "inviteSite" => mesh::invite_site(req).await,
         post("/mesh/invitations", "mesh", Administrator, "Invites a site; the answer is the token for its machine, shown once.")
             .takes(of::<InviteReq>, NO_PROJECT).gives(of::<JoinToken>);
-    "inviteSites" => mesh::invite_sites(ask).await,
+    "inviteSites" => mesh::invite_sites(req).await,
         post("/mesh/invitations/batch", "mesh", Administrator, "Invites several sites, all or none. The answer has a token for each.")
             .takes(of::<InviteBatchReq>, NO_PROJECT).gives(of::<InviteBatch>);
-    "listPending" => mesh::list_pending(ask).await,
+    "listPending" => mesh::list_pending(req).await,
         get("/mesh/pending", "mesh", Administrator, "Machines that wait for approval, open invitations, and enrolment keys.")
             .gives(of::<PendingJoins>);
-    "enrolSites" => mesh::enrol_sites(ask).await,
+    "enrolSites" => mesh::enrol_sites(req).await,
         post("/mesh/enrolments", "mesh", Administrator, "Creates an enrolment key, with which any number of machines can ask to join.")
             .takes(of::<EnrolReq>, NO_PROJECT).gives(of::<JoinToken>);
-    "approveSite" => mesh::approve_site(ask).await,
+    "approveSite" => mesh::approve_site(req).await,
         post("/mesh/approvals", "mesh", Administrator, "Approves a waiting machine, named by its fingerprint.")
             .takes(of::<ApproveReq>, NO_PROJECT).gives(of::<NamedSite>);
-    "denySite" => mesh::deny_site(ask).await,
+    "denySite" => mesh::deny_site(req).await,
         post("/mesh/denials", "mesh", Administrator, "Rejects a waiting machine, or withdraws an invitation or an enrolment key.")
             .takes(of::<DenyReq>, NO_PROJECT);
-    "endSite" => mesh::end_site(ask).await,
+    "endSite" => mesh::end_site(req).await,
         post("/mesh/endings", "mesh", Administrator, "Retires or revokes a site. The answer lists the sites it invited and the secrets it may know.")
             .takes(of::<RemoveSiteReq>, NO_PROJECT).gives(of::<RemovalAnswer>);
-    "findLastCopies" => mesh::find_last_copies(ask).await,
+    "findLastCopies" => mesh::find_last_copies(req).await,
         post("/mesh/last-copies", "mesh", Administrator, "The images that the mesh would lose with a site. Changes nothing; the job hand-over copies them to other sites.")
             .takes(of::<LastCopiesReq>, NO_PROJECT).gives(of::<LastCopies>);
-    "labelSite" => mesh::label_site(ask).await,
+    "labelSite" => mesh::label_site(req).await,
         post("/mesh/labels", "mesh", Administrator, "Changes the labels of a site; an empty value removes one. The answer lists all its labels.")
             .takes(of::<SiteLabels>, NO_PROJECT).gives(of::<SiteLabels>);
-    "suspendSite" => mesh::suspend_site(ask).await,
+    "suspendSite" => mesh::suspend_site(req).await,
         post("/mesh/suspensions", "mesh", Administrator, "Suspends another authority until the root key reinstates it.")
             .takes(of::<NamedSite>, NO_PROJECT);
-    "leaveMesh" => mesh::leave_mesh(ask).await,
+    "leaveMesh" => mesh::leave_mesh(req).await,
         post("/mesh/departure", "mesh", Administrator, "Takes this site out of the mesh, once an authority holds all its records.")
             .takes(of::<LeaveReq>, NO_PROJECT).gives(of::<LeaveReceipt>);
-    "showMigration" => mesh::show_migration(ask),
+    "showMigration" => mesh::show_migration(req),
         get("/mesh/migration", "mesh", Administrator, "The data from before this node joined that is not in the mesh yet, and why.")
             .gives(of::<MigrationStatus>);
-    "endMigration" => mesh::end_migration(ask).await,
+    "endMigration" => mesh::end_migration(req).await,
         delete("/mesh/migration", "mesh", Administrator, "Discards the remaining data from before this node joined.");
-    "pingSite" => mesh::ping_site(ask).await,
+    "pingSite" => mesh::ping_site(req).await,
         get("/mesh/ping", "mesh", Administrator, "The round-trip time and the path to a site.")
             .with(&[Param::needed("site", Names::Nothing)]).gives(of::<SitePing>);
-    "testReachability" => mesh::test_reachability(ask).await,
+    "testReachability" => mesh::test_reachability(req).await,
         get("/mesh/reachability", "mesh", Administrator, "Has neighbours dial this site back, and shows its port mapping.")
             .gives(of::<SiteReachability>);
-    "askRoot" => mesh::ask_root(ask).await,
+    "askRoot" => mesh::ask_root(req).await,
         post("/mesh/root/requests", "mesh", Administrator, "Creates a request to be signed on the machine that has the root key.")
             .takes(of::<RootActionReq>, NO_PROJECT).gives(of::<RootSigningRequest>);
-    "hearRoot" => mesh::hear_root(ask).await,
+    "hearRoot" => mesh::receive_root(req).await,
         post("/mesh/root/words", "mesh", Administrator, "Applies a request that the root key has signed.")
             .takes(of::<RootSignedReq>, NO_PROJECT).gives(of::<RootApplied>);
-    "listGrants" => members::list_grants(ask),
+    "listGrants" => members::list_grants(req),
         get("/mesh/projects/{project_name_or_id}/grants", "mesh", project(R::Member, List), "Rights over single repositories of a project.")
             .lists(of::<Grant>);
-    "createGrant" => members::create_grant(ask).await,
+    "createGrant" => members::create_grant(req).await,
         post("/mesh/projects/{project_name_or_id}/grants", "mesh", project(R::Member, Create), "Gives a right over single repositories of a project.")
             .takes(of::<GrantReq>, NO_PROJECT).creates();
-    "deleteGrant" => members::delete_grant(ask).await,
+    "deleteGrant" => members::delete_grant(req).await,
         delete("/mesh/projects/{project_name_or_id}/grants/{grant_id}", "mesh", project(R::Member, Delete), "Removes a right over single repositories.");
-    "getHolders" => artifacts::holders(ask).await,
+    "getHolders" => artifacts::holders(req).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/sites", "mesh", Handler, "Asks each site whether it holds the whole artifact. For accounts that may read it.")
             .gives(of::<ImageHolders>);
-    "setTag" => tags::set(ask).await,
+    "setTag" => tags::set(req).await,
         put("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}", "artifact", project(R::Repository, Push), "Points a tag at a manifest of the repository in one step, as a push would. The tag may exist.")
             .takes(of::<TagTargetReq>, NO_PROJECT);
-    "prefetch" => mirrored::prefetch(ask).await,
+    "prefetch" => mirrored::prefetch(req).await,
         post("/mesh/projects/{project_name_or_id}/prefetch", "mesh", project(R::Artifact, Create), "Fetches an image of another registry or site before anybody needs it.")
             .with(&[Param::needed("image", Names::Image)]).gives(of::<PrefetchReport>);
-    "whyPull" => mirrored::why(ask).await,
+    "whyPull" => mirrored::why(req).await,
         get("/mesh/projects/{project_name_or_id}/why-pull", "mesh", project(R::Repository, Pull), "Explains how a pull of a tag would be answered.")
             .with(&[Param::needed("image", Names::Image)]).gives(of::<PullExplanation>);
-    "deleteFullProject" => project::delete_full(ask).await,
+    "deleteFullProject" => project::delete_full(req).await,
         delete("/mesh/projects/{project_name}", "mesh", Administrator, "Deletes a project with all its content. It can be restored.");
-    "mergeProject" => project::merge(ask, true).await,
-        post("/mesh/projects/{project_name}/merge", "mesh", Administrator, "Merges in the images of projects with the same name that were created at other sites.").of_namesakes();
-    "separateProject" => project::merge(ask, false).await,
-        delete("/mesh/projects/{project_name}/merge", "mesh", Administrator, "Stops merging. Images that were merged already stay.").of_namesakes();
-    "undeleteProject" => project::undelete(ask).await,
+    "mergeProject" => project::merge(req, true).await,
+        post("/mesh/projects/{project_name}/merge", "mesh", Administrator, "Merges in the images of projects with the same name that were created at other sites.").of_same_name();
+    "separateProject" => project::merge(req, false).await,
+        delete("/mesh/projects/{project_name}/merge", "mesh", Administrator, "Stops merging. Images that were merged already stay.").of_same_name();
+    "undeleteProject" => project::undelete(req).await,
         post("/mesh/projects/{project_name}/undelete", "mesh", Administrator, "Restores the last deleted project of this name, with the content that is still stored.")
-            .with(&[Param::text("id", Names::Nothing)]).gives(of::<Undeleted>).of_namesakes();
-    "discardProject" => project::discard(ask).await,
+            .with(&[Param::text("id", Names::Nothing)]).gives(of::<Undeleted>).of_same_name();
+    "discardProject" => project::discard(req).await,
         post("/mesh/projects/{project_name}/discard", "mesh", Administrator, "Confirms the deletion of a project that has unseen pushes.")
-            .with(&[Param::needed("id", Names::Nothing)]).of_namesakes();
-    "listAllRobots" => robots::list_all(ask),
+            .with(&[Param::needed("id", Names::Nothing)]).of_same_name();
+    "listAllRobots" => robots::list_all(req),
         get("/mesh/robots", "mesh", Administrator, "The robots of the system and of all projects. `q` also takes `project` and `level`; `sort=expires` puts those without an expiry last.")
             .lists(of::<OwnedRobot>);
-    "getGroupMembers" => groups::get_group_members(ask),
+    "getGroupMembers" => groups::get_group_members(req),
         get("/mesh/usergroups/{group_id}/members", "mesh", system(R::UserGroup, Read), "The local accounts in a group.")
             .gives(of::<GroupMembers>);
-    "setGroupMembers" => groups::set_group_members(ask).await,
+    "setGroupMembers" => groups::set_group_members(req).await,
         put("/mesh/usergroups/{group_id}/members", "mesh", system(R::UserGroup, Update), "Sets the local accounts in a group.")
             .takes(of::<GroupMembers>, NO_PROJECT).of_all_sites();
-    "setUserDisabled" => users::disable(ask).await,
+    "setUserDisabled" => users::disable(req).await,
         put("/mesh/users/{user_id}/disabled", "mesh", Handler, "Disables or enables an account.")
             .takes(of::<UserDisabledFlag>, NO_PROJECT).of_all_sites();
-    "setUserLoginAt" => users::place(ask).await,
+    "setUserLoginAt" => users::place(req).await,
         put("/mesh/users/{user_id}/login_at", "mesh", Administrator, "Sets the sites where a person can log in, besides the authorities. Empty: the sites of the person's projects.")
             .takes(of::<UserLoginAt>, NO_PROJECT).of_all_sites();
-    "why" => why::answer(ask).await,
+    "why" => why::answer(req).await,
         get("/mesh/why", "mesh", Handler, "Explains why an account may or may not do something with an image. Only its administrators can ask about other accounts.")
-            .with(&[Param::text("principal", Names::Account), Param::needed("action", Names::Nothing), Param::needed("image", Names::Image)]).gives(of::<Why>).surveys();
+            .with(&[Param::text("principal", Names::Account), Param::needed("action", Names::Nothing), Param::needed("image", Names::Image)]).gives(of::<Why>).list_queries();
     "getOpenapi" => system::get_openapi(),
         get("/mesh/openapi.json", "mesh", Nothing, "This document.")
-            .gives(of::<Value>).surveys();
+            .gives(of::<Value>).list_queries();
 };

@@ -9,7 +9,7 @@ use api_types::users::{
 };
 use api_types::{Hidden, time};
 use auth::policy::roles::{PROJECT_VOCABULARY, PUBLIC_PROJECT, ROLES, role_permissions};
-use auth::policy::{Permission, PersonPermit, Resource, Verb};
+use auth::policy::{Permission, Resource, UserPermit, Verb};
 use auth::{ClientSecret, PrincipalKind};
 use model::{Profile, UserEntry};
 use server::Response;
@@ -23,38 +23,38 @@ const READ: Permission = Permission::new(Resource::User, Verb::Read);
 const UPDATE: Permission = Permission::new(Resource::User, Verb::Update);
 const DELETE: Permission = Permission::new(Resource::User, Verb::Delete);
 
-pub(super) fn get_user(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&shown(ask, &found(ask, &person(ask, Some(READ))?)?))
+pub(super) fn get_user(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&shown(req, &found(req, &user(req, Some(READ))?)?))
 }
 
-pub(super) async fn delete_user(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let permit = person(ask, Some(DELETE))?;
-    ask.call.services().accounts.delete_person(&permit, &ask.call.id).await?;
-    let robots = ask.call.services().accounts.robots_made_by(
-        &ask.sight(),
+pub(super) async fn delete_user(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let permit = user(req, Some(DELETE))?;
+    req.call.services().accounts.delete_user(&permit, &req.call.id).await?;
+    let robots = req.call.services().accounts.robots_made_by(
+        &req.visibility(),
         PrincipalKind::User(permit.user()),
-        forwarding::tells(ask.call),
+        forwarding::tells(req.call),
     );
     ApiRequest::json(&RobotsLeft { robots })
 }
 
 /// The id in the path. One that is out of range matches nothing.
-pub(super) fn id(ask: &ApiRequest<'_>, name: &str) -> Result<u32, Error> {
-    Ok(u32::try_from(ask.matched.id(name)?).unwrap_or(u32::MAX))
+pub(super) fn id(req: &ApiRequest<'_>, name: &str) -> Result<u32, Error> {
+    Ok(u32::try_from(req.matched.id(name)?).unwrap_or(u32::MAX))
 }
 
-pub(super) fn person(ask: &ApiRequest<'_>, permission: Option<Permission>) -> Result<PersonPermit, Error> {
-    let permit = ask.call.gate().permit_person(ask.principal(), id(ask, "user_id")?, permission);
-    permit.map_err(|denied| crate::request::refused_by_system(ask.call, denied))
+pub(super) fn user(req: &ApiRequest<'_>, permission: Option<Permission>) -> Result<UserPermit, Error> {
+    let permit = req.call.authorizer().permit_user(req.principal(), id(req, "user_id")?, permission);
+    permit.map_err(|denied| crate::request::refused_by_system(req.call, denied))
 }
 
-fn found(ask: &ApiRequest<'_>, permit: &PersonPermit) -> Result<UserEntry, Error> {
-    let user = ask.visible(|directory| directory.account(permit).cloned());
+fn found(req: &ApiRequest<'_>, permit: &UserPermit) -> Result<UserEntry, Error> {
+    let user = req.visible(|model| model.account(permit).cloned());
     user.ok_or_else(|| error::not_found("user"))
 }
 
-pub(super) fn asker<'a>(ask: &'a ApiRequest<'_>) -> RequestOrigin<'a> {
-    RequestOrigin { auth: ask.call.authenticator(), party: ask.call.party(), request: &ask.call.id }
+pub(super) fn asker<'a>(req: &'a ApiRequest<'_>) -> RequestOrigin<'a> {
+    RequestOrigin { auth: req.call.authenticator(), tenant: req.call.tenant(), request: &req.call.id }
 }
 
 fn secret(hidden: Option<Hidden>) -> ClientSecret {
@@ -63,11 +63,11 @@ fn secret(hidden: Option<Hidden>) -> ClientSecret {
 
 /// Whether the account was made an administrator here, and not by a group of its identity source.
 fn is_appointed(user: &UserEntry) -> bool {
-    user.is.administrator && !user.is.outside.as_ref().is_some_and(|outside| outside.administrator)
+    user.is.administrator && !user.is.outside.as_ref().is_some_and(|external| external.administrator)
 }
 
-fn shown(ask: &ApiRequest<'_>, user: &UserEntry) -> UserResp {
-    let login_at = ask.visible(|directory| directory.login_at(user).cloned());
+fn shown(req: &ApiRequest<'_>, user: &UserEntry) -> UserResp {
+    let login_at = req.visible(|model| model.login_at(user).cloned());
     UserResp {
         email: user.is.email.clone(),
         realname: user.is.real_name.clone(),
@@ -79,8 +79,8 @@ fn shown(ask: &ApiRequest<'_>, user: &UserEntry) -> UserResp {
         disabled: user.is.disabled,
         login_at: login_at.unwrap_or_default(),
         ignore_pulls: user.is.ignore_pulls,
-        oidc_user_meta: ask.visible(|directory| directory.oidc_user(user)),
-        identity: ask.visible(|directory| directory.identity(user)),
+        oidc_user_meta: req.visible(|model| model.oidc_user(user)),
+        identity: req.visible(|model| model.identity(user)),
         creation_time: time(user.is.created),
         update_time: time(user.is.updated),
     }
@@ -101,30 +101,29 @@ fn field<'u>(user: &'u UserEntry, key: &str) -> Option<Field<'u>> {
     })
 }
 
-pub(super) fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let permit = ask.system()?;
-    let (asked, query) = (ask.list()?, ask.call.query()?);
+pub(super) fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let permit = req.system()?;
+    let (asked, query) = (req.list()?, req.call.query()?);
     let (name, email) = (query.one("username")?.unwrap_or_default(), query.one("email")?.unwrap_or_default());
-    let page = ask.visible(|directory| {
-        let users =
-            directory.users(permit).filter(|user| has_piece(&user.name, name) && has_piece(&user.is.email, email));
+    let page = req.visible(|model| {
+        let users = model.users(permit).filter(|user| has_piece(&user.name, name) && has_piece(&user.is.email, email));
         sorted::page(&asked, users.cloned(), field)
     });
-    page.map(|user| shown(ask, &user)).respond(&ask.call.head.uri)
+    page.map(|user| shown(req, &user)).respond(&req.call.head.uri)
 }
 
-pub(super) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let permit = |ask: &ApiRequest<'_>| {
-        let permit = ask.call.gate().permit_create_user(ask.principal());
-        permit.map_err(|denied| crate::request::refused_by_system(ask.call, denied))
+pub(super) async fn create(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let permit = |req: &ApiRequest<'_>| {
+        let permit = req.call.authorizer().permit_create_user(req.principal());
+        permit.map_err(|denied| crate::request::refused_by_system(req.call, denied))
     };
-    permit(ask)?;
-    let asked: UserCreationReq = ask.read().await?;
-    let permit = permit(ask)?;
+    permit(req)?;
+    let asked: UserCreationReq = req.read().await?;
+    let permit = permit(req)?;
     let profile = profile(asked.email, asked.realname, asked.comment);
     let new = NewUser { name: asked.username.unwrap_or_default(), profile, password: secret(asked.password) };
-    let id = Box::pin(ask.call.services().accounts.create_person(&permit, &new, asker(ask))).await?;
-    Ok(ask.created(&format!("/api/v2.0/users/{id}")))
+    let id = Box::pin(req.call.services().accounts.create_user(&permit, &new, asker(req))).await?;
+    Ok(req.created(&format!("/api/v2.0/users/{id}")))
 }
 
 fn profile(email: Option<String>, real_name: Option<String>, comment: Option<String>) -> Profile {
@@ -132,32 +131,32 @@ fn profile(email: Option<String>, real_name: Option<String>, comment: Option<Str
     Profile { email, real_name, comment }
 }
 
-pub(super) fn current(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let user = ask.visible(|directory| directory.own_account().cloned());
-    ApiRequest::json(&shown(ask, &user.ok_or_else(|| error::precondition("a robot is not a user"))?))
+pub(super) fn current(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let user = req.visible(|model| model.own_account().cloned());
+    ApiRequest::json(&shown(req, &user.ok_or_else(|| error::precondition("a robot is not a user"))?))
 }
 
 /// Parses the substring and the page of a search by name.
-pub(super) fn piece(ask: &ApiRequest<'_>, name: &'static str) -> Result<(String, ListQuery), Error> {
-    let query = ask.call.query()?;
+pub(super) fn piece(req: &ApiRequest<'_>, name: &'static str) -> Result<(String, ListQuery), Error> {
+    let query = req.call.query()?;
     let piece = query.one(name)?.filter(|piece| !piece.is_empty());
     let piece = piece.ok_or_else(|| error::bad_request(format!("{name} in query is needed")))?;
-    Ok((piece.to_owned(), ask.list()?))
+    Ok((piece.to_owned(), req.list()?))
 }
 
-pub(super) fn search(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (piece, asked) = piece(ask, "username")?;
-    let page = ask.visible(|directory| {
-        let found = directory.user_names().filter(|(_, name)| has_piece(name, &piece));
+pub(super) fn search(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (piece, asked) = piece(req, "username")?;
+    let page = req.visible(|model| {
+        let found = model.user_names().filter(|(_, name)| has_piece(name, &piece));
         asked.page.of(found.map(|(id, name)| (id, std::sync::Arc::clone(name))))
     });
     let shown = page.map(|(id, name)| UserSearchRespItem { user_id: id.into(), username: name.to_string() });
-    shown.respond(&ask.call.head.uri)
+    shown.respond(&req.call.head.uri)
 }
 
 /// Lists the caller's permissions in a project: none if it is absent or hidden.
-pub(super) fn permissions(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let query = ask.call.query()?;
+pub(super) fn permissions(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
     let is_relative = match query.one("relative")? {
         None | Some("") => false,
         Some(text) => flag(text).ok_or_else(|| error::unprocessable("relative in query must be true or false"))?,
@@ -167,12 +166,12 @@ pub(super) fn permissions(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     };
     let project = scope.strip_prefix("/project/").and_then(|rest| rest.split('/').next()?.parse::<u32>().ok());
     let project = project.ok_or_else(|| error::bad_request("scope must be /project/ followed by a project id"))?;
-    let held: Vec<_> = ask.visible(|directory| {
-        let Some(project) = directory.project_by_id(project) else { return Vec::new() };
+    let held: Vec<_> = req.visible(|model| {
+        let Some(project) = model.project_by_id(project) else { return Vec::new() };
         let known =
             ROLES.iter().flat_map(|role| role_permissions(*role)).chain(PROJECT_VOCABULARY).chain(PUBLIC_PROJECT);
         let known: std::collections::BTreeSet<_> = known.copied().collect();
-        let may = |permission: &Permission| directory.may(*permission, &project.name);
+        let may = |permission: &Permission| model.may(*permission, &project.name);
         known.into_iter().filter(may).collect()
     });
     let pair = |permission: Permission| {
@@ -189,50 +188,50 @@ pub(super) fn permissions(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     ApiRequest::json(&held.into_iter().filter_map(pair).collect::<Vec<_>>())
 }
 
-pub(super) async fn describe(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    person(ask, Some(UPDATE))?;
-    let asked: UserProfile = ask.read().await?;
-    let permit = person(ask, Some(UPDATE))?;
+pub(super) async fn describe(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    user(req, Some(UPDATE))?;
+    let asked: UserProfile = req.read().await?;
+    let permit = user(req, Some(UPDATE))?;
     let has_profile = asked.email.is_some() || asked.realname.is_some() || asked.comment.is_some();
     if has_profile || asked.ignore_pulls.is_none() {
         let profile = profile(asked.email, asked.realname, asked.comment);
-        ask.call.services().accounts.describe_person(&permit, &profile, &ask.call.id).await?;
+        req.call.services().accounts.describe_user(&permit, &profile, &req.call.id).await?;
     }
     if let Some(ignore_pulls) = asked.ignore_pulls {
-        ask.call.services().accounts.set_ignore_pulls(&permit, ignore_pulls, &ask.call.id).await?;
+        req.call.services().accounts.set_ignore_pulls(&permit, ignore_pulls, &req.call.id).await?;
     }
     Ok(ApiRequest::done())
 }
 
-pub(super) async fn promote(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: UserSysAdminFlag = ask.read().await?;
+pub(super) async fn promote(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: UserSysAdminFlag = req.read().await?;
     let flag = asked.sysadmin_flag.unwrap_or_default();
-    let user = id(ask, "user_id")?;
-    ask.call.services().accounts.set_administrator(ask.administrator()?, user, flag, &ask.call.id).await?;
+    let user = id(req, "user_id")?;
+    req.call.services().accounts.set_administrator(req.administrator()?, user, flag, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
-pub(super) async fn place(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: UserLoginAt = ask.read().await?;
-    let user = id(ask, "user_id")?;
-    ask.call.services().accounts.set_login_at(ask.administrator()?, user, &asked.login_at, &ask.call.id).await?;
+pub(super) async fn place(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: UserLoginAt = req.read().await?;
+    let user = id(req, "user_id")?;
+    req.call.services().accounts.set_login_at(req.administrator()?, user, &asked.login_at, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
-pub(super) async fn disable(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    person(ask, Some(UPDATE))?;
-    let asked: UserDisabledFlag = ask.read().await?;
-    let permit = person(ask, Some(UPDATE))?;
-    ask.call.services().accounts.set_disabled(&permit, asked.disabled, &ask.call.id).await?;
+pub(super) async fn disable(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    user(req, Some(UPDATE))?;
+    let asked: UserDisabledFlag = req.read().await?;
+    let permit = user(req, Some(UPDATE))?;
+    req.call.services().accounts.set_disabled(&permit, asked.disabled, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
-pub(super) async fn password(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    person(ask, None)?;
-    let asked: PasswordReq = ask.read().await?;
-    let permit = person(ask, None)?;
+pub(super) async fn password(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    user(req, None)?;
+    let asked: PasswordReq = req.read().await?;
+    let permit = user(req, None)?;
     let old = asked.old_password.map(|old| ClientSecret::new(old.reveal()));
     let password = NewPassword { old, new: secret(asked.new_password) };
-    Box::pin(ask.call.services().accounts.set_password(&permit, &password, asker(ask))).await?;
+    Box::pin(req.call.services().accounts.set_password(&permit, &password, asker(req))).await?;
     Ok(ApiRequest::done())
 }

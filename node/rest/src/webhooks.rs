@@ -21,53 +21,53 @@ use crate::request::ApiRequest;
 use crate::route::{Names, Param, Route, get, of, on_project, post, routes};
 use crate::{error, sorted};
 
-pub(super) const ROUTES: &[Route] = routes! { |ask|
-    "ListExecutionsOfWebhookPolicy" => Box::pin(executions(ask)).await,
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "ListExecutionsOfWebhookPolicy" => Box::pin(executions(req)).await,
         get("/projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/executions", "webhook", on_project(NotificationPolicy, Read),
             "The last 200 finished and the next 200 pending deliveries of a webhook at this site, the newest first.")
             .lists(of::<WebhookExecution>);
-    "ListTasksOfWebhookExecution" => tasks(ask).await,
+    "ListTasksOfWebhookExecution" => tasks(req).await,
         get("/projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/executions/{execution_id}/tasks", "webhook",
             on_project(NotificationPolicy, Read), "The one task of a delivery.")
             .lists(of::<WebhookTask>);
-    "GetLogsOfWebhookTask" => log(ask).await,
+    "GetLogsOfWebhookTask" => log(req).await,
         get("/projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/executions/{execution_id}/tasks/{task_id}/log", "webhook",
             on_project(NotificationPolicy, Read), "The last ten attempts of a delivery.")
             .text();
-    "testWebhook" => Box::pin(test(ask)).await,
+    "testWebhook" => Box::pin(test(req)).await,
         post("/projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/test", "webhook", on_project(NotificationPolicy, Update),
             "Sends a made-up push event at once, and tells how the receiver answered.")
             .gives(of::<WebhookTestResult>);
-    "LastTrigger" => last_triggers(ask).await,
+    "LastTrigger" => last_triggers(req).await,
         get("/projects/{project_name_or_id}/webhook/lasttrigger", "webhook", on_project(NotificationPolicy, Read),
             "For each webhook and event type, the last event in its log.")
-            .gives(of::<Vec<WebhookLastTrigger>>).surveys();
-    "ListWebhookJobs" => Box::pin(jobs(ask)).await,
+            .gives(of::<Vec<WebhookLastTrigger>>).list_queries();
+    "ListWebhookJobs" => Box::pin(jobs(req)).await,
         get("/projects/{project_name_or_id}/webhook/jobs", "webhookjob", on_project(NotificationPolicy, List),
             "The deliveries of the webhook `policy_id`, in Harbor's older form.")
             .with(&[Param::number("policy_id", Names::Nothing), Param::text("status", Names::Nothing)]).lists(of::<WebhookJob>);
-    "GetSupportedEventTypes" => supported(ask),
+    "GetSupportedEventTypes" => supported(req),
         get("/projects/{project_name_or_id}/webhook/events", "webhook", on_project(NotificationPolicy, Read),
             "The event types and formats that webhooks can have.")
             .gives(of::<SupportedWebhookEventTypes>);
 };
 
-fn webhook(ask: &ApiRequest<'_>, id: i64) -> Result<Webhook, Error> {
-    ask.call.services().webhooks.webhooks(ask.project()?, Some(id))?.pop().ok_or_else(|| error::not_found("webhook"))
+fn webhook(req: &ApiRequest<'_>, id: i64) -> Result<Webhook, Error> {
+    req.call.services().webhooks.webhooks(req.project()?, Some(id))?.pop().ok_or_else(|| error::not_found("webhook"))
 }
 
-fn webhook_in_path(ask: &ApiRequest<'_>) -> Result<Webhook, Error> {
-    webhook(ask, ask.matched.id("webhook_policy_id")?)
+fn webhook_in_path(req: &ApiRequest<'_>) -> Result<Webhook, Error> {
+    webhook(req, req.matched.id("webhook_policy_id")?)
 }
 
-async fn delivery_in_path(ask: &ApiRequest<'_>) -> Result<WebhookDelivery, Error> {
-    let (hook, number) = (webhook_in_path(ask)?, u64::try_from(ask.matched.id("execution_id")?).unwrap_or_default());
-    let mut found = ask.call.services().webhooks.webhook_deliveries(ask.project()?, &hook, Some(number)).await?;
+async fn delivery_in_path(req: &ApiRequest<'_>) -> Result<WebhookDelivery, Error> {
+    let (hook, number) = (webhook_in_path(req)?, u64::try_from(req.matched.id("execution_id")?).unwrap_or_default());
+    let mut found = req.call.services().webhooks.webhook_deliveries(req.project()?, &hook, Some(number)).await?;
     found.pop().ok_or_else(|| error::not_found("execution"))
 }
 
-fn page(ask: &ApiRequest<'_>, deliveries: Vec<WebhookDelivery>) -> Result<Paged<WebhookDelivery>, Error> {
-    Ok(sorted::page(&ask.list()?, deliveries.into_iter(), |delivery, key| match key {
+fn page(req: &ApiRequest<'_>, deliveries: Vec<WebhookDelivery>) -> Result<Paged<WebhookDelivery>, Error> {
+    Ok(sorted::page(&req.list()?, deliveries.into_iter(), |delivery, key| match key {
         "id" => Some(Field::Number(number(delivery.number))),
         "status" => Some(Field::Text(delivery.status)),
         "event_type" => Some(Field::Text(delivery.event.kind.name())),
@@ -80,9 +80,9 @@ fn updated(delivery: &WebhookDelivery) -> Time {
     time(delivery.log.last().map_or(delivery.queued, |(at, _)| *at))
 }
 
-async fn executions(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (hook, services, permit) = (webhook_in_path(ask)?, ask.call.services(), ask.project()?);
-    let Paged { items, total, page } = page(ask, services.webhooks.webhook_deliveries(permit, &hook, None).await?)?;
+async fn executions(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (hook, services, permit) = (webhook_in_path(req)?, req.call.services(), req.project()?);
+    let Paged { items, total, page } = page(req, services.webhooks.webhook_deliveries(permit, &hook, None).await?)?;
     let mut shown = Vec::new();
     for delivery in items {
         let count = |status| i64::from(delivery.status == status);
@@ -111,10 +111,10 @@ async fn executions(ask: &ApiRequest<'_>) -> Result<Response, Error> {
             end_time: delivery.ended.map_or(Time::NEVER, time),
         });
     }
-    Paged { items: shown, total, page }.respond(&ask.call.head.uri)
+    Paged { items: shown, total, page }.respond(&req.call.head.uri)
 }
 
-async fn tasks(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+async fn tasks(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let task = |delivery: WebhookDelivery| WebhookTask {
         id: number(delivery.number),
         execution_id: number(delivery.number),
@@ -126,12 +126,12 @@ async fn tasks(ask: &ApiRequest<'_>) -> Result<Response, Error> {
         start_time: time(delivery.queued),
         end_time: delivery.ended.map_or(Time::NEVER, time),
     };
-    page(ask, vec![delivery_in_path(ask).await?])?.map(task).respond(&ask.call.head.uri)
+    page(req, vec![delivery_in_path(req).await?])?.map(task).respond(&req.call.head.uri)
 }
 
-async fn log(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let delivery = delivery_in_path(ask).await?;
-    if ask.matched.id("task_id")? != number(delivery.number) {
+async fn log(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let delivery = delivery_in_path(req).await?;
+    if req.matched.id("task_id")? != number(delivery.number) {
         return Err(error::not_found("task"));
     }
     let mut text = format!("{} queued, with the id {}\n", time(delivery.queued), delivery.event.id);
@@ -143,16 +143,16 @@ async fn log(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     Ok(ApiRequest::text(text))
 }
 
-async fn test(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let outcome = ask.call.services().webhooks.test_webhook(ask.project()?, &webhook_in_path(ask)?).await;
+async fn test(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let outcome = req.call.services().webhooks.test_webhook(req.project()?, &webhook_in_path(req)?).await;
     ApiRequest::json(&outcome.map_err(|why| match why {
         WebhookTestError::Disabled | WebhookTestError::Elsewhere(_) => error::precondition(why.to_string()),
         WebhookTestError::Busy => Error::too_many(5, why.to_string()),
     })?)
 }
 
-async fn last_triggers(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (services, permit, mut all) = (ask.call.services(), ask.project()?, Vec::new());
+async fn last_triggers(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (services, permit, mut all) = (req.call.services(), req.project()?, Vec::new());
     for hook in services.webhooks.webhooks(permit, None)? {
         let deliveries = services.webhooks.webhook_deliveries(permit, &hook, None).await?;
         all.extend(hook.event_types.iter().map(|name| {
@@ -169,14 +169,14 @@ async fn last_triggers(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     ApiRequest::json(&all)
 }
 
-async fn jobs(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (query, services, permit) = (ask.call.query()?, ask.call.services(), ask.project()?);
+async fn jobs(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (query, services, permit) = (req.call.query()?, req.call.services(), req.project()?);
     let id = query.one("policy_id")?.and_then(|id| id.parse().ok());
-    let hook = webhook(ask, id.ok_or_else(|| error::unprocessable("policy_id in query is required, as a number"))?)?;
+    let hook = webhook(req, id.ok_or_else(|| error::unprocessable("policy_id in query is required, as a number"))?)?;
     let statuses: Vec<_> = query.all("status").flat_map(|text| text.split(',')).filter(|it| !it.is_empty()).collect();
     let mut deliveries = services.webhooks.webhook_deliveries(permit, &hook, None).await?;
     deliveries.retain(|it| statuses.is_empty() || statuses.iter().any(|status| status.eq_ignore_ascii_case(it.status)));
-    let (Paged { items, total, page }, mut shown) = (page(ask, deliveries)?, Vec::new());
+    let (Paged { items, total, page }, mut shown) = (page(req, deliveries)?, Vec::new());
     for delivery in items {
         shown.push(WebhookJob {
             id: number(delivery.number),
@@ -189,11 +189,11 @@ async fn jobs(ask: &ApiRequest<'_>) -> Result<Response, Error> {
             update_time: updated(&delivery),
         });
     }
-    Paged { items: shown, total, page }.respond(&ask.call.head.uri)
+    Paged { items: shown, total, page }.respond(&req.call.head.uri)
 }
 
-fn supported(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ask.project()?;
+fn supported(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    req.project()?;
     let formats = |kind: &str, formats: &[&str]| WebhookPayloadFormats {
         notify_type: kind.into(),
         formats: formats.iter().map(|&format| format.into()).collect(),

@@ -141,14 +141,14 @@ impl Receiving {
 
     /// Records a wait for the client and the bytes received. Returns whether the client has been below the minimum rate
     /// for a whole period. Only waiting counts, so a slow local disk does not count against the client.
-    fn trickles(&mut self, waited: Duration, brought: usize) -> bool {
+    fn trickles(&mut self, waited: Duration, fetched: usize) -> bool {
         self.window.0 += waited;
-        self.window.1 = self.window.1.saturating_add(brought);
+        self.window.1 = self.window.1.saturating_add(fetched);
         if self.window.0 < self.idle {
             return false;
         }
-        let (waited, brought) = std::mem::take(&mut self.window);
-        (brought as u128) * 1000 < LEAST_RATE * waited.as_millis()
+        let (waited, fetched) = std::mem::take(&mut self.window);
+        (fetched as u128) * 1000 < LEAST_RATE * waited.as_millis()
     }
 
     /// Collects a body of at most `limit` bytes, within the timeout that otherwise applies to one chunk.
@@ -188,9 +188,9 @@ impl Receiving {
             if length > limit {
                 return Err(Error::too_large(limit as u64, what));
             }
-            if let Some((budget, party)) = budget.take_if(|_| length as u64 > budget::SMALL) {
+            if let Some((budget, tenant)) = budget.take_if(|_| length as u64 > budget::SMALL) {
                 let busy = || Error::too_many(2, "too many large requests are in progress: try again in a moment");
-                share = Some(budget.take(party, limit as u64).ok_or_else(busy)?);
+                share = Some(budget.take(tenant, limit as u64).ok_or_else(busy)?);
             }
             whole.extend_from_slice(&bytes);
         }

@@ -22,21 +22,21 @@ pub struct MemoryBudget(Arc<Mutex<HashMap<Tenant, u64>>>);
 #[derive(Debug)]
 pub struct MemoryShare {
     budget: MemoryBudget,
-    party: Tenant,
+    tenant: Tenant,
     bytes: u64,
 }
 
 impl MemoryBudget {
     /// Takes a share; `None` when the budget is used up. The same amount again is reserved for parties that hold
     /// nothing.
-    pub fn take(&self, party: Tenant, bytes: u64) -> Option<MemoryShare> {
+    pub fn take(&self, tenant: Tenant, bytes: u64) -> Option<MemoryShare> {
         let mut held = self.0.lock();
-        let own = held.get(&party).copied().unwrap_or_default();
+        let own = held.get(&tenant).copied().unwrap_or_default();
         if own >= EACH_PARTY || held.values().sum::<u64>() >= if own == 0 { 2 * IN_ALL } else { IN_ALL } {
             return None;
         }
-        *held.entry(party).or_default() += bytes;
-        Some(MemoryShare { budget: self.clone(), party, bytes })
+        *held.entry(tenant).or_default() += bytes;
+        Some(MemoryShare { budget: self.clone(), tenant, bytes })
     }
 }
 
@@ -59,8 +59,8 @@ impl MemoryShare {
 impl Drop for MemoryShare {
     fn drop(&mut self) {
         let mut held = self.budget.0.lock();
-        if let Some(left @ 1..) = held.remove(&self.party).map(|own| own - self.bytes) {
-            held.insert(self.party, left);
+        if let Some(left @ 1..) = held.remove(&self.tenant).map(|own| own - self.bytes) {
+            held.insert(self.tenant, left);
         }
     }
 }

@@ -60,7 +60,7 @@ pub(super) struct Place {
 
 /// The reason why a connection gets no slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NoPlace {
+pub(super) enum NoSlot {
     /// Its address has reached its share: close it.
     Refused,
     /// All slots are in fair use: retry after [`Intake::changed`].
@@ -109,16 +109,16 @@ impl Intake {
     }
 
     /// Takes a slot for a connection from `address`, at the monotonic time `now`.
-    pub(super) fn place(&self, address: Address, traffic: &Arc<Traffic>, now: Duration) -> Result<Place, NoPlace> {
+    pub(super) fn place(&self, address: Address, traffic: &Arc<Traffic>, now: Duration) -> Result<Place, NoSlot> {
         let (address, mut table) = (address.map(client_network), self.table());
         let own = table.open.get(&address).filter(|_| address.is_some()).map_or(0, BTreeMap::len);
         let is_extra = own >= USUAL;
         if own >= self.per_address {
-            return Err(NoPlace::Refused);
+            return Err(NoSlot::Refused);
         }
         if table.count >= self.all {
             // A connection that waits holds up all behind it, so an extra one may not.
-            let victim = table.victim(own, now).ok_or(if is_extra { NoPlace::Refused } else { NoPlace::Wait })?;
+            let victim = table.victim(own, now).ok_or(if is_extra { NoSlot::Refused } else { NoSlot::Wait })?;
             table.remove(victim);
         }
         table.count += 1;
@@ -185,10 +185,10 @@ mod tests {
             ([(1, 3, !BUSY), (2, 5, !BUSY)], 3, Ok(2)),
             ([(1, 3, !BUSY), (2, 50, BUSY)], 3, Ok(1)),
             ([(1, 40, BUSY), (2, 50, BUSY)], 3, Ok(2)),
-            ([(1, 40, BUSY), (2, 50, BUSY)], 1, Err(NoPlace::Refused)),
-            ([(1, 3, !BUSY), (2, 50, BUSY)], 2, Err(NoPlace::Refused)),
-            ([(1, 3, BUSY), (2, 32, BUSY)], 3, Err(NoPlace::Wait)),
-            ([(0, 50, BUSY), (2, 5, BUSY)], 3, Err(NoPlace::Wait)),
+            ([(1, 40, BUSY), (2, 50, BUSY)], 1, Err(NoSlot::Refused)),
+            ([(1, 3, !BUSY), (2, 50, BUSY)], 2, Err(NoSlot::Refused)),
+            ([(1, 3, BUSY), (2, 32, BUSY)], 3, Err(NoSlot::Wait)),
+            ([(0, 50, BUSY), (2, 5, BUSY)], 3, Err(NoSlot::Wait)),
             ([(0, 50, BUSY), (2, 40, BUSY)], 0, Ok(2)),
         ] {
             let (intake, mut held) = (Intake::new(open[0].1 + open[1].1, 100), Vec::new());

@@ -76,7 +76,7 @@ impl Drop for FailedLogin<'_> {
     fn drop(&mut self) {
         if let Some(name) = self.name {
             let nobody = Principal::anonymous().from(self.call.client.address);
-            self.call.audit().note_failed_login(name, &nobody.actor(), &self.call.id);
+            self.call.audit().log_failed_login(name, &nobody.actor(), &self.call.id);
         }
     }
 }
@@ -86,7 +86,7 @@ impl RequestContext {
     pub fn new(app: Arc<AppState>, origin: Arc<Origin>, head: request::Parts, id: Arc<str>) -> Self {
         let client = Client::new(origin.peer, origin.tls, &head.headers, &app.parts.settings.proxies);
         if let Some(proxy) = client.silent_proxy {
-            app.note_silent_proxy(proxy);
+            app.record_silent_proxy(proxy);
         }
         Self { app, origin, client, head, id, principal: Principal::anonymous(), shown: false, audit_resource: None }
     }
@@ -183,7 +183,7 @@ impl RequestContext {
         let is_workload = matches!(credentials, ClientCredentials::Bearer(token) if token.is_jwt());
         let name = name.or(is_workload.then_some("(workload token)"));
         let mut failed = FailedLogin { call: self, name };
-        let outcome = self.authenticator().authenticate(credentials, self.party()).await;
+        let outcome = self.authenticator().authenticate(credentials, self.tenant()).await;
         failed.name.take_if(|_| !matches!(outcome, Err(AuthError::Invalid | AuthError::Slow(_) | AuthError::Busy)));
         outcome
     }
@@ -252,8 +252,8 @@ impl RequestContext {
     }
 
     /// The issuer of permits.
-    pub fn gate(&self) -> &Authorizer {
-        &self.app.parts.gate
+    pub fn authorizer(&self) -> &Authorizer {
+        &self.app.parts.authorizer
     }
 
     /// The checker of credentials.
@@ -263,8 +263,8 @@ impl RequestContext {
 
     /// The party that the request is accounted to: the client's address, its network, or the forwarding site. The
     /// operator's socket has none.
-    pub fn party(&self) -> Option<IpAddr> {
-        self.through().map(Through::party).or_else(|| self.client.address.map(client_network))
+    pub fn tenant(&self) -> Option<IpAddr> {
+        self.through().map(Through::tenant).or_else(|| self.client.address.map(client_network))
     }
 
     /// The method.
@@ -383,11 +383,11 @@ impl RequestContext {
         name: &RepositoryName,
         help: impl FnOnce() -> Challenge,
     ) -> Result<Permit<R>, Error> {
-        self.gate().permit::<R>(&self.principal, name).map_err(|denied| {
+        self.authorizer().permit::<R>(&self.principal, name).map_err(|denied| {
             let is_token_of_account = denied == AccessDenial::Challenge && !self.principal.is_anonymous();
             if is_token_of_account
                 && self.principal.scope_names(name)
-                && !self.gate().allows(&self.principal, R::ACTION, name)
+                && !self.authorizer().allows(&self.principal, R::ACTION, name)
             {
                 // Another token would not help. The message is the same for an absent project.
                 let advice = "check the name, or ask an administrator of the project";
@@ -400,11 +400,11 @@ impl RequestContext {
 
     /// As [`RequestContext::permit`], for one check among several: no error, no challenge.
     pub fn may<R: RepositoryRight>(&self, name: &RepositoryName) -> Option<Permit<R>> {
-        self.gate().permit::<R>(&self.principal, name).ok()
+        self.authorizer().permit::<R>(&self.principal, name).ok()
     }
 
     pub(super) fn permit_catalog(&self) -> Result<CatalogPermit, Error> {
-        self.gate().permit_catalog(&self.principal).map_err(|denied| self.denied(denied, Challenge::catalog))
+        self.authorizer().permit_catalog(&self.principal).map_err(|denied| self.denied(denied, Challenge::catalog))
     }
 
     /// The error for a refused permit. `help` makes the challenge.

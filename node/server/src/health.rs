@@ -34,9 +34,9 @@ async fn hidden_labels(call: &mut RequestContext) -> Vec<&'static str> {
     }
     let shows = !matches!(call.credentials(), Ok(ClientCredentials::None));
     let is_known = shows && call.identify(Challenge::default).await.is_ok();
-    let administers = is_known && call.gate().permit_administration(&call.principal).is_ok();
+    let administers = is_known && call.authorizer().permit_administration(&call.principal).is_ok();
     let labels = [
-        (OF_UPSTREAM, is_known && call.gate().permit_system(&call.principal, LIST).is_ok()),
+        (OF_UPSTREAM, is_known && call.authorizer().permit_system(&call.principal, LIST).is_ok()),
         (OF_SITE, administers),
         (OF_PEER, administers),
     ];

@@ -57,7 +57,7 @@ pub use respond::respond;
 pub use server::{BindError, BoundAddresses, PeerAcceptor, Server};
 
 /// Pushes of large manifests at the same time. The memory budget bounds the bytes of those that wait.
-const LARGE_PUSHES: WorkLimits = WorkLimits { places: 8, places_each: 1, waiting: 1024, waiting_each: 256 };
+const LARGE_PUSHES: WorkLimits = WorkLimits { slots: 8, slots_each: 1, waiting: 1024, waiting_each: 256 };
 
 /// An HTTP response.
 pub type Response = http::Response<body::Body>;
@@ -158,7 +158,7 @@ pub struct HttpParts {
     /// The handler of all other paths.
     pub api: Arc<dyn Api>,
     /// The authorizer.
-    pub gate: Authorizer,
+    pub authorizer: Authorizer,
     /// The authenticator.
     pub authenticator: Arc<Authenticator>,
     /// Whether the store takes writes.
@@ -190,9 +190,9 @@ pub struct AppState {
     pub large_pushes: WorkSlots,
     readiness: Readiness,
     /// The slots for list queries.
-    pub surveys: WorkSlots,
+    pub list_queries: WorkSlots,
     /// For those of them that wait for manifests of other sites.
-    waiting_surveys: WorkSlots,
+    waiting_list_queries: WorkSlots,
     /// The first proxy seen that does not report whether clients use HTTPS.
     silent_proxy: OnceLock<IpAddr>,
     /// The source of the main listener's certificate, once it serves with TLS.
@@ -214,8 +214,8 @@ impl AppState {
             collected: budget::MemoryBudget::default(),
             large_pushes: WorkSlots::new(LARGE_PUSHES),
             readiness,
-            surveys: list_queries::places(cores),
-            waiting_surveys: WorkSlots::new(list_queries::ASIDE),
+            list_queries: list_queries::places(cores),
+            waiting_list_queries: WorkSlots::new(list_queries::ASIDE),
             silent_proxy: OnceLock::new(),
             certificate: OnceLock::new(),
         })
@@ -228,7 +228,7 @@ impl AppState {
     }
 
     /// Records a proxy that does not report whether clients use HTTPS, unless a public URL is set. The first is logged.
-    fn note_silent_proxy(&self, proxy: IpAddr) {
+    fn record_silent_proxy(&self, proxy: IpAddr) {
         if self.parts.settings.public_url.is_none() && self.silent_proxy.set(proxy).is_ok() {
             tracing::warn!(
                 %proxy,

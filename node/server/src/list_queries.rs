@@ -19,7 +19,7 @@ const WAITING: (usize, usize) = (1024, 128);
 
 /// Limits for lists that have released their slot to wait for other sites; each keeps a thread. Further ones answer
 /// from records.
-pub(super) const ASIDE: WorkLimits = WorkLimits { places: 128, places_each: 32, waiting: 128, waiting_each: 32 };
+pub(super) const ASIDE: WorkLimits = WorkLimits { slots: 128, slots_each: 32, waiting: 128, waiting_each: 32 };
 
 /// The timeouts for getting a slot, and for the query after that.
 const LONGEST: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(30));
@@ -31,7 +31,7 @@ const AGAIN: u32 = 2;
 /// gets at most half of the slots.
 pub fn places(cores: usize) -> WorkSlots {
     let places = cores.saturating_sub(1).max(2);
-    WorkSlots::new(WorkLimits { places, places_each: places / 2, waiting: WAITING.0, waiting_each: WAITING.1 })
+    WorkSlots::new(WorkLimits { slots: places, slots_each: places / 2, waiting: WAITING.0, waiting_each: WAITING.1 })
 }
 
 /// Runs a query in its party's turn.
@@ -43,7 +43,7 @@ pub async fn answer<T: Send + 'static, F: Future<Output = Result<T, Error>>>(
     answer: impl FnOnce(RequestContext) -> F + Send + 'static,
 ) -> Result<T, Error> {
     let own = call.clone();
-    answer_for(&call.app, party(call), move || answer(own)).await
+    answer_for(&call.app, tenant(call), move || answer(own)).await
 }
 
 /// As [`answer`], for work that outlives its request.
@@ -52,20 +52,20 @@ pub async fn answer<T: Send + 'static, F: Future<Output = Result<T, Error>>>(
 /// As [`answer`].
 pub async fn answer_for<T: Send + 'static, F: Future<Output = Result<T, Error>>>(
     app: &AppState,
-    party: Tenant,
+    tenant: Tenant,
     answer: impl FnOnce() -> F + Send + 'static,
 ) -> Result<T, Error> {
     let busy = || Error::too_many(AGAIN, "too many lists and searches are running at once: try again in a moment");
-    let place = tokio::time::timeout(LONGEST.0, app.surveys.take(party)).await;
-    let place = place.map_err(|_| busy())?.map_err(|_| busy())?;
-    let pools = SlotPools { working: app.surveys.clone(), waiting: app.waiting_surveys.clone() };
+    let slot = tokio::time::timeout(LONGEST.0, app.list_queries.take(tenant)).await;
+    let slot = slot.map_err(|_| busy())?.map_err(|_| busy())?;
+    let pools = SlotPools { working: app.list_queries.clone(), waiting: app.waiting_list_queries.clone() };
     // The slot is held until the work has ended, even if nobody waits for it any more.
-    let work = move || async move { pools.run(party, place, tokio::time::timeout(LONGEST.1, answer())).await };
+    let work = move || async move { pools.run(tenant, slot, tokio::time::timeout(LONGEST.1, answer())).await };
     let answered = app.parts.scope.drive("survey", work).await.map_err(Error::internal)?;
     answered.map_err(|_| Error::unavailable(AGAIN, "the search takes too long: narrow it down"))?
 }
 
 /// The party that a request is accounted to.
-pub fn party(call: &RequestContext) -> Tenant {
-    call.projects().party_of(call.principal.kind(), call.party())
+pub fn tenant(call: &RequestContext) -> Tenant {
+    call.projects().tenant_of(call.principal.kind(), call.tenant())
 }

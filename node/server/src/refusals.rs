@@ -25,10 +25,10 @@ fn operation(call: &RequestContext) -> Option<Operation> {
 
 /// Audits a change that was forwarded to another site, with the response status. The change itself is in that site's
 /// log, under the same request id.
-pub fn note_elsewhere(call: &RequestContext, site: &str, status: u16) {
+pub fn log_forwarded_to(call: &RequestContext, site: &str, status: u16) {
     if let Some(operation) = operation(call) {
         let how = json!({ "asked_of": site, "status": status });
-        call.audit().note_travelled(
+        call.audit().log_forwarded(
             (operation, kind_of(call)),
             call.path(),
             (how, status),
@@ -39,10 +39,10 @@ pub fn note_elsewhere(call: &RequestContext, site: &str, status: u16) {
 }
 
 /// Audits a change that another site forwarded here.
-pub fn note_over(call: &RequestContext, site: &str, status: u16) {
+pub fn log_forwarded_from(call: &RequestContext, site: &str, status: u16) {
     if let Some(operation) = operation(call) {
         let how = json!({ "asked_over": site });
-        call.audit().note_travelled(
+        call.audit().log_forwarded(
             (operation, kind_of(call)),
             call.path(),
             (how, status),
@@ -75,7 +75,7 @@ pub(super) fn note(call: &RequestContext, label: &str, error: &Error) {
     };
     let code = error.entries().first().map_or("DENIED", |entry| entry.code);
     let refusal = RefusedRequest { operation, kind, path, repository, route: label, code };
-    call.audit().note_refusal(refusal, &call.principal.actor(), &call.id);
+    call.audit().log_refusal(refusal, &call.principal.actor(), &call.id);
 }
 
 /// The resource type of a request, for the audit log.

@@ -20,8 +20,8 @@ const NOSNIFF: HeaderName = HeaderName::from_static("x-content-type-options");
 pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<Source>) -> Response {
     let begun = app.parts.clock.monotonic();
     let (head, source) = request.into_parts();
-    let brought = head.headers.get(&X_REQUEST_ID).and_then(|value| value.to_str().ok());
-    let id = app.ids.take(brought);
+    let fetched = head.headers.get(&X_REQUEST_ID).and_then(|value| value.to_str().ok());
+    let id = app.ids.take(fetched);
     let mut exchange = origin.traffic.begin(app.metrics(), &id);
     exchange.is_content = head.uri.path().starts_with("/v2/");
     let mut body = Receiving::new(source, app.parts.settings.idle);
@@ -74,7 +74,7 @@ fn within_budget(call: &RequestContext, response: Response) -> Result<Response, 
     if bytes <= crate::budget::SMALL || response.body().is_file() || call.method() != Method::GET {
         return Ok(response);
     }
-    let share = call.app.unread.take(crate::list_queries::party(call), bytes);
+    let share = call.app.unread.take(crate::list_queries::tenant(call), bytes);
     let share =
         share.ok_or_else(|| Error::too_many(1, "too many large answers are unread: read them, then ask again"))?;
     Ok(response.map(|body| body.counted(share)))

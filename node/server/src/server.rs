@@ -25,13 +25,13 @@ use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 
 use crate::body::Source;
 use crate::client::Peer;
-use crate::connection_limits::{Intake, NoPlace, Place};
+use crate::connection_limits::{Intake, NoSlot, Place};
 use crate::counted::Counted;
 use crate::respond::respond;
 use crate::sendfile::{PartQueue, SendfileStream};
 use crate::tls::TlsError;
 use crate::traffic::{Look, Traffic};
-use crate::wake_filter::seldom;
+use crate::wake_filter::only_when_woken;
 use crate::{AppState, Origin, Surface, operator, tls};
 
 /// Largest head of an HTTP/1.1 request, and largest block read of a body.
@@ -221,7 +221,7 @@ impl Server {
             let _ = app.certificate.set(certificate);
         }
         for (listener, intake) in self.listeners {
-            let door = ListenerState {
+            let admission = ListenerState {
                 app: Arc::clone(app),
                 scope: scope.clone(),
                 intake,
@@ -233,9 +233,11 @@ impl Server {
                 Listener::Tcp { socket, tls, surface } => {
                     let address = socket.local_addr().map(|address| address.to_string()).unwrap_or_default();
                     let listener = socket.listen(BACKLOG).map_err(|source| BindError::Address { address, source })?;
-                    scope.spawn("accept", async move { door.tcp(listener, tls, surface).await });
+                    scope.spawn("accept", async move { admission.tcp(listener, tls, surface).await });
                 }
-                Listener::Unix(listener) => scope.spawn("accept operator", async move { door.unix(listener).await }),
+                Listener::Unix(listener) => {
+                    scope.spawn("accept operator", async move { admission.unix(listener).await })
+                }
             }
         }
         let (app, stop) = (Arc::clone(app), scope.clone());
@@ -303,8 +305,8 @@ impl ListenerState {
             let one = Some(peer.ip()).filter(|peer| !self.app.parts.settings.proxies.have(*peer));
             let origin = self.origin(surface.clone(), tls.is_some(), local, Some(Peer::new(peer)));
             let Some(place) = self.place(one, &origin).await else { continue };
-            let (door, tls) = (self.clone(), tls.clone());
-            self.scope.spawn("connection", async move { door.connection(stream, tls, origin, place).await });
+            let (admission, tls) = (self.clone(), tls.clone());
+            self.scope.spawn("connection", async move { admission.connection(stream, tls, origin, place).await });
         }
     }
 
@@ -323,8 +325,8 @@ impl ListenerState {
             };
             let origin = self.origin(Surface::Socket, false, None, None);
             let Some(place) = self.place(None, &origin).await else { continue };
-            let door = self.clone();
-            self.scope.spawn("operator connection", async move { door.http(stream, None, origin, place).await });
+            let admission = self.clone();
+            self.scope.spawn("operator connection", async move { admission.http(stream, None, origin, place).await });
         }
     }
 
@@ -333,8 +335,8 @@ impl ListenerState {
         loop {
             match self.intake.place(address, &origin.traffic, self.app.clock().monotonic()) {
                 Ok(place) => return Some(place),
-                Err(NoPlace::Refused) => break,
-                Err(NoPlace::Wait) => tokio::select! {
+                Err(NoSlot::Refused) => break,
+                Err(NoSlot::Wait) => tokio::select! {
                     () = self.intake.changed() => {}
                     () = self.scope.stopping() => return None,
                 },
@@ -433,11 +435,11 @@ impl ListenerState {
         let mut connection = Box::pin(builder.serve_connection(stream, service));
         let ended = tokio::select! {
             ended = &mut connection => ended.map_err(|error| error.to_string()),
-            () = seldom(place.evicted()) => {
+            () = only_when_woken(place.evicted()) => {
                 metrics.refused("evicted");
                 Err("closed to make room for another client".into())
             }
-            why = seldom(self.watch(&origin.traffic)) => {
+            why = only_when_woken(self.watch(&origin.traffic)) => {
                 connection.as_mut().graceful_shutdown();
                 self.wind_down(connection, why).await
             }
@@ -483,7 +485,7 @@ impl ListenerState {
                 () = self.scope.stopping() => return End::Stopping,
             }
             let now = traffic.look();
-            if let Some(end) = judge(before, now, self.times.idle) {
+            if let Some(end) = evaluate(before, now, self.times.idle) {
                 return end;
             }
             before = Some(now);
@@ -506,7 +508,7 @@ enum End {
 
 /// Decides whether a connection must end, from two samples taken `idle` apart (`before`: `None` on the first, which
 /// comes after the timeout for a head).
-fn judge(before: Option<Look>, now: Look, idle: Duration) -> Option<End> {
+fn evaluate(before: Option<Look>, now: Look, idle: Duration) -> Option<End> {
     if now.requests == 0 {
         return Some(End::Idle);
     }
@@ -582,19 +584,19 @@ mod tests {
 
     #[test]
     fn who_never_asks_and_who_stops_asking_must_go() {
-        assert_eq!(judge(None, look(5, 0, 0, 0), IDLE), Some(End::Idle));
-        assert_eq!(judge(None, look(5, 1, 0, 0), IDLE), None);
-        assert_eq!(judge(Some(look(5, 1, 0, 0)), look(5, 1, 0, 0), IDLE), Some(End::Idle));
-        assert_eq!(judge(Some(look(5, 1, 0, 0)), look(9, 2, 0, 0), IDLE), None);
-        assert_eq!(judge(Some(look(5, 1, 0, 0)), look(9, 1, 0, 0), IDLE), Some(End::Idle), "pings ask for nothing");
-        assert_eq!(judge(Some(look(5, 1, 1, 0)), look(9, 1, 0, 0), IDLE), None, "it was busy a moment ago");
+        assert_eq!(evaluate(None, look(5, 0, 0, 0), IDLE), Some(End::Idle));
+        assert_eq!(evaluate(None, look(5, 1, 0, 0), IDLE), None);
+        assert_eq!(evaluate(Some(look(5, 1, 0, 0)), look(5, 1, 0, 0), IDLE), Some(End::Idle));
+        assert_eq!(evaluate(Some(look(5, 1, 0, 0)), look(9, 2, 0, 0), IDLE), None);
+        assert_eq!(evaluate(Some(look(5, 1, 0, 0)), look(9, 1, 0, 0), IDLE), Some(End::Idle), "pings ask for nothing");
+        assert_eq!(evaluate(Some(look(5, 1, 1, 0)), look(9, 1, 0, 0), IDLE), None, "it was busy a moment ago");
     }
 
     #[test]
     fn slow_is_no_fault_and_still_is() {
-        assert_eq!(judge(Some(look(5, 1, 1, 0)), look(5, 1, 1, 10), IDLE), None, "a handler may take its time");
-        assert_eq!(judge(Some(look(5, 1, 1, 0)), look(6, 1, 1, 70), IDLE), None, "bytes moved");
-        assert_eq!(judge(Some(look(5, 1, 1, 0)), look(5, 1, 1, 70), IDLE), Some(End::Stalled));
-        assert_eq!(judge(Some(look(5, 1, 1, 0)), look(9, 1, 1, 120), IDLE), Some(End::Stalled));
+        assert_eq!(evaluate(Some(look(5, 1, 1, 0)), look(5, 1, 1, 10), IDLE), None, "a handler may take its time");
+        assert_eq!(evaluate(Some(look(5, 1, 1, 0)), look(6, 1, 1, 70), IDLE), None, "bytes moved");
+        assert_eq!(evaluate(Some(look(5, 1, 1, 0)), look(5, 1, 1, 70), IDLE), Some(End::Stalled));
+        assert_eq!(evaluate(Some(look(5, 1, 1, 0)), look(9, 1, 1, 120), IDLE), Some(End::Stalled));
     }
 }

@@ -18,7 +18,7 @@ pub struct Through {
 impl Through {
     /// The party that such requests are accounted to: a site has a log-in limit, as an address has.
     #[must_use]
-    pub fn party(&self) -> IpAddr {
+    pub fn tenant(&self) -> IpAddr {
         let [a, b, c, d, e, f, g, ..] = self.caller.node.0;
         IpAddr::V6(Ipv6Addr::from([0xfd, a, b, c, d, e, f, g, 0, 0, 0, 0, 0, 0, 0, 0]))
     }

@@ -37,7 +37,7 @@ async fn get(call: &mut RequestContext) -> Result<Response, Error> {
     }
     call.identify(Challenge::administration).await?;
     if matches!(call.credentials(), Ok(ClientCredentials::Basic { .. } | ClientCredentials::Bearer(_))) {
-        call.audit().note_login(&call.principal.actor(), &call.id);
+        call.audit().log_login(&call.principal.actor(), &call.id);
     }
     let scopes = scopes(call.query()?.all("scope"));
     issue(call, &call.principal, call.credentials().ok(), &scopes).await
@@ -60,7 +60,7 @@ async fn post(call: &RequestContext, body: &mut Receiving) -> Result<Response, E
     let checked = call.check(name, password).await;
     let principal =
         checked.map_err(|error| call.not_let_in(error, &ClientSecret::new(password), Challenge::administration()))?;
-    call.audit().note_login(&principal.actor(), &call.id);
+    call.audit().log_login(&principal.actor(), &call.id);
     let shown = ClientCredentials::Basic { name: name.to_owned(), password: ClientSecret::new(password) };
     let scopes = scopes(form.all("scope"));
     issue(call, &principal, Some(shown), &scopes).await
@@ -76,9 +76,9 @@ async fn issue(
     for (at, scope) in asked.chunks(1).enumerate() {
         // Each scope may be compared with thousands of grants.
         if at > 0 {
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
-        granted.extend(call.gate().grant(principal, scope));
+        granted.extend(call.authorizer().grant(principal, scope));
     }
     let deletes = |scope: &TokenScope| matches!(scope, TokenScope::Repository { actions, .. } if actions.contains(&RepositoryAction::Delete));
     let needs_authority = granted.iter().any(deletes) && call.site().deletes_only_its_own();

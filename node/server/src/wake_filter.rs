@@ -23,7 +23,7 @@ impl Wake for Alarm {
 }
 
 /// The same future, for one that is seldom ready.
-pub(super) async fn seldom<T>(future: impl Future<Output = T>) -> T {
+pub(super) async fn only_when_woken<T>(future: impl Future<Output = T>) -> T {
     let (mut future, mut alarm) = (pin!(future), None::<Arc<Alarm>>);
     poll_fn(|cx| {
         if alarm.as_ref().is_some_and(|set| set.task.will_wake(cx.waker()) && !set.has_rung.load(Ordering::Acquire)) {
@@ -54,6 +54,6 @@ mod tests {
             }
             send.send(7).unwrap();
         };
-        assert_eq!((tokio::join!(seldom(counted), busy).0, polls.get()), (Ok(7), 2));
+        assert_eq!((tokio::join!(only_when_woken(counted), busy).0, polls.get()), (Ok(7), 2));
     }
 }

@@ -31,12 +31,12 @@ const TRY_AGAIN: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub(super) struct MeshRuntimeConfig {
     pub(super) config: Arc<Config>,
-    pub(super) world: Environment,
+    pub(super) env: Environment,
     pub(super) site: Arc<Site>,
     pub(super) secret: NodeSecret,
     pub(super) admin: Arc<admin::Admin>,
     pub(super) store: Arc<Store>,
-    pub(super) directory: Arc<Model>,
+    pub(super) model: Arc<Model>,
     /// The scope of the work done for peers.
     pub(super) scope: TaskScope,
 }
@@ -54,30 +54,30 @@ struct Running {
 
 impl MeshRuntime {
     /// Starts the mesh runtime if the configuration has an address for it: at once, or as soon as its port is free.
-    pub(super) async fn take(mut means: MeshRuntimeConfig) -> Result<Self, MeshStart> {
+    pub(super) async fn take(mut runtime_config: MeshRuntimeConfig) -> Result<Self, MeshStart> {
         let (taken, tries) = (Arc::new(OnceLock::new()), TaskScope::new());
-        if means.config.mesh.listen.is_none() && is_to_take_part(&means.store).await? {
+        if runtime_config.config.mesh.listen.is_none() && is_to_take_part(&runtime_config.store).await? {
             tracing::info!(
                 listen = USUAL_MESH_LISTEN,
                 "this node has joined a mesh and mesh.listen is not set: using the default port"
             );
-            Arc::make_mut(&mut means.config).mesh.listen = Some(USUAL_MESH_LISTEN.into());
+            Arc::make_mut(&mut runtime_config.config).mesh.listen = Some(USUAL_MESH_LISTEN.into());
         }
         let part = Self { taken: Arc::clone(&taken), tries: tries.clone() };
-        let Some(Ok(listen)) = means.config.mesh.listen.as_ref().map(|text| text.parse::<SocketAddr>()) else {
+        let Some(Ok(listen)) = runtime_config.config.mesh.listen.as_ref().map(|text| text.parse::<SocketAddr>()) else {
             return Ok(part);
         };
-        match Running::take(&means, listen).await {
+        match Running::take(&runtime_config, listen).await {
             Ok(now) => drop(taken.set(now)),
             Err(error) if is_in_use(&error) => {
                 tracing::error!(%error,
                     "this node can't connect to its mesh until that port is free; it still serves clients");
-                means
+                runtime_config
                     .site
                     .is_kept_out(Some(format!("{error}: stop the program that uses the port, or change mesh.listen")));
                 part.tries.spawn("part in the mesh", async move {
                     tokio::select! {
-                        () = until_taken(means, listen, &taken) => {}
+                        () = until_taken(runtime_config, listen, &taken) => {}
                         () = tries.stopping() => {}
                     }
                 });
@@ -119,18 +119,18 @@ fn is_in_use(error: &MeshStart) -> bool {
     matches!(error, MeshStart::Endpoint(EndpointError::Socket(_, cause)) if cause.kind() == io::ErrorKind::AddrInUse)
 }
 
-async fn until_taken(means: MeshRuntimeConfig, listen: SocketAddr, taken: &OnceLock<Running>) {
+async fn until_taken(runtime_config: MeshRuntimeConfig, listen: SocketAddr, taken: &OnceLock<Running>) {
     loop {
-        means.world.clock.sleep(TRY_AGAIN).await;
-        match Running::take(&means, listen).await {
+        runtime_config.env.clock.sleep(TRY_AGAIN).await;
+        match Running::take(&runtime_config, listen).await {
             Ok(now) => {
-                means.site.is_kept_out(None);
+                runtime_config.site.is_kept_out(None);
                 return drop(taken.set(now));
             }
             Err(error) if is_in_use(&error) => {}
             Err(error) => {
                 tracing::error!(%error, "this node is not connected to its mesh");
-                means.site.is_kept_out(Some(error.to_string()));
+                runtime_config.site.is_kept_out(Some(error.to_string()));
             }
         }
     }
@@ -138,20 +138,20 @@ async fn until_taken(means: MeshRuntimeConfig, listen: SocketAddr, taken: &OnceL
 
 impl Running {
     /// Opens the endpoint and starts the member.
-    async fn take(means: &MeshRuntimeConfig, listen: SocketAddr) -> Result<Self, MeshStart> {
-        let MeshRuntimeConfig { config, world, site, secret, admin, store, directory, scope } = means;
+    async fn take(runtime_config: &MeshRuntimeConfig, listen: SocketAddr) -> Result<Self, MeshStart> {
+        let MeshRuntimeConfig { config, env, site, secret, admin, store, model, scope } = runtime_config;
         let at = mesh::endpoint::EndpointConfig {
             listen_tcp: Some(listen),
             newcomers: site.may_issue(),
             ..mesh::endpoint::EndpointConfig::new(listen)
         };
-        let door = Arc::new(SiteAdmission {
+        let admission = Arc::new(SiteAdmission {
             store: Arc::clone(store),
             records: Arc::clone(site.records()),
-            clock: Arc::clone(&world.clock),
+            clock: Arc::clone(&env.clock),
         });
-        let endpoint = Arc::new(Endpoint::open(at, secret, door, Arc::clone(&world.clock), &*world.entropy)?);
-        tunnels::ProxyTunnels::install(&endpoint, config, &world.clock);
+        let endpoint = Arc::new(Endpoint::open(at, secret, admission, Arc::clone(&env.clock), &*env.entropy)?);
+        tunnels::ProxyTunnels::install(&endpoint, config, &env.clock);
         let names = config.mesh.names().into_iter().map(|name| names::said(&name));
         let addresses: Vec<String> =
             names.chain(advertised(config).iter().map(ToString::to_string)).take(presence::MAX_ADDRESSES).collect();
@@ -160,12 +160,12 @@ impl Running {
         let blobs = Arc::new(SiteBlobs {
             store: Arc::clone(store),
             site: Arc::clone(site),
-            directory: Arc::clone(directory),
+            model: Arc::clone(model),
             scope: scope.clone(),
         });
         // Peer addresses are only hints: a node without any is found by its peers, or finds them from its own stored
         // data.
-        let seeds = identity::seeds(&*world.fs, &config.storage.data, &world.entropy).unwrap_or_else(|error| {
+        let seeds = identity::seeds(&*env.fs, &config.storage.data, &env.entropy).unwrap_or_else(|error| {
             tracing::warn!(%error, "the peer addresses saved when this site joined can't be read");
             None
         });
@@ -174,11 +174,11 @@ impl Running {
         let news =
             seeds.held().into_iter().filter(|grant| trust.grant(&grant.record.id()).is_none()).collect::<Vec<_>>();
         if !news.is_empty()
-            && let Err(error) = site.records().take_in(news).await
+            && let Err(error) = site.records().ingest(news).await
         {
             tracing::warn!(%error, "the invitation's grants can't be stored now; other sites will send them again");
         }
-        let damage = DamageChecks::new(Arc::clone(&blobs), Arc::clone(&world.clock), config.scrub.rate.0);
+        let damage = DamageChecks::new(Arc::clone(&blobs), Arc::clone(&env.clock), config.scrub.rate.0);
         let member = MeshMember::start(MemberParts {
             secret: secret.clone(),
             mesh: MeshId::of(&store.meta().membership().root),
@@ -188,8 +188,8 @@ impl Running {
             giver: Arc::new(BlobServer::new(Arc::clone(&blobs) as Arc<_>, blobs)),
             seeds: seeds.sites,
             beacon: beacon(config, endpoint.local_addr().unwrap_or(listen)),
-            clock: Arc::clone(&world.clock),
-            entropy: Arc::clone(&world.entropy),
+            clock: Arc::clone(&env.clock),
+            entropy: Arc::clone(&env.entropy),
         })
         .await?;
         if config.mesh.port_mapping {
@@ -251,7 +251,7 @@ fn fields(admin: &admin::Admin, addresses: &[String]) -> presence::PresenceField
     let Poll::Ready(Ok(status)) = status.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
         return fields;
     };
-    let ailment = status.ailment().unwrap_or_default();
+    let problem = status.problem().unwrap_or_default();
     fields.version = status.version;
     fields.disk_total = status.disk.total;
     fields.disk_used = status.disk.total.saturating_sub(status.disk.available);
@@ -262,7 +262,7 @@ fn fields(admin: &admin::Admin, addresses: &[String]) -> presence::PresenceField
         tags: status.counts.tags,
         blobs: status.counts.blobs,
     };
-    fields.last_error = cut(ailment);
+    fields.last_error = cut(problem);
     fields
 }
 

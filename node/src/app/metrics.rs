@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use admin::Admin;
-use base::telemetry::{Gauges, ProxyNumbers, TrafficLabels, TrafficNumbers, UpstreamNumbers};
+use base::telemetry::{Gauges, ProxyMetrics, TrafficLabels, TrafficMetrics, UpstreamMetrics};
 use base::workers::TaskScope;
 use cache::ProxyCache;
 use client::UpstreamStatistics;
@@ -15,11 +15,11 @@ use wiring::Handles;
 /// Makes the metrics read from the node's components.
 pub(super) fn watch(node: &Handles, admin: &Arc<Admin>, scopes: [TaskScope; 3]) {
     let (counted, fetch, cache) = (node.transfers.clone(), node.transfers.clone(), node.cache.clone());
-    node.metrics.watch_traffic(move || traffic_numbers(&counted));
+    node.metrics.watch_traffic(move || traffic_metrics(&counted));
     // Weak, because the service holds the metrics.
     let admin = Arc::downgrade(admin);
     node.metrics.watch(move || admin.upgrade().map(|admin| gauges(&admin, &fetch, &scopes)).unwrap_or_default());
-    node.metrics.watch_proxy(move || proxy_numbers(&cache));
+    node.metrics.watch_proxy(move || proxy_metrics(&cache));
 }
 
 /// Reads the current gauges. The embedded engine answers reads at once; the values of one that does not are left out.
@@ -45,18 +45,18 @@ fn gauges(admin: &Admin, fetch: &Transfers, scopes: &[TaskScope]) -> Gauges {
     }
 }
 
-fn traffic_numbers(fetch: &Transfers) -> TrafficNumbers {
+fn traffic_metrics(fetch: &Transfers) -> TrafficMetrics {
     let traffic = fetch.site_traffic();
     let labelled = |it: &TrafficCount| {
         (TrafficLabels::new(&it.peer, it.direction.name(), it.link.name(), it.class.name()), it.bytes)
     };
     let counts = traffic.counts.iter().map(labelled).collect();
-    TrafficNumbers { counts, saved_on_uplink: traffic.saved_on_uplink, relayed: traffic.relayed }
+    TrafficMetrics { counts, saved_on_uplink: traffic.saved_on_uplink, relayed: traffic.relayed }
 }
 
-fn proxy_numbers(mirror: &ProxyCache) -> ProxyNumbers {
-    let totals = mirror.totals();
-    ProxyNumbers {
+fn proxy_metrics(cache: &ProxyCache) -> ProxyMetrics {
+    let totals = cache.totals();
+    ProxyMetrics {
         hits: totals.hits,
         misses: totals.misses,
         stale: totals.stale,
@@ -65,12 +65,12 @@ fn proxy_numbers(mirror: &ProxyCache) -> ProxyNumbers {
         requests: totals.requests,
         evicted: totals.evicted,
         held: totals.held,
-        upstreams: totals.upstreams.into_iter().map(|(name, how)| (name, upstream_numbers(&how))).collect(),
+        upstreams: totals.upstreams.into_iter().map(|(name, how)| (name, upstream_metrics(&how))).collect(),
     }
 }
 
-fn upstream_numbers(how: &UpstreamStatistics) -> UpstreamNumbers {
-    UpstreamNumbers {
+fn upstream_metrics(how: &UpstreamStatistics) -> UpstreamMetrics {
+    UpstreamMetrics {
         remaining: how.allowance.map(|allowance| allowance.remaining),
         connections: how.connections,
         waits: how.waits,

@@ -10,7 +10,7 @@ pub struct OpenedStorage {
     /// The facade.
     pub store: Arc<Store>,
     /// The disk space accounting.
-    pub room: DiskSpace,
+    pub disk: DiskSpace,
     /// Snapshots of the metadata.
     pub snapshots: Snapshots,
     /// Whether the storage accepts writes.
@@ -40,21 +40,21 @@ impl OpenedStorage {
     ///
     /// # Errors
     /// [`ServeError`]; [`ServeError::NoMetadata`] when there is content and no metadata.
-    pub fn open(config: &Config, world: &Environment, scope: &TaskScope) -> Result<Self, ServeError> {
-        Self::open_with(config, world, scope, Absent::MeansFresh)
+    pub fn open(config: &Config, env: &Environment, scope: &TaskScope) -> Result<Self, ServeError> {
+        Self::open_with(config, env, scope, Absent::MeansFresh)
     }
 
     pub(super) fn open_with(
         config: &Config,
-        world: &Environment,
+        env: &Environment,
         scope: &TaskScope,
         absent: Absent,
     ) -> Result<Self, ServeError> {
-        let Environment { fs, clock, entropy } = world;
+        let Environment { fs, clock, entropy } = env;
         let data = &config.storage.data;
         let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
         let lock = lock(&**fs, data)?;
-        pre_join::complete(config, world)?;
+        pre_join::complete(config, env)?;
         check_metadata(&**fs, data, absent)?;
         make_directories(&**fs, data).map_err(unusable)?;
         let signed = fs.file_len(&data.join(METADATA)).map_err(unusable)?.is_some();
@@ -74,7 +74,7 @@ impl OpenedStorage {
             scope: engines.clone(),
         };
         let meta = Arc::new(MetaStore::open_after(options, audit.last())?);
-        let room =
+        let disk =
             DiskSpace::open(Arc::clone(fs), data.clone(), room_limits(config), Arc::clone(clock)).map_err(unusable)?;
         let blobs = FileBlobs::open(Arc::clone(fs), data, Arc::clone(clock), scope.clone(), health.clone());
         let uploads = Uploads::recover(OpenUploads {
@@ -84,7 +84,7 @@ impl OpenedStorage {
             entropy: Arc::clone(entropy),
             scope: scope.clone(),
             health: health.clone(),
-            room: room.clone(),
+            room: disk.clone(),
             limits: upload_limits(config),
         })
         .map_err(unusable)?;
@@ -95,13 +95,13 @@ impl OpenedStorage {
             blobs: Arc::new(blobs.map_err(unusable)?),
             uploads,
             health: health.clone(),
-            room: room.clone(),
+            room: disk.clone(),
         };
         let store = Arc::new(Store::new(engines_of_store, leases(config), Arc::clone(clock)));
         if pre_join::is_there(&**fs, data).map_err(unusable)? {
             store.spare(SparedBlobs::All);
         }
-        Ok(Self { store, room, snapshots, health, audit, engines, secret, _lock: lock })
+        Ok(Self { store, disk, snapshots, health, audit, engines, secret, _lock: lock })
     }
 }
 

@@ -20,18 +20,18 @@ const CACHES: &str = "caches";
 const CACHE: usize = 8 * 1024 * 1024;
 
 /// Completes a committed join, if there is one.
-pub(super) fn complete(config: &Config, world: &Environment) -> Result<(), ServeError> {
-    let (fs, data) = (&*world.fs, &config.storage.data);
-    let Some(membership) = identity::decided(fs, data, &world.entropy)? else { return Ok(()) };
+pub(super) fn complete(config: &Config, env: &Environment) -> Result<(), ServeError> {
+    let (fs, data) = (&*env.fs, &config.storage.data);
+    let Some(membership) = identity::decided(fs, data, &env.entropy)? else { return Ok(()) };
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
     let (aside, meta) = (data.join(FOLDER), data.join(METADATA));
     set_aside(fs, data, &aside).map_err(unusable)?;
     if fs.file_len(&meta).map_err(unusable)?.is_none() {
-        let secret = identity::decided_secret(config.storage.key.as_deref(), fs, data, &world.entropy)?;
-        let author = Author::new(secret, membership, Arc::clone(&world.entropy));
+        let secret = identity::decided_secret(config.storage.key.as_deref(), fs, data, &env.entropy)?;
+        let author = Author::new(secret, membership, Arc::clone(&env.entropy));
         MetaStore::make(fs, &meta, config.storage.sync == config::Sync::On, &author)?;
     }
-    Ok(identity::take_on(fs, data, &aside, &world.entropy)?)
+    Ok(identity::take_on(fs, data, &aside, &env.entropy)?)
 }
 
 /// Moves the metadata and its related files aside. Once it has moved, any file at its old path is the new metadata.
@@ -64,10 +64,10 @@ pub(super) fn is_there(fs: &dyn FileSystem, data: &Path) -> io::Result<bool> {
 /// Opens the pre-join metadata; `None`: the node never joined, or all of it was imported. Its writer runs in `scope`.
 pub(super) fn open(
     config: &Config,
-    world: &Environment,
+    env: &Environment,
     scope: &TaskScope,
 ) -> Result<Option<Arc<MetaStore>>, ServeError> {
-    let (fs, data) = (&*world.fs, &config.storage.data);
+    let (fs, data) = (&*env.fs, &config.storage.data);
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
     if !is_there(fs, data).map_err(unusable)? {
         return Ok(None);
@@ -78,9 +78,9 @@ pub(super) fn open(
     let had_another = fs.file_len(&old).map_err(unusable)?.is_some();
     let same = || config.storage.key.clone().unwrap_or_else(|| identity::key_file(data));
     let key = if had_another { old } else { same() };
-    let author = identity::open_by(Some(&key), fs, &aside, &world.entropy, world.clock.now(), true)?;
+    let author = identity::open_by(Some(&key), fs, &aside, &env.entropy, env.clock.now(), true)?;
     let options = OpenMetaStore {
-        fs: Arc::clone(&world.fs),
+        fs: Arc::clone(&env.fs),
         path: aside.join(METADATA),
         cache: CACHE,
         sync: config.storage.sync == config::Sync::On,

@@ -76,7 +76,7 @@ impl Admission for Shut {
         Vec::new()
     }
 
-    fn judge(&self, _: NodeKey, _: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
+    fn evaluate(&self, _: NodeKey, _: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
         Box::pin(async { Ok(HandshakeResult::Refused("a joining node accepts no peers")) })
     }
 }
@@ -85,46 +85,46 @@ impl Admission for Shut {
 /// `tell` receives instructions for the user meanwhile.
 pub fn join_mesh(
     config: &Config,
-    world: &Environment,
+    env: &Environment,
     token: &str,
     with_data: bool,
     tell: &mut dyn FnMut(&str),
 ) -> Result<String, ServeError> {
     let runtime = runtime()?;
     let joined = runtime.block_on(async {
-        if with_data && knows_something(config, world)? {
-            take_up_with_data(config, world, token, tell).await
+        if with_data && knows_something(config, env)? {
+            take_up_with_data(config, env, token, tell).await
         } else {
-            take_up(config, world, token, tell).await
+            take_up(config, env, token, tell).await
         }
     });
     runtime.shutdown_timeout(Duration::from_secs(1));
     joined
 }
 
-fn knows_something(config: &Config, world: &Environment) -> Result<bool, ServeError> {
+fn knows_something(config: &Config, env: &Environment) -> Result<bool, ServeError> {
     let data = &config.storage.data;
-    let len = world.fs.file_len(&data.join(METADATA));
+    let len = env.fs.file_len(&data.join(METADATA));
     Ok(len.map_err(|error| ServeError::Data(data.display().to_string(), error))?.is_some())
 }
 
 /// See [`join_mesh`].
 pub(super) async fn take_up(
     config: &Config,
-    world: &Environment,
+    env: &Environment,
     token: &str,
     tell: &mut dyn FnMut(&str),
 ) -> Result<String, ServeError> {
     let data = &config.storage.data;
-    data_directory::make(&*world.fs, data)?;
-    let _lock = opened_storage::lock(&*world.fs, data)?;
+    data_directory::make(&*env.fs, data)?;
+    let _lock = opened_storage::lock(&*env.fs, data)?;
     let token: InvitationToken = token.parse().map_err(MeshStart::from)?;
-    if knows_something(config, world)? {
+    if knows_something(config, env)? {
         return Err(MeshStart::Used(data.display().to_string()).into());
     }
-    let secret = identity::newcomer(config.storage.key.as_deref(), &*world.fs, data, &world.entropy)?;
-    let (membership, others) = admitted(&secret, &token, config, world, tell).await?;
-    identity::join(&*world.fs, data, &world.entropy, &membership, &seeds::text(&token, &others))?;
+    let secret = identity::newcomer(config.storage.key.as_deref(), &*env.fs, data, &env.entropy)?;
+    let (membership, others) = admitted(&secret, &token, config, env, tell).await?;
+    identity::join(&*env.fs, data, &env.entropy, &membership, &seeds::text(&token, &others))?;
     Ok(membership.site().unwrap_or_default())
 }
 
@@ -132,45 +132,45 @@ pub(super) async fn take_up(
 /// mesh when it runs. It keeps its key, unless that mesh has revoked it. Nothing has changed when this fails.
 pub(super) async fn take_up_with_data(
     config: &Config,
-    world: &Environment,
+    env: &Environment,
     token: &str,
     tell: &mut dyn FnMut(&str),
 ) -> Result<String, ServeError> {
     let token: InvitationToken = token.parse().map_err(MeshStart::from)?;
     let data = &config.storage.data;
-    if pre_join::is_there(&*world.fs, data).map_err(|error| ServeError::Data(data.display().to_string(), error))? {
+    if pre_join::is_there(&*env.fs, data).map_err(|error| ServeError::Data(data.display().to_string(), error))? {
         return Err(MeshStart::Migrating.into());
     }
     // Held until the join commits, so that no node starts meanwhile.
     let scope = TaskScope::new();
-    let mut ground = OpenedStorage::open(config, world, &scope)?;
+    let mut opened = OpenedStorage::open(config, env, &scope)?;
     let joined = async {
-        if is_with_others(&ground).await? {
+        if is_with_others(&opened).await? {
             return Err(MeshStart::WithOthers.into());
         }
         // Earlier events are logged under the node's old identity.
-        ground.audit.drain(ground.store.meta()).await?;
+        opened.audit.drain(opened.store.meta()).await?;
         let mut another_key = false;
-        let (membership, others) = match admitted(&ground.secret, &token, config, world, tell).await {
+        let (membership, others) = match admitted(&opened.secret, &token, config, env, tell).await {
             // It returns to a mesh that it left, where its key is permanently revoked.
             Err(MeshStart::NotJoined(MeshJoinError::Refused(JoinRefusal::Ended))) if config.storage.key.is_none() => {
                 another_key = true;
-                let another = identity::another_key(&*world.fs, data, &world.entropy)?;
-                admitted(&another, &token, config, world, tell).await?
+                let another = identity::another_key(&*env.fs, data, &env.entropy)?;
+                admitted(&another, &token, config, env, tell).await?
             }
             outcome => outcome?,
         };
-        identity::decide(&*world.fs, data, &world.entropy, &membership, &seeds::text(&token, &others), another_key)?;
+        identity::decide(&*env.fs, data, &env.entropy, &membership, &seeds::text(&token, &others), another_key)?;
         Ok(membership.site().unwrap_or_default())
     };
     let joined: Result<String, ServeError> = joined.await;
     scope.stop(WORKERS_END).await;
-    ground.engines.stop(WORKERS_END).await;
-    drop(ground);
+    opened.engines.stop(WORKERS_END).await;
+    drop(opened);
     let site = joined?;
     // The next start would also do the rest, but this way the user sees a failure now.
-    let _lock = opened_storage::lock(&*world.fs, data)?;
-    pre_join::complete(config, world)?;
+    let _lock = opened_storage::lock(&*env.fs, data)?;
+    pre_join::complete(config, env)?;
     Ok(site)
 }
 
@@ -186,8 +186,8 @@ pub(super) fn warn_of_another_mesh(config: &Config, root: NodeKey) {
 }
 
 /// Whether the node belongs to a mesh in which others have grants, too.
-async fn is_with_others(ground: &OpenedStorage) -> Result<bool, ServeError> {
-    let (meta, me) = (ground.store.meta(), ground.secret.key());
+async fn is_with_others(opened: &OpenedStorage) -> Result<bool, ServeError> {
+    let (meta, me) = (opened.store.meta(), opened.secret.key());
     let trust = meta.trust();
     let is_in = |node: &NodeKey| trust.sound_grants(node).next().is_some();
     let is_alone = !is_in(&me) || !trust.nodes().any(|node| node != me && is_in(&node));
@@ -199,10 +199,10 @@ async fn admitted(
     secret: &NodeSecret,
     token: &InvitationToken,
     config: &Config,
-    world: &Environment,
+    env: &Environment,
     tell: &mut dyn FnMut(&str),
 ) -> Result<(MeshMembership, FallbackSites), MeshStart> {
-    let (chain, others) = ask(secret, token, config, world, tell).await?;
+    let (chain, others) = ask(secret, token, config, env, tell).await?;
     let membership = MeshMembership::by(token.root, chain);
     Ok((membership.ok_or(MeshStart::NotJoined(MeshJoinError::Malformed("no grant")))?, others))
 }
@@ -211,7 +211,7 @@ async fn ask(
     secret: &NodeSecret,
     token: &InvitationToken,
     config: &Config,
-    world: &Environment,
+    env: &Environment,
     tell: &mut dyn FnMut(&str),
 ) -> Result<(Vec<StoredRecord>, FallbackSites), MeshStart> {
     let any: IpAddr = if token.addresses.iter().all(|address| socket(address).is_ipv6()) {
@@ -220,37 +220,37 @@ async fn ask(
         Ipv4Addr::UNSPECIFIED.into()
     };
     let at = mesh::endpoint::EndpointConfig::new(SocketAddr::new(any, 0));
-    let door = Arc::new(Shut(MeshId::of(&token.root)));
-    let endpoint = Endpoint::open(at, secret, door, Arc::clone(&world.clock), &*world.entropy)?;
-    let tunnels = tunnels::ProxyTunnels::install(&endpoint, config, &world.clock);
+    let admission = Arc::new(Shut(MeshId::of(&token.root)));
+    let endpoint = Endpoint::open(at, secret, admission, Arc::clone(&env.clock), &*env.entropy)?;
+    let tunnels = tunnels::ProxyTunnels::install(&endpoint, config, &env.clock);
     let mut told = false;
     let (marker, mut marked) = (config.storage.data.join(cli::WAITING), None);
     let outcome = loop {
-        let outcome = ask_once(&endpoint, secret.key(), token, world).await;
-        if !is_to_wait(&outcome, told) || token.expires < world.clock.now() {
+        let outcome = ask_once(&endpoint, secret.key(), token, env).await;
+        if !is_to_wait(&outcome, told) || token.expires < env.clock.now() {
             break outcome;
         }
         if !std::mem::replace(&mut told, true) {
             let fingerprint = fingerprint(&secret.key());
             // For `status` and `doctor`. Joining works without it.
-            let written = write_address(&*world.fs, &marker, Some(&fingerprint));
-            marked = written.ok().and_then(|()| world.fs.lock(&marker).ok());
+            let written = write_address(&*env.fs, &marker, Some(&fingerprint));
+            marked = written.ok().and_then(|()| env.fs.lock(&marker).ok());
             tell(&format!(
                 "this machine is {fingerprint}: it waits for `portolan mesh approve {fingerprint}` at the inviting site"
             ));
         }
-        world.clock.sleep(ASK_AGAIN).await;
+        env.clock.sleep(ASK_AGAIN).await;
     };
     if let (Err(MeshStart::NotMet(_)), Some(failure)) = (&outcome, tunnels.and_then(|tunnels| tunnels.last_failure())) {
         tell(&failure);
     }
     if marked.is_some() {
-        let _ = world.fs.remove_file(&marker);
+        let _ = env.fs.remove_file(&marker);
     }
     // Nobody reuses its port, so there is no need to wait for the last packet; only the close message has to be sent.
     tokio::select! {
         () = endpoint.shut() => {}
-        () = world.clock.sleep(LAST_WORDS) => {}
+        () = env.clock.sleep(LAST_WORDS) => {}
     }
     outcome
 }
@@ -268,10 +268,10 @@ async fn ask_once(
     endpoint: &Endpoint,
     me: NodeKey,
     token: &InvitationToken,
-    world: &Environment,
+    env: &Environment,
 ) -> Result<(Vec<StoredRecord>, FallbackSites), MeshStart> {
     let link = endpoint.dial_to_join(ExpectedPeer::Node(token.inviter), &token.addresses).await?;
-    let late = world.clock.sleep(mesh::endpoint::JOIN_TIME);
+    let late = env.clock.sleep(mesh::endpoint::JOIN_TIME);
     let outcome = tokio::select! {
         outcome = join::ask(&link, token.secret, token.root, me) => outcome,
         () = late => Err(MeshJoinError::Malformed("the request timed out")),

@@ -23,20 +23,20 @@ fn config(dir: &Scratch) -> Config {
 
 async fn opens(config: &Config) -> Result<(), ServeError> {
     let scope = TaskScope::new();
-    let ground = OpenedStorage::open(config, &Environment::real(), &scope)?;
+    let opened = OpenedStorage::open(config, &Environment::real(), &scope)?;
     scope.stop(WORKERS_END).await;
-    ground.engines.stop(WORKERS_END).await;
+    opened.engines.stop(WORKERS_END).await;
     Ok(())
 }
 
 /// Moves all events to the audit log, and returns the last one's position.
 async fn audited(config: &Config) -> u64 {
     let scope = TaskScope::new();
-    let mut ground = OpenedStorage::open(config, &Environment::real(), &scope).unwrap();
-    ground.audit.drain(ground.store.meta()).await.unwrap();
+    let mut opened = OpenedStorage::open(config, &Environment::real(), &scope).unwrap();
+    opened.audit.drain(opened.store.meta()).await.unwrap();
     scope.stop(WORKERS_END).await;
-    ground.engines.stop(WORKERS_END).await;
-    ground.audit.last()
+    opened.engines.stop(WORKERS_END).await;
+    opened.audit.last()
 }
 
 #[tokio::test]
@@ -67,12 +67,12 @@ fn a_rebuild_replaces_the_metadata_only_by_a_whole_copy() {
     let snapshot = || {
         runtime().unwrap().block_on(async {
             let scope = TaskScope::new();
-            let ground = OpenedStorage::open(&config, &Environment::real(), &scope).unwrap();
-            let directory = Model::open(Arc::clone(&ground.store), scope.clone()).await.unwrap();
-            directory.make_library(&*Environment::real().entropy).await.unwrap();
-            ground.snapshots.take(Environment::real().clock.now()).await.unwrap();
+            let opened = OpenedStorage::open(&config, &Environment::real(), &scope).unwrap();
+            let model = Model::open(Arc::clone(&opened.store), scope.clone()).await.unwrap();
+            model.make_library(&*Environment::real().entropy).await.unwrap();
+            opened.snapshots.take(Environment::real().clock.now()).await.unwrap();
             scope.stop(WORKERS_END).await;
-            ground.engines.stop(WORKERS_END).await;
+            opened.engines.stop(WORKERS_END).await;
         });
     };
     snapshot();

@@ -34,7 +34,7 @@ impl ProxyTunnels {
         self.failure.lock().0.clone()
     }
 
-    fn note(&self, error: &std::io::Error) {
+    fn record(&self, error: &std::io::Error) {
         let now = self.clock.monotonic();
         let mut failure = self.failure.lock();
         failure.0 = Some(error.to_string());
@@ -56,7 +56,7 @@ impl TunnelDialer for ProxyTunnels {
                 tune(&socket)?;
                 server.enter(socket, EgressTarget { secure: true, host: &host, port: to.port() }).await
             };
-            let stream = opening.await.inspect_err(|error| self.note(error))?;
+            let stream = opening.await.inspect_err(|error| self.record(error))?;
             Ok(Box::new(stream) as Box<dyn TunnelStream>)
         }))
     }

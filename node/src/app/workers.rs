@@ -52,7 +52,7 @@ impl Node {
         let (kept, names, model) = (config.mesh.manifests, config.mesh.names(), Arc::clone(&self.handles.model));
         node.worker("roster", site.records(), async |records| records.follow().await);
         node.worker("manifests of other sites", transfers, async move |transfers| transfers.follow(kept).await);
-        node.worker("images told to other sites", transfers, async |transfers| transfers.tell_holdings().await);
+        node.worker("images told to other sites", transfers, async |transfers| transfers.announce_holdings().await);
         node.worker("first reconciliation", site, async move |site| site.follow_catch_up(&model).await);
         node.worker("names of sites", site, async move |site| site.follow_names(&RealNetwork, &names).await);
         node.worker("arrival of records", site, async |site| site.mark_arrivals().await);
@@ -91,11 +91,11 @@ impl Node {
         let parts = (self.workers.clone(), Arc::clone(audit), Arc::clone(&self.services.admin));
         node.periodic("audit", AUDIT_PERIOD, &parts, async |(scope, audit, admin)| {
             // Other sites change settings, too.
-            admin.obey_configuration();
+            admin.apply_settings();
             let entries = drain_audit(scope, Arc::clone(audit.log()), Drain::IfAnyWaits).await;
             audit.announce_audit(entries).await;
         });
-        node.periodic("caches of other registries", CACHES_PERIOD, cache, async |cache| cache.look_after(false).await);
+        node.periodic("caches of other registries", CACHES_PERIOD, cache, async |cache| cache.maintain(false).await);
         let parts = (self.workers.clone(), disk.clone(), Arc::clone(store), Arc::clone(model));
         node.periodic("housekeeping", HOUSEKEEPING_PERIOD, &parts, housekeeping);
     }
@@ -129,11 +129,11 @@ pub(super) async fn drain_audit(scope: TaskScope, audit: Arc<Audit>, when: Drain
     0
 }
 
-async fn housekeeping((scope, disk, store, directory): (TaskScope, DiskSpace, Arc<Store>, Arc<Model>)) {
+async fn housekeeping((scope, disk, store, model): (TaskScope, DiskSpace, Arc<Store>, Arc<Model>)) {
     if let Err(error) = store.uploads().expire().await {
         tracing::warn!(%error, "expired upload sessions could not be removed");
     }
-    match directory.settle_ids().await {
+    match model.settle_ids().await {
         Ok(0) => {}
         Ok(settled) => tracing::warn!(settled, "duplicate ids were replaced by new ones"),
         Err(error) => tracing::warn!(%error, "duplicate ids could not be replaced"),

@@ -295,7 +295,7 @@ impl Broadcast {
             if self.is_here(short, held, now) {
                 continue;
             }
-            if !self.wanted.heard(*short, peer, due)
+            if !self.wanted.received(*short, peer, due)
                 && let Some(link) = self.links.get_mut(&peer)
             {
                 // It announced too many records to request one by one.

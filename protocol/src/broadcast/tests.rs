@@ -238,7 +238,7 @@ fn links_that_bring_copies_in_vain_are_asked_to_stop_but_for_the_feeds() {
 #[test]
 fn a_feed_that_falls_silent_is_replaced() {
     let (mut broadcast, grants, mut store) = one_site(&[1, 2, 3, 4]);
-    let bring = |broadcast: &mut Broadcast, store: &mut Store, number: u64, peers: &[u8]| {
+    let fetch = |broadcast: &mut Broadcast, store: &mut Store, number: u64, peers: &[u8]| {
         let (tag, value) = record(number, OPEN, RecordKind::TAG, 40);
         let now = Duration::from_millis(number * 200);
         let mut effects = Vec::new();
@@ -255,7 +255,7 @@ fn a_feed_that_falls_silent_is_replaced() {
         messages(&effects)
     };
     let mut said = Vec::new();
-    (0..20).for_each(|number| said.extend(bring(&mut broadcast, &mut store, number, &[1, 2, 3, 4])));
+    (0..20).for_each(|number| said.extend(fetch(&mut broadcast, &mut store, number, &[1, 2, 3, 4])));
     // One is asked to stop, and asked again as it goes on.
     let stopped =
         said.iter().filter(|(_, message)| matches!(message, BroadcastMessage::Prune(_))).map(|(peer, _)| *peer);
@@ -265,7 +265,7 @@ fn a_feed_that_falls_silent_is_replaced() {
     // All feeds but one fall silent.
     let feed = [1, 2, 3, 4].into_iter().find(|peer| key(*peer) != idle).unwrap();
     let mut said = Vec::new();
-    (20..120).for_each(|number| said.extend(bring(&mut broadcast, &mut store, number, &[feed])));
+    (20..120).for_each(|number| said.extend(fetch(&mut broadcast, &mut store, number, &[feed])));
     assert!(said.iter().any(|(to, message)| *to == idle && matches!(message, BroadcastMessage::Graft(_))), "{said:?}");
 }
 

@@ -44,7 +44,7 @@ impl Wanted {
     }
 
     /// Registers an announcement. Returns `false` if the neighbour announces more than this site can track.
-    pub(super) fn heard(&mut self, short: ShortRecordId, from: NodeKey, due: Duration) -> bool {
+    pub(super) fn received(&mut self, short: ShortRecordId, from: NodeKey, due: Duration) -> bool {
         if let Some(want) = self.wants.get_mut(&short) {
             if want.holders.len() < MAX_HOLDERS && !want.holders.contains(&from) && want.asked != Some(from) {
                 want.holders.push_back(from);

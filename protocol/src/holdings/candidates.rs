@@ -31,7 +31,7 @@ impl Holdings {
     ) -> Vec<NodeKey> {
         let uplink = roster.place(&self.me).and_then(|place| place.uplink);
         let mut ranked = Vec::new();
-        for (whose, kept) in self.shelf.of_scope(scope) {
+        for (whose, kept) in self.cache.of_scope(scope) {
             let Some(rank) = rank(whose, kept, digests) else { continue };
             let Some(place) = roster.place(&whose.site) else { continue };
             if !roster.may_hold(&whose.site, &scope) || !is_fresh(&whose.site) {
@@ -52,7 +52,7 @@ impl Holdings {
     /// Records that a site had `had` of `asked` items, and lowers its rank for false claims. Call it for failed
     /// transfers: responses to [`Holdings::ask`] are counted automatically.
     pub fn answered(&mut self, peer: NodeKey, scope: ScopeId, asked: usize, had: usize, now: Duration) {
-        if self.shelf.get(&Whose { scope, site: peer }).is_some() {
+        if self.cache.get(&Whose { scope, site: peer }).is_some() {
             self.standing.answered(peer, asked, had, now);
         }
     }
@@ -60,7 +60,7 @@ impl Holdings {
     /// Whether a site claims to have one of these.
     pub(super) fn claims(&self, site: NodeKey, scope: ScopeId, digests: &[Digest]) -> bool {
         let whose = Whose { scope, site };
-        let rank = self.shelf.get(&whose).and_then(|kept| rank(&whose, kept, digests));
+        let rank = self.cache.get(&whose).and_then(|kept| rank(&whose, kept, digests));
         rank.is_some_and(|rank| rank != IN_PROGRESS)
     }
 

@@ -129,29 +129,29 @@ fn who_claims_to_have_everything_falls_behind_after_few_questions_and_is_tried_a
 
 #[test]
 fn memory_is_bounded_and_a_site_that_claims_a_great_deal_drives_out_its_own() {
-    let mut shelf = HoldingsCache::default();
-    let put = |shelf: &mut HoldingsCache, site: u8, scope: usize, images: usize| {
+    let mut cache = HoldingsCache::default();
+    let put = |cache: &mut HoldingsCache, site: u8, scope: usize, images: usize| {
         let mut name = [0; 32];
         name[..8].copy_from_slice(&scope.to_le_bytes());
         let whose = Whose { scope: ScopeId(name), site: NodeKey([site; 32]) };
         let images: Images = (0..images).map(|n| (image(n), HoldingState::Complete)).collect();
         let head = Head::sign(whose, Version::default(), &Images::new(), &secret(0));
-        shelf.put(whose, cache::Kept::Set { head, images });
+        cache.put(whose, cache::Kept::Set { head, images });
         whose
     };
-    let modest: Vec<Whose> = (0..20).map(|n| put(&mut shelf, 1, n, 5)).collect();
+    let modest: Vec<Whose> = (0..20).map(|n| put(&mut cache, 1, n, 5)).collect();
     for scope in 0..100 {
-        put(&mut shelf, 2, scope, 1000);
-        assert!(shelf.bytes() <= MAX_SITE_BYTES + 20 * 1000);
+        put(&mut cache, 2, scope, 1000);
+        assert!(cache.bytes() <= MAX_SITE_BYTES + 20 * 1000);
     }
-    assert!(modest.iter().all(|whose| shelf.get(whose).is_some()));
+    assert!(modest.iter().all(|whose| cache.get(whose).is_some()));
     for site in 3..60 {
         for scope in 0..200 {
-            put(&mut shelf, site, scope, 1);
+            put(&mut cache, site, scope, 1);
         }
-        assert!(shelf.len() <= MAX_REMEMBERED && shelf.bytes() <= MAX_BYTES);
+        assert!(cache.len() <= MAX_REMEMBERED && cache.bytes() <= MAX_BYTES);
     }
-    assert!(modest.iter().all(|whose| shelf.get(whose).is_none()), "longest ago");
+    assert!(modest.iter().all(|whose| cache.get(whose).is_none()), "longest ago");
 }
 
 #[test]

@@ -167,7 +167,7 @@ struct Link {
     takes_sets: bool,
     /// The position of the reminders, and whether they have covered all sets once.
     cursor: Option<Whose>,
-    heard_all: bool,
+    received_all: bool,
     next_reminder: Duration,
     /// The version and time of each filter sent to the neighbour.
     given: BTreeMap<ScopeId, (Version, Duration)>,
@@ -201,7 +201,7 @@ pub struct Holdings {
     life: ProcessLife,
     draw: SeededRandom,
     own: BTreeMap<ScopeId, Own>,
-    shelf: HoldingsCache,
+    cache: HoldingsCache,
     links: BTreeMap<NodeKey, Link>,
     fetching: BTreeMap<Whose, Fetching>,
     questions: BTreeMap<u32, Question>,
@@ -224,7 +224,7 @@ impl Holdings {
             life,
             draw: SeededRandom::new(seed),
             own: BTreeMap::new(),
-            shelf: HoldingsCache::default(),
+            cache: HoldingsCache::default(),
             links: BTreeMap::new(),
             fetching: BTreeMap::new(),
             questions: BTreeMap::new(),
@@ -280,7 +280,7 @@ impl Holdings {
         let link = Link {
             takes_sets,
             cursor: None,
-            heard_all: false,
+            received_all: false,
             next_reminder: now,
             given: BTreeMap::new(),
             taken: BTreeMap::new(),
@@ -301,13 +301,13 @@ impl Holdings {
     /// Returns the number of cached sets and filters of other sites, and their approximate size in bytes.
     #[must_use]
     pub fn remembered(&self) -> (usize, usize) {
-        (self.shelf.len(), self.shelf.bytes())
+        (self.cache.len(), self.cache.bytes())
     }
 
     /// Returns the images that a site of the region claims in a scope.
     #[must_use]
     pub fn images(&self, scope: ScopeId, site: NodeKey) -> Option<&Images> {
-        match self.shelf.get(&Whose { scope, site })? {
+        match self.cache.get(&Whose { scope, site })? {
             cache::Kept::Set { images, .. } => Some(images),
             cache::Kept::Filter(_) => None,
         }

@@ -37,15 +37,15 @@ impl Holdings {
     ) -> Result<(), Fault> {
         match message {
             Message::Delta { head, from, changes } => {
-                if self.hears_set(&head.said.whose, peer, roster) {
+                if self.receives_set(&head.said.whose, peer, roster) {
                     return self.take_delta(head, from, changes, peer, now, roster, effects);
                 }
-                self.hear_of_itself(&head);
+                self.receive_about_itself(&head);
                 Ok(())
             }
             Message::Have(sets) => {
                 for (whose, version) in sets {
-                    if self.hears_set(&whose, peer, roster) && self.held(&whose).is_none_or(|held| held < version) {
+                    if self.receives_set(&whose, peer, roster) && self.held(&whose).is_none_or(|held| held < version) {
                         self.want(peer, whose, now, roster, effects);
                     }
                 }
@@ -56,10 +56,10 @@ impl Holdings {
                 Ok(())
             }
             Message::Page { head, after, images } => {
-                if self.hears_set(&head.said.whose, peer, roster) {
+                if self.receives_set(&head.said.whose, peer, roster) {
                     return self.take_page(head, after, images, peer, now, roster, effects);
                 }
-                self.hear_of_itself(&head);
+                self.receive_about_itself(&head);
                 Ok(())
             }
             Message::Filter { claim, handed_on } => self.take_filter(claim, handed_on, peer, now, roster, effects),
@@ -79,7 +79,7 @@ impl Holdings {
     }
 
     /// Whether to accept another site's set from this neighbour.
-    fn hears_set(&self, whose: &Whose, peer: NodeKey, roster: &dyn Roster) -> bool {
+    fn receives_set(&self, whose: &Whose, peer: NodeKey, roster: &dyn Roster) -> bool {
         let is_of_region = match (roster.place(&self.me), roster.place(&whose.site)) {
             (Some(here), Some(there)) => here.region == there.region && !there.is_metered,
             (_, _) => false,
@@ -92,15 +92,15 @@ impl Holdings {
 
     /// Handles a set that this site signed in a previous life. The current life must sort later, or peers would ignore
     /// it.
-    fn hear_of_itself(&mut self, head: &SignedStatement<Head>) {
-        let heard = head.said.version.life;
-        if head.said.whose.site == self.me && heard > self.life && is_genuine_head(head) {
-            self.live_after(heard);
+    fn receive_about_itself(&mut self, head: &SignedStatement<Head>) {
+        let received = head.said.version.life;
+        if head.said.whose.site == self.me && received > self.life && is_genuine_head(head) {
+            self.live_after(received);
         }
     }
 
     fn held(&self, whose: &Whose) -> Option<Version> {
-        self.shelf.get(whose).filter(|kept| matches!(kept, Kept::Set { .. })).map(Kept::version)
+        self.cache.get(whose).filter(|kept| matches!(kept, Kept::Set { .. })).map(Kept::version)
     }
 
     #[expect(clippy::too_many_arguments, reason = "a message in its parts")]
@@ -118,14 +118,14 @@ impl Holdings {
         if let Some(held) = self.held(&whose)
             && held >= version
         {
-            self.tell_if_behind(whose, held, version, peer, roster, effects);
+            self.report_if_behind(whose, held, version, peer, roster, effects);
             return Ok(());
         }
         if !is_genuine_head(&head) {
             return Err(Fault::Signature);
         }
         let before = Version { life: version.life, number: from };
-        let mut images = match self.shelf.get(&whose) {
+        let mut images = match self.cache.get(&whose) {
             Some(Kept::Set { head, images }) if head.said.version == before => images.clone(),
             _ if from == 0 => Images::new(),
             Some(_) | None => {
@@ -142,14 +142,14 @@ impl Holdings {
         if !head.said.is_of(&images) {
             return Err(Fault::Root);
         }
-        self.shelf.put(whose, Kept::Set { head: head.clone(), images });
+        self.cache.put(whose, Kept::Set { head: head.clone(), images });
         self.fetching.remove(&whose);
         self.to_region(&Message::Delta { head, from, changes }, &[peer, whose.site], roster, effects);
         Ok(())
     }
 
     /// Sends a site its own stored set if it now uses a life that sorts before the stored one.
-    fn tell_if_behind(
+    fn report_if_behind(
         &self,
         whose: Whose,
         held: Version,
@@ -158,7 +158,7 @@ impl Holdings {
         roster: &dyn Roster,
         effects: &mut Vec<HoldingsEffect>,
     ) {
-        if let Some(Kept::Set { head, .. }) = self.shelf.get(&whose)
+        if let Some(Kept::Set { head, .. }) = self.cache.get(&whose)
             && whose.site == peer
             && held.life > said.life
         {
@@ -183,7 +183,7 @@ impl Holdings {
             let Some(head) = &own.head else { return };
             (head, &own.images)
         } else {
-            let Some(Kept::Set { head, images }) = self.shelf.get(&whose) else { return };
+            let Some(Kept::Set { head, images }) = self.cache.get(&whose) else { return };
             (head, images)
         };
         let from = after.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Excluded);
@@ -238,7 +238,7 @@ impl Holdings {
             return Err(Fault::Root);
         }
         let have = Message::Have(vec![(whose, head.said.version)]);
-        self.shelf.put(whose, Kept::Set { head, images });
+        self.cache.put(whose, Kept::Set { head, images });
         self.to_region(&have, &[peer, whose.site], roster, effects);
         Ok(())
     }
@@ -256,7 +256,7 @@ impl Holdings {
         let Some(link) = self.links.get(&peer) else { return Ok(()) };
         // Either the peer's own filter over a filter link, or one forwarded within the region.
         let is_its_place = if handed_on { link.takes_sets } else { whose.site == peer && !link.takes_sets };
-        let is_known = match self.shelf.get(&whose) {
+        let is_known = match self.cache.get(&whose) {
             Some(Kept::Filter(held)) => held.said.version >= claim.said.version,
             Some(Kept::Set { .. }) => true,
             None => false,
@@ -280,7 +280,7 @@ impl Holdings {
             let on = Message::Filter { claim: claim.clone(), handed_on: true };
             self.to_region(&on, &[peer], roster, effects);
         }
-        self.shelf.put(whose, Kept::Filter(claim));
+        self.cache.put(whose, Kept::Filter(claim));
         Ok(())
     }
 

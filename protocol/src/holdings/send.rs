@@ -43,7 +43,7 @@ impl Holdings {
     }
 
     /// Whether anything about a scope may be sent to a site.
-    pub(super) fn may_hear(&self, to: &NodeKey, scope: &ScopeId, roster: &dyn Roster) -> bool {
+    pub(super) fn may_receive(&self, to: &NodeKey, scope: &ScopeId, roster: &dyn Roster) -> bool {
         #[cfg(test)]
         if self.says_anything {
             return true;
@@ -53,7 +53,7 @@ impl Holdings {
 
     /// Sends a message if it passes the scope check. This is the only place where a message becomes an effect.
     pub(super) fn say(&self, to: NodeKey, message: &Message, roster: &dyn Roster, effects: &mut Vec<HoldingsEffect>) {
-        if message.speaks_of().iter().all(|scope| self.may_hear(&to, scope, roster)) {
+        if message.speaks_of().iter().all(|scope| self.may_receive(&to, scope, roster)) {
             effects.push(HoldingsEffect::Send(to, message.encode()));
         }
     }
@@ -102,14 +102,14 @@ impl Holdings {
     /// Sends the next reminder of the sets this site has. Drops sets whose site may no longer hold the scope.
     fn remind(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster, effects: &mut Vec<HoldingsEffect>) {
         let Some(link) = self.links.get(&peer).filter(|link| now >= link.next_reminder) else { return };
-        let (count, after) = (if link.heard_all { REMINDED } else { MAX_HAVE }, link.cursor);
+        let (count, after) = (if link.received_all { REMINDED } else { MAX_HAVE }, link.cursor);
         let me = self.me;
         let own = self.own.iter().filter_map(|(scope, own)| {
             let head = own.head.as_ref()?;
             Some((Whose { scope: *scope, site: me }, head.said.version))
         });
         let own = own.filter(|(whose, _)| after.is_none_or(|after| *whose > after)).take(count);
-        let others = self.shelf.after(after).filter(|(_, kept)| matches!(kept, Kept::Set { .. }));
+        let others = self.cache.after(after).filter(|(_, kept)| matches!(kept, Kept::Set { .. }));
         let others = others.map(|(whose, kept)| (*whose, kept.version())).take(count);
         let mut sets: Vec<(Whose, Version)> = own.chain(others).collect();
         sets.sort_unstable();
@@ -117,15 +117,15 @@ impl Holdings {
         sets.truncate(count);
         let cursor = if is_last { None } else { sets.last().map(|(whose, _)| *whose) };
         let gone = |whose: &Whose| !roster.may_hold(&whose.site, &whose.scope);
-        sets.iter().filter(|(whose, _)| gone(whose)).for_each(|(whose, _)| self.shelf.remove(whose));
-        sets.retain(|(whose, _)| !gone(whose) && whose.site != peer && self.may_hear(&peer, &whose.scope, roster));
+        sets.iter().filter(|(whose, _)| gone(whose)).for_each(|(whose, _)| self.cache.remove(whose));
+        sets.retain(|(whose, _)| !gone(whose) && whose.site != peer && self.may_receive(&peer, &whose.scope, roster));
         if !sets.is_empty() {
             self.say(peer, &Message::Have(sets), roster, effects);
         }
         if let Some(link) = self.links.get_mut(&peer) {
-            link.heard_all |= is_last;
+            link.received_all |= is_last;
             link.cursor = cursor;
-            link.next_reminder = if link.heard_all { now + self.draw.about(REMIND) } else { now };
+            link.next_reminder = if link.received_all { now + self.draw.about(REMIND) } else { now };
         }
     }
 
@@ -138,7 +138,7 @@ impl Holdings {
                 .given
                 .get(scope)
                 .is_none_or(|(version, at)| *version != claim.said.version && now >= *at + FILTER_AFTER);
-            if is_due && self.may_hear(&peer, scope, roster) {
+            if is_due && self.may_receive(&peer, scope, roster) {
                 self.say(peer, &Message::Filter { claim: claim.clone(), handed_on: false }, roster, effects);
                 given.push((*scope, (claim.said.version, now)));
             }
@@ -168,8 +168,8 @@ impl Holdings {
     }
 
     /// Starts a life later than `heard` and signs everything again.
-    pub(super) fn live_after(&mut self, heard: crate::presence::ProcessLife) {
-        self.life = crate::presence::ProcessLife::after(heard, self.draw.bits());
+    pub(super) fn live_after(&mut self, received: crate::presence::ProcessLife) {
+        self.life = crate::presence::ProcessLife::after(received, self.draw.bits());
         let (life, secret) = (self.life, &self.secret);
         for claim in self.own.values_mut().filter_map(|own| own.claim.as_mut()) {
             let version = Version { life, ..claim.said.version };

@@ -129,7 +129,7 @@ impl Ledger {
     /// Opens the ledger from its durable entries. `life` is a fresh random incarnation, used if none was begun before.
     #[must_use]
     pub fn open(identity: Identity, durable: impl IntoIterator<Item = Entry>, life: Incarnation) -> Self {
-        let trust = MeshTrust::evaluate(identity.root, []);
+        let trust = MeshTrust::from_records(identity.root, []);
         let view = View::new(*trust.mesh(), MemoryViewStore::default());
         let clock = HybridClock::resume(HybridTime::default());
         let next = Position { incarnation: life, seq: 1 };
@@ -296,7 +296,7 @@ impl Ledger {
         };
         let record = draft.sign(&self.identity.secret)?;
         let name = self.view.facts(&say.scope).name.or(say.name);
-        self.trust.judge(&record, say.action, name.as_ref()).map_err(WriteError::Void)?;
+        self.trust.evaluate(&record, say.action, name.as_ref()).map_err(WriteError::Void)?;
         self.next.seq += 1;
         let (id, value) = (record.id(), say.value.map(Bytes::from));
         self.entries.push(Entry::Record(record.clone(), value.clone()));
@@ -357,7 +357,7 @@ impl Ledger {
             self.evaluations += 1;
         }
         let acts: Vec<_> = self.acts.iter().filter_map(|id| self.set.get(id)).collect();
-        let trust = MeshTrust::evaluate(self.identity.root, &acts);
+        let trust = MeshTrust::from_records(self.identity.root, &acts);
         let earlier = std::mem::replace(&mut self.trust, trust);
         self.trust.changed_since(&earlier)
     }
@@ -379,7 +379,7 @@ impl Ledger {
 
     /// Notes the position up to which a peer holds this site's current incarnation. If this site is behind it, it has
     /// lost its own writes and must begin a new incarnation before writing again.
-    pub fn hear_of_self(&mut self, position: Position) {
+    pub fn receive_about_self(&mut self, position: Position) {
         self.is_behind |= position.incarnation == self.next.incarnation && position.seq >= self.next.seq;
     }
 
@@ -465,7 +465,7 @@ impl Ledger {
     /// Checks the incremental view against one computed from all records. Used by tests and `doctor`.
     #[must_use]
     pub fn is_view_sound(&self) -> bool {
-        let trust = MeshTrust::evaluate(self.identity.root, self.set.iter());
+        let trust = MeshTrust::from_records(self.identity.root, self.set.iter());
         let scratch = View::from_scratch(*self.mesh(), &self.set, &trust);
         trust == self.trust && scratch.kept() == self.view.kept()
     }

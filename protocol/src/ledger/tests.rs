@@ -313,7 +313,7 @@ fn a_site_that_was_set_back_notices_and_begins_anew() {
     assert!(told.must_begin());
     let mut site = snapshot;
     let place = root.last_of(&site.key(), site.next().incarnation).unwrap();
-    site.hear_of_self(place);
+    site.receive_about_self(place);
     assert!(site.must_begin());
     site.begin(life(50));
     tag(&mut site, scope, b"after", later(3));
@@ -405,15 +405,15 @@ fn endorsements_of_a_node_nobody_accuses_cost_no_evaluation_and_a_verdict_finds_
     pass(&root, &mut site, later(6000));
     assert_eq!(site.evaluations, before + 1);
     assert_eq!(tagged(&site, scope), Some(Digest::sha256(b"good")));
-    let judge = |ledger: &Ledger| {
+    let evaluate = |ledger: &Ledger| {
         let record = ledger.set().get(&bad).unwrap().record;
-        ledger.trust().judge(&record, Some(GrantAction::Tag), Some(&"app".parse().unwrap()))
+        ledger.trust().evaluate(&record, Some(GrantAction::Tag), Some(&"app".parse().unwrap()))
     };
-    assert_eq!(judge(&site), Err(VoidReason::NotEndorsed(verdict)));
+    assert_eq!(evaluate(&site), Err(VoidReason::NotEndorsed(verdict)));
     // From here on, each list has an effect.
     endorse(&mut root, scope, node, 7000, vec![bad]);
     pass(&root, &mut site, later(7000));
-    assert_eq!((site.evaluations, judge(&site)), (before + 2, Ok(())));
+    assert_eq!((site.evaluations, evaluate(&site)), (before + 2, Ok(())));
     assert!(site.is_view_sound());
 }
 

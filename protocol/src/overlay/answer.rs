@@ -63,7 +63,7 @@ impl Overlay {
     /// Adds the peers that `from` named to the passive view.
     fn hear(&mut self, from: NodeKey, keys: Vec<NodeKey>, roster: &dyn Roster) {
         for key in keys {
-            if let Some((kind, is_metered)) = self.judge(&key, roster).filter(|_| !self.links.contains_key(&key)) {
+            if let Some((kind, is_metered)) = self.evaluate(&key, roster).filter(|_| !self.links.contains_key(&key)) {
                 let entry = Entry { kind, is_metered, source: Source::Heard(from) };
                 self.passive.add(key, entry, &mut self.draw);
             }
@@ -112,7 +112,7 @@ impl Overlay {
                 .map(|(key, _)| *key)
                 .collect()
         };
-        let last = |from: &dyn Fn(usize) -> bool| self.door.last(pick(Origin::Asked, from).into_iter(), now);
+        let last = |from: &dyn Fn(usize) -> bool| self.admission.last(pick(Origin::Asked, from).into_iter(), now);
         if let Some(lent) = last(&lent_asked) {
             return Some(lent);
         }
@@ -122,7 +122,7 @@ impl Overlay {
 
     /// Displaces a neighbour that is inbound or in a lent slot, and blocks its return for a while.
     fn turn_out(&mut self, peer: NodeKey, now: Duration, effects: &mut Vec<OverlayEffect>) {
-        self.door.turn_away(peer, now);
+        self.admission.turn_away(peer, now);
         self.displace(&peer, effects);
     }
 
@@ -141,7 +141,7 @@ impl Overlay {
     /// Handles a neighbour request.
     fn asked(&mut self, peer: NodeKey, why: Why, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
         // The peer was rejected recently. A slot freed since then goes to others first.
-        let is_early = self.door.is_turned_away(&peer, now);
+        let is_early = self.admission.is_turned_away(&peer, now);
         let origin = match !is_early && self.room_for(&peer, why, now, effects) {
             true => Some(Origin::Asked),
             false => {
@@ -155,7 +155,7 @@ impl Overlay {
         };
         let is_lan = self.links.get(&peer).is_some_and(|link| link.kind == Kind::Lan);
         if origin.is_none() && !is_lan {
-            self.door.turn_away(peer, now);
+            self.admission.turn_away(peer, now);
         }
         effects.push(OverlayEffect::Send(peer, answer.encode()));
         if let Some(origin) = origin {
@@ -176,7 +176,7 @@ impl Overlay {
         }
         let has_share = tally.asked[kind] < shares.asked[kind]
             || shares.is_guarded && tally.of_kind(kind, &shares) < shares.plan[kind];
-        let kept = self.door.alone.filter(|key| self.has_asked(key));
+        let kept = self.admission.alone.filter(|key| self.has_asked(key));
         // Candidates are those over their kind's share, and also those of the peer's kind if it has its full share.
         let slots: Vec<NodeKey> = self
             .neighbours()
@@ -187,12 +187,12 @@ impl Overlay {
             })
             .map(|(key, _)| *key)
             .collect();
-        let last = self.door.last(slots.into_iter(), now);
-        let mut out = last.filter(|last| has_share || self.door.precedes(peer, last, now));
+        let last = self.admission.last(slots.into_iter(), now);
+        let mut out = last.filter(|last| has_share || self.admission.precedes(peer, last, now));
         if out.is_none() && why == Why::Alone && self.guards.has(Guard::Alone) {
-            out = kept.map_or(last, |kept| self.door.precedes_alone(peer, &kept, now).then_some(kept));
+            out = kept.map_or(last, |kept| self.admission.precedes_alone(peer, &kept, now).then_some(kept));
             if out.is_some() {
-                self.door.alone = Some(*peer);
+                self.admission.alone = Some(*peer);
             }
         }
         let Some(out) = out else { return false };

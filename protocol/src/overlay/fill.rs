@@ -58,7 +58,7 @@ impl Overlay {
         while *looks > 0 {
             *looks -= 1;
             let Some(key) = self.search.next(now, roster) else { break };
-            let Some((kind, is_metered)) = self.judge(&key, roster) else { continue };
+            let Some((kind, is_metered)) = self.evaluate(&key, roster) else { continue };
             if self.may_try(&key, now) && !is_metered && reserved && wanted[kind.index()] {
                 return Some(key);
             }
@@ -75,7 +75,7 @@ impl Overlay {
         for _ in 0..LOOKS_A_TICK / 2 {
             *looks = looks.checked_sub(1)?;
             let Some(key) = roster.nth(self.draw.below(roster.count())) else { continue };
-            let Some((kind, is_metered)) = self.judge(&key, roster) else { continue };
+            let Some((kind, is_metered)) = self.evaluate(&key, roster) else { continue };
             if wanted[kind.index()] && !is_metered && self.may_try(&key, now) {
                 return Some(key);
             }
@@ -88,7 +88,7 @@ impl Overlay {
         let (mut metered, mut other) = (None, None);
         for _ in 0..8.min(*looks) {
             let Some(key) = roster.nth(self.draw.below(roster.count())) else { continue };
-            let Some((kind, is_metered)) = self.judge(&key, roster).filter(|_| self.may_try(&key, now)) else {
+            let Some((kind, is_metered)) = self.evaluate(&key, roster).filter(|_| self.may_try(&key, now)) else {
                 continue;
             };
             if is_metered {
@@ -125,7 +125,7 @@ impl Overlay {
         let Some(kind) = chosen.first().copied().filter(|_| self.rate.is_ready(now)) else { return };
         for _ in 0..LOOKS_A_TICK {
             let Some(key) = roster.nth(self.draw.below(roster.count())) else { continue };
-            if self.may_try(&key, now) && self.judge(&key, roster) == Some((kind, false)) {
+            if self.may_try(&key, now) && self.evaluate(&key, roster) == Some((kind, false)) {
                 self.approach(key, Aim::Improve, now, roster, effects);
                 return;
             }

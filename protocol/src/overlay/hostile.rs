@@ -42,21 +42,21 @@ impl Attack {
         let places = (0..here + self.elsewhere)
             .map(|n| place(if n < here { "r0" } else { ["r1", "r2", "r3"][n % 3] }))
             .collect();
-        let mut town = TestNetwork::guarded(places, self.seed, self.guards);
-        (0..self.captured).for_each(|site| town.actors[site] = Actor::Captured);
-        town.run(time / 2);
+        let mut network = TestNetwork::guarded(places, self.seed, self.guards);
+        (0..self.captured).for_each(|site| network.actors[site] = Actor::Captured);
+        network.run(time / 2);
         for site in (self.captured..here + self.elsewhere).step_by(3) {
-            town.fall(site);
-            town.rise(site);
-            town.run(5 * SECOND);
+            network.fall(site);
+            network.rise(site);
+            network.run(5 * SECOND);
         }
-        town.run(time / 2);
-        town
+        network.run(time / 2);
+        network
     }
 
     /// Counts a site's neighbours: honest, chosen, honest and chosen, and all.
-    fn holds(&self, town: &TestNetwork, site: usize) -> (usize, usize, usize, usize) {
-        let held = town.neighbours(site);
+    fn holds(&self, network: &TestNetwork, site: usize) -> (usize, usize, usize, usize) {
+        let held = network.neighbours(site);
         let honest = held.iter().filter(|(peer, _)| *peer >= self.captured).count();
         let own: Vec<_> = held.iter().filter(|(_, held)| held.origin == Origin::Chosen).collect();
         let good = own.iter().filter(|(peer, _)| *peer >= self.captured).count();
@@ -64,16 +64,16 @@ impl Attack {
     }
 
     /// Runs for more minutes and measures the harm.
-    fn watch(&self, town: &mut TestNetwork, minutes: usize) -> Harm {
+    fn watch(&self, network: &mut TestNetwork, minutes: usize) -> Harm {
         let mut harm = Harm::default();
         for _ in 0..minutes {
-            town.run(MINUTE);
-            for site in town.honest() {
-                let (honest, _, good, _) = self.holds(town, site);
+            network.run(MINUTE);
+            for site in network.honest() {
+                let (honest, _, good, _) = self.holds(network, site);
                 harm.cut_off += usize::from(honest == 0);
                 harm.misled += usize::from(good == 0);
             }
-            harm.in_parts += usize::from(parts(town, &town.honest()) > 1);
+            harm.in_parts += usize::from(parts(network, &network.honest()) > 1);
         }
         println!("{harm:?}");
         harm
@@ -81,19 +81,19 @@ impl Attack {
 
     /// Asserts that the attack fails.
     fn fails(&self, settle: Duration, minutes: usize) {
-        let mut town = self.settle(settle);
-        let harm = self.watch(&mut town, minutes);
+        let mut network = self.settle(settle);
+        let harm = self.watch(&mut network, minutes);
         assert_eq!((harm.cut_off, harm.in_parts), (0, 0), "sites cut off, minutes in parts");
         let here = self.captured + self.beside;
-        for site in town.honest() {
-            let (honest, own, _, all) = self.holds(&town, site);
+        for site in network.honest() {
+            let (honest, own, _, all) = self.holds(&network, site);
             // One may have been pushed out just now, and its slot be lent or empty.
             assert!(own >= 4 && all <= 12, "{site} chose {own} of {all}");
             assert!(site < here || honest >= 2, "{site} has {honest} honest ones of {all}");
         }
-        let remembered = town.honest().into_iter().map(|site| town.overlay(site).door.len()).max();
+        let remembered = network.honest().into_iter().map(|site| network.overlay(site).admission.len()).max();
         assert!(remembered <= Some(MAX_TURNED_AWAY));
-        assert!(town.faults.iter().all(|(_, by, _)| *by < self.captured), "{:?}", town.faults);
+        assert!(network.faults.iter().all(|(_, by, _)| *by < self.captured), "{:?}", network.faults);
     }
 }
 
@@ -111,18 +111,18 @@ fn nor_with_other_luck() {
 #[test]
 fn where_places_go_to_who_comes_first_they_do() {
     let attack = Attack::FULL.without(&[Guard::Lots, Guard::Alone]);
-    let mut town = attack.settle(10 * MINUTE);
-    let harm = attack.watch(&mut town, 5);
+    let mut network = attack.settle(10 * MINUTE);
+    let harm = attack.watch(&mut network, 5);
     assert!(harm.cut_off > 0 && harm.in_parts > 0 && harm.misled >= 50, "{harm:?}");
 }
 
 #[test]
 fn one_captured_site_takes_one_place() {
     let attack = Attack { captured: 1, beside: 15, elsewhere: 45, seed: 3, ..Attack::FULL };
-    let town = attack.settle(10 * MINUTE);
-    assert_eq!(parts(&town, &town.honest()), 1);
-    for site in town.honest() {
-        let (honest, own, _, all) = attack.holds(&town, site);
+    let network = attack.settle(10 * MINUTE);
+    assert_eq!(parts(&network, &network.honest()), 1);
+    for site in network.honest() {
+        let (honest, own, _, all) = attack.holds(&network, site);
         assert!(honest + 1 >= all && own >= 4);
     }
 }
@@ -130,8 +130,8 @@ fn one_captured_site_takes_one_place() {
 #[test]
 fn without_reserves_they_take_over_all_sites() {
     let attack = Attack::FULL.without(&[Guard::Shares]);
-    let mut town = attack.settle(6 * MINUTE);
-    let harm = attack.watch(&mut town, 2);
+    let mut network = attack.settle(6 * MINUTE);
+    let harm = attack.watch(&mut network, 2);
     assert!(harm.cut_off > 150 && harm.in_parts == 2, "{harm:?}");
 }
 
@@ -141,17 +141,17 @@ fn dials_first(guards: Guards) -> (usize, usize) {
     let places = (0..captured + beside + elsewhere)
         .map(|n| place(if n < captured + beside { "r0" } else { ["r1", "r2", "r3"][n % 3] }))
         .collect();
-    let town = TestNetwork::new(places, 8);
+    let network = TestNetwork::new(places, 8);
     let gang: Vec<RememberedPeer> =
-        town.book.keys[..captured].iter().map(|key| RememberedPeer { key: *key, met: false }).collect();
+        network.book.keys[..captured].iter().map(|key| RememberedPeer { key: *key, met: false }).collect();
     let (mut honest, mut all) = (0, 0);
     for site in captured + beside..captured + beside + elsewhere {
         let mut overlay = Overlay::guarded(Slots::usual(), [site as u8; 32], guards);
         overlay.recall(gang.clone());
-        for effect in overlay.tick(SECOND, &View(&town.book, site)) {
+        for effect in overlay.tick(SECOND, &View(&network.book, site)) {
             if let OverlayEffect::Dial(peer) = effect {
-                let peer = town.book.numbers[&peer];
-                let is_far = town.book.places[peer].region != town.book.places[site].region;
+                let peer = network.book.numbers[&peer];
+                let is_far = network.book.places[peer].region != network.book.places[site].region;
                 all += usize::from(is_far);
                 honest += usize::from(is_far && peer >= captured);
             }
@@ -170,17 +170,17 @@ fn every_other_one_that_is_tried_is_one_that_nobody_named() {
 
 /// Counts the full sites that admit a peer without neighbours.
 fn lets_in_the_alone(guards: Guards) -> (usize, usize) {
-    let mut town = TestNetwork::guarded((0..80).map(|_| place("one")).collect(), 7, guards);
-    town.fall(0);
-    town.run(20 * MINUTE);
-    let key = town.book.keys[0];
+    let mut network = TestNetwork::guarded((0..80).map(|_| place("one")).collect(), 7, guards);
+    network.fall(0);
+    network.run(20 * MINUTE);
+    let key = network.book.keys[0];
     let (mut full, mut let_in) = (0, 0);
     for site in 1..80 {
-        if town.neighbours(site).len() < 12 {
+        if network.neighbours(site).len() < 12 {
             continue;
         }
         full += 1;
-        town.with(site, |overlay, now, roster| {
+        network.with(site, |overlay, now, roster| {
             let mut effects = overlay.connected(key, false, now, roster);
             effects.extend(overlay.receive(key, &Message::Ask(Why::Alone).encode(), now, roster));
             let_in += usize::from(effects.contains(&OverlayEffect::Up(key)));
@@ -200,10 +200,10 @@ fn one_that_is_alone_finds_a_place_wherever_all_are_taken() {
 }
 
 fn pair() -> (TestNetwork, NodeKey) {
-    let mut town = TestNetwork::new(vec![place("one"); 3], 4);
-    town.run(MINUTE);
-    let peer = town.book.keys[1];
-    (town, peer)
+    let mut network = TestNetwork::new(vec![place("one"); 3], 4);
+    network.run(MINUTE);
+    let peer = network.book.keys[1];
+    (network, peer)
 }
 
 #[test]
@@ -215,8 +215,8 @@ fn what_can_not_be_is_a_fault_and_the_peer_is_shut_out() {
         (Message::Shuffled(Vec::new()).encode(), Fault::OutOfOrder),
     ];
     for (bytes, fault) in wrong {
-        let (mut town, peer) = pair();
-        town.with(0, |overlay, now, roster| {
+        let (mut network, peer) = pair();
+        network.with(0, |overlay, now, roster| {
             let effects = overlay.receive(peer, &bytes, now, roster);
             assert_eq!(
                 effects,
@@ -224,21 +224,21 @@ fn what_can_not_be_is_a_fault_and_the_peer_is_shut_out() {
             );
             effects
         });
-        town.run(MINUTE);
-        assert!(town.neighbours(0).iter().all(|(peer, _)| *peer != 1), "left alone for a while");
+        network.run(MINUTE);
+        assert!(network.neighbours(0).iter().all(|(peer, _)| *peer != 1), "left alone for a while");
     }
 }
 
 #[test]
 fn who_answers_late_has_done_nothing_wrong() {
-    let mut town = TestNetwork::new(vec![place("one"); 3], 4);
-    town.run(MINUTE);
-    town.fall(2);
-    town.run(2 * MINUTE);
-    let peer = town.book.keys[1];
+    let mut network = TestNetwork::new(vec![place("one"); 3], 4);
+    network.run(MINUTE);
+    network.fall(2);
+    network.run(2 * MINUTE);
+    let peer = network.book.keys[1];
     let mut asked = 0;
     for second in 0..600 {
-        town.with(0, |overlay, now, roster| {
+        network.with(0, |overlay, now, roster| {
             let effects = overlay.tick(now + SECOND * second, roster);
             let is_question = |effect: &&OverlayEffect| {
                 let OverlayEffect::Send(to, bytes) = effect else { return false };
@@ -252,7 +252,7 @@ fn who_answers_late_has_done_nothing_wrong() {
     assert!(asked > 1, "{asked}");
     let answer = Message::Shuffled(Vec::new()).encode();
     for number in 0..asked {
-        town.with(0, |overlay, now, roster| {
+        network.with(0, |overlay, now, roster| {
             let now = now + SECOND * (600 + 20 * u32::try_from(number).unwrap());
             assert_eq!(overlay.receive(peer, &answer, now, roster), []);
             Vec::new()
@@ -262,54 +262,55 @@ fn who_answers_late_has_done_nothing_wrong() {
 
 #[test]
 fn a_flood_is_cut_off_and_its_answers_are_bounded() {
-    let (mut town, peer) = pair();
+    let (mut network, peer) = pair();
     let mut answered = 0;
     for _ in 0..100 {
-        town.with(0, |overlay, now, roster| {
+        network.with(0, |overlay, now, roster| {
             let effects = overlay.receive(peer, &Message::Shuffle(vec![peer]).encode(), now, roster);
             answered += effects.iter().filter(|effect| matches!(effect, OverlayEffect::Send(..))).count();
             effects
         });
     }
     assert!((1..=8).contains(&answered), "{answered}");
-    assert_eq!(town.faults, [(0, 1, Fault::Flood)]);
+    assert_eq!(network.faults, [(0, 1, Fault::Flood)]);
 }
 
 #[test]
 fn connections_that_say_nothing_are_few_and_do_not_last() {
     let places = (0..200).map(|_| place("one")).collect();
-    let mut town = TestNetwork::new(places, 5);
-    (1..200).for_each(|site| town.fall(site));
-    let keys = town.book.keys.clone();
+    let mut network = TestNetwork::new(places, 5);
+    (1..200).for_each(|site| network.fall(site));
+    let keys = network.book.keys.clone();
     for key in &keys[1..] {
-        town.with(0, |overlay, now, roster| overlay.connected(*key, false, now, roster));
+        network.with(0, |overlay, now, roster| overlay.connected(*key, false, now, roster));
     }
-    assert_eq!(town.overlay(0).links.len(), MAX_WAITING);
-    town.run(ANSWER_WITHIN + 2 * SECOND);
-    assert!(town.overlay(0).links.values().all(|link| link.aim().is_some()), "only its own dials are left");
+    assert_eq!(network.overlay(0).links.len(), MAX_WAITING);
+    network.run(ANSWER_WITHIN + 2 * SECOND);
+    assert!(network.overlay(0).links.values().all(|link| link.aim().is_some()), "only its own dials are left");
 }
 
 #[test]
 fn asking_again_gains_nothing_and_never_pushes_out_one_that_was_chosen() {
     let places = (0..60).map(|_| place("one")).collect();
-    let mut town = TestNetwork::new(places, 6);
-    town.run(10 * MINUTE);
-    let site = (0..60).find(|site| town.neighbours(*site).len() >= 9).unwrap();
-    let chosen =
-        |town: &TestNetwork| town.neighbours(site).iter().filter(|(_, held)| held.origin == Origin::Chosen).count();
-    let own = chosen(&town);
+    let mut network = TestNetwork::new(places, 6);
+    network.run(10 * MINUTE);
+    let site = (0..60).find(|site| network.neighbours(*site).len() >= 9).unwrap();
+    let chosen = |network: &TestNetwork| {
+        network.neighbours(site).iter().filter(|(_, held)| held.origin == Origin::Chosen).count()
+    };
+    let own = chosen(&network);
     let strangers: Vec<NodeKey> = (0..60)
-        .filter(|peer| *peer != site && town.neighbours(site).iter().all(|(held, _)| held != peer))
-        .map(|peer| town.book.keys[peer])
+        .filter(|peer| *peer != site && network.neighbours(site).iter().all(|(held, _)| held != peer))
+        .map(|peer| network.book.keys[peer])
         .collect();
     let mut let_in = Vec::new();
     for round in 0..20 {
         let before = let_in.len();
         for key in &strangers {
-            if town.overlay(site).neighbours().any(|(held, _)| held == key) {
+            if network.overlay(site).neighbours().any(|(held, _)| held == key) {
                 continue;
             }
-            town.with(site, |overlay, now, roster| {
+            network.with(site, |overlay, now, roster| {
                 let mut effects = overlay.connected(*key, false, now, roster);
                 effects.extend(overlay.receive(*key, &Message::Ask(Why::Alone).encode(), now, roster));
                 let_in.extend(effects.iter().filter(|effect| **effect == OverlayEffect::Up(*key)).map(|_| *key));
@@ -321,5 +322,5 @@ fn asking_again_gains_nothing_and_never_pushes_out_one_that_was_chosen() {
         }
         assert!(round == 0 || let_in.len() == before, "{round}");
     }
-    assert_eq!(chosen(&town), own);
+    assert_eq!(chosen(&network), own);
 }

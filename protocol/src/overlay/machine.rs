@@ -76,7 +76,7 @@ pub struct Overlay {
     links_changed: bool,
     shuffle_at: Duration,
     pub(super) improve_at: Duration,
-    pub(super) door: Admission,
+    pub(super) admission: Admission,
     /// Members this site wants links with now, for its audiences.
     pub(super) held: BTreeSet<NodeKey>,
     pub(super) audiences_at: Duration,
@@ -95,7 +95,7 @@ impl Overlay {
 
     pub(super) fn guarded(plan: Slots, seed: [u8; 32], guards: Guards) -> Self {
         let mut draw = SeededRandom::new(seed);
-        let door = Admission::new(&mut draw, guards.has(Guard::Lots));
+        let admission = Admission::new(&mut draw, guards.has(Guard::Lots));
         let shares = Shares::new(plan, guards.has(Guard::Shares));
         Self {
             guards,
@@ -116,7 +116,7 @@ impl Overlay {
             links_changed: false,
             shuffle_at: Duration::ZERO,
             improve_at: Duration::ZERO,
-            door,
+            admission,
             held: BTreeSet::new(),
             audiences_at: Duration::ZERO,
             turn: 0,
@@ -162,7 +162,8 @@ impl Overlay {
         if initiated {
             self.rate.succeeded();
         }
-        let Some((kind, is_metered)) = self.judge(&peer, roster).filter(|_| !self.away.is_shut_out(&peer, now)) else {
+        let Some((kind, is_metered)) = self.evaluate(&peer, roster).filter(|_| !self.away.is_shut_out(&peer, now))
+        else {
             self.drop_link(&peer, &mut effects);
             effects.push(OverlayEffect::Close(peer));
             return effects;
@@ -250,7 +251,7 @@ impl Overlay {
         self.here = roster.place(&roster.me());
         let peers: Vec<NodeKey> = self.links.keys().copied().collect();
         for peer in peers {
-            match self.judge(&peer, roster) {
+            match self.evaluate(&peer, roster) {
                 None => self.leave(&peer, &mut effects),
                 Some((kind, is_metered)) => {
                     if let Some(link) = self.links.get_mut(&peer) {
@@ -263,7 +264,7 @@ impl Overlay {
             }
         }
         let here = self.here.clone();
-        self.passive.rejudge(|key| judge(here.as_ref()?, key, roster));
+        self.passive.rejudge(|key| evaluate(here.as_ref()?, key, roster));
         self.search.reset();
         self.audiences_at = now;
         effects
@@ -284,7 +285,7 @@ impl Overlay {
         self.improve_at = now + self.draw.about(self.pace(IMPROVE_EVERY));
         self.remembered_at = now;
         for known in std::mem::take(&mut self.recalled) {
-            if let Some((kind, is_metered)) = self.judge(&known.key, roster) {
+            if let Some((kind, is_metered)) = self.evaluate(&known.key, roster) {
                 let source = if known.met { Source::Met } else { Source::Heard(known.key) };
                 self.passive.add(known.key, Entry { kind, is_metered, source }, &mut self.draw);
             }
@@ -296,8 +297,8 @@ impl Overlay {
     }
 
     /// Returns a peer's kind and whether it is metered. `None` if it is not admitted or is this site.
-    pub(super) fn judge(&self, peer: &NodeKey, roster: &dyn Roster) -> Option<(Kind, bool)> {
-        judge(self.here.as_ref()?, peer, roster)
+    pub(super) fn evaluate(&self, peer: &NodeKey, roster: &dyn Roster) -> Option<(Kind, bool)> {
+        evaluate(self.here.as_ref()?, peer, roster)
     }
 
     /// Whether this site is isolated in a way that a peer of this kind can fix: it has no neighbour, or none in another
@@ -324,7 +325,7 @@ impl Overlay {
         roster: &dyn Roster,
         effects: &mut Vec<OverlayEffect>,
     ) {
-        let Some((kind, is_metered)) = self.judge(&peer, roster) else {
+        let Some((kind, is_metered)) = self.evaluate(&peer, roster) else {
             self.passive.remove(&peer);
             return;
         };
@@ -424,8 +425,8 @@ impl Overlay {
         waiting().for_each(|(_, link)| counts[link.kind.index()] += 1);
         let most = counts.iter().max().copied().unwrap_or(0);
         let out = waiting()
-            .filter(|(key, link)| self.door.is_turned_away(key, now) || counts[link.kind.index()] == most)
-            .min_by_key(|(key, link)| (!self.door.is_turned_away(key, now), link.since))
+            .filter(|(key, link)| self.admission.is_turned_away(key, now) || counts[link.kind.index()] == most)
+            .min_by_key(|(key, link)| (!self.admission.is_turned_away(key, now), link.since))
             .map(|(key, _)| *key);
         if let Some(out) = out {
             self.leave(&out, effects);
@@ -486,7 +487,7 @@ pub(super) fn ask(peer: NodeKey, aim: Aim, alone: bool) -> OverlayEffect {
     OverlayEffect::Send(peer, Message::Ask(why).encode())
 }
 
-fn judge(here: &SitePlacement, peer: &NodeKey, roster: &dyn Roster) -> Option<(Kind, bool)> {
+fn evaluate(here: &SitePlacement, peer: &NodeKey, roster: &dyn Roster) -> Option<(Kind, bool)> {
     let there = roster.place(peer).filter(|_| *peer != roster.me())?;
     Some((Kind::of(here, &there), there.is_metered))
 }

@@ -117,10 +117,10 @@ impl Passive {
         draw.one(&fit).copied()
     }
 
-    /// Reclassifies all entries, and removes those for which `judge` returns `None`.
-    pub(super) fn rejudge(&mut self, judge: impl Fn(&NodeKey) -> Option<(Kind, bool)>) {
+    /// Reclassifies all entries, and removes those for which `evaluate` returns `None`.
+    pub(super) fn rejudge(&mut self, evaluate: impl Fn(&NodeKey) -> Option<(Kind, bool)>) {
         self.entries.retain(|key, entry| {
-            judge(key).is_some_and(|(kind, is_metered)| {
+            evaluate(key).is_some_and(|(kind, is_metered)| {
                 (entry.kind, entry.is_metered) = (kind, is_metered);
                 true
             })

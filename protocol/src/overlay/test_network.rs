@@ -109,7 +109,7 @@ impl TestNetwork {
         let slots =
             places.iter().map(|place| if place.is_metered { Slots::metered() } else { Slots::usual() }).collect();
         let audiences = vec![Vec::new(); count];
-        let mut town = Self {
+        let mut network = Self {
             book: Book { keys, places, numbers, revoked: BTreeSet::new(), audiences },
             actors: (0..count).map(|_| Actor::Down).collect(),
             now: Duration::ZERO,
@@ -129,8 +129,8 @@ impl TestNetwork {
             slots,
             guards,
         };
-        (0..count).for_each(|site| town.rise(site));
-        town
+        (0..count).for_each(|site| network.rise(site));
+        network
     }
 
     /// Makes the sites of these numbers an audience.
@@ -323,7 +323,7 @@ impl TestNetwork {
                     return;
                 }
                 if matches!(self.actors[to], Actor::Captured) {
-                    self.captured_hears(to, from, &bytes);
+                    self.captured_receives(to, from, &bytes);
                 } else {
                     let key = self.book.keys[from];
                     self.with(to, |overlay, now, roster| overlay.receive(key, &bytes, now, roster));
@@ -375,7 +375,7 @@ impl TestNetwork {
         let why = if self.draw.below(2) == 0 { Why::Alone } else { Why::Slot };
         let goes = self.draw.below(16) > 0;
         let Actor::Honest(overlay) = &mut self.actors[peer] else { return };
-        if goes && overlay.door.is_turned_away(&key, self.now) {
+        if goes && overlay.admission.is_turned_away(&key, self.now) {
             // It would be rejected outright, and nothing would change.
             return;
         }
@@ -391,7 +391,7 @@ impl TestNetwork {
         self.carry_out(peer, effects);
     }
 
-    fn captured_hears(&mut self, site: usize, from: usize, bytes: &[u8]) {
+    fn captured_receives(&mut self, site: usize, from: usize, bytes: &[u8]) {
         match Message::decode(bytes) {
             Some(Message::Ask(_)) => self.send(site, from, Message::Yes.encode()),
             Some(Message::Shuffle(_)) => {
@@ -404,10 +404,12 @@ impl TestNetwork {
 }
 
 /// Counts the connected components of these sites, using only links among them that both sides hold.
-pub(super) fn parts(town: &TestNetwork, sites: &[usize]) -> usize {
+pub(super) fn parts(network: &TestNetwork, sites: &[usize]) -> usize {
     let sites: BTreeSet<usize> = sites.iter().copied().collect();
-    let links: BTreeMap<usize, Vec<usize>> =
-        sites.iter().map(|site| (*site, town.neighbours(*site).into_iter().map(|(peer, _)| peer).collect())).collect();
+    let links: BTreeMap<usize, Vec<usize>> = sites
+        .iter()
+        .map(|site| (*site, network.neighbours(*site).into_iter().map(|(peer, _)| peer).collect()))
+        .collect();
     let (mut left, mut parts) = (sites.clone(), 0);
     while let Some(first) = left.pop_first() {
         parts += 1;

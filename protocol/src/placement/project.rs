@@ -164,8 +164,8 @@ impl<'a> ProjectPlacement<'a> {
                 continue;
             }
             let allowed: Vec<_> = regions.iter().filter(|(name, _)| residency.forbidding(name).is_none()).collect();
-            let judged = images.iter().enumerate().zip(rule.mismatches(images, now));
-            for ((image, PlacedImage { digest, .. }), _) in judged.filter(|(_, mismatch)| mismatch.is_none()) {
+            let evaluated = images.iter().enumerate().zip(rule.mismatches(images, now));
+            for ((image, PlacedImage { digest, .. }), _) in evaluated.filter(|(_, mismatch)| mismatch.is_none()) {
                 for (_, region) in &allowed {
                     match rule.policy().min_copies as usize {
                         0 => region.iter().for_each(|one| each(Assignment { image, site: one.site, rule, rank: None })),

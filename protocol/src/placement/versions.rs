@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn ranges_mean_what_they_mean_to_npm_and_helm() {
-        for (range, inside, outside) in [
+        for (range, inside, external) in [
             (">=1.2 <2", "v1.10.0 1.2 1.2.0_7", "2.0.0 1.1.9 1.3.0-rc1 latest 1"),
             (">= 1.2, < 2", "1.2.0", "2.0"),
             ("1.x || ^3.1", "1.0.0 v1 3.9.9", "2.0.0 3.0.0 4.0.0"),
@@ -164,7 +164,7 @@ mod tests {
         ] {
             let parsed = VersionRange::parse(range).unwrap();
             assert!(inside.split(' ').all(|tag| parsed.contains(tag)), "{range}: {inside}");
-            assert!(!outside.split(' ').any(|tag| parsed.contains(tag)), "{range}: {outside}");
+            assert!(!external.split(' ').any(|tag| parsed.contains(tag)), "{range}: {external}");
         }
         for bad in ["", "new", ">=", "1.2 ||", "=>1", "1.2.3.4.5", "^1.2.3.4", "1.2.3 >="] {
             assert!(VersionRange::parse(bad).is_none(), "{bad}");

@@ -84,7 +84,7 @@ fn hearsay_is_marked_and_neither_replaces_a_status_nor_proves_anything() {
     let seen = group.sites[0].seen(&group.keys[2], group.now).unwrap();
     assert_eq!(seen.proven(), before);
     assert_eq!(seen.latest(), Some((Duration::ZERO, How::Hearsay(group.keys[1]))));
-    assert_eq!(seen.hearsay.unwrap().by, group.keys[1]);
+    assert_eq!(seen.reported.unwrap().by, group.keys[1]);
     assert!(!group.sites[0].is_fresh(&group.keys[2], group.now));
     assert_eq!(group.sites[0].status(&group.keys[2]).unwrap().fields, fields(2));
     assert!(group.sites[0].status(&group.keys[3]).is_none());

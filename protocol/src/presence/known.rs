@@ -63,7 +63,7 @@ pub struct SiteSightings {
     /// The time since it signed its newest relayed status.
     pub signed: Option<Duration>,
     /// The report from another site.
-    pub hearsay: Option<ReportedStatus>,
+    pub reported: Option<ReportedStatus>,
 }
 
 impl SiteSightings {
@@ -78,8 +78,8 @@ impl SiteSightings {
     pub fn latest(&self) -> Option<(Duration, How)> {
         let first_hand = self.first_hand.map(|ago| (ago, How::FirstHand));
         let signed = self.signed.map(|ago| (ago, How::Signed));
-        let hearsay = self.hearsay.map(|told| (told.ago, How::Hearsay(told.by)));
-        first_hand.into_iter().chain(signed).chain(hearsay).min_by_key(|(ago, _)| *ago)
+        let reported = self.reported.map(|told| (told.ago, How::Hearsay(told.by)));
+        first_hand.into_iter().chain(signed).chain(reported).min_by_key(|(ago, _)| *ago)
     }
 }
 
@@ -152,7 +152,7 @@ impl Known {
 
     /// Stores a report. Returns whether it changed the site from present to lost, or back.
     pub(super) fn told(&mut self, entry: &Entry, by: NodeKey, now: Duration) -> bool {
-        self.hears(entry, by, now);
+        self.receives(entry, by, now);
         if entry.ills.has(Ills::LOST) {
             return self.is_gone(Some(by), now);
         }
@@ -163,7 +163,7 @@ impl Known {
         is_found
     }
 
-    fn hears(&mut self, entry: &Entry, by: NodeKey, now: Duration) {
+    fn receives(&mut self, entry: &Entry, by: NodeKey, now: Duration) {
         let at = Moment { learned: now, age: entry.ago() };
         let is_better = self.told.is_none_or(|old| {
             let (old_ago, new_ago) = (old.at.ago(now), at.ago(now));
@@ -183,7 +183,7 @@ impl Known {
         SiteSightings {
             first_hand: self.first_hand.map(|at| at.ago(now)),
             signed: self.signed.map(|at| at.ago(now)),
-            hearsay: self.told.map(|told| ReportedStatus { ago: told.at.ago(now), by: told.by, ills: told.ills }),
+            reported: self.told.map(|told| ReportedStatus { ago: told.at.ago(now), by: told.by, ills: told.ills }),
         }
     }
 

@@ -285,7 +285,7 @@ impl Presence {
     }
 
     /// Serves a new neighbour's request for all statuses.
-    pub(super) fn grant_wish(&mut self, peer: &NodeKey, now: Duration) {
+    pub(super) fn grant_update(&mut self, peer: &NodeKey, now: Duration) {
         let Some(link) = self.links.get_mut(peer) else { return };
         if link.takes_statuses() && now >= link.grants_from {
             link.grants_from = now + ANSWER_AFTER;

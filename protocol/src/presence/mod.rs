@@ -178,7 +178,7 @@ impl Presence {
             self.wants.0 = link::WANTS;
         }
         let is_first_contact = !self.known.contains_key(&peer);
-        self.hears(peer, now);
+        self.receives(peer, now);
         let mut link = Link::new(&here, &there, now, &self.plan, &mut self.draw);
         if self.known.get(&self.me).is_some_and(|me| me.status().is_some()) && link.takes_status_of_sender() {
             link.pending.insert(self.me);
@@ -215,7 +215,7 @@ impl Presence {
     }
 
     /// Records direct contact with a neighbour.
-    fn hears(&mut self, peer: NodeKey, now: Duration) {
+    fn receives(&mut self, peer: NodeKey, now: Duration) {
         if self.known.entry(peer).or_default().spoke(now) {
             self.spread(peer, None);
         }

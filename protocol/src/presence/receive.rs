@@ -22,7 +22,7 @@ impl Presence {
             Ok(message) => message,
             Err(fault) => return vec![PresenceEffect::Failed(peer, fault)],
         };
-        self.hears(peer, now);
+        self.receives(peer, now);
         let named = message.statuses.iter().map(|it| it.said.site).chain(message.summary.iter().map(|it| it.site));
         let unheard: Vec<NodeKey> = named.filter(|site| !self.known.contains_key(site)).collect();
         for status in message.statuses {
@@ -52,7 +52,7 @@ impl Presence {
             self.introduce(site, |to| *to != peer, roster);
         }
         if message.wants {
-            self.grant_wish(&peer, now);
+            self.grant_update(&peer, now);
         }
         effects
     }
@@ -69,7 +69,7 @@ impl Presence {
         let site = status.said.site;
         let is_link_for_it = self.links.get(&peer).is_some_and(|link| link.brings_status_of(&site, &peer));
         if site == self.me {
-            self.hear_of_itself(&status, now);
+            self.receive_about_itself(&status, now);
             return Ok(None);
         }
         // Not a violation: labels may have changed while it was in transit.
@@ -121,10 +121,10 @@ impl Presence {
 
     /// Handles a status that this site signed in a previous life. The current life must sort later, or peers would
     /// ignore it. If this keeps happening, another machine with this key is doing the same.
-    fn hear_of_itself(&mut self, status: &SignedStatement<PresenceStatus>, now: Duration) {
-        let heard = status.said.life;
-        if self.life.is_some_and(|life| heard > life) && is_genuine(status) {
-            self.life = Some(ProcessLife::after(heard, self.draw.bits()));
+    fn receive_about_itself(&mut self, status: &SignedStatement<PresenceStatus>, now: Duration) {
+        let received = status.said.life;
+        if self.life.is_some_and(|life| received > life) && is_genuine(status) {
+            self.life = Some(ProcessLife::after(received, self.draw.bits()));
             let (lives, last) = self.rivals;
             let earlier = if now.saturating_sub(last) < RIVALS_TIME { lives } else { 0 };
             self.rivals = (earlier.saturating_add(1), now);

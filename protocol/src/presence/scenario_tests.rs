@@ -59,7 +59,7 @@ fn beyond_the_region_is_known_by_hearsay_who_was_seen_and_what_ails_it() {
     for site in 10..20 {
         assert_eq!(group.sites[site].status(&group.keys[3]), None);
         let seen = group.sites[site].seen(&group.keys[3], group.now).unwrap();
-        let told = seen.hearsay.unwrap();
+        let told = seen.reported.unwrap();
         assert!(told.ills.has(Ills::ERROR) && !told.ills.has(Ills::DISK), "{told:?}");
         assert!(told.ago < secs(7200), "{told:?}");
         assert_eq!((seen.first_hand, seen.signed), (None, None));

@@ -51,11 +51,11 @@ impl Honest {
         Self { site: Site::of(year()), session, records: Vec::new(), messages: Vec::new(), failed: None }
     }
 
-    fn hears(&mut self, message: &ReconcileMessage) -> &mut Self {
-        self.hears_bytes(&message.encode())
+    fn receives(&mut self, message: &ReconcileMessage) -> &mut Self {
+        self.receives_bytes(&message.encode())
     }
 
-    fn hears_bytes(&mut self, bytes: &[u8]) -> &mut Self {
+    fn receives_bytes(&mut self, bytes: &[u8]) -> &mut Self {
         let effects = self.session.receive(bytes, &self.site);
         assert!(self.failed.is_none() || effects.is_empty(), "it is over");
         self.follow(effects);
@@ -87,16 +87,16 @@ fn each_fault_has_its_name() {
     let answer = || What::Answer { want: vec![1], coming: 0 };
     let after_open = |messages: &[ReconcileMessage]| {
         let mut honest = Honest::responder();
-        honest.hears(&open(SCOPE, 5));
+        honest.receives(&open(SCOPE, 5));
         for message in messages {
-            honest.hears(message);
+            honest.receives(message);
         }
         honest.failed
     };
-    assert_eq!(Honest::responder().hears_bytes(&[77]).failed, Some(Fault::Encoding));
-    assert_eq!(Honest::responder().hears(&turn(vec![])).failed, Some(Fault::OutOfOrder));
-    assert_eq!(Honest::responder().hears(&ReconcileMessage::Sent).failed, Some(Fault::OutOfOrder));
-    assert_eq!(Honest::initiator().hears(&open(SCOPE, 5)).failed, Some(Fault::OutOfOrder));
+    assert_eq!(Honest::responder().receives_bytes(&[77]).failed, Some(Fault::Encoding));
+    assert_eq!(Honest::responder().receives(&turn(vec![])).failed, Some(Fault::OutOfOrder));
+    assert_eq!(Honest::responder().receives(&ReconcileMessage::Sent).failed, Some(Fault::OutOfOrder));
+    assert_eq!(Honest::initiator().receives(&open(SCOPE, 5)).failed, Some(Fault::OutOfOrder));
     assert_eq!(after_open(&[open(SCOPE, 5)]), Some(Fault::OutOfOrder));
     assert_eq!(after_open(&[turn(vec![(from(0, 9), answer())])]), Some(Fault::NotAsked));
     let part = |low, what| {
@@ -122,7 +122,7 @@ fn what_is_not_yours_says_nothing() {
     honest.site.shelves.insert(ScopeId([1; 32]), Shelf::of(year()));
     for scope in [[1; 32], [2; 32]] {
         for _ in 0..5 {
-            honest.hears(&open(ScopeId(scope), 0));
+            honest.receives(&open(ScopeId(scope), 0));
         }
     }
     assert_eq!(honest.messages, vec![ReconcileMessage::NotYours; 10]);
@@ -133,10 +133,10 @@ fn what_is_not_yours_says_nothing() {
 fn runs_over_one_scope_are_counted() {
     let mut honest = Honest::responder();
     for _ in 0..=MAX_REPEATS {
-        assert_eq!(honest.hears(&open(SCOPE, 0)).failed, None, "a newcomer gets all each time");
+        assert_eq!(honest.receives(&open(SCOPE, 0)).failed, None, "a newcomer gets all each time");
     }
     assert_eq!(honest.records.len(), 2000 * (1 + MAX_REPEATS as usize));
-    assert_eq!(honest.hears(&open(SCOPE, 0)).failed, Some(Fault::TooManyRuns));
+    assert_eq!(honest.receives(&open(SCOPE, 0)).failed, Some(Fault::TooManyRuns));
 }
 
 #[test]
@@ -149,12 +149,12 @@ fn a_peer_that_never_agrees_is_left() {
     ];
     for message in stubborn {
         let mut honest = Honest::responder();
-        honest.hears(&open(SCOPE, 5));
-        let mut heard = 0;
+        honest.receives(&open(SCOPE, 5));
+        let mut received = 0;
         while honest.failed.is_none() {
-            honest.hears(&message);
-            heard += 1;
-            assert!(heard <= MAX_TURNS, "{message:?} goes on for ever");
+            honest.receives(&message);
+            received += 1;
+            assert!(received <= MAX_TURNS, "{message:?} goes on for ever");
         }
         let mut records = honest.records.clone();
         records.sort_unstable();
@@ -168,9 +168,9 @@ fn a_peer_that_never_agrees_is_left() {
 fn without_a_last_turn_endless_differences_are_looked_at_for_ever() {
     let mut honest = Honest::responder();
     honest.session.pace.turns = u32::MAX;
-    honest.hears(&open(SCOPE, 5));
+    honest.receives(&open(SCOPE, 5));
     for _ in 0..20 * MAX_TURNS {
-        honest.hears(&turn(vec![(Span::ALL, What::Sum(Sum([1; 8])))]));
+        honest.receives(&turn(vec![(Span::ALL, What::Sum(Sum([1; 8])))]));
     }
     assert_eq!(honest.failed, None);
 }
@@ -238,10 +238,10 @@ proptest! {
         if begins {
             let nonce = Nonce([3; 16]);
             let begin = if initiator { ReconcileMessage::Unequal { nonce, waiting: vec![] } } else { open(SCOPE, 9) };
-            honest.hears(&begin);
+            honest.receives(&begin);
         }
         for bytes in &said {
-            honest.hears_bytes(bytes);
+            honest.receives_bytes(bytes);
         }
         prop_assert!(honest.records.len() <= 2000 * (1 + MAX_REPEATS as usize));
     }

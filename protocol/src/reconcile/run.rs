@@ -155,7 +155,7 @@ impl Run {
 
     /// Handles an empty peer, as if it had sent an empty list for the full range.
     pub(super) fn peer_is_empty(&mut self, items: &dyn Items) -> Result<(), Fault> {
-        self.hear_list(Span::ALL, &[], items)
+        self.receive_list(Span::ALL, &[], items)
     }
 
     /// Notes that this side announced an empty set.
@@ -175,9 +175,9 @@ impl Run {
         for Entry { span, what } in turn.entries {
             match what {
                 What::Sum(sum) if self.index.sum(&span, items) == sum => {}
-                What::Sum(_) => self.hear_unequal(span)?,
-                What::List(list) => self.hear_list(span, &list, items)?,
-                What::Answer { want, coming } => self.hear_answer(span, &want, coming, items)?,
+                What::Sum(_) => self.receive_unequal(span)?,
+                What::List(list) => self.receive_list(span, &list, items)?,
+                What::Answer { want, coming } => self.receive_answer(span, &want, coming, items)?,
             }
         }
         if turn.goes_on {
@@ -202,7 +202,7 @@ impl Run {
         Ok(Next::Settled)
     }
 
-    fn hear_unequal(&mut self, span: Span) -> Result<(), Fault> {
+    fn receive_unequal(&mut self, span: Span) -> Result<(), Fault> {
         check_apart(&self.unequal, span, |high| *high)?;
         self.unequal.insert(span.low(), span.high());
         if self.unequal.len() > MAX_OPEN {
@@ -212,7 +212,7 @@ impl Run {
         Ok(())
     }
 
-    fn hear_list(&mut self, span: Span, list: &[Short], items: &dyn Items) -> Result<(), Fault> {
+    fn receive_list(&mut self, span: Span, list: &[Short], items: &dyn Items) -> Result<(), Fault> {
         check_apart(&self.answers, span, |answer| answer.high)?;
         if self.answers.len() >= MAX_TURN_ENTRIES {
             return Err(Fault::TooMuch);
@@ -262,7 +262,7 @@ impl Run {
         Ok(())
     }
 
-    fn hear_answer(&mut self, span: Span, want: &[u8], coming: u64, items: &dyn Items) -> Result<(), Fault> {
+    fn receive_answer(&mut self, span: Span, want: &[u8], coming: u64, items: &dyn Items) -> Result<(), Fault> {
         if self.listed.remove(&span.low()) != Some(span.high()) {
             return Err(Fault::NotAsked);
         }

@@ -36,7 +36,7 @@ impl Shelf {
         Self { items, days, ..Self::default() }
     }
 
-    fn take_in(&mut self) {
+    fn ingest(&mut self) {
         let waiting: BTreeSet<Item> = self.waiting.iter().copied().collect();
         for item in self.arrived.drain(..).filter(|item| !waiting.contains(item)) {
             self.days.added(&item);
@@ -53,22 +53,22 @@ impl Site {
     }
 
     pub(super) fn items_of(&self, scope: &ScopeId) -> &[Item] {
-        self.shelves.get(scope).map_or(&[], |shelf| &shelf.items)
+        self.shelves.get(scope).map_or(&[], |cache| &cache.items)
     }
 }
 
 impl Scopes for Site {
     fn root(&self, scope: &ScopeId) -> Root {
-        let Some(shelf) = self.shelves.get(scope) else { return DayHashes::default().root(&self.nothing) };
-        shelf.days.clone().root(&shelf.items)
+        let Some(cache) = self.shelves.get(scope) else { return DayHashes::default().root(&self.nothing) };
+        cache.days.clone().root(&cache.items)
     }
 
     fn items(&self, scope: &ScopeId) -> &dyn Items {
-        self.shelves.get(scope).map_or(&self.nothing, |shelf| &shelf.items)
+        self.shelves.get(scope).map_or(&self.nothing, |cache| &cache.items)
     }
 
     fn waiting(&self, scope: &ScopeId) -> Vec<Item> {
-        self.shelves.get(scope).map(|shelf| shelf.waiting.clone()).unwrap_or_default()
+        self.shelves.get(scope).map(|cache| cache.waiting.clone()).unwrap_or_default()
     }
 }
 
@@ -115,7 +115,7 @@ pub(super) fn meet(sites: &mut [Site; 2], mut sessions: [Session; 2]) -> Traffic
                 queue.extend(effects.into_iter().map(|effect| (from, effect)));
             }
             ReconcileEffect::Ended { scope, outcome } => {
-                sites[from].shelves.entry(scope).or_default().take_in();
+                sites[from].shelves.entry(scope).or_default().ingest();
                 traffic.ended[from].push((scope, outcome));
             }
             ReconcileEffect::Finished => traffic.finished = true,

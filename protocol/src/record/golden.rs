@@ -276,7 +276,7 @@ fn of_placement() -> Vec<Row> {
     vec![row(43, policy, words), row(43, preheat, &format!("{words} 3e 01 01"))]
 }
 
-fn of_outside() -> Vec<Row> {
+fn of_external() -> Vec<Row> {
     let (created, updated) = TIMES;
     let rule = ReplicationRule {
         id: 7,
@@ -309,8 +309,8 @@ fn of_outside() -> Vec<Row> {
 
 fn of_sources() -> Vec<Row> {
     let ((created, updated), set) = (TIMES, |one: &str| [one.to_owned()].into());
-    let key = OutsideGroupKey([4; 16]);
-    let outside = Some(ExternalAccount {
+    let key = ExternalGroupKey([4; 16]);
+    let external = Some(ExternalAccount {
         source: SourceId::Ldap(3),
         subject: "s".into(),
         login: "l".into(),
@@ -351,12 +351,12 @@ fn of_sources() -> Vec<Row> {
     vec![
         row(
             11,
-            User { outside: outside.clone(), ..User::default() },
+            User { outside: external.clone(), ..User::default() },
             "00*9 00*32 00 03 1c 01 00 03 's 'l 01 04*16 01 01 02 09",
         ),
         row(
             11,
-            User { outside, ignore_pulls: true, ..User::default() },
+            User { outside: external, ignore_pulls: true, ..User::default() },
             "00*9 00*32 00 03 1c 01 00 03 's 'l 01 04*16 01 01 02 09 04 01 01",
         ),
         row(12, group, "00*6 02 13 01 01 03 04*16"),
@@ -608,7 +608,7 @@ pub(super) fn rows() -> Vec<Row> {
         of_settings(),
         of_security(),
         of_placement(),
-        of_outside(),
+        of_external(),
         of_tokens(),
     ]
     .concat()

@@ -261,10 +261,10 @@ pub fn open_all(parcels: Vec<UnverifiedRecord>) -> Vec<Result<Record, MalformedR
         .map(|(parcel, id)| (parcel.record.author(), id.0.as_slice(), parcel.signature))
         .collect();
     let good = verify_batch(&signed);
-    let judge = |(parcel, good): (UnverifiedRecord, bool)| {
+    let evaluate = |(parcel, good): (UnverifiedRecord, bool)| {
         if good { Ok(parcel.record) } else { Err(MalformedRecord::Signature) }
     };
-    parcels.into_iter().zip(good).map(judge).collect()
+    parcels.into_iter().zip(good).map(evaluate).collect()
 }
 
 impl Body {

@@ -100,7 +100,7 @@ struct Receiver {
     /// Its distance from this sender, roughly; 0 if its bytes do not come through this sender.
     depth: u32,
     /// The time until which it gets no followers, because it has failed one.
-    shunned_until: Duration,
+    blocked_until: Duration,
     /// Consecutive polls at which it was slower than a slot.
     slow_polls: u32,
     /// The seconds by which it has fallen behind the rate of a slot.
@@ -125,7 +125,7 @@ impl Swarm {
 
     /// The receiver with the fewest followers, and nearest to this sender, among those that are about as far as `peer`.
     fn parent_for(&self, peer: NodeKey, progress: u64, now: Duration) -> Option<(NodeKey, u32)> {
-        let recent = || self.receivers.iter().filter(|(_, it)| now < it.seen + RECENT && now >= it.shunned_until);
+        let recent = || self.receivers.iter().filter(|(_, it)| now < it.seen + RECENT && now >= it.blocked_until);
         let mut followers = BTreeMap::<NodeKey, usize>::new();
         recent().filter_map(|(_, it)| it.parent).for_each(|parent| *followers.entry(parent).or_default() += 1);
         let is_fit = |it: &Receiver| it.upload > 0 && it.depth > 0 && it.progress + 2 * LAG >= progress;
@@ -289,7 +289,7 @@ impl UploadSlots {
         receiver.parent = parent.or(receiver.parent.filter(|site| elapsed < FIRST_RETRY && lost_parent != Some(*site)));
         (receiver.progress, receiver.seen, receiver.upload) = (progress, now, upload);
         if let Some(lost) = lost_parent.and_then(|site| swarm.receivers.get_mut(&site)) {
-            lost.shunned_until = now + FORGOTTEN / 2;
+            lost.blocked_until = now + FORGOTTEN / 2;
         }
         swarm.slots.retain(|site, (last, _)| now < *last + SLOT_LASTS && lost_parent != Some(*site));
         let has_slot = swarm.slots.remove(&peer).is_some_and(|(_, insisted)| !insisted);

@@ -40,13 +40,13 @@ impl MeshTrust {
             return TrustImpact::None;
         }
         let author = record.author();
-        let is_heard = self.may_admit(&author) || self.named_authors.contains(&author);
+        let is_received = self.may_admit(&author) || self.named_authors.contains(&author);
         let read = || Value::read(kind, value?).ok();
         let changes = match kind {
             RecordKind::GRANT | RecordKind::REVOCATION | RecordKind::RULES | RecordKind::RECEIPT => {
                 self.may_admit(&author)
             }
-            RecordKind::SUSPENSION => is_heard || self.named_records.contains(&record.id()),
+            RecordKind::SUSPENSION => is_received || self.named_records.contains(&record.id()),
             RecordKind::FAREWELL => self.named_records.contains(&record.id()),
             RecordKind::LEVEL => match read() {
                 Some(Value::Level(new)) if new.newcomer(record).is_some() => self.may_admit(&author),
@@ -55,14 +55,14 @@ impl MeshTrust {
             },
             // A revocation reads all earlier lists, so the lists that precede it cost only one evaluation.
             RecordKind::ENDORSEMENT => {
-                is_heard && matches!(read(), Some(Value::Endorsement(list)) if self.is_compromised(&list.node))
+                is_received && matches!(read(), Some(Value::Endorsement(list)) if self.is_compromised(&list.node))
             }
             _ => return TrustImpact::None,
         };
         if changes { TrustImpact::Now } else { TrustImpact::Later }
     }
 
-    /// Returns the result of [`MeshTrust::evaluate`] with these records added, or `None` if a full evaluation is
+    /// Returns the result of [`MeshTrust::from_records`] with these records added, or `None` if a full evaluation is
     /// needed.
     #[must_use]
     pub fn extended(&self, records: &[StoredRecord]) -> Option<Self> {
@@ -88,7 +88,7 @@ impl MeshTrust {
         }
         if let Value::Receipt(receipt) = &value {
             let limits_a_suspension = receipt.seen.keys().any(|node| self.is_suspended(node));
-            return (!limits_a_suspension).then(|| self.note_receipt(record.author(), receipt));
+            return (!limits_a_suspension).then(|| self.record_receipt(record.author(), receipt));
         }
         let Value::Grant(grant) = &value else { return None };
         let level = self.grants.get(&record.body()?.grant)?.level;

@@ -70,7 +70,7 @@ struct Evaluation<'a> {
 impl MeshTrust {
     /// Evaluates trust from these records, in any order. Records that do not affect trust are ignored.
     #[must_use]
-    pub fn evaluate<'a>(root: NodeKey, records: impl IntoIterator<Item = &'a StoredRecord>) -> Self {
+    pub fn from_records<'a>(root: NodeKey, records: impl IntoIterator<Item = &'a StoredRecord>) -> Self {
         Self::evaluate_with(root, records, None)
     }
 
@@ -110,7 +110,7 @@ impl MeshTrust {
         };
         for act in &acts.receipts {
             if let Value::Receipt(receipt) = &act.value {
-                trust.note_receipt(act.record.author(), receipt);
+                trust.record_receipt(act.record.author(), receipt);
             }
         }
         let (endorsed, counted) = (BTreeMap::new(), BTreeSet::new());
@@ -147,7 +147,7 @@ impl MeshTrust {
         let counted = Counted { grant: Arc::new(reading), is_unreadable, written, level: level + 1, issuer };
         self.nodes.entry(grant.node).or_insert_with(|| Standing::at(level + 1)).grants.insert(record.id());
         self.grants.insert(record.id(), counted);
-        self.note_act(record);
+        self.record_act(record);
     }
 
     /// Returns the revocations with terms that end the grant under which an act was written.
@@ -351,7 +351,7 @@ impl<'a> Evaluation<'a> {
         }
         for act in &acts.revocations {
             if self.counts(act, level, &|_| false) {
-                self.trust.note_act(&act.record);
+                self.trust.record_act(&act.record);
                 self.said.push((act, level));
             }
         }
@@ -421,7 +421,7 @@ impl<'a> Evaluation<'a> {
             }
         }
         // Fill the lists of known revocations. Later ones read `endorsed`.
-        nodes.iter().for_each(|node| self.judge_again(node));
+        nodes.iter().for_each(|node| self.evaluate_again(node));
     }
 
     fn revoke(&mut self, act: &Act, level: u32) {
@@ -462,7 +462,7 @@ impl<'a> Evaluation<'a> {
         let Some(standing) = self.trust.nodes.get_mut(&node) else { return };
         if level < standing.level {
             standing.endings.insert(act.record.id(), ending);
-            self.judge_again(&node);
+            self.evaluate_again(&node);
         }
     }
 
@@ -477,27 +477,27 @@ impl<'a> Evaluation<'a> {
     }
 
     /// Fills in a node's endorsed records, for each scope of each revocation without terms.
-    fn judge_again(&mut self, node: &NodeKey) {
+    fn evaluate_again(&mut self, node: &NodeKey) {
         let Some(standing) = self.trust.nodes.get(node) else { return };
         let level = standing.level;
-        let mut judged: Vec<(RecordId, BTreeMap<ScopeId, Judged>)> = Vec::new();
+        let mut evaluated: Vec<(RecordId, BTreeMap<ScopeId, Judged>)> = Vec::new();
         for (id, ending) in &standing.endings {
             let Some(compromise) = ending.compromise().filter(|_| ending.terms.is_none()) else { continue };
             let scopes = compromise.scopes.iter();
             let of = |(scope, lists): (&ScopeId, &EndorsementLists)| {
-                (*scope, self.judged(node, level, ending, compromise, scope, lists))
+                (*scope, self.evaluated(node, level, ending, compromise, scope, lists))
             };
-            judged.push((*id, scopes.map(of).collect()));
+            evaluated.push((*id, scopes.map(of).collect()));
         }
         let Some(standing) = self.trust.nodes.get_mut(node) else { return };
-        for (id, scopes) in judged {
+        for (id, scopes) in evaluated {
             if let Some(Ending { extent: Extent::Endorsed(_, known), .. }) = standing.endings.get_mut(&id) {
                 *known = scopes;
             }
         }
     }
 
-    fn judged(
+    fn evaluated(
         &self,
         node: &NodeKey,
         level: u32,

@@ -160,14 +160,14 @@ mod tests {
         let grant = Grant::of_first_site(node, "one".into(), Timestamp(1000));
         let held = grant.by_root(&root, Incarnation(7), Timestamp(1000), Vec::new()).unwrap();
         let id = held.record.id();
-        let trust = MeshTrust::evaluate(root.key(), [&held]);
+        let trust = MeshTrust::from_records(root.key(), [&held]);
         assert_eq!(trust.handshake(&node, Timestamp(2000), false), Handshake::Full(id));
         let later = Timestamp(1001 + GRANT_DAYS * 24 * 60 * 60 * 1000);
         assert_eq!(trust.handshake(&node, later, false), Handshake::RenewOnly);
         let scope = ScopeId::mesh_wide(&MeshId::of(&root.key()));
         assert!(ALL.iter().all(|action| trust.allows(&id, *action, &scope, None)));
         assert_eq!((trust.ids(&id), trust.ids(&id).own()), (IdBlock::ALL, IdBlock::LONE));
-        let foreign = MeshTrust::evaluate(NodeSecret::from_seed([3; 32]).key(), [&held]);
+        let foreign = MeshTrust::from_records(NodeSecret::from_seed([3; 32]).key(), [&held]);
         assert_eq!(foreign.handshake(&node, Timestamp(2000), false), Handshake::Refused);
     }
 
@@ -181,7 +181,7 @@ mod tests {
         assert!(second.serial == 2 && second.rights == first.rights && !second.ends_within(RENEW_DAYS, day(239)));
         let old = first.by_root(&root, Incarnation(7), day(0), Vec::new()).unwrap();
         let new = second.by_root(&root, Incarnation(8), day(120), vec![old.record.id()]).unwrap();
-        let trust = MeshTrust::evaluate(root.key(), [&new, &old]);
+        let trust = MeshTrust::from_records(root.key(), [&new, &old]);
         assert_eq!(trust.lasting(&node), Some(new.record.id()));
         assert_eq!(trust.path(&new.record.id()), [new.record.id()]);
         assert_eq!(trust.path(&RecordId([9; 32])), []);

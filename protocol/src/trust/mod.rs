@@ -104,7 +104,7 @@ pub trait Judge {
     ///
     /// # Errors
     /// The reason it is void.
-    fn judge(
+    fn evaluate(
         &self,
         record: &Record,
         action: Option<GrantAction>,
@@ -115,5 +115,5 @@ pub trait Judge {
     fn site(&self, grant: &RecordId) -> Option<&str>;
 
     /// Whether the scope is fully evaluated. It is not while the lists of a revocation are missing.
-    fn is_judged(&self, scope: &ScopeId) -> bool;
+    fn is_evaluated(&self, scope: &ScopeId) -> bool;
 }

@@ -67,14 +67,14 @@ impl MeshTrust {
     }
 
     /// A receipt binds only its author, so it counts whatever became of the author.
-    pub(super) fn note_receipt(&mut self, author: NodeKey, receipt: &ActsReceipt) {
+    pub(super) fn record_receipt(&mut self, author: NodeKey, receipt: &ActsReceipt) {
         for (node, last) in &receipt.seen {
             raise(self.receipts.entry((author, *node)).or_default(), last.iter().copied());
         }
     }
 
     /// Notes a grant or revocation that counts.
-    pub(super) fn note_act(&mut self, record: &Record) {
+    pub(super) fn record_act(&mut self, record: &Record) {
         raise(self.acted.entry(record.author()).or_default(), record.body().map(|body| body.position));
     }
 

@@ -200,8 +200,8 @@ impl<'a> VerdictDraft<'a> {
         }
         let VerdictOrder { node, by, grant, now, .. } = self.order;
         let survivors = self.cut(level).into_iter().flat_map(|(_, survivors)| survivors);
-        let judged = Judged { complete: true, endorsed: Arc::new(self.kept().chain(survivors).collect()) };
-        let scopes = self.written.keys().map(|scope| (*scope, judged.clone())).collect();
+        let evaluated = Judged { complete: true, endorsed: Arc::new(self.kept().chain(survivors).collect()) };
+        let scopes = self.written.keys().map(|scope| (*scope, evaluated.clone())).collect();
         let ending = Ending {
             // Without terms, an authority's lists also count for verdicts of a higher rank.
             level: if level >= VerdictTerms::LEVEL { self.rank() } else { 0 },

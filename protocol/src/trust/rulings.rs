@@ -19,12 +19,12 @@ impl Ending {
     fn has_lists(&self, scope: &ScopeId) -> Option<bool> {
         let Extent::Endorsed(_, scopes) = &self.extent else { return None };
         let unnamed = self.terms.as_ref().is_some_and(|terms| terms.reaches(scope)).then_some(true);
-        scopes.get(scope).map(|judged| judged.complete).or(unnamed)
+        scopes.get(scope).map(|evaluated| evaluated.complete).or(unnamed)
     }
 
     fn endorses(&self, scope: &ScopeId, id: &RecordId) -> bool {
         let Extent::Endorsed(_, scopes) = &self.extent else { return false };
-        scopes.get(scope).is_some_and(|judged| judged.endorsed.contains(id))
+        scopes.get(scope).is_some_and(|evaluated| evaluated.endorsed.contains(id))
     }
 
     fn replaces(&self, id: &RecordId, other: &Self) -> bool {
@@ -90,7 +90,7 @@ impl MeshTrust {
     }
 
     /// Whether the node is not declared compromised, or a revocation of it reaches the scope and no lists are missing.
-    pub(super) fn is_judged_for(&self, node: NodeKey, scope: &ScopeId) -> bool {
+    pub(super) fn is_evaluated_for(&self, node: NodeKey, scope: &ScopeId) -> bool {
         let verdicts: Vec<Option<bool>> = self.verdicts_in_force(node).map(|ending| ending.has_lists(scope)).collect();
         verdicts.is_empty() || (verdicts.contains(&Some(true)) && !verdicts.contains(&Some(false)))
     }

@@ -379,7 +379,7 @@ impl MeshTrust {
 }
 
 impl Judge for MeshTrust {
-    fn judge(
+    fn evaluate(
         &self,
         record: &Record,
         action: Option<GrantAction>,
@@ -392,7 +392,7 @@ impl Judge for MeshTrust {
         self.grant(grant).map(|grant| grant.site.as_str())
     }
 
-    fn is_judged(&self, scope: &ScopeId) -> bool {
-        self.nodes().all(|node| self.is_judged_for(node, scope))
+    fn is_evaluated(&self, scope: &ScopeId) -> bool {
+        self.nodes().all(|node| self.is_evaluated_for(node, scope))
     }
 }

@@ -35,7 +35,7 @@ pub(super) struct Judged {
 pub(super) struct Circumstances<'a, R, J> {
     pub(super) mesh: &'a MeshId,
     pub(super) records: &'a R,
-    pub(super) judge: &'a J,
+    pub(super) evaluate: &'a J,
     /// The facts of the scope. Only the name matters for evaluating a project record.
     pub(super) facts: &'a ProjectFacts,
 }
@@ -140,7 +140,7 @@ pub(super) fn opens_binding(mesh: &MeshId, scope: &ScopeId, project: &ProjectVal
 
 impl<R: RecordLookup, J: Judge> Circumstances<'_, R, J> {
     /// Evaluates a version. It is not yet known whether it is a head, or whether a withdrawal reaches too far.
-    pub(super) fn judge(&self, topic: &Topic, held: &StoredRecord, memory: Option<&VersionState>) -> Judged {
+    pub(super) fn evaluate(&self, topic: &Topic, held: &StoredRecord, memory: Option<&VersionState>) -> Judged {
         let record = &held.record;
         let reading = Reading::of(topic.kind, held, memory);
         let rank = Rank { epoch: reading.epoch(), time: record.time(), id: record.id() };
@@ -167,7 +167,7 @@ impl<R: RecordLookup, J: Judge> Circumstances<'_, R, J> {
         }
         let takes_away = removes_content(topic.kind, held, reading) && !reading.is_withdrawal();
         let action = if takes_away { Some(GrantAction::Delete) } else { topic.kind.action() };
-        self.judge.judge(record, action, self.facts.name.as_ref())?;
+        self.evaluate.evaluate(record, action, self.facts.name.as_ref())?;
         match reading {
             Reading::Value(Value::Tagged(tagged)) => self.mode(&body.grant, tagged.epoch, tagged.home),
             Reading::Value(_) | Reading::Absent | Reading::Trimmed | Reading::Bad => Ok(()),
@@ -193,7 +193,7 @@ impl<R: RecordLookup, J: Judge> Circumstances<'_, R, J> {
             TagMode::Converge => None,
         });
         let Some(first) = homes.next() else { return Err(VoidReason::Epoch) };
-        let site = self.judge.site(grant).ok_or(VoidReason::NotHome)?;
+        let site = self.evaluate.site(grant).ok_or(VoidReason::NotHome)?;
         if first == site || homes.any(|home| home == site) { Ok(()) } else { Err(VoidReason::NotHome) }
     }
 }

@@ -86,11 +86,11 @@ impl<K: ViewStore> View<K> {
     }
 
     /// Whether a withdrawal may remove all undeleted versions of a topic.
-    fn owns(&self, records: &impl RecordLookup, judge: &MeshTrust, topic: &Topic, own: Ownership) -> bool {
+    fn owns(&self, records: &impl RecordLookup, evaluate: &MeshTrust, topic: &Topic, own: Ownership) -> bool {
         let (held, facts) = (versions(records, topic), self.facts(&topic.scope));
-        let by = Circumstances { mesh: &self.mesh, records, judge, facts: &facts };
-        let judged: Vec<Judged> =
-            held.iter().map(|held| by.judge(topic, held, self.kept.version(&held.record.id()).as_ref())).collect();
-        undeleted(&held, &judged).into_iter().all(|at| own.includes(&held[at], &judged[at]))
+        let by = Circumstances { mesh: &self.mesh, records, evaluate, facts: &facts };
+        let evaluated: Vec<Judged> =
+            held.iter().map(|held| by.evaluate(topic, held, self.kept.version(&held.record.id()).as_ref())).collect();
+        undeleted(&held, &evaluated).into_iter().all(|at| own.includes(&held[at], &evaluated[at]))
     }
 }

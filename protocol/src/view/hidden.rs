@@ -18,7 +18,7 @@ impl<K: ViewStore> View<K> {
     /// Returns the records that the holder of `secret` must add after ingesting `fresh`. They depend only on the hidden
     /// versions, so two machines with one key write the same ones.
     #[must_use]
-    pub fn restate_hidden(
+    pub fn rewrite_hidden(
         &self,
         records: &impl RecordLookup,
         secret: &NodeSecret,
@@ -35,7 +35,7 @@ impl<K: ViewStore> View<K> {
             topic.scope != trust && !matches!(topic.kind, RecordKind::ENDORSEMENT | RecordKind::UPSTREAM_TAG)
         });
         let hidden = topics.iter().flat_map(|topic| self.hidden(records, topic, author));
-        hidden.filter_map(|held| restate(&held, secret)).collect()
+        hidden.filter_map(|held| rewrite_record(&held, secret)).collect()
     }
 
     /// Returns an author's valid versions that are covered or on a cycle, although no version names them. Empty while a
@@ -63,7 +63,7 @@ impl<K: ViewStore> View<K> {
 }
 
 /// A copy that follows the version. It keeps its time, so the later push stays live. `None` if the value is not here.
-fn restate(held: &StoredRecord, secret: &NodeSecret) -> Option<StoredRecord> {
+fn rewrite_record(held: &StoredRecord, secret: &NodeSecret) -> Option<StoredRecord> {
     let (record, body) = (&held.record, held.record.body()?);
     record.check_value(held.value.as_deref()).ok()?;
     let seed = blake3::derive_key("portolan restated record 1", &record.id().0);

@@ -29,11 +29,11 @@ impl AuthorLine {
 impl View<MemoryViewStore> {
     /// The view of a set, computed from all its records.
     #[must_use]
-    pub fn from_scratch(mesh: MeshId, records: &RecordSet, judge: &impl Judge) -> Self {
+    pub fn from_scratch(mesh: MeshId, records: &RecordSet, evaluate: &impl Judge) -> Self {
         let mut view = Self::new(mesh, MemoryViewStore::default());
         view.rejudge(
             records,
-            judge,
+            evaluate,
             &StaleJudgements { scopes: records.scopes().collect(), ..StaleJudgements::default() },
         );
         view
@@ -54,12 +54,12 @@ impl<K: ViewStore> View<K> {
     }
 
     /// Applies a record that was added to the set, or whose value has arrived. Idempotent.
-    pub fn insert(&mut self, records: &impl RecordLookup, judge: &impl Judge, id: &RecordId) -> ViewChanges {
-        self.insert_all(records, judge, std::slice::from_ref(id))
+    pub fn insert(&mut self, records: &impl RecordLookup, evaluate: &impl Judge, id: &RecordId) -> ViewChanges {
+        self.insert_all(records, evaluate, std::slice::from_ref(id))
     }
 
     /// Applies many records, recomputing each topic at most once. Prefer it when records arrive newest first.
-    pub fn insert_all(&mut self, records: &impl RecordLookup, judge: &impl Judge, ids: &[RecordId]) -> ViewChanges {
+    pub fn insert_all(&mut self, records: &impl RecordLookup, evaluate: &impl Judge, ids: &[RecordId]) -> ViewChanges {
         // Order by time, so that most records come after their predecessors.
         let mut fresh: BTreeMap<(HybridTime, RecordId), (Topic, StoredRecord)> = BTreeMap::new();
         let mut dirty = BTreeSet::new();
@@ -70,7 +70,7 @@ impl<K: ViewStore> View<K> {
             dirty.extend(self.untold(records, id, topic.as_ref(), known.is_some()));
             match (topic, known) {
                 (Some(topic), Some(known)) => {
-                    if self.would_differ(records, judge, &topic, &held, &known) {
+                    if self.would_differ(records, evaluate, &topic, &held, &known) {
                         dirty.insert(topic);
                     }
                 }
@@ -80,7 +80,7 @@ impl<K: ViewStore> View<K> {
                 (None, _) => {}
             }
         }
-        self.settle(records, judge, fresh.into_values().collect(), dirty)
+        self.settle(records, evaluate, fresh.into_values().collect(), dirty)
     }
 
     /// Returns the topics of a record's followers that its arrival may change: it is now reachable, or it reveals that
@@ -105,7 +105,12 @@ impl<K: ViewStore> View<K> {
     }
 
     /// Re-evaluates the records whose validity may have changed.
-    pub fn rejudge(&mut self, records: &impl RecordLookup, judge: &impl Judge, stale: &StaleJudgements) -> ViewChanges {
+    pub fn rejudge(
+        &mut self,
+        records: &impl RecordLookup,
+        evaluate: &impl Judge,
+        stale: &StaleJudgements,
+    ) -> ViewChanges {
         let granted = stale.grants.iter().filter_map(|id| granted(records, id));
         let authors: BTreeSet<NodeKey> = stale.authors.iter().copied().chain(granted).collect();
         let written = authors.iter().flat_map(|author| records.written_by(author));
@@ -116,14 +121,14 @@ impl<K: ViewStore> View<K> {
                 dirty.extend(topics(records, *scope, *kind));
             }
         }
-        self.settle(records, judge, Vec::new(), dirty)
+        self.settle(records, evaluate, Vec::new(), dirty)
     }
 
     /// Applies fresh records and recomputes dirty topics. Project topics go first, because the others depend on them.
     fn settle(
         &mut self,
         records: &impl RecordLookup,
-        judge: &impl Judge,
+        evaluate: &impl Judge,
         fresh: Vec<(Topic, StoredRecord)>,
         mut dirty: BTreeSet<Topic>,
     ) -> ViewChanges {
@@ -136,10 +141,10 @@ impl<K: ViewStore> View<K> {
             .chain(dirty.iter().filter(|topic| topic.kind == RecordKind::PROJECT));
         let before: BTreeMap<ScopeId, ProjectFacts> =
             of_projects.map(|topic| topic.scope).map(|scope| (scope, self.facts(&scope))).collect();
-        self.append_or_mark(records, judge, &projects, &mut dirty, &mut changed);
+        self.append_or_mark(records, evaluate, &projects, &mut dirty, &mut changed);
         let marked: Vec<Topic> = dirty.extract_if(.., |topic| topic.kind == RecordKind::PROJECT).collect();
         for topic in marked {
-            self.recompute(records, judge, &topic, &mut changed);
+            self.recompute(records, evaluate, &topic, &mut changed);
         }
         for (scope, before) in before {
             let after = self.facts(&scope);
@@ -153,9 +158,9 @@ impl<K: ViewStore> View<K> {
                 dirty.extend(topics(records, scope, RecordKind::TAG));
             }
         }
-        self.append_or_mark(records, judge, &others, &mut dirty, &mut changed);
+        self.append_or_mark(records, evaluate, &others, &mut dirty, &mut changed);
         for topic in dirty {
-            self.recompute(records, judge, &topic, &mut changed);
+            self.recompute(records, evaluate, &topic, &mut changed);
         }
         changed
     }
@@ -163,7 +168,7 @@ impl<K: ViewStore> View<K> {
     fn append_or_mark(
         &mut self,
         records: &impl RecordLookup,
-        judge: &impl Judge,
+        evaluate: &impl Judge,
         fresh: &[(Topic, StoredRecord)],
         dirty: &mut BTreeSet<Topic>,
         changed: &mut ViewChanges,
@@ -173,7 +178,7 @@ impl<K: ViewStore> View<K> {
             if dirty.contains(topic) {
                 continue;
             }
-            if self.append(records, judge, topic, held).is_some() {
+            if self.append(records, evaluate, topic, held).is_some() {
                 changed.topics.insert(topic.clone());
             } else {
                 dirty.insert(topic.clone());
@@ -185,7 +190,7 @@ impl<K: ViewStore> View<K> {
     fn append(
         &mut self,
         records: &impl RecordLookup,
-        judge: &impl Judge,
+        evaluate: &impl Judge,
         topic: &Topic,
         held: &StoredRecord,
     ) -> Option<()> {
@@ -195,21 +200,21 @@ impl<K: ViewStore> View<K> {
         if self.kept.is_followed(&line, position.seq) {
             return None;
         }
-        let (judged, facts) = self.judge(records, judge, topic, held, None);
-        let is_valid = judged.standing.void.is_none();
+        let (evaluated, facts) = self.evaluate(records, evaluate, topic, held, None);
+        let is_valid = evaluated.standing.void.is_none();
         let mut view = self.kept.topic(topic).unwrap_or_default();
         // A withdrawal depends on all versions below it, and a delete can make a void withdrawal count.
-        if is_valid && judged.standing.deletes && (judged.reading.is_withdrawal() || view.voids > 0) {
+        if is_valid && evaluated.standing.deletes && (evaluated.reading.is_withdrawal() || view.voids > 0) {
             return None;
         }
-        let epoch = judged.standing.rank.epoch;
+        let epoch = evaluated.standing.rank.epoch;
         let covered = if is_valid { self.heads_below(records, topic, record, epoch)? } else { Vec::new() };
         for standing in covered {
             let count = if standing.deletes { &mut view.deletes } else { &mut view.heads };
             *count = count.saturating_sub(1);
             self.put_standing(topic, Some(standing), VersionState { head: false, ..standing });
         }
-        let standing = VersionState { head: is_valid, ..judged.standing };
+        let standing = VersionState { head: is_valid, ..evaluated.standing };
         self.put_standing(topic, None, standing);
         self.kept.put_place(&line, position.seq);
         match (is_valid, standing.deletes) {
@@ -223,7 +228,7 @@ impl<K: ViewStore> View<K> {
         view.live = self.kept.heads(topic, false, 1).first().map(|rank| rank.id);
         self.kept.put_topic(topic, view);
         if let Some(mut facts) = facts {
-            facts.learn(&judged);
+            facts.learn(&evaluated);
             if facts != self.facts(&topic.scope) {
                 self.kept.put_project(&topic.scope, facts);
             }
@@ -232,10 +237,10 @@ impl<K: ViewStore> View<K> {
     }
 
     /// Evaluates a version by the facts of its scope. Also returns the facts if it is a project record.
-    fn judge(
+    fn evaluate(
         &self,
         records: &impl RecordLookup,
-        judge: &impl Judge,
+        evaluate: &impl Judge,
         topic: &Topic,
         held: &StoredRecord,
         memory: Option<&VersionState>,
@@ -245,8 +250,9 @@ impl<K: ViewStore> View<K> {
         if let Some(project) = Reading::of(topic.kind, held, memory).project().filter(|_| is_its_project) {
             facts.learn_name(&self.mesh, &topic.scope, project);
         }
-        let judged = Circumstances { mesh: &self.mesh, records, judge, facts: &facts }.judge(topic, held, memory);
-        (judged, is_its_project.then_some(facts))
+        let evaluated =
+            Circumstances { mesh: &self.mesh, records, evaluate, facts: &facts }.evaluate(topic, held, memory);
+        (evaluated, is_its_project.then_some(facts))
     }
 
     /// The heads a version reaches. `None`: a version on the way is not in the view yet, or a guard may be in the way.
@@ -305,18 +311,24 @@ impl<K: ViewStore> View<K> {
     fn would_differ(
         &self,
         records: &impl RecordLookup,
-        judge: &impl Judge,
+        evaluate: &impl Judge,
         topic: &Topic,
         held: &StoredRecord,
         known: &VersionState,
     ) -> bool {
-        let now = self.judge(records, judge, topic, held, Some(known)).0.standing;
+        let now = self.evaluate(records, evaluate, topic, held, Some(known)).0.standing;
         VersionState { head: known.head, circular: known.circular, ..now } != *known
     }
 
-    fn recompute(&mut self, records: &impl RecordLookup, judge: &impl Judge, topic: &Topic, changed: &mut ViewChanges) {
+    fn recompute(
+        &mut self,
+        records: &impl RecordLookup,
+        evaluate: &impl Judge,
+        topic: &Topic,
+        changed: &mut ViewChanges,
+    ) {
         let facts = self.facts(&topic.scope);
-        let by = Circumstances { mesh: &self.mesh, records, judge, facts: &facts };
+        let by = Circumstances { mesh: &self.mesh, records, evaluate, facts: &facts };
         let computed = compute(topic, &by, |id| self.kept.version(id));
         let mut is_new = false;
         for (record, standing) in computed.standings {

@@ -26,17 +26,17 @@ pub(super) fn compute<R: RecordLookup, J: Judge>(
     let held = versions(by.records, topic);
     let mut facts = (*topic == Topic::project(topic.scope)).then(|| name(by.mesh, topic, &held, by.facts));
     let by = Circumstances { facts: facts.as_ref().unwrap_or(by.facts), ..*by };
-    let judge = |held: &StoredRecord| by.judge(topic, held, memory(&held.record.id()).as_ref());
-    let mut judged: Vec<Judged> = held.iter().map(judge).collect();
+    let evaluate = |held: &StoredRecord| by.evaluate(topic, held, memory(&held.record.id()).as_ref());
+    let mut evaluated: Vec<Judged> = held.iter().map(evaluate).collect();
     if let Some(facts) = &mut facts {
-        judged.iter().for_each(|version| facts.learn(version));
+        evaluated.iter().for_each(|version| facts.learn(version));
     }
     let edges = edges(topic, &held);
-    void_overreaching(&held, &edges, &mut judged);
+    void_overreaching(&held, &edges, &mut evaluated);
     let epochs = |Judged { standing, reading }: &Judged| {
         standing.void.is_none().then(|| Epochs { own: standing.rank.epoch, guard: reading.guard() })
     };
-    let mut valid: Vec<Option<Epochs>> = judged.iter().map(epochs).collect();
+    let mut valid: Vec<Option<Epochs>> = evaluated.iter().map(epochs).collect();
     valid.resize(edges.len(), None);
     let covered = cover::heads(&edges, &valid);
     let stand = |(version, covered): (&Judged, &Covered)| VersionState {
@@ -44,7 +44,7 @@ pub(super) fn compute<R: RecordLookup, J: Judge>(
         circular: covered.circular,
         ..version.standing
     };
-    let standings: Vec<VersionState> = judged.iter().zip(&covered).map(stand).collect();
+    let standings: Vec<VersionState> = evaluated.iter().zip(&covered).map(stand).collect();
     let view = summary(&standings);
     let standings = held.into_iter().map(|held| held.record).zip(standings).collect();
     Computed { view, standings, facts }

@@ -40,9 +40,9 @@ pub(super) fn is_withdrawal(value: &Value) -> bool {
 }
 
 /// The valid deletes of a topic by what they may remove; `None`: anything.
-fn deletes(held: &[StoredRecord], judged: &[Judged]) -> BTreeMap<Option<Ownership>, Vec<usize>> {
+fn deletes(held: &[StoredRecord], evaluated: &[Judged]) -> BTreeMap<Option<Ownership>, Vec<usize>> {
     let mut deletes: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-    for (at, version) in judged.iter().enumerate() {
+    for (at, version) in evaluated.iter().enumerate() {
         if version.standing.void.is_none() && version.standing.deletes {
             let ownership = version.reading.value().and_then(|value| Ownership::of(held[at].record.author(), value));
             deletes.entry(ownership).or_default().push(at);
@@ -53,20 +53,20 @@ fn deletes(held: &[StoredRecord], judged: &[Judged]) -> BTreeMap<Option<Ownershi
 
 /// Returns the valid versions that name content and have no authorized delete. Only named predecessors count here: an
 /// author can invent positions, but not hashes.
-pub(super) fn undeleted(held: &[StoredRecord], judged: &[Judged]) -> Vec<usize> {
-    let names_content = |at: &usize| judged[*at].standing.void.is_none() && !judged[*at].standing.deletes;
+pub(super) fn undeleted(held: &[StoredRecord], evaluated: &[Judged]) -> Vec<usize> {
+    let names_content = |at: &usize| evaluated[*at].standing.void.is_none() && !evaluated[*at].standing.deletes;
     let mut left: Vec<usize> = (0..held.len()).filter(names_content).collect();
     let named = named_edges(held);
-    for (ownership, deletes) in deletes(held, judged) {
+    for (ownership, deletes) in deletes(held, evaluated) {
         let seen = reached(&named, deletes);
-        left.retain(|&at| !seen[at] || ownership.is_some_and(|own| !own.includes(&held[at], &judged[at])));
+        left.retain(|&at| !seen[at] || ownership.is_some_and(|own| !own.includes(&held[at], &evaluated[at])));
     }
     left
 }
 
 /// Voids the withdrawals that would remove what is not their author's, and the versions that they retract.
-pub(super) fn void_overreaching(held: &[StoredRecord], edges: &[Vec<usize>], judged: &mut [Judged]) {
-    if !judged.iter().any(|version| version.reading.is_withdrawal()) {
+pub(super) fn void_overreaching(held: &[StoredRecord], edges: &[Vec<usize>], evaluated: &mut [Judged]) {
+    if !evaluated.iter().any(|version| version.reading.is_withdrawal()) {
         return;
     }
     let mut followers = vec![Vec::new(); edges.len()];
@@ -75,16 +75,16 @@ pub(super) fn void_overreaching(held: &[StoredRecord], edges: &[Vec<usize>], jud
             followers[to].push(from);
         }
     }
-    let undeleted = undeleted(held, judged);
-    for (ownership, withdrawals) in deletes(held, judged) {
+    let undeleted = undeleted(held, evaluated);
+    for (ownership, withdrawals) in deletes(held, evaluated) {
         let Some(own) = ownership else { continue };
-        let of_others = undeleted.iter().copied().filter(|&at| !own.includes(&held[at], &judged[at]));
+        let of_others = undeleted.iter().copied().filter(|&at| !own.includes(&held[at], &evaluated[at]));
         let follows_others = reached(&followers, of_others.collect());
         let overreaching: Vec<usize> = withdrawals.into_iter().filter(|&at| follows_others[at]).collect();
         for &at in &overreaching {
-            judged[at].standing.void = Some(VoidReason::NoRight);
+            evaluated[at].standing.void = Some(VoidReason::NoRight);
         }
-        for ((held, version), is_beneath) in held.iter().zip(judged.iter_mut()).zip(reached(edges, overreaching)) {
+        for ((held, version), is_beneath) in held.iter().zip(evaluated.iter_mut()).zip(reached(edges, overreaching)) {
             let is_own_push = held.record.author() == own.author && !version.standing.deletes;
             if is_beneath && is_own_push && version.reading.guard() <= own.home_in.unwrap_or(0) {
                 version.standing.void.get_or_insert(VoidReason::Retracted);

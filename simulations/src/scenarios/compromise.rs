@@ -43,8 +43,9 @@ fn what_a_captured_node_overwrote_comes_back_and_nothing_is_lost_while_lists_are
     islands.story().in_every_order_watched(
         &matter,
         |ledger| {
-            let judged = holds(ledger, &list[0]) && holds(ledger, &verdict);
-            let expected: BTreeSet<RecordId> = bad.iter().filter(|id| judged && holds(ledger, id)).copied().collect();
+            let evaluated = holds(ledger, &list[0]) && holds(ledger, &verdict);
+            let expected: BTreeSet<RecordId> =
+                bad.iter().filter(|id| evaluated && holds(ledger, id)).copied().collect();
             assert_eq!(voids(ledger).into_keys().collect::<BTreeSet<_>>(), expected);
         },
         |ledger| {
@@ -108,7 +109,7 @@ fn a_scope_the_verdict_does_not_name_is_unjudged_and_loses_nothing() {
     let verdict = islands.compromised("north", "ci", [(scope, lists)], &[]);
     islands.story().in_every_order(&[here, there, list[0], verdict], |ledger| {
         assert_eq!((named(ledger, scope, "v1"), named(ledger, other, "v1")), (None, Some(image("b"))));
-        assert!(ledger.trust().is_judged(&scope) && !ledger.trust().is_judged(&other));
+        assert!(ledger.trust().is_evaluated(&scope) && !ledger.trust().is_evaluated(&other));
         assert!(ledger.trust().is_compromised(&key("ci")));
     });
 }

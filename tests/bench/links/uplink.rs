@@ -45,7 +45,7 @@ pub(super) fn run(rig: &Rig<'_>) {
     }
     let limit = one_copy(shape, size) * 8 + Duration::from_secs(30);
     let network = Network::new(1);
-    let (far, outside, lan) = (network.backbone_host(), network.private_host(), network.lan(shape));
+    let (far, external, lan) = (network.backbone_host(), network.private_host(), network.lan(shape));
     let hosts: Vec<Host> = (0..8).map(|_| lan.host()).collect();
     let sites = Sites::new(rig, "uplink");
     let hub = sites.hub(&far);
@@ -56,7 +56,7 @@ pub(super) fn run(rig: &Rig<'_>) {
         let repository = format!("app-{number}");
         let mut tagged = Tagged::new(&repository, &[size]);
         if is_cached {
-            tagged = at_upstream(upstream.get_or_insert_with(|| cache(rig, &outside, &hub, &shops)), tagged);
+            tagged = at_upstream(upstream.get_or_insert_with(|| cache(rig, &external, &hub, &shops)), tagged);
         } else {
             hub.publish(&tagged, &shops);
         }

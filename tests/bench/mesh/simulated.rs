@@ -94,7 +94,7 @@ struct Records {
 
 impl Records {
     fn new(me: NodeKey, root: NodeKey, clock: RealClock) -> Arc<Self> {
-        let trust = Arc::new(MeshTrust::evaluate(root, &[]));
+        let trust = Arc::new(MeshTrust::from_records(root, &[]));
         let known = Known {
             roster: Arc::new(SiteRoster::new(me, Arc::clone(&trust), &[], clock.now())),
             trust,
@@ -112,15 +112,15 @@ impl Records {
     }
 
     /// Stores records, those on trust first, since the others are validated against them.
-    fn keep(&self, heard: Vec<StoredRecord>) -> IntakeOutcome {
+    fn keep(&self, received: Vec<StoredRecord>) -> IntakeOutcome {
         let (mut known, mut outcome) = (self.known(), IntakeOutcome::default());
         let of_trust = ScopeId::trust(&MeshId::of(&self.root));
         let (words, others): (Vec<StoredRecord>, Vec<StoredRecord>) =
-            heard.into_iter().partition(|held| held.record.scope() == of_trust);
+            received.into_iter().partition(|held| held.record.scope() == of_trust);
         let words = words.into_iter().filter(|held| !known.records.contains_key(&held.record.id())).collect::<Vec<_>>();
         if !words.is_empty() {
             known.words.extend(words.iter().cloned());
-            known.trust = Arc::new(MeshTrust::evaluate(self.root, &known.words));
+            known.trust = Arc::new(MeshTrust::from_records(self.root, &known.words));
             // Grants of this mesh cover everything, so no project has to be known by its name.
             known.roster = Arc::new(SiteRoster::new(self.me, Arc::clone(&known.trust), &[], self.clock.now()));
         }
@@ -172,8 +172,8 @@ impl RecordStore for Records {
         Box::pin(async move { Ok(sheets) })
     }
 
-    fn take_in(&self, heard: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
-        let outcome = self.keep(heard);
+    fn ingest(&self, received: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
+        let outcome = self.keep(received);
         Box::pin(async move { Ok(outcome) })
     }
 
@@ -197,7 +197,7 @@ impl Admission for Records {
         self.chain.get().cloned().unwrap_or_default()
     }
 
-    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
+    fn evaluate(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
         // It may have been admitted a moment ago.
         self.keep(chain);
         let verdict = match self.known().trust.handshake(&peer, self.clock.now(), false) {
@@ -296,7 +296,7 @@ impl Site {
     }
 
     /// Announces two out of three images, a different subset than the next site.
-    pub(super) async fn tell_images(&self, number: usize) {
+    pub(super) async fn report_images(&self, number: usize) {
         for (scope, image) in self.records.images() {
             if !(number + usize::from(image.hash()[0])).is_multiple_of(3) {
                 self.member.hold(scope, image, Some(HoldingState::Complete)).await;

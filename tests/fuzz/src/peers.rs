@@ -13,7 +13,7 @@ pub fn reconcile(data: &[u8]) {
     if let Ok(message) = ReconcileMessage::decode(data) {
         assert_eq!(message.encode(), data, "a message has one encoding");
         assert!(data.len() <= MAX_MESSAGE);
-        judge(&message);
+        evaluate(&message);
     }
     let held = Held((1..=200).map(|n| (HybridTime(u64::from(n) << 30), RecordId([n; 32]))).collect());
     let sessions = [
@@ -54,7 +54,7 @@ fn follow(mut effects: Vec<ReconcileEffect>, session: &mut Session, held: &Held,
     }
 }
 
-fn judge(message: &ReconcileMessage) {
+fn evaluate(message: &ReconcileMessage) {
     match message {
         ReconcileMessage::Open(_) | ReconcileMessage::Equal | ReconcileMessage::NotYours | ReconcileMessage::Sent => {}
         ReconcileMessage::Unequal { waiting, .. } | ReconcileMessage::Waiting(waiting) => {

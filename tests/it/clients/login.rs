@@ -39,18 +39,18 @@ impl Crew {
         let admin = node.admin();
         push::project(&admin, PROJECT, false);
         push::project(&admin, "elsewhere", false);
-        let person = json!({
+        let user = json!({
             "username": PERSON, "email": "deckhand@example.org", "realname": "A Deckhand", "password": PERSONS_PASSWORD,
         });
-        let made = admin.post_json("/api/v2.0/users", &person).expect(201);
-        let person = id_in(made.header("Location"));
+        let made = admin.post_json("/api/v2.0/users", &user).expect(201);
+        let user = id_in(made.header("Location"));
         let member = json!({"role_id": 3, "member_user": {"username": PERSON}});
         admin.post_json(&format!("/api/v2.0/projects/{PROJECT}/members"), &member).expect(201);
         let puller = robot(&admin, "system", "puller", "*", &["pull", "list"]);
         assert_eq!(puller.name, "robot$puller");
         let pusher = robot(&admin, "project", "pusher", PROJECT, &["pull", "push", "list"]);
         assert_eq!(pusher.name, format!("robot${PROJECT}+pusher"));
-        Self { admin, person, puller, pusher }
+        Self { admin, person: user, puller, pusher }
     }
 
     fn disable(&self, robot: &Robot) {

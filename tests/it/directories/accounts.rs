@@ -1,7 +1,7 @@
 //! The mapping of users to accounts: equal names in several sources, renamed users, and moves between sources.
 
 use tests::node::PASSWORD;
-use tests::slapd::{group, person};
+use tests::slapd::{group, user};
 
 use super::*;
 use crate::mesh_accounts::{PILOT, appoint, enrol, robot};
@@ -9,10 +9,10 @@ use crate::mesh_accounts::{PILOT, appoint, enrol, robot};
 #[test]
 fn an_equal_name_never_gives_the_account_or_the_group_of_another() {
     let (Some(ldap), Some(partner)) = (directory(), Slapd::start()) else { return };
-    ldap.add_person("admin", "not-the-local-one");
-    ldap.add_person("lee", "lee-password");
-    partner.add_person("ada", "partner-password");
-    partner.add_group("devs", &[person("ada")]);
+    ldap.add_user("admin", "not-the-local-one");
+    ldap.add_user("lee", "lee-password");
+    partner.add_user("ada", "partner-password");
+    partner.add_group("devs", &[user("ada")]);
     let node = node();
     connect(&node, "corp", &ldap, "");
     connect(&node, "partner", &partner, "");
@@ -37,8 +37,8 @@ fn an_equal_name_never_gives_the_account_or_the_group_of_another() {
     // The stable id decides: a renamed user keeps the account, and the next holder of the name gets another.
     assert_eq!(logs_in(&node, "lee", "lee-password"), "lee");
     appoint(&node.admin(), "team", "lee", 2);
-    ldap.change(&format!("dn: {}\nchangetype: modrdn\nnewrdn: uid=kim\ndeleteoldrdn: 1\n", person("lee")));
-    ldap.add_person("lee", "newcomer-password");
+    ldap.change(&format!("dn: {}\nchangetype: modrdn\nnewrdn: uid=kim\ndeleteoldrdn: 1\n", user("lee")));
+    ldap.add_user("lee", "newcomer-password");
     assert_eq!(logs_in(&node, "lee@corp", "newcomer-password"), "lee@corp");
     assert_eq!(logs_in(&node, "kim", "lee-password"), "lee");
     assert!(Client::new(&node, "kim", "lee-password").may_push());
@@ -50,7 +50,7 @@ fn an_equal_name_never_gives_the_account_or_the_group_of_another() {
 
     // Nobody else can take a name that refers to a user of a source.
     assert!(refused(&node, "user create eve@Corp --email eve@example.org --generate").1.contains("ldap/corp"));
-    partner.add_person("eve@corp", "eve-password");
+    partner.add_user("eve@corp", "eve-password");
     assert_eq!(logs_in(&node, "eve@corp@partner", "eve-password"), "eve@corp@partner");
     run(&node, "user create joe@third --email joe@example.org --generate");
     let third = format!("identity directory create third --url ldaps://127.0.0.1:1 --base-dn {}", slapd::PEOPLE);
@@ -110,7 +110,7 @@ fn accounts_and_groups_move_between_sources_with_their_roles() {
 #[test]
 fn who_has_a_project_learns_nothing_of_other_entries_or_of_the_servers() {
     let Some(mut ldap) = directory() else { return };
-    ldap.add_person("bob", "bob-password");
+    ldap.add_user("bob", "bob-password");
     let node = node();
     enrol(&node.admin(), "ann");
     run(&node, "project create team");
@@ -121,7 +121,7 @@ fn who_has_a_project_learns_nothing_of_other_entries_or_of_the_servers() {
         let member = serde_json::json!({ "role_id": 2, "member_group": { "ldap_group_dn": dn, "group_type": 1 } });
         ann.post_json("/api/v2.0/projects/team/members", &member)
     };
-    add(person("bob")).expect(404);
+    add(user("bob")).expect(404);
     let refused_role = serde_json::json!({ "role_id": 999, "member_group": { "ldap_group_dn": group("staff") } });
     ann.post_json("/api/v2.0/projects/team/members", &refused_role).expect(400);
     add(group("devs")).expect(201);

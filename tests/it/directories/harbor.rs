@@ -19,8 +19,8 @@ pub(crate) fn settings(ldap: &Slapd) -> Value {
 #[test]
 fn clients_of_harbor_connect_a_directory_and_give_its_people_and_groups_roles() {
     let Some(ldap) = directory() else { return };
-    ldap.add_person("bob", "bob-password");
-    ldap.add_person("cid", "cid-password");
+    ldap.add_user("bob", "bob-password");
+    ldap.add_user("cid", "cid-password");
     let node = node();
     let admin = node.admin();
     let configure = |body: &Value| {

@@ -1,7 +1,7 @@
 //! One node and one directory: log-ins, groups, refusals, certificates and the test of a source.
 
 use serde_json::json;
-use tests::slapd::{PEOPLE, READER, READER_PASSWORD, SUFFIX, Slapd, group, person};
+use tests::slapd::{PEOPLE, READER, READER_PASSWORD, SUFFIX, Slapd, group, user};
 use tests::tls::Authority;
 
 use super::*;
@@ -9,8 +9,8 @@ use super::*;
 #[test]
 fn a_person_logs_in_and_gets_the_roles_of_nested_groups() {
     let Some(ldap) = directory() else { return };
-    ldap.add_person("bob", "bob-password");
-    ldap.add_group("admins", &[person("bob")]);
+    ldap.add_user("bob", "bob-password");
+    ldap.add_group("admins", &[user("bob")]);
     // Groups may contain each other.
     ldap.modify(&group("devs"), "add", "member", &group("staff"));
     let posix = "objectClass: posixGroup\ngidNumber: 7\nmemberUid: ada";
@@ -90,15 +90,15 @@ fn changes_in_the_directory_take_effect_without_a_log_in() {
     let client = Client::new(&node, "ada", ADA);
     let (tried, is_admin) = (binds(&ldap, "ada"), || run(&node, "user show ada")["admin_role_in_auth"] == true);
 
-    ldap.modify(&group("devs"), "delete", "member", &person("ada"));
+    ldap.modify(&group("devs"), "delete", "member", &user("ada"));
     until("the role to end", || !client.may_push());
     assert!(client.is_logged_in());
     assert!(refused(&node, "why denied team/app --as ada").1.contains("staff (ldap/corp) would allow it"));
-    ldap.modify(&group("staff"), "add", "member", &person("ada"));
-    ldap.modify(&group("admins"), "add", "member", &person("ada"));
+    ldap.modify(&group("staff"), "add", "member", &user("ada"));
+    ldap.modify(&group("admins"), "add", "member", &user("ada"));
     until("the roles to begin", || client.may_push() && is_admin());
     assert_eq!(run(&node, "user show ada")["sysadmin_flag"], false, "nobody has appointed her");
-    ldap.modify(&group("admins"), "delete", "member", &person("ada"));
+    ldap.modify(&group("admins"), "delete", "member", &user("ada"));
     until("the administrator to be none", || !is_admin());
     assert!(!client.is_logged_in(), "a lesser right ends the log-ins");
     assert_eq!(binds(&ldap, "ada"), tried);
@@ -108,10 +108,10 @@ fn changes_in_the_directory_take_effect_without_a_log_in() {
         let path = format!("/api/v2.0/users/{}/sysadmin", run(&node, "user show ada")["user_id"]);
         node.admin().send("PUT", &path, &[], format!(r#"{{"sysadmin_flag": {flag}}}"#).as_bytes()).status
     };
-    ldap.modify(&group("admins"), "add", "member", &person("ada"));
+    ldap.modify(&group("admins"), "add", "member", &user("ada"));
     until("the administrator", is_admin);
     assert_eq!([flag(true), flag(false)], [200, 403]);
-    ldap.modify(&group("admins"), "delete", "member", &person("ada"));
+    ldap.modify(&group("admins"), "delete", "member", &user("ada"));
     until("the end of the group", || {
         assert_eq!(run(&node, "user show ada")["sysadmin_flag"], true);
         flag(false) == 200
@@ -128,7 +128,7 @@ fn changes_in_the_directory_take_effect_without_a_log_in() {
     assert!(!client.is_logged_in());
 
     let client = Client::new(&node, "ada", ADA);
-    ldap.modify(&person("ada"), "replace", "userPassword", "second-password");
+    ldap.modify(&user("ada"), "replace", "userPassword", "second-password");
     until("the old password to be forgotten", || !client.is_logged_in());
     assert!(run(&node, "user show ada")["identity"]["password_kept_until"].is_null());
 
@@ -138,7 +138,7 @@ fn changes_in_the_directory_take_effect_without_a_log_in() {
     assert!(refused(&node, "identity refresh corp").1.contains("ou=poeple"));
     assert!(client.may_push());
     run(&node, &format!("identity directory edit corp --base-dn {PEOPLE}"));
-    ldap.change(&format!("dn: {}\nchangetype: delete\n", person("ada")));
+    ldap.change(&format!("dn: {}\nchangetype: delete\n", user("ada")));
     until("the person who left to be logged out", || !client.is_logged_in());
     assert_eq!(run(&node, "user show ada")["identity"]["refused"], "gone");
 }
@@ -215,7 +215,7 @@ fn filters_narrow_people_and_groups_and_referrals_lead_to_listed_servers_only() 
 #[test]
 fn groups_are_found_under_each_name_of_a_person_and_a_spelling_without_effect_is_reported() {
     let Some(ldap) = directory() else { return };
-    ldap.modify(&person("ada"), "add", "uid", "lovelace");
+    ldap.modify(&user("ada"), "add", "uid", "lovelace");
     ldap.change(&format!("dn: {}\nobjectClass: posixGroup\ngidNumber: 7\nmemberUid: lovelace\n", group("unix")));
     let node = node();
     connect(&node, "corp", &ldap, "");

@@ -8,7 +8,7 @@ mod samba;
 
 use serde_json::Value;
 use tests::node::{Setup, TestNode};
-use tests::slapd::{self, Slapd, group, person};
+use tests::slapd::{self, Slapd, group, user};
 use tests::wait;
 use tests::web::Web;
 
@@ -26,8 +26,8 @@ fn node() -> TestNode {
 /// A directory in which ada is in `devs`, and `devs` is in `staff`.
 pub(crate) fn directory() -> Option<Slapd> {
     let ldap = Slapd::start()?;
-    ldap.add_person("ada", ADA);
-    ldap.add_group("devs", &[person("ada")]);
+    ldap.add_user("ada", ADA);
+    ldap.add_group("devs", &[user("ada")]);
     ldap.add_group("staff", &[group("devs")]);
     Some(ldap)
 }
@@ -103,5 +103,5 @@ fn until(what: &str, mut condition: impl FnMut() -> bool) {
 
 /// Counts the bind attempts with a user's name.
 fn binds(ldap: &Slapd, name: &str) -> usize {
-    ldap.log().matches(&format!("BIND dn=\"{}\" method=", person(name))).count()
+    ldap.log().matches(&format!("BIND dn=\"{}\" method=", user(name))).count()
 }

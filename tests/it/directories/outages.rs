@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tests::port;
 use tests::process::Signal;
-use tests::slapd::{group, person};
+use tests::slapd::{group, user};
 
 use super::*;
 use crate::mesh::{invite, setup};
@@ -59,7 +59,7 @@ fn a_distant_directory_is_waited_for_unless_the_password_is_the_kept_one() {
     let shop = site(Some(invite(&hq, "shop", &["--project", "team"])));
     until("the directory at the shop", || !run(&shop, "identity list")[0].is_null());
     assert_eq!(logs_in(&shop, "ada", ADA), "ada");
-    ldap.modify(&person("ada"), "replace", "userPassword", "second-password");
+    ldap.modify(&user("ada"), "replace", "userPassword", "second-password");
     // The cached password works until the directory responds, which then invalidates it.
     until("the end of the old password", || account(&hq, "ada", ADA).is_none());
     assert_eq!(logs_in(&hq, "ada", "second-password"), "ada");
@@ -70,7 +70,7 @@ fn a_distant_directory_is_waited_for_unless_the_password_is_the_kept_one() {
 #[test]
 fn a_kept_password_counts_while_the_directory_is_away_and_no_longer_than_is_set() {
     let Some(mut ldap) = directory() else { return };
-    ldap.add_person("bob", "bob-password");
+    ldap.add_user("bob", "bob-password");
     let node = node();
     // The first server is down.
     let down = format!("ldap://127.0.0.1:{}", port::free());
@@ -96,7 +96,7 @@ fn a_kept_password_counts_while_the_directory_is_away_and_no_longer_than_is_set(
     until("the kept password to expire", || account(&node, "ada", ADA).is_none());
     run(&node, "settings set login_offline_seconds=3600");
     ldap.restart();
-    ldap.modify(&person("ada"), "replace", "userPassword", "second-password");
+    ldap.modify(&user("ada"), "replace", "userPassword", "second-password");
     assert_eq!(logs_in(&node, "ada", "second-password"), "ada");
     assert!(!client.is_logged_in());
     ldap.stop();
@@ -106,7 +106,7 @@ fn a_kept_password_counts_while_the_directory_is_away_and_no_longer_than_is_set(
 #[test]
 fn the_next_log_in_works_at_a_site_that_is_cut_off_and_a_refusal_ends_it_everywhere() {
     let Some(ldap) = directory() else { return };
-    ldap.add_person("bob", "bob-password");
+    ldap.add_user("bob", "bob-password");
     let mut hq = site(None);
     connect(&hq, "corp", &ldap, "--refresh 1h");
     map(&hq, "staff", "team", "developer");
@@ -180,12 +180,12 @@ fn a_shop_with_a_server_of_its_own_believes_it_but_gives_no_rights_by_it() {
     run(&shop, &format!("identity directory edit corp --bind-password-file {}", ldap.password_file()));
 
     // A changed password that somebody still tries is forgotten at all sites.
-    ldap.modify(&person("ada"), "replace", "userPassword", "second-password");
+    ldap.modify(&user("ada"), "replace", "userPassword", "second-password");
     until("the old password to end", || account(&shop, "ada", ADA).is_none() && !client.is_logged_in());
     assert!(run(&hq, "user show ada")["identity"]["password_kept_until"].is_null());
 
     hq.stop();
-    ldap.modify(&group("admins"), "add", "member", &person("ada"));
+    ldap.modify(&group("admins"), "add", "member", &user("ada"));
     assert!(Client::new(&shop, "ada", "second-password").may_push());
     assert_eq!(run(&shop, "user show ada")["sysadmin_flag"], false);
     ldap.set_disabled("ada", true);
@@ -210,7 +210,7 @@ fn a_person_who_left_is_logged_out_while_groups_cannot_be_read() {
     let stays = Client::new(&node, "ada", ADA);
     // Users are read in the order of their ids, so three fail before the last.
     for name in ["bob", "cy", "zed"] {
-        ldap.add_person(name, "their-password");
+        ldap.add_user(name, "their-password");
         logs_in(&node, name, "their-password");
     }
     let leaves = Client::new(&node, "zed", "their-password");

@@ -3,7 +3,7 @@
 use tests::{node::TestNode, process, tools};
 
 use super::adapter::{Adapter, SECRET};
-use super::{judge, pushed};
+use super::{evaluate, pushed};
 
 const PROGRAM: &str = "harbor-goclient";
 
@@ -15,7 +15,7 @@ fn harbor_client_in_go_finds_every_route_as_it_is_used_to() {
     let node = TestNode::plain();
     let environment = pushed(&node);
     let finished = process::run(&tools::require(PROGRAM), &[], &environment, None);
-    judge(&finished, &node, 90);
+    evaluate(&finished, &node, 90);
 }
 
 #[test]
@@ -27,5 +27,5 @@ fn harbor_client_in_go_scans_with_an_adapter_and_reads_the_findings() {
     let mut environment = pushed(&node);
     environment.extend([("HARBOR_ADAPTER".into(), adapter.url()), ("HARBOR_ADAPTER_TOKEN".into(), SECRET.into())]);
     let finished = process::run(&tools::require(PROGRAM), &[], &environment, None);
-    judge(&finished, &node, 13);
+    evaluate(&finished, &node, 13);
 }

@@ -95,7 +95,7 @@ fn python() -> Option<PathBuf> {
 
 /// Fails with the program's reported failures, unless it passed with at least `least` steps.
 #[track_caller]
-fn judge(finished: &Finished, node: &TestNode, least: u32) {
+fn evaluate(finished: &Finished, node: &TestNode, least: u32) {
     let said = finished.everything();
     let wrong: Vec<&str> = said.lines().filter(|line| line.starts_with("FAIL ")).collect();
     let closing = said.lines().rev().find(|line| line.contains(" passed, "));

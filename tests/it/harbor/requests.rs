@@ -8,7 +8,7 @@ use tests::{
 
 use super::kit::{api, create, each, read, robot};
 
-fn person(name: &str) -> Value {
+fn user(name: &str) -> Value {
     json!({"username": name, "realname": name, "email": format!("{name}@shop.example"), "password": PASSWORD})
 }
 
@@ -137,7 +137,7 @@ fn an_object_is_read_changed_and_sent_back_whole() {
     let registry =
         json!({"name": "self", "type": "harbor", "url": node.registry().address(), "credential": login("ann")});
     let registry = create(&admin, "/registries", &registry);
-    let user = create(&admin, "/users", &person("ann"));
+    let user = create(&admin, "/users", &user("ann"));
     let member =
         create(&admin, "/projects/library/members", &json!({"role_id": 3, "member_user": {"username": "ann"}}));
     let label = create(&admin, "/labels", &json!({"name": "tested", "scope": "g"}));
@@ -175,12 +175,12 @@ fn a_robot_logs_in_with_the_secret_it_brought_along() {
         before.get("/service/token?service=portolan").expect(200);
     }
     // With this prefix a user and a robot have the same name.
-    create(&admin, "/users", &person("bot-ci"));
+    create(&admin, "/users", &user("bot-ci"));
     api(&admin, "PUT", "/configurations", &json!({"robot_name_prefix": "bot-"})).expect(200);
-    for (secret, is_person) in [(PASSWORD, true), (&of_length(8), false)].repeat(2) {
+    for (secret, is_user) in [(PASSWORD, true), (&of_length(8), false)].repeat(2) {
         let web = admin.signed_in("bot-ci", secret);
         web.get("/v2/").expect(200);
-        assert_eq!(web.get("/api/v2.0/users/current").status == 200, is_person);
+        assert_eq!(web.get("/api/v2.0/users/current").status == 200, is_user);
     }
 }
 
@@ -215,7 +215,7 @@ fn a_refusal_says_what_is_missing_and_whom_to_ask() {
         assert!(puller.get(&format!("/api/v2.0/projects/shop/{list}")).expect(403).text().contains(permission));
         puller.get(&format!("/api/v2.0/projects/bank/{list}")).expect(404);
     }
-    create(&admin, "/users", &person("ann"));
+    create(&admin, "/users", &user("ann"));
     api(&admin, "PUT", "/configurations", &json!({"project_creation_restriction": "adminonly"})).expect(200);
     for web in [&admin.signed_in("ann", PASSWORD), &puller] {
         let said = api(web, "POST", "/projects", &json!({"project_name": "mine"})).expect(403).text();

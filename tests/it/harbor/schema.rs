@@ -6,7 +6,7 @@ use tests::{
     process,
 };
 
-use super::{judge, pushed, python, run_python, sources};
+use super::{evaluate, pushed, python, run_python, sources};
 
 #[test]
 fn harbor_client_made_of_the_description_gets_answers_as_described() {
@@ -14,7 +14,7 @@ fn harbor_client_made_of_the_description_gets_answers_as_described() {
     let node = TestNode::plain();
     let environment = pushed(&node);
     let finished = run_python(&python, "conformance.py", &environment);
-    judge(&finished, &node, 80);
+    evaluate(&finished, &node, 80);
     // The administrator can still log in after all those requests.
     node.web().signed_in(ADMIN, PASSWORD).get("/v2/").expect(200);
 }

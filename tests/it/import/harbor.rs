@@ -109,10 +109,10 @@ fn the_newest_images_are_still_the_newest() {
     assert_eq!(exit, Some(0), "{done}");
 
     near.cli(&["project", "retention", "library", "create", "last", "--newest", "3"]).expect_success();
-    let judged = near.cli(&["project", "retention", "library", "dry-run"]).expect_success().stdout();
-    let kept = judged.lines().filter(|line| line.ends_with("rule last"));
+    let evaluated = near.cli(&["project", "retention", "library", "dry-run"]).expect_success().stdout();
+    let kept = evaluated.lines().filter(|line| line.ends_with("rule last"));
     let kept: Vec<_> = kept.filter_map(|line| line.split(' ').next()).collect();
-    assert_eq!(kept, ["app:build-12", "app:build-11", "app:build-10"], "{judged}");
+    assert_eq!(kept, ["app:build-12", "app:build-11", "app:build-10"], "{evaluated}");
 }
 
 const BANNER: &str = r#"{"closable":true,"message":"We move on Friday","type":"warning"}"#;
@@ -282,7 +282,7 @@ fn a_harbor_comes_over_as_it_answers() {
 #[test]
 fn the_people_and_groups_of_a_harbors_directory_come_over_linked() {
     let Some(ldap) = crate::directories::directory() else { return };
-    ldap.add_person("deck", "deck-password");
+    ldap.add_user("deck", "deck-password");
     let (settings, devs) = (crate::directories::harbor::settings(&ldap), tests::slapd::group("devs"));
     let there = There::new(move |asked| {
         let items = settings.as_object().unwrap().iter();

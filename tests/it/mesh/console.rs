@@ -35,7 +35,7 @@ impl Browser {
     }
 
     /// Runs `of`, and waits for a hint with this topic or project.
-    fn hears(&self, word: &str, of: impl FnOnce()) {
+    fn receives(&self, word: &str, of: impl FnOnce()) {
         let id = self.get("/mesh/changes")["id"].take();
         of();
         wait::until(&format!("a hint of {word}"), SOON, || {
@@ -127,8 +127,8 @@ fn a_limited_site_does_not_learn_that_another_project_shares_a_layer() {
 fn a_page_at_a_shop_hears_of_other_sites_and_keeps_its_figures() {
     let (mut hub, mut shop) = hub_and_shop();
     let (ann, admin) = (Browser::at(&shop, "ann", PILOT), Browser::at(&shop, "admin", PASSWORD));
-    ann.hears("library", || drop(push::image(&hub.admin(), "library/app", "1", "app")));
-    admin.hears("audit", || drop(Browser::at(&shop, "ann", PILOT)));
+    ann.receives("library", || drop(push::image(&hub.admin(), "library/app", "1", "app")));
+    admin.receives("audit", || drop(Browser::at(&shop, "ann", PILOT)));
     // The hint may be that of the manifest's record, or of the project's log.
     wait::until("the tag", SOON, || (tags(&shop, "library/app") == ["1"]).then_some(()));
     let manifest = shop.web().get("/v2/library/app/manifests/1").expect(200).json();
@@ -137,7 +137,7 @@ fn a_page_at_a_shop_hears_of_other_sites_and_keeps_its_figures() {
 
     let cut_off = || ann.get("/mesh/session")["cut_off_seconds"].as_u64();
     assert_eq!(cut_off(), None);
-    ann.hears("session", || hub.stop());
+    ann.receives("session", || hub.stop());
     wait::until("the shop to be cut off", SOON, cut_off);
     assert_eq!(shop.web().get("/api/v2.0/mesh/session").json()["cut_off_seconds"], Value::Null);
     wait::until("a sample with the hub away", SOON, || {
@@ -178,11 +178,11 @@ fn a_shop_does_not_offer_the_registration_that_it_would_refuse() {
     let (hub, shop) = hub_and_shop();
     let settings = json!({ "self_registration": true, "banner_message": "open" });
     Browser::at(&hub, "admin", PASSWORD).send("PUT", "/configurations", &[], &settings).expect(200);
-    let person = json!({ "username": "zoe", "email": "zoe@example.org", "realname": "Zoe", "password": PILOT });
+    let user = json!({ "username": "zoe", "email": "zoe@example.org", "realname": "Zoe", "password": PILOT });
     for (site, is_offered, status) in [(&shop, false, 403), (&hub, true, 201)] {
         let info = || Some(site.web().get("/api/v2.0/systeminfo").json()).filter(|it| it["banner_message"] == "open");
         assert_eq!(wait::until("the settings", SOON, info)["self_registration"], is_offered);
         let headers = [("Content-Type", "application/json")];
-        site.web().send("POST", "/api/v2.0/users", &headers, person.to_string().as_bytes()).expect(status);
+        site.web().send("POST", "/api/v2.0/users", &headers, user.to_string().as_bytes()).expect(status);
     }
 }

@@ -76,14 +76,14 @@ fn no_way_moves_or_deletes_an_immutable_tag_at_any_site() {
 
 #[test]
 fn no_command_or_job_moves_an_immutable_tag_or_takes_its_parts() {
-    let (node, outside) = (TestNode::plain(), TestNode::plain());
+    let (node, external) = (TestNode::plain(), TestNode::plain());
     let web = node.admin();
     let (release, other) = (put(&node, "library/app:v1", "release"), put(&node, "library/app:dev", "other"));
     let part = put(&node, "library/app:part", "part");
     push::manifest(&web, APP, "v2", push::index(&[&part.manifest]).to_string().as_bytes()).expect(201);
     put(&node, "library/source:v1", "source");
-    put(&outside, "library/app:v1", "outside");
-    let url = outside.registry().address();
+    put(&external, "library/app:v1", "outside");
+    let url = external.registry().address();
     ask(&node, &format!("upstream create outside --url {url} --private-address"));
     ask(&node, &format!("replication create pull --from outside --repositories {APP}"));
     ask(&node, "project immutable library create releases --repository app --tag v*");

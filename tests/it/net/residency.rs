@@ -50,7 +50,7 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
     pull(&lyon.node, APP, &image);
     far.has_tags(APP, &["1", "before"]);
 
-    let (outside, inside) = (far.node.admin(), paris.node.admin());
+    let (external, inside) = (far.node.admin(), paris.node.admin());
     let (v2, artifact) = (format!("/v2/{APP}"), format!("{API}/eu-app/artifacts/1"));
     for (way, method, target) in [
         ("pull", "GET", format!("{v2}/manifests/1")),
@@ -63,14 +63,14 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
         ("copy", "POST", format!("{API}/free/artifacts?from={APP}:1")),
         ("build history", "GET", format!("{artifact}/additions/build_history")),
     ] {
-        is_refused(way, &outside.send(method, &target, &[], b""));
+        is_refused(way, &external.send(method, &target, &[], b""));
     }
-    is_refused("new tag", &outside.post_json(&format!("{artifact}/tags"), &json!({ "name": "2" })));
+    is_refused("new tag", &external.post_json(&format!("{artifact}/tags"), &json!({ "name": "2" })));
     assert!(far.node.cli(&["prefetch", "library/eu-app:1"]).expect_failure().contains("eu-only"));
     let contents = "/api/v2.0/mesh/projects/library/repositories/eu-app/artifacts/1/contents";
     for target in [&format!("{artifact}/additions/build_history"), &artifact, contents] {
         inside.get(target).expect(200);
-        is_refused(target, &outside.send("GET", target, &[("Portolan-Site", "paris")], b""));
+        is_refused(target, &external.send("GET", target, &[("Portolan-Site", "paris")], b""));
     }
     for target in ["findings", "findings/summary", "dry-run"]
         .map(|end| format!("mesh/projects/library/{end}"))
@@ -78,13 +78,13 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
         .chain(["security/vul".into(), "security/summary".into()])
     {
         let refused =
-            outside.send("GET", &format!("/api/v2.0/{target}"), &[("Portolan-Site", "paris")], b"").expect(403);
+            external.send("GET", &format!("/api/v2.0/{target}"), &[("Portolan-Site", "paris")], b"").expect(403);
         assert!(refused.text().contains("region"), "{target}");
     }
     let search = "/api/v2.0/mesh/search?q=type:image";
     inside.get(search).expect(200);
-    outside.send("GET", search, &[("Portolan-Site", "paris")], b"").expect(403);
-    assert!(!outside.get(search).text().contains(APP));
+    external.send("GET", search, &[("Portolan-Site", "paris")], b"").expect(403);
+    assert!(!external.get(search).text().contains(APP));
 
     // The sending sites refuse too: when queried anyway, they do not even admit to having it.
     assert_eq!(run(&far.node, "mesh image library/eu-app:1")["complete"], json!([]));
@@ -92,10 +92,10 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
 
     // A manifest in a free repository that only names the digests gets nothing, inside or outside.
     let bait = push::image_manifest(&image.config, &[&image.layers[0]]);
-    push::manifest(&outside, "library/bait", "1", format!("{bait} ").as_bytes()).expect(201);
+    push::manifest(&external, "library/bait", "1", format!("{bait} ").as_bytes()).expect(201);
     paris.has_tags("library/bait", &["1"]);
     inside.get("/v2/library/bait/manifests/1").expect(200);
-    for web in [&inside, &outside] {
+    for web in [&inside, &external] {
         assert_ne!(web.get(&format!("/v2/library/bait/blobs/{layer}")).status, 200);
     }
 
@@ -109,9 +109,9 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
     }
 
     // Lists come from records, also for the manifest that the site still has. Other repositories travel as before.
-    assert_eq!(outside.get(&format!("{API}/eu-app/artifacts/before")).expect(200).json()["type"], "UNKNOWN");
+    assert_eq!(external.get(&format!("{API}/eu-app/artifacts/before")).expect(200).json()["type"], "UNKNOWN");
     for (query, length) in [("", 2), ("?q=type%3DIMAGE", 0)] {
-        let listed = outside.get(&format!("{API}/eu-app/artifacts{query}")).expect(200).json();
+        let listed = external.get(&format!("{API}/eu-app/artifacts{query}")).expect(200).json();
         assert_eq!(listed.as_array().unwrap().len(), length, "{listed}");
     }
     let free = push_layers(&paris.node, "library/free:1", &["free"], 1000);

@@ -82,10 +82,10 @@ fn a_site_behind_squid_caches_images_and_joins_a_mesh() {
 
     // Both registries listen on the gateway's loopback, and only Squid knows their name.
     let authority = Authority::vouching_for(&["registry.example", "localhost"]);
-    let outside = Setup { space: Some(gateway.space().clone()), ..Setup::default() };
+    let external = Setup { space: Some(gateway.space().clone()), ..Setup::default() };
     let config = format!("[http.tls]\ncert = {:?}\nkey = {:?}\n", authority.certificate(), authority.key());
-    let secure = TestNode::with(Setup { config, trust: Some(authority.root()), ..outside.clone() });
-    let plain = TestNode::with(outside.clone());
+    let secure = TestNode::with(Setup { config, trust: Some(authority.root()), ..external.clone() });
+    let plain = TestNode::with(external.clone());
     let url = |node: &TestNode| node.registry().address().replace("127.0.0.1", "registry.example");
     let squid = Squid::start(&gateway, &authority, url(&secure).rsplit(':').next().unwrap());
 
@@ -136,7 +136,7 @@ fn a_site_behind_squid_caches_images_and_joins_a_mesh() {
     for (proxy, setup, printed) in [
         (format!("http://shop:wrong@{}:3128", gateway.address()), &in_the_shop, "refuses the login (407)"),
         (format!("{}:3128", gateway.address()), &in_the_shop, "wants a login (407)"),
-        (format!("https://{LOGIN}@localhost:3129"), &outside, "answers through the proxy https://localhost:3129"),
+        (format!("https://{LOGIN}@localhost:3129"), &external, "answers through the proxy https://localhost:3129"),
         (format!("https://{LOGIN}@{}:3129", gateway.address()), &in_the_shop, "failed the TLS handshake"),
     ] {
         let node = through(proxy, setup);

@@ -15,7 +15,7 @@ fn harbors_settings_groups_and_cli_secret_work_with_a_provider() {
     let node = TestNode::plain();
     let (admin, base) = (node.admin(), address(&node));
     let mut provider = TestProvider::start(std::slice::from_ref(&base));
-    provider.person("u1", "ada", &["devs", "others"]);
+    provider.user("u1", "ada", &["devs", "others"]);
     open_team(&node);
     let ping = |url: String, verify: bool| {
         admin.post_json("/api/v2.0/system/oidc/ping", &json!({ "url": url, "verify_cert": verify }))

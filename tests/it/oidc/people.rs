@@ -16,7 +16,7 @@ use crate::mesh_accounts::enrol;
 fn start() -> (TestNode, TestProvider, String) {
     let node = TestNode::plain();
     let mut provider = TestProvider::start(&[address(&node)]);
-    provider.person("u1", "ada", &["devs"]);
+    provider.user("u1", "ada", &["devs"]);
     open_team(&node);
     let path = connect(&node, &provider);
     (node, provider, path)
@@ -54,11 +54,11 @@ fn groups_and_a_refusal_follow_the_provider_without_a_log_in() {
     node.restart();
     let is_administrator =
         || node.admin().get(&format!("/api/v2.0/users/{}", ada["user_id"])).json()["admin_role_in_auth"] == true;
-    provider.person("u1", "ada", &[]);
+    provider.user("u1", "ada", &[]);
     wait::until("the loss of the group", SOON, || (!pulls(&node, "ada", &key)).then_some(()));
-    provider.person("u1", "ada", &["root"]);
+    provider.user("u1", "ada", &["root"]);
     wait::until("the admin group", SOON, || is_administrator().then_some(()));
-    provider.person("u1", "ada", &["devs"]);
+    provider.user("u1", "ada", &["devs"]);
     wait::until("the loss of the admin group", SOON, || (!is_administrator()).then_some(()));
 
     let (mut browser, _) = logged_in(&node, &provider, "u1");
@@ -71,14 +71,14 @@ fn groups_and_a_refusal_follow_the_provider_without_a_log_in() {
 
     // The id identifies the user: after a rename she keeps her account and keys, and her old name gives a stranger
     // nothing.
-    provider.person("u2", "ada", &[]);
-    provider.person("u1", "lovelace", &["devs"]);
+    provider.user("u2", "ada", &[]);
+    provider.user("u1", "lovelace", &["devs"]);
     assert_ne!(logged_in(&node, &provider, "u2").1["user_id"], ada["user_id"]);
     assert!(!pulls(&node, "ada", &key));
     assert_eq!(logged_in(&node, &provider, "u1").1["user_id"], ada["user_id"]);
     assert!(pulls(&node, "ada", &key));
     enrol(&node.admin(), "ben");
-    provider.person("u3", "ben", &[]);
+    provider.user("u3", "ben", &[]);
     assert_eq!(logged_in(&node, &provider, "u3").1["username"], "ben@corp");
 
     // A log-out ends the session here, and leads to the provider's own.
@@ -140,7 +140,7 @@ fn a_log_in_survives_new_keys_and_wrong_clocks_but_no_wrong_token_or_certificate
     provider.set("id_token", json!({ "_claim_names": { "groups": "src1" } }));
     assert!(own.log_in(&base, "corp").expect(200).text().contains("you are in too many"));
     assert!(!pulls(&node, "ada", &key));
-    provider.person("u1", "ada", &["devs"]);
+    provider.user("u1", "ada", &["devs"]);
     provider.set("id_token", Value::Null);
     logged_in(&node, &provider, "u1");
 
@@ -228,9 +228,9 @@ fn a_providers_administrator_ends_with_the_group_and_is_no_robots_to_change() {
     }
     let (node, mut provider, path) = start();
     let admin = node.admin();
-    provider.person("u1", "ada", &["root"]);
-    provider.person("u2", "ben", &["root", "ops"]);
-    provider.person("u3", "cid", &[]);
+    provider.user("u1", "ada", &["root"]);
+    provider.user("u2", "ben", &["root", "ops"]);
+    provider.user("u3", "cid", &[]);
     let [ada, ben, cid] = ["u1", "u2", "u3"].map(|id| logged_in(&node, &provider, id).1["user_id"].clone());
     let administers = |id: &Value| admin.get(&format!("/api/v2.0/users/{id}")).json()["admin_role_in_auth"] == true;
     let access =

@@ -17,7 +17,7 @@ fn a_further_provider_has_its_own_redirect_uri_and_an_answer_counts_only_there()
     let node = TestNode::plain();
     let (base, admin) = (address(&node), node.admin());
     let mut provider = TestProvider::start(std::slice::from_ref(&base));
-    provider.person("u1", "ada", &["devs"]);
+    provider.user("u1", "ada", &["devs"]);
     open_team(&node);
     connect(&node, &provider);
     let body = json!({

@@ -25,8 +25,8 @@ fn a_key_and_a_service_account_work_at_a_cut_off_site_and_end_everywhere_within_
     let [mut north, mut south] =
         ["north", "south"].map(|name| TestNode::with(setup(Some(invite(&hq, name, &["--project", "team"])))));
     let mut provider = TestProvider::start(&[&hq, &north, &south].map(address));
-    provider.person("u1", "ada", &["devs"]);
-    provider.person("u2", "boss", &["root", "devs"]);
+    provider.user("u1", "ada", &["devs"]);
+    provider.user("u2", "boss", &["root", "devs"]);
     connect(&hq, &provider);
     trust_cluster(&hq, &provider);
     let pod = provider.mint(&pod_claims("till"));

@@ -21,7 +21,7 @@ fn transfer(node: &TestNode, digest: &str) -> Value {
 #[test]
 fn a_site_tells_where_each_part_came_from_and_why() {
     let mut far = TestNode::plain();
-    let outside = push::image(&far.admin(), "library/base", "v1", "far");
+    let external = push::image(&far.admin(), "library/base", "v1", "far");
     let mut hub = Edge::with(setup(None), &far.registry().address(), None, &[]).node;
     let hub_name = said(&hub, &["mesh", "sites"])[0]["site"].clone();
     let shop = Edge { node: TestNode::with(setup(Some(invite(&hub, "shop", &["--authority"])))) };
@@ -56,7 +56,7 @@ fn a_site_tells_where_each_part_came_from_and_why() {
 
     // The hub's administrator sees the shop's downloads from both kinds of source.
     shop.pull("hub/library/base", "v1");
-    let base = digest_of(&outside.layers[0]);
+    let base = digest_of(&external.layers[0]);
     assert_eq!(transfer(&shop.node, &base)["origin"]["name"], "there");
     let at_shop = |path: &str| hub.admin().send("GET", &format!("{API}{path}"), &[("Portolan-Site", "shop")], &[]);
     let listed = at_shop(&format!("/node/transfers?digest={base}")).expect(200).json();

@@ -34,10 +34,10 @@ impl Space {
             .stderr(Stdio::null())
             .spawn()?;
         let held = {
-            let (mut says, hears) = (first.stdin.take(), first.stdout.take());
-            let there = says.as_mut().zip(hears).map(|(says, mut hears)| {
+            let (mut says, receives) = (first.stdin.take(), first.stdout.take());
+            let there = says.as_mut().zip(receives).map(|(says, mut receives)| {
                 let mut echo = [0];
-                says.write_all(b".").and_then(|()| hears.read_exact(&mut echo))
+                says.write_all(b".").and_then(|()| receives.read_exact(&mut echo))
             });
             match there {
                 Some(Ok(())) => File::open(format!("/proc/{}/ns/net", first.id())),

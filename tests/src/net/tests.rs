@@ -12,13 +12,13 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Sends `count` datagrams from one host to another, and returns how many arrived.
 fn sent(from: &Host, to: &Host, count: usize) -> usize {
-    let hears = to.space.inside(|| UdpSocket::bind((to.own, 0))).unwrap();
-    hears.set_read_timeout(Some(PATIENCE)).unwrap();
+    let receives = to.space.inside(|| UdpSocket::bind((to.own, 0))).unwrap();
+    receives.set_read_timeout(Some(PATIENCE)).unwrap();
     let says = from.space.inside(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
     for _ in 0..count {
-        says.send_to(&[0; 972], (to.address(), hears.local_addr().unwrap().port())).unwrap();
+        says.send_to(&[0; 972], (to.address(), receives.local_addr().unwrap().port())).unwrap();
     }
-    (0..count).take_while(|_| hears.recv(&mut [0; 1500]).is_ok()).count()
+    (0..count).take_while(|_| receives.recv(&mut [0; 1500]).is_ok()).count()
 }
 
 /// Whether a connection is made, and a byte comes back over it.
@@ -40,13 +40,13 @@ fn lines_delay_lose_count_and_are_cut() {
     let network = Network::new(3);
     let (one, other) = (network.host(Shape::delayed(20)), network.host(Shape::delayed(20)));
     // From one host by the middle to the other and back: four times the delay.
-    let hears = other.space.inside(|| UdpSocket::bind((other.own, 0))).unwrap();
+    let receives = other.space.inside(|| UdpSocket::bind((other.own, 0))).unwrap();
     let says = one.space.inside(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
     says.set_read_timeout(Some(PATIENCE * 10)).unwrap();
     let took = wait::timed(|| {
-        says.send_to(b"?", (other.address(), hears.local_addr().unwrap().port())).unwrap();
-        let (_, from) = hears.recv_from(&mut [0]).unwrap();
-        hears.send_to(b"!", from).unwrap();
+        says.send_to(b"?", (other.address(), receives.local_addr().unwrap().port())).unwrap();
+        let (_, from) = receives.recv_from(&mut [0]).unwrap();
+        receives.send_to(b"!", from).unwrap();
         says.recv(&mut [0]).unwrap();
     });
     assert!(took >= Duration::from_millis(80), "{took:?}");
@@ -89,10 +89,10 @@ fn who_is_behind_a_nat_reaches_others_and_is_not_reached() {
         return;
     }
     let network = Network::new(5);
-    let (inside, outside) = (network.host_behind_nat(Shape::default()), network.host(Shape::default()));
-    assert!(connects(&inside, &outside));
-    assert!(!connects(&outside, &inside));
-    assert_eq!((sent(&inside, &outside, 2), sent(&outside, &inside, 2)), (2, 0));
+    let (inside, external) = (network.host_behind_nat(Shape::default()), network.host(Shape::default()));
+    assert!(connects(&inside, &external));
+    assert!(!connects(&external, &inside));
+    assert_eq!((sent(&inside, &external, 2), sent(&external, &inside, 2)), (2, 0));
 }
 
 #[test]
@@ -114,13 +114,13 @@ fn a_lan_shares_one_link_and_gets_a_new_address() {
         return;
     }
     let network = Network::new(8);
-    let (outside, lan) = (network.backbone_host(), network.lan(Shape::line(10, 10)));
+    let (external, lan) = (network.backbone_host(), network.lan(Shape::line(10, 10)));
     let (one, other) = (lan.host(), lan.host());
     let listener = other.space.inside(|| TcpListener::bind((other.own, 0))).unwrap();
     one.space.inside(|| TcpStream::connect(listener.local_addr().unwrap())).unwrap();
     assert_eq!(lan.link().counts(Way::Up).packets, 0);
 
-    let server = outside.space.inside(|| UdpSocket::bind((outside.own, 0))).unwrap();
+    let server = external.space.inside(|| UdpSocket::bind((external.own, 0))).unwrap();
     let client = one.space.inside(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
     let seen_as = |patience| {
         server.set_read_timeout(Some(patience)).unwrap();

@@ -104,7 +104,7 @@ impl RecordStore for Node {
         Box::pin(async { Ok(Vec::new()) })
     }
 
-    fn take_in(&self, _: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
+    fn ingest(&self, _: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
         Box::pin(async { Ok(IntakeOutcome::default()) })
     }
 
@@ -206,8 +206,8 @@ impl Site {
         let mut config = EndpointConfig { listen_tcp: Some(any), ..EndpointConfig::new(any) };
         // All sites share one address, and the circuits in the test of limits send no hello.
         config.caps.strangers_per_address = 4 * MAX_CIRCUITS;
-        let door = Arc::new(TestAdmission::new(&mesh, number, &ManualClock::new()));
-        let endpoint = Endpoint::open(config, &secret(number), door, clock.clone(), &Fixed(number)).unwrap();
+        let admission = Arc::new(TestAdmission::new(&mesh, number, &ManualClock::new()));
+        let endpoint = Endpoint::open(config, &secret(number), admission, clock.clone(), &Fixed(number)).unwrap();
         let network = Arc::new(Hidden { endpoint, is_open: AtomicBool::new(false) });
         let roster = Mutex::new(Arc::new(Sites(key(site), (0..count).map(|site| (key(site), false)).collect())));
         let node = Arc::new(Node {

@@ -52,18 +52,18 @@ impl Takeover {
         let mut asked = Desired::default();
         let who = theirs.get::<Value>(&format!("{API}/users/current")).unwrap_or_default();
         let administers = who["sysadmin_flag"] == true || who["admin_role_in_auth"] == true;
-        let sight = Sight { administers, all: projects.is_empty() };
+        let visibility = Sight { administers, all: projects.is_empty() };
         for project in theirs.list(&format!("{API}/projects"))? {
             let name = raw(&project, "/name");
-            if sight.all || projects.iter().any(|pattern| matches(pattern, &name)) {
-                takeover.look_at(theirs, &project, &name, &mut asked, &sight);
+            if visibility.all || projects.iter().any(|pattern| matches(pattern, &name)) {
+                takeover.look_at(theirs, &project, &name, &mut asked, &visibility);
             }
         }
         if takeover.projects.is_empty() && takeover.left.is_empty() {
             let cause = format!("{} has no such project, or does not show it", theirs.name());
             return Err(Failure::new(Code::NotFound, cause).next("--login NAME of an administrator there"));
         }
-        if sight.all {
+        if visibility.all {
             asked.covers.insert((Kind::LABEL, None));
             if administers {
                 asked.covers.extend([(Kind::User, None), (Kind::Robot, None)]);
@@ -84,7 +84,7 @@ impl Takeover {
     }
 
     /// Determines which sections of a project to read.
-    fn look_at(&mut self, theirs: &Connection, project: &Value, name: &str, asked: &mut Desired, sight: &Sight) {
+    fn look_at(&mut self, theirs: &Connection, project: &Value, name: &str, asked: &mut Desired, visibility: &Sight) {
         let registries = project["registries"].as_array().is_some_and(|all| !all.is_empty());
         if registries || project["registry_id"].as_i64().is_some_and(|id| id > 0) {
             self.left
@@ -92,7 +92,7 @@ impl Takeover {
             return;
         }
         self.projects.push(name.to_owned());
-        let fields = if sight.administers { Fields::from([("quota".into(), Value::Null)]) } else { Fields::new() };
+        let fields = if visibility.administers { Fields::from([("quota".into(), Value::Null)]) } else { Fields::new() };
         asked.things.insert(Key { kind: Kind::Project, project: None, name: name.to_owned() }, fields);
         asked.covers.insert((Kind::PROJECT_LABEL, Some(name.to_owned())));
         // A caller that can see a project may be unable to list its members.

@@ -70,7 +70,7 @@ impl Check {
 
     /// The outcome of a rule that the node applies too.
     #[must_use]
-    pub fn judged(name: &'static str, cause: impl Into<String>, finding: Option<Finding>) -> Self {
+    pub fn evaluated(name: &'static str, cause: impl Into<String>, finding: Option<Finding>) -> Self {
         let Some(Finding { severity, effect, fix }) = finding else { return Self::ok(name, cause) };
         match severity {
             ProblemSeverity::Error => Self::fail(name, cause, effect, fix),
@@ -253,7 +253,7 @@ fn space(facts: &Facts) -> Check {
     let used = rules::percent_used(space.available, space.total);
     let cause = format!("{} of {} ({used}% used)", bytes(space.available), bytes(space.total));
     let is_refusing = used > storage.refuse_uploads_at.into() || space.available < storage.keep_free.0;
-    Check::judged(name, cause, rules::disk(used, storage.refuse_uploads_at, is_refusing))
+    Check::evaluated(name, cause, rules::disk(used, storage.refuse_uploads_at, is_refusing))
 }
 
 fn ballast(facts: &Facts) -> Check {
@@ -295,7 +295,7 @@ fn health(facts: &Facts) -> Check {
     let name = "store";
     let Ok(status) = &facts.node else { return Check::ok(name, "unknown, because no node answers") };
     if let Some(cause) = &status.read_only {
-        return Check::judged(name, format!("read-only: {cause}"), Some(rules::read_only()));
+        return Check::evaluated(name, format!("read-only: {cause}"), Some(rules::read_only()));
     }
     match degraded(status).as_slice() {
         [] => Check::ok(name, "accepts writes"),
@@ -330,7 +330,7 @@ fn clock(facts: &Facts) -> Check {
         1.. => format!("{off} behind the mesh"),
         _ => format!("{off} ahead of the mesh"),
     };
-    Check::judged("clock", cause, rules::clock(behind))
+    Check::evaluated("clock", cause, rules::clock(behind))
 }
 
 fn open_files(facts: &Facts) -> Check {
@@ -429,13 +429,13 @@ fn authorities(facts: &Facts) -> Check {
         1 => "only one authority".into(),
         count => format!("{count} authorities"),
     };
-    Check::judged(name, cause, rules::authorities(active))
+    Check::evaluated(name, cause, rules::authorities(active))
 }
 
 fn root_key(facts: &Facts) -> Check {
     let name = "root key";
     let Some(mesh) = shared(facts) else { return Check::ok(name, "this is the only site") };
-    Check::judged(
+    Check::evaluated(
         name,
         if mesh.root_is_here { "on this machine" } else { "not on this machine" },
         rules::root_key(mesh),
@@ -452,7 +452,7 @@ fn grant(facts: &Facts) -> Check {
         Some(_) if ends < facts.now => "expired".into(),
         Some(_) => format!("{} left", count(rules::days_left(ends, facts.now), "day", "days")),
     };
-    Check::judged(name, cause, finding)
+    Check::evaluated(name, cause, finding)
 }
 
 fn passwords(facts: &Facts) -> Check {

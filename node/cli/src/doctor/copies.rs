@@ -24,7 +24,7 @@ pub(crate) fn checks(status: &NodeStatus, now: Timestamp) -> Vec<Check> {
     let Some(last) = findings.last_mut() else { return vec![Check::ok("copies", figures)] };
     last.examples = format!("{}; {figures}", last.examples);
     let checks = findings.into_iter().map(|found| {
-        Check::judged("copies", line(&format!("{}: {}", found.summary, found.examples)), Some(found.finding))
+        Check::evaluated("copies", line(&format!("{}: {}", found.summary, found.examples)), Some(found.finding))
     });
     checks.collect()
 }

@@ -8,5 +8,5 @@ use super::checks::Check;
 /// A finding about one site, if there is any.
 pub(super) fn check(site: &SiteOverview) -> Option<Check> {
     let limit = site.record_limit.as_ref()?;
-    Some(Check::judged("record limit", format!("{} {}", site.site, limit.problem), rules::record_limit(site)))
+    Some(Check::evaluated("record limit", format!("{} {}", site.site, limit.problem), rules::record_limit(site)))
 }

@@ -8,7 +8,7 @@ use base::os::{Network, RealNetwork};
 use base::workers::TaskScope;
 use clap::Args;
 use client::{
-    AddressBlock, RegistryVendor, RemoteOrigin, UpstreamClient, UpstreamCredentials, UpstreamSeams, UpstreamTerms,
+    AddressBlock, RegistryVendor, RemoteOrigin, UpstreamClient, UpstreamConfig, UpstreamCredentials, UpstreamIo,
 };
 
 use crate::connection::{Connection, unreadable};
@@ -103,19 +103,19 @@ impl Access {
         };
         terms.given_for = Some(terms.origin.clone());
         let host = session.host;
-        let seams = UpstreamSeams {
+        let io = UpstreamIo {
             clock: Arc::clone(&host.clock),
             entropy: Arc::clone(&host.entropy),
             fs: Arc::clone(&host.file_system),
             network: Arc::new(RealNetwork),
             scope: TaskScope::new(),
         };
-        UpstreamClient::new(terms, seams).map_err(|error| Failure::new(Code::Usage, error.to_string()))
+        UpstreamClient::new(terms, io).map_err(|error| Failure::new(Code::Usage, error.to_string()))
     }
 }
 
 /// Returns the known settings for the registry at an address.
-fn terms(url: &str) -> Result<UpstreamTerms, Failure> {
+fn terms(url: &str) -> Result<UpstreamConfig, Failure> {
     let wrong = |error: String| Failure::new(Code::Usage, format!("{url:?}: {error}")).next("https://HOST[:PORT]");
     let origin: RemoteOrigin = url.parse().map_err(|error: client::RemoteOriginError| wrong(error.to_string()))?;
     let known = RegistryVendor::of_host(origin.host());

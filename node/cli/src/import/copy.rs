@@ -133,7 +133,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Writes a line to the terminal and to the job's log.
-    fn say(&self, line: &str) {
+    fn print_line(&self, line: &str) {
         self.terminal.borrow_mut().progress(line);
         self.job.log(line);
     }
@@ -149,7 +149,7 @@ impl<'a> Copier<'a> {
     /// [`Failure`] if the import cannot continue.
     pub(super) fn missed(&self, what: String, trouble: Trouble) -> Result<(), Failure> {
         if let Trouble::One(cause) | Trouble::Damaged(cause) = &trouble {
-            self.say(&format!("{what}: {cause}"));
+            self.print_line(&format!("{what}: {cause}"));
         }
         self.tally.borrow_mut().missed(what, trouble)
     }
@@ -160,7 +160,7 @@ impl<'a> Copier<'a> {
     /// [`Failure`] if the import cannot continue.
     pub(super) async fn resolve(
         &self,
-        shelf: &RepositoryCopy<'_>,
+        copy: &RepositoryCopy<'_>,
         tags: Vec<Tag>,
         roots: &mut Roots,
     ) -> Result<(), Failure> {
@@ -168,7 +168,7 @@ impl<'a> Copier<'a> {
         each(tags, self.parallel, |tag| {
             let roots = &roots;
             async move {
-                let trouble = match self.source.resolve(shelf.from, &tag).await {
+                let trouble = match self.source.resolve(copy.from, &tag).await {
                     Ok(Some(digest)) => {
                         roots.borrow_mut().entry(digest).or_default().push(tag);
                         return Ok(());
@@ -176,7 +176,7 @@ impl<'a> Copier<'a> {
                     Ok(None) => Trouble::One("the source lists this tag and does not have it".into()),
                     Err(trouble) => trouble,
                 };
-                self.missed(format!("{}:{tag}", shelf.to), trouble)
+                self.missed(format!("{}:{tag}", copy.to), trouble)
             }
         })
         .await
@@ -186,29 +186,29 @@ impl<'a> Copier<'a> {
     ///
     /// # Errors
     /// [`Failure`] if the import cannot continue.
-    pub(super) async fn images(&self, shelf: &RepositoryCopy<'_>, roots: Roots) -> Result<(), Failure> {
+    pub(super) async fn images(&self, copy: &RepositoryCopy<'_>, roots: Roots) -> Result<(), Failure> {
         let mut roots: Vec<(Digest, Vec<Tag>)> = roots.into_iter().collect();
         // An image without a time was pushed after the list was read.
-        roots.sort_by_key(|(digest, _)| (!shelf.pushed.contains_key(digest), shelf.pushed.get(digest).copied()));
+        roots.sort_by_key(|(digest, _)| (!copy.pushed.contains_key(digest), copy.pushed.get(digest).copied()));
         // Each lock is held from the start of its image until that image and all earlier ones have ended. Blobs do not
         // wait for them.
         let places: Vec<Mutex<()>> = roots.iter().map(|_| Mutex::default()).collect();
         let places = places.as_slice();
         each(roots.into_iter().enumerate(), self.parallel, move |(at, (digest, tags))| {
             let place = places[at].try_lock().ok();
-            let before = places[..at].last().filter(|_| !shelf.pushed.is_empty());
+            let before = places[..at].last().filter(|_| !copy.pushed.is_empty());
             async move {
                 let what = match tags.first() {
-                    Some(tag) => format!("{}:{tag}", shelf.to),
-                    None => format!("{}@{digest}", shelf.to),
+                    Some(tag) => format!("{}:{tag}", copy.to),
+                    None => format!("{}@{digest}", copy.to),
                 };
-                let copied = self.image(shelf, digest, &tags, before).await;
+                let copied = self.image(copy, digest, &tags, before).await;
                 wait_for(before).await;
                 drop(place);
                 match copied {
                     Ok(()) => {
                         self.tally.borrow_mut().images += 1;
-                        self.say(&what);
+                        self.print_line(&what);
                         Ok(())
                     }
                     Err(trouble) => self.missed(what, trouble),
@@ -220,23 +220,23 @@ impl<'a> Copier<'a> {
 
     async fn image(
         &self,
-        shelf: &RepositoryCopy<'_>,
+        copy: &RepositoryCopy<'_>,
         digest: Digest,
         tags: &[Tag],
         before: Option<&Mutex<()>>,
     ) -> Result<(), Trouble> {
         let mut missing = Vec::new();
         for tag in tags {
-            let named = self.target.manifest(shelf.to, &Reference::Tag(tag.clone())).await?;
+            let named = self.target.manifest(copy.to, &Reference::Tag(tag.clone())).await?;
             if named.is_some_and(|(named, _)| named == digest) {
                 self.tally.borrow_mut().tags.here += 1;
             } else {
                 missing.push(tag.clone());
             }
         }
-        let pushed = shelf.pushed.get(&digest).and_then(|time| time.timestamp());
+        let pushed = copy.pushed.get(&digest).and_then(|time| time.timestamp());
         let time = pushed.map_or(SourceTime::Copied(self.began), SourceTime::Pushed);
-        if !self.manifest(shelf, (digest, Some(time)), &missing, 0, before).await? {
+        if !self.manifest(copy, (digest, Some(time)), &missing, 0, before).await? {
             return Err(Trouble::One(format!("the source does not have the manifest {digest}")));
         }
         self.tally.borrow_mut().tags.sent += missing.len() as u64;
@@ -246,46 +246,46 @@ impl<'a> Copier<'a> {
     /// Copies a manifest after its children, along with its referrers. Sets the tags last, once `before` is unlocked.
     fn manifest<'s>(
         &'s self,
-        shelf: &'s RepositoryCopy<'s>,
+        copy: &'s RepositoryCopy<'s>,
         (digest, time): (Digest, Option<SourceTime>),
         tags: &'s [Tag],
         depth: usize,
         before: Option<&'s Mutex<()>>,
     ) -> Copying<'s> {
         Box::pin(async move {
-            if tags.is_empty() && shelf.has(&digest) {
+            if tags.is_empty() && copy.has(&digest) {
                 return Ok(true);
             }
             if depth > DEEPEST {
                 return Err(Trouble::One(format!("it is nested deeper than {DEEPEST} manifests")));
             }
-            let here = self.target.manifest(shelf.to, &Reference::Digest(digest)).await?;
+            let here = self.target.manifest(copy.to, &Reference::Digest(digest)).await?;
             if here.is_none() {
-                shelf.lacked.borrow_mut().insert(digest);
+                copy.lacked.borrow_mut().insert(digest);
             }
             // The node never has an image without its blobs, but an index may lack children.
             let whole = here.as_ref().is_some_and(|(_, kind)| ![OCI_INDEX, DOCKER_LIST].contains(&kind.as_str()));
             let (mut found, mut absent) = (None, 0);
             if !whole || !tags.is_empty() {
-                found = self.source.manifest(shelf.from, &digest).await?;
+                found = self.source.manifest(copy.from, &digest).await?;
                 let Some((bytes, kind)) = &found else { return Ok(false) };
                 let parsed = Manifest::parse(bytes, Some(kind)).map_err(|error| Trouble::One(error.to_string()))?;
                 if !whole {
-                    absent = self.parts(shelf, &parsed, time, depth).await?;
+                    absent = self.parts(copy, &parsed, time, depth).await?;
                 }
             }
-            self.referrers(shelf, &digest, depth).await?;
+            self.referrers(copy, &digest, depth).await?;
             if let Some((bytes, kind)) = &found
                 && (here.is_none() || !tags.is_empty())
                 && !self.dry_run
             {
                 wait_for(before).await;
-                let published = self.target.publish(shelf.to, &digest, (bytes, kind), tags, time).await;
-                published.map_err(|trouble| incomplete(trouble, absent, shelf.to))?;
+                let published = self.target.publish(copy.to, &digest, (bytes, kind), tags, time).await;
+                published.map_err(|trouble| incomplete(trouble, absent, copy.to))?;
             }
-            if shelf.manifests.borrow_mut().insert(digest) {
+            if copy.manifests.borrow_mut().insert(digest) {
                 let manifests = &mut self.tally.borrow_mut().manifests;
-                *(if shelf.lacked.borrow().contains(&digest) { &mut manifests.sent } else { &mut manifests.here }) += 1;
+                *(if copy.lacked.borrow().contains(&digest) { &mut manifests.sent } else { &mut manifests.here }) += 1;
             }
             Ok(true)
         })
@@ -294,40 +294,40 @@ impl<'a> Copier<'a> {
     /// Copies a manifest's children. Returns how many children of an index the source lacks.
     async fn parts(
         &self,
-        shelf: &RepositoryCopy<'_>,
+        copy: &RepositoryCopy<'_>,
         manifest: &Manifest,
         time: Option<SourceTime>,
         depth: usize,
     ) -> Result<usize, Trouble> {
         let mut absent = 0;
         for child in manifest.children() {
-            if !self.manifest(shelf, (child.digest, time), &[], depth + 1, None).await? {
+            if !self.manifest(copy, (child.digest, time), &[], depth + 1, None).await? {
                 absent += 1;
             }
         }
         let blobs: Vec<Descriptor> = manifest.blobs().cloned().collect();
-        each(blobs, self.parallel, |blob| self.blob(shelf, blob)).await?;
+        each(blobs, self.parallel, |blob| self.blob(copy, blob)).await?;
         Ok(absent)
     }
 
     /// Copies signatures, SBOMs and other referrers of a manifest. A failed referrer does not block the image.
-    async fn referrers(&self, shelf: &RepositoryCopy<'_>, digest: &Digest, depth: usize) -> Result<(), Trouble> {
-        if !shelf.referred.borrow_mut().insert(*digest) {
+    async fn referrers(&self, copy: &RepositoryCopy<'_>, digest: &Digest, depth: usize) -> Result<(), Trouble> {
+        if !copy.referred.borrow_mut().insert(*digest) {
             return Ok(());
         }
-        let about = |one: &Digest| format!("{}@{one}, which refers to {digest}", shelf.to);
-        let listed = match self.source.referrers(shelf.from, digest).await {
+        let about = |one: &Digest| format!("{}@{one}, which refers to {digest}", copy.to);
+        let listed = match self.source.referrers(copy.from, digest).await {
             Ok(listed) => listed,
             Err(trouble) => {
-                let what = format!("what refers to {}@{digest}", shelf.to);
+                let what = format!("what refers to {}@{digest}", copy.to);
                 return self.missed(what, trouble).map_err(Trouble::All);
             }
         };
         for one in listed {
-            if shelf.referred.borrow().contains(&one) {
+            if copy.referred.borrow().contains(&one) {
                 continue;
             }
-            let trouble = match self.manifest(shelf, (one, None), &[], depth + 1, None).await {
+            let trouble = match self.manifest(copy, (one, None), &[], depth + 1, None).await {
                 Ok(true) => continue,
                 Ok(false) => Trouble::One("the source lists it and does not have it".into()),
                 Err(trouble) => trouble,
@@ -337,16 +337,16 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    async fn blob(&self, shelf: &RepositoryCopy<'_>, blob: Descriptor) -> Result<(), Trouble> {
+    async fn blob(&self, copy: &RepositoryCopy<'_>, blob: Descriptor) -> Result<(), Trouble> {
         let digest = &blob.digest;
         let turn = digest.hash().first().map_or(0, |byte| usize::from(*byte) % TURNS);
         let _turn = self.turns[turn].lock().await;
-        if shelf.blobs.borrow().contains(digest) {
+        if copy.blobs.borrow().contains(digest) {
             return Ok(());
         }
         // The semaphore is never closed.
         let _transfer = self.transfers.acquire().await;
-        let count: fn(&mut Count) -> &mut u64 = if self.target.has(shelf.to, digest).await? {
+        let count: fn(&mut Count) -> &mut u64 = if self.target.has(copy.to, digest).await? {
             |count| &mut count.here
         } else if self.dry_run {
             if self.counted.borrow_mut().insert(*digest) {
@@ -356,10 +356,10 @@ impl<'a> Copier<'a> {
                 |count| &mut count.linked
             }
         } else {
-            match self.target.begin(shelf.to, digest).await? {
+            match self.target.begin(copy.to, digest).await? {
                 Begun::Linked => |count| &mut count.linked,
                 Begun::Upload(upload) => {
-                    if !self.transfer(shelf, &blob, upload).await? {
+                    if !self.transfer(copy, &blob, upload).await? {
                         return Ok(());
                     }
                     |count| &mut count.sent
@@ -367,19 +367,19 @@ impl<'a> Copier<'a> {
             }
         };
         *count(&mut self.tally.borrow_mut().blobs) += 1;
-        shelf.blobs.borrow_mut().insert(*digest);
+        copy.blobs.borrow_mut().insert(*digest);
         Ok(())
     }
 
     /// Sends a blob. Returns `false` if the source lacks it and is not required to have it.
     async fn transfer(
         &self,
-        shelf: &RepositoryCopy<'_>,
+        copy: &RepositoryCopy<'_>,
         blob: &Descriptor,
         mut upload: Upload,
     ) -> Result<bool, Trouble> {
-        let sent = match self.source.blob(shelf.from, &blob.digest, blob.size).await {
-            Ok(Some(coming)) => self.send(shelf, blob, coming, &mut upload).await.map(|()| true),
+        let sent = match self.source.blob(copy.from, &blob.digest, blob.size).await {
+            Ok(Some(coming)) => self.send(copy, blob, coming, &mut upload).await.map(|()| true),
             // Windows base layers are downloaded from Microsoft.
             Ok(None) if blob.media_type.is_non_distributable() => Ok(false),
             Ok(None) => Err(Trouble::One(format!("the source does not have the blob {}", blob.digest))),
@@ -393,7 +393,7 @@ impl<'a> Copier<'a> {
 
     async fn send(
         &self,
-        shelf: &RepositoryCopy<'_>,
+        copy: &RepositoryCopy<'_>,
         blob: &Descriptor,
         mut coming: Blob<'_>,
         upload: &mut Upload,
@@ -410,7 +410,7 @@ impl<'a> Copier<'a> {
             self.count(&chunk);
             chunk = next?;
         }
-        self.target.finish(shelf.to, upload, &chunk, &blob.digest).await?;
+        self.target.finish(copy.to, upload, &chunk, &blob.digest).await?;
         self.count(&chunk);
         Ok(())
     }
@@ -421,7 +421,7 @@ impl<'a> Copier<'a> {
         let now = self.clock.monotonic();
         if now.saturating_sub(self.said.get()) >= SAID_EVERY {
             self.said.set(now);
-            self.say(&format!("{}, {} sent", format::count(tally.images, "image", "images"), size(tally.bytes)));
+            self.print_line(&format!("{}, {} sent", format::count(tally.images, "image", "images"), size(tally.bytes)));
         }
     }
 }

@@ -44,7 +44,7 @@ impl<'a> Registry<'a> {
     /// Checks that the registry answers and accepts this process's credentials.
     pub(super) async fn greet(self) -> Result<(), Failure> {
         let Err(error) = self.upstream.ping().await else { return Ok(()) };
-        Err(match self.judge(&error).await {
+        Err(match self.evaluate(&error).await {
             Trouble::All(failure) => failure,
             Trouble::One(cause) | Trouble::Damaged(cause) => {
                 Failure::new(Code::Denied, cause).next("--login NAME --secret-file FILE")
@@ -71,14 +71,14 @@ impl<'a> Registry<'a> {
     async fn pause(self, error: &UpstreamError, tries: u32) -> Result<(), Trouble> {
         let pause = error.retry_after().unwrap_or(FIRST_PAUSE * (1 << (tries - 1).min(10)));
         if !error.is_passing() || tries >= TRIES || pause > LONGEST_PAUSE {
-            return Err(self.judge(error).await);
+            return Err(self.evaluate(error).await);
         }
         self.clock.sleep(pause).await;
         Ok(())
     }
 
     /// Classifies an error as fatal or as affecting one item.
-    async fn judge(self, error: &UpstreamError) -> Trouble {
+    async fn evaluate(self, error: &UpstreamError) -> Trouble {
         let cause = chain(error);
         let end = |code, next: String| Trouble::All(Failure::new(code, cause.clone()).next(next));
         match error {
@@ -243,7 +243,7 @@ impl Coming<'_> {
             let mut bytes = match self.incoming.next().await {
                 Ok(Some(bytes)) => bytes,
                 Ok(None) => return Err(Trouble::Damaged(format!("the blob {digest} is shorter than it was"))),
-                Err(error) => return Err(self.registry.judge(&error).await),
+                Err(error) => return Err(self.registry.evaluate(&error).await),
             };
             let seen = usize::try_from(known).unwrap_or(usize::MAX).min(bytes.len());
             known -= seen as u64;

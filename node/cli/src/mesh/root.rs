@@ -133,24 +133,25 @@ fn text(file: &Path) -> Result<String, Failure> {
     file_or_stdin(file, MAX_TEXT as u64 + 2)
 }
 
-fn papers(session: &Session<'_>) -> Result<IdentityFiles, Failure> {
+fn identity_files(session: &Session<'_>) -> Result<IdentityFiles, Failure> {
     let data = session.data_directory()?;
     Ok(IdentityFiles { fs: Arc::clone(&session.host.file_system), data, entropy: Arc::clone(&session.host.entropy) })
 }
 
 /// Reads the root key of the data directory. `next` is the advice if it is missing.
-fn own(papers: &IdentityFiles, next: &str) -> Result<NodeSecret, Failure> {
-    let root = papers.root().map_err(|error| Failure::new(Code::Unreadable, error.to_string()))?;
+fn own(identity_files: &IdentityFiles, next: &str) -> Result<NodeSecret, Failure> {
+    let root = identity_files.root().map_err(|error| Failure::new(Code::Unreadable, error.to_string()))?;
     root.ok_or_else(|| {
-        let cause = format!("there is no root key in {}", papers.data.display());
+        let cause = format!("there is no root key in {}", identity_files.data.display());
         Failure::new(Code::NotFound, cause).next(next)
     })
 }
 
 fn export(session: &mut Session<'_>, file: &Path, passphrase: Option<&Path>) -> Result<Exit, Failure> {
     session.local_only()?;
-    let papers = papers(session)?;
-    let root = own(&papers, "--data DIR of the mesh's first site; an exported key exists only in its export file")?;
+    let identity_files = identity_files(session)?;
+    let root =
+        own(&identity_files, "--data DIR of the mesh's first site; an exported key exists only in its export file")?;
     let passphrase = match passphrase {
         Some(file) => secret::from_file(file)?,
         None => secret::new(false, "the root key")?,
@@ -162,14 +163,14 @@ fn export(session: &mut Session<'_>, file: &Path, passphrase: Option<&Path>) -> 
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         Some(_) | None => Path::new("."),
     };
-    let written = papers.fs.open(file, Access::CreateNew).map_err(broken)?;
+    let written = identity_files.fs.open(file, Access::CreateNew).map_err(broken)?;
     written.write_all_at(sealed.as_bytes(), 0).and_then(|()| written.sync()).map_err(broken)?;
-    papers.fs.sync_dir(folder).map_err(broken)?;
+    identity_files.fs.sync_dir(folder).map_err(broken)?;
     // Remove the local key only after the export was read back and decrypted.
     if sealed::open(&text(file)?, passphrase.reveal()).map_err(refused)?.key() != root.key() {
         return Err(Failure::new(Code::Unreadable, format!("{} does not contain the exported key", file.display())));
     }
-    papers.remove_root().map_err(|error| Failure::new(Code::Unreadable, error.to_string()))?;
+    identity_files.remove_root().map_err(|error| Failure::new(Code::Unreadable, error.to_string()))?;
     let shown = file.display();
     let said =
         format!("the root key is in {shown}, and no longer in the data directory: move the file to a safe place");
@@ -190,7 +191,7 @@ fn sign(
     lines.iter().for_each(|line| session.terminal.warn(&format!("to be signed: {line}")));
     session.sure("Sign this with the root key?")?;
     let root = match key {
-        None => own(&papers(session)?, "--key FILE with the exported root key")?,
+        None => own(&identity_files(session)?, "--key FILE with the exported root key")?,
         Some(file) => {
             let sealed = text(file)?;
             let passphrase = match passphrase {

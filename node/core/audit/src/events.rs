@@ -35,9 +35,11 @@ impl SiteEvent {
 
 impl AuditTrail {
     /// Logs an event on behalf of `by` or of the node. Never blocks.
-    pub fn note_event(&self, event: SiteEvent, by: Option<&str>) {
+    pub fn log_event(&self, event: SiteEvent, by: Option<&str>) {
         let SiteEvent { kind, project, image, tags, details } = event;
-        let Some(scope) = self.model.read(|book| book.project(&project).map(|found| found.scope)) else { return };
+        let Some(scope) = self.model.read(|snapshot| snapshot.project(&project).map(|found| found.scope)) else {
+            return;
+        };
         let name = image.as_ref().map_or_else(|| project.to_string(), |(name, digest)| format!("{name}:{digest}"));
         let (repository, digest) = image.unzip();
         let after =
@@ -45,7 +47,7 @@ impl AuditTrail {
         let told = AuditEvent::done(Operation::Create, AuditResource::Event, name).within(project, Some(scope));
         let actor = Arc::from(by.unwrap_or("portolan"));
         let act = AuditContext { actor, at: self.clock.now(), request: "event".into(), via: ActorOrigin::default() };
-        self.sink().note(AuditDraft { act, told: AuditEvent { after: Some(after), ..told } });
+        self.sink().record(AuditDraft { act, told: AuditEvent { after: Some(after), ..told } });
     }
 
     /// The details of a completed scan, as Harbor summarises a report.

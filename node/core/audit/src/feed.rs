@@ -64,7 +64,7 @@ type RightsCache = (u64, HashMap<(u8, u32), u64>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangeMark {
     notes: u64,
-    directory: u64,
+    model: u64,
 }
 
 #[derive(Debug, Default)]
@@ -97,7 +97,7 @@ impl Times {
         project
     }
 
-    fn note(&mut self, hint: Hint, now: Duration) {
+    fn record(&mut self, hint: Hint, now: Duration) {
         self.notes += 1;
         match hint {
             Hint::Administrators(topic) => drop(self.for_administrators.insert(topic, now)),
@@ -129,24 +129,29 @@ impl Times {
     }
 
     /// Matches names against the caller's patterns, which can take long. So it is called on a copy, without the lock.
-    fn since(&self, after: Duration, book: &ModelSnapshot, sight: &Visibility) -> (Vec<ChangeTopic>, Vec<String>) {
-        let sees_all = sight.sees_all(book);
-        let for_accounts = self.for_accounts.iter().filter(|_| sight.holder() != PrincipalKind::Anonymous);
+    fn since(
+        &self,
+        after: Duration,
+        snapshot: &ModelSnapshot,
+        visibility: &Visibility,
+    ) -> (Vec<ChangeTopic>, Vec<String>) {
+        let sees_all = visibility.sees_all(snapshot);
+        let for_accounts = self.for_accounts.iter().filter(|_| visibility.holder() != PrincipalKind::Anonymous);
         let general = self.for_administrators.iter().filter(|_| sees_all).chain(for_accounts);
         let mut topics: BTreeSet<_> = general.filter(|(_, at)| **at >= after).map(|(topic, _)| *topic).collect();
         let mut projects = BTreeSet::new();
         for (scope, times) in &self.projects {
-            let Some(project) = book.project_of(scope) else {
+            let Some(project) = snapshot.project_of(scope) else {
                 // It was deleted, or lost its name. Others who saw it notice that their rights changed.
                 topics.extend(sees_all.then_some(ChangeTopic::All));
                 continue;
             };
-            let may = |permission| sight.has(book, permission, &project.name);
+            let may = |permission| visibility.has(snapshot, permission, &project.name);
             let parts = times.parts.iter().filter(|(_, at)| **at >= after).map(|(part, _)| *part);
             let mut seen: Vec<_> =
                 parts.filter(|(needs, _)| sees_all || needs.is_some_and(may)).map(|(_, topic)| topic).collect();
             if !seen.contains(&ChangeTopic::Images) {
-                let visible = sight.repositories(book, LIST_ARTIFACTS, Some(&project.name));
+                let visible = visibility.repositories(snapshot, LIST_ARTIFACTS, Some(&project.name));
                 let has_any = times.repositories.iter().any(|(name, at)| *at >= after && visible.has(name));
                 seen.extend(has_any.then_some(ChangeTopic::Images));
             }
@@ -183,15 +188,15 @@ impl ChangeFeed {
         times.has_listeners(now)
     }
 
-    pub(super) fn mark(&self, book: &ModelSnapshot, clock: &dyn Clock) -> ChangeMark {
-        ChangeMark { notes: self.times(clock).0.notes, directory: book.last() }
+    pub(super) fn mark(&self, snapshot: &ModelSnapshot, clock: &dyn Clock) -> ChangeMark {
+        ChangeMark { notes: self.times(clock).0.notes, model: snapshot.last() }
     }
 
     /// Records changes, if any listener can still poll for them.
-    pub(super) fn note(&self, hints: impl IntoIterator<Item = Hint>, clock: &dyn Clock) {
+    pub(super) fn record(&self, hints: impl IntoIterator<Item = Hint>, clock: &dyn Clock) {
         let (mut times, now) = self.times(clock);
         if times.has_listeners(now) {
-            hints.into_iter().for_each(|hint| times.note(hint, now));
+            hints.into_iter().for_each(|hint| times.record(hint, now));
         }
     }
 
@@ -199,8 +204,8 @@ impl ChangeFeed {
     pub(super) fn since(
         &self,
         after: Option<&str>,
-        directory: &Model,
-        sight: &Visibility,
+        model: &Model,
+        visibility: &Visibility,
         clock: &dyn Clock,
     ) -> HintsSince {
         let (mut times, now) = self.times(clock);
@@ -209,12 +214,12 @@ impl ChangeFeed {
         let recent = known.map(|(after, _)| (after, times.recent(after)));
         drop(times);
         // A model that is older than the hints would lack a new project, which then looks deleted.
-        directory.read(|book| {
-            let rights = self.rights_of(book, sight);
+        model.read(|snapshot| {
+            let rights = self.rights_of(snapshot, visibility);
             let rights_changed = known.is_some_and(|(_, then)| then != rights);
             let (topics, projects) = match (after, recent.filter(|_| !rights_changed)) {
                 (None, _) => Default::default(),
-                (_, Some((after, recent))) => recent.since(after, book, sight),
+                (_, Some((after, recent))) => recent.since(after, snapshot, visibility),
                 (Some(_), None) => (vec![ChangeTopic::All], Vec::new()),
             };
             let id = format!("{:032x}-{rights:016x}", self.offset.wrapping_add(now.as_nanos()));
@@ -230,8 +235,8 @@ impl ChangeFeed {
         (now.checked_sub(moment)? <= KEPT).then_some((moment, u64::from_str_radix(rights, 16).ok()?))
     }
 
-    fn rights_of(&self, book: &ModelSnapshot, sight: &Visibility) -> u64 {
-        let holder = match sight.holder() {
+    fn rights_of(&self, snapshot: &ModelSnapshot, visibility: &Visibility) -> u64 {
+        let holder = match visibility.holder() {
             PrincipalKind::Anonymous => (0, 0),
             PrincipalKind::Operator => (1, 0),
             PrincipalKind::User(id) => (2, id),
@@ -239,14 +244,14 @@ impl ChangeFeed {
         };
         let cache = || {
             let mut cache = self.rights.lock();
-            if cache.0 != book.last() {
-                *cache = (book.last(), HashMap::new());
+            if cache.0 != snapshot.last() {
+                *cache = (snapshot.last(), HashMap::new());
             }
             cache
         };
         let known = cache().1.get(&holder).copied();
         known.unwrap_or_else(|| {
-            let hash = hash_of_rights(book, sight);
+            let hash = hash_of_rights(snapshot, visibility);
             cache().1.insert(holder, hash);
             hash
         })
@@ -254,21 +259,21 @@ impl ChangeFeed {
 }
 
 /// A hash of the projects that the caller knows of, and of its own rights in them.
-fn hash_of_rights(book: &ModelSnapshot, sight: &Visibility) -> u64 {
-    if sight.sees_all(book) {
+fn hash_of_rights(snapshot: &ModelSnapshot, visibility: &Visibility) -> u64 {
+    if visibility.sees_all(snapshot) {
         return 0;
     }
-    let (mut hasher, holder) = (DefaultHasher::new(), sight.holder());
+    let (mut hasher, holder) = (DefaultHasher::new(), visibility.holder());
     if let PrincipalKind::Robot(id) = holder {
-        book.robot_by_id(id).map(|robot| &robot.is.is.permissions).hash(&mut hasher);
+        snapshot.robot_by_id(id).map(|robot| &robot.is.is.permissions).hash(&mut hasher);
     }
-    for project in book.projects().filter(|project| rights::knows_of(book, holder, project)) {
+    for project in snapshot.projects().filter(|project| rights::knows_of(snapshot, holder, project)) {
         (project.scope.0, project.settings.public).hash(&mut hasher);
         let PrincipalKind::User(id) = holder else { continue };
-        for (key, member) in book.memberships(&project.scope, id) {
+        for (key, member) in snapshot.memberships(&project.scope, id) {
             key.repositories.hash(&mut hasher);
             for role in &member.roles {
-                (role, book.role_by_id(*role).map(|custom| &custom.is.permissions)).hash(&mut hasher);
+                (role, snapshot.role_by_id(*role).map(|custom| &custom.is.permissions)).hash(&mut hasher);
             }
         }
     }
@@ -281,12 +286,12 @@ const AUDITED: usize = 256;
 impl AuditTrail {
     /// While this stays the same, [`Self::changes_since`] finds nothing new.
     pub fn change_mark(&self) -> ChangeMark {
-        self.model.read(|book| self.feed.mark(book, &*self.clock))
+        self.model.read(|snapshot| self.feed.mark(snapshot, &*self.clock))
     }
 
     /// Returns the changes detected since the id `after` that the caller may see. It can cost as much as a list.
-    pub fn changes_since(&self, sight: &Visibility, after: Option<&str>) -> HintsSince {
-        self.feed.since(after, &self.model, sight, &*self.clock)
+    pub fn changes_since(&self, visibility: &Visibility, after: Option<&str>) -> HintsSince {
+        self.feed.since(after, &self.model, visibility, &*self.clock)
     }
 
     /// Announces a change that writes no record, to administrators.
@@ -319,7 +324,7 @@ impl AuditTrail {
 
     /// Adds changes to the feed.
     pub fn hint(&self, hints: impl IntoIterator<Item = Hint>) {
-        self.feed.note(hints, &*self.clock);
+        self.feed.record(hints, &*self.clock);
     }
 }
 

@@ -37,86 +37,87 @@ pub struct AuditQuery {
 impl AuditTrail {
     /// Returns the entries of all projects, and those without a project.
     pub async fn acts(&self, _permit: &SystemPermit, asked: AuditQuery) -> Result<AuditPage, AuditError> {
-        self.acts_of(None, asked).await
+        self.entries_of(None, asked).await
     }
 
     /// Entries of one project.
-    pub async fn acts_in(&self, permit: &ProjectPermit, asked: AuditQuery) -> Result<AuditPage, AuditError> {
-        self.acts_of(Some(vec![permit.project().scope]), asked).await
+    pub async fn project_entries(&self, permit: &ProjectPermit, asked: AuditQuery) -> Result<AuditPage, AuditError> {
+        self.entries_of(Some(vec![permit.project().scope]), asked).await
     }
 
     /// Returns the entries of the projects whose log the caller may read. Entries without a project are excluded.
-    pub async fn acts_seen(&self, sight: &Visibility, asked: AuditQuery) -> Result<AuditPage, AuditError> {
+    pub async fn visible_entries(&self, visibility: &Visibility, asked: AuditQuery) -> Result<AuditPage, AuditError> {
         const LIST: Permission = Permission::new(Resource::Log, Verb::List);
-        let projects = self.model.read(|book| {
-            book.projects()
-                .filter(|project| sight.has(book, LIST, &project.name))
+        let projects = self.model.read(|snapshot| {
+            snapshot
+                .projects()
+                .filter(|project| visibility.has(snapshot, LIST, &project.name))
                 .map(|project| project.scope)
                 .collect::<Vec<_>>()
         });
         if projects.is_empty() {
             return Ok(AuditPage { complete: true, ..AuditPage::default() });
         }
-        self.acts_of(Some(projects), asked).await
+        self.entries_of(Some(projects), asked).await
     }
 
     /// Flushes the log and returns a page, so that it covers all completed requests.
-    async fn acts_of(&self, projects: Option<Vec<ScopeId>>, asked: AuditQuery) -> Result<AuditPage, AuditError> {
+    async fn entries_of(&self, projects: Option<Vec<ScopeId>>, asked: AuditQuery) -> Result<AuditPage, AuditError> {
         let AuditQuery { filter, order, offset, limit } = asked;
         self.announce_audit(self.log.flush().await).await;
         self.log.page(AuditFilter { projects, ..filter }, order, offset, limit).await
     }
 
     /// Logs an event. Actions of accounts are written each time; anonymous ones are counted.
-    pub fn note(&self, actor: &Actor, request: &Arc<str>, mut told: AuditEvent) {
+    pub fn record(&self, actor: &Actor, request: &Arc<str>, mut event: AuditEvent) {
         // The name of another project's robot names that project, so only the system's log gets the entry.
-        let home = || self.model.read(|book| book.robot_called(&actor.name)?.scope);
-        if told.scope.is_some_and(|scope| home().is_some_and(|home| home != scope)) {
-            (told.project, told.scope) = (None, None);
+        let home = || self.model.read(|snapshot| snapshot.robot_called(&actor.name)?.scope);
+        if event.scope.is_some_and(|scope| home().is_some_and(|home| home != scope)) {
+            (event.project, event.scope) = (None, None);
         }
-        let draft = AuditDraft { act: self.act(actor, request), told };
+        let draft = AuditDraft { act: self.act(actor, request), told: event };
         if actor.via.credential == Credential::None {
-            self.sink().note_repeated(draft);
+            self.sink().log_repeated(draft);
         } else {
-            self.sink().note(draft);
+            self.sink().record(draft);
         }
     }
 
     /// Logs a password login, for a token or a browser session.
-    pub fn note_login(&self, actor: &Actor, request: &Arc<str>) {
-        let told = AuditEvent::done(Operation::Login, AuditResource::User, actor.name.as_ref());
-        self.note(actor, request, told);
+    pub fn log_login(&self, actor: &Actor, request: &Arc<str>) {
+        let event = AuditEvent::done(Operation::Login, AuditResource::User, actor.name.as_ref());
+        self.record(actor, request, event);
     }
 
     /// Logs a wrong password under the claimed name. The name is arbitrary input, and attempts may repeat.
-    pub fn note_failed_login(&self, name: &str, actor: &Actor, request: &Arc<str>) {
+    pub fn log_failed_login(&self, name: &str, actor: &Actor, request: &Arc<str>) {
         let name: Arc<str> = name.chars().take(CLAIMED).collect::<String>().into();
-        let told = AuditEvent::done(Operation::Login, AuditResource::User, name.as_ref()).refused("UNAUTHORIZED");
+        let event = AuditEvent::done(Operation::Login, AuditResource::User, name.as_ref()).refused("UNAUTHORIZED");
         let act = self.act(&Actor { name, via: actor.via }, request);
-        self.sink().note_repeated(AuditDraft { act, told });
+        self.sink().log_repeated(AuditDraft { act, told: event });
     }
 
     /// Logs the end of a browser session.
-    pub fn note_logout(&self, actor: &Actor, request: &Arc<str>) {
-        let told = AuditEvent::done(Operation::Logout, AuditResource::User, actor.name.as_ref());
-        self.note(actor, request, told);
+    pub fn log_logout(&self, actor: &Actor, request: &Arc<str>) {
+        let event = AuditEvent::done(Operation::Logout, AuditResource::User, actor.name.as_ref());
+        self.record(actor, request, event);
     }
 
     /// Returns the pulling actor for the project's log and events. Another project's robot appears by its id, because
     /// its name would reveal that project's name.
     pub fn puller(&self, permit: &Permit<PullRight>) -> Actor {
         let PrincipalKind::Robot(id) = permit.holder() else { return permit.actor().clone() };
-        self.model.read(|book| {
-            let home = book.robot_by_id(id).map(|robot| robot.scope);
+        self.model.read(|snapshot| {
+            let home = snapshot.robot_by_id(id).map(|robot| robot.scope);
             if home.is_some_and(|home| home.is_none() || home == permit.project()) {
                 return permit.actor().clone();
             }
-            Actor { name: format!("{}#{id}", book.robot_prefix()).into(), via: permit.actor().via }
+            Actor { name: format!("{}#{id}", snapshot.robot_prefix()).into(), via: permit.actor().via }
         })
     }
 
     /// Logs a manifest pull, with any objection of a gate.
-    pub fn note_pull(
+    pub fn log_pull(
         &self,
         permit: &Permit<PullRight>,
         (reference, digest): (&Reference, &Digest),
@@ -134,7 +135,7 @@ impl AuditTrail {
             digest: *digest,
             objection: objection.map(Box::from),
         };
-        self.sink().note_pull(kind, self.clock.now(), request);
+        self.sink().record_pull(kind, self.clock.now(), request);
     }
 
     /// Logs that a tag resolved to an earlier version. Runtimes use `HEAD`, which is not a pull, so this has its own
@@ -147,25 +148,25 @@ impl AuditTrail {
         request: &Arc<str>,
     ) {
         let repository = permit.repository();
-        let told = AuditEvent::done(Operation::Pull, AuditResource::Tag, format!("{repository}:{tag}"));
+        let event = AuditEvent::done(Operation::Pull, AuditResource::Tag, format!("{repository}:{tag}"));
         let after = Some(json!({ "fallback": served, "newest": newest }));
-        let told = AuditEvent { after, ..self.told_in(repository, told) };
-        self.sink().note_repeated(AuditDraft { act: self.act(&self.puller(permit), request), told });
+        let event = AuditEvent { after, ..self.in_project(repository, event) };
+        self.sink().log_repeated(AuditDraft { act: self.act(&self.puller(permit), request), told: event });
     }
 
     /// Logs that a user ended the wait of a pending tag.
-    pub fn note_dropped_hold(
+    pub fn log_dropped_hold(
         &self,
         actor: &Actor,
         (repository, tag): (&RepositoryName, &Tag),
         digest: Option<Digest>,
         request: &Arc<str>,
     ) {
-        let told = self.told_in(
+        let event = self.in_project(
             repository,
             AuditEvent::done(Operation::Delete, AuditResource::Tag, format!("{repository}:{tag}")),
         );
-        self.note(actor, request, AuditEvent { before: Some(json!({ "held": true, "digest": digest })), ..told });
+        self.record(actor, request, AuditEvent { before: Some(json!({ "held": true, "digest": digest })), ..event });
     }
 
     /// The entry for a pull, in the project of its repository.
@@ -175,11 +176,11 @@ impl AuditTrail {
             Reference::Tag(tag) => format!("{repository}:{tag}"),
             Reference::Digest(digest) => format!("{repository}:{digest}"),
         };
-        self.told_in(repository, AuditEvent::done(Operation::Pull, AuditResource::Artifact, name))
+        self.in_project(repository, AuditEvent::done(Operation::Pull, AuditResource::Artifact, name))
     }
 
     /// Logs a requested eviction of an image from a proxy cache.
-    pub fn note_uncached(
+    pub fn log_eviction(
         &self,
         actor: &Actor,
         repository: &RepositoryName,
@@ -190,23 +191,23 @@ impl AuditTrail {
         if !self.sink().writes(EventType { operation: Operation::Delete, kind: AuditResource::Artifact }) {
             return;
         }
-        let told = AuditEvent::done(Operation::Delete, AuditResource::Artifact, format!("{repository}:{image}"));
-        let told = self.told_in(repository, told);
-        let told = AuditEvent { before: Some(json!({ "cached": true, "freed_bytes": freed })), ..told };
-        self.note(actor, request, told);
+        let event = AuditEvent::done(Operation::Delete, AuditResource::Artifact, format!("{repository}:{image}"));
+        let event = self.in_project(repository, event);
+        let event = AuditEvent { before: Some(json!({ "cached": true, "freed_bytes": freed })), ..event };
+        self.record(actor, request, event);
     }
 
     /// Assigns the event to the project that currently has the repository's project name, if there is one.
-    fn told_in(&self, repository: &RepositoryName, told: AuditEvent) -> AuditEvent {
+    fn in_project(&self, repository: &RepositoryName, event: AuditEvent) -> AuditEvent {
         let name = repository.project();
-        match self.model.read(|book| book.project(&name).map(|project| project.scope)) {
-            Some(scope) => told.within(name, Some(scope)),
-            None => told,
+        match self.model.read(|snapshot| snapshot.project(&name).map(|project| project.scope)) {
+            Some(scope) => event.within(name, Some(scope)),
+            None => event,
         }
     }
 
     /// Logs a change that was requested at one site and applied at another, and `how` it was forwarded.
-    pub fn note_travelled(
+    pub fn log_forwarded(
         &self,
         (operation, kind): (Operation, AuditResource),
         path: &str,
@@ -214,20 +215,20 @@ impl AuditTrail {
         actor: &Actor,
         request: &Arc<str>,
     ) {
-        let told = AuditEvent { after: Some(how), ..AuditEvent::done(operation, kind, path) };
-        self.note(actor, request, if status < 400 { told } else { told.refused(&status.to_string()) });
+        let event = AuditEvent { after: Some(how), ..AuditEvent::done(operation, kind, path) };
+        self.record(actor, request, if status < 400 { event } else { event.refused(&status.to_string()) });
     }
 
     /// Logs a rejected write request.
-    pub fn note_refusal(&self, refusal: RefusedRequest<'_>, actor: &Actor, request: &Arc<str>) {
+    pub fn log_refusal(&self, refusal: RefusedRequest<'_>, actor: &Actor, request: &Arc<str>) {
         let RefusedRequest { operation, kind, path, repository, route, code } = refusal;
-        let mut told = AuditEvent::done(operation, kind, path).refused(code);
-        told.after = Some(json!({ "route": route }));
+        let mut event = AuditEvent::done(operation, kind, path).refused(code);
+        event.after = Some(json!({ "route": route }));
         // The admins of an existing project should see this. Names that anyone can make up get no list in the index.
         if let Some(repository) = repository {
-            told = self.told_in(repository, told);
+            event = self.in_project(repository, event);
         }
-        self.note(actor, request, told);
+        self.record(actor, request, event);
     }
 
     /// Returns the actor, time and request id that a change is logged with.
@@ -252,15 +253,15 @@ impl AuditTrail {
     }
 
     /// Audits an action for which this site writes no record of its own.
-    pub fn note_site(&self, permit: &AdminPermit, name: &str, after: Value, request: &Arc<str>) {
-        let told = AuditEvent { after: Some(after), ..AuditEvent::done(Operation::Update, AuditResource::Site, name) };
-        self.sink().note(AuditDraft { act: self.act(permit.actor(), request), told });
+    pub fn log_site_change(&self, permit: &AdminPermit, name: &str, after: Value, request: &Arc<str>) {
+        let event = AuditEvent { after: Some(after), ..AuditEvent::done(Operation::Update, AuditResource::Site, name) };
+        self.sink().record(AuditDraft { act: self.act(permit.actor(), request), told: event });
     }
 
     /// Logs an order to a job.
-    pub fn note_job(&self, actor: &Actor, request: &Arc<str>, job: &JobInfo, details: Value) {
+    pub fn log_job(&self, actor: &Actor, request: &Arc<str>, job: &JobInfo, details: Value) {
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job/{}", job.id));
-        self.note(actor, request, AuditEvent { after: Some(details), ..event });
+        self.record(actor, request, AuditEvent { after: Some(details), ..event });
     }
 }
 

@@ -96,7 +96,7 @@ pub struct OpenAuth {
     /// Holds the settings.
     pub store: Arc<Store>,
     /// The accounts.
-    pub directory: Arc<Model>,
+    pub model: Arc<Model>,
     /// The clock.
     pub clock: Arc<dyn Clock>,
     /// Randomness for keys, salts and passwords.
@@ -111,7 +111,7 @@ pub struct OpenAuth {
 #[derive(Debug)]
 pub struct Authenticator {
     pub(super) parts: OpenAuth,
-    pub(super) outside: Option<Arc<crate::external::OutsideReach>>,
+    pub(super) outside: Option<Arc<crate::external::ExternalReach>>,
     tokens: Reader,
     /// Encrypts the passwords that tokens and cookies carry.
     carrier: Sealer,
@@ -159,8 +159,8 @@ impl Authenticator {
     }
 
     async fn open_admin(&self, set: Option<ClientSecret>) -> Result<Option<ClientSecret>, AuthError> {
-        let directory = &self.parts.directory;
-        let admin = directory.read(|book| book.user_by_id(USER_ADMIN).cloned());
+        let model = &self.parts.model;
+        let admin = model.read(|snapshot| snapshot.user_by_id(USER_ADMIN).cloned());
         if !self.parts.store.meta().membership().is_founder() {
             // The mesh has its own administrators, and the local operator has the socket.
             return Ok(None);
@@ -190,8 +190,8 @@ impl Authenticator {
         let (actor, request) = (Arc::from("portolan"), Arc::from("start"));
         let act = AuditContext { actor, at: self.parts.clock.now(), request, via: ActorOrigin::default() };
         let profile = Profile { real_name: "Administrator".into(), ..Profile::default() };
-        directory
-            .change(&act, |draft| match draft.book.user_by_id(USER_ADMIN) {
+        model
+            .change(&act, |draft| match draft.snapshot.user_by_id(USER_ADMIN) {
                 Some(_) => draft.set_verifier(USER_ADMIN, verifier.clone()),
                 None => draft.create_user(ADMIN, &profile, true, verifier.clone()).map(drop),
             })
@@ -216,14 +216,14 @@ impl Authenticator {
         Key::new(&bytes).ok_or_else(|| damaged("a key of this process").into())
     }
 
-    /// Authenticates a request. `party` is the client's address or network.
+    /// Authenticates a request. `tenant` is the client's address or network.
     ///
     /// # Errors
     /// [`AuthError::Invalid`] for wrong credentials. A request without credentials gets the anonymous principal.
     pub async fn authenticate(
         &self,
         credentials: &ClientCredentials,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Result<Principal, AuthError> {
         if let Some(pass) = self.passes.find(credentials) {
             let via = ActorOrigin { credential: Credential::Token, ..ActorOrigin::default() };
@@ -241,7 +241,7 @@ impl Authenticator {
             ClientCredentials::Vouched(said) => self.by_word(*said),
             ClientCredentials::Bearer(token) => self.by_token(token),
             ClientCredentials::Session(id) => self.by_session(id),
-            ClientCredentials::Basic { name, password } => self.by_password(name, password, party).await,
+            ClientCredentials::Basic { name, password } => self.by_password(name, password, tenant).await,
         }
     }
 
@@ -272,21 +272,21 @@ impl Authenticator {
                 let (account, mark) = account.split_once('/').map_or((account, None), |(id, mark)| (id, Some(mark)));
                 let (kind, id) = account.split_at_checked(1).ok_or(AuthError::Invalid)?;
                 let id: u32 = id.parse().map_err(|_| AuthError::Invalid)?;
-                let found = self.parts.directory.read(|book| match kind {
+                let found = self.parts.model.read(|snapshot| match kind {
                     "u" => {
-                        let user = live_user(book, id).filter(|user| user.stamp() == claims.generation)?;
-                        let user = Some(user).filter(|user| self.stays_logged_in(book, user))?;
-                        Some(self.person(user, Credential::Token))
+                        let user = live_user(snapshot, id).filter(|user| user.stamp() == claims.generation)?;
+                        let user = Some(user).filter(|user| self.stays_logged_in(snapshot, user))?;
+                        Some(self.user(user, Credential::Token))
                     }
                     "r" => {
-                        let robot = live_robot(book, id, now)?;
+                        let robot = live_robot(snapshot, id, now)?;
                         let is_same = robot.stamp() == claims.generation;
-                        is_same.then(|| self.robot(book, robot, Credential::Token))
+                        is_same.then(|| self.robot(snapshot, robot, Credential::Token))
                     }
                     _ => None,
                 });
                 let found = found.ok_or(AuthError::Invalid)?;
-                let find = |mark| self.parts.directory.read(|book| Delegation::find(book, found.kind, mark, now));
+                let find = |mark| self.parts.model.read(|snapshot| Delegation::find(snapshot, found.kind, mark, now));
                 let delegation = mark.map(|mark| find(mark).ok_or(AuthError::Invalid)).transpose()?;
                 Principal { delegation, ..found }
             }
@@ -296,34 +296,36 @@ impl Authenticator {
 
     /// The time after which an unused session is over.
     fn session_timeout(&self) -> Duration {
-        let minutes = self.parts.directory.read(|book| book.configured_number("session_timeout"));
+        let minutes = self.parts.model.read(|snapshot| snapshot.configured_number("session_timeout"));
         Duration::from_secs(u64::try_from(minutes.unwrap_or(SESSION_MINUTES)).unwrap_or_default().saturating_mul(60))
     }
 
     fn by_session(&self, id: &ClientSecret) -> Result<Principal, AuthError> {
-        let (directory, now, idle) = (&self.parts.directory, self.parts.clock.monotonic(), self.session_timeout());
+        let (model, now, idle) = (&self.parts.model, self.parts.clock.monotonic(), self.session_timeout());
         let (user, stamp) = self.sessions.find(&carried::session_name(id), idle, now).ok_or(AuthError::Invalid)?;
-        let found = directory.read(|book| {
-            let user = live_user(book, user).filter(|user| user.stamp() == stamp)?;
-            self.stays_logged_in(book, user).then(|| self.person(user, Credential::Session))
+        let found = model.read(|snapshot| {
+            let user = live_user(snapshot, user).filter(|user| user.stamp() == stamp)?;
+            self.stays_logged_in(snapshot, user).then(|| self.user(user, Credential::Session))
         });
         found.ok_or(AuthError::Invalid)
     }
 
     /// Whether a user's login stays valid. A user promoted since the login may be at a site where administrators may
     /// not log in. The built-in administrator is never promoted, and the operator's tokens name it at any site.
-    fn stays_logged_in(&self, book: &ModelSnapshot, user: &UserEntry) -> bool {
-        !user.is.administrator || user.is_built_in() || self.site().is_none_or(|site| site.takes_keys_of(book, user))
+    fn stays_logged_in(&self, snapshot: &ModelSnapshot, user: &UserEntry) -> bool {
+        !user.is.administrator
+            || user.is_built_in()
+            || self.site().is_none_or(|site| site.takes_keys_of(snapshot, user))
     }
 
-    fn person(&self, user: &UserEntry, credential: Credential) -> Principal {
+    fn user(&self, user: &UserEntry, credential: Credential) -> Principal {
         let principal = self.principal(PrincipalKind::User(user.is.id), &user.name, credential);
         Principal { generation: user.stamp(), ..principal }
     }
 
-    fn robot(&self, book: &ModelSnapshot, robot: &RobotEntry, credential: Credential) -> Principal {
+    fn robot(&self, snapshot: &ModelSnapshot, robot: &RobotEntry, credential: Credential) -> Principal {
         let principal =
-            self.principal(PrincipalKind::Robot(robot.is.is.id), &full_name(book, robot).into(), credential);
+            self.principal(PrincipalKind::Robot(robot.is.is.id), &full_name(snapshot, robot).into(), credential);
         Principal { generation: robot.stamp(), ..principal }
     }
 
@@ -332,19 +334,21 @@ impl Authenticator {
     fn is_unchanged(&self, principal: &Principal) -> bool {
         let (checked, now) = (principal.generation, self.parts.clock.now());
         let lasts = |delegation: &Delegation| {
-            self.parts.directory.read(|book| Delegation::find(book, principal.kind, &delegation.mark(), now).is_some())
+            self.parts
+                .model
+                .read(|snapshot| Delegation::find(snapshot, principal.kind, &delegation.mark(), now).is_some())
         };
         if !principal.delegation.as_ref().is_none_or(lasts) {
             return false;
         }
-        self.parts.directory.read(|book| match principal.kind {
+        self.parts.model.read(|snapshot| match principal.kind {
             PrincipalKind::Anonymous | PrincipalKind::Operator => true,
-            PrincipalKind::User(id) => live_user(book, id).is_some_and(|user| {
+            PrincipalKind::User(id) => live_user(snapshot, id).is_some_and(|user| {
                 // An authority may vouch for an administrator at any site.
                 let is_vouched = principal.via.credential == Credential::Site;
-                user.stamp() == checked && (is_vouched || self.stays_logged_in(book, user))
+                user.stamp() == checked && (is_vouched || self.stays_logged_in(snapshot, user))
             }),
-            PrincipalKind::Robot(id) => live_robot(book, id, now).is_some_and(|robot| robot.stamp() == checked),
+            PrincipalKind::Robot(id) => live_robot(snapshot, id, now).is_some_and(|robot| robot.stamp() == checked),
         })
     }
 
@@ -369,17 +373,19 @@ impl Authenticator {
             principal.delegation.as_ref().map(|delegation| format!("/{}", delegation.mark())).unwrap_or_default();
         let (account, generation) = self
             .parts
-            .directory
-            .read(|book| match principal.kind {
+            .model
+            .read(|snapshot| match principal.kind {
                 PrincipalKind::Anonymous => Some((None, 0)),
                 // The operator's clients act for the administrator.
-                PrincipalKind::Operator => live_user(book, USER_ADMIN).map(|user| (Some("u1".into()), user.stamp())),
+                PrincipalKind::Operator => {
+                    live_user(snapshot, USER_ADMIN).map(|user| (Some("u1".into()), user.stamp()))
+                }
                 PrincipalKind::User(id) => Some((Some(format!("u{id}{mark}").into()), principal.generation)),
                 PrincipalKind::Robot(id) => Some((Some(format!("r{id}{mark}").into()), principal.generation)),
             })
             .ok_or(AuthError::Invalid)?;
         // The mesh's setting can shorten a token's life, and never lengthen it.
-        let minutes = self.parts.directory.read(|book| book.configured_number("token_expiration"));
+        let minutes = self.parts.model.read(|snapshot| snapshot.configured_number("token_expiration"));
         let minutes = minutes.and_then(|minutes| u64::try_from(minutes).ok()).filter(|minutes| *minutes > 0);
         let most = minutes.map_or(Duration::MAX, |minutes| Duration::from_secs(minutes.saturating_mul(60)));
         let expires_in = self.token_ttl().min(most);
@@ -433,10 +439,10 @@ impl Authenticator {
     /// much as a password check.
     ///
     /// # Errors
-    /// [`AuthError::Busy`] if too many requests are queued, for `party` or in total; [`AuthError::Meta`].
-    pub async fn new_verifier(&self, password: &ClientSecret, party: Option<IpAddr>) -> Result<Vec<u8>, AuthError> {
+    /// [`AuthError::Busy`] if too many requests are queued, for `tenant` or in total; [`AuthError::Meta`].
+    pub async fn new_verifier(&self, password: &ClientSecret, tenant: Option<IpAddr>) -> Result<Vec<u8>, AuthError> {
         let (entropy, password) = (Arc::clone(&self.parts.entropy), password.clone());
-        let turn = self.line.turn((party, "".into())).await.map_err(|Full| AuthError::Busy)?;
+        let turn = self.line.turn((tenant, "".into())).await.map_err(|Full| AuthError::Busy)?;
         let verifier = self.hashing(Some(turn), move || Verifier::new(&password, &*entropy)).await?;
         postcard::to_stdvec(&verifier).map_err(|_| damaged("a password verifier").into())
     }
@@ -449,12 +455,12 @@ impl Authenticator {
         &self,
         user: u32,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Result<(), AuthError> {
-        let name = self.parts.directory.read(|book| book.user_by_id(user).map(|user| Arc::clone(&user.name)));
+        let name = self.parts.model.read(|snapshot| snapshot.user_by_id(user).map(|user| Arc::clone(&user.name)));
         let name = name.ok_or(AuthError::Invalid)?;
         // Under some prefixes a robot has the same name.
-        let found = self.by_password(&name, password, party).await?;
+        let found = self.by_password(&name, password, tenant).await?;
         if found.kind() == PrincipalKind::User(user) { Ok(()) } else { Err(AuthError::Invalid) }
     }
 
@@ -467,11 +473,11 @@ impl Authenticator {
         &self,
         user: u32,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Result<bool, AuthError> {
-        let user = self.parts.directory.read(|book| book.user_by_id(user).cloned());
+        let user = self.parts.model.read(|snapshot| snapshot.user_by_id(user).cloned());
         let Some(verifier) = self.verifier_of(user.as_ref()).await? else { return Ok(false) };
-        let turn = self.line.turn((party, "".into())).await.map_err(|Full| AuthError::Busy)?;
+        let turn = self.line.turn((tenant, "".into())).await.map_err(|Full| AuthError::Busy)?;
         self.verify(verifier, password, Some(turn)).await
     }
 
@@ -487,18 +493,22 @@ impl Authenticator {
     ///
     /// # Errors
     /// As [`Authenticator::new_verifier`].
-    pub async fn keep_robot_secret(&self, secret: &ClientSecret, party: Option<IpAddr>) -> Result<[u8; 32], AuthError> {
+    pub async fn keep_robot_secret(
+        &self,
+        secret: &ClientSecret,
+        tenant: Option<IpAddr>,
+    ) -> Result<[u8; 32], AuthError> {
         if !password::is_short_secret(secret) {
             return Ok(robot_secret_kept(secret));
         }
         let (entropy, secret) = (Arc::clone(&self.parts.entropy), secret.clone());
-        let turn = self.line.turn((party, "".into())).await.map_err(|Full| AuthError::Busy)?;
+        let turn = self.line.turn((tenant, "".into())).await.map_err(|Full| AuthError::Busy)?;
         self.hashing(Some(turn), move || password::keep_short_secret(&secret, &*entropy)).await
     }
 
     pub(super) async fn verifier_of(&self, user: Option<&UserEntry>) -> Result<Option<Verifier>, AuthError> {
         let Some(user) = user else { return Ok(None) };
-        let Some(bytes) = self.parts.directory.verifier(user).await? else { return Ok(None) };
+        let Some(bytes) = self.parts.model.verifier(user).await? else { return Ok(None) };
         postcard::from_bytes(&bytes).map(Some).map_err(|_| damaged("a password verifier").into())
     }
 
@@ -533,30 +543,30 @@ pub fn robot_secret_kept(secret: &ClientSecret) -> [u8; 32] {
     Sha256::digest(secret.reveal().as_bytes()).into()
 }
 
-fn live_user(book: &ModelSnapshot, id: u32) -> Option<&UserEntry> {
-    book.user_by_id(id).filter(|user| !book.is_shut_out(&user.is))
+fn live_user(snapshot: &ModelSnapshot, id: u32) -> Option<&UserEntry> {
+    snapshot.user_by_id(id).filter(|user| !snapshot.is_shut_out(&user.is))
 }
 
-pub(super) fn live_robot(book: &ModelSnapshot, id: u32, now: Timestamp) -> Option<&RobotEntry> {
-    let robot = book.robot_by_id(id)?;
-    let is_of_something = robot.scope.is_none_or(|scope| book.project_of(&scope).is_some());
+pub(super) fn live_robot(snapshot: &ModelSnapshot, id: u32, now: Timestamp) -> Option<&RobotEntry> {
+    let robot = snapshot.robot_by_id(id)?;
+    let is_of_something = robot.scope.is_none_or(|scope| snapshot.project_of(&scope).is_some());
     let is_expired = robot.is.is.expires.is_some_and(|until| until <= now);
     (is_of_something && !robot.is.is.disabled && !is_expired).then_some(robot)
 }
 
 /// The name by which a robot logs in: `robot$name`, or `robot$project+name` for one of a project.
 #[must_use]
-pub fn full_name(book: &ModelSnapshot, robot: &RobotEntry) -> String {
-    let prefix = book.robot_prefix();
-    match robot.scope.and_then(|scope| book.project_of(&scope)) {
+pub fn full_name(snapshot: &ModelSnapshot, robot: &RobotEntry) -> String {
+    let prefix = snapshot.robot_prefix();
+    match robot.scope.and_then(|scope| snapshot.project_of(&scope)) {
         Some(project) => format!("{prefix}{}+{}", project.name, robot.is.name),
         None => format!("{prefix}{}", robot.is.name),
     }
 }
 
 /// Strips the robot prefix from a login name.
-fn robot_name<'n>(book: &ModelSnapshot, name: &'n str) -> Option<&'n str> {
-    name.strip_prefix(book.robot_prefix().as_str())
+fn robot_name<'n>(snapshot: &ModelSnapshot, name: &'n str) -> Option<&'n str> {
+    name.strip_prefix(snapshot.robot_prefix().as_str())
 }
 
 fn damaged(what: &str) -> MetaError {

@@ -22,9 +22,9 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// An authenticator and its model.
 struct House {
     auth: Authenticator,
-    directory: Arc<Model>,
+    model: Arc<Model>,
     gate: Authorizer,
-    yard: TestDisk,
+    test_disk: TestDisk,
 }
 
 impl House {
@@ -33,30 +33,30 @@ impl House {
     }
 
     async fn with(rules: AuthRules) -> Self {
-        let yard = TestDisk::new();
-        let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
-        let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
+        let test_disk = TestDisk::new();
+        let clock: Arc<dyn Clock> = Arc::new(test_disk.clock.clone());
+        let store = test_disk.store(Arc::new(MetaStore::in_memory()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
         let tasks = TaskScope::new();
-        let directory = Model::open(Arc::clone(&store), tasks.clone()).await.unwrap();
+        let model = Model::open(Arc::clone(&store), tasks.clone()).await.unwrap();
         let entropy = Arc::new(RealEntropy);
-        let parts = OpenAuth { store, directory: Arc::clone(&directory), clock, entropy, tasks, rules };
+        let parts = OpenAuth { store, model: Arc::clone(&model), clock, entropy, tasks, rules };
         let auth = Authenticator::open(parts, Some(ClientSecret::new(PASSWORD))).await.unwrap().0;
-        let gate = Authorizer::new(Arc::clone(&directory));
-        Self { auth, directory, gate, yard }
+        let gate = Authorizer::new(Arc::clone(&model));
+        Self { auth, model, gate, test_disk }
     }
 
     async fn change<T>(&self, decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, ModelError>) -> T {
         let act =
             AuditContext { actor: "test".into(), at: self.now(), request: "r".into(), via: ActorOrigin::default() };
-        self.directory.change(&act, decide).await.unwrap()
+        self.model.change(&act, decide).await.unwrap()
     }
 
     fn now(&self) -> Timestamp {
-        self.yard.clock.now()
+        self.test_disk.clock.now()
     }
 
     /// Creates a user whose password is [`PASSWORD`].
-    async fn person(&self, name: &str) -> u32 {
+    async fn user(&self, name: &str) -> u32 {
         let verifier = self.auth.new_verifier(&ClientSecret::new(PASSWORD), None).await.unwrap();
         let profile = Profile { email: format!("{name}@example.org"), ..Profile::default() };
         self.change(|draft| draft.create_user(name, &profile, false, verifier.clone())).await
@@ -92,7 +92,7 @@ impl House {
             secret: kept,
         };
         let id = self.change(|draft| draft.create_robot(&new)).await;
-        (id, self.directory.read(|book| full_name(book, book.robot_by_id(id).unwrap())), secret)
+        (id, self.model.read(|snapshot| full_name(snapshot, snapshot.robot_by_id(id).unwrap())), secret)
     }
 
     async fn enter(&self, credentials: &ClientCredentials) -> Option<Principal> {
@@ -121,7 +121,7 @@ impl House {
     }
 
     fn admin(&self) -> UserEntry {
-        self.directory.read(|book| book.user_by_id(USER_ADMIN).cloned()).unwrap()
+        self.model.read(|snapshot| snapshot.user_by_id(USER_ADMIN).cloned()).unwrap()
     }
 }
 
@@ -141,7 +141,7 @@ fn address(n: u8) -> Option<IpAddr> {
 async fn an_unknown_name_costs_a_hash_too() {
     let house = House::new().await;
     let auth = &house.auth;
-    let id = house.person("ann").await;
+    let id = house.user("ann").await;
     house.change(|draft| draft.set_disabled(id, true)).await;
     // The only permit is held, so every login that needs a hash waits, whether its name is known or not.
     let turn = auth.line.hold();
@@ -164,7 +164,7 @@ async fn an_unknown_name_costs_a_hash_too() {
 #[tokio::test]
 async fn old_passwords_at_one_address_keep_nobody_out() {
     let house = House::new().await;
-    house.person("ann").await;
+    house.user("ann").await;
     let enter = async |name: &str, password: &str| house.auth.authenticate(&basic(name, password), address(1)).await;
     // Each machine keeps trying: other accounts, hers, and robots.
     for round in 0..40 {
@@ -184,7 +184,7 @@ async fn old_passwords_at_one_address_keep_nobody_out() {
 #[tokio::test]
 async fn a_password_that_was_tried_costs_no_second_hash_under_any_name() {
     let house = House::new().await;
-    house.person("ann").await;
+    house.user("ann").await;
     let names = ["ann", "nobody", ADMIN];
     for name in names {
         assert!(house.auth.authenticate(&basic(name, "old"), address(1)).await.is_err());
@@ -214,13 +214,13 @@ async fn a_guess_that_finds_the_line_full_counts() {
         let outcome = house.auth.authenticate(&basic(ADMIN, &format!("guess {n}")), address(1)).await;
         assert!(matches!(outcome, Err(AuthError::Busy)), "{outcome:?}");
     }
-    assert_eq!(house.yard.clock.monotonic(), Duration::from_secs(10), "two guesses came after the first twenty");
+    assert_eq!(house.test_disk.clock.monotonic(), Duration::from_secs(10), "two guesses came after the first twenty");
 }
 
 #[tokio::test]
 async fn a_look_alike_spelling_does_not_tell_whether_an_account_exists() {
     let house = House::new().await;
-    house.person("mike").await;
+    house.user("mike").await;
     for name in ["mike", "kate"] {
         for _ in 0..7 {
             assert!(house.auth.authenticate(&basic(name, "wrong"), address(1)).await.is_err());
@@ -233,8 +233,8 @@ async fn a_look_alike_spelling_does_not_tell_whether_an_account_exists() {
 #[tokio::test]
 async fn guesses_are_held_and_whose_password_was_right_before_is_not() {
     let house = House::new().await;
-    house.person("ann").await;
-    let time = || house.yard.clock.monotonic();
+    house.user("ann").await;
+    let time = || house.test_disk.clock.monotonic();
     let held = async |name: &str, password: &str| {
         let begun = time();
         let outcome = house.auth.authenticate(&basic(name, password), address(1)).await;
@@ -243,7 +243,7 @@ async fn guesses_are_held_and_whose_password_was_right_before_is_not() {
     let seconds = Duration::from_secs;
     assert_eq!(held("ann", PASSWORD).await, (true, seconds(0)));
     // The cache entry has expired, but the password still does not count as a guess.
-    house.yard.clock.step(rules().cache_ttl);
+    house.test_disk.clock.step(rules().cache_ttl);
     for name in ["ann", "nobody"] {
         while house.auth.failures().begin(name, address(1), time()).is_ok() {}
     }
@@ -261,7 +261,7 @@ async fn an_easy_password_makes_no_new_administrator_and_changes_an_old_one() {
     let house = House::new().await;
     let parts = |house: &House| OpenAuth {
         store: Arc::clone(&house.auth.parts.store),
-        directory: Arc::clone(&house.directory),
+        model: Arc::clone(&house.model),
         clock: Arc::clone(&house.auth.parts.clock),
         entropy: Arc::new(RealEntropy),
         tasks: TaskScope::new(),
@@ -269,12 +269,12 @@ async fn an_easy_password_makes_no_new_administrator_and_changes_an_old_one() {
     };
     let (again, _) = Authenticator::open(parts(&house), Some(ClientSecret::new("admin"))).await.unwrap();
     assert!(again.authenticate(&basic(ADMIN, "admin"), None).await.is_ok());
-    let yard = TestDisk::new();
-    let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
-    let store = yard.store(Arc::new(MetaStore::in_memory()), blobs);
-    let directory = Model::open(Arc::clone(&store), TaskScope::new()).await.unwrap();
+    let test_disk = TestDisk::new();
+    let blobs = Arc::new(MemoryBlobs::new(Arc::new(test_disk.clock.clone())));
+    let store = test_disk.store(Arc::new(MetaStore::in_memory()), blobs);
+    let model = Model::open(Arc::clone(&store), TaskScope::new()).await.unwrap();
     let refused =
-        Authenticator::open(OpenAuth { store, directory, ..parts(&house) }, Some(ClientSecret::new("admin"))).await;
+        Authenticator::open(OpenAuth { store, model, ..parts(&house) }, Some(ClientSecret::new("admin"))).await;
     let why = refused.unwrap_err().to_string();
     assert!(why.contains("PORTOLAN_ADMIN_PASSWORD") && why.contains("8 to 128"), "{why}");
 }
@@ -286,11 +286,11 @@ async fn a_verified_password_is_remembered_for_a_while_and_no_longer() {
     auth.authenticate(&basic(ADMIN, PASSWORD), None).await.unwrap();
     let known = |password: &ClientSecret| {
         let marks = Marks::new(&auth.checked_key, ADMIN, Some(&house.admin()), password, None);
-        auth.checked().find(&marks, house.yard.clock.monotonic())
+        auth.checked().find(&marks, house.test_disk.clock.monotonic())
     };
     assert_eq!(known(&password), Known::Right);
     assert_eq!(known(&ClientSecret::new(format!("{PASSWORD} "))), Known::Nothing);
-    house.yard.clock.step(Duration::from_secs(60));
+    house.test_disk.clock.step(Duration::from_secs(60));
     assert_eq!(known(&password), Known::WasRight, "its time is over");
     auth.authenticate(&basic(ADMIN, PASSWORD), None).await.unwrap();
     let verifier = auth.new_verifier(&ClientSecret::new("another"), None).await.unwrap();
@@ -335,14 +335,14 @@ async fn a_token_ends_with_its_time_its_audience_and_its_generation() {
     for change in ended {
         assert!(!house.lets_in(&claims(change)).await);
     }
-    house.yard.clock.step(Duration::from_secs(300));
+    house.test_disk.clock.step(Duration::from_secs(300));
     assert!(!house.lets_in(&bearer).await, "five minutes are over");
 }
 
 #[tokio::test]
 async fn who_is_shut_out_finds_every_way_closed() {
     let house = House::new().await;
-    let id = house.person("ann").await;
+    let id = house.user("ann").await;
     let ways = house.ways("ann", PASSWORD).await;
     assert_eq!(ways.len(), 3);
     assert_eq!(house.open_ways(&ways).await, [true; 3]);
@@ -358,7 +358,7 @@ async fn who_is_shut_out_finds_every_way_closed() {
 #[tokio::test]
 async fn a_new_password_and_the_end_of_an_account_close_every_way() {
     let house = House::new().await;
-    let id = house.person("ann").await;
+    let id = house.user("ann").await;
     let ways = house.ways("ann", PASSWORD).await;
     let under_way = house.enter(&ways[0]).await.unwrap();
     let verifier = house.auth.new_verifier(&ClientSecret::new("another"), None).await.unwrap();
@@ -371,7 +371,7 @@ async fn a_new_password_and_the_end_of_an_account_close_every_way() {
     house.change(|draft| draft.delete_user(id)).await;
     assert_eq!(house.open_ways(&ways).await, [false; 3]);
     // A new user with the same name is a different account.
-    assert_ne!(house.person("ann").await, id);
+    assert_ne!(house.user("ann").await, id);
     assert_eq!(house.open_ways(&ways).await, [false; 3]);
 }
 
@@ -385,11 +385,11 @@ async fn a_session_ends_when_it_is_ended_or_unused() {
     assert!(!house.lets_in(&ClientCredentials::Session(one)).await);
     let minutes = |n: u64| Duration::from_secs(60 * n);
     for _ in 0..3 {
-        house.yard.clock.step(minutes(59));
+        house.test_disk.clock.step(minutes(59));
         assert!(house.lets_in(&ClientCredentials::Session(two.clone())).await);
     }
     house.change(|draft| draft.configure(&[("session_timeout".to_owned(), "5".to_owned())].into())).await;
-    house.yard.clock.step(minutes(5));
+    house.test_disk.clock.step(minutes(5));
     assert!(!house.lets_in(&ClientCredentials::Session(two)).await, "five minutes are set now");
 }
 
@@ -417,11 +417,11 @@ async fn a_robot_that_is_disabled_refreshed_or_deleted_is_out_at_once() {
 async fn a_robot_whose_name_is_a_persons_shuts_nobody_out() {
     let house = House::new().await;
     let (robot, _, secret) = house.robot(None, None).await;
-    let person = house.person("the-crane").await;
+    let user = house.user("the-crane").await;
     let settings = [("robot_name_prefix".to_owned(), "\"the-\"".to_owned())].into();
     house.change(|draft| draft.configure(&settings)).await;
     let enter = async |secret: &str| house.enter(&basic("the-crane", secret)).await.map(|who| who.kind());
-    assert_eq!(enter(PASSWORD).await, Some(PrincipalKind::User(person)));
+    assert_eq!(enter(PASSWORD).await, Some(PrincipalKind::User(user)));
     assert_eq!(enter(secret.reveal()).await, Some(PrincipalKind::Robot(robot)));
     assert_eq!(enter("wrong").await, None);
 }
@@ -430,9 +430,9 @@ async fn a_robot_whose_name_is_a_persons_shuts_nobody_out() {
 async fn a_robot_lives_for_its_days() {
     let house = House::new().await;
     let (_, name, secret) = house.robot(None, Some(2)).await;
-    house.yard.clock.step(DAY * 2 - Duration::from_secs(60));
+    house.test_disk.clock.step(DAY * 2 - Duration::from_secs(60));
     let ways = house.ways(&name, secret.reveal()).await;
-    house.yard.clock.step(Duration::from_secs(60));
+    house.test_disk.clock.step(Duration::from_secs(60));
     assert_eq!(house.open_ways(&ways).await, [false; 2], "its token does not outlive it");
 }
 
@@ -503,7 +503,7 @@ async fn a_short_robot_secret_is_guarded_as_a_password_is() {
     let long = SHORT.repeat(4);
     assert_eq!(choose(&long).await, robot_secret_kept(&ClientSecret::new(&*long)), "earlier versions can check it");
     assert_ne!(choose(SHORT).await, choose(SHORT).await, "it is salted");
-    let time = || house.yard.clock.monotonic();
+    let time = || house.test_disk.clock.monotonic();
     let held = async |name: &str, secret: &str| {
         let begun = time();
         let outcome = house.auth.authenticate(&basic(name, secret), address(1)).await;
@@ -519,14 +519,14 @@ async fn a_short_robot_secret_is_guarded_as_a_password_is() {
     choose("Winch-08").await;
     assert_eq!(held(&name, "Winch-08").await, (true, 5), "a right guess waits as a wrong one does");
     assert!(!held(&name, SHORT).await.0, "the secret of before");
-    house.yard.clock.step(DAY);
+    house.test_disk.clock.step(DAY);
     assert!(!held(&name, "Winch-08").await.0, "expired");
 }
 
 #[tokio::test]
 async fn rights_that_end_end_for_those_who_are_logged_in() {
     let house = House::new().await;
-    let (ann, shop) = (house.person("ann").await, house.project("shop").await);
+    let (ann, shop) = (house.user("ann").await, house.project("shop").await);
     let crew = house.change(|draft| draft.create_group("crew", 3, "")).await;
     house.change(|draft| draft.set_group_members(crew, [ann].into())).await;
     let key = |entity| MemberKey { entity, repositories: None };
@@ -559,7 +559,7 @@ async fn rights_that_end_end_for_those_who_are_logged_in() {
 #[tokio::test]
 async fn who_is_no_administrator_any_more_has_to_log_in_again() {
     let house = House::new().await;
-    let ann = house.person("ann").await;
+    let ann = house.user("ann").await;
     house.change(|draft| draft.set_administrator(ann, true)).await;
     let ways = house.ways("ann", PASSWORD).await;
     assert!(house.gate.is_administrator(&house.enter(&ways[2]).await.unwrap()));
@@ -571,15 +571,16 @@ async fn who_is_no_administrator_any_more_has_to_log_in_again() {
 #[tokio::test]
 async fn nobody_gives_a_robot_what_they_have_not() {
     let house = House::new().await;
-    let (ann, shop, bank) = (house.person("ann").await, house.project("shop").await, house.project("bank").await);
+    let (ann, shop, bank) = (house.user("ann").await, house.project("shop").await, house.project("bank").await);
     let key = MemberKey { entity: Entity::User(ann), repositories: None };
     house.change(|draft| draft.add_member(&shop, &key, roles::PROJECT_ADMIN)).await;
     let (robot, ..) = house.robot(Some(&shop), None).await;
     let (puller, ..) = house.robot(None, None).await;
     let pull = Permission::from_words("repository", "pull").unwrap();
     let push = Permission::from_words("repository", "push").unwrap();
-    let gives =
-        |who, permission, place: &str| house.directory.read(|book| rights::may_hand_on(book, who, permission, place));
+    let gives = |who, permission, place: &str| {
+        house.model.read(|snapshot| rights::may_hand_on(snapshot, who, permission, place))
+    };
     let places = ["/", "*", shop.as_str(), bank.as_str()];
     let all = |who, permission| places.map(|place| gives(who, permission, place));
     assert_eq!(all(PrincipalKind::User(USER_ADMIN), push), [true; 4]);
@@ -593,8 +594,8 @@ async fn nobody_gives_a_robot_what_they_have_not() {
     // Public access cannot be kept for later.
     let public = model::ProjectChange { public: Some(true), ..Default::default() };
     house.change(|draft| draft.change_project(&bank, &public)).await;
-    assert!(house.directory.read(|book| rights::allows(
-        book,
+    assert!(house.model.read(|snapshot| rights::allows(
+        snapshot,
         PrincipalKind::User(ann),
         pull,
         crate::policy::AccessTarget::Project(&bank)
@@ -605,23 +606,26 @@ async fn nobody_gives_a_robot_what_they_have_not() {
 #[tokio::test]
 async fn who_was_logged_in_is_not_another_who_has_the_same_id() {
     let house = House::new().await;
-    let ben = house.person("ben").await;
+    let ben = house.user("ben").await;
     let (robot, name, secret) = house.robot(None, None).await;
     let (bens, cranes) = (house.ways("ben", PASSWORD).await, house.ways(&name, secret.reveal()).await);
     let mesh_wide =
-        |book: &ModelSnapshot, kind, name| Topic { scope: book.mesh_wide(), kind, key: RecordKey::named(name) };
+        |snapshot: &ModelSnapshot, kind, name| Topic { scope: snapshot.mesh_wide(), kind, key: RecordKey::named(name) };
     // Another site created other accounts with these IDs earlier, so the IDs now refer to those.
     let (created, generation) = (Timestamp(1), 1);
     let ann = User { id: ben, generation, created, administrator: true, ..User::default() };
-    let topic = house.directory.read(|book| mesh_wide(book, RecordKind::USER, "ann"));
-    house.directory.hear(topic, Value::User(ann));
+    let topic = house.model.read(|snapshot| mesh_wide(snapshot, RecordKind::USER, "ann"));
+    house.model.hear(topic, Value::User(ann));
     let spy = Robot { id: robot, generation, created, permissions: vec!["/ user:list".into()], ..Robot::default() };
-    let topic = house.directory.read(|book| mesh_wide(book, RecordKind::ROBOT, "spy"));
-    house.directory.hear(topic, Value::Robot(spy));
-    assert_eq!(house.directory.read(|book| book.user_by_id(ben).map(|user| user.name.to_string())), Some("ann".into()));
+    let topic = house.model.read(|snapshot| mesh_wide(snapshot, RecordKind::ROBOT, "spy"));
+    house.model.hear(topic, Value::Robot(spy));
+    assert_eq!(
+        house.model.read(|snapshot| snapshot.user_by_id(ben).map(|user| user.name.to_string())),
+        Some("ann".into())
+    );
     assert_eq!((house.open_ways(&bens).await, house.open_ways(&cranes).await), (vec![false; 3], vec![false; 2]));
     assert!(!house.lets_in(&basic("ann", PASSWORD)).await, "nor is ben's password ann's");
-    house.directory.settle_ids().await.unwrap();
+    house.model.settle_ids().await.unwrap();
     assert!(house.lets_in(&basic("ben", PASSWORD)).await && !house.lets_in(&basic("ann", PASSWORD)).await);
     assert!(house.lets_in(&basic(&name, secret.reveal())).await);
     assert_eq!(house.open_ways(&bens[1..]).await, [false; 2], "what was logged in before stays out");
@@ -631,7 +635,7 @@ async fn who_was_logged_in_is_not_another_who_has_the_same_id() {
 async fn a_remembered_password_is_not_found_by_guesses_that_hang_up() {
     for (from, early_guesses, waits) in [(1, 1, false), (1, crate::backoff::EARLY_GUESSES, true), (2, 1, true)] {
         let house = House::new().await;
-        let (right, time) = (basic(ADMIN, PASSWORD), || house.yard.clock.monotonic());
+        let (right, time) = (basic(ADMIN, PASSWORD), || house.test_disk.clock.monotonic());
         house.auth.authenticate(&right, address(1)).await.unwrap();
         for _ in 0..early_guesses {
             while house.auth.failures().begin(ADMIN, address(from), time()).is_ok() {}

@@ -42,10 +42,10 @@ impl Marks {
         name: &str,
         user: Option<&UserEntry>,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Self {
         let account = user.map(|user| (user.stamp(), user.is.id, user.is.disabled));
-        Self::of(key, name, account.unwrap_or_default(), password, party)
+        Self::of(key, name, account.unwrap_or_default(), password, tenant)
     }
 
     /// The same for the short secret of a robot.
@@ -54,14 +54,14 @@ impl Marks {
         name: &str,
         robot: Option<&RobotEntry>,
         secret: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Self {
         let account = robot.map(|robot| {
             // Two sites may set secrets at once, as the same generation: the salt tells them apart.
             let salt = robot.is.is.secret.first_chunk().copied().map_or(0, u64::from_be_bytes);
             (robot.stamp() ^ salt, robot.is.is.id, robot.is.is.disabled)
         });
-        Self::of(key, name, account.unwrap_or_default(), secret, party)
+        Self::of(key, name, account.unwrap_or_default(), secret, tenant)
     }
 
     fn of(
@@ -69,13 +69,13 @@ impl Marks {
         name: &str,
         (stamp, id, disabled): (u64, u32, bool),
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Self {
-        let mark = |kind: u8, party: Ipv6Addr| {
+        let mark = |kind: u8, tenant: Ipv6Addr| {
             // All lengths but the last are fixed or encoded, so the message is unambiguous.
             let mut message = Vec::with_capacity(64 + name.len() + password.reveal().len());
             message.push(kind);
-            message.extend_from_slice(&party.octets());
+            message.extend_from_slice(&tenant.octets());
             message.extend_from_slice(&stamp.to_be_bytes());
             message.extend_from_slice(&id.to_be_bytes());
             message.push(u8::from(disabled));
@@ -85,7 +85,7 @@ impl Marks {
             key.mac(&message)
         };
         let anywhere = Ipv6Addr::UNSPECIFIED;
-        let here = party.map_or(anywhere, |party| match party {
+        let here = tenant.map_or(anywhere, |tenant| match tenant {
             IpAddr::V4(v4) => v4.to_ipv6_mapped(),
             IpAddr::V6(v6) => v6,
         });

@@ -28,16 +28,16 @@ impl Delegation {
     }
 
     /// The delegation of an account that a mark names, unless it has ended or changed.
-    pub(super) fn find(book: &ModelSnapshot, account: PrincipalKind, mark: &str, now: Timestamp) -> Option<Self> {
+    pub(super) fn find(snapshot: &ModelSnapshot, account: PrincipalKind, mark: &str, now: Timestamp) -> Option<Self> {
         let id = mark.split_once('.')?.0.parse().ok()?;
         let found = match account {
             PrincipalKind::User(user) => {
-                let user = book.user_by_id(user).filter(|user| book.is_confirmed(user, now))?;
-                let key = book.access_key(user, id).filter(|key| key.expires > now)?;
+                let user = snapshot.user_by_id(user).filter(|user| snapshot.is_confirmed(user, now))?;
+                let key = snapshot.access_key(user, id).filter(|key| key.expires > now)?;
                 Self::Key(id, Arc::clone(key))
             }
             PrincipalKind::Robot(_) => {
-                Self::Workload(id, book.workload_trust(id).filter(|trust| !trust.disabled)?.updated)
+                Self::Workload(id, snapshot.workload_trust(id).filter(|trust| !trust.disabled)?.updated)
             }
             PrincipalKind::Anonymous | PrincipalKind::Operator => return None,
         };

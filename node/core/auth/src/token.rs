@@ -230,7 +230,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_judged(text in ".{0,300}") {
+        fn any_text_is_evaluated(text in ".{0,300}") {
             prop_assert!(Key::new(&[7; 32]).unwrap().open(&text).is_none());
         }
     }

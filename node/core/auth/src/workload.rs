@@ -30,17 +30,17 @@ pub enum WorkloadRefusal {
 
 /// The robot and the keys of a trust, if it can admit any token.
 pub fn readiness<'b>(
-    book: &'b ModelSnapshot,
+    snapshot: &'b ModelSnapshot,
     trust: &WorkloadTrust,
     now: Timestamp,
 ) -> Result<(&'b RobotEntry, KeySet), WorkloadRefusal> {
-    let robot = robot_of(book, trust, now)?;
-    let keys = book.keys_of_trust(trust).and_then(|keys| KeySet::parse(keys).ok());
+    let robot = robot_of(snapshot, trust, now)?;
+    let keys = snapshot.keys_of_trust(trust).and_then(|keys| KeySet::parse(keys).ok());
     Ok((robot, keys.ok_or(WorkloadRefusal::NoKeys)?))
 }
 
 fn robot_of<'b>(
-    book: &'b ModelSnapshot,
+    snapshot: &'b ModelSnapshot,
     trust: &WorkloadTrust,
     now: Timestamp,
 ) -> Result<&'b RobotEntry, WorkloadRefusal> {
@@ -48,14 +48,14 @@ fn robot_of<'b>(
     if trust.disabled || trust.claims.is_empty() {
         return Err(WorkloadRefusal::Disabled);
     }
-    let robot = book.robot_of(&trust.robot).and_then(|robot| live_robot(book, robot.is.is.id, now));
+    let robot = snapshot.robot_of(&trust.robot).and_then(|robot| live_robot(snapshot, robot.is.is.id, now));
     robot.ok_or_else(|| WorkloadRefusal::NoRobot(trust.robot.clone()))
 }
 
 /// Returns the robot as which one trust admits a token, or the reason for rejection, for administrators. Log-ins use
 /// [`admitting`].
 pub fn admit<'b>(
-    book: &'b ModelSnapshot,
+    snapshot: &'b ModelSnapshot,
     trust: &WorkloadTrust,
     token: &Jwt<'_>,
     now: Timestamp,
@@ -69,7 +69,7 @@ pub fn admit<'b>(
             return Err(WorkloadRefusal::Claim { name, found, wanted });
         }
     }
-    let (robot, keys) = readiness(book, trust, now)?;
+    let (robot, keys) = readiness(snapshot, trust, now)?;
     token.verify(&keys, &trust.issuer, &trust.audience, now)?;
     Ok(robot)
 }
@@ -77,7 +77,7 @@ pub fn admit<'b>(
 /// The trusts that admit a token, with their robots. Anybody can send a token that names thousands of trusts, so each claim
 /// is read once, and a signature is refused once for each key set.
 pub(crate) fn admitting<'b>(
-    book: &'b ModelSnapshot,
+    snapshot: &'b ModelSnapshot,
     token: &Jwt<'_>,
     now: Timestamp,
     unknown_keys: &UnknownIssuerKeys,
@@ -91,13 +91,13 @@ pub(crate) fn admitting<'b>(
     let mut checked: HashMap<(&str, &str), Result<(), JwtError>> = HashMap::new();
     let mut admitting = Vec::new();
     for trust in
-        book.workload_trusts().filter(|trust| trust.issuer == issuer && trust.claims.iter().all(&mut has_claim))
+        snapshot.workload_trusts().filter(|trust| trust.issuer == issuer && trust.claims.iter().all(&mut has_claim))
     {
-        let (Ok(robot), Some(keys)) = (robot_of(book, trust, now), book.keys_of_trust(trust)) else { continue };
+        let (Ok(robot), Some(keys)) = (robot_of(snapshot, trust, now), snapshot.keys_of_trust(trust)) else { continue };
         let verify = || token.verify(&KeySet::parse(keys).unwrap_or_default(), issuer, &trust.audience, now);
         match checked.entry((keys, &trust.audience)).or_insert_with(verify) {
             Ok(()) => admitting.push((trust, robot)),
-            Err(JwtError::UnknownKey(_)) => unknown_keys.note(trust.id),
+            Err(JwtError::UnknownKey(_)) => unknown_keys.record(trust.id),
             Err(refusal) => tracing::debug!(trust = trust.name, %refusal, "a workload trust does not admit a token"),
         }
     }
@@ -107,12 +107,12 @@ pub(crate) fn admitting<'b>(
 /// Picks among the trusts that admit a token: the one whose name or robot is the user name, else the one with the most
 /// claims, else the oldest.
 pub fn preferred<'b>(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     admitting: Vec<(&'b WorkloadTrust, &'b RobotEntry)>,
     user_name: &str,
 ) -> Option<(&'b WorkloadTrust, &'b RobotEntry)> {
     admitting.into_iter().max_by_key(|(trust, robot)| {
-        let is_named = trust.name == user_name || crate::full_name(book, robot) == user_name;
+        let is_named = trust.name == user_name || crate::full_name(snapshot, robot) == user_name;
         (is_named, trust.claims.len(), std::cmp::Reverse((trust.created, trust.id)))
     })
 }
@@ -122,7 +122,7 @@ pub fn preferred<'b>(
 pub struct UnknownIssuerKeys(Arc<Mutex<BTreeSet<u32>>>);
 
 impl UnknownIssuerKeys {
-    fn note(&self, trust: u32) {
+    fn record(&self, trust: u32) {
         self.0.lock().insert(trust);
     }
 

@@ -28,21 +28,21 @@ pub enum CachedBlob {
 
 impl ProxyCache {
     /// Returns the size of a blob that is not in the repository yet, if one of the repository's manifests states it.
-    pub fn size(&self, place: &ProxiedRepository, digest: &Digest) -> Option<u64> {
-        self.0.said_of(place, digest).map(|named| named.size)
+    pub fn size(&self, proxied: &ProxiedRepository, digest: &Digest) -> Option<u64> {
+        self.0.said_of(proxied, digest).map(|named| named.size)
     }
 
     /// Asks the upstreams for the size of a blob that no manifest here names.
     ///
     /// # Errors
     /// [`CacheError`], if no upstream has it and one is unavailable.
-    pub async fn size_there(&self, place: &ProxiedRepository, digest: &Digest) -> Result<Option<u64>, CacheError> {
-        place.taken()?;
-        self.0.check_prefetched(place, digest)?;
+    pub async fn size_there(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<Option<u64>, CacheError> {
+        proxied.taken()?;
+        self.0.check_prefetched(proxied, digest)?;
         let mut why = None;
-        for upstream in &place.upstreams {
-            let said = match self.client(upstream, place.party).await {
-                Ok(client) => client.blob_size(&place.remote, digest).await,
+        for upstream in &proxied.upstreams {
+            let said = match self.client(upstream, proxied.tenant).await {
+                Ok(client) => client.blob_size(&proxied.remote, digest).await,
                 Err(error) => Err(error),
             };
             match said {
@@ -55,65 +55,69 @@ impl ProxyCache {
     }
 
     /// Records a cache hit for a blob.
-    pub fn hit(&self, place: &ProxiedRepository, digest: &Digest, size: u64) {
-        self.0.numbers.uses.hit(place, size);
-        if !place.is_look {
-            self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, size, now));
+    pub fn hit(&self, proxied: &ProxiedRepository, digest: &Digest, size: u64) {
+        self.0.numbers.uses.hit(proxied, size);
+        if !proxied.is_uncounted {
+            self.0.record(|index, now| index.blob(proxied.whose(), *digest, size, now));
         }
     }
 
     /// Links or fetches a blob that is not in the repository yet.
-    pub async fn blob(&self, place: &ProxiedRepository, digest: &Digest) -> Result<CachedBlob, CacheError> {
-        place.taken()?;
-        self.0.check_prefetched(place, digest)?;
-        let named = self.0.said_of(place, digest);
+    pub async fn blob(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<CachedBlob, CacheError> {
+        proxied.taken()?;
+        self.0.check_prefetched(proxied, digest)?;
+        let named = self.0.said_of(proxied, digest);
         if let Some(named) = named
-            && self.may_link(place, digest).await?
+            && self.may_link(proxied, digest).await?
             && self
                 .0
                 .parts
                 .store
-                .link_held((&place.repository, Some(place.scope)), digest, self.0.act())
+                .link_held((&proxied.repository, Some(proxied.scope)), digest, self.0.act())
                 .await
                 .map_err(CacheError::from)?
         {
-            self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, named.size, now));
+            self.0.record(|index, now| index.blob(proxied.whose(), *digest, named.size, now));
             return Ok(CachedBlob::Linked);
         }
-        self.0.numbers.uses.miss(place);
+        self.0.numbers.uses.miss(proxied);
         // Resuming a download after a crash needs its image in the index, since a client may request the layer alone.
         if named.is_some_and(|named| named.size >= LARGE) && self.0.unwritten.swap(false, Ordering::Relaxed) {
             self.0.write().await;
         }
-        let ids = model::kept_upstreams(&place.proxied.upstreams);
+        let ids = model::kept_upstreams(&proxied.settings.upstreams);
         // A client that only knows a digest shares no download with others, unless their content is public.
-        let is_public =
-            self.0.parts.directory.read(|book| book.project_of(&place.scope).is_some_and(|it| it.settings.public));
-        let ground = if named.is_some() && is_public { ids } else { format!("{ids} {}", place.repository) };
+        let is_public = self
+            .0
+            .parts
+            .model
+            .read(|snapshot| snapshot.project_of(&proxied.scope).is_some_and(|it| it.settings.public));
+        let ground = if named.is_some() && is_public { ids } else { format!("{ids} {}", proxied.repository) };
         let wanted = WantedContent {
-            repository: place.repository.clone(),
-            project: Some(place.scope),
+            repository: proxied.repository.clone(),
+            project: Some(proxied.scope),
             digest: *digest,
             size: named.map(|named| named.size),
             root: None,
             image: named.map(|named| named.by),
-            ground: FetchBasis::Upstream(ground.into()),
+            basis: FetchBasis::Upstream(ground.into()),
         };
-        let share = self.0.shares.of(place.repository.project(), &place.proxied);
+        let share = self.0.shares.of(proxied.repository.project(), &proxied.settings);
         let source = |(rank, upstream): (usize, &_)| {
-            let (mirror, upstream) = (Arc::clone(&self.0), Arc::clone(upstream));
-            let (repository, share) = (place.remote.clone(), Arc::clone(&share));
-            Arc::new(FromUpstream { mirror, upstream, rank, repository, share, party: place.party })
+            let (cache, upstream) = (Arc::clone(&self.0), Arc::clone(upstream));
+            let (repository, share) = (proxied.remote.clone(), Arc::clone(&share));
+            Arc::new(FromUpstream { mirror: cache, upstream, rank, repository, share, tenant: proxied.tenant })
                 as Arc<dyn ContentSource>
         };
-        let sources = self.0.parts.fetch.neighbours().into_iter().chain(place.upstreams.iter().enumerate().map(source));
+        let sources =
+            self.0.parts.fetch.neighbours().into_iter().chain(proxied.upstreams.iter().enumerate().map(source));
         let begun = self.0.parts.fetch.blob(wanted, sources.collect()).await;
-        let follower = begun.map_err(|error| failed(error, place))?;
+        let follower = begun.map_err(|error| failed(error, proxied))?;
         let size = follower.size();
-        if !place.is_look {
-            self.0.numbers.uses.served(place, size);
+        if !proxied.is_uncounted {
+            self.0.numbers.uses.served(proxied, size);
         }
-        self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, size, now));
+        self.0.record(|index, now| index.blob(proxied.whose(), *digest, size, now));
         Ok(CachedBlob::Coming(follower))
     }
 
@@ -125,9 +129,9 @@ impl ProxyCache {
             return Ok(true);
         }
         // Content pushed to a project before it became a proxy did not come from the upstreams.
-        let came_from_there = |project: &ProjectEntry, shelf: &CacheIndex| {
+        let came_from_there = |project: &ProjectEntry, index: &CacheIndex| {
             let upstreams = project.proxied.as_ref().map(|proxied| &proxied.upstreams);
-            upstreams == Some(&place.proxied.upstreams) && shelf.names(&project.scope, digest)
+            upstreams == Some(&place.settings.upstreams) && index.names(&project.scope, digest)
         };
         Ok(self.0.is_held_by(digest, came_from_there).await?
             && matches!(Box::pin(self.size_there(place, digest)).await, Ok(Some(_))))
@@ -136,13 +140,17 @@ impl ProxyCache {
 
 impl Inner {
     /// A project that serves only prefetched images fetches no digest but the parts of these.
-    pub(super) fn check_prefetched(&self, place: &ProxiedRepository, digest: &Digest) -> Result<(), CacheError> {
-        if place.only_prefetched && self.said_of(place, digest).is_none() { Err(CacheError::Pinned) } else { Ok(()) }
+    pub(super) fn check_prefetched(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<(), CacheError> {
+        if proxied.only_prefetched && self.said_of(proxied, digest).is_none() {
+            Err(CacheError::Pinned)
+        } else {
+            Ok(())
+        }
     }
 
-    fn said_of(&self, place: &ProxiedRepository, digest: &Digest) -> Option<Named> {
-        let shelf = self.shelf();
-        place.repositories().find_map(|name| shelf.named((place.scope, name), digest))
+    fn said_of(&self, proxied: &ProxiedRepository, digest: &Digest) -> Option<Named> {
+        let index = self.index();
+        proxied.repositories().find_map(|name| index.named((proxied.scope, name), digest))
     }
 
     /// Whether one of the chosen projects holds a blob.
@@ -152,9 +160,9 @@ impl Inner {
         is_chosen: impl Fn(&ProjectEntry, &CacheIndex) -> bool,
     ) -> Result<bool, CacheError> {
         let open: Vec<ScopeId> = {
-            let shelf = self.shelf();
-            let open = |project: &&Arc<ProjectEntry>| is_chosen(project, &shelf);
-            self.parts.directory.read(|book| book.projects().filter(open).map(|project| project.scope).collect())
+            let index = self.index();
+            let open = |project: &&Arc<ProjectEntry>| is_chosen(project, &index);
+            self.parts.model.read(|snapshot| snapshot.projects().filter(open).map(|project| project.scope).collect())
         };
         for project in open {
             tokio::task::coop::consume_budget().await;
@@ -167,9 +175,9 @@ impl Inner {
 }
 
 /// Maps a failed blob download to a cache error.
-pub(super) fn failed(error: FetchError, place: &ProxiedRepository) -> CacheError {
+pub(super) fn failed(error: FetchError, proxied: &ProxiedRepository) -> CacheError {
     match error {
-        FetchError::Absent => CacheError::Absent(place.names()),
+        FetchError::Absent => CacheError::Absent(proxied.names()),
         FetchError::Unreachable(why) | FetchError::Wrong(why) => CacheError::Broken(why),
         FetchError::Unkept(why) => CacheError::Here(why),
         FetchError::Forbidden(refusal) => CacheError::Here(refusal.to_string()),

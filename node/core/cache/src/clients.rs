@@ -9,8 +9,8 @@ use std::sync::Arc;
 use base::cost::Mutex;
 use base::egress::OutboundProxy;
 use client::{
-    AddressBlock, Login, RegistryVendor, RemoteOrigin, UpstreamClient, UpstreamCredentials, UpstreamError,
-    UpstreamSeams, UpstreamSecret, UpstreamStatistics, UpstreamTerms,
+    AddressBlock, Login, RegistryVendor, RemoteOrigin, UpstreamClient, UpstreamConfig, UpstreamCredentials,
+    UpstreamError, UpstreamIo, UpstreamSecret, UpstreamStatistics,
 };
 use model::{UpstreamEntry, answers_at};
 use protocol::io::FileSystem;
@@ -45,10 +45,10 @@ impl Clients {
     pub(super) fn make(
         &self,
         is: &UpstreamEntry,
-        terms: UpstreamTerms,
-        seams: UpstreamSeams,
+        terms: UpstreamConfig,
+        io: UpstreamIo,
     ) -> Result<UpstreamClient, UpstreamError> {
-        let made = UpstreamClient::new(terms, seams)?;
+        let made = UpstreamClient::new(terms, io)?;
         let mut open = self.open.lock();
         if let Some((known, client)) = open.get(&is.id)
             && known == is
@@ -91,7 +91,7 @@ impl Clients {
 }
 
 /// Returns the client configuration for an upstream's kind and address.
-pub(super) fn terms_of(is: &governed::Upstream) -> Result<UpstreamTerms, UpstreamError> {
+pub(super) fn terms_of(is: &governed::Upstream) -> Result<UpstreamConfig, UpstreamError> {
     let wrong = |error: &dyn std::fmt::Display| UpstreamError::Terms(error.to_string());
     let origin = answers_at(is).parse().map_err(|error| wrong(&error))?;
     // Harbor's other kinds behave like a plain registry.
@@ -107,7 +107,7 @@ pub(super) fn terms(
     own: &LocalUpstreamSettings,
     given_for: Option<RemoteOrigin>,
     fs: &dyn FileSystem,
-) -> Result<UpstreamTerms, UpstreamError> {
+) -> Result<UpstreamConfig, UpstreamError> {
     let mut terms = terms_of(is)?;
     login.as_ref().map_or(Ok(()), |login| login.check(is)).map_err(UpstreamError::Terms)?;
     terms.realms.extend(is.realms.iter().filter(|realm| !terms.realms.contains(realm)).cloned().collect::<Vec<_>>());
@@ -141,17 +141,17 @@ pub(super) fn operators(
     fs: &dyn FileSystem,
 ) -> Option<UpstreamCredentials> {
     let is_file = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    let directory = own.credentials.as_ref().filter(|_| is.name.chars().all(is_file) && !is.name.starts_with('.'))?;
+    let model = own.credentials.as_ref().filter(|_| is.name.chars().all(is_file) && !is.name.starts_with('.'))?;
     // Such a name would have another upstream's helper read as a password.
     if matches!(is.name.rsplit_once('.'), Some((_, "helper" | "allow" | "aws-role"))) {
         return None;
     }
     // A file system that ignores case would give the login of `hub` to an upstream `HUB`.
     let is_spelt_so = |path: &PathBuf| {
-        fs.list(directory).map_or(true, |all| all.iter().any(|entry| path.file_name() == Some(entry.name.as_ref())))
+        fs.list(model).map_or(true, |all| all.iter().any(|entry| path.file_name() == Some(entry.name.as_ref())))
     };
     let there = |path: &PathBuf| fs.file_len(path).is_ok_and(|len| len.is_some()) && is_spelt_so(path);
-    let file = |suffix: &str| Some(directory.join(format!("{}{suffix}", is.name))).filter(there);
+    let file = |suffix: &str| Some(model.join(format!("{}{suffix}", is.name))).filter(there);
     file(".helper")
         .map(UpstreamCredentials::Helper)
         .or_else(|| file(".aws-role").map(UpstreamCredentials::AwsRole))

@@ -68,15 +68,15 @@ impl Inner {
         &self,
         upstream: &governed::Upstream,
     ) -> Result<Option<RemoteOrigin>, UpstreamError> {
-        let (Some(origin), Some(directory)) = (self.given_for(upstream).await, &self.parts.own.credentials) else {
+        let (Some(origin), Some(model)) = (self.given_for(upstream).await, &self.parts.own.credentials) else {
             return Ok(None);
         };
-        let (now, first) = (Exposure::of(upstream), self.given.exposure(&upstream.name).unwrap_or_default());
+        let (now, first) = (Exposure::of(upstream), self.bindings.exposure(&upstream.name).unwrap_or_default());
         if now.beyond(&first).is_empty() {
             return Ok(Some(origin));
         }
         let name = format!("{}.allow", upstream.name);
-        let (fs, path) = (Arc::clone(&self.parts.fs), directory.join(&name));
+        let (fs, path) = (Arc::clone(&self.parts.fs), model.join(&name));
         let read = self.parts.scope.run_blocking("read allowed settings", move || read_credentials(&*fs, &path)).await;
         let allowed = read.ok().and_then(Result::ok).unwrap_or_default();
         let missing = now.beyond(&format!("{first}\n{allowed}"));
@@ -94,23 +94,23 @@ impl Inner {
     /// Returns the registry that an upstream's file or helper is bound to, and binds it on first use.
     async fn given_for(&self, upstream: &governed::Upstream) -> Option<RemoteOrigin> {
         operators(upstream, &self.parts.own, &*self.parts.fs)?;
-        if self.given.exposure(&upstream.name).is_some() {
-            return self.given.of(&upstream.name);
+        if self.bindings.exposure(&upstream.name).is_some() {
+            return self.bindings.of(&upstream.name);
         }
         let origin = terms_of(upstream).ok()?.origin;
         let text = {
-            let mut known = self.given.known.lock();
+            let mut known = self.bindings.known.lock();
             known.entry(upstream.name.clone()).or_insert_with(|| origin.to_string());
             known.entry(exposure_key(&upstream.name)).or_insert_with(|| Exposure::of(upstream).text());
             postcard::to_stdvec(&*known).unwrap_or_default()
         };
-        let note = self.given.note.clone();
+        let note = self.bindings.note.clone();
         let written = self.parts.scope.run_blocking("note what a login is for", move || note.write(&text)).await;
         if let Ok(Err(error)) = written {
             tracing::warn!(upstream = upstream.name, %error,
                 "the registry that a credential file belongs to can't be saved");
         }
-        self.given.of(&upstream.name)
+        self.bindings.of(&upstream.name)
     }
 
     /// Binds the files of all upstreams that have one.
@@ -118,8 +118,8 @@ impl Inner {
         if self.parts.own.credentials.is_none() {
             return;
         }
-        let all: Vec<UpstreamEntry> = self.parts.directory.read(|book| book.upstreams().all().cloned().collect());
-        for upstream in all.iter().filter(|upstream| self.given.exposure(&upstream.name).is_none()) {
+        let all: Vec<UpstreamEntry> = self.parts.model.read(|snapshot| snapshot.upstreams().all().cloned().collect());
+        for upstream in all.iter().filter(|upstream| self.bindings.exposure(&upstream.name).is_none()) {
             self.given_for(upstream).await;
         }
     }

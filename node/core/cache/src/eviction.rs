@@ -26,7 +26,7 @@ const TURN: usize = 1000;
 
 impl ProxyCache {
     /// Runs one maintenance pass; call it periodically. `last`: the store closes after it.
-    pub async fn look_after(&self, last: bool) {
+    pub async fn maintain(&self, last: bool) {
         let inner = &self.0;
         let now = inner.parts.clock.monotonic().as_secs();
         let is_due = last || now >= inner.write_at.load(Ordering::Relaxed);
@@ -53,7 +53,7 @@ impl Inner {
     pub(super) async fn write(self: &Arc<Self>) -> bool {
         let this = Arc::clone(self);
         let written = self.parts.scope.run_blocking("write what the caches hold", move || {
-            let text = this.shelf().to_bytes();
+            let text = this.index().to_bytes();
             this.parts.note.write(&text)
         });
         match written.await {
@@ -69,7 +69,7 @@ impl Inner {
     async fn extend(&self) -> Result<(), StoreError> {
         let now = self.parts.clock.now();
         let until = now.plus(KEPT);
-        let lapsing = self.shelf().lapsing(now.plus(AGAIN), TURN);
+        let lapsing = self.index().lapsing(now.plus(AGAIN), TURN);
         // The content of a deleted project is dropped by the eviction.
         for lapsing in lapsing.into_iter().filter(|lapsing| self.proxied(&lapsing.project).is_some()) {
             let mut is_here = false;
@@ -78,10 +78,10 @@ impl Inner {
                 is_here |= self.parts.store.keep_cached(whose, &lapsing.digest, until, self.act()).await?;
             }
             if is_here {
-                self.shelf().kept(&lapsing.project, &lapsing.digest, until);
+                self.index().kept(&lapsing.project, &lapsing.digest, until);
             } else if self.parts.fetch.running() == 0 {
                 // It never arrived, or was removed.
-                self.shelf().gone(&lapsing.project, &lapsing.digest);
+                self.index().gone(&lapsing.project, &lapsing.digest);
             }
         }
         Ok(())
@@ -89,20 +89,20 @@ impl Inner {
 
     /// Returns a proxy project's settings.
     fn proxied(&self, project: &ScopeId) -> Option<Arc<ProxySettings>> {
-        self.parts.directory.read(|book| book.project_of(project)?.proxied.clone())
+        self.parts.model.read(|snapshot| snapshot.project_of(project)?.proxied.clone())
     }
 
     async fn make_room(&self) {
-        let projects = self.shelf().projects();
+        let projects = self.index().projects();
         for project in &projects {
             let Some(proxied) = self.proxied(project) else {
-                let all = self.shelf().over(project, 0, |_, _| false);
+                let all = self.index().over(project, 0, |_, _| false);
                 self.let_go(all).await;
-                self.shelf().forget(project);
+                self.index().forget(project);
                 continue;
             };
             if let Some(most) = proxied.bytes {
-                let victims = self.shelf().over(project, most, pinned(&proxied));
+                let victims = self.index().over(project, most, pinned(&proxied));
                 self.let_go(victims).await;
             }
         }
@@ -115,30 +115,30 @@ impl Inner {
 
     /// Evicts from the caches that take more than their share of memory, however few bytes they have.
     async fn thin_out(&self) {
-        let share = self.shelf().share();
-        let projects = self.shelf().projects();
+        let share = self.index().share();
+        let projects = self.index().projects();
         for project in &projects {
-            let is_crowded = self.shelf().is_crowded(project, share);
+            let is_crowded = self.index().is_crowded(project, share);
             let Some(proxied) = self.proxied(project).filter(|_| is_crowded) else { continue };
-            self.note(|shelf, _| shelf.forget_loose_tags(project));
-            let victims = self.shelf().crowding(project, share, pinned(&proxied));
+            self.record(|index, _| index.forget_loose_tags(project));
+            let victims = self.index().crowding(project, share, pinned(&proxied));
             self.let_go(victims).await;
-            self.note(|shelf, _| shelf.forget_loose_tags(project));
+            self.record(|index, _| index.forget_loose_tags(project));
         }
     }
 
     /// Evicts until all caches together hold at most `most` bytes. Each gives up its share of the excess.
     async fn shrink(&self, most: u64) {
-        let held = self.shelf().all_bytes();
+        let held = self.index().all_bytes();
         if held <= most {
             return;
         }
-        let projects = self.shelf().projects();
+        let projects = self.index().projects();
         for project in &projects {
             let Some(proxied) = self.proxied(project) else { continue };
-            let share = u128::from(self.shelf().bytes(project)) * u128::from(most) / u128::from(held.max(1));
+            let share = u128::from(self.index().bytes(project)) * u128::from(most) / u128::from(held.max(1));
             let share = u64::try_from(share).unwrap_or(u64::MAX);
-            let victims = self.shelf().over(project, share, pinned(&proxied));
+            let victims = self.index().over(project, share, pinned(&proxied));
             self.let_go(victims).await;
         }
     }
@@ -148,13 +148,13 @@ impl Inner {
     async fn relieve(&self) {
         // Evicting shared content frees nothing, and only the disk shows how much was freed.
         for _ in 0..ROUNDS {
-            let (short, held) = (self.parts.store.short_of_room(), self.shelf().all_bytes());
+            let (short, held) = (self.parts.store.short_of_room(), self.index().all_bytes());
             if short == 0 || held == 0 {
                 return;
             }
             let evicted = self.numbers.evicted.load(Ordering::Relaxed);
             self.shrink(held.saturating_sub(short)).await;
-            let (left, evicted) = (self.shelf().all_bytes(), self.numbers.evicted.load(Ordering::Relaxed) - evicted);
+            let (left, evicted) = (self.index().all_bytes(), self.numbers.evicted.load(Ordering::Relaxed) - evicted);
             tracing::warn!(short, evicted, left, "the disk is nearly full: evicting content from proxy caches");
             if left == held {
                 // The rest is pinned.
@@ -174,7 +174,7 @@ impl Inner {
                     }
                 }
             }
-            self.note(|shelf, _| shelf.gone(&project, &digest));
+            self.record(|index, _| index.gone(&project, &digest));
         }
     }
 }

@@ -184,7 +184,7 @@ impl Rack {
         }
     }
 
-    fn note(&mut self, repository: &RepositoryName, digest: Digest, size: u64, now: Timestamp) -> &mut Item {
+    fn record(&mut self, repository: &RepositoryName, digest: Digest, size: u64, now: Timestamp) -> &mut Item {
         let item = self.items.entry(digest).or_insert_with(|| {
             self.bytes += size;
             let (repositories, parts) = (BTreeSet::new(), Vec::new());
@@ -245,11 +245,11 @@ impl CacheIndex {
             racks.entry(project).and_modify(|rack| rack.histories = histories);
         }
         racks.extend(named.into_iter().filter_map(|(name, rack)| Some((scope(&name)?, rack))));
-        let mut shelf = Self(racks);
-        shelf.0.values_mut().for_each(Rack::count);
-        shelf.shed(is_pinned);
-        shelf.0.values_mut().for_each(Rack::index);
-        shelf
+        let mut index = Self(racks);
+        index.0.values_mut().for_each(Rack::count);
+        index.shed(is_pinned);
+        index.0.values_mut().for_each(Rack::index);
+        index
     }
 
     pub(super) fn to_bytes(&self) -> Vec<u8> {
@@ -260,7 +260,7 @@ impl CacheIndex {
 
     /// Records a use of a blob.
     pub(super) fn blob(&mut self, (project, repository): Whose<'_>, digest: Digest, size: u64, now: Timestamp) {
-        self.0.entry(project).or_default().note(repository, digest, size, now);
+        self.0.entry(project).or_default().record(repository, digest, size, now);
     }
 
     /// Records a use of a manifest with its parts and subject. Returns whether its parts are new to the index. It is
@@ -277,7 +277,7 @@ impl CacheIndex {
             return Err(Crowded);
         }
         let rack = self.0.entry(project).or_default();
-        let item = rack.note(repository, digest, size, now);
+        let item = rack.record(repository, digest, size, now);
         item.subject = subject;
         let is_fresh = item.refreshed.is_some_and(|at| now.since(at) < REFRESH_EVERY);
         if !is_fresh && parts.len() > MANY_PARTS {
@@ -442,66 +442,66 @@ mod tests {
         "hub/library/app".parse().unwrap()
     }
 
-    fn gone(shelf: &CacheIndex, most: u64) -> Vec<Digest> {
-        let victims = shelf.over(&HUB, most, |_, tag| tag.as_str() == "pinned");
+    fn gone(index: &CacheIndex, most: u64) -> Vec<Digest> {
+        let victims = index.over(&HUB, most, |_, tag| tag.as_str() == "pinned");
         victims.into_iter().map(|victim| victim.digest).collect()
     }
 
     #[test]
     fn what_was_wanted_long_ago_goes_first_and_what_is_wanted_often_later() {
-        let mut shelf = CacheIndex::default();
+        let mut index = CacheIndex::default();
         for (n, at, uses) in [(1, 1, 1), (2, 0, 16), (3, 2, 1), (4, 3, 1)] {
-            (0..uses).for_each(|_| shelf.blob((HUB, &hub()), blob(n), 100, Timestamp(at * DAY)));
+            (0..uses).for_each(|_| index.blob((HUB, &hub()), blob(n), 100, Timestamp(at * DAY)));
         }
-        assert_eq!(gone(&shelf, 400), []);
-        assert_eq!(gone(&shelf, 220), [blob(1), blob(3)], "the second was wanted sixteen times");
+        assert_eq!(gone(&index, 400), []);
+        assert_eq!(gone(&index, 220), [blob(1), blob(3)], "the second was wanted sixteen times");
     }
 
     #[test]
     fn an_image_in_use_loses_no_layer_and_a_pinned_one_nothing() {
-        let mut shelf = CacheIndex::default();
+        let mut index = CacheIndex::default();
         let parts = [(blob(1), 100), (blob(2), 100)];
-        shelf.manifest((HUB, &hub()), (blob(9), 10), &parts, None, Timestamp(0)).unwrap();
-        parts.iter().for_each(|(part, size)| shelf.blob((HUB, &hub()), *part, *size, Timestamp(0)));
-        shelf.blob((HUB, &hub()), blob(3), 100, Timestamp(DAY));
+        index.manifest((HUB, &hub()), (blob(9), 10), &parts, None, Timestamp(0)).unwrap();
+        parts.iter().for_each(|(part, size)| index.blob((HUB, &hub()), *part, *size, Timestamp(0)));
+        index.blob((HUB, &hub()), blob(3), 100, Timestamp(DAY));
         // A client that has both layers already asks for the manifest alone.
-        shelf.manifest((HUB, &hub()), (blob(9), 10), &parts, None, Timestamp(2 * DAY)).unwrap();
-        assert_eq!(gone(&shelf, 225), [blob(3)]);
-        shelf.blob((HUB, &hub()), blob(4), 100, Timestamp(9 * DAY));
-        shelf.tag((HUB, &hub()), &"pinned".parse().unwrap(), blob(9));
-        assert_eq!(gone(&shelf, 0), [blob(3), blob(4)]);
-        assert_eq!(shelf.named((HUB, &hub()), &blob(2)), Some(Named { size: 100, by: blob(9) }));
-        assert_eq!(shelf.named((HUB, &"hub/other/app".parse().unwrap()), &blob(2)), None, "another repository's word");
+        index.manifest((HUB, &hub()), (blob(9), 10), &parts, None, Timestamp(2 * DAY)).unwrap();
+        assert_eq!(gone(&index, 225), [blob(3)]);
+        index.blob((HUB, &hub()), blob(4), 100, Timestamp(9 * DAY));
+        index.tag((HUB, &hub()), &"pinned".parse().unwrap(), blob(9));
+        assert_eq!(gone(&index, 0), [blob(3), blob(4)]);
+        assert_eq!(index.named((HUB, &hub()), &blob(2)), Some(Named { size: 100, by: blob(9) }));
+        assert_eq!(index.named((HUB, &"hub/other/app".parse().unwrap()), &blob(2)), None, "another repository's word");
     }
 
     #[test]
     fn a_link_that_is_new_is_kept_for_longer_once() {
-        let mut shelf = CacheIndex::default();
-        shelf.blob((HUB, &hub()), blob(1), 1, Timestamp(1));
-        assert_eq!(shelf.lapsing(Timestamp(5), 9).len(), 1);
-        shelf.kept(&HUB, &blob(1), Timestamp(7));
-        assert_eq!(shelf.lapsing(Timestamp(5), 9), []);
-        shelf.blob((HUB, &"hub/other/app".parse().unwrap()), blob(1), 1, Timestamp(2));
-        assert_eq!(shelf.lapsing(Timestamp(5), 9)[0].repositories.len(), 2);
+        let mut index = CacheIndex::default();
+        index.blob((HUB, &hub()), blob(1), 1, Timestamp(1));
+        assert_eq!(index.lapsing(Timestamp(5), 9).len(), 1);
+        index.kept(&HUB, &blob(1), Timestamp(7));
+        assert_eq!(index.lapsing(Timestamp(5), 9), []);
+        index.blob((HUB, &"hub/other/app".parse().unwrap()), blob(1), 1, Timestamp(2));
+        assert_eq!(index.lapsing(Timestamp(5), 9)[0].repositories.len(), 2);
     }
 
     #[test]
     fn the_parts_of_a_large_manifest_are_not_walked_at_every_pull() {
-        let (mut shelf, parts) = (CacheIndex::default(), vec![(blob(1), 1); MANY_PARTS + 1]);
-        shelf.blob((HUB, &hub()), blob(1), 1, Timestamp(0));
+        let (mut index, parts) = (CacheIndex::default(), vec![(blob(1), 1); MANY_PARTS + 1]);
+        index.blob((HUB, &hub()), blob(1), 1, Timestamp(0));
         for (now, used) in [(5, 5), (6, 5), (DAY, DAY)] {
-            shelf.manifest((HUB, &hub()), (blob(9), 10), &parts, None, Timestamp(now)).unwrap();
-            assert_eq!(shelf.0[&HUB].items[&blob(1)].used, Timestamp(used));
+            index.manifest((HUB, &hub()), (blob(9), 10), &parts, None, Timestamp(now)).unwrap();
+            assert_eq!(index.0[&HUB].items[&blob(1)].used, Timestamp(used));
         }
     }
 
     #[test]
     fn tags_are_read_a_page_at_a_time() {
-        let mut shelf = CacheIndex::default();
-        ["a", "b", "c"].iter().for_each(|tag| shelf.tag((HUB, &hub()), &tag.parse().unwrap(), blob(1)));
-        shelf.tag((HUB, &"hub/other/app".parse().unwrap()), &"d".parse().unwrap(), blob(1));
+        let mut index = CacheIndex::default();
+        ["a", "b", "c"].iter().for_each(|tag| index.tag((HUB, &hub()), &tag.parse().unwrap(), blob(1)));
+        index.tag((HUB, &"hub/other/app".parse().unwrap()), &"d".parse().unwrap(), blob(1));
         for (after, page) in [("", "ab"), ("a", "bc"), ("b!", "c"), ("c", "")] {
-            assert_eq!(shelf.tags((HUB, &hub()), after, 2).iter().map(Tag::as_str).collect::<String>(), page);
+            assert_eq!(index.tags((HUB, &hub()), after, 2).iter().map(Tag::as_str).collect::<String>(), page);
         }
     }
 
@@ -510,22 +510,22 @@ mod tests {
         fn counts_are_right_whatever_happens_and_after_a_restart(
             steps in proptest::collection::vec((0u32..8, 0u32..8, any::<bool>()), 0..60), most in 0u64..600
         ) {
-            let mut shelf = CacheIndex::default();
+            let mut index = CacheIndex::default();
             for (n, (a, b, comes)) in steps.into_iter().enumerate() {
                 if comes {
-                    shelf.blob((HUB, &hub()), blob(a), 100, Timestamp(n as u64));
-                    shelf.manifest((HUB, &hub()), (blob(a + 100), 10), &[(blob(a), 100), (blob(b), 100)], Some(blob(a + 1)), Timestamp(n as u64)).unwrap();
-                    shelf.tag((HUB, &hub()), &format!("v{b}").parse().unwrap(), blob(a + 100));
+                    index.blob((HUB, &hub()), blob(a), 100, Timestamp(n as u64));
+                    index.manifest((HUB, &hub()), (blob(a + 100), 10), &[(blob(a), 100), (blob(b), 100)], Some(blob(a + 1)), Timestamp(n as u64)).unwrap();
+                    index.tag((HUB, &hub()), &format!("v{b}").parse().unwrap(), blob(a + 100));
                 } else {
-                    shelf.gone(&HUB, &blob(a));
-                    shelf.gone(&HUB, &blob(b + 100));
+                    index.gone(&HUB, &blob(a));
+                    index.gone(&HUB, &blob(b + 100));
                 }
             }
-            prop_assert_eq!(&CacheIndex::from_bytes(&shelf.to_bytes(), |_| None, |_, _, _| false), &shelf);
-            for digest in gone(&shelf, most) {
-                shelf.gone(&HUB, &digest);
+            prop_assert_eq!(&CacheIndex::from_bytes(&index.to_bytes(), |_| None, |_, _, _| false), &index);
+            for digest in gone(&index, most) {
+                index.gone(&HUB, &digest);
             }
-            prop_assert!(shelf.bytes(&HUB) <= most);
+            prop_assert!(index.bytes(&HUB) <= most);
         }
     }
 }

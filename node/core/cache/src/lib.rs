@@ -45,7 +45,7 @@ use base::cost::Mutex;
 use base::os::Network;
 use base::workers::slots::Tenant;
 use base::workers::{LostTask, TaskScope};
-use client::{RemoteName, UpstreamClient, UpstreamError, UpstreamSeams, UpstreamStatistics};
+use client::{RemoteName, UpstreamClient, UpstreamError, UpstreamIo, UpstreamStatistics};
 use model::{Freshness, Model, ProxySettings, UpstreamEntry};
 use protocol::io::{Clock, Entropy, FileSystem};
 use protocol::record::{ScopeId, governed};
@@ -147,7 +147,7 @@ pub struct OpenProxyCache {
     /// The content store.
     pub store: Arc<Store>,
     /// The model, which maps projects to upstreams.
-    pub directory: Arc<Model>,
+    pub model: Arc<Model>,
     /// The blob downloader.
     pub fetch: Transfers,
     /// The clock.
@@ -192,7 +192,7 @@ struct Checked {
 struct Inner {
     parts: OpenProxyCache,
     clients: Clients,
-    given: CredentialBindings,
+    bindings: CredentialBindings,
     asked: Mutex<Asked>,
     /// Tags revalidated in the background, each with the monotonic time until which that is not repeated.
     background: Mutex<BTreeMap<TagKey, Duration>>,
@@ -203,7 +203,7 @@ struct Inner {
     /// Cached "not found" results, each with its monotonic expiry.
     absent: Mutex<BTreeMap<Key, (Duration, CacheError)>>,
     manifests: SingleFlight<Key, Result<manifests::Brought, CacheError>>,
-    shelf: Mutex<CacheIndex>,
+    index: Mutex<CacheIndex>,
     /// Counts changes of the index.
     changes: AtomicU64,
     /// Whether the index has unsaved manifests.
@@ -258,21 +258,21 @@ pub struct ProxiedRepository {
     pub(crate) remote: RemoteName,
     pub(crate) scope: ScopeId,
     /// The settings of its project.
-    pub proxied: Arc<ProxySettings>,
+    pub settings: Arc<ProxySettings>,
     /// Its upstreams, in priority order.
     pub upstreams: Vec<UpstreamEntry>,
     /// The tenant charged for upstream requests: the caller, or else the project.
-    pub party: Tenant,
+    pub tenant: Tenant,
     /// Whether only prefetched images are served. A prefetch clears it.
     only_prefetched: bool,
     /// Whether the content is only inspected. That is not a pull, and does not delay eviction.
-    pub is_look: bool,
+    pub is_uncounted: bool,
 }
 
 impl ProxiedRepository {
     /// The same repository for requests that are not pulls.
-    pub fn for_look(self) -> Self {
-        Self { is_look: true, ..self }
+    pub fn uncounted(self) -> Self {
+        Self { is_uncounted: true, ..self }
     }
 
     /// Returns the request key for a tag or digest in it.
@@ -311,11 +311,11 @@ impl ProxiedRepository {
         // A pattern's author may have meant either name.
         let names = || std::iter::once(remote).chain(self.short.as_ref().map(RepositoryName::path));
         let meets = |patterns: &[String]| patterns.iter().any(|pattern| names().any(|name| matches(pattern, name)));
-        let allowed = match &self.proxied.expression {
+        let allowed = match &self.settings.expression {
             Some(expression) => names().any(|name| expression.matches(name)),
-            None => self.proxied.allow.is_empty() || meets(&self.proxied.allow),
+            None => self.settings.allow.is_empty() || meets(&self.settings.allow),
         };
-        let is_denied = self.proxied.deny.iter().any(|pattern| self.is_restricted_by(pattern));
+        let is_denied = self.settings.deny.iter().any(|pattern| self.is_restricted_by(pattern));
         if allowed && !is_denied { Ok(()) } else { Err(CacheError::NotTaken(remote.to_owned())) }
     }
 }
@@ -324,18 +324,19 @@ impl ProxyCache {
     /// Opens the cache with its last saved index. Blocks on the disk.
     #[must_use]
     pub fn open(parts: OpenProxyCache) -> Self {
-        let shelf = parts.note.read().unwrap_or_else(|error| {
+        let index = parts.note.read().unwrap_or_else(|error| {
             tracing::warn!(%error, "the cache index can't be read; it is rebuilt as content is pulled");
             None
         });
-        let scope = |name: &ProjectName| parts.directory.read(|book| book.project(name).map(|project| project.scope));
+        let scope =
+            |name: &ProjectName| parts.model.read(|snapshot| snapshot.project(name).map(|project| project.scope));
         let is_pinned = |project: &ScopeId, repository: &RepositoryName, tag: &Tag| {
-            let proxied = parts.directory.read(|book| book.project_of(project)?.proxied.clone());
+            let proxied = parts.model.read(|snapshot| snapshot.project_of(project)?.proxied.clone());
             proxied.is_some_and(|proxied| eviction::pinned(&proxied)(repository, tag))
         };
-        let shelf = shelf.as_deref().map(|bytes| CacheIndex::from_bytes(bytes, scope, is_pinned)).unwrap_or_default();
+        let index = index.as_deref().map(|bytes| CacheIndex::from_bytes(bytes, scope, is_pinned)).unwrap_or_default();
         Self(Arc::new(Inner {
-            given: CredentialBindings::open(&parts.note),
+            bindings: CredentialBindings::open(&parts.note),
             parts,
             clients: Clients::default(),
             asked: Mutex::default(),
@@ -345,7 +346,7 @@ impl ProxyCache {
             shares: Shares::default(),
             absent: Mutex::default(),
             manifests: SingleFlight::default(),
-            shelf: Mutex::new(shelf),
+            index: Mutex::new(index),
             changes: AtomicU64::default(),
             unwritten: AtomicBool::default(),
             write_at: AtomicU64::default(),
@@ -356,36 +357,36 @@ impl ProxyCache {
 
     /// Resolves a proxied repository; `None` if it is not in a proxy project. A repository with two names gets the full
     /// one first, so that patterns, lists and the store see one repository.
-    pub fn place(&self, repository: &RepositoryName) -> Option<ProxiedRepository> {
-        self.0.parts.directory.read(|book| {
-            let project = book.project(&repository.project())?;
+    pub fn proxied(&self, repository: &RepositoryName) -> Option<ProxiedRepository> {
+        self.0.parts.model.read(|snapshot| {
+            let project = snapshot.project(&repository.project())?;
             let proxied = project.proxied.clone()?;
-            let upstreams = proxied.upstreams.iter().filter_map(|id| book.upstreams().get(*id).cloned()).collect();
-            let (repository, short) = match book.both_names(repository) {
+            let upstreams = proxied.upstreams.iter().filter_map(|id| snapshot.upstreams().get(*id).cloned()).collect();
+            let (repository, short) = match snapshot.both_names(repository) {
                 Some([whole, short]) => (whole, Some(short)),
                 None => (repository.clone(), None),
             };
             let remote = repository.path().parse().ok()?;
-            let (scope, party) = (project.scope, Tenant::Project(project.scope));
+            let (scope, tenant) = (project.scope, Tenant::Project(project.scope));
             let only_prefetched = proxied.freshness == Freshness::Pinned;
             Some(ProxiedRepository {
-                names_at_hub: short.is_none().then(|| book.names_at_hub(&repository)).flatten(),
+                names_at_hub: short.is_none().then(|| snapshot.names_at_hub(&repository)).flatten(),
                 repository,
                 short,
                 remote,
                 scope,
-                proxied,
+                settings: proxied,
                 upstreams,
-                party,
+                tenant,
                 only_prefetched,
-                is_look: false,
+                is_uncounted: false,
             })
         })
     }
 
     /// Returns an upstream's client for the requests of one tenant.
-    pub async fn client(&self, upstream: &UpstreamEntry, party: Tenant) -> Result<UpstreamClient, UpstreamError> {
-        self.0.client(upstream, party).await
+    pub async fn client(&self, upstream: &UpstreamEntry, tenant: Tenant) -> Result<UpstreamClient, UpstreamError> {
+        self.0.client(upstream, tenant).await
     }
 
     /// Checks that an upstream responds, even one that is not saved yet. `is_known`: it is a saved upstream without
@@ -396,13 +397,13 @@ impl ProxyCache {
         login: Option<UpstreamLogin>,
         is_known: bool,
     ) -> Result<(), UpstreamError> {
-        let (seams, own) = (self.0.seams(), &self.0.parts.own);
+        let (io, own) = (self.0.io(), &self.0.parts.own);
         let (own, given_for) = if is_known {
             (own.clone(), self.0.file_login_for(is).await?)
         } else {
             (LocalUpstreamSettings { credentials: None, ..own.clone() }, None)
         };
-        UpstreamClient::new(clients::terms(is, login, &own, given_for, &*seams.fs)?, seams)?.ping().await
+        UpstreamClient::new(clients::terms(is, login, &own, given_for, &*io.fs)?, io)?.ping().await
     }
 
     /// Whether a host is a name that has private addresses and no others. A site without an uplink does not wait long for that.
@@ -449,20 +450,20 @@ impl ProxyCache {
             fetched,
             requests,
             evicted: read(&numbers.evicted),
-            held: self.0.shelf().all_bytes(),
+            held: self.0.index().all_bytes(),
             upstreams: standings.into_iter().map(|(is, how)| (is.name.clone(), how)).collect(),
         }
     }
 }
 
 impl Inner {
-    fn shelf(&self) -> MutexGuard<'_, CacheIndex> {
-        self.shelf.lock()
+    fn index(&self) -> MutexGuard<'_, CacheIndex> {
+        self.index.lock()
     }
 
     /// Updates the index and marks it to be saved soon.
-    fn note<T>(&self, note: impl FnOnce(&mut CacheIndex, Timestamp) -> T) -> T {
-        let noted = note(&mut self.shelf(), self.parts.clock.now());
+    fn record<T>(&self, note: impl FnOnce(&mut CacheIndex, Timestamp) -> T) -> T {
+        let noted = note(&mut self.index(), self.parts.clock.now());
         self.changes.fetch_add(1, Ordering::Relaxed);
         noted
     }
@@ -476,20 +477,20 @@ impl Inner {
         }
     }
 
-    async fn client(&self, upstream: &UpstreamEntry, party: Tenant) -> Result<UpstreamClient, UpstreamError> {
+    async fn client(&self, upstream: &UpstreamEntry, tenant: Tenant) -> Result<UpstreamClient, UpstreamError> {
         if let Some(client) = self.clients.open(upstream) {
-            return Ok(client.for_party(party));
+            return Ok(client.for_tenant(tenant));
         }
         let parts = &self.parts;
         let login = UpstreamLogin::stored(&parts.store, upstream).await;
         let login = login.map_err(|error| UpstreamError::Terms(error.to_string()))?;
         let terms = clients::terms(upstream, login, &parts.own, self.file_login_for(upstream).await?, &*parts.fs)?;
-        Ok(self.clients.make(upstream, terms, self.seams())?.for_party(party))
+        Ok(self.clients.make(upstream, terms, self.io())?.for_tenant(tenant))
     }
 
-    fn seams(&self) -> UpstreamSeams {
+    fn io(&self) -> UpstreamIo {
         let parts = &self.parts;
-        UpstreamSeams {
+        UpstreamIo {
             clock: Arc::clone(&parts.clock),
             entropy: Arc::clone(&parts.entropy),
             fs: Arc::clone(&parts.fs),
@@ -505,9 +506,9 @@ impl Inner {
         absent.get(key).filter(|(until, _)| *until > now).map(|(_, why)| why.clone())
     }
 
-    fn note_absent(&self, place: &ProxiedRepository, reference: &Reference, why: &CacheError) {
+    fn record_absent(&self, proxied: &ProxiedRepository, reference: &Reference, why: &CacheError) {
         if let (Reference::Tag(tag), CacheError::Absent(_)) = (reference, why) {
-            self.note(|shelf, _| shelf.tag_deleted(place.whose(), tag));
+            self.record(|index, _| index.tag_deleted(proxied.whose(), tag));
         }
         let is_lasting = match why {
             CacheError::Absent(_) => true,
@@ -526,6 +527,6 @@ impl Inner {
                 absent.clear();
             }
         }
-        absent.insert(place.key(reference), (now + ABSENT, why.clone()));
+        absent.insert(proxied.key(reference), (now + ABSENT, why.clone()));
     }
 }

@@ -23,13 +23,13 @@ pub struct Shown {
 impl ProxyCache {
     /// Returns a repository's names, starting with the one it is listed under.
     fn names(&self, repository: &RepositoryName) -> Vec<RepositoryName> {
-        let both = self.0.parts.directory.read(|book| book.both_names(repository));
+        let both = self.0.parts.model.read(|snapshot| snapshot.both_names(repository));
         both.map_or_else(|| vec![repository.clone()], Vec::from)
     }
 
     /// Returns the scope of the project that currently has a name.
     fn scope_of(&self, project: &ProjectName) -> Option<ScopeId> {
-        self.0.parts.directory.read(|book| book.project(project).map(|project| project.scope))
+        self.0.parts.model.read(|snapshot| snapshot.project(project).map(|project| project.scope))
     }
 
     /// Returns a repository's images, the most recently cached first.
@@ -39,7 +39,7 @@ impl ProxyCache {
         for name in self.names(repository) {
             let (first, mut after) = (images.len(), None);
             loop {
-                let (some, next) = self.0.shelf().images((scope, &name), after);
+                let (some, next) = self.0.index().images((scope, &name), after);
                 images.extend(some.into_iter().filter(|image| seen.insert(image.digest)));
                 after = next;
                 if after.is_none() {
@@ -56,35 +56,35 @@ impl ProxyCache {
     /// The image of a repository that a reference names.
     pub fn image(&self, repository: &RepositoryName, reference: &Reference) -> Option<Image> {
         let scope = self.scope_of(&repository.project())?;
-        self.names(repository).iter().find_map(|name| self.0.shelf().image((scope, name), reference))
+        self.names(repository).iter().find_map(|name| self.0.index().image((scope, name), reference))
     }
 
     /// Sums the bytes of a cached manifest and its cached parts. With thousands of parts, only the first ones count.
     pub fn total(&self, project: &ProjectName, digest: &Digest) -> u64 {
-        self.scope_of(project).map_or(0, |scope| self.0.shelf().total(&scope, digest))
+        self.scope_of(project).map_or(0, |scope| self.0.index().total(&scope, digest))
     }
 
     /// Returns a project's repositories that have cached content.
     pub fn repositories(&self, project: &ProjectName) -> BTreeSet<RepositoryName> {
-        let all = self.scope_of(project).map(|scope| self.0.shelf().repositories(&scope)).unwrap_or_default();
+        let all = self.scope_of(project).map(|scope| self.0.index().repositories(&scope)).unwrap_or_default();
         all.into_iter().filter_map(|name| self.names(&name).into_iter().next()).collect()
     }
 
     /// Cached manifests of a repository that name a blob or a manifest: at most `limit` under each of its names.
-    pub fn naming(&self, place: &ProxiedRepository, part: &Digest, limit: usize) -> Vec<Digest> {
-        let shelf = self.0.shelf();
-        place.repositories().flat_map(|name| shelf.naming((place.scope, name), part, limit)).collect()
+    pub fn naming(&self, proxied: &ProxiedRepository, part: &Digest, limit: usize) -> Vec<Digest> {
+        let index = self.0.index();
+        proxied.repositories().flat_map(|name| index.naming((proxied.scope, name), part, limit)).collect()
     }
 
     /// A tag of a cached manifest.
-    pub fn tag_of(&self, place: &ProxiedRepository, digest: &Digest) -> Option<Tag> {
-        let shelf = self.0.shelf();
-        place.repositories().find_map(|name| shelf.tag_of((place.scope, name), digest))
+    pub fn tag_of(&self, proxied: &ProxiedRepository, digest: &Digest) -> Option<Tag> {
+        let index = self.0.index();
+        proxied.repositories().find_map(|name| index.tag_of((proxied.scope, name), digest))
     }
 
     /// Bytes of a project's cache.
     pub fn bytes(&self, project: &ScopeId) -> u64 {
-        self.0.shelf().bytes(project)
+        self.0.index().bytes(project)
     }
 
     /// A manifest that a repository has in its cache.
@@ -109,11 +109,11 @@ impl ProxyCache {
         let (inner, mut freed) = (Arc::clone(&self.0), 0);
         let mut had = false;
         for name in self.names(repository) {
-            let going = inner.shelf().going((scope, &name), image);
+            let going = inner.index().going((scope, &name), image);
             had |= !going.is_empty();
             for digest in going {
                 freed += inner.parts.store.drop_cached((&name, scope), &digest).await?;
-                inner.note(|shelf, _| shelf.left((scope, &name), &digest));
+                inner.record(|index, _| index.left((scope, &name), &digest));
             }
         }
         Ok(had.then_some(freed))

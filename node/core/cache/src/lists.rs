@@ -17,21 +17,21 @@ impl ProxyCache {
     ///
     /// # Errors
     /// [`CacheError`] if no upstream responds and no tags are cached.
-    pub async fn tags(&self, place: &ProxiedRepository, page: &Page) -> Result<Option<Listing<Tag>>, CacheError> {
-        place.taken()?;
+    pub async fn tags(&self, proxied: &ProxiedRepository, page: &Page) -> Result<Option<Listing<Tag>>, CacheError> {
+        proxied.taken()?;
         let last = page.after.as_deref();
         let after: Option<Tag> = last.and_then(|last| last.parse().ok());
         let here = |after: &str, limit: usize| -> BTreeSet<Tag> {
-            place.repositories().flat_map(|name| self.0.shelf().tags((place.scope, name), after, limit)).collect()
+            proxied.repositories().flat_map(|name| self.0.index().tags((proxied.scope, name), after, limit)).collect()
         };
         let (mut known, mut more) = (!here("", 1).is_empty(), false);
         // The merged list is incomplete past the end of any page that has a next page.
         let mut whole_to: Option<Tag> = None;
         let mut all = here(last.unwrap_or_default(), page.limit.saturating_add(1));
         let mut why = None;
-        for upstream in &place.upstreams {
-            let listed = match self.client(upstream, place.party).await {
-                Ok(client) => client.tags(&place.remote, after.as_ref(), page.limit).await,
+        for upstream in &proxied.upstreams {
+            let listed = match self.client(upstream, proxied.tenant).await {
+                Ok(client) => client.tags(&proxied.remote, after.as_ref(), page.limit).await,
                 Err(error) => Err(error),
             };
             match listed {
@@ -62,22 +62,22 @@ impl ProxyCache {
 
     /// Lists a manifest's referrers. They are cached as an index under the specification's referrers tag, so that
     /// signatures are found while the upstream is unreachable.
-    pub async fn referrers(&self, place: &ProxiedRepository, subject: &Digest) -> Result<Vec<Referrer>, CacheError> {
-        place.taken()?;
-        if !place.proxied.referrers {
+    pub async fn referrers(&self, proxied: &ProxiedRepository, subject: &Digest) -> Result<Vec<Referrer>, CacheError> {
+        proxied.taken()?;
+        if !proxied.settings.referrers {
             return Ok(Vec::new());
         }
         // The list would be cached, and would make the manifests that it names fetchable.
-        if place.only_prefetched && self.0.local(place, subject).await?.is_none() {
+        if proxied.only_prefetched && self.0.local(proxied, subject).await?.is_none() {
             return Err(CacheError::Pinned);
         }
         let hash: String = subject.hex().chars().take(64).collect();
         let tag: Option<Tag> = format!("{}-{hash}", subject.algorithm()).parse().ok();
         let Some(tag) = tag else { return Ok(Vec::new()) };
         let mut why = None;
-        for upstream in &place.upstreams {
-            let listed = match self.client(upstream, place.party).await {
-                Ok(client) => client.referrers(&place.remote, subject, None).await,
+        for upstream in &proxied.upstreams {
+            let listed = match self.client(upstream, proxied.tenant).await {
+                Ok(client) => client.referrers(&proxied.remote, subject, None).await,
                 Err(error) => Err(error),
             };
             match listed {
@@ -89,7 +89,7 @@ impl ProxyCache {
                         (Digest::sha256(&bytes), bytes, listed)
                     };
                     let (digest, bytes, listed) = self.0.parts.scope.run_blocking("encode referrers", encode).await?;
-                    self.0.remember(place, &tag, digest, bytes).await;
+                    self.0.remember(proxied, &tag, digest, bytes).await;
                     return Ok(listed.into_iter().map(referrer).collect());
                 }
                 Err(error) => why = Some(error),
@@ -97,31 +97,31 @@ impl ProxyCache {
         }
         match why {
             None => Ok(Vec::new()),
-            Some(error) => self.0.remembered(place, &tag, error).await,
+            Some(error) => self.0.remembered(proxied, &tag, error).await,
         }
     }
 }
 
 impl Inner {
-    async fn remember(&self, place: &ProxiedRepository, tag: &Tag, digest: Digest, bytes: Bytes) {
-        let last = self.last(place, tag).await.ok().flatten();
+    async fn remember(&self, proxied: &ProxiedRepository, tag: &Tag, digest: Digest, bytes: Bytes) {
+        let last = self.last(proxied, tag).await.ok().flatten();
         if bytes.len() > MAX_BYTES || last.is_some_and(|last| last.digest == digest) {
             return;
         }
-        self.cache(place, &digest, &bytes, &ManifestKind::Index.media_type()).await;
-        self.checked(place, tag, digest);
-        self.observe(place, tag, digest).await;
+        self.cache(proxied, &digest, &bytes, &ManifestKind::Index.media_type()).await;
+        self.checked(proxied, tag, digest);
+        self.observe(proxied, tag, digest).await;
     }
 
     async fn remembered(
         &self,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         tag: &Tag,
         error: UpstreamError,
     ) -> Result<Vec<Referrer>, CacheError> {
-        let last = self.last(place, tag).await?;
+        let last = self.last(proxied, tag).await?;
         let here = match &last {
-            Some(last) => self.local(place, &last.digest).await?,
+            Some(last) => self.local(proxied, &last.digest).await?,
             None => None,
         };
         let Some(here) = here else { return Err(error.into()) };

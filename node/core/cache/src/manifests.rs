@@ -93,25 +93,25 @@ impl ProxyCache {
     /// Resolves a reference to a manifest. `head`: only its description is needed.
     pub async fn manifest(
         &self,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         reference: &Reference,
         head: bool,
     ) -> Result<Served, CacheError> {
-        place.taken()?;
+        proxied.taken()?;
         let digest = match reference {
-            Reference::Tag(tag) => return self.by_tag(place, tag, head).await,
+            Reference::Tag(tag) => return self.by_tag(proxied, tag, head).await,
             Reference::Digest(digest) => digest,
         };
-        if let Some(here) = self.0.local(place, digest).await? {
-            self.0.numbers.uses.hit(place, 0);
+        if let Some(here) = self.0.local(proxied, digest).await? {
+            self.0.numbers.uses.hit(proxied, 0);
             return Ok(here.into());
         }
-        self.0.check_prefetched(place, digest)?;
+        self.0.check_prefetched(proxied, digest)?;
         if head {
-            return self.0.described(place, reference).await;
+            return self.0.described(proxied, reference).await;
         }
-        let brought = self.0.bring(place, reference, None).await?;
-        Ok(self.0.given(place, brought, None).await?.into())
+        let fetched = self.0.fetch(proxied, reference, None).await?;
+        Ok(self.0.bindings(proxied, fetched, None).await?.into())
     }
 }
 
@@ -120,13 +120,13 @@ impl Inner {
     /// gates would not know its parts.
     pub(super) async fn local(
         &self,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         digest: &Digest,
     ) -> Result<Option<StoredManifest>, CacheError> {
-        for repository in place.repositories() {
+        for repository in proxied.repositories() {
             if let Some(read) = self.read(repository, digest).await? {
-                if !place.is_look {
-                    self.wanted((place.scope, repository), &read)?;
+                if !proxied.is_uncounted {
+                    self.wanted((proxied.scope, repository), &read)?;
                 }
                 return Ok(Some(read.manifest.clone()));
             }
@@ -147,8 +147,8 @@ impl Inner {
 
     fn wanted(&self, whose: Whose<'_>, read: &Read) -> Result<(), Crowded> {
         let manifest = (read.manifest.digest, read.size());
-        self.note(|shelf, now| {
-            if shelf.manifest(whose, manifest, &read.parts, read.subject, now)? {
+        self.record(|index, now| {
+            if index.manifest(whose, manifest, &read.parts, read.subject, now)? {
                 self.unwritten.store(true, Ordering::Relaxed);
             }
             Ok(())
@@ -188,44 +188,44 @@ impl Inner {
 
     /// Resolves a request's result for a caller that has `copy`. If the caller joined another's request, "unchanged"
     /// may refer to a manifest that it does not have.
-    pub(super) async fn given(
+    pub(super) async fn bindings(
         self: &Arc<Self>,
-        place: &ProxiedRepository,
-        brought: Brought,
+        proxied: &ProxiedRepository,
+        fetched: Brought,
         copy: Option<&StoredManifest>,
     ) -> Result<StoredManifest, CacheError> {
-        let Brought { digest, manifest } = brought;
+        let Brought { digest, manifest } = fetched;
         if let Some(known) = manifest.or_else(|| copy.filter(|copy| copy.digest == digest).cloned()) {
             return Ok(known);
         }
-        if let Some(here) = self.local(place, &digest).await? {
+        if let Some(here) = self.local(proxied, &digest).await? {
             return Ok(here);
         }
         // A request by digest never returns "unchanged".
-        let brought = self.bring(place, &Reference::Digest(digest), None).await?;
-        brought.manifest.ok_or_else(|| CacheError::Absent(place.names()))
+        let fetched = self.fetch(proxied, &Reference::Digest(digest), None).await?;
+        fetched.manifest.ok_or_else(|| CacheError::Absent(proxied.names()))
     }
 
     /// Requests a manifest from the upstreams, or joins a request in flight. `known` is the last digest, if it can be
     /// served.
-    pub(super) async fn bring(
+    pub(super) async fn fetch(
         self: &Arc<Self>,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         reference: &Reference,
         known: Option<Digest>,
     ) -> Result<Brought, CacheError> {
-        let key = place.key(reference);
+        let key = proxied.key(reference);
         if let Some(why) = self.known_absent(&key) {
             return Err(why);
         }
         let question = || {
-            let (mirror, place, reference) = (Arc::clone(self), place.clone(), reference.clone());
+            let (cache, proxied, reference) = (Arc::clone(self), proxied.clone(), reference.clone());
             async move {
-                let brought = Box::pin(mirror.question(&place, &reference, known)).await;
-                if let Err(why) = &brought {
-                    mirror.note_absent(&place, &reference, why);
+                let fetched = Box::pin(cache.question(&proxied, &reference, known)).await;
+                if let Err(why) = &fetched {
+                    cache.record_absent(&proxied, &reference, why);
                 }
-                brought
+                fetched
             }
         };
         self.manifests.ask(&self.parts.scope, key, question).await?
@@ -234,16 +234,16 @@ impl Inner {
     /// Tries the upstreams in order until one has the manifest.
     async fn question(
         self: &Arc<Self>,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         reference: &Reference,
         known: Option<Digest>,
     ) -> Result<Brought, CacheError> {
-        self.numbers.uses.miss(place);
-        let (trail, mut why) = (self.begin_transfer(place, reference), CacheError::Absent(place.names()));
-        for upstream in &place.upstreams {
+        self.numbers.uses.miss(proxied);
+        let (trail, mut why) = (self.begin_transfer(proxied, reference), CacheError::Absent(proxied.names()));
+        for upstream in &proxied.upstreams {
             trail.replied(&upstream.name, SourceReply::Pending);
-            let said = match self.client(upstream, place.party).await {
-                Ok(client) => ask(&client, place, reference, known).await,
+            let said = match self.client(upstream, proxied.tenant).await {
+                Ok(client) => ask(&client, proxied, reference, known).await,
                 Err(error) => Err(error),
             };
             match said {
@@ -261,12 +261,12 @@ impl Inner {
                         TransferClass::Pull,
                         here.bytes.len() as u64,
                     );
-                    return trail.ended(Ok(self.keep(place, reference, here).await));
+                    return trail.ended(Ok(self.keep(proxied, reference, here).await));
                 }
                 Ok(None) => trail.replied(&upstream.name, SourceReply::Lacks),
                 Err(error) => {
                     trail.replied(&upstream.name, SourceReply::failed(&error));
-                    tracing::info!(upstream = upstream.name, repository = %place.repository, %reference, %error,
+                    tracing::info!(upstream = upstream.name, repository = %proxied.repository, %reference, %error,
                         "a manifest could not be fetched from an upstream");
                     why = worse(why, error);
                 }
@@ -276,17 +276,17 @@ impl Inner {
     }
 
     /// Adds a manifest request to the recent downloads.
-    fn begin_transfer(&self, place: &ProxiedRepository, reference: &Reference) -> TransferTrail {
+    fn begin_transfer(&self, proxied: &ProxiedRepository, reference: &Reference) -> TransferTrail {
         let trail = self.parts.fetch.begin_transfer(TransferSubject {
-            project: Some(place.scope),
-            repository: place.repository.clone(),
+            project: Some(proxied.scope),
+            repository: proxied.repository.clone(),
             kind: TransferKind::Manifest,
             from: OriginKind::Upstream,
             digest: if let Reference::Digest(digest) = reference { Some(*digest) } else { None },
             size: None,
             image: Some(reference.clone()),
         });
-        for (rank, upstream) in place.upstreams.iter().enumerate() {
+        for (rank, upstream) in proxied.upstreams.iter().enumerate() {
             trail.consider(&upstream.name, SourceGround::Upstream(rank), SourceReply::NotAsked);
         }
         trail
@@ -295,18 +295,18 @@ impl Inner {
     /// Returns a manifest's description from the first upstream that has it.
     pub(super) async fn described(
         self: &Arc<Self>,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         reference: &Reference,
     ) -> Result<Served, CacheError> {
-        let key = place.key(reference);
+        let key = proxied.key(reference);
         if let Some(why) = self.known_absent(&key) {
             return Err(why);
         }
-        let (trail, mut why) = (self.begin_transfer(place, reference), CacheError::Absent(place.names()));
-        for upstream in &place.upstreams {
+        let (trail, mut why) = (self.begin_transfer(proxied, reference), CacheError::Absent(proxied.names()));
+        for upstream in &proxied.upstreams {
             trail.replied(&upstream.name, SourceReply::Pending);
-            let said = match self.client(upstream, place.party).await {
-                Ok(client) => client.head(&place.remote, reference).await,
+            let said = match self.client(upstream, proxied.tenant).await {
+                Ok(client) => client.head(&proxied.remote, reference).await,
                 Err(error) => Err(error),
             };
             match said {
@@ -316,7 +316,7 @@ impl Inner {
                     // Docker and containerd continue by digest, and the next request for the tag should find what they
                     // pulled.
                     if let Reference::Tag(tag) = reference {
-                        self.named(place, tag, said.digest).await;
+                        self.named(proxied, tag, said.digest).await;
                     }
                     let found =
                         CachedManifest::Described { digest: said.digest, media_type: said.media_type, size: said.size };
@@ -329,33 +329,33 @@ impl Inner {
                 }
             }
         }
-        self.note_absent(place, reference, &why);
+        self.record_absent(proxied, reference, &why);
         trail.ended(Err(why))
     }
 
     /// Caches a manifest. If there is no space, it is still served.
     async fn keep(
         self: &Arc<Self>,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         reference: &Reference,
         here: VerifiedManifest,
     ) -> Brought {
         let VerifiedManifest { bytes, digest, media_type, .. } = here;
-        self.cache(place, &digest, &bytes, &media_type).await;
+        self.cache(proxied, &digest, &bytes, &media_type).await;
         if let Reference::Tag(tag) = reference {
-            self.named(place, tag, digest).await;
+            self.named(proxied, tag, digest).await;
         }
         Brought { digest, manifest: Some(StoredManifest { digest, media_type, bytes }) }
     }
 
     pub(super) async fn cache(
         &self,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         digest: &Digest,
         bytes: &Bytes,
         media_type: &MediaType,
     ) {
-        if let Err(error) = self.try_cache(place, digest, bytes, media_type).await {
+        if let Err(error) = self.try_cache(proxied, digest, bytes, media_type).await {
             tracing::warn!(%digest, %error, "an upstream's manifest was served but can't be cached");
         }
     }
@@ -363,21 +363,21 @@ impl Inner {
     /// Stores a manifest only if the index accepts it.
     async fn try_cache(
         &self,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         digest: &Digest,
         bytes: &Bytes,
         media_type: &MediaType,
     ) -> Result<(), CacheError> {
         let manifest = StoredManifest { digest: *digest, media_type: media_type.clone(), bytes: bytes.clone() };
         let read = self.parse(bytes.clone(), media_type.clone()).await.map(|parsed| Read::of(manifest, &parsed));
-        if read.as_ref().is_some_and(|read| !self.shelf().takes(place.whose(), digest, read.parts.len())) {
+        if read.as_ref().is_some_and(|read| !self.index().takes(proxied.whose(), digest, read.parts.len())) {
             return Err(Crowded.into());
         }
-        let (store, whose) = (&self.parts.store, (&place.repository, place.scope));
+        let (store, whose) = (&self.parts.store, (&proxied.repository, proxied.scope));
         let is_kept = store.cache(whose, digest, bytes.clone(), self.act()).await?;
         let Some(read) = read.filter(|_| is_kept) else { return Ok(()) };
         // Concurrent requests may have taken the space.
-        if let Err(crowded) = self.wanted(place.whose(), &read) {
+        if let Err(crowded) = self.wanted(proxied.whose(), &read) {
             store.drop_cached(whose, digest).await?;
             return Err(crowded.into());
         }
@@ -386,16 +386,16 @@ impl Inner {
     }
 
     /// Records the digest that an upstream just reported for a tag.
-    async fn named(self: &Arc<Self>, place: &ProxiedRepository, tag: &Tag, digest: Digest) {
-        let before = self.last(place, tag).await.ok().flatten().map(|before| before.digest);
-        let has_moved = self.note(|shelf, _| shelf.move_tag(place.whose(), tag, before, digest));
-        self.checked(place, tag, digest);
+    async fn named(self: &Arc<Self>, proxied: &ProxiedRepository, tag: &Tag, digest: Digest) {
+        let before = self.last(proxied, tag).await.ok().flatten().map(|before| before.digest);
+        let has_moved = self.record(|index, _| index.move_tag(proxied.whose(), tag, before, digest));
+        self.checked(proxied, tag, digest);
         // The record replaces the earlier version, so only the index knows that after a crash.
         if has_moved {
             self.write().await;
         }
         if before != Some(digest) {
-            self.observe(place, tag, digest).await;
+            self.observe(proxied, tag, digest).await;
         }
     }
 }
@@ -411,20 +411,20 @@ enum Said {
 /// Queries an upstream, with one cheap request if the manifest is likely to be unchanged.
 async fn ask(
     client: &UpstreamClient,
-    place: &ProxiedRepository,
+    proxied: &ProxiedRepository,
     reference: &Reference,
     known: Option<Digest>,
 ) -> Result<Option<Said>, UpstreamError> {
     let mut exact = reference.clone();
     if let Some(known) = known {
-        match client.head(&place.remote, reference).await? {
+        match client.head(&proxied.remote, reference).await? {
             Some(said) if said.digest == known => return Ok(Some(Said::Same(known, said.size))),
             // Fetch by digest, since a tag may move between two requests.
             Some(said) => exact = Reference::Digest(said.digest),
             None => return Ok(None),
         }
     }
-    Ok(match client.manifest(&place.remote, &exact, None).await? {
+    Ok(match client.manifest(&proxied.remote, &exact, None).await? {
         ManifestAnswer::Here(here) => Some(Said::Here(here)),
         ManifestAnswer::Absent | ManifestAnswer::NotModified => None,
     })

@@ -23,30 +23,30 @@ impl ProxyCache {
     /// [`CacheError`]; content fetched so far stays cached.
     pub async fn prefetch(
         &self,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         reference: &Reference,
         job: &JobHandle,
     ) -> Result<Prefetched, CacheError> {
-        place.taken()?;
-        let place = &ProxiedRepository { only_prefetched: false, ..place.clone() };
+        proxied.taken()?;
+        let proxied = &ProxiedRepository { only_prefetched: false, ..proxied.clone() };
         let mut fetched = Prefetched::default();
         let first = match reference {
             Reference::Digest(digest) => *digest,
-            Reference::Tag(_) => self.0.bring(place, reference, None).await?.digest,
+            Reference::Tag(_) => self.0.fetch(proxied, reference, None).await?.digest,
         };
         let (mut seen, mut waiting) = (BTreeSet::from([first]), vec![first]);
         while let Some(digest) = waiting.pop() {
-            let served = self.manifest(place, &Reference::Digest(digest), false).await?;
+            let served = self.manifest(proxied, &Reference::Digest(digest), false).await?;
             let CachedManifest::Here(StoredManifest { bytes, media_type, .. }) = served.found else { continue };
             let Some(manifest) = self.0.parse(bytes.clone(), media_type).await else { continue };
-            if !self.0.shelf().has(&place.scope, &digest) {
+            if !self.0.index().has(&proxied.scope, &digest) {
                 return Err(CacheError::Here(format!("the cache has no room for the manifest {digest}")));
             }
             fetched.manifests += 1;
             job.log(format!("manifest {digest}"));
-            self.fetch_blobs(place, &manifest, &mut fetched, job).await?;
-            let referrers = self.referrers(place, &digest).await.unwrap_or_default();
-            let platforms = BTreeSet::from_iter(place.proxied.platforms.iter().cloned());
+            self.fetch_blobs(proxied, &manifest, &mut fetched, job).await?;
+            let referrers = self.referrers(proxied, &digest).await.unwrap_or_default();
+            let platforms = BTreeSet::from_iter(proxied.settings.platforms.iter().cloned());
             let mut children: Vec<_> = manifest.children().iter().map(|child| child.digest).collect();
             if manifest.kind().is_index() && !platforms.is_empty() {
                 let wanted = platforms.len();
@@ -71,7 +71,7 @@ impl ProxyCache {
     /// Fetches a manifest's blobs three at a time, so that one waits for the uplink while another is written.
     async fn fetch_blobs(
         &self,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         of: &Manifest,
         fetched: &mut Prefetched,
         job: &JobHandle,
@@ -81,7 +81,7 @@ impl ProxyCache {
             job.progress(fetched.blobs + fetched.here, None, "blobs");
             let one = |at: usize| async move {
                 match some.get(at) {
-                    Some(digest) => self.fetch_blob(place, digest).await,
+                    Some(digest) => self.fetch_blob(proxied, digest).await,
                     None => Ok(Prefetched::default()),
                 }
             };
@@ -96,18 +96,18 @@ impl ProxyCache {
     }
 
     /// Fetches a blob to its end, unless it is cached.
-    pub async fn fetch_blob(&self, place: &ProxiedRepository, digest: &Digest) -> Result<Prefetched, CacheError> {
-        let row = self.0.parts.store.meta().blob(&place.repository, digest).await;
+    pub async fn fetch_blob(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<Prefetched, CacheError> {
+        let row = self.0.parts.store.meta().blob(&proxied.repository, digest).await;
         let row = row.map_err(|error| CacheError::from(StoreError::from(error)))?;
         let here = Prefetched { here: 1, ..Prefetched::default() };
         if let Some(row) = row.filter(|row| row.quarantined.is_none()) {
-            self.hit(place, digest, row.size);
+            self.hit(proxied, digest, row.size);
             return Ok(here);
         }
-        match self.blob(place, digest).await? {
+        match self.blob(proxied, digest).await? {
             CachedBlob::Linked => Ok(here),
             CachedBlob::Coming(follower) => {
-                let blob = follower.whole().await.map_err(|error| failed(error, place))?;
+                let blob = follower.whole().await.map_err(|error| failed(error, proxied))?;
                 Ok(Prefetched { blobs: 1, bytes: blob.size, ..Prefetched::default() })
             }
         }

@@ -1,7 +1,7 @@
 //! Clients for services beside the node, such as scanners.
 
 use client::{
-    AddressBlock, LogConnection, ReceiverUrl, RemoteOrigin, Trust, UpstreamClient, UpstreamError, UpstreamTerms,
+    AddressBlock, LogConnection, ReceiverUrl, RemoteOrigin, Trust, UpstreamClient, UpstreamConfig, UpstreamError,
     WebhookClient,
 };
 use protocol::record::governed::Upstream;
@@ -16,11 +16,11 @@ impl ProxyCache {
     /// # Errors
     /// `UpstreamError::Terms`.
     pub fn service_client(&self, origin: RemoteOrigin, trust: Trust) -> Result<UpstreamClient, UpstreamError> {
-        let mut terms = UpstreamTerms::new(origin);
+        let mut terms = UpstreamConfig::new(origin);
         terms.open.extend(AddressBlock::PRIVATE);
         terms.trust = trust;
         (terms.through, terms.private_is_direct) = (self.0.parts.own.through.clone(), true);
-        UpstreamClient::new(terms, self.0.seams())
+        UpstreamClient::new(terms, self.0.io())
     }
 
     /// The URL of the HTTP proxy through which this node reaches an upstream.
@@ -37,16 +37,16 @@ impl ProxyCache {
         url: ReceiverUrl,
         terms: (Vec<AddressBlock>, bool),
     ) -> Result<WebhookClient, UpstreamError> {
-        Box::pin(WebhookClient::open(url, terms, self.0.parts.own.through.clone(), self.0.seams())).await
+        Box::pin(WebhookClient::open(url, terms, self.0.parts.own.through.clone(), self.0.io())).await
     }
 
     /// Whether the rule on private addresses would refuse every delivery to this URL.
     pub async fn is_receiver_closed(&self, url: &ReceiverUrl, allowed: &[AddressBlock]) -> bool {
-        Box::pin(url.is_closed(allowed, &self.0.seams())).await
+        Box::pin(url.is_closed(allowed, &self.0.io())).await
     }
 
     /// A connection to a syslog server, never through the outbound proxy.
     pub async fn log_connection(&self, origin: RemoteOrigin, is_udp: bool) -> Result<LogConnection, UpstreamError> {
-        Box::pin(LogConnection::open(origin, is_udp, self.0.seams())).await
+        Box::pin(LogConnection::open(origin, is_udp, self.0.io())).await
     }
 }

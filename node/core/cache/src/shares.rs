@@ -36,11 +36,11 @@ impl Share {
     }
 
     /// Waits for a slot to fetch a blob. Tenants are queued fairly, with a timeout.
-    pub(super) async fn turn(&self, clock: &dyn Clock, party: Tenant) -> Result<Turn, SourceError> {
+    pub(super) async fn turn(&self, clock: &dyn Clock, tenant: Tenant) -> Result<Turn, SourceError> {
         let Some(most) = self.most else { return Ok(Turn(None)) };
         tokio::select! {
             biased;
-            Ok(turn) = self.turns.take(party) => Ok(Turn(Some(turn))),
+            Ok(turn) = self.turns.take(tenant) => Ok(Turn(Some(turn))),
             () = clock.sleep(UpstreamTimeouts::QUEUE) => Err(SourceError::Unreachable(format!(
                 "the project downloads at most {most} blobs at once (max_upstream_conn), and no slot became free \
                  within {} s",

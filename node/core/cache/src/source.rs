@@ -27,7 +27,7 @@ pub(super) struct FromUpstream {
     pub(super) repository: RemoteName,
     /// Its project's limits.
     pub(super) share: Arc<Share>,
-    pub(super) party: Tenant,
+    pub(super) tenant: Tenant,
 }
 
 struct Coming {
@@ -57,8 +57,8 @@ impl FromUpstream {
         trail: &TransferTrail,
     ) -> Result<ContentStream, SourceError> {
         let clock = Arc::clone(&self.mirror.parts.clock);
-        let turn = self.share.turn(&*clock, self.party).await?;
-        let client = self.mirror.client(&self.upstream, self.party).await.map_err(|error| failed(&error))?;
+        let turn = self.share.turn(&*clock, self.tenant).await?;
+        let client = self.mirror.client(&self.upstream, self.tenant).await.map_err(|error| failed(&error))?;
         let incoming = client.blob(&self.repository, &wanted.digest, wanted.size, from).await;
         let incoming = incoming.map_err(|error| failed(&error))?;
         let incoming = incoming.ok_or_else(|| SourceError::Absent(self.upstream.name.clone()))?;
@@ -99,8 +99,8 @@ impl ContentSource for FromUpstream {
         })
     }
 
-    fn party(&self) -> Option<Tenant> {
-        Some(self.party)
+    fn tenant(&self) -> Option<Tenant> {
+        Some(self.tenant)
     }
 
     fn misled(&self, wanted: &WantedContent) {

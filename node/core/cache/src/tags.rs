@@ -39,83 +39,88 @@ pub struct Plan {
 }
 
 impl ProxyCache {
-    pub(super) async fn by_tag(&self, place: &ProxiedRepository, tag: &Tag, head: bool) -> Result<Served, CacheError> {
+    pub(super) async fn by_tag(
+        &self,
+        proxied: &ProxiedRepository,
+        tag: &Tag,
+        head: bool,
+    ) -> Result<Served, CacheError> {
         let inner = &self.0;
-        let (known, here) = inner.known(place, tag).await?;
+        let (known, here) = inner.known(proxied, tag).await?;
         let Some(copy) = here else {
-            if freshness::plan(place.proxied.freshness, known) == freshness::Plan::Nothing {
+            if freshness::plan(proxied.settings.freshness, known) == freshness::Plan::Nothing {
                 return Err(CacheError::Pinned);
             }
             let reference = Reference::Tag(tag.clone());
             if head {
-                return inner.described(place, &reference).await;
+                return inner.described(proxied, &reference).await;
             }
-            let brought = inner.bring(place, &reference, None).await?;
-            return Ok(inner.given(place, brought, None).await?.into());
+            let fetched = inner.fetch(proxied, &reference, None).await?;
+            return Ok(inner.bindings(proxied, fetched, None).await?.into());
         };
-        match freshness::plan(place.proxied.freshness, known) {
+        match freshness::plan(proxied.settings.freshness, known) {
             freshness::Plan::Serve | freshness::Plan::Nothing => {}
-            freshness::Plan::ServeAndAsk if !inner.is_due(place, tag) => {}
+            freshness::Plan::ServeAndAsk if !inner.is_due(proxied, tag) => {}
             freshness::Plan::ServeAndAsk => {
-                let (mirror, place, tag, digest) = (Arc::clone(inner), place.clone(), tag.clone(), copy.digest);
+                let (cache, proxied, tag, digest) = (Arc::clone(inner), proxied.clone(), tag.clone(), copy.digest);
                 let stop = inner.parts.scope.clone();
                 // The next pull gets the result.
                 inner.parts.scope.spawn("ask an upstream again", async move {
                     let reference = Reference::Tag(tag.clone());
                     tokio::select! {
-                        said = mirror.bring(&place, &reference, Some(digest)) => mirror.heard(&place, &tag, &said),
+                        said = cache.fetch(&proxied, &reference, Some(digest)) => cache.received(&proxied, &tag, &said),
                         () = stop.stopping() => {}
                     }
                 });
             }
-            freshness::Plan::Ask => return self.confirmed(place, tag, copy).await,
+            freshness::Plan::Ask => return self.confirmed(proxied, tag, copy).await,
         }
-        inner.numbers.uses.hit(place, 0);
+        inner.numbers.uses.hit(proxied, 0);
         Ok(copy.into())
     }
 
     /// Returns the upstream's manifest for a tag if it responds soon; otherwise the cached copy, with a warning.
     async fn confirmed(
         &self,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         tag: &Tag,
         copy: StoredManifest,
     ) -> Result<Served, CacheError> {
         let (inner, reference) = (&self.0, Reference::Tag(tag.clone()));
         let said = tokio::select! {
-            said = inner.bring(place, &reference, Some(copy.digest)) => said,
-            () = inner.parts.clock.sleep(PATIENCE) => return inner.stale(copy, "does not answer in time", place, tag),
+            said = inner.fetch(proxied, &reference, Some(copy.digest)) => said,
+            () = inner.parts.clock.sleep(PATIENCE) => return inner.stale(copy, "does not answer in time", proxied, tag),
         };
-        inner.heard(place, tag, &said);
-        let given = match said {
-            Ok(brought) => inner.given(place, brought, Some(&copy)).await,
+        inner.received(proxied, tag, &said);
+        let bindings = match said {
+            Ok(fetched) => inner.bindings(proxied, fetched, Some(&copy)).await,
             Err(why) => Err(why),
         };
-        match given {
+        match bindings {
             Ok(manifest) => {
                 if manifest.digest == copy.digest {
-                    inner.numbers.uses.hit(place, 0);
+                    inner.numbers.uses.hit(proxied, 0);
                 }
                 Ok(manifest.into())
             }
-            Err(CacheError::Absent(_)) if place.proxied.local_on_not_found => {
-                inner.stale(copy, "has no such tag any more", place, tag)
+            Err(CacheError::Absent(_)) if proxied.settings.local_on_not_found => {
+                inner.stale(copy, "has no such tag any more", proxied, tag)
             }
             Err(why @ (CacheError::Absent(_) | CacheError::NotTaken(_) | CacheError::Pinned)) => Err(why),
-            Err(CacheError::Upstream(error)) => inner.stale(copy, error.summary(), place, tag),
+            Err(CacheError::Upstream(error)) => inner.stale(copy, error.summary(), proxied, tag),
             Err(CacheError::Broken(error) | CacheError::Here(error)) => {
-                tracing::info!(repository = %place.repository, %tag, error, "a tag could not be checked");
-                inner.stale(copy, "was not asked", place, tag)
+                tracing::info!(repository = %proxied.repository, %tag, error, "a tag could not be checked");
+                inner.stale(copy, "was not asked", proxied, tag)
             }
         }
     }
 
     /// Explains how a pull of a tag would be handled.
-    pub async fn plan(&self, place: &ProxiedRepository, tag: &Tag) -> Result<Plan, CacheError> {
-        place.taken()?;
-        let (known, here) = self.0.known(place, tag).await?;
-        let last = self.0.last(place, tag).await?;
-        let then = match freshness::plan(place.proxied.freshness, known) {
+    pub async fn plan(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Plan, CacheError> {
+        proxied.taken()?;
+        let (known, here) = self.0.known(proxied, tag).await?;
+        let last = self.0.last(proxied, tag).await?;
+        let then = match freshness::plan(proxied.settings.freshness, known) {
             freshness::Plan::Serve => "the image is served from the cache without contacting the upstream",
             freshness::Plan::ServeAndAsk => {
                 "the image is served from the cache at once, and the tag is refreshed for the next pull"
@@ -127,37 +132,41 @@ impl ProxyCache {
             freshness::Plan::Ask => "the image is not cached: it is fetched from the upstream and stored",
             freshness::Plan::Nothing => "the image is not cached, and this project serves only prefetched images",
         };
-        let asks_first = freshness::plan(place.proxied.freshness, known) == freshness::Plan::Ask;
+        let asks_first = freshness::plan(proxied.settings.freshness, known) == freshness::Plan::Ask;
         Ok(Plan { known: last.map(|last| (last.digest, known.age)), is_here: here.is_some(), asks_first, then })
     }
 }
 
 impl Inner {
-    pub(super) fn topic(place: &ProxiedRepository, repository: &RepositoryName, tag: &Tag) -> Topic {
-        Topic { scope: place.scope, kind: RecordKind::UPSTREAM_TAG, key: RecordKey::tag(repository, tag) }
+    pub(super) fn topic(proxied: &ProxiedRepository, repository: &RepositoryName, tag: &Tag) -> Topic {
+        Topic { scope: proxied.scope, kind: RecordKind::UPSTREAM_TAG, key: RecordKey::tag(repository, tag) }
     }
 
     /// Returns a tag's cached state, and its last manifest if that is cached.
-    async fn known(&self, place: &ProxiedRepository, tag: &Tag) -> Result<(Known, Option<StoredManifest>), CacheError> {
-        let last = self.last(place, tag).await?;
+    async fn known(
+        &self,
+        proxied: &ProxiedRepository,
+        tag: &Tag,
+    ) -> Result<(Known, Option<StoredManifest>), CacheError> {
+        let last = self.last(proxied, tag).await?;
         let here = match &last {
-            Some(last) => self.local(place, &last.digest).await?,
+            Some(last) => self.local(proxied, &last.digest).await?,
             None => None,
         };
         let age = last.map_or(Duration::MAX, |last| self.parts.clock.now().since(last.at));
-        let is_immutable = place.proxied.immutable.iter().any(|pattern| matches(pattern, tag.as_str()));
+        let is_immutable = proxied.settings.immutable.iter().any(|pattern| matches(pattern, tag.as_str()));
         Ok((Known { is_here: here.is_some(), age, is_immutable }, here))
     }
 
     /// Whether a tag is due for a background revalidation, which runs once for all concurrent pulls.
-    fn is_due(&self, place: &ProxiedRepository, tag: &Tag) -> bool {
+    fn is_due(&self, proxied: &ProxiedRepository, tag: &Tag) -> bool {
         let now = self.parts.clock.monotonic();
-        let rest = match place.proxied.freshness {
+        let rest = match proxied.settings.freshness {
             Freshness::Ttl(ttl) => ttl.min(BACKGROUND),
             Freshness::UpstreamFirst | Freshness::LocalFirst | Freshness::Pinned => BACKGROUND,
         };
         let mut background = self.background.lock();
-        let key = place.tag_key(tag);
+        let key = proxied.tag_key(tag);
         if background.get(&key).is_some_and(|until| *until > now) {
             return false;
         }
@@ -170,14 +179,14 @@ impl Inner {
     }
 
     /// Returns a tag's last known digest, from memory or from the records.
-    pub(super) async fn last(&self, place: &ProxiedRepository, tag: &Tag) -> Result<Option<Checked>, CacheError> {
-        let key = place.tag_key(tag);
+    pub(super) async fn last(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Option<Checked>, CacheError> {
+        let key = proxied.tag_key(tag);
         if let Some(known) = self.asked.lock().get(&key) {
             return Ok(Some(*known));
         }
         let mut heads = Vec::new();
-        for repository in place.repositories() {
-            let topic = Self::topic(place, repository, tag);
+        for repository in proxied.repositories() {
+            let topic = Self::topic(proxied, repository, tag);
             heads.extend(self.parts.store.meta().heads(&topic).await.map_err(StoreError::from)?);
         }
         let said =
@@ -189,52 +198,52 @@ impl Inner {
     }
 
     /// Records that an upstream just reported a tag's digest.
-    pub(super) fn checked(&self, place: &ProxiedRepository, tag: &Tag, digest: Digest) {
+    pub(super) fn checked(&self, proxied: &ProxiedRepository, tag: &Tag, digest: Digest) {
         let at = self.parts.clock.now();
         let mut asked = self.asked.lock();
         if asked.len() >= MOST_KNOWN {
             // The records keep the digests. Only the revalidation times are lost, which costs one request each.
             asked.clear();
         }
-        asked.insert(place.tag_key(tag), Checked { digest, at });
+        asked.insert(proxied.tag_key(tag), Checked { digest, at });
         drop(asked);
-        self.note(|shelf, _| shelf.tag(place.whose(), tag, digest));
+        self.record(|index, _| index.tag(proxied.whose(), tag, digest));
     }
 
     /// Records that an upstream confirmed the known digest.
-    fn heard(&self, place: &ProxiedRepository, tag: &Tag, said: &Result<Brought, CacheError>) {
+    fn received(&self, proxied: &ProxiedRepository, tag: &Tag, said: &Result<Brought, CacheError>) {
         if let Ok(Brought { digest, manifest: None }) = said {
-            self.checked(place, tag, *digest);
+            self.checked(proxied, tag, *digest);
         }
     }
 
     /// Writes a tag's digest as a record, for later and for other sites. Without it a restart costs one request.
-    pub(super) async fn observe(&self, place: &ProxiedRepository, tag: &Tag, digest: Digest) {
-        if !self.may_tell(place.party) {
+    pub(super) async fn observe(&self, proxied: &ProxiedRepository, tag: &Tag, digest: Digest) {
+        if !self.may_tell(proxied.tenant) {
             return;
         }
         let value = Value::Observed(ObservedTag { digest, at: self.parts.clock.now() });
         if let Err(error) =
-            self.parts.directory.observe(Self::topic(place, &place.repository, tag), Some(&value), self.act()).await
+            self.parts.model.observe(Self::topic(proxied, &proxied.repository, tag), Some(&value), self.act()).await
         {
-            tracing::warn!(repository = %place.repository, %tag, %error,
+            tracing::warn!(repository = %proxied.repository, %tag, %error,
                 "the digest of an upstream's tag can't be saved");
         }
     }
 
     /// Limits the rate of observation records: every site keeps them forever, and any puller can make this site resolve
     /// every tag there is. Observations beyond the limit stay local.
-    pub(super) fn may_tell(&self, party: Tenant) -> bool {
+    pub(super) fn may_tell(&self, tenant: Tenant) -> bool {
         let hour = self.parts.clock.monotonic().as_secs() / 3600;
         let mut told = self.told.lock();
         if told.0 != hour {
             told.0 = hour;
             told.1.clear();
         }
-        let (all, own) = (told.1.values().sum::<u32>(), told.1.get(&party).copied().unwrap_or_default());
+        let (all, own) = (told.1.values().sum::<u32>(), told.1.get(&tenant).copied().unwrap_or_default());
         let may = all < TOLD_AN_HOUR || (own < TOLD_RESERVED && all < 2 * TOLD_AN_HOUR);
         if may {
-            told.1.insert(party, own + 1);
+            told.1.insert(tenant, own + 1);
         }
         may
     }
@@ -244,14 +253,14 @@ impl Inner {
         &self,
         copy: StoredManifest,
         why: &str,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         tag: &Tag,
     ) -> Result<Served, CacheError> {
-        if !place.proxied.local_on_not_found && self.shelf().is_tag_deleted(place.whose(), tag) {
-            return Err(CacheError::Absent(place.names()));
+        if !proxied.settings.local_on_not_found && self.index().is_tag_deleted(proxied.whose(), tag) {
+            return Err(CacheError::Absent(proxied.names()));
         }
         self.numbers.stale.fetch_add(1, Ordering::Relaxed);
-        let warning = format!("{} {why}: serving the last known version of the tag", place.names());
+        let warning = format!("{} {why}: serving the last known version of the tag", proxied.names());
         Ok(Served { warning: Some(warning), ..copy.into() })
     }
 }

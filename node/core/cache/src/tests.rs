@@ -52,27 +52,27 @@ impl Hub {
         };
         let act =
             AuditContext { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: ActorOrigin::default() };
-        let (book, project) = (&site.directory, "a".parse().unwrap());
-        let made = book.change(&act, |draft| draft.save_item(None, None, upstream.clone())).await;
+        let (snapshot, project) = (&site.model, "a".parse().unwrap());
+        let made = snapshot.change(&act, |draft| draft.save_item(None, None, upstream.clone())).await;
         let mut metadata = vec![(UPSTREAMS.to_owned(), Some(made.unwrap().id.to_string()))];
         metadata.extend(set.iter().map(|(name, value)| ((*name).to_owned(), Some((*value).to_owned()))));
         let change = ProjectChange { metadata, ..ProjectChange::default() };
-        book.change(&act, |draft| draft.change_project(&project, &change)).await.unwrap();
-        let mirror = ProxyCache::open(OpenProxyCache {
+        snapshot.change(&act, |draft| draft.change_project(&project, &change)).await.unwrap();
+        let cache = ProxyCache::open(OpenProxyCache {
             store: Arc::clone(&site.store),
-            directory: Arc::clone(&site.directory),
+            model: Arc::clone(&site.model),
             fetch: site.fetch.clone(),
             clock: Arc::new(evil.clock.clone()),
             entropy: Arc::new(RealEntropy),
             fs: Arc::new(RealDisk),
             network: evil.network(),
-            scope: site.yard.scope.clone(),
-            own: LocalUpstreamSettings { credentials: Some(site.yard.dir.path("operators")), through: None },
+            scope: site.test_disk.scope.clone(),
+            own: LocalUpstreamSettings { credentials: Some(site.test_disk.dir.path("operators")), through: None },
             most: None,
-            note: StateFile::at(Arc::new(RealDisk), site.yard.dir.root(), "caches"),
+            note: StateFile::at(Arc::new(RealDisk), site.test_disk.dir.root(), "caches"),
         });
-        let place = mirror.place(&"a/library/app".parse().unwrap()).unwrap();
-        Self { mirror, place, site, evil }
+        let proxied = cache.proxied(&"a/library/app".parse().unwrap()).unwrap();
+        Self { mirror: cache, place: proxied, site, evil }
     }
 
     async fn pull(&self) -> Result<Served, CacheError> {
@@ -102,7 +102,7 @@ async fn who_joins_the_question_of_one_who_has_a_copy_gets_it_all_the_same() {
     .await;
     // The first caller saw the copy; the other read before it was cached.
     let reference = tag();
-    let mut first = Box::pin(hub.mirror.0.bring(&hub.place, &reference, Some(known())));
+    let mut first = Box::pin(hub.mirror.0.fetch(&hub.place, &reference, Some(known())));
     tokio::select! {
         biased;
         _ = &mut first => panic!("nobody answered yet"),
@@ -187,8 +187,8 @@ async fn an_index_of_ten_thousand_children_is_given_as_it_is_and_asks_for_none()
     };
     let children: Vec<String> = (0..10_000).map(child).collect();
     let body = MANIFEST.replace("[]", &format!("[{}]", children.join(",")));
-    let given = body.clone();
-    let hub = Hub::new("ttl=1h", move |_| index(&given)).await;
+    let bindings = body.clone();
+    let hub = Hub::new("ttl=1h", move |_| index(&bindings)).await;
     for _ in 0..2 {
         let CachedManifest::Here(manifest) = hub.pull().await.unwrap().found else { panic!("it was asked for whole") };
         assert!(manifest.bytes == body.as_bytes());
@@ -202,17 +202,17 @@ async fn a_cache_without_room_in_memory_serves_no_cached_manifest_whose_parts_it
     let children: Vec<_> =
         (0..300).map(|n| format!(r#"{{"mediaType":"{INDEX}","digest":"{}","size":7}}"#, child(n))).collect();
     let body = MANIFEST.replace("[]", &format!("[{}]", children.join(",")));
-    let (digest, given) = (Digest::sha256(body.as_bytes()), body.clone());
-    let hub = Hub::new("ttl=1h", move |_| index(&given)).await;
+    let (digest, bindings) = (Digest::sha256(body.as_bytes()), body.clone());
+    let hub = Hub::new("ttl=1h", move |_| index(&bindings)).await;
     let (inner, place, parts) = (&hub.mirror.0, &hub.place, vec![(known(), 1); index::limits::PROJECT_ENTRIES]);
-    inner.note(|shelf, now| shelf.manifest(place.whose(), (child(999), 1), &parts, None, now)).unwrap();
+    inner.record(|shelf, now| shelf.manifest(place.whose(), (child(999), 1), &parts, None, now)).unwrap();
     assert_eq!(digest_of(&hub.pull().await.unwrap()), digest, "it is passed on");
     assert!(hub.mirror.shown(&place.repository, &digest).await.unwrap().is_none(), "and not kept");
     // As after a crash: the store has it, and the index does not.
     hub.site.store.cache((&place.repository, place.scope), &digest, body.into(), inner.act()).await.unwrap();
     assert!(matches!(hub.pull().await, Err(CacheError::Here(_))));
     // The project has no limit of bytes.
-    hub.mirror.look_after(false).await;
+    hub.mirror.maintain(false).await;
     assert_eq!(digest_of(&hub.pull().await.unwrap()), digest);
     assert!((0..300).all(|n| hub.mirror.naming(place, &child(n), 9) == [digest]));
 }
@@ -225,14 +225,15 @@ fn piece(seed: u32) -> Bytes {
 #[tokio::test]
 async fn a_disk_that_fills_up_gets_room_from_caches_before_a_push_is_refused() {
     const DISK: u64 = 16 << 20;
-    let yard = TestDisk::new();
-    let (fs, clock) = (Arc::new(yard.disk.clone()), Arc::new(yard.clock.clone()));
-    let blobs = FileBlobs::open(fs, yard.dir.root(), clock, yard.scope.clone(), yard.health.clone()).unwrap();
-    yard.disk.set_size(DISK, yard.dir.root().into());
+    let test_disk = TestDisk::new();
+    let (fs, clock) = (Arc::new(test_disk.disk.clone()), Arc::new(test_disk.clock.clone()));
+    let blobs =
+        FileBlobs::open(fs, test_disk.dir.root(), clock, test_disk.scope.clone(), test_disk.health.clone()).unwrap();
+    test_disk.disk.set_size(DISK, test_disk.dir.root().into());
     // Refused from 12 MiB on.
     let limits = DiskLimits { ballast: 0, refuse_uploads_at: 75, keep_free: 0 };
-    let store = yard.store_within(Arc::new(MetaStore::in_memory()), Arc::new(blobs), limits);
-    let site = transfer::testing::place_over(yard, store).await;
+    let store = test_disk.store_within(Arc::new(MetaStore::in_memory()), Arc::new(blobs), limits);
+    let site = transfer::testing::place_over(test_disk, store).await;
     let hub =
         Hub::over(site, &[("proxy_cache_pins", "library/app:keep")], ScriptedUpstream::new(|_| Vec::new()).await).await;
     let (store, act, cached) = (&hub.site.store, hub.mirror.0.act(), (&hub.place.repository, hub.place.scope));
@@ -240,19 +241,19 @@ async fn a_disk_that_fills_up_gets_room_from_caches_before_a_push_is_refused() {
         let (bytes, digest) = (piece(seed), Digest::sha256(&piece(seed)));
         assert!(store.cache(cached, &digest, bytes.clone(), act.clone()).await.unwrap());
         let at = Timestamp(seed.into());
-        hub.mirror.0.note(|shelf, _| shelf.blob(hub.place.whose(), digest, bytes.len() as u64, at));
+        hub.mirror.0.record(|index, _| index.blob(hub.place.whose(), digest, bytes.len() as u64, at));
     }
     let of = |seed: u32| Digest::sha256(&piece(seed));
-    hub.mirror.0.note(|shelf, _| shelf.tag(hub.place.whose(), &"keep".parse().unwrap(), of(0)));
+    hub.mirror.0.record(|index, _| index.tag(hub.place.whose(), &"keep".parse().unwrap(), of(0)));
     let pushed: RepositoryName = "b/x".parse().unwrap();
     let scope = store.meta().scope(&pushed.project()).await.unwrap().unwrap();
     // The second oldest is also part of a pushed image.
     assert!(store.link_held((&pushed, None), &of(1), act.clone()).await.unwrap());
-    hub.mirror.look_after(false).await;
+    hub.mirror.maintain(false).await;
     assert_eq!(hub.mirror.totals().evicted, 0, "there is room");
     for seed in 100..112 {
         assert!(store.cache((&pushed, scope), &of(seed), piece(seed), act.clone()).await.unwrap());
-        hub.mirror.look_after(false).await;
+        hub.mirror.maintain(false).await;
         assert_eq!(store.short_of_room(), 0, "after push {seed}");
     }
     let here = |digest: Digest| store.open(&digest).unwrap().is_some();
@@ -264,7 +265,7 @@ async fn a_disk_that_fills_up_gets_room_from_caches_before_a_push_is_refused() {
 #[tokio::test]
 async fn who_may_pull_has_no_more_tags_written_for_all_sites_than_the_hour_allows() {
     let hub = Hub::new("local-first", |_| index(MANIFEST)).await;
-    assert!((0..1000).all(|_| hub.mirror.0.may_tell(hub.place.party)));
+    assert!((0..1000).all(|_| hub.mirror.0.may_tell(hub.place.tenant)));
     assert!(hub.mirror.0.may_tell(Tenant::User(7)), "another party has a share left");
     hub.pull().await.unwrap();
     let topic = Inner::topic(&hub.place, &hub.place.repository, &"v1".parse().unwrap());
@@ -281,7 +282,7 @@ async fn a_file_without_a_host_is_for_the_registry_it_was_first_used_with() {
     })
     .await;
     let hub = Hub::over(transfer::testing::place().await, &[("proxy_cache_freshness", "upstream-first")], evil).await;
-    let operators = hub.site.yard.dir.path("operators");
+    let operators = hub.site.test_disk.dir.path("operators");
     std::fs::create_dir(&operators).unwrap();
     std::fs::write(operators.join("there"), "ann:secret").unwrap();
     let who_saw = || -> Vec<String> {
@@ -296,13 +297,13 @@ async fn a_file_without_a_host_is_for_the_registry_it_was_first_used_with() {
     let act = AuditContext { actor: "test".into(), at: Timestamp(2), request: "r".into(), via: ActorOrigin::default() };
     let is = hub.place.upstreams[0].clone();
     let moved = governed::Upstream { url: "http://elsewhere.test".into(), ..(*is).clone() };
-    let change = hub.site.directory.change(&act, |draft| draft.save_item(None, Some(&*is), moved.clone()));
+    let change = hub.site.model.change(&act, |draft| draft.save_item(None, Some(&*is), moved.clone()));
     change.await.unwrap();
     // This also holds for a restarted node that loads the stored state.
     let parts = &hub.mirror.0.parts;
     let again = ProxyCache::open(OpenProxyCache {
         store: Arc::clone(&parts.store),
-        directory: Arc::clone(&parts.directory),
+        model: Arc::clone(&parts.model),
         fetch: parts.fetch.clone(),
         clock: Arc::clone(&parts.clock),
         entropy: Arc::clone(&parts.entropy),
@@ -313,13 +314,13 @@ async fn a_file_without_a_host_is_for_the_registry_it_was_first_used_with() {
         most: None,
         note: parts.note.clone(),
     });
-    for mirror in [&hub.mirror, &again] {
-        let place = mirror.place(&"a/library/app".parse().unwrap()).unwrap();
-        let refused = soon(mirror.manifest(&place, &"v2".parse().unwrap(), false)).await;
+    for cache in [&hub.mirror, &again] {
+        let proxied = cache.proxied(&"a/library/app".parse().unwrap()).unwrap();
+        let refused = soon(cache.manifest(&proxied, &"v2".parse().unwrap(), false)).await;
         assert!(refused.is_err(), "{refused:?}");
         // A ping uses the file's login only for the saved upstream, not for a trial of the same address.
-        assert!(soon(mirror.ping(&place.upstreams[0], None, true)).await.is_err());
-        assert!(soon(mirror.ping(&place.upstreams[0], None, false)).await.is_ok(), "it answers, and wants a login");
+        assert!(soon(cache.ping(&proxied.upstreams[0], None, true)).await.is_err());
+        assert!(soon(cache.ping(&proxied.upstreams[0], None, false)).await.is_ok(), "it answers, and wants a login");
     }
     assert_eq!(who_saw().len(), seen, "elsewhere nobody heard the password");
 }
@@ -367,7 +368,7 @@ async fn a_login_from_a_file_goes_to_a_new_realm_only_when_the_operator_allows_i
             _ => answer(401, &[("www-authenticate", "Bearer realm=\"http://elsewhere.test/token\"")], ""),
         })
         .await;
-        let operators = hub.site.yard.dir.path("operators");
+        let operators = hub.site.test_disk.dir.path("operators");
         std::fs::create_dir(&operators).unwrap();
         std::fs::write(operators.join("there"), file).unwrap();
         hub.mirror.0.settle_logins().await;
@@ -399,7 +400,7 @@ async fn what_a_private_project_held_before_it_had_an_upstream_is_not_given_thro
         assert!(store.cache((&pushed, scope), &digest, Bytes::from_static(b"secret"), act.clone()).await.unwrap());
         let metadata = vec![(UPSTREAMS.to_owned(), Some(hub.place.upstreams[0].id.to_string()))];
         let change = ProjectChange { public: Some(is_public), metadata, ..ProjectChange::default() };
-        hub.site.directory.change(&act, |draft| draft.change_project(&project, &change)).await.unwrap();
+        hub.site.model.change(&act, |draft| draft.change_project(&project, &change)).await.unwrap();
         hub.pull().await.unwrap();
         let is_given = match soon(hub.mirror.blob(&hub.place, &digest)).await {
             Ok(CachedBlob::Linked) => true,

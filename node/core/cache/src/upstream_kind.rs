@@ -127,7 +127,8 @@ impl GovernedResource for UpstreamKind {
 
     // Its address and its login decide who gets the images of a push rule, and whose images a pull rule stores.
     fn check(context: &ItemContext<'_>, old: Option<&Upstream>, _: &Upstream) -> Result<(), ModelError> {
-        let is_used = |old: &Upstream| ReplicationRule::all(context.book, None).iter().any(|it| it.upstream == old.id);
+        let is_used =
+            |old: &Upstream| ReplicationRule::all(context.snapshot, None).iter().any(|it| it.upstream == old.id);
         if !context.reaches_all && old.is_some_and(is_used) {
             return Err(ModelError::Refused(
                 "a replication rule uses this upstream, so this account also needs repository:pull and \
@@ -138,13 +139,13 @@ impl GovernedResource for UpstreamKind {
         Ok(())
     }
 
-    fn in_use(book: &ModelSnapshot, upstream: &Upstream) -> Option<String> {
-        let rules = ReplicationRule::all(book, None).iter().filter(|rule| rule.upstream == upstream.id).count();
+    fn in_use(snapshot: &ModelSnapshot, upstream: &Upstream) -> Option<String> {
+        let rules = ReplicationRule::all(snapshot, None).iter().filter(|rule| rule.upstream == upstream.id).count();
         if rules > 0 {
             return Some(format!("replication rules use {} ({rules}): change or delete them first", upstream.name));
         }
         // No names: the caller may not be allowed to see these projects.
-        let count = book
+        let count = snapshot
             .projects()
             .filter(|project| ProxySettings::upstreams_of(&project.settings).contains(&upstream.id))
             .count();

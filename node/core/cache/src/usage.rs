@@ -27,25 +27,25 @@ impl Uses {
         self.0.lock()
     }
 
-    fn count(&self, place: &ProxiedRepository, count: impl FnOnce(&mut CacheUse)) {
-        if !place.is_look {
-            count(self.all().entry(place.upstreams.first().map(|upstream| upstream.id)).or_default());
+    fn count(&self, proxied: &ProxiedRepository, count: impl FnOnce(&mut CacheUse)) {
+        if !proxied.is_uncounted {
+            count(self.all().entry(proxied.upstreams.first().map(|upstream| upstream.id)).or_default());
         }
     }
 
     /// Counts a request served from the cache, with a blob of `bytes` bytes or with a manifest.
-    pub(super) fn hit(&self, place: &ProxiedRepository, bytes: u64) {
-        self.count(place, |used| (used.hits, used.served) = (used.hits + 1, used.served.saturating_add(bytes)));
+    pub(super) fn hit(&self, proxied: &ProxiedRepository, bytes: u64) {
+        self.count(proxied, |used| (used.hits, used.served) = (used.hits + 1, used.served.saturating_add(bytes)));
     }
 
     /// Counts a request that needs an upstream.
-    pub(super) fn miss(&self, place: &ProxiedRepository) {
-        self.count(place, |used| used.misses += 1);
+    pub(super) fn miss(&self, proxied: &ProxiedRepository) {
+        self.count(proxied, |used| used.misses += 1);
     }
 
     /// Counts a blob that is served while it downloads.
-    pub(super) fn served(&self, place: &ProxiedRepository, bytes: u64) {
-        self.count(place, |used| used.served = used.served.saturating_add(bytes));
+    pub(super) fn served(&self, proxied: &ProxiedRepository, bytes: u64) {
+        self.count(proxied, |used| used.served = used.served.saturating_add(bytes));
     }
 
     pub(super) fn total(&self) -> CacheUse {

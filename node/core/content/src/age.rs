@@ -69,7 +69,7 @@ fn plausible(time: api_types::Time) -> Option<Timestamp> {
 
 impl Content {
     async fn pushes_of(&self, name: &RepositoryName, digest: &Digest) -> Result<ManifestPushes, InternalError> {
-        let scope = self.model.read(|book| book.project(&name.project()).map(|it| it.scope));
+        let scope = self.model.read(|snapshot| snapshot.project(&name.project()).map(|it| it.scope));
         let Some(scope) = scope else { return Ok(ManifestPushes(Vec::new())) };
         Ok(ManifestPushes::read(self.store.meta(), &Topic::manifest(scope, name, digest)).await?)
     }

@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use base::workers::breathe;
+use base::workers::yield_now;
 use protocol::selection::{PREFIX, SIGNATURE, SUFFIXES, subject_of};
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
 use storage::error::InternalError;
@@ -102,7 +102,7 @@ impl Content {
                 break;
             };
             after = last.to_string();
-            breathe().await;
+            yield_now().await;
         }
         Ok(found)
     }
@@ -144,7 +144,7 @@ impl Content {
             if items.len() == slice.limit || offset >= total {
                 return Ok(Some(CountedPage { items, total: total.saturating_sub(hidden.len() as u64) }));
             }
-            breathe().await;
+            yield_now().await;
         }
     }
 

@@ -84,23 +84,23 @@ impl Content {
             Err(why @ (BlobError::Unknown | BlobError::Damaged)) => why,
             found => return found,
         };
-        if let Some(blob) = self.mirrored_size(permit.repository(), digest) {
+        if let Some(blob) = self.cached_size(permit.repository(), digest) {
             return Ok(blob);
         }
         let wanted = self.transfers.wanted(permit.repository(), digest).await?;
         let mut size = wanted.and_then(|wanted| wanted.size);
         if size.is_none()
-            && let Some(place) = self.proxied_for(permit)
+            && let Some(proxied) = self.proxied_for(permit)
         {
-            size = Box::pin(self.cache.size_there(&place, digest)).await?;
+            size = Box::pin(self.cache.size_there(&proxied, digest)).await?;
         }
         Ok(Blob { digest: *digest, size: size.ok_or(why)? })
     }
 
     /// Refuses a cached blob of a repository that its project's patterns exclude.
     pub async fn check_patterns(&self, repository: &RepositoryName, digest: &Digest) -> Result<(), BlobError> {
-        if let Some(place) = self.cache.place(repository) {
-            self.check_taken(&place, digest).await?;
+        if let Some(proxied) = self.cache.proxied(repository) {
+            self.check_included(&proxied, digest).await?;
         }
         Ok(())
     }
@@ -114,21 +114,21 @@ impl Content {
     pub async fn read_blob_in(
         &self,
         permit: &Permit<PullRight>,
-        place: Option<ProxiedRepository>,
+        proxied: Option<ProxiedRepository>,
         digest: &Digest,
     ) -> Result<ReadableBlob, BlobError> {
-        let found = self.read_blob_by_name(permit, place, digest).await?;
+        let found = self.read_blob_by_name(permit, proxied, digest).await?;
         self.if_permitted(permit, found).await?.ok_or(BlobError::Unknown)
     }
 
     async fn read_blob_by_name(
         &self,
         permit: &Permit<PullRight>,
-        place: Option<ProxiedRepository>,
+        proxied: Option<ProxiedRepository>,
         digest: &Digest,
     ) -> Result<ReadableBlob, BlobError> {
-        if let Some(place) = place {
-            return Box::pin(self.mirrored_blob(&place, digest)).await;
+        if let Some(proxied) = proxied {
+            return Box::pin(self.cached_blob(&proxied, digest)).await;
         }
         let why = match self.open_blob_of(permit.repository(), digest).await {
             Ok(open) => return Ok(ReadableBlob::Here(open)),

@@ -169,7 +169,7 @@ impl Content {
 
     /// Returns the home of a repository's tags, if that is another site and connecting to it fails.
     async fn home_out_of_reach(&self, repository: &RepositoryName) -> Option<String> {
-        let mode = self.model.read(|book| Some(book.project(&repository.project())?.settings.mode.clone()));
+        let mode = self.model.read(|snapshot| Some(snapshot.project(&repository.project())?.settings.mode.clone()));
         let Some(TagMode::Home(home)) = mode else { return None };
         let reach = async { self.site.member()?.link(self.site.node_let_in(&home)?).await.ok() };
         let is_reached = home == self.site.name()

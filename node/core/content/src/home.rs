@@ -31,7 +31,7 @@ const HEARD: Duration = Duration::from_secs(5);
 
 /// The limits for one site's requests. Each occupies an exchange of the link while layers arrive, so none is queued:
 /// the site retries.
-const FROM_SITE: WorkLimits = WorkLimits { places: 12, places_each: 8, waiting: 0, waiting_each: 0 };
+const FROM_SITE: WorkLimits = WorkLimits { slots: 12, slots_each: 8, waiting: 0, waiting_each: 0 };
 
 /// The home signs these records, so the asking site's record limits do not count them. This is their default rate.
 const EACH_RECORD: Duration = Duration::from_millis(100);
@@ -69,12 +69,12 @@ impl HomeShares {
         *until = now.max(*until) + EACH_RECORD * u32::try_from(records).unwrap_or(RECORDS_AT_ONCE);
     }
 
-    async fn take(&self, peer: NodeKey, party: Tenant) -> Option<WorkSlot> {
+    async fn take(&self, peer: NodeKey, tenant: Tenant) -> Option<WorkSlot> {
         let places = {
             let mut by_site = self.places.lock();
             by_site.entry(peer).or_insert_with(|| WorkSlots::new(FROM_SITE)).clone()
         };
-        places.take(party).await.ok()
+        places.take(tenant).await.ok()
     }
 }
 
@@ -113,13 +113,13 @@ impl Content {
             }
         }
         tokio::select! {
-            heard = self.hears_of(&tagging) => heard,
+            received = self.learns_of(&tagging) => received,
             () = self.clock.sleep(HEARD) => Ok(()),
         }
     }
 
     /// Waits until the tags here point to the same digest as at the home.
-    async fn hears_of(&self, tagging: &HomeTagRequest) -> Result<(), ManifestError> {
+    async fn learns_of(&self, tagging: &HomeTagRequest) -> Result<(), ManifestError> {
         for tag in &tagging.tags {
             let reference = Reference::Tag(tag.clone());
             loop {
@@ -171,7 +171,7 @@ impl Content {
         let records = publish.tags.len() + 1 + (publish.blobs.len() + publish.children.len()) / 12;
         let mut published = self.publish_here(publish.clone()).await;
         if let Err(ManifestError::Missing { blobs, children }) = &published
-            && self.bring(&repository, blobs, children).await?
+            && self.fetch(&repository, blobs, children).await?
         {
             published = self.publish_here(publish).await;
         }
@@ -189,12 +189,12 @@ impl Content {
 
 impl Home for Content {
     fn scope(&self, project: &ProjectName) -> Option<ScopeId> {
-        self.model.read(|book| book.project(project).map(|project| project.scope))
+        self.model.read(|snapshot| snapshot.project(project).map(|project| project.scope))
     }
 
     fn tag(&self, peer: NodeKey, project: ScopeId, tagging: HomeTagRequest) -> HomeReplyFuture<'_> {
         Box::pin(async move {
-            let mode = self.model.read(|book| book.project_of(&project).map(|it| it.settings.mode.clone()));
+            let mode = self.model.read(|snapshot| snapshot.project_of(&project).map(|it| it.settings.mode.clone()));
             if let Some(verdict) = objection(mode.as_ref(), &tagging) {
                 return verdict;
             }
@@ -205,7 +205,7 @@ impl Home for Content {
             if self.site.is_leaving() || self.home_tags.is_over_rate(peer, self.clock.monotonic()) {
                 return HomeReply::NotYet;
             }
-            let Some(_place) = self.home_tags.take(peer, Tenant::Project(project)).await else {
+            let Some(_slot) = self.home_tags.take(peer, Tenant::Project(project)).await else {
                 return HomeReply::NotYet;
             };
             self.tag_here(peer, project, tagging).await.unwrap_or_else(|error| match error {
@@ -280,7 +280,7 @@ mod tests {
         for _ in 0..100 {
             running.extend(shares.take(site, Tenant::User(1)).await);
         }
-        assert_eq!(running.len(), FROM_SITE.places_each);
+        assert_eq!(running.len(), FROM_SITE.slots_each);
         assert!(shares.take(site, Tenant::User(2)).await.is_some());
         assert!(shares.take(NodeKey([2; 32]), Tenant::User(1)).await.is_some());
     }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::workers::breathe;
+use base::workers::yield_now;
 use cache::{ProxiedRepository, listed_platforms, select_children};
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
 use storage::error::InternalError;
@@ -208,7 +208,7 @@ impl Content {
         name: &RepositoryName,
         index: &Digest,
     ) -> Result<Vec<(String, Digest)>, ArtifactError> {
-        let Some(stored) = self.stored_manifest(name, self.cache.place(name).as_ref(), index).await? else {
+        let Some(stored) = self.stored_manifest(name, self.cache.proxied(name).as_ref(), index).await? else {
             return Ok(Vec::new());
         };
         let listed = self.transfers.parse_in_turn(name, stored.bytes, |bytes| listed_platforms(bytes)).await;
@@ -224,7 +224,7 @@ impl Content {
     ) -> Result<ImageParts, ArtifactError> {
         let (mut found, mut manifests, mut blobs) = (ImageParts::default(), BTreeSet::new(), BTreeSet::new());
         let (mut own, mut accessories) = (vec![image], Vec::new());
-        let (cache, mut matched) = (self.cache.place(name), None::<Vec<_>>);
+        let (cache, mut matched) = (self.cache.proxied(name), None::<Vec<_>>);
         while let Some((digest, is_accessory)) =
             own.pop().map(|digest| (digest, false)).or_else(|| Some((accessories.pop()?, true)))
         {
@@ -234,7 +234,7 @@ impl Content {
             if manifests.len() > MAX_MANIFESTS {
                 return Err(ArtifactError::TooMany { what: "manifests", most: MAX_MANIFESTS });
             }
-            breathe().await;
+            yield_now().await;
             let choice = (!is_accessory && !platforms.is_empty()).then(|| (platforms.clone(), purpose));
             let Some(contents) = self.contents_of(name, cache.as_ref(), digest, choice).await? else {
                 found.unpushed.push(digest);

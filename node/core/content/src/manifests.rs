@@ -131,7 +131,7 @@ impl Content {
     pub async fn publish_with_parts(&self, publish: PublishManifest) -> Result<(), ManifestError> {
         let published = self.publish(publish.clone()).await;
         if let Err(ManifestError::Missing { blobs, children }) = &published
-            && Box::pin(self.bring(&publish.repository, blobs, children)).await?
+            && Box::pin(self.fetch(&publish.repository, blobs, children)).await?
         {
             return self.publish(publish).await;
         }
@@ -139,7 +139,7 @@ impl Content {
     }
 
     /// Fetches a manifest's blobs and children from other sites. Returns whether all of them are now here.
-    pub(super) async fn bring(
+    pub(super) async fn fetch(
         &self,
         repository: &RepositoryName,
         blobs: &[Digest],

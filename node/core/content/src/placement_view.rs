@@ -130,7 +130,7 @@ impl Content {
     async fn absent_sites(&self, me: &NodeKey) -> BTreeSet<NodeKey> {
         let Some(member) = self.site.member() else { return BTreeSet::new() };
         let Some(picture) = member.picture().await else { return BTreeSet::new() };
-        let seconds = self.model.read(|book| book.configured_number("replication_grace_seconds"));
+        let seconds = self.model.read(|snapshot| snapshot.configured_number("replication_grace_seconds"));
         let grace = Duration::from_secs(seconds.unwrap_or(REPLICATION_GRACE).unsigned_abs());
         let now = self.clock.monotonic();
         let mut unseen = self.unseen_sites.0.lock();

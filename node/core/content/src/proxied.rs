@@ -1,7 +1,7 @@
 //! Client reads, served from pushed content or, in a proxy project, from its upstreams.
 
 use auth::policy::{Permit, PullRight};
-use base::workers::slot_pools::wait_aside;
+use base::workers::slot_pools::without_slot;
 use cache::{CacheError, CachedBlob, ProxiedRepository, Served};
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
 use storage::error::InternalError;
@@ -18,27 +18,27 @@ impl Content {
     pub async fn read_manifest_in(
         &self,
         permit: &Permit<PullRight>,
-        place: Option<ProxiedRepository>,
+        proxied: Option<ProxiedRepository>,
         reference: &Reference,
         head: bool,
     ) -> Result<Served, ManifestError> {
-        let Some(place) = place else {
+        let Some(proxied) = proxied else {
             return Ok(self.manifest(permit, reference).await?.into());
         };
         // Content pushed before the project became a proxy takes precedence.
-        for name in place.repositories() {
+        for name in proxied.repositories() {
             if let Some(own) = self.pushed_manifest(name, reference).await? {
                 return self.if_permitted(permit, own.into()).await?.ok_or(ManifestError::Unknown);
             }
         }
-        let asked = wait_aside(Box::pin(self.cache.manifest(&place, reference, head)));
+        let asked = without_slot(Box::pin(self.cache.manifest(&proxied, reference, head)));
         Ok(Box::pin(asked).await.map_err(|full| FetchError::Unreachable(full.to_string()))??)
     }
 
     /// Refuses a blob of a repository that the project's patterns exclude, unless a manifest that was pushed here needs it.
-    pub(super) async fn check_taken(&self, place: &ProxiedRepository, digest: &Digest) -> Result<(), BlobError> {
-        let Err(excluded) = place.taken() else { return Ok(()) };
-        for name in place.repositories() {
+    pub(super) async fn check_included(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<(), BlobError> {
+        let Err(excluded) = proxied.taken() else { return Ok(()) };
+        for name in proxied.repositories() {
             if self.store.meta().pinned_by(name, digest).await.map_err(InternalError::from)?.is_some() {
                 return Ok(());
             }
@@ -47,12 +47,12 @@ impl Content {
     }
 
     /// Opens a blob of a proxy project: from this disk, from another site, or from the upstream.
-    pub async fn mirrored_blob(&self, place: &ProxiedRepository, digest: &Digest) -> Result<ReadableBlob, BlobError> {
-        self.check_taken(place, digest).await?;
-        for name in place.repositories() {
+    pub async fn cached_blob(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<ReadableBlob, BlobError> {
+        self.check_included(proxied, digest).await?;
+        for name in proxied.repositories() {
             match self.open_blob_of(name, digest).await {
                 Ok(open) => {
-                    self.cache.hit(place, digest, open.size);
+                    self.cache.hit(proxied, digest, open.size);
                     return Ok(ReadableBlob::Cached(open));
                 }
                 Err(BlobError::Unknown | BlobError::Damaged) => {}
@@ -60,48 +60,44 @@ impl Content {
             }
         }
         // Content pushed at another site before the project became a proxy.
-        for name in place.repositories() {
+        for name in proxied.repositories() {
             if let Some(wanted) = self.transfers.wanted(name, digest).await?
                 && let Ok(coming) = Box::pin(self.transfers.from_sites(wanted)).await
             {
                 return Ok(ReadableBlob::Coming(coming));
             }
         }
-        match self.cache.blob(place, digest).await {
-            Ok(CachedBlob::Linked) => Ok(ReadableBlob::Cached(self.open_blob_of(&place.repository, digest).await?)),
+        match self.cache.blob(proxied, digest).await {
+            Ok(CachedBlob::Linked) => Ok(ReadableBlob::Cached(self.open_blob_of(&proxied.repository, digest).await?)),
             Ok(CachedBlob::Coming(follower)) => Ok(ReadableBlob::Coming(follower)),
             Err(error) => Err(error.into()),
         }
     }
 
-    pub(super) fn mirrored_size(&self, repository: &RepositoryName, digest: &Digest) -> Option<Blob> {
-        let place = self.cache.place(repository).filter(|place| place.taken().is_ok())?;
-        Some(Blob { digest: *digest, size: self.cache.size(&place, digest)? })
+    pub(super) fn cached_size(&self, repository: &RepositoryName, digest: &Digest) -> Option<Blob> {
+        let proxied = self.cache.proxied(repository).filter(|proxied| proxied.taken().is_ok())?;
+        Some(Blob { digest: *digest, size: self.cache.size(&proxied, digest)? })
     }
 
     /// Lists the tags of a proxied repository; `None` if it is not proxied.
-    pub async fn mirrored_tags(
-        &self,
-        permit: &Permit<PullRight>,
-        page: &Page,
-    ) -> Option<Result<Listing<Tag>, TagError>> {
-        let place = self.proxied_for(permit)?;
-        Some(match self.cache.tags(&place, page).await {
+    pub async fn cached_tags(&self, permit: &Permit<PullRight>, page: &Page) -> Option<Result<Listing<Tag>, TagError>> {
+        let proxied = self.proxied_for(permit)?;
+        Some(match self.cache.tags(&proxied, page).await {
             Ok(listing) => listing.ok_or(TagError::UnknownRepository),
             Err(error) => Err(error.into()),
         })
     }
 
     /// Lists the referrers of an upstream manifest; `None` if the repository is not proxied.
-    pub async fn mirrored_referrers(
+    pub async fn cached_referrers(
         &self,
         permit: &Permit<PullRight>,
         subject: &Digest,
         artifact_type: Option<&MediaType>,
         page: &Page,
     ) -> Option<Result<Listing<Referrer>, CacheError>> {
-        let place = self.proxied_for(permit)?;
-        let all = match self.cache.referrers(&place, subject).await {
+        let proxied = self.proxied_for(permit)?;
+        let all = match self.cache.referrers(&proxied, subject).await {
             Ok(all) => all,
             Err(CacheError::Absent(_) | CacheError::NotTaken(_) | CacheError::Pinned) => Vec::new(),
             // A client would trust an empty list, and mistake an unreachable signature for a missing one.

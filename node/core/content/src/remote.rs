@@ -1,6 +1,6 @@
 //! Reads of manifests whose bytes may be stored only at other sites.
 
-use base::workers::slot_pools::wait_aside;
+use base::workers::slot_pools::without_slot;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
 use storage::error::InternalError;
 use storage::meta::StoredManifest;
@@ -31,7 +31,7 @@ impl Content {
         }
         // Also finds a manifest that was stored just now.
         let Some(listed) = meta.artifact(name, reference).await.map_err(InternalError::from)? else { return Ok(None) };
-        wait_aside(Box::pin(self.transfers.manifest(name, &listed.digest)))
+        without_slot(Box::pin(self.transfers.manifest(name, &listed.digest)))
             .await
             .map_err(|_| manifests_unavailable())??;
         Ok(meta.manifest(name, &Reference::Digest(listed.digest)).await.map_err(InternalError::from)?)

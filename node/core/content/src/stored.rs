@@ -16,26 +16,26 @@ pub const MAX_CONFIG: u64 = 256 * 1024;
 
 impl Content {
     /// The proxied repository of a permit, for reads that do not count as a use of the cache.
-    pub fn place_for_look(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
-        let mut place = self.proxied_for(permit)?;
-        place.is_look = true;
-        Some(place)
+    pub fn proxied_uncounted(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
+        let mut proxied = self.proxied_for(permit)?;
+        proxied.is_uncounted = true;
+        Some(proxied)
     }
 
     /// The manifest that a pull would get.
-    pub async fn manifest_for_look(
+    pub async fn manifest_uncounted(
         &self,
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<StoredManifest, ManifestError> {
-        let served = self.read_manifest_in(permit, self.place_for_look(permit), reference, false).await?;
+        let served = self.read_manifest_in(permit, self.proxied_uncounted(permit), reference, false).await?;
         let CachedManifest::Here(stored) = served.found else { return Err(ManifestError::Unknown) };
         Ok(stored)
     }
 
     /// The names under which the content of a repository may be stored.
     pub fn names_of(&self, name: &RepositoryName) -> Vec<RepositoryName> {
-        self.cache.place(name).map_or_else(|| vec![name.clone()], |place| place.repositories().cloned().collect())
+        self.cache.proxied(name).map_or_else(|| vec![name.clone()], |proxied| proxied.repositories().cloned().collect())
     }
 
     /// Whether an undamaged blob is on this disk under one of these names.
@@ -51,9 +51,9 @@ impl Content {
     /// Returns the permit's repository if it is in a proxy project. Upstream requests are charged to the holder's
     /// tenant.
     pub fn proxied_for(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
-        let mut place = self.cache.place(permit.repository())?;
-        place.party = self.projects.party_of(permit.holder(), permit.actor().via.address);
-        Some(place)
+        let mut proxied = self.cache.proxied(permit.repository())?;
+        proxied.tenant = self.projects.tenant_of(permit.holder(), permit.actor().via.address);
+        Some(proxied)
     }
 
     /// Returns a value just read by the permit's name, unless that name has passed to another project. The store learns
@@ -65,12 +65,12 @@ impl Content {
 
     /// Looks up a cached image by reference.
     pub fn cached_image(&self, name: &RepositoryName, reference: &Reference) -> Option<Image> {
-        if self.stands_for_others(&name.project()) { self.cache.image(name, reference) } else { None }
+        if self.is_proxy_project(&name.project()) { self.cache.image(name, reference) } else { None }
     }
 
     /// Whether a project is a proxy cache.
-    pub fn stands_for_others(&self, project: &ProjectName) -> bool {
-        self.model.read(|book| book.stands_for_others(project))
+    pub fn is_proxy_project(&self, project: &ProjectName) -> bool {
+        self.model.read(|snapshot| snapshot.is_proxy_project(project))
     }
 
     /// Reads a config of this repository, unless it is quarantined or the project's patterns exclude it.

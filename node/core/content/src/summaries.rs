@@ -55,10 +55,10 @@ mod tests {
     #[test]
     fn no_site_host_or_path_is_named() {
         let fetches = || [FetchError::Unreachable, FetchError::Wrong, FetchError::Unkept].map(|of| of("SECRET".into()));
-        let mirror = || CacheError::Here("SECRET".into());
+        let cache = || CacheError::Here("SECRET".into());
         let blobs = fetches().into_iter().map(BlobError::Fetch).chain(fetches().map(BlobError::SiteAway));
-        let mut said: Vec<_> = blobs.chain([mirror().into()]).map(|error| error.summary()).collect();
-        said.extend(fetches().into_iter().map(ManifestError::Fetch).chain([mirror().into()]).map(|it| it.summary()));
+        let mut said: Vec<_> = blobs.chain([cache().into()]).map(|error| error.summary()).collect();
+        said.extend(fetches().into_iter().map(ManifestError::Fetch).chain([cache().into()]).map(|it| it.summary()));
         assert!(said.iter().all(|text| !text.contains("SECRET")), "{said:?}");
     }
 }

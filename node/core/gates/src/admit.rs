@@ -86,7 +86,7 @@ impl Gates {
 
     pub(super) fn standing(&self, at: &GuardedRepository, holder: PrincipalKind) -> GateExemption {
         const PUSH: Permission = Permission::new(Resource::Repository, Verb::Push);
-        let may_push = |book: &_| rights::allows(book, holder, PUSH, AccessTarget::Repository(&at.repository));
+        let may_push = |snapshot: &_| rights::allows(snapshot, holder, PUSH, AccessTarget::Repository(&at.repository));
         match holder {
             PrincipalKind::Operator => GateExemption::Scanner,
             // Nobody can push to a proxy cache.
@@ -115,9 +115,9 @@ impl Gates {
         };
         let Some(_share) = reserve(stored.bytes.len() as u64) else { return Ok(false) };
         let facts = self.facts(&at, &stored.digest, Some(stored)).await?.ok_or(ManifestError::Unknown)?;
-        let objections = self.judge(&at, &facts, Question::Pull).await?;
+        let objections = self.evaluate(&at, &facts, Question::Pull).await?;
         if objections.is_empty() {
-            self.note_witness(&at, &facts);
+            self.record_witness(&at, &facts);
             return Ok(true);
         }
         let part = if permit.may_be_to_run() { Part::ManifestToRun } else { Part::Manifest };
@@ -134,14 +134,14 @@ impl Gates {
         stored: &StoredManifest,
     ) -> Result<(), ManifestError> {
         let Some(rules) = self.guarding_rules(scope) else { return Ok(()) };
-        let at = GuardedRepository::new(rules, repository, self.cache.place(repository));
+        let at = GuardedRepository::new(rules, repository, self.cache.proxied(repository));
         let facts = self.facts(&at, &stored.digest, Some(stored)).await?.ok_or(ManifestError::Unknown)?;
-        let objections = self.judge(&at, &facts, Question::Pull).await?;
+        let objections = self.evaluate(&at, &facts, Question::Pull).await?;
         let standing = self.standing(&at, holder);
         if facts.class == ContentClass::Evidence || (facts.class == ContentClass::Artifact && facts.is_runnable) {
             // It needs no verdict, so its blobs are evaluated as at a pull.
             for blob in &facts.blobs {
-                Box::pin(self.judge_blob(&at, standing, blob)).await?;
+                Box::pin(self.evaluate_blob(&at, standing, blob)).await?;
             }
         }
         self.decide(&at, stored, (standing, Part::Layers), (facts, objections)).await.map(drop)
@@ -173,14 +173,14 @@ impl Gates {
                 break;
             }
             facts = self.facts(at, &stored.digest, Some(stored)).await?.ok_or(ManifestError::Unknown)?;
-            objections = self.judge(at, &facts, Question::Pull).await?;
+            objections = self.evaluate(at, &facts, Question::Pull).await?;
         }
         if objections.iter().any(|objection| standing.is_bound(at, objection, part)) {
             objections.retain(|objection| standing.is_bound(at, objection, part));
             return Err(self.refusal(at, &facts, &objections).into());
         }
         if objections.iter().all(|objection| !objection.refuses) {
-            self.note_witness(at, &facts);
+            self.record_witness(at, &facts);
         }
         Ok(objections.first().map(|first| {
             let sentence = content::sentence(&format::objection(at, &facts, first, self.clock.now()));
@@ -194,13 +194,13 @@ impl Gates {
 
     /// Fetches the signatures that are not here yet. Usually they arrived before the pull.
     pub(super) async fn try_evidence(&self, at: &GuardedRepository, facts: &ManifestFacts, wait: Duration) {
-        let bring = async {
+        let fetch = async {
             if let Some(place) = &at.proxy {
                 for subject in &facts.digests {
-                    self.bring_from_upstream(at, place, subject).await;
+                    self.fetch_from_upstream(at, place, subject).await;
                 }
             }
-            if let Err(why) = self.bring_from_sites(at, &facts.attachments).await {
+            if let Err(why) = self.fetch_from_sites(at, &facts.attachments).await {
                 tracing::debug!(repository = %at.repository, %why, "signatures could not be fetched");
             }
         };
@@ -208,12 +208,12 @@ impl Gates {
         if is_missing || (at.proxy.is_some() && at.rules.reads_signatures()) {
             let bounded = async {
                 tokio::select! {
-                    () = Box::pin(bring) => {}
+                    () = Box::pin(fetch) => {}
                     () = self.clock.sleep(wait) => {}
                 }
             };
             // If too many requests are waiting, the signatures stay missing.
-            let _ = base::workers::slot_pools::wait_aside(Box::pin(bounded)).await;
+            let _ = base::workers::slot_pools::without_slot(Box::pin(bounded)).await;
         }
     }
 
@@ -258,7 +258,7 @@ impl Gates {
         Err(Self::bare_refusal(digest, "denied", message, advice))
     }
 
-    fn note_witness(&self, at: &GuardedRepository, facts: &ManifestFacts) {
+    fn record_witness(&self, at: &GuardedRepository, facts: &ManifestFacts) {
         if at.opens_any_blob(facts.class) && !facts.is_noted.swap(true, Ordering::Relaxed) {
             let hints = &self.state.hints;
             for blob in facts.blobs.iter().take(MAX_NAMING) {
@@ -281,7 +281,7 @@ impl Gates {
         {
             return Ok(());
         }
-        let refusal = match Box::pin(self.judge_blob(&at, self.standing(&at, permit.exempt_as()), blob)).await {
+        let refusal = match Box::pin(self.evaluate_blob(&at, self.standing(&at, permit.exempt_as()), blob)).await {
             Err(ManifestError::Refused(refusal)) => refusal,
             outcome => return outcome.map_err(of_blob),
         };
@@ -293,7 +293,7 @@ impl Gates {
         Err(refusal.into())
     }
 
-    async fn judge_blob(
+    async fn evaluate_blob(
         &self,
         at: &GuardedRepository,
         standing: GateExemption,
@@ -314,14 +314,14 @@ impl Gates {
         let (mut refusal, mut is_evidence, mut could_run) = (None, false, manifests.len() >= MAX_NAMING);
         let (mut is_of_artifact, mut is_of_refused_image) = (false, false);
         for manifest in manifests {
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
             let Some(facts) = self.facts(at, &manifest, None).await? else {
                 refusal = refusal.or(Self::check_denial(at, &manifest).err());
                 continue;
             };
             let mut objections = facts.objections(&at.rules, Question::Pull, self.clock.now());
             if objections.iter().all(|objection| !objection.refuses) {
-                self.note_witness(at, &facts);
+                self.record_witness(at, &facts);
             }
             objections.retain(|objection| standing.is_bound(at, objection, Part::Layers));
             match (objections.is_empty(), facts.class) {
@@ -373,7 +373,7 @@ impl Gates {
                 self.transfers.whole_blob(&at.repository, blob).await?;
                 return self.content.open_blob_of(&at.repository, blob).await;
             };
-            match self.content.mirrored_blob(place, blob).await? {
+            match self.content.cached_blob(place, blob).await? {
                 ReadableBlob::Here(open) | ReadableBlob::Cached(open) => Ok(open),
                 ReadableBlob::Coming(download) => Ok(download.whole().await?),
             }

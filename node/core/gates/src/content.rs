@@ -150,7 +150,7 @@ impl Gates {
     ) -> Result<Option<Manifest>, ManifestError> {
         let reference = Reference::Digest(*digest);
         let mut stored = self.store.meta().manifest(repository, &reference).await.map_err(InternalError::from)?;
-        if stored.is_none() && self.cache.place(repository).is_some() {
+        if stored.is_none() && self.cache.proxied(repository).is_some() {
             stored = self.cache.shown(repository, digest).await?.map(|shown| shown.manifest);
         }
         let Some(stored) = stored else { return Ok(None) };
@@ -161,7 +161,7 @@ impl Gates {
 
     /// The name that records use for a repository. In a proxy cache one repository may have two names.
     pub fn recorded_name(&self, repository: &RepositoryName) -> RepositoryName {
-        self.cache.place(repository).map_or_else(|| repository.clone(), |place| place.repository)
+        self.cache.proxied(repository).map_or_else(|| repository.clone(), |proxied| proxied.repository)
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::security::DeniedDigest;
-use auth::policy::{AdminPermit, still_administers};
+use auth::policy::{AdminPermit, recheck_admin_permit};
 use cache::read as read_untyped_manifest;
 use content::ManifestError;
 use model::{ModelError, ModelTransaction};
@@ -48,7 +48,7 @@ impl Gates {
                 if images.len() + seen.len() + left.len() > MAX_BLOBS || !seen.insert(digest) {
                     continue;
                 }
-                base::workers::breathe().await;
+                base::workers::yield_now().await;
                 let Some(bytes) = self.store.read_whole(&digest, MAX_BYTES as u64, &self.scope).await? else {
                     continue;
                 };
@@ -66,13 +66,13 @@ impl Gates {
 
     /// Whether a digest is denied.
     pub fn is_denied(&self, digest: &Digest) -> bool {
-        self.model.read(|book| book.security().denied().contains_key(digest))
+        self.model.read(|snapshot| snapshot.security().denied().contains_key(digest))
     }
 
     /// The denied digests, in their order.
     #[must_use]
     pub fn denied_digests(&self, _permit: &AdminPermit) -> Vec<DeniedDigest> {
-        let denied = self.model.read(|book| Arc::clone(book.security().denied()));
+        let denied = self.model.read(|snapshot| Arc::clone(snapshot.security().denied()));
         let show = |(digest, reason): (&Digest, &Arc<str>)| DeniedDigest {
             digest: digest.to_string(),
             reason: reason.to_string(),
@@ -91,7 +91,7 @@ impl Gates {
         request: &Arc<str>,
     ) -> Result<(), ModelError> {
         let decide = |draft: &mut ModelTransaction<'_>| {
-            still_administers(draft.book, permit)?;
+            recheck_admin_permit(draft.snapshot, permit)?;
             draft.deny(digest, reason)
         };
         self.model.change(&self.audit.act(permit.actor(), request), decide).await

@@ -181,7 +181,7 @@ impl ManifestFacts {
 
 impl Gates {
     /// The objections to a manifest, and to its platforms if it is an index. Those that refuse come first.
-    pub(super) async fn judge(
+    pub(super) async fn evaluate(
         &self,
         at: &GuardedRepository,
         facts: &ManifestFacts,
@@ -238,7 +238,7 @@ impl Gates {
         let (mut all, mut next) = (index.children.clone(), 0);
         while let Some(child) = all.get(next).copied().filter(|_| next < MAX_CHILDREN) {
             next += 1;
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
             let Some(facts) = self.facts(at, &child, None).await? else { continue };
             all.extend(facts.children.iter().take(MAX_CHILDREN.saturating_sub(all.len())));
             for objection in facts.objections(&at.rules, question, self.clock.now()) {

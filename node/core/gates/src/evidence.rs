@@ -60,7 +60,7 @@ impl Gates {
     ) -> Result<Vec<Attachment>, ManifestError> {
         let (mut found, mut envelopes, mut weight) = (Vec::new(), 0, 0);
         for manifest in self.attachment_digests(at, subject).await? {
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
             let checked = self.checked_manifest(at, &manifest, subject).await?;
             let count = checked.as_ref().map_or(1, |checked| checked.envelopes.len());
             weight += checked.as_ref().map_or(0, |checked| checked.weight);
@@ -76,7 +76,7 @@ impl Gates {
     }
 
     /// Fetches attachments that are at other sites, if this site has a link. Each step waits a few seconds at most.
-    pub(super) async fn bring_from_sites(
+    pub(super) async fn fetch_from_sites(
         &self,
         at: &GuardedRepository,
         attachments: &[Attachment],
@@ -86,7 +86,7 @@ impl Gates {
         self.content.fetch_for_page(&at.repository, &missing).await?;
         for digest in &missing {
             for (envelope, size) in self.needed_envelopes(at, digest).await?.unwrap_or_default().iter() {
-                base::workers::breathe().await;
+                base::workers::yield_now().await;
                 self.transfers.try_small_blob(&at.repository, envelope, *size).await;
             }
         }
@@ -95,10 +95,10 @@ impl Gates {
 
     /// Fetches the attachments of a cached image, unless that was tried recently. While the upstream is unreachable,
     /// its last responses come from the cache.
-    pub(super) async fn bring_from_upstream(
+    pub(super) async fn fetch_from_upstream(
         &self,
         at: &GuardedRepository,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         subject: &Digest,
     ) {
         let (key, now) = ((at.rules.scope, at.repository.clone(), *subject), self.clock.monotonic());
@@ -112,7 +112,7 @@ impl Gates {
             .filter_map(|suffix| format!("{}{suffix}", subject.to_string().replace(':', "-")).parse().ok())
             .map(Reference::Tag)
             .collect();
-        match self.cache.referrers(place, subject).await {
+        match self.cache.referrers(proxied, subject).await {
             Ok(mut referrers) => {
                 // Signatures first: SBOMs and reports may be many.
                 referrers.sort_by_key(|it| !it.artifact_type.as_ref().is_some_and(is_signature_type));
@@ -121,7 +121,7 @@ impl Gates {
             Err(_) => is_whole = false,
         }
         for reference in &references {
-            match self.cache_attachment(at, place, reference).await {
+            match self.cache_attachment(at, proxied, reference).await {
                 Ok(digest) => listed.extend(digest),
                 Err(BlobError::Mirror(CacheError::Absent(_))) => {}
                 Err(why) => {
@@ -144,15 +144,15 @@ impl Gates {
     async fn cache_attachment(
         &self,
         at: &GuardedRepository,
-        place: &ProxiedRepository,
+        proxied: &ProxiedRepository,
         reference: &Reference,
     ) -> Result<Option<Digest>, BlobError> {
-        let CachedManifest::Here(stored) = self.cache.manifest(place, reference, false).await?.found else {
+        let CachedManifest::Here(stored) = self.cache.manifest(proxied, reference, false).await?.found else {
             return Ok(None);
         };
         let Ok(Some(manifest)) = self.manifest_here(&at.repository, &stored.digest).await else { return Ok(None) };
         for layer in envelopes_to_read(&manifest, &at.rules) {
-            if let ReadableBlob::Coming(download) = Box::pin(self.content.mirrored_blob(place, &layer.digest)).await? {
+            if let ReadableBlob::Coming(download) = Box::pin(self.content.cached_blob(proxied, &layer.digest)).await? {
                 download.whole().await?;
             }
         }

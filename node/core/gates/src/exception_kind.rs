@@ -186,7 +186,7 @@ impl GovernedResource for ExceptionKind {
 
     fn check(context: &ItemContext<'_>, old: Option<&GateException>, new: &GateException) -> Result<(), ModelError> {
         check_repositories(context, &new.repository)?;
-        let all = <GateException as model::StoredItem>::all(context.book, context.scope);
+        let all = <GateException as model::StoredItem>::all(context.snapshot, context.scope);
         let others = all.iter().filter(|other| old.is_none_or(|old| old.id != other.id));
         resources::check_wildcards("exceptions", 4096, others.chain([new]).map(|exception| &exception.repository))?;
         if new.floor && !context.is_administrator && old != Some(new) {

@@ -15,7 +15,7 @@ impl Gates {
     #[must_use]
     pub fn has_enforced_gate(&self, scope: ScopeId, repository: &RepositoryName) -> bool {
         let at =
-            self.guarding_rules(scope).map(|it| GuardedRepository::new(it, repository, self.cache.place(repository)));
+            self.guarding_rules(scope).map(|it| GuardedRepository::new(it, repository, self.cache.proxied(repository)));
         at.is_some_and(|at| at.is_enforced())
     }
 

@@ -35,7 +35,7 @@ pub(super) struct GuardedRepository {
 
 impl GuardedRepository {
     pub(super) fn new(rules: Arc<ProjectRules>, repository: &RepositoryName, proxy: Option<ProxiedRepository>) -> Self {
-        let repository = proxy.as_ref().map_or(repository, |place| &place.repository).clone();
+        let repository = proxy.as_ref().map_or(repository, |proxied| &proxied.repository).clone();
         Self { rules, repository, proxy }
     }
 
@@ -152,8 +152,8 @@ impl Gates {
         let (is_runnable, unscannable) = (is_runnable(&manifest), why_unscannable(&manifest));
         drop(manifest);
         let gates: Vec<_> = if class == ContentClass::Evidence { Vec::new() } else { at.gates().collect() };
-        let is_judged = with_signatures || !gates.is_empty();
-        let (digests, claimed) = self.indexes_above(at, digest, is_judged).await?;
+        let is_evaluated = with_signatures || !gates.is_empty();
+        let (digests, claimed) = self.indexes_above(at, digest, is_evaluated).await?;
         let denied = claimed.iter().chain(&blobs).find(|one| rules.denied.contains_key(one)).copied();
         let mut attachments = Vec::new();
         if with_signatures && class != ContentClass::Evidence {
@@ -203,7 +203,7 @@ impl Gates {
                     let index = self.manifest_here(&at.repository, &parent).await?;
                     let names_it = index.is_some_and(|index| index.children().iter().any(|it| it.digest == child));
                     proven.extend(names_it.then_some(parent));
-                    base::workers::breathe().await;
+                    base::workers::yield_now().await;
                 }
                 if !claimed.contains(&parent) {
                     claimed.push(parent);

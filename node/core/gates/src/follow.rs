@@ -46,10 +46,10 @@ struct Progress {
 
 /// A hash that changes with the trust entries of a scope. It copies nothing, because it runs for every project at each
 /// change.
-fn versions_of_signers(book: &ModelSnapshot, scope: Option<ScopeId>) -> u64 {
+fn versions_of_signers(snapshot: &ModelSnapshot, scope: Option<ScopeId>) -> u64 {
     let mut hasher = DefaultHasher::new();
-    for id in book.items().ids(RecordKind::TRUST_ENTRY, scope) {
-        if let Some(Value::TrustEntry(entry)) = book.items().get(RecordKind::TRUST_ENTRY, scope, id) {
+    for id in snapshot.items().ids(RecordKind::TRUST_ENTRY, scope) {
+        if let Some(Value::TrustEntry(entry)) = snapshot.items().get(RecordKind::TRUST_ENTRY, scope, id) {
             (id, entry.updated).hash(&mut hasher);
         }
     }
@@ -114,12 +114,12 @@ impl Gates {
 
     /// Starts over if a project's signers have changed.
     fn notice_signers(&self, progress: &mut Progress) {
-        let changed = self.model.read(|book| {
-            let projects = book.projects().filter(|project| needs_signatures(book, project));
-            let of_mesh = versions_of_signers(book, None);
+        let changed = self.model.read(|snapshot| {
+            let projects = snapshot.projects().filter(|project| needs_signatures(snapshot, project));
+            let of_mesh = versions_of_signers(snapshot, None);
             let versions =
-                projects.map(|project| (project.scope, (of_mesh, versions_of_signers(book, Some(project.scope)))));
-            (book.last() != progress.signers.0).then(|| (book.last(), versions.collect::<BTreeMap<_, _>>()))
+                projects.map(|project| (project.scope, (of_mesh, versions_of_signers(snapshot, Some(project.scope)))));
+            (snapshot.last() != progress.signers.0).then(|| (snapshot.last(), versions.collect::<BTreeMap<_, _>>()))
         });
         let Some((version, now)) = changed else { return };
         let known: BTreeSet<_> = progress.signers.1.values().collect();
@@ -163,7 +163,7 @@ impl Gates {
             }
             self.check_images(images, progress).await;
             progress.place = place;
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
         let (now, pause) = (self.clock.monotonic(), RETRY * (1 + progress.failures.min(11)));
         if now.saturating_sub(progress.retried) >= pause {
@@ -180,7 +180,7 @@ impl Gates {
 
     async fn check_images(&self, images: BTreeSet<SignedImage>, progress: &mut Progress) {
         for image in images {
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
             let checked = self.check_image(&image).await;
             if checked
                 .inspect_err(|why| tracing::debug!(%why, "a signature could not be checked"))
@@ -204,7 +204,7 @@ impl Gates {
         let at = GuardedRepository::new(rules, repository, None);
         let mut attachments = self.attachments(&at, subject).await?;
         if attachments.iter().any(|attachment| attachment.checked.is_none()) {
-            self.bring_from_sites(&at, &attachments).await?;
+            self.fetch_from_sites(&at, &attachments).await?;
             attachments = self.attachments(&at, subject).await?;
         }
         Ok(attachments.iter().all(|attachment| attachment.checked.is_some()))

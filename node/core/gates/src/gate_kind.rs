@@ -248,7 +248,7 @@ impl GovernedResource for GateKind {
 
     fn check(context: &ItemContext<'_>, old: Option<&PullGate>, new: &PullGate) -> Result<(), ModelError> {
         new.repositories.iter().try_for_each(|pattern| check_repositories(context, pattern))?;
-        let all = PullGate::all(context.book, context.scope);
+        let all = PullGate::all(context.snapshot, context.scope);
         let others = all.iter().filter(|gate| old.is_none_or(|old| old.id != gate.id));
         resources::check_wildcards("gates", 1024, others.chain([new]).flat_map(|gate| &gate.repositories))?;
         let mesh = context.site;
@@ -256,8 +256,8 @@ impl GovernedResource for GateKind {
         if let Some(site) = added.find(|site| **site != mesh.name() && mesh.node_let_in(site).is_none()) {
             return Err(invalid(format!("scanned_at: no site is called {site:?}: see `portolan mesh sites`")));
         }
-        let mut entries = TrustEntry::all(context.book, None);
-        entries.extend(context.scope.into_iter().flat_map(|scope| TrustEntry::all(context.book, Some(scope))));
+        let mut entries = TrustEntry::all(context.snapshot, None);
+        entries.extend(context.scope.into_iter().flat_map(|scope| TrustEntry::all(context.snapshot, Some(scope))));
         for name in new.signed.iter().filter(|name| old.is_none_or(|old| !old.signed.contains(*name))) {
             if !entries.iter().any(|entry| entry.name == *name && entry.purposes.contains(&TrustPurpose::Image)) {
                 return Err(invalid(format!(

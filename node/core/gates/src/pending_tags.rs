@@ -62,7 +62,7 @@ impl Gates {
         digest: &Digest,
     ) -> Result<Option<(Arc<ManifestFacts>, Vec<Objection>)>, ManifestError> {
         let Some(facts) = self.facts(at, digest, None).await? else { return Ok(None) };
-        let mut objections = self.judge(at, &facts, Question::Whole).await?;
+        let mut objections = self.evaluate(at, &facts, Question::Whole).await?;
         objections.retain(|objection| match &objection.cause {
             Cause::Denied(_) => true,
             Cause::Gate(_, GateObjection::InGrace(..)) | Cause::Unverified(_) => false,
@@ -106,8 +106,9 @@ impl Gates {
         if is_evidence || is_list_of_referrers || !topics.iter().all(|topic| self.model.may_state(topic)) {
             return self.content.publish_with_parts(publish).await.map(|()| false);
         }
-        let waiting = |tag: &Tag| self.model.read(|book| book.security().held_tag(&scope, repository, tag).is_some());
-        let count = self.model.read(|book| book.security().held_tags(&scope).count());
+        let waiting =
+            |tag: &Tag| self.model.read(|snapshot| snapshot.security().held_tag(&scope, repository, tag).is_some());
+        let count = self.model.read(|snapshot| snapshot.security().held_tags(&scope).count());
         let passes = |found: Option<(_, Vec<_>)>| found.is_some_and(|(_, obstacles)| obstacles.is_empty());
         let mut passes_now = passes(self.obstacles(at, &digest).await?);
         if !passes_now {
@@ -141,16 +142,19 @@ impl Gates {
     /// Whether a tag of the permit's repository waits for an image.
     #[must_use]
     pub fn is_tag_held(&self, permit: &Permit<PullRight>, tag: &Tag) -> bool {
-        let is_held =
-            |scope| self.model.read(|book| book.security().held_tag(&scope, permit.repository(), tag).is_some());
+        let is_held = |scope| {
+            self.model.read(|snapshot| snapshot.security().held_tag(&scope, permit.repository(), tag).is_some())
+        };
         permit.project().is_some_and(is_held)
     }
 
     /// Whether a tag waits for this image.
     pub fn is_awaited(&self, repository: &RepositoryName, digest: &Digest) -> bool {
-        self.model.read(|book| {
-            let mut held =
-                book.project(&repository.project()).into_iter().flat_map(|it| book.security().held_tags(&it.scope));
+        self.model.read(|snapshot| {
+            let mut held = snapshot
+                .project(&repository.project())
+                .into_iter()
+                .flat_map(|it| snapshot.security().held_tags(&it.scope));
             let now = self.clock.now();
             held.any(|((name, _), held)| {
                 name == repository && held.digest == Some(*digest) && now.since(held.pushed) < LONGEST_WAIT
@@ -160,15 +164,16 @@ impl Gates {
 
     /// Sets the tags that were pushed at this site and whose images pass now. Returns whether any still waits.
     pub async fn promote_held_tags(&self, only: Option<&RepositoryName>) -> bool {
-        let mut waiting: Vec<_> = self.model.read(|book| {
-            let scopes = book.security().projects_with_held_tags().filter(|scope| book.project_of(scope).is_some());
-            let held = scopes.flat_map(|scope| book.security().held_tags(&scope).map(move |held| (scope, held)));
+        let mut waiting: Vec<_> = self.model.read(|snapshot| {
+            let scopes =
+                snapshot.security().projects_with_held_tags().filter(|scope| snapshot.project_of(scope).is_some());
+            let held = scopes.flat_map(|scope| snapshot.security().held_tags(&scope).map(move |held| (scope, held)));
             held.map(|(scope, (name, held))| (scope, name.clone(), held.clone())).collect()
         });
         let (site, mut waits) = (self.site.name(), false);
         waiting.retain(|(_, (repository, _), held)| held.site == site && only.is_none_or(|only| only == repository));
         for (scope, (repository, tag), held) in waiting {
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
             match self.promote(scope, (&repository, &tag), &held).await {
                 Ok(has_ended) => waits |= !has_ended,
                 Err(why) => {
@@ -190,7 +195,7 @@ impl Gates {
         let (Some(at), Some(digest)) = (self.any_rules(scope, repository), held.digest) else { return Ok(true) };
         let found = self.obstacles(&at, &digest).await?;
         let _turn = self.state.tagging.of(repository).lock_owned().await;
-        if self.model.read(|book| book.security().held_tag(&scope, repository, tag) != Some(held)) {
+        if self.model.read(|snapshot| snapshot.security().held_tag(&scope, repository, tag) != Some(held)) {
             return Ok(false);
         }
         let now = self.clock.now();
@@ -226,10 +231,10 @@ impl Gates {
 
     /// The waiting tags of a project that the caller may see. They lack their objections: see [`Self::explain_held`].
     #[must_use]
-    pub fn held_tags(&self, permit: &ProjectPermit, sight: &Visibility) -> Vec<HeldTagInfo> {
-        self.model.read(|book| {
-            let visible = sight.repositories(book, auth::policy::LIST_ARTIFACTS, Some(permit.name()));
-            let held = book.security().held_tags(&permit.project().scope);
+    pub fn held_tags(&self, permit: &ProjectPermit, visibility: &Visibility) -> Vec<HeldTagInfo> {
+        self.model.read(|snapshot| {
+            let visible = visibility.repositories(snapshot, auth::policy::LIST_ARTIFACTS, Some(permit.name()));
+            let held = snapshot.security().held_tags(&permit.project().scope);
             let held = held.filter(|((name, _), _)| name.project_str() == permit.name().as_str() && visible.has(name));
             held.map(|((repository, tag), held)| HeldTagInfo {
                 repository: repository.to_string(),
@@ -268,12 +273,12 @@ impl Gates {
     ) -> Result<(), ArtifactError> {
         proven(permit, Permission::new(Resource::Tag, Verb::Delete), repository)?;
         let (scope, _turn) = (permit.project().scope, self.state.tagging.of(repository).lock_owned().await);
-        let held = self.model.read(|book| book.security().held_tag(&scope, repository, tag)?.digest);
+        let held = self.model.read(|snapshot| snapshot.security().held_tag(&scope, repository, tag)?.digest);
         let act = self.audit.act(permit.actor(), request);
         if held.is_none() || !self.model.observe(topic(scope, repository, tag), None, act).await.map_err(not_stored)? {
             return Err(ArtifactError::UnknownArtifact);
         }
-        self.audit.note_dropped_hold(permit.actor(), (repository, tag), held, request);
+        self.audit.log_dropped_hold(permit.actor(), (repository, tag), held, request);
         Ok(())
     }
 }

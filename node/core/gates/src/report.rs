@@ -55,13 +55,13 @@ impl Gates {
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<(ManifestFacts, Vec<Objection>), ManifestError> {
-        let stored = Box::pin(self.content.manifest_for_look(permit, reference)).await?;
+        let stored = Box::pin(self.content.manifest_uncounted(permit, reference)).await?;
         let read = || Box::pin(self.read_facts(at, &stored.digest, Some(&stored), true));
         let facts = read().await?.ok_or(ManifestError::Unknown)?;
         self.try_evidence(at, &facts, EVIDENCE_WAIT).await;
         self.content.fetch_for_page(&at.repository, &facts.children).await?;
         let facts = read().await?.ok_or(ManifestError::Unknown)?;
-        let objections = self.judge(at, &facts, Question::Whole).await?;
+        let objections = self.evaluate(at, &facts, Question::Whole).await?;
         Ok((facts, objections))
     }
 
@@ -73,7 +73,7 @@ impl Gates {
     ) -> Result<ImageAdmission, ManifestError> {
         let rules =
             permit.project().and_then(|scope| self.rules_if(scope, |_, _| true)).ok_or(ManifestError::Unknown)?;
-        let at = GuardedRepository::new(rules, permit.repository(), self.content.place_for_look(permit));
+        let at = GuardedRepository::new(rules, permit.repository(), self.content.proxied_uncounted(permit));
         let (facts, objections) = self.examine(&at, permit, reference).await?;
         let objections = self.told(&at, &facts, &objections);
         let gates =
@@ -91,7 +91,7 @@ impl Gates {
     pub async fn dry_run(
         &self,
         permit: &ProjectPermit,
-        sight: &Visibility,
+        visibility: &Visibility,
         query: DryRunQuery<'_>,
     ) -> Result<GateDryRun, ArtifactError> {
         let mut run = GateDryRun { site: self.site.name(), ..GateDryRun::default() };
@@ -107,7 +107,8 @@ impl Gates {
             return Ok(run);
         }
         let (first, offset) = query.after.and_then(|after| after.rsplit_once('@')).unwrap_or_default();
-        let visible = self.model.read(|book| sight.repositories(book, LIST_ARTIFACTS, Some(permit.name())));
+        let visible =
+            self.model.read(|snapshot| visibility.repositories(snapshot, LIST_ARTIFACTS, Some(permit.name())));
         let (mut left, mut looked) = (IMAGES_AT_ONCE, 0);
         let mut names = self.repositories_from(permit, first).await?;
         names.retain(|name| visible.has(name));
@@ -118,7 +119,7 @@ impl Gates {
                 run.next = Some(format!("{name}@{offset}"));
                 break;
             }
-            let at = GuardedRepository::new(std::sync::Arc::clone(&rules), &name, self.cache.place(&name));
+            let at = GuardedRepository::new(std::sync::Arc::clone(&rules), &name, self.cache.proxied(&name));
             let images = self.listed_images(&at, offset, left).await?;
             left -= images.len();
             let next = (left == 0).then(|| format!("{name}@{}", offset + images.len()));
@@ -146,7 +147,7 @@ impl Gates {
             names.extend(
                 page.items.iter().filter(|name| name.as_str().starts_with(&below)).map(|name| self.recorded_name(name)),
             );
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
         let mut names: Vec<_> = names.into_iter().filter(|name| name.as_str() >= first).collect();
         names.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
@@ -191,7 +192,7 @@ impl Gates {
             self.content.fetch_for_page(&at.repository, &digests).await?;
         }
         for ListedImage { digest, tags, pulled } in images {
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
             let Some(facts) = self.facts(at, &digest, None).await? else {
                 run.unavailable += u64::from(!only_here);
                 continue;
@@ -207,7 +208,7 @@ impl Gates {
             }
             let Some(facts) = self.facts(at, &digest, None).await? else { continue };
             run.checked += 1;
-            let objections = self.told(at, &facts, &self.judge(at, &facts, question).await?);
+            let objections = self.told(at, &facts, &self.evaluate(at, &facts, question).await?);
             if objections.is_empty() {
                 continue;
             }

@@ -116,45 +116,45 @@ fn has_content_trust(project: &ProjectEntry) -> bool {
     CONTENT_TRUST.iter().any(|(switch, _)| is_on(project, switch))
 }
 
-fn has_items(book: &ModelSnapshot, kind: RecordKind, project: &ProjectEntry) -> bool {
-    [None, Some(project.scope)].into_iter().any(|scope| book.items().ids(kind, scope).next().is_some())
+fn has_items(snapshot: &ModelSnapshot, kind: RecordKind, project: &ProjectEntry) -> bool {
+    [None, Some(project.scope)].into_iter().any(|scope| snapshot.items().ids(kind, scope).next().is_some())
 }
 
 /// Whether a gate or Harbor's switch asks for the images of a project to be scanned.
 #[must_use]
-pub fn needs_verdicts(book: &ModelSnapshot, project: &ProjectEntry) -> bool {
-    let mut gates = [None, Some(project.scope)].into_iter().flat_map(|scope| PullGate::all(book, scope));
+pub fn needs_verdicts(snapshot: &ModelSnapshot, project: &ProjectEntry) -> bool {
+    let mut gates = [None, Some(project.scope)].into_iter().flat_map(|scope| PullGate::all(snapshot, scope));
     is_on(project, PREVENT_VULNERABLE) || gates.any(|gate| gate.mode != GateMode::Off && gate.severity.is_some())
 }
 
 /// Whether a gate or one of Harbor's switches may refuse an image of a project.
-pub fn enforces_gates(book: &ModelSnapshot, project: &ProjectEntry) -> bool {
-    let mut gates = [None, Some(project.scope)].into_iter().flat_map(|scope| PullGate::all(book, scope));
+pub fn enforces_gates(snapshot: &ModelSnapshot, project: &ProjectEntry) -> bool {
+    let mut gates = [None, Some(project.scope)].into_iter().flat_map(|scope| PullGate::all(snapshot, scope));
     has_content_trust(project) || is_on(project, PREVENT_VULNERABLE) || gates.any(|gate| gate.mode == GateMode::Enforce)
 }
 
 /// Whether signatures in a project are checked.
-pub(super) fn needs_signatures(book: &ModelSnapshot, project: &ProjectEntry) -> bool {
-    has_content_trust(project) || has_items(book, RecordKind::TRUST_ENTRY, project)
+pub(super) fn needs_signatures(snapshot: &ModelSnapshot, project: &ProjectEntry) -> bool {
+    has_content_trust(project) || has_items(snapshot, RecordKind::TRUST_ENTRY, project)
 }
 
 /// Whether anything could stop a pull in a project. It runs at every pull, and allocates nothing.
-fn is_guarded(book: &ModelSnapshot, project: &ProjectEntry) -> bool {
-    has_items(book, RecordKind::GATE, project)
-        || !book.security().denied().is_empty()
+fn is_guarded(snapshot: &ModelSnapshot, project: &ProjectEntry) -> bool {
+    has_items(snapshot, RecordKind::GATE, project)
+        || !snapshot.security().denied().is_empty()
         || has_content_trust(project)
         || is_on(project, PREVENT_VULNERABLE)
 }
 
 /// Returns true if images of a project can expect a verdict. A database counts before any site has announced its epoch.
-fn has_scanner(book: &ModelSnapshot, project: &ProjectEntry) -> bool {
-    book.configured_text("scanner_database").is_some_and(|database| !database.is_empty())
-        || book.security().scan_epochs(&project.scope).next().is_some()
-        || book.items().ids(RecordKind::SCANNER, None).next().is_some()
+fn has_scanner(snapshot: &ModelSnapshot, project: &ProjectEntry) -> bool {
+    snapshot.configured_text("scanner_database").is_some_and(|database| !database.is_empty())
+        || snapshot.security().scan_epochs(&project.scope).next().is_some()
+        || snapshot.items().ids(RecordKind::SCANNER, None).next().is_some()
 }
 
 /// Harbor's switches, as gates. Like Harbor they are enforced for everybody, but a signer can read the manifest.
-fn switches(book: &ModelSnapshot, project: &ProjectEntry) -> Vec<AppliedGate> {
+fn switches(snapshot: &ModelSnapshot, project: &ProjectEntry) -> Vec<AppliedGate> {
     let named =
         |name: &str| PullGate { name: name.into(), mode: GateMode::Enforce, bind_pushers: true, ..PullGate::default() };
     let on = CONTENT_TRUST.into_iter().filter(|(switch, _)| is_on(project, switch));
@@ -167,12 +167,12 @@ fn switches(book: &ModelSnapshot, project: &ProjectEntry) -> Vec<AppliedGate> {
     if is_on(project, PREVENT_VULNERABLE) {
         let setting = |name| project.settings.metadata.get(name).map(String::as_str);
         let is_own = setting("reuse_sys_cve_allowlist") == Some("false");
-        let list = if is_own { setting(projects::ALLOWLIST) } else { book.configured(SYSTEM_ALLOWLIST) };
+        let list = if is_own { setting(projects::ALLOWLIST) } else { snapshot.configured(SYSTEM_ALLOWLIST) };
         let list: KeptAllowlist = list.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         // Clients send 0 for "never".
         let ends = list.expires_at.and_then(|at| u64::try_from(at).ok()).filter(|at| *at > 0);
         // Harbor serves images for which it has no scanner.
-        let has_scanner = has_scanner(book, project);
+        let has_scanner = has_scanner(snapshot, project);
         let gate = PullGate {
             severity: Some(setting("severity").and_then(Severity::from_word).unwrap_or(Severity::Unknown)),
             allow_unknown: !has_scanner,
@@ -189,27 +189,27 @@ fn switches(book: &ModelSnapshot, project: &ProjectEntry) -> Vec<AppliedGate> {
 }
 
 impl ProjectRules {
-    fn read(book: &ModelSnapshot, project: &ProjectEntry) -> Self {
+    fn read(snapshot: &ModelSnapshot, project: &ProjectEntry) -> Self {
         let (mut gates, mut signers) = (Vec::new(), Vec::new());
         for scope in [None, Some(project.scope)] {
             let origin = || if scope.is_some() { GateOrigin::Project } else { GateOrigin::Floor };
-            gates.extend(PullGate::all(book, scope).into_iter().map(|gate| AppliedGate { gate, origin: origin() }));
-            signers.extend(TrustEntry::all(book, scope).into_iter().map(|entry| {
+            gates.extend(PullGate::all(snapshot, scope).into_iter().map(|gate| AppliedGate { gate, origin: origin() }));
+            signers.extend(TrustEntry::all(snapshot, scope).into_iter().map(|entry| {
                 let parts = (entry.kind, &entry.material, &entry.identity, &entry.issuer);
                 let fingerprint = blake3::hash(&protocol::canonical::encode(&parts)).into();
                 TrustedSigner { entry, in_project: scope.is_some(), fingerprint }
             }));
         }
-        gates.extend(switches(book, project));
+        gates.extend(switches(snapshot, project));
         let mut rules = Self {
-            version: book.last(),
+            version: snapshot.last(),
             scope: project.scope,
             project: project.name.clone(),
             gates,
-            exceptions: GateException::all(book, Some(project.scope)),
+            exceptions: GateException::all(snapshot, Some(project.scope)),
             signers,
             signers_hash: [0; 32],
-            denied: Arc::clone(book.security().denied()),
+            denied: Arc::clone(snapshot.security().denied()),
         };
         let fingerprints: Vec<_> = rules.signers.iter().map(|signer| signer.fingerprint).collect();
         // The number is the layout of stored checks, so that those of another layout are made again.
@@ -240,9 +240,10 @@ impl Gates {
     /// A warning if a project has `prevent_vul` and nothing scans its images.
     #[must_use]
     pub fn switch_warning(&self, project: &ProjectName) -> Option<&'static str> {
-        let is_idle = self.model.read(|book| {
-            book.project(project)
-                .is_some_and(|project| is_on(project, PREVENT_VULNERABLE) && !has_scanner(book, project))
+        let is_idle = self.model.read(|snapshot| {
+            snapshot
+                .project(project)
+                .is_some_and(|project| is_on(project, PREVENT_VULNERABLE) && !has_scanner(snapshot, project))
         });
         is_idle.then_some("prevent_vul refuses nothing yet: set scanner_database, or add a scanner")
     }
@@ -253,11 +254,11 @@ impl Gates {
         scope: ScopeId,
         wanted: fn(&ModelSnapshot, &ProjectEntry) -> bool,
     ) -> Option<Arc<ProjectRules>> {
-        self.model.read(|book| {
-            let project = book.project_of(&scope).filter(|project| wanted(book, project))?;
-            let known = self.state.rules.get(&scope).filter(|rules| rules.version == book.last());
+        self.model.read(|snapshot| {
+            let project = snapshot.project_of(&scope).filter(|project| wanted(snapshot, project))?;
+            let known = self.state.rules.get(&scope).filter(|rules| rules.version == snapshot.last());
             Some(known.unwrap_or_else(|| {
-                let rules = Arc::new(ProjectRules::read(book, project));
+                let rules = Arc::new(ProjectRules::read(snapshot, project));
                 self.state.rules.put(scope, Arc::clone(&rules), rules.weight());
                 rules
             }))

@@ -71,21 +71,23 @@ pub struct TrustEntryInfo {
 }
 
 /// Returns a message if gates depend on an entry. It names none, since the caller may not know of other projects.
-fn dependants(book: &ModelSnapshot, scope: Option<ScopeId>, entry: &TrustEntry) -> Option<String> {
-    let projects = book.projects().filter(|project| scope.is_none_or(|scope| scope == project.scope));
+fn dependants(snapshot: &ModelSnapshot, scope: Option<ScopeId>, entry: &TrustEntry) -> Option<String> {
+    let projects = snapshot.projects().filter(|project| scope.is_none_or(|scope| scope == project.scope));
     let mut scopes = projects.map(|project| Some(project.scope)).chain(scope.is_none().then_some(None));
-    let is_named = scopes.any(|scope| PullGate::all(book, scope).iter().any(|gate| gate.signed.contains(&entry.name)));
+    let is_named =
+        scopes.any(|scope| PullGate::all(snapshot, scope).iter().any(|gate| gate.signed.contains(&entry.name)));
     is_named.then(|| format!("a gate names {}: change the gate first, or revoke the entry", entry.name))
 }
 
 /// Returns a message if an entry must stay as the last of its format: without any, Harbor's switch would accept every
 /// signature.
-fn last_of_its_format(book: &ModelSnapshot, scope: Option<ScopeId>, entry: &TrustEntry) -> Option<String> {
+fn last_of_its_format(snapshot: &ModelSnapshot, scope: Option<ScopeId>, entry: &TrustEntry) -> Option<String> {
     let format = format_of_kind(entry.kind);
     let (switch, _) = CONTENT_TRUST.into_iter().find(|(_, of)| *of == format)?;
-    let has_other =
-        |scope| TrustEntry::all(book, scope).iter().any(|it| it.id != entry.id && format_of_kind(it.kind) == format);
-    let mut projects = book.projects().filter(|project| scope.is_none_or(|scope| scope == project.scope));
+    let has_other = |scope| {
+        TrustEntry::all(snapshot, scope).iter().any(|it| it.id != entry.id && format_of_kind(it.kind) == format)
+    };
+    let mut projects = snapshot.projects().filter(|project| scope.is_none_or(|scope| scope == project.scope));
     let is_last = !has_other(None)
         && projects
             .any(|it| it.settings.metadata.get(switch).is_some_and(|on| on == "true") && !has_other(Some(it.scope)));
@@ -175,15 +177,15 @@ impl GovernedResource for TrustEntryKind {
 
     fn check(context: &ItemContext<'_>, old: Option<&TrustEntry>, new: &TrustEntry) -> Result<(), ModelError> {
         let Some(old) = old else { return Ok(()) };
-        let named = (old.name != new.name).then(|| dependants(context.book, context.scope, old)).flatten();
+        let named = (old.name != new.name).then(|| dependants(context.snapshot, context.scope, old)).flatten();
         let is_other_format = format_of_kind(old.kind) != format_of_kind(new.kind);
-        let last = || is_other_format.then(|| last_of_its_format(context.book, context.scope, old)).flatten();
+        let last = || is_other_format.then(|| last_of_its_format(context.snapshot, context.scope, old)).flatten();
         named.or_else(last).map_or(Ok(()), |why| Err(ModelError::InUse(why)))
     }
 
-    fn in_use(book: &ModelSnapshot, entry: &TrustEntry) -> Option<String> {
-        let scope = book.items().scopes_of(RecordKind::TRUST_ENTRY, entry.id).next()?;
-        dependants(book, scope, entry).or_else(|| last_of_its_format(book, scope, entry))
+    fn in_use(snapshot: &ModelSnapshot, entry: &TrustEntry) -> Option<String> {
+        let scope = snapshot.items().scopes_of(RecordKind::TRUST_ENTRY, entry.id).next()?;
+        dependants(snapshot, scope, entry).or_else(|| last_of_its_format(snapshot, scope, entry))
     }
 
     async fn show(_: &Gates, entry: &TrustEntry, project: Option<u32>) -> Result<TrustEntryInfo, ModelError> {

@@ -223,7 +223,7 @@ impl Jobs {
         let info = job.info();
         let schedule = self.stored_schedule(&info.kind).filter(|_| info.trigger == JobTrigger::Schedule);
         let given = schedule.map_or(job.created(), |schedule| schedule.updated);
-        model.read(|book| book.project(name).filter(|project| project.settings.created <= given).cloned())
+        model.read(|snapshot| snapshot.project(name).filter(|project| project.settings.created <= given).cloned())
     }
 
     /// Returns the end time and outcome of a kind's last attempt in this process. Runs that had nothing to do count

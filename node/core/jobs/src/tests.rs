@@ -65,7 +65,7 @@ struct Bench {
     jobs: Arc<Jobs>,
     host: Arc<Host>,
     meta: Arc<MetaStore>,
-    yard: TestDisk,
+    test_disk: TestDisk,
 }
 
 fn act() -> AuditContext {
@@ -74,12 +74,12 @@ fn act() -> AuditContext {
 
 impl Bench {
     async fn with(rows: JobRows) -> Self {
-        let (yard, meta, host) = (TestDisk::new(), Arc::new(MetaStore::in_memory()), Arc::<Host>::default());
-        let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
-        let store = yard.store(Arc::clone(&meta), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
+        let (test_disk, meta, host) = (TestDisk::new(), Arc::new(MetaStore::in_memory()), Arc::<Host>::default());
+        let clock: Arc<dyn Clock> = Arc::new(test_disk.clock.clone());
+        let store = test_disk.store(Arc::clone(&meta), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
         let jobs = Jobs::new(store, clock, TaskScope::new());
         jobs.open(vec![JobKindEntry::of::<Probe>(&host)], &Config::default(), rows).await.unwrap();
-        Self { jobs, host, meta, yard }
+        Self { jobs, host, meta, test_disk }
     }
 
     async fn new() -> Self {
@@ -106,7 +106,7 @@ impl Bench {
     }
 
     async fn tick_after(&self, seconds: u64) {
-        self.yard.clock.step(Duration::from_secs(seconds));
+        self.test_disk.clock.step(Duration::from_secs(seconds));
         self.jobs.tick().await;
     }
 
@@ -236,7 +236,7 @@ async fn an_idle_scheduled_run_does_not_touch_the_store_or_the_history() {
         bench.reaches(&[Succeeded]).await;
     }
     assert_eq!(bench.host.load(Ordering::Relaxed), 11);
-    assert_eq!(bench.jobs.latest::<Probe>().unwrap().0, bench.yard.clock.now());
+    assert_eq!(bench.jobs.latest::<Probe>().unwrap().0, bench.test_disk.clock.now());
     assert!(bench.start(json!({})).await.is_err(), "an earlier call of the store would have used up the refusal");
 }
 
@@ -270,7 +270,7 @@ async fn the_stored_form_stays_readable_and_unknown_rows_are_left_alone() {
 #[tokio::test]
 async fn a_job_keeps_its_slot_when_the_caller_goes_away() {
     let bench = Bench::new().await;
-    let slots = WorkSlots::new(WorkLimits { places: 1, places_each: 1, waiting: 0, waiting_each: 0 });
+    let slots = WorkSlots::new(WorkLimits { slots: 1, slots_each: 1, waiting: 0, waiting_each: 0 });
     let (slot, hang) = (slots.take(Tenant::User(1)).await.ok(), Probe { then: "hang".into(), ..Probe::default() });
     tokio::select! {
         _ = bench.jobs.run_in_slot(&*bench.host, hang, act(), slot) => panic!("the job ended"),
@@ -317,9 +317,9 @@ async fn the_next_run_counts_from_the_stop_of_an_overrun_job_also_after_a_restar
 
         let default = DefaultSchedule { every: Duration::from_secs(7200), ..DefaultSchedule::default() };
         for (set, wait) in [(bench.jobs.stored_schedule("probe"), wait), (None, 7199)] {
-            bench.jobs.state().of("probe").open_timer(default.clone(), set, &bench.yard.clock);
+            bench.jobs.state().of("probe").open_timer(default.clone(), set, &bench.test_disk.clock);
             let next = Timestamp(bench.jobs.schedule("probe").unwrap().next_run.unwrap());
-            assert_eq!(next.since(bench.yard.clock.now()).as_secs(), wait, "{when}");
+            assert_eq!(next.since(bench.test_disk.clock.now()).as_secs(), wait, "{when}");
         }
     }
 }

@@ -57,8 +57,9 @@ impl ModelTransaction<'_> {
         let good = |c: char| c.is_ascii_alphanumeric() || "-_.@".contains(c);
         TextRules { good, has: "letters, digits and - _ . @", ..TextRules::name("a key's name", 64) }
             .check(&key.name)?;
-        let (book, now, is_session) = (self.book, self.now, key.access == KeyAccess::Session);
-        let alike = book.access_keys_of(user).filter(|(_, other)| (other.access == KeyAccess::Session) == is_session);
+        let (snapshot, now, is_session) = (self.snapshot, self.now, key.access == KeyAccess::Session);
+        let alike =
+            snapshot.access_keys_of(user).filter(|(_, other)| (other.access == KeyAccess::Session) == is_session);
         let (mut live, expired): (Vec<_>, Vec<_>) =
             alike.partition(|(_, other)| other.expires > now && !(replaces && other.name == key.name));
         let is_crowded = live.len() + expired.len() >= MAX_KEYS;
@@ -77,33 +78,33 @@ impl ModelTransaction<'_> {
         }
         let number = self.id(IdOf::Item(RecordKind::ACCESS_KEY))?;
         let key = AccessKey { owner_created: user.is.created, created: now, ..key };
-        self.tell_of_key(user, &key, true);
+        self.report_on_key(user, &key, true);
         self.put(self.key_topic(user, number), &Value::AccessKey(key));
         Ok(number)
     }
 
     /// Deletes one key of a user.
     pub fn delete_access_key(&mut self, user: &UserEntry, number: u32) -> Result<(), ModelError> {
-        let key = self.book.access_key(user, number).ok_or(ModelError::Absent("key"))?;
-        self.tell_of_key(user, key, false);
+        let key = self.snapshot.access_key(user, number).ok_or(ModelError::Absent("key"))?;
+        self.report_on_key(user, key, false);
         self.delete(self.key_topic(user, number));
         Ok(())
     }
 
     /// Deletes all keys of a user.
     pub(crate) fn delete_access_keys(&mut self, user: u32) -> Result<(), ModelError> {
-        let book = self.book;
-        let user = book.user_by_id(user).ok_or(ModelError::Absent("user"))?;
-        book.access_keys_of(user).try_for_each(|(id, _)| self.delete_access_key(user, id.number))
+        let snapshot = self.snapshot;
+        let user = snapshot.user_by_id(user).ok_or(ModelError::Absent("user"))?;
+        snapshot.access_keys_of(user).try_for_each(|(id, _)| self.delete_access_key(user, id.number))
     }
 
     fn key_topic(&self, user: &UserEntry, number: u32) -> Topic {
         let key = AccessKeyId { user: user.is.id, number }.to_key();
-        Topic { scope: self.book.mesh_wide(), kind: RecordKind::ACCESS_KEY, key }
+        Topic { scope: self.snapshot.mesh_wide(), kind: RecordKind::ACCESS_KEY, key }
     }
 
-    fn tell_of_key(&mut self, user: &UserEntry, key: &AccessKey, is_new: bool) {
-        let projects = key.projects.iter().map(|scope| self.book.project_of(scope).map(|project| &project.name));
+    fn report_on_key(&mut self, user: &UserEntry, key: &AccessKey, is_new: bool) {
+        let projects = key.projects.iter().map(|scope| self.snapshot.project_of(scope).map(|project| &project.name));
         let shown = serde_json::json!({
             "access": key.access, "projects": projects.collect::<Vec<_>>(), "expires": api_types::time(key.expires),
         });

@@ -169,7 +169,7 @@ impl ModelTransaction<'_> {
         let mut value = value.clone();
         let Some(name) = self.account_of(topic) else { return value };
         let Some(created) = created(&value) else { return value };
-        let known = self.book.accounts.particulars.get(&(topic.kind, Arc::clone(&name)));
+        let known = self.snapshot.accounts.particulars.get(&(topic.kind, Arc::clone(&name)));
         let mut now = known.filter(|known| known.created == created).cloned().unwrap_or_default();
         now.created = created;
         for (of, text) in texts(&mut value) {
@@ -199,17 +199,17 @@ impl ModelTransaction<'_> {
         let mut wanted: BTreeMap<ScopeId, BTreeSet<String>> = BTreeMap::new();
         for (project, permission) in named.iter().filter_map(|one| one.split_once(' ')) {
             // A right to a missing project can't be written, and grants nothing.
-            let project = project.parse().ok().and_then(|project| self.book.project(&project));
+            let project = project.parse().ok().and_then(|project| self.snapshot.project(&project));
             if let Some(project) = project {
                 wanted.entry(project.scope).or_default().insert(permission.to_owned());
             }
         }
-        let before = self.book.account(RecordKind::ROBOT, name);
+        let before = self.snapshot.account(RecordKind::ROBOT, name);
         let before = before.as_ref().and_then(|value| if let Value::Robot(robot) = value { Some(robot) } else { None });
         // Its rights in deleted projects come back with them, unless its permissions were changed since.
         if let Some(before) = before.filter(|before| before.permissions.iter().eq(merged(&own, &named))) {
-            for (scope, rights) in self.book.accounts.rights_of(name) {
-                let is_closed = self.book.project_of(&scope).is_none_or(|project| project.scope != scope);
+            for (scope, rights) in self.snapshot.accounts.rights_of(name) {
+                let is_closed = self.snapshot.project_of(&scope).is_none_or(|project| project.scope != scope);
                 if is_closed && is_of(rights, before) {
                     wanted.insert(scope, rights.permissions.clone());
                 }
@@ -217,7 +217,7 @@ impl ModelTransaction<'_> {
         }
         robot.permissions = own;
         let (id, created) = (robot.id, robot.created);
-        let known: BTreeMap<ScopeId, &RobotRights> = self.book.accounts.rights_of(name).collect();
+        let known: BTreeMap<ScopeId, &RobotRights> = self.snapshot.accounts.rights_of(name).collect();
         for scope in known.keys().filter(|scope| !wanted.contains_key(scope)) {
             self.delete(Self::topic(*scope, RecordKind::ROBOT_RIGHTS, name));
         }
@@ -232,11 +232,11 @@ impl ModelTransaction<'_> {
     /// Deletes the detail records of a deleted account.
     pub(super) fn forget_apart(&mut self, topic: &Topic) {
         let Some(name) = self.account_of(topic) else { return };
-        if self.book.accounts.particulars.contains_key(&(topic.kind, Arc::clone(&name))) {
+        if self.snapshot.accounts.particulars.contains_key(&(topic.kind, Arc::clone(&name))) {
             self.delete(self.particulars_topic(topic.kind, &name));
         }
         if topic.kind == RecordKind::ROBOT {
-            let scopes: Vec<ScopeId> = self.book.accounts.rights_of(&name).map(|(scope, _)| scope).collect();
+            let scopes: Vec<ScopeId> = self.snapshot.accounts.rights_of(&name).map(|(scope, _)| scope).collect();
             scopes.into_iter().for_each(|scope| self.delete(Self::topic(scope, RecordKind::ROBOT_RIGHTS, &name)));
         }
     }
@@ -245,12 +245,12 @@ impl ModelTransaction<'_> {
     fn account_of(&self, topic: &Topic) -> Option<Arc<str>> {
         let is_one = matches!(topic.kind, RecordKind::USER | RecordKind::GROUP | RecordKind::ROBOT | RecordKind::ROLE);
         let name = std::str::from_utf8(topic.key.as_bytes()).ok()?;
-        (is_one && topic.scope == self.book.mesh_wide()).then(|| name.into())
+        (is_one && topic.scope == self.snapshot.mesh_wide()).then(|| name.into())
     }
 
     fn particulars_topic(&self, of: RecordKind, name: &str) -> Topic {
         let key = AccountDetailsKey { of, name: name.to_owned() }.to_key();
-        Topic { scope: self.book.personal(), kind: RecordKind::PARTICULARS, key }
+        Topic { scope: self.snapshot.personal(), kind: RecordKind::PARTICULARS, key }
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use protocol::Timestamp;
 use protocol::record::RecordKind;
 use protocol::record::governed::{
-    ExternalAccount, OutsideGroupKey, PersonConfirmation, SourceId, SourceRefusal, User, commitment,
+    ExternalAccount, ExternalGroupKey, PersonConfirmation, SourceId, SourceRefusal, User, commitment,
 };
 use protocol::record::value::Value;
 use serde_json::json;
@@ -27,7 +27,7 @@ const RENEWALS: u32 = 14;
 
 /// A source's data about a user whom it accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OutsidePerson {
+pub struct ExternalUser {
     /// The source.
     pub source: SourceId,
     /// The stable id at the source.
@@ -52,14 +52,14 @@ impl ModelTransaction<'_> {
     ///
     /// # Errors
     /// [`ModelError::Invalid`] for an unusable id or name, [`ModelError::Refused`] for a closed source.
-    pub fn confirm_person(&mut self, person: &OutsidePerson, verifier: Option<&[u8]>) -> Result<String, ModelError> {
-        let book = self.book;
+    pub fn confirm_user(&mut self, person: &ExternalUser, verifier: Option<&[u8]>) -> Result<String, ModelError> {
+        let snapshot = self.snapshot;
         TextRules::name("the person's id at the source", MAX_TEXT).check(&person.subject)?;
         TextRules::name("the person's name at the source", MAX_TEXT).check(&person.login)?;
-        if !book.is_source_open(person.source) {
-            return Err(ModelError::Refused(format!("{} is disabled", book.source_label(person.source))));
+        if !snapshot.is_source_open(person.source) {
+            return Err(ModelError::Refused(format!("{} is disabled", snapshot.source_label(person.source))));
         }
-        let old = book.account_for(person.source, &person.subject, &person.login);
+        let old = snapshot.account_for(person.source, &person.subject, &person.login);
         let (name, mut user) = match old {
             Some(old) => (old.name.to_string(), old.is.clone()),
             None => {
@@ -83,7 +83,7 @@ impl ModelTransaction<'_> {
             self.drop_verifier(&name, &mut user);
         }
         if user.email != person.email {
-            let is_usable = is_email(&person.email) && !book.is_taken(&person.email, user.id);
+            let is_usable = is_email(&person.email) && !snapshot.is_taken(&person.email, user.id);
             user.email = if is_usable { person.email.clone() } else { String::new() };
         }
         let real_name = if person.real_name.is_empty() { &person.login } else { &person.real_name };
@@ -103,12 +103,12 @@ impl ModelTransaction<'_> {
     }
 
     /// Ends all log-ins of a user whom their source refuses. The account and its roles stay.
-    pub fn refuse_person(&mut self, old: &UserEntry, why: SourceRefusal) {
+    pub fn refuse_user(&mut self, old: &UserEntry, why: SourceRefusal) {
         let mut user = old.is.clone();
-        let Some(outside) = user.outside.as_mut() else { return };
+        let Some(external) = user.outside.as_mut() else { return };
         // The source's flag stays recorded, so that only administrators change an account that may administer again.
-        user.administrator &= !outside.administrator;
-        if outside.refused.replace(why).is_none() {
+        user.administrator &= !external.administrator;
+        if external.refused.replace(why).is_none() {
             self.drop_verifier(&old.name, &mut user);
         }
         self.put_outside(&old.name, Some(&old.is), user);
@@ -130,7 +130,7 @@ impl ModelTransaction<'_> {
 
     /// Deletes the times at which a source confirmed an account.
     pub(super) fn forget_confirmation(&mut self, name: &str) {
-        if self.book.outside.has_confirmation(name) {
+        if self.snapshot.outside.has_confirmation(name) {
             self.delete(self.mesh_wide(RecordKind::CONFIRMATION, name));
         }
     }
@@ -140,16 +140,16 @@ impl ModelTransaction<'_> {
         if old == Some(&user) {
             return;
         }
-        let book = self.book;
+        let snapshot = self.snapshot;
         let shown = |user: &User| {
-            let (mut shown, outside) = (json!(user), user.outside.as_ref());
-            let groups: BTreeSet<&str> = book.outside_groups_of(user).map(|group| &*group.name).collect();
+            let (mut shown, external) = (json!(user), user.outside.as_ref());
+            let groups: BTreeSet<&str> = snapshot.external_groups_of(user).map(|group| &*group.name).collect();
             let more = json!({
-                "source": outside.map_or_else(|| LOCAL_SOURCE.to_owned(), |it| book.source_label(it.source)),
-                "name_at_source": outside.map(|it| &it.login),
-                "id_at_source": outside.map(|it| &it.subject),
-                "refused": outside.and_then(|it| it.refused),
-                "administrator_by_source": user.administrator && outside.is_some_and(|it| it.administrator),
+                "source": external.map_or_else(|| LOCAL_SOURCE.to_owned(), |it| snapshot.source_label(it.source)),
+                "name_at_source": external.map(|it| &it.login),
+                "id_at_source": external.map(|it| &it.subject),
+                "refused": external.and_then(|it| it.refused),
+                "administrator_by_source": user.administrator && external.is_some_and(|it| it.administrator),
                 "groups": groups,
                 "verifier_kept": user.verifier.is_some(),
             });
@@ -168,9 +168,9 @@ impl ModelTransaction<'_> {
 
     /// Writes the time of a confirmation, unless the last one is recent.
     fn renew(&mut self, name: &str, created: Timestamp, old: Option<&UserEntry>, with_password: bool) {
-        let known = old.and_then(|old| self.book.confirmation(old)).cloned().unwrap_or_default();
+        let known = old.and_then(|old| self.snapshot.confirmation(old)).cloned().unwrap_or_default();
         let last = if with_password { known.password } else { known.person };
-        if self.now.since(last) >= self.book.offline_period() / RENEWALS || last > self.now {
+        if self.now.since(last) >= self.snapshot.offline_period() / RENEWALS || last > self.now {
             let password = if with_password { self.now } else { known.password };
             let confirmation = PersonConfirmation { created, person: self.now, password };
             self.put(self.mesh_wide(RecordKind::CONFIRMATION, name), &Value::Confirmation(confirmation));
@@ -178,26 +178,26 @@ impl ModelTransaction<'_> {
     }
 
     /// The keys of a user's groups. If there are too many, mapped groups come first.
-    fn group_keys(&self, person: &OutsidePerson) -> BTreeSet<OutsideGroupKey> {
-        let keys: BTreeSet<_> = person.groups.iter().map(|name| group_key(person.source, name)).collect();
+    fn group_keys(&self, user: &ExternalUser) -> BTreeSet<ExternalGroupKey> {
+        let keys: BTreeSet<_> = user.groups.iter().map(|name| group_key(user.source, name)).collect();
         let (mapped, others): (Vec<_>, Vec<_>) =
-            keys.into_iter().partition(|key| self.book.groups_mapped_to(*key).next().is_some());
+            keys.into_iter().partition(|key| self.snapshot.groups_mapped_to(*key).next().is_some());
         mapped.into_iter().chain(others).take(MAX_GROUPS).collect()
     }
 
     /// Picks the name of a new account: the user's name at the source, or `NAME@SOURCE` if that is taken.
-    fn free_name(&self, person: &OutsidePerson) -> Result<String, ModelError> {
+    fn free_name(&self, user: &ExternalUser) -> Result<String, ModelError> {
         self.check_room_for_user()?;
-        let source = self.book.source_state(person.source).map_or("", |(name, _)| name);
-        let usable = person.login.chars().map(|c| if FORBIDDEN_IN_NAMES.contains(c) { '.' } else { c });
+        let source = self.snapshot.source_state(user.source).map_or("", |(name, _)| name);
+        let usable = user.login.chars().map(|c| if FORBIDDEN_IN_NAMES.contains(c) { '.' } else { c });
         let login = shortened(usable, MAX_TEXT / 2);
-        let hash = blake3::hash(person.subject.as_bytes()).to_hex();
+        let hash = blake3::hash(user.subject.as_bytes()).to_hex();
         let short: String = hash.chars().take(8).collect();
         let names = [format!("{login}@{source}"), format!("{login}-{short}@{source}"), format!("{short}@{source}")];
         // The last is for a source that shares its name with one of the other kind.
         let mut names = [login.clone()].into_iter().chain(names).chain([format!("{login}-{short}")]);
-        let free = names.find(|name| self.check_new_name(name, Some(person.source)).is_ok());
-        free.ok_or_else(|| ModelError::Exists(format!("user {}", person.login)))
+        let free = names.find(|name| self.check_new_name(name, Some(user.source)).is_ok());
+        free.ok_or_else(|| ModelError::Exists(format!("user {}", user.login)))
     }
 }
 

@@ -16,8 +16,8 @@ pub(super) struct CurrentSnapshot {
 }
 
 impl CurrentSnapshot {
-    pub(super) fn new(book: ModelSnapshot) -> Self {
-        Self { shared: RwLock::new(Arc::new(book)), writer: Mutex::new(()) }
+    pub(super) fn new(snapshot: ModelSnapshot) -> Self {
+        Self { shared: RwLock::new(Arc::new(snapshot)), writer: Mutex::new(()) }
     }
 
     pub(super) fn get(&self) -> Arc<ModelSnapshot> {
@@ -29,8 +29,8 @@ impl CurrentSnapshot {
         let _writer = self.writer.lock();
         let mut shared = self.shared.write();
         // A reader of an older snapshot counts too: a collection shared with it would be copied under the lock.
-        if let Some(book) = Arc::get_mut(&mut shared).filter(|book| Arc::strong_count(&book.copies) == 1) {
-            change(book);
+        if let Some(snapshot) = Arc::get_mut(&mut shared).filter(|snapshot| Arc::strong_count(&snapshot.copies) == 1) {
+            change(snapshot);
             return;
         }
         drop(shared);
@@ -55,15 +55,15 @@ mod tests {
         let current = CurrentSnapshot::new(ModelSnapshot::new(MeshId::of(&NodeKey([1; 32]))));
         let reader = current.get();
         for id in [1, 2] {
-            current.update(|book| {
+            current.update(|snapshot| {
                 assert!(current.shared.try_read().is_ok());
-                book.given_out(IdOf::User, id);
+                snapshot.given_out(IdOf::User, id);
             });
             assert_eq!((reader.last_id(IdOf::User), current.get().last_id(IdOf::User)), (None, Some(id)));
         }
         drop(reader);
         let place = Arc::as_ptr(&current.get());
-        current.update(|book| book.given_out(IdOf::User, 3));
+        current.update(|snapshot| snapshot.given_out(IdOf::User, 3));
         assert_eq!(Arc::as_ptr(&current.get()), place, "without readers nothing is copied");
     }
 }

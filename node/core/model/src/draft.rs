@@ -68,7 +68,7 @@ impl IdOf {
 #[derive(Debug)]
 pub struct ModelTransaction<'b> {
     /// The current state.
-    pub book: &'b ModelSnapshot,
+    pub snapshot: &'b ModelSnapshot,
     /// The current time.
     pub now: Timestamp,
     writes: Vec<Write>,
@@ -90,9 +90,9 @@ pub(super) struct Told<'a, T> {
 }
 
 impl<'b> ModelTransaction<'b> {
-    pub(super) const fn new(book: &'b ModelSnapshot, now: Timestamp) -> Self {
+    pub(super) const fn new(snapshot: &'b ModelSnapshot, now: Timestamp) -> Self {
         Self {
-            book,
+            snapshot,
             now,
             writes: Vec::new(),
             local: BTreeMap::new(),
@@ -110,13 +110,13 @@ impl<'b> ModelTransaction<'b> {
         let mut local: Vec<_> = self.local.into_iter().collect();
         let ids = self.given.iter().map(|(of, last)| (of.local(), postcard::to_stdvec(last).ok()));
         local.extend(ids);
-        Some(Amendment { at: self.book.last(), writes: self.writes, local, tell: self.tell, due, act })
+        Some(Amendment { at: self.snapshot.last(), writes: self.writes, local, emit: self.tell, due, act })
     }
 
     /// Allocates an id from this site's block. Each site has its own block, so no two allocate the same id.
     pub(super) fn id(&mut self, of: IdOf) -> Result<u32, ModelError> {
-        let block = self.book.block();
-        let last = self.given.get(&of).copied().or_else(|| self.book.last_id(of));
+        let block = self.snapshot.block();
+        let last = self.given.get(&of).copied().or_else(|| self.snapshot.last_id(of));
         let next = last.map_or(Some(block.first), |last| last.checked_add(1)).map(|next| next.max(of.floor() + 1));
         let none = || ModelError::Refused("this site has used up its ids for this kind of object".into());
         let id = next.filter(|id| block.contains(*id)).ok_or_else(none)?;
@@ -127,7 +127,7 @@ impl<'b> ModelTransaction<'b> {
 
     /// A topic of the whole mesh.
     pub(super) fn mesh_wide(&self, kind: RecordKind, name: &str) -> Topic {
-        Self::topic(self.book.mesh_wide(), kind, name)
+        Self::topic(self.snapshot.mesh_wide(), kind, name)
     }
 
     pub(super) fn topic(scope: ScopeId, kind: RecordKind, name: &str) -> Topic {

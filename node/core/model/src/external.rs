@@ -1,12 +1,12 @@
 //! Lookup of users and groups from identity sources, and whether they may log in. State: the snapshot owns one
-//! [`OutsideIndex`].
+//! [`ExternalIndex`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::Timestamp;
-use protocol::record::governed::{OutsideGroupKey, PersonConfirmation, SourceId, User};
+use protocol::record::governed::{ExternalGroupKey, PersonConfirmation, SourceId, User};
 use protocol::record::value::Value;
 
 use crate::entry::{GroupEntry, UserEntry};
@@ -22,11 +22,11 @@ type Names<K> = Arc<BTreeSet<(K, Arc<str>)>>;
 
 /// The accounts and groups of sources, indexed by their identifiers at the source.
 #[derive(Clone, Debug, Default)]
-pub(super) struct OutsideIndex {
+pub(super) struct ExternalIndex {
     subjects: Names<(SourceId, String)>,
     /// By the log-in name in lower case.
     logins: Names<(SourceId, String)>,
-    groups: Names<OutsideGroupKey>,
+    groups: Names<ExternalGroupKey>,
     confirmations: Arc<BTreeMap<Arc<str>, PersonConfirmation>>,
 }
 
@@ -44,7 +44,7 @@ fn replace<K: Ord + Clone>(names: &mut Names<K>, name: &Arc<str>, old: Option<K>
     }
 }
 
-impl OutsideIndex {
+impl ExternalIndex {
     pub(super) fn take_user(&mut self, name: &Arc<str>, old: Option<&UserEntry>, new: Option<&UserEntry>) {
         let accounts = [old, new].map(|user| user?.is.outside.as_ref());
         let [old, new] = accounts.map(|account| account.map(|it| (it.source, it.subject.clone())));
@@ -76,7 +76,7 @@ impl OutsideIndex {
 #[derive(Clone, Debug)]
 pub struct DirectoryLogin {
     /// The directory; `None`: the first one that knows the name.
-    pub directory: Option<u32>,
+    pub model: Option<u32>,
     /// The name in the directory.
     pub login: String,
     /// The account that currently has this name.
@@ -86,13 +86,13 @@ pub struct DirectoryLogin {
 impl ModelSnapshot {
     /// The account of the user with this stable id. If concurrent first log-ins left several, the oldest.
     #[must_use]
-    pub fn person_of(&self, source: SourceId, subject: &str) -> Option<&UserEntry> {
+    pub fn user_of(&self, source: SourceId, subject: &str) -> Option<&UserEntry> {
         let names = under(&self.outside.subjects, (source, subject.to_owned())).filter(|_| !subject.is_empty());
         names.filter_map(|name| self.user(name)).min_by_key(|user| user.is.created)
     }
 
     /// The accounts that have this log-in name at a source.
-    pub fn people_called(&self, source: SourceId, login: &str) -> impl Iterator<Item = &UserEntry> {
+    pub fn users_called(&self, source: SourceId, login: &str) -> impl Iterator<Item = &UserEntry> {
         under(&self.outside.logins, (source, login.to_lowercase())).filter_map(|name| self.user(name))
     }
 
@@ -103,23 +103,23 @@ impl ModelSnapshot {
             // Folding other letters would let a look-alike name claim the account.
             user.is.outside.as_ref().is_some_and(|it| it.subject.is_empty() && it.login.eq_ignore_ascii_case(login))
         };
-        self.person_of(source, subject).or_else(|| self.people_called(source, login).find(waits))
+        self.user_of(source, subject).or_else(|| self.users_called(source, login).find(waits))
     }
 
     /// All accounts of a source.
-    pub fn people_of(&self, source: SourceId) -> impl Iterator<Item = &UserEntry> {
+    pub fn users_of(&self, source: SourceId) -> impl Iterator<Item = &UserEntry> {
         let from = self.outside.subjects.range(((source, String::new()), Arc::default())..);
         from.take_while(move |((other, _), _)| *other == source).filter_map(|(_, name)| self.user(name))
     }
 
     /// The groups that are mapped to a group of a source.
-    pub fn groups_mapped_to(&self, key: OutsideGroupKey) -> impl Iterator<Item = &GroupEntry> {
+    pub fn groups_mapped_to(&self, key: ExternalGroupKey) -> impl Iterator<Item = &GroupEntry> {
         under(&self.outside.groups, key).filter_map(|name| self.group(name))
     }
 
     /// The groups that a user is in according to their source.
-    pub fn outside_groups_of<'b>(&'b self, user: &'b User) -> impl Iterator<Item = &'b GroupEntry> {
-        user.outside.iter().flat_map(|outside| &outside.groups).flat_map(|key| self.groups_mapped_to(*key))
+    pub fn external_groups_of<'b>(&'b self, user: &'b User) -> impl Iterator<Item = &'b GroupEntry> {
+        user.outside.iter().flat_map(|external| &external.groups).flat_map(|key| self.groups_mapped_to(*key))
     }
 
     /// The ids of all members of these groups: those that were added here, and those that a source puts there.
@@ -178,13 +178,13 @@ impl ModelSnapshot {
         // A name that passed to another user means the newer account.
         let holder = |id: u32, login: &str| {
             let rank = |user: &&UserEntry| (!self.is_shut_out(&user.is), user.is.created);
-            self.people_called(SourceId::Ldap(id), login).max_by_key(rank).cloned()
+            self.users_called(SourceId::Ldap(id), login).max_by_key(rank).cloned()
         };
-        let at = |id: u32, login: &str, user| DirectoryLogin { directory: Some(id), login: login.to_owned(), user };
-        if let Some(user) = self.person_called(typed) {
-            let outside = user.is.outside.as_ref().filter(|outside| self.is_source_open(outside.source))?;
-            let SourceId::Ldap(id) = outside.source else { return None };
-            let login = if holder(id, typed).is_some() { typed } else { &outside.login };
+        let at = |id: u32, login: &str, user| DirectoryLogin { model: Some(id), login: login.to_owned(), user };
+        if let Some(user) = self.user_called(typed) {
+            let external = user.is.outside.as_ref().filter(|external| self.is_source_open(external.source))?;
+            let SourceId::Ldap(id) = external.source else { return None };
+            let login = if holder(id, typed).is_some() { typed } else { &external.login };
             return Some(at(id, login, holder(id, login)));
         }
         if let Some((login, suffix)) = typed.rsplit_once('@')
@@ -193,6 +193,6 @@ impl ModelSnapshot {
             return Some(at(directory.id, login, holder(directory.id, login)));
         }
         let known = open().find_map(|directory| Some(at(directory.id, typed, Some(holder(directory.id, typed)?))));
-        Some(known.unwrap_or_else(|| DirectoryLogin { directory: None, login: typed.to_owned(), user: None }))
+        Some(known.unwrap_or_else(|| DirectoryLogin { model: None, login: typed.to_owned(), user: None }))
     }
 }

@@ -27,8 +27,8 @@ const AT_ONCE: usize = 100;
 const KINDS: [IdOf; 5] = [IdOf::Project, IdOf::User, IdOf::Group, IdOf::Robot, IdOf::Item(RecordKind::ROLE)];
 
 /// Returns the conflicting ids in this site's block, each with its holders, earliest first.
-fn ours<K: Ord + Clone, T: Numbered>(book: &ModelSnapshot, register: &IdIndex<K, T>) -> Vec<(u32, Vec<Arc<T>>)> {
-    let ours = register.contested().filter(|(id, _)| book.block().contains(*id)).take(AT_ONCE);
+fn ours<K: Ord + Clone, T: Numbered>(snapshot: &ModelSnapshot, register: &IdIndex<K, T>) -> Vec<(u32, Vec<Arc<T>>)> {
+    let ours = register.contested().filter(|(id, _)| snapshot.block().contains(*id)).take(AT_ONCE);
     ours.map(|(id, things)| (id, things.into_iter().cloned().collect())).collect()
 }
 
@@ -47,18 +47,18 @@ impl ModelTransaction<'_> {
     }
 
     fn settle_users(&mut self) -> Result<usize, ModelError> {
-        let contested = ours(self.book, &self.book.users);
+        let contested = ours(self.snapshot, &self.snapshot.users);
         let mut groups: BTreeMap<Arc<str>, (&Group, Group)> = BTreeMap::new();
-        for (old, people) in &contested {
+        for (old, users) in &contested {
             // Every node knows its administrator by id, and memberships add nothing to an administrator's rights.
-            for user in people.iter().skip(usize::from(*old == USER_ADMIN)) {
+            for user in users.iter().skip(usize::from(*old == USER_ADMIN)) {
                 let (id, generation) = (self.id(IdOf::User)?, user.is.generation + 1);
                 let is = User { id, generation, updated: self.now, ..user.is.clone() };
                 self.tell(&users::told(&user.name, Some(&user.is), Some(&is)));
                 self.put(self.mesh_wide(RecordKind::USER, &user.name), &Value::User(is));
             }
             self.end_memberships(Entity::User(*old));
-            for group in self.book.groups_naming(*old) {
+            for group in self.snapshot.groups_naming(*old) {
                 let (_, is) = groups.entry(Arc::clone(&group.name)).or_insert_with(|| (&group.is, group.is.clone()));
                 is.members.remove(old);
             }
@@ -70,7 +70,7 @@ impl ModelTransaction<'_> {
     }
 
     fn settle_groups(&mut self) -> Result<usize, ModelError> {
-        let contested = ours(self.book, &self.book.groups);
+        let contested = ours(self.snapshot, &self.snapshot.groups);
         for (old, groups) in &contested {
             for group in groups {
                 let id = self.id(IdOf::Group)?;
@@ -82,7 +82,7 @@ impl ModelTransaction<'_> {
     }
 
     fn settle_roles(&mut self) -> Result<usize, ModelError> {
-        let contested = ours(self.book, &self.book.roles);
+        let contested = ours(self.snapshot, &self.snapshot.roles);
         for role in contested.iter().flat_map(|(_, roles)| roles) {
             let is = CustomRole { id: self.id(IdOf::Item(RecordKind::ROLE))?, updated: self.now, ..role.is.clone() };
             let (name, before) = (&*role.name, Some(&role.is));
@@ -94,7 +94,7 @@ impl ModelTransaction<'_> {
 
     /// The earlier robot keeps its id, because a robot's rights are in its own record.
     fn settle_robots(&mut self) -> Result<usize, ModelError> {
-        let contested = ours(self.book, &self.book.robots);
+        let contested = ours(self.snapshot, &self.snapshot.robots);
         for robot in contested.iter().flat_map(|(_, robots)| robots.iter().skip(1)) {
             let (id, generation) = (self.id(IdOf::Robot)?, robot.is.is.generation + 1);
             let is = Robot { id, generation, updated: self.now, ..robot.is.is.clone() };
@@ -105,7 +105,7 @@ impl ModelTransaction<'_> {
 
     /// The earlier project keeps its id, because nothing refers to a project by id.
     fn settle_projects(&mut self) -> Result<usize, ModelError> {
-        let contested = ours(self.book, &self.book.project_ids);
+        let contested = ours(self.snapshot, &self.snapshot.project_ids);
         for project in contested.iter().flat_map(|(_, projects)| projects.iter().skip(1)) {
             let is = ProjectSettings { id: self.id(IdOf::Project)?, updated: self.now, ..project.settings.clone() };
             let (name, before) = (project.name.as_str(), Some(&project.settings));
@@ -123,15 +123,16 @@ impl Model {
     /// start, and after records from other sites arrive.
     pub async fn settle_ids(self: &Arc<Self>) -> Result<usize, ModelError> {
         let mut settled = 0;
-        let is_ours =
-            |book: &ModelSnapshot| book.contested().iter().any(|contested| book.block().contains(contested.id));
+        let is_ours = |snapshot: &ModelSnapshot| {
+            snapshot.contested().iter().any(|contested| snapshot.block().contains(contested.id))
+        };
         if !self.read(is_ours) {
             return Ok(0);
         }
         for of in KINDS {
             // The writes of a site that may not administer have no effect, so the retries are bounded.
             for _ in 0..TRIES {
-                let some = self.change(&self.own_act("settle-ids"), |draft| draft.settle(of)).await?;
+                let some = self.change(&self.own_context("settle-ids"), |draft| draft.settle(of)).await?;
                 if some == 0 {
                     break;
                 }
@@ -166,35 +167,35 @@ mod tests {
     impl House {
         /// Applies a record as if from another site.
         fn hear(&self, kind: RecordKind, name: &str, value: Value) {
-            let topic = self.directory.read(|book| ModelTransaction::new(book, Timestamp(5)).mesh_wide(kind, name));
-            self.directory.hear(topic, value);
+            let topic = self.model.read(|snapshot| ModelTransaction::new(snapshot, Timestamp(5)).mesh_wide(kind, name));
+            self.model.hear(topic, value);
         }
 
         fn rights(&self, user: u32) -> Vec<MemberKey> {
-            self.directory.read(|book| {
-                let scope = book.project(&"shop".parse().unwrap()).unwrap().scope;
-                book.memberships(&scope, user).map(|(key, _)| key.clone()).collect()
+            self.model.read(|snapshot| {
+                let scope = snapshot.project(&"shop".parse().unwrap()).unwrap().scope;
+                snapshot.memberships(&scope, user).map(|(key, _)| key.clone()).collect()
             })
         }
 
         fn id_of(&self, name: &str) -> Option<u32> {
-            self.directory.read(|book| book.user(name).map(|user| user.is.id))
+            self.model.read(|snapshot| snapshot.user(name).map(|user| user.is.id))
         }
     }
 
     #[tokio::test]
     async fn two_sites_give_out_ids_of_their_own_blocks() {
         let (hamburg, oslo) = (House::new().await, House::of_block(of_block(3)).await);
-        hamburg.person("root").await.unwrap();
-        let (ann, ben) = (hamburg.person("ann").await.unwrap(), oslo.person("ben").await.unwrap());
+        hamburg.user("root").await.unwrap();
+        let (ann, ben) = (hamburg.user("ann").await.unwrap(), oslo.user("ben").await.unwrap());
         assert_eq!((ann, ben), (2, 3 * IdBlock::SIZE));
         // Ids from the other site, or from a site that ignores its block, do not advance the local counter.
         for (name, id) in [("ben", ben), ("eve", u32::MAX)] {
             hamburg.hear(RecordKind::USER, name, user(id, 9));
         }
         oslo.hear(RecordKind::USER, "ann", user(ann, 9));
-        assert_eq!(hamburg.person("cid").await.unwrap(), 3);
-        assert_eq!(oslo.person("dan").await.unwrap(), ben + 1);
+        assert_eq!(hamburg.user("cid").await.unwrap(), 3);
+        assert_eq!(oslo.user("dan").await.unwrap(), ben + 1);
         let role = oslo.change(|draft| draft.put_role("looker", ["repository:pull".into()].into(), "")).await;
         assert_eq!(role.unwrap(), 3 * IdBlock::SIZE);
     }
@@ -202,8 +203,8 @@ mod tests {
     #[tokio::test]
     async fn of_two_people_with_one_id_nobody_has_the_rights_of_both() {
         let house = House::new().await;
-        house.person("root").await.unwrap();
-        let (ann, shop) = (house.person("ann").await.unwrap(), house.project("shop").await);
+        house.user("root").await.unwrap();
+        let (ann, shop) = (house.user("ann").await.unwrap(), house.project("shop").await);
         let crew = house.change(|draft| draft.create_group("crew", 3, "")).await.unwrap();
         house.change(|draft| draft.set_group_members(crew, [ann].into())).await.unwrap();
         for entity in [Entity::User(ann), Entity::Group(crew)] {
@@ -221,15 +222,15 @@ mod tests {
         let profile = Profile { email: "eve@example.org".into(), ..Profile::default() };
         let taken = house.change(|draft| draft.create_user("eve", &profile, false, vec![])).await;
         assert!(matches!(taken, Err(ModelError::Exists(_))), "and her name is not free");
-        let shown: Vec<_> = house.directory.read(ModelSnapshot::contested).iter().map(ToString::to_string).collect();
+        let shown: Vec<_> = house.model.read(ModelSnapshot::contested).iter().map(ToString::to_string).collect();
         assert_eq!(shown, [format!("user {ann}: ann, eve"), format!("group {crew}: crew, gang")]);
     }
 
     #[tokio::test]
     async fn the_site_of_the_block_gives_each_an_id_of_its_own() {
         let house = House::new().await;
-        let root = house.person("root").await.unwrap();
-        let (ann, shop) = (house.person("ann").await.unwrap(), house.project("shop").await);
+        let root = house.user("root").await.unwrap();
+        let (ann, shop) = (house.user("ann").await.unwrap(), house.project("shop").await);
         let crew = house.change(|draft| draft.create_group("crew", 3, "")).await.unwrap();
         house.change(|draft| draft.set_group_members(crew, [ann].into())).await.unwrap();
         house.change(|draft| draft.add_member(&shop, &member(Entity::User(ann)), 2)).await.unwrap();
@@ -237,7 +238,7 @@ mod tests {
         let looker =
             house.change(|draft| draft.put_role("looker", ["repository:pull".into()].into(), "")).await.unwrap();
         let robot = house.robot("ci").await;
-        let secret = house.directory.read(|book| book.robot_by_id(robot).unwrap().is.is.secret);
+        let secret = house.model.read(|snapshot| snapshot.robot_by_id(robot).unwrap().is.is.secret);
         for (name, id) in [("eve", ann), ("zed", root)] {
             house.hear(RecordKind::USER, name, user(id, 9));
         }
@@ -249,22 +250,22 @@ mod tests {
             Value::Role(CustomRole { id: looker, created, ..CustomRole::default() }),
         );
         house.hear(RecordKind::ROBOT, "spy", Value::Robot(Robot { id: robot, created, ..Robot::default() }));
-        assert!(house.directory.read(|book| book.role_by_id(looker).is_none()));
-        assert_eq!(house.directory.settle_ids().await.unwrap(), 5);
-        assert_eq!(house.directory.read(ModelSnapshot::contested), []);
+        assert!(house.model.read(|snapshot| snapshot.role_by_id(looker).is_none()));
+        assert_eq!(house.model.settle_ids().await.unwrap(), 5);
+        assert_eq!(house.model.read(ModelSnapshot::contested), []);
         let ids: BTreeSet<_> = ["root", "ann", "eve", "zed"].map(|name| house.id_of(name).unwrap()).into();
         assert_eq!((ids.len(), ids.contains(&ann), house.id_of("root")), (4, false, Some(root)));
         assert_eq!(house.rights(house.id_of("ann").unwrap()), [], "what was the id's is nobody's");
-        house.directory.read(|book| {
-            assert!(book.groups().all(|group| group.is.id != crew && group.is.members.is_empty()));
-            assert!(book.roles().all(|role| role.is.id != looker) && book.roles().len() == 2);
-            let ci = book.robot_by_id(robot).unwrap();
+        house.model.read(|snapshot| {
+            assert!(snapshot.groups().all(|group| group.is.id != crew && group.is.members.is_empty()));
+            assert!(snapshot.roles().all(|role| role.is.id != looker) && snapshot.roles().len() == 2);
+            let ci = snapshot.robot_by_id(robot).unwrap();
             assert_eq!((&*ci.is.name, ci.is.is.secret), ("ci", secret));
-            assert!(book.robot(None, "spy").is_some());
+            assert!(snapshot.robot(None, "spy").is_some());
         });
-        let kept = house.directory.read(|book| book.user("ann").cloned()).unwrap();
-        assert!(house.directory.verifier(&kept).await.unwrap().is_some(), "and a password is its person's still");
-        assert_eq!(house.directory.settle_ids().await.unwrap(), 0);
+        let kept = house.model.read(|snapshot| snapshot.user("ann").cloned()).unwrap();
+        assert!(house.model.verifier(&kept).await.unwrap().is_some(), "and a password is its person's still");
+        assert_eq!(house.model.settle_ids().await.unwrap(), 0);
         let off = RobotChange { disabled: Some(true), ..RobotChange::default() };
         house.change(|draft| draft.change_robot(robot, &off)).await.unwrap();
     }
@@ -275,7 +276,7 @@ mod tests {
         for name in ["ann", "eve"] {
             house.hear(RecordKind::USER, name, user(7, 9));
         }
-        assert_eq!(house.directory.settle_ids().await.unwrap(), 0);
-        assert_eq!(house.directory.read(ModelSnapshot::contested).len(), 1);
+        assert_eq!(house.model.settle_ids().await.unwrap(), 0);
+        assert_eq!(house.model.read(ModelSnapshot::contested).len(), 1);
     }
 }

@@ -36,14 +36,14 @@ impl ModelSnapshot {
 
     /// The tenant that a project's robots and webhooks are charged to.
     #[must_use]
-    pub fn party_of_project(&self, project: &ProjectEntry) -> Tenant {
+    pub fn tenant_of_project(&self, project: &ProjectEntry) -> Tenant {
         let owner = self.owner_of(project).filter(|owner| !owner.is.administrator);
         owner.map_or(Tenant::Project(project.scope), |owner| Tenant::RobotsOf(owner.is.id))
     }
 
     /// Returns the tenant charged for an action's ids. The node and administrators have no limit, nor do system robots,
     /// which provision whole companies.
-    pub(super) fn party_of_act(&self, act: &AuditContext) -> Option<Tenant> {
+    pub(super) fn tenant_of_act(&self, act: &AuditContext) -> Option<Tenant> {
         if &*act.actor == "anonymous" {
             return act.via.address.map(client_network).map(Tenant::Address);
         }
@@ -51,7 +51,7 @@ impl ModelSnapshot {
         if let Some(user) = self.user(&act.actor) {
             return (!user.is.administrator).then_some(Tenant::User(user.is.id));
         }
-        Some(self.party_of_project(self.project_of(self.robot_called(&act.actor)?.scope.as_ref()?)?))
+        Some(self.tenant_of_project(self.project_of(self.robot_called(&act.actor)?.scope.as_ref()?)?))
     }
 }
 
@@ -60,12 +60,12 @@ impl Model {
     ///
     /// # Errors
     /// [`ModelError::IdShareUsed`]; then nothing is charged.
-    pub fn charge_ids(&self, party: Tenant, now: Timestamp, ids: u32) -> Result<(), ModelError> {
+    pub fn charge_ids(&self, tenant: Tenant, now: Timestamp, ids: u32) -> Result<(), ModelError> {
         let (mut today, day) = (self.id_shares.0.lock(), now.0 / DAY_MILLIS);
         if today.0 < day || today.0 > day + 1 {
             *today = (day, HashMap::new());
         }
-        let taken = today.1.entry(party).or_default();
+        let taken = today.1.entry(tenant).or_default();
         *taken = taken.checked_add(ids).filter(|sum| *sum <= IDS_A_DAY).ok_or(ModelError::IdShareUsed)?;
         Ok(())
     }

@@ -28,12 +28,12 @@ macro_rules! stored_by_id {
                 &self.name
             }
 
-            fn all(book: &ModelSnapshot, scope: Option<ScopeId>) -> Vec<Self> {
-                book.items().ids(RecordKind::$kind, scope).filter_map(|id| Self::get(book, scope, id)).collect()
+            fn all(snapshot: &ModelSnapshot, scope: Option<ScopeId>) -> Vec<Self> {
+                snapshot.items().ids(RecordKind::$kind, scope).filter_map(|id| Self::get(snapshot, scope, id)).collect()
             }
 
-            fn get(book: &ModelSnapshot, scope: Option<ScopeId>, id: u32) -> Option<Self> {
-                let Value::$value(item) = book.items().get(RecordKind::$kind, scope, id)? else { return None };
+            fn get(snapshot: &ModelSnapshot, scope: Option<ScopeId>, id: u32) -> Option<Self> {
+                let Value::$value(item) = snapshot.items().get(RecordKind::$kind, scope, id)? else { return None };
                 // A value that claims another id than its key is ignored.
                 (item.id == id).then(|| item.clone())
             }
@@ -79,12 +79,12 @@ impl StoredItem for NamedValue<CustomRole> {
         &self.name
     }
 
-    fn all(book: &ModelSnapshot, _: Option<ScopeId>) -> Vec<Self> {
-        ROLES.into_iter().filter_map(built_in_role).chain(book.roles().map(|role| Self::clone(role))).collect()
+    fn all(snapshot: &ModelSnapshot, _: Option<ScopeId>) -> Vec<Self> {
+        ROLES.into_iter().filter_map(built_in_role).chain(snapshot.roles().map(|role| Self::clone(role))).collect()
     }
 
-    fn get(book: &ModelSnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
-        built_in_role(id).or_else(|| book.role_by_id(id).map(|role| Self::clone(role)))
+    fn get(snapshot: &ModelSnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
+        built_in_role(id).or_else(|| snapshot.role_by_id(id).map(|role| Self::clone(role)))
     }
 
     fn stamp(&mut self, new_id: Option<u32>, now: Timestamp) {
@@ -114,12 +114,16 @@ impl StoredItem for ReplicationRule {
         &self.name
     }
 
-    fn all(book: &ModelSnapshot, scope: Option<ScopeId>) -> Vec<Self> {
-        book.items().ids(Self::KIND, Some(book.personal())).filter_map(|id| Self::get(book, scope, id)).collect()
+    fn all(snapshot: &ModelSnapshot, scope: Option<ScopeId>) -> Vec<Self> {
+        snapshot
+            .items()
+            .ids(Self::KIND, Some(snapshot.personal()))
+            .filter_map(|id| Self::get(snapshot, scope, id))
+            .collect()
     }
 
-    fn get(book: &ModelSnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
-        let Value::ReplicationRule(rule) = book.items().get(Self::KIND, Some(book.personal()), id)? else {
+    fn get(snapshot: &ModelSnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
+        let Value::ReplicationRule(rule) = snapshot.items().get(Self::KIND, Some(snapshot.personal()), id)? else {
             return None;
         };
         (rule.id == id).then(|| rule.clone())
@@ -136,8 +140,8 @@ impl StoredItem for ReplicationRule {
         (RecordKey::named(&self.id.to_string()), Value::ReplicationRule(self.clone()))
     }
 
-    fn record_scope(&self, book: &ModelSnapshot) -> Option<ScopeId> {
-        Some(book.personal())
+    fn record_scope(&self, snapshot: &ModelSnapshot) -> Option<ScopeId> {
+        Some(snapshot.personal())
     }
 
     fn audited(&self) -> serde_json::Value {
@@ -156,16 +160,16 @@ impl StoredItem for ScannerAdapter {
         &self.name
     }
 
-    fn all(book: &ModelSnapshot, _: Option<ScopeId>) -> Vec<Self> {
-        let added = book.items().ids(Self::KIND, None).filter(|id| *id > BUILT_IN_SCANNER);
-        std::iter::once(built_in_scanner()).chain(added.filter_map(|id| Self::get(book, None, id))).collect()
+    fn all(snapshot: &ModelSnapshot, _: Option<ScopeId>) -> Vec<Self> {
+        let added = snapshot.items().ids(Self::KIND, None).filter(|id| *id > BUILT_IN_SCANNER);
+        std::iter::once(built_in_scanner()).chain(added.filter_map(|id| Self::get(snapshot, None, id))).collect()
     }
 
-    fn get(book: &ModelSnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
+    fn get(snapshot: &ModelSnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
         if id == BUILT_IN_SCANNER {
             return Some(built_in_scanner());
         }
-        let Value::ScannerAdapter(scanner) = book.items().get(Self::KIND, None, id)? else { return None };
+        let Value::ScannerAdapter(scanner) = snapshot.items().get(Self::KIND, None, id)? else { return None };
         (scanner.id == id).then(|| scanner.clone())
     }
 

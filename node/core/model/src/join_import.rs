@@ -35,9 +35,9 @@ const MOST: usize = 1000;
 
 /// This node's state before it joined.
 #[derive(Debug)]
-pub struct DirectoryBeforeJoin {
+pub struct ModelBeforeJoin {
     /// The governance state.
-    pub book: ModelSnapshot,
+    pub snapshot: ModelSnapshot,
     /// The password verifiers, by user name.
     pub verifiers: BTreeMap<Arc<str>, Vec<u8>>,
     /// The random nonces that open the binding of each project's new name.
@@ -89,20 +89,20 @@ impl ModelTransaction<'_> {
     ///
     /// # Errors
     /// [`ModelError::Refused`] when this site has no ids left.
-    pub fn take_over(&mut self, before: &DirectoryBeforeJoin) -> Result<TakeoverReport, ModelError> {
+    pub fn take_over(&mut self, before: &ModelBeforeJoin) -> Result<TakeoverReport, ModelError> {
         let (mut ids, mut left, mut made) = (Ids::default(), Vec::new(), BTreeSet::new());
-        self.take_over_people(before, &mut ids, &mut left)?;
-        self.take_over_groups(&before.book, &mut ids, &mut left)?;
-        self.take_over_roles(&before.book, &mut ids, &mut left)?;
-        for project in before.book.projects() {
-            if self.book.project(&project.name).is_some() {
-                left.extend(strangers(&before.book, project));
-                left.extend(items_left(&before.book, Some(project)));
+        self.take_over_users(before, &mut ids, &mut left)?;
+        self.take_over_groups(&before.snapshot, &mut ids, &mut left)?;
+        self.take_over_roles(&before.snapshot, &mut ids, &mut left)?;
+        for project in before.snapshot.projects() {
+            if self.snapshot.project(&project.name).is_some() {
+                left.extend(strangers(&before.snapshot, project));
+                left.extend(items_left(&before.snapshot, Some(project)));
                 continue;
             }
             match before.nonces.get(&project.name) {
                 Some(nonce) if project.proxied.is_none() => {
-                    made.insert(self.take_over_project(&before.book, project, *nonce, &ids, &mut left)?);
+                    made.insert(self.take_over_project(&before.snapshot, project, *nonce, &ids, &mut left)?);
                 }
                 Some(_) | None => left.push(format!(
                     "project {}: it is a cache of another registry: create it again, and pulls will refill it",
@@ -110,29 +110,29 @@ impl ModelTransaction<'_> {
                 )),
             }
         }
-        let system = before.book.robots().filter(|robot| robot.scope.is_none());
+        let system = before.snapshot.robots().filter(|robot| robot.scope.is_none());
         left.extend(system.map(|robot| {
             format!(
                 "robot {}: it had rights over all projects of this node: create it again with the permissions it needs",
                 robot.is.name
             )
         }));
-        left.extend(items_left(&before.book, None));
+        left.extend(items_left(&before.snapshot, None));
         left.truncate(MOST);
         let taken = TakeoverReport { left, made };
         self.keep(TAKEN.into(), postcard::to_stdvec(&taken).ok());
         Ok(taken)
     }
 
-    fn take_over_people(
+    fn take_over_users(
         &mut self,
-        before: &DirectoryBeforeJoin,
+        before: &ModelBeforeJoin,
         ids: &mut Ids,
         left: &mut Vec<String>,
     ) -> Result<(), ModelError> {
-        let taken: BTreeSet<String> = self.book.users().map(|user| user.name.to_lowercase()).collect();
-        for user in before.book.users().filter(|user| user.is.id != USER_ADMIN) {
-            if self.book.is_user_said(&user.name) || taken.contains(&user.name.to_lowercase()) {
+        let taken: BTreeSet<String> = self.snapshot.users().map(|user| user.name.to_lowercase()).collect();
+        for user in before.snapshot.users().filter(|user| user.is.id != USER_ADMIN) {
+            if self.snapshot.is_user_said(&user.name) || taken.contains(&user.name.to_lowercase()) {
                 left.push(format!(
                     "user {}: the mesh already has a user of that name. If it is the same person, assign the \
                      previous roles again",
@@ -141,17 +141,17 @@ impl ModelTransaction<'_> {
                 continue;
             }
             let id = self.id(IdOf::User)?;
-            let email = if self.book.is_taken(&user.is.email, 0) { String::new() } else { user.is.email.clone() };
+            let email = if self.snapshot.is_taken(&user.is.email, 0) { String::new() } else { user.is.email.clone() };
             let mut is = User { id, email, administrator: false, updated: self.now, ..user.is.clone() };
-            if let Some(outside) = &mut is.outside {
+            if let Some(external) = &mut is.outside {
                 left.push(format!(
                     "user {}: came from {}, and can log in again after `portolan identity link`",
                     user.name,
-                    before.book.source_label(outside.source)
+                    before.snapshot.source_label(external.source)
                 ));
                 // The old id may be that of another source in the mesh. No source has the id 0.
-                (outside.source, outside.administrator, is.verifier) = (SourceId::Ldap(0), false, None);
-                outside.groups.clear();
+                (external.source, external.administrator, is.verifier) = (SourceId::Ldap(0), false, None);
+                external.groups.clear();
             }
             if user.is.administrator {
                 left.push(format!(
@@ -176,7 +176,7 @@ impl ModelTransaction<'_> {
         left: &mut Vec<String>,
     ) -> Result<(), ModelError> {
         for group in before.groups() {
-            if self.book.is_group_said(&group.name) {
+            if self.snapshot.is_group_said(&group.name) {
                 left.push(format!(
                     "group {}: the mesh already has a group of that name: assign its previous roles again",
                     group.name
@@ -202,7 +202,7 @@ impl ModelTransaction<'_> {
         left: &mut Vec<String>,
     ) -> Result<(), ModelError> {
         for role in before.roles() {
-            let id = match self.book.role(&role.name) {
+            let id = match self.snapshot.role(&role.name) {
                 Some(known) if known.is.permissions == role.is.permissions => known.is.id,
                 Some(_) => {
                     left.push(format!(
@@ -247,7 +247,7 @@ impl ModelTransaction<'_> {
             metadata,
             ..ProjectSettings::new(now, old.settings.public, old.settings.sparse)
         };
-        let scope = ScopeId::project(self.book.mesh(), name, &nonce);
+        let scope = ScopeId::project(self.snapshot.mesh(), name, &nonce);
         let (project, after) = (Some(name), Some(&settings));
         self.tell(&Told { kind: GovernedKind::Project, name: name.as_str(), project, before: None, after });
         let value = ProjectValue { name: name.clone(), nonce, life: ProjectLife::Open(settings) };
@@ -357,10 +357,10 @@ mod tests {
     use super::*;
 
     /// A shop: ann works in the project `till`, ben administers it and the node, a robot pulls there and in another.
-    async fn shop() -> DirectoryBeforeJoin {
+    async fn shop() -> ModelBeforeJoin {
         let shop = House::new().await;
-        shop.person("root").await.unwrap();
-        let (ann, ben) = (shop.person("ann").await.unwrap(), shop.person("ben").await.unwrap());
+        shop.user("root").await.unwrap();
+        let (ann, ben) = (shop.user("ann").await.unwrap(), shop.user("ben").await.unwrap());
         shop.change(|draft| draft.set_administrator(ben, true)).await.unwrap();
         let till = shop.project("till").await;
         let looker =
@@ -389,33 +389,34 @@ mod tests {
         let before = shop().await;
         let mesh = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE }).await;
         // Another ben, who has nothing to do with the till.
-        mesh.person("ben").await.unwrap();
+        mesh.user("ben").await.unwrap();
         let taken = mesh.change(|draft| draft.take_over(&before)).await.unwrap();
-        assert_eq!(mesh.directory.taken_over().await.unwrap().as_ref(), Some(&taken));
-        let made = mesh.directory.read(|book| book.project(&"till".parse().unwrap()).unwrap().scope);
+        assert_eq!(mesh.model.taken_over().await.unwrap().as_ref(), Some(&taken));
+        let made = mesh.model.read(|snapshot| snapshot.project(&"till".parse().unwrap()).unwrap().scope);
         assert_eq!(taken.made, BTreeSet::from([made]));
         let told: Vec<&str> = taken.left.iter().map(|line| line.split(':').next().unwrap()).collect();
         assert_eq!(told, ["user ben", "robot till+ci", "robot everywhere"]);
-        let ann = mesh.directory.read(|book| {
-            let (till, ann) = (book.project(&"till".parse().unwrap()).unwrap(), book.user("ann").unwrap().clone());
-            let members: Vec<_> = book.members(&till.scope).collect();
+        let ann = mesh.model.read(|snapshot| {
+            let (till, ann) =
+                (snapshot.project(&"till".parse().unwrap()).unwrap(), snapshot.user("ann").unwrap().clone());
+            let members: Vec<_> = snapshot.members(&till.scope).collect();
             assert_eq!(members.len(), 1);
             assert_eq!(members[0].0.entity, Entity::User(ann.is.id));
-            let role = book.role_by_id(*members[0].1.roles.first().unwrap()).unwrap();
+            let role = snapshot.role_by_id(*members[0].1.roles.first().unwrap()).unwrap();
             assert_eq!((&*role.name, role.is.id >= IdBlock::SIZE, ann.is.id > IdBlock::SIZE), ("looker", true, true));
-            let robot = book.robot(Some(till.scope), "ci").unwrap();
+            let robot = snapshot.robot(Some(till.scope), "ci").unwrap();
             assert_eq!(
                 (&robot.is.is.permissions[..], robot.is.is.secret),
                 (&["till repository:pull".into()][..], [7; 32])
             );
-            assert!(book.robot(None, "everywhere").is_none() && !book.user("ben").unwrap().is.administrator);
+            assert!(snapshot.robot(None, "everywhere").is_none() && !snapshot.user("ben").unwrap().is.administrator);
             ann
         });
-        assert_eq!(mesh.directory.verifier(&ann).await.unwrap(), Some(vec![1]), "and the password is the one it was");
+        assert_eq!(mesh.model.verifier(&ann).await.unwrap(), Some(vec![1]), "and the password is the one it was");
         // The shop's administrator does not administer the mesh.
         let other = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE }).await;
         other.change(|draft| draft.take_over(&before)).await.unwrap();
-        assert!(other.directory.read(|book| !book.user("ben").unwrap().is.administrator));
+        assert!(other.model.read(|snapshot| !snapshot.user("ben").unwrap().is.administrator));
         // If the mesh has such a project, the earlier members get no rights in it, and that is reported.
         let third = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE }).await;
         third.project("till").await;

@@ -99,19 +99,19 @@ impl ModelTransaction<'_> {
     pub fn put_label_on(&mut self, repository: &RepositoryName, digest: &Digest, label: u32) -> Result<(), ModelError> {
         let (topic, name) = self.labelling(repository, digest, label)?;
         let scope = topic.scope;
-        let on: BTreeSet<u32> = self.book.labelled().on(scope, repository, digest).collect();
+        let on: BTreeSet<u32> = self.snapshot.labelled().on(scope, repository, digest).collect();
         if on.contains(&label) {
             return Err(ModelError::Exists(format!("the label {name} of {repository}@{digest}")));
         }
         if on.len() >= MAX_ON_ONE {
             return Err(ModelError::Refused(format!("a manifest may have at most {MAX_ON_ONE} labels")));
         }
-        if self.book.labelled().on.get(&scope).is_some_and(|labels| labels.count >= MAX_IN_PROJECT) {
+        if self.snapshot.labelled().on.get(&scope).is_some_and(|labels| labels.count >= MAX_IN_PROJECT) {
             return Err(ModelError::Refused(format!(
                 "a project may have at most {MAX_IN_PROJECT} labels on manifests"
             )));
         }
-        self.tell_labelled(repository, digest, (None, Some(&name)));
+        self.report_labelled(repository, digest, (None, Some(&name)));
         self.put(topic, &Value::Labelled(LabelAssignment { at: self.now }));
         Ok(())
     }
@@ -127,18 +127,18 @@ impl ModelTransaction<'_> {
         label: u32,
     ) -> Result<(), ModelError> {
         let (topic, name) = self.labelling(repository, digest, label)?;
-        if !self.book.labelled().on(topic.scope, repository, digest).any(|on| on == label) {
+        if !self.snapshot.labelled().on(topic.scope, repository, digest).any(|on| on == label) {
             return Err(ModelError::Absent("label on this artifact"));
         }
-        self.tell_labelled(repository, digest, (Some(&name), None));
+        self.report_labelled(repository, digest, (Some(&name), None));
         self.delete(topic);
         Ok(())
     }
 
     /// Removes all labels from a deleted manifest. Writes no audit event, because the delete had one.
     pub fn forget_labels_of(&mut self, repository: &RepositoryName, digest: &Digest) {
-        let Some(scope) = self.book.project(&repository.project()).map(|project| project.scope) else { return };
-        for label in self.book.labelled().on(scope, repository, digest) {
+        let Some(scope) = self.snapshot.project(&repository.project()).map(|project| project.scope) else { return };
+        for label in self.snapshot.labelled().on(scope, repository, digest) {
             let key = LabelAssignmentKey { repository: repository.clone(), digest: *digest, label };
             self.delete(Topic { scope, kind: RecordKind::LABELLED, key: key.to_key() });
         }
@@ -148,8 +148,8 @@ impl ModelTransaction<'_> {
     pub fn forget_places_of(&mut self, label: u32, most: usize) -> usize {
         let places = {
             // Nothing is written in a closed project, so repeated calls would never exhaust its assignments.
-            let open = |scope: &ScopeId| self.book.project_of(scope).is_some();
-            self.book.labelled().places(label, open, most)
+            let open = |scope: &ScopeId| self.snapshot.project_of(scope).is_some();
+            self.snapshot.labelled().places(label, open, most)
         };
         for (scope, key) in &places {
             self.delete(Topic { scope: *scope, kind: RecordKind::LABELLED, key: key.to_key() });
@@ -163,13 +163,13 @@ impl ModelTransaction<'_> {
         digest: &Digest,
         label: u32,
     ) -> Result<(Topic, String), ModelError> {
-        let project = self.book.project(&repository.project()).ok_or(ModelError::Absent("project"))?;
-        let found = self.book.label(project.scope, label).ok_or(ModelError::Absent("label"))?;
+        let project = self.snapshot.project(&repository.project()).ok_or(ModelError::Absent("project"))?;
+        let found = self.snapshot.label(project.scope, label).ok_or(ModelError::Absent("label"))?;
         let key = LabelAssignmentKey { repository: repository.clone(), digest: *digest, label };
         Ok((Topic { scope: project.scope, kind: RecordKind::LABELLED, key: key.to_key() }, found.is.name.clone()))
     }
 
-    fn tell_labelled(
+    fn report_labelled(
         &mut self,
         repository: &RepositoryName,
         digest: &Digest,

@@ -61,7 +61,7 @@ use storage::meta::{ActorOrigin, AmendOutcome, Amendment, AuditContext, MetaErro
 use current::CurrentSnapshot;
 use users::verifier_name;
 
-pub use confirmation::OutsidePerson;
+pub use confirmation::ExternalUser;
 pub use draft::{IdOf, ModelTransaction};
 pub use entry::{GroupEntry, LabelEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
 pub use expression::Expression;
@@ -69,7 +69,7 @@ pub use external::{DirectoryLogin, OFFLINE_SECONDS, OFFLINE_SETTING};
 pub use hub_names::short_hub_path;
 pub use id_shares::ROBOT_PREFIX;
 pub use items::{BUILT_IN_NAME, built_in_role, built_in_scanner};
-pub use join_import::{BUILT_IN, DirectoryBeforeJoin, TakeoverReport};
+pub use join_import::{BUILT_IN, ModelBeforeJoin, TakeoverReport};
 pub use labelled::{Labelled, MAX_IN_PROJECT, MAX_ON_ONE};
 pub use linking::AccountLink;
 pub use login_at::SiteSelector;
@@ -84,7 +84,7 @@ pub use sources::{HARBOR_PROVIDER, LDAP_GROUP, LOCAL_SOURCE, OIDC_GROUP, group_k
 pub use stored::{ItemsById, StoredItem};
 pub use text_rules::{TextRules, is_hidden};
 pub use upstreams::{UpstreamEntry, Upstreams, answers_at, namespace_of, origin};
-pub use users::{Profile, USER_ADMIN, check_pattern, may_name_a_person};
+pub use users::{Profile, USER_ADMIN, check_pattern, may_name_a_user};
 pub use verifiers::{Account, VerifierHolder};
 
 /// The id of the built-in scanner.
@@ -138,7 +138,7 @@ pub enum ModelError {
 #[derive(Debug)]
 pub struct Model {
     store: Arc<Store>,
-    book: CurrentSnapshot,
+    snapshot: CurrentSnapshot,
     /// Serializes changes, which would otherwise force each other to retry.
     turn: tokio::sync::Mutex<()>,
     id_shares: id_shares::IdShares,
@@ -156,14 +156,14 @@ impl Model {
     /// The same for a site that allocates ids from this block.
     async fn giving(block: IdBlock, store: Arc<Store>, scope: TaskScope) -> Result<Arc<Self>, MetaError> {
         let mesh = MeshId::of(&store.meta().membership().root);
-        let mut book = ModelSnapshot::new(mesh).giving(block);
+        let mut snapshot = ModelSnapshot::new(mesh).giving(block);
         for of in IdOf::all() {
             if let Some(bytes) = store.meta().local(of.local()).await? {
-                book.given_out(of, postcard::from_bytes(&bytes).map_err(|_| damaged(&of.local()))?);
+                snapshot.given_out(of, postcard::from_bytes(&bytes).map_err(|_| damaged(&of.local()))?);
             }
         }
         let (turn, id_shares, changes) = Default::default();
-        let this = Arc::new(Self { store, book: CurrentSnapshot::new(book), turn, id_shares, changes, scope });
+        let this = Arc::new(Self { store, snapshot: CurrentSnapshot::new(snapshot), turn, id_shares, changes, scope });
         this.refresh().await?;
         Ok(this)
     }
@@ -176,8 +176,8 @@ impl Model {
 
     /// Reads the snapshot. `ask` must not block. The HTTP server reads through `policy::VisibleDirectory` instead.
     pub fn read<T>(&self, ask: impl FnOnce(&ModelSnapshot) -> T) -> T {
-        let book = self.book.get();
-        ask(&book)
+        let snapshot = self.snapshot.get();
+        ask(&snapshot)
     }
 
     /// Applies new entries, from this node's changes or from other sites' records.
@@ -187,7 +187,7 @@ impl Model {
             let entries = self.store.meta().entries(last, PAGE).await?;
             let more = entries.len() == PAGE;
             if !entries.is_empty() {
-                self.take_in(entries);
+                self.ingest(entries);
             }
             if !more {
                 return Ok(());
@@ -195,11 +195,11 @@ impl Model {
         }
     }
 
-    fn take_in(&self, entries: Vec<storage::meta::entry::TopicEntry>) {
-        self.book.update(|book| {
+    fn ingest(&self, entries: Vec<storage::meta::entry::TopicEntry>) {
+        self.snapshot.update(|snapshot| {
             // A concurrent refresh may already have applied newer entries.
-            let known = book.last();
-            book.take_all(entries.into_iter().filter(|entry| entry.at > known));
+            let known = snapshot.last();
+            snapshot.take_all(entries.into_iter().filter(|entry| entry.at > known));
         });
         self.changes.send_replace(());
     }
@@ -233,13 +233,13 @@ impl Model {
         let _turn = self.turn.lock().await;
         let mut charged = 0;
         for _ in 0..TRIES {
-            let (value, amend) = self.read(|book| {
-                let mut draft = ModelTransaction::new(book, act.at);
+            let (value, amend) = self.read(|snapshot| {
+                let mut draft = ModelTransaction::new(snapshot, act.at);
                 let value = decide(&mut draft)?;
                 if draft.ids_taken > charged
-                    && let Some(party) = book.party_of_act(act)
+                    && let Some(tenant) = snapshot.tenant_of_act(act)
                 {
-                    self.charge_ids(party, act.at, draft.ids_taken - charged)?;
+                    self.charge_ids(tenant, act.at, draft.ids_taken - charged)?;
                     charged = draft.ids_taken;
                 }
                 Ok::<_, E>((value, draft.amend(self.store.due(), act.clone())))
@@ -270,16 +270,16 @@ impl Model {
     /// # Errors
     /// The error of `decide`.
     pub fn consider<T, E>(&self, decide: impl FnOnce(&mut ModelTransaction<'_>) -> Result<T, E>) -> Result<T, E> {
-        self.read(|book| decide(&mut ModelTransaction::new(book, self.store.now())))
+        self.read(|snapshot| decide(&mut ModelTransaction::new(snapshot, self.store.now())))
     }
 
     /// Ensures that the public project for names of one component exists.
     pub async fn make_library(self: &Arc<Self>, entropy: &dyn Entropy) -> Result<(), ModelError> {
         let name = ProjectName::library();
-        if self.read(|book| book.project(&name).is_some()) {
+        if self.read(|snapshot| snapshot.project(&name).is_some()) {
             return Ok(());
         }
-        let act = self.own_act("start");
+        let act = self.own_context("start");
         let mut nonce = [0; 16];
         entropy.fill(&mut nonce);
         let metadata = Metadata::new();
@@ -291,7 +291,7 @@ impl Model {
     }
 
     /// The audit context of the node's own actions.
-    pub fn own_act(&self, request: &str) -> AuditContext {
+    pub fn own_context(&self, request: &str) -> AuditContext {
         AuditContext {
             actor: "portolan".into(),
             at: self.store.now(),
@@ -303,22 +303,25 @@ impl Model {
     /// The audit context of an identity source's changes to accounts. It names the source as the actor; no account has
     /// a slash in its name.
     pub fn source_act(&self, source: protocol::record::governed::SourceId) -> AuditContext {
-        AuditContext { actor: self.read(|book| book.source_label(source)).into(), ..self.own_act("identity") }
+        AuditContext {
+            actor: self.read(|snapshot| snapshot.source_label(source)).into(),
+            ..self.own_context("identity")
+        }
     }
 
     /// Loads a node's state before it joins with its data, and generates a nonce for recreating each of its projects.
-    pub async fn before(meta: &MetaStore, entropy: &dyn Entropy) -> Result<DirectoryBeforeJoin, MetaError> {
-        let mut book = ModelSnapshot::new(MeshId::of(&meta.membership().root));
+    pub async fn before(meta: &MetaStore, entropy: &dyn Entropy) -> Result<ModelBeforeJoin, MetaError> {
+        let mut snapshot = ModelSnapshot::new(MeshId::of(&meta.membership().root));
         loop {
-            let entries = meta.entries(book.last(), PAGE).await?;
+            let entries = meta.entries(snapshot.last(), PAGE).await?;
             let more = entries.len() == PAGE;
-            book.take_all(entries);
+            snapshot.take_all(entries);
             if !more {
                 break;
             }
         }
         let mut verifiers = BTreeMap::new();
-        for user in book.users() {
+        for user in snapshot.users() {
             let kept = meta.local(verifier_name(&user.name, &user.is)).await?;
             verifiers
                 .extend(kept.filter(|kept| user.is.is_checked_by(kept)).map(|kept| (Arc::clone(&user.name), kept)));
@@ -328,8 +331,8 @@ impl Model {
             entropy.fill(&mut nonce);
             (project.name.clone(), nonce)
         };
-        let nonces = book.projects().map(nonce).collect();
-        Ok(DirectoryBeforeJoin { book, verifiers, nonces })
+        let nonces = snapshot.projects().map(nonce).collect();
+        Ok(ModelBeforeJoin { snapshot, verifiers, nonces })
     }
 
     /// The store that holds the records.
@@ -341,9 +344,9 @@ impl Model {
     /// Applies a value as if it came from another site.
     #[cfg(any(test, feature = "testing"))]
     pub fn hear(&self, topic: protocol::view::Topic, value: protocol::record::value::Value) {
-        self.book.update(|book| {
-            let at = book.last();
-            book.take(storage::meta::TopicEntry { at, topic, value: Some(value) });
+        self.snapshot.update(|snapshot| {
+            let at = snapshot.last();
+            snapshot.take(storage::meta::TopicEntry { at, topic, value: Some(value) });
         });
     }
 
@@ -354,7 +357,7 @@ impl Model {
             for of in IdOf::all() {
                 let given = ids.iter().find(|(name, _)| *name == of.local()).and_then(|(_, value)| value.as_ref());
                 if let Some(last) = given.and_then(|bytes| postcard::from_bytes(bytes).ok()) {
-                    self.book.update(|book| book.given_out(of, last));
+                    self.snapshot.update(|snapshot| snapshot.given_out(of, last));
                 }
             }
         }

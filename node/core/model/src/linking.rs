@@ -35,18 +35,19 @@ impl ModelTransaction<'_> {
         }
         TextRules::name("the name at the source", MAX_TEXT).check(&login)?;
         TextRules { may_be_empty: true, ..TextRules::name("the id at the source", MAX_TEXT) }.check(&subject)?;
-        let (book, old) = (self.book, self.book.user_or(id)?);
-        let by_name = || book.people_called(source, &login).find(|user| !book.is_shut_out(&user.is));
-        let holder = book.account_for(source, &subject, &login).or_else(|| by_name().filter(|_| subject.is_empty()));
+        let (snapshot, old) = (self.snapshot, self.snapshot.user_or(id)?);
+        let by_name = || snapshot.users_called(source, &login).find(|user| !snapshot.is_shut_out(&user.is));
+        let holder =
+            snapshot.account_for(source, &subject, &login).or_else(|| by_name().filter(|_| subject.is_empty()));
         match holder {
             Some(holder) if holder.is.id != id => {
                 return Err(ModelError::Exists(format!(
                     "an account of {login} at {}, called {}, which has to be deleted first,",
-                    book.source_label(source),
+                    snapshot.source_label(source),
                     holder.name
                 )));
             }
-            Some(_) if subject.is_empty() || book.person_of(source, &subject).is_some() => return Ok(()),
+            Some(_) if subject.is_empty() || snapshot.user_of(source, &subject).is_some() => return Ok(()),
             Some(_) | None => {}
         }
         self.delete_access_keys(id)?;
@@ -70,7 +71,7 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Invalid`] if it is local already.
     pub fn unlink_user(&mut self, id: u32, verifier: Vec<u8>) -> Result<(), ModelError> {
-        let old = self.book.user_or(id)?;
+        let old = self.snapshot.user_or(id)?;
         if old.is.outside.is_none() {
             return Err(ModelError::Invalid(format!("{} is a local account already", old.name)));
         }
@@ -84,7 +85,7 @@ impl ModelTransaction<'_> {
     /// Returns an account without its password and without the data from its source.
     fn detached(&mut self, old: &UserEntry) -> User {
         let mut user = User { updated: self.now, ..old.is.clone() };
-        user.administrator &= !user.outside.take().is_some_and(|outside| outside.administrator);
+        user.administrator &= !user.outside.take().is_some_and(|external| external.administrator);
         self.drop_verifier(&old.name, &mut user);
         self.forget_confirmation(&old.name);
         user
@@ -94,7 +95,7 @@ impl ModelTransaction<'_> {
     ///
     /// # Errors
     /// [`ModelError::Invalid`], [`ModelError::Exists`].
-    pub fn create_outside_group(&mut self, name: &str, source: SourceId, theirs: &str) -> Result<u32, ModelError> {
+    pub fn create_external_group(&mut self, name: &str, source: SourceId, theirs: &str) -> Result<u32, ModelError> {
         self.check_new_group(name, LOCAL_GROUP, "")?;
         let (id, now) = (self.id(IdOf::Group)?, self.now);
         let group = self.mapped(Group { id, created: now, updated: now, ..Group::default() }, source, theirs)?;
@@ -107,7 +108,7 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Invalid`], [`ModelError::Exists`], [`ModelError::Absent`].
     pub fn link_group(&mut self, id: u32, to: Option<(SourceId, &str)>) -> Result<(), ModelError> {
-        let old = self.book.group_by_id(id).ok_or(ModelError::Absent("group"))?;
+        let old = self.snapshot.group_by_id(id).ok_or(ModelError::Absent("group"))?;
         let group = match to {
             Some((source, theirs)) => self.mapped(old.is.clone(), source, theirs)?,
             None => Group { origin: LOCAL_GROUP, dn: String::new(), outside: None, ..old.is.clone() },
@@ -131,7 +132,7 @@ impl ModelTransaction<'_> {
             SourceId::Oidc(_) => OIDC_GROUP,
         };
         let key = group_key(source, theirs);
-        if let Some(other) = self.book.groups_mapped_to(key).find(|other| other.is.id != group.id) {
+        if let Some(other) = self.snapshot.groups_mapped_to(key).find(|other| other.is.id != group.id) {
             return Err(ModelError::Exists(format!("group {}, which is mapped to {theirs},", other.name)));
         }
         Ok(Group { origin, dn: theirs.to_owned(), outside: Some(ExternalGroup { source, key }), ..group })

@@ -92,8 +92,8 @@ impl ModelTransaction<'_> {
             login_at: Option<&'a SiteSelector>,
         }
         check(sites)?;
-        let user = self.book.user_by_id(id).ok_or(ModelError::Absent("user"))?;
-        let (before, after) = (self.book.login_at(user), Some(sites).filter(|sites| !sites.is_empty()));
+        let user = self.snapshot.user_by_id(id).ok_or(ModelError::Absent("user"))?;
+        let (before, after) = (self.snapshot.login_at(user), Some(sites).filter(|sites| !sites.is_empty()));
         if before == after {
             return Ok(());
         }
@@ -116,7 +116,7 @@ impl ModelTransaction<'_> {
 
     /// Removes the setting of a deleted account.
     pub(super) fn forget_login_at(&mut self, name: &str) {
-        if self.book.logins.0.contains_key(name) {
+        if self.snapshot.logins.0.contains_key(name) {
             self.delete(self.login_topic(name));
         }
     }

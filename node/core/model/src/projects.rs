@@ -62,7 +62,7 @@ pub struct ProjectChange {
 
 impl ModelTransaction<'_> {
     fn project_or(&self, name: &ProjectName) -> Result<&std::sync::Arc<ProjectEntry>, ModelError> {
-        self.book.project(name).ok_or(ModelError::Absent("project"))
+        self.snapshot.project(name).ok_or(ModelError::Absent("project"))
     }
 
     /// Creates a project, and returns its id.
@@ -70,12 +70,12 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Exists`], [`ModelError::Invalid`].
     pub fn create_project(&mut self, new: &NewProjectEntry) -> Result<u32, ModelError> {
-        if self.book.project(&new.name).is_some() {
+        if self.snapshot.project(&new.name).is_some() {
             return Err(ModelError::Exists(format!("project {}", new.name)));
         }
         check_metadata(&new.metadata)?;
-        proxied::check(self.book, None, &new.metadata)?;
-        let owner = new.owner.and_then(|id| self.book.user_by_id(id));
+        proxied::check(self.snapshot, None, &new.metadata)?;
+        let owner = new.owner.and_then(|id| self.snapshot.user_by_id(id));
         let id = self.id(IdOf::Project)?;
         let settings = ProjectSettings {
             id,
@@ -83,7 +83,7 @@ impl ModelTransaction<'_> {
             metadata: new.metadata.clone(),
             ..ProjectSettings::new(self.now, new.public, new.sparse)
         };
-        let scope = ScopeId::project(self.book.mesh(), &new.name, &new.nonce);
+        let scope = ScopeId::project(self.snapshot.mesh(), &new.name, &new.nonce);
         let (name, project) = (new.name.as_str(), Some(&new.name));
         self.tell(&Told { kind: GovernedKind::Project, name, project, before: None, after: Some(&settings) });
         let value = ProjectValue { name: new.name.clone(), nonce: new.nonce, life: ProjectLife::Open(settings) };
@@ -124,7 +124,7 @@ impl ModelTransaction<'_> {
         }
         // No policy applies to a proxy cache, and the images that were pushed to the project would still be served.
         let becomes_cache = !was.contains_key(proxied::UPSTREAMS) && settings.metadata.contains_key(proxied::UPSTREAMS);
-        let rules = self.book.placement_rules().of_project(&old);
+        let rules = self.snapshot.placement_rules().of_project(&old);
         if becomes_cache && rules.iter().any(|rule| !rule.policy().allowed_regions.is_empty()) {
             return Err(ModelError::Refused(
                 "a replication policy keeps this project within some regions, which a proxy cache can't be: create \
@@ -136,7 +136,7 @@ impl ModelTransaction<'_> {
             return Ok(());
         }
         check_metadata(&settings.metadata)?;
-        proxied::check(self.book, Some(was), &settings.metadata)?;
+        proxied::check(self.snapshot, Some(was), &settings.metadata)?;
         // A delete that it undid stays undone: every later version of an open project records that.
         settings.updated = self.now;
         let (before, after) = (Some(&old.settings), Some(&settings));
@@ -184,7 +184,7 @@ impl ModelTransaction<'_> {
     }
 
     fn reopen(&mut self, name: &ProjectName, write: Write) -> Result<(), ModelError> {
-        if self.book.project(name).is_some() {
+        if self.snapshot.project(name).is_some() {
             return Err(ModelError::Exists(format!("project {name}")));
         }
         let after: Option<&ProjectSettings> = None;

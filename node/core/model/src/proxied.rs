@@ -293,7 +293,11 @@ fn check_filter(metadata: &Metadata) -> Result<(), ModelError> {
 
 /// Validates a project's proxy settings against the existing upstreams. Those it had `before` may have been deleted
 /// since.
-pub(super) fn check(book: &ModelSnapshot, before: Option<&Metadata>, metadata: &Metadata) -> Result<(), ModelError> {
+pub(super) fn check(
+    snapshot: &ModelSnapshot,
+    before: Option<&Metadata>,
+    metadata: &Metadata,
+) -> Result<(), ModelError> {
     let invalid = |text: String| Err(ModelError::Invalid(text));
     let Some(text) = metadata.get(UPSTREAMS) else {
         return match OF_PROXIES.iter().find(|name| metadata.contains_key(**name)) {
@@ -310,7 +314,7 @@ pub(super) fn check(book: &ModelSnapshot, before: Option<&Metadata>, metadata: &
     if ids.is_empty() || ids.len() > MAX_UPSTREAMS || distinct.len() < ids.len() || kept_upstreams(&ids) != *text {
         return invalid(format!("a proxy project needs 1 to {MAX_UPSTREAMS} registries, without duplicates"));
     }
-    match ids.iter().find(|id| book.upstreams().get(**id).is_none()) {
+    match ids.iter().find(|id| snapshot.upstreams().get(**id).is_none()) {
         Some(id) => invalid(format!("there is no registry {id} to use as an upstream")),
         None => Ok(()),
     }

@@ -127,13 +127,13 @@ pub fn excluding_labels(rule: &ReplicationRule) -> BTreeSet<String> {
 }
 
 /// Returns the reason a label can't lose its name now: a rule would then send the images that it excludes.
-pub fn rule_that_needs(book: &ModelSnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
-    let project = scope.and_then(|scope| book.project_of(&scope));
+pub fn rule_that_needs(snapshot: &ModelSnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
+    let project = scope.and_then(|scope| snapshot.project_of(&scope));
     let needs = |rule: &ReplicationRule| {
         excluding_labels(rule).contains(&label.name)
             && project.is_none_or(|it| RuleSelection::of(rule).is_ok_and(|rule| rule.may_take_from(it.name.as_str())))
     };
-    ReplicationRule::all(book, None).iter().any(needs).then(|| {
+    ReplicationRule::all(snapshot, None).iter().any(needs).then(|| {
         format!(
             "a replication rule leaves out images with the label {}: an administrator has to change it first",
             label.name

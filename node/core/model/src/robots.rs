@@ -106,13 +106,13 @@ impl ModelTransaction<'_> {
         check_permissions(&new.permissions)?;
         check(new.days, &new.description)?;
         let scope = match &new.project {
-            Some(name) => Some(self.book.project(name).ok_or(ModelError::Absent("project"))?.scope),
+            Some(name) => Some(self.snapshot.project(name).ok_or(ModelError::Absent("project"))?.scope),
             None => None,
         };
-        if self.book.is_robot_said(scope, &new.name) {
+        if self.snapshot.is_robot_said(scope, &new.name) {
             return Err(ModelError::Exists(format!("robot {}", new.name)));
         }
-        if self.book.robots().count() >= MAX_ROBOTS {
+        if self.snapshot.robots().count() >= MAX_ROBOTS {
             return Err(ModelError::Refused(format!("this mesh has reached its limit of {MAX_ROBOTS} robots")));
         }
         let mut permissions = new.permissions.clone();
@@ -144,10 +144,10 @@ impl ModelTransaction<'_> {
         before: Option<&Robot>,
         after: Option<Robot>,
     ) {
-        let project = scope.and_then(|scope| self.book.project_of(&scope)).map(|project| project.name.clone());
+        let project = scope.and_then(|scope| self.snapshot.project_of(&scope)).map(|project| project.name.clone());
         let (kind, after_told) = (GovernedKind::Robot, after.as_ref());
         self.tell(&Told { kind, name, project: project.as_ref(), before, after: after_told });
-        let topic: Topic = Self::topic(scope.unwrap_or_else(|| self.book.mesh_wide()), RecordKind::ROBOT, name);
+        let topic: Topic = Self::topic(scope.unwrap_or_else(|| self.snapshot.mesh_wide()), RecordKind::ROBOT, name);
         match after {
             Some(robot) => self.put(topic, &Value::Robot(robot)),
             None => self.delete(topic),
@@ -159,7 +159,7 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Invalid`], [`ModelError::Absent`].
     pub fn change_robot(&mut self, id: u32, change: &RobotChange) -> Result<(), ModelError> {
-        let old = std::sync::Arc::clone(self.book.robot_or(id)?);
+        let old = std::sync::Arc::clone(self.snapshot.robot_or(id)?);
         let mut robot = old.is.is.clone();
         // A robot that lost all its permissions with a project can still be disabled.
         if let Some(permissions) = &change.permissions {
@@ -193,7 +193,7 @@ impl ModelTransaction<'_> {
         let speaks_of_it = |robot: &&RobotEntry| {
             robot.scope.is_none() && robot.is.is.permissions.iter().any(|held| held.starts_with(&namespace))
         };
-        let robots: Vec<RobotEntry> = self.book.robots().filter(speaks_of_it).cloned().collect();
+        let robots: Vec<RobotEntry> = self.snapshot.robots().filter(speaks_of_it).cloned().collect();
         for robot in robots {
             let (name, before) = (&*robot.is.name, Some(&robot.is.is));
             let now = Robot { updated: self.now, generation: robot.is.is.generation + 1, ..robot.is.is.clone() };
@@ -209,7 +209,7 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Absent`].
     pub fn delete_robot(&mut self, id: u32) -> Result<(), ModelError> {
-        let old = std::sync::Arc::clone(self.book.robot_or(id)?);
+        let old = std::sync::Arc::clone(self.snapshot.robot_or(id)?);
         self.put_robot(old.scope, &old.is.name, Some(&old.is.is), None);
         self.disable_trusts_of(id)
     }

@@ -221,8 +221,8 @@ pub(super) fn place(role: u32) -> usize {
 
 /// Returns a user's roles in a project, the strongest first.
 #[must_use]
-pub fn roles_of(book: &ModelSnapshot, project: &protocol::record::ScopeId, user: u32) -> Vec<u32> {
-    let whole = book.memberships(project, user).filter(|(key, _)| key.repositories.is_none());
+pub fn roles_of(snapshot: &ModelSnapshot, project: &protocol::record::ScopeId, user: u32) -> Vec<u32> {
+    let whole = snapshot.memberships(project, user).filter(|(key, _)| key.repositories.is_none());
     let mut roles: Vec<u32> = whole.filter_map(|(_, member)| weakest(member)).collect();
     roles.sort_unstable_by_key(|role| (place(*role), *role));
     roles.dedup();

@@ -110,7 +110,7 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Absent`] for lifting a denial that does not exist; an invalid reason; the limit.
     pub fn deny(&mut self, digest: &Digest, reason: Option<&str>) -> Result<(), ModelError> {
-        let (denied, name) = (self.book.security().denied(), digest.to_string());
+        let (denied, name) = (self.snapshot.security().denied(), digest.to_string());
         let before = denied.get(digest).map(|reason| &**reason);
         match reason {
             None if before.is_none() => return Err(ModelError::Absent("denial")),

@@ -23,7 +23,7 @@ impl ModelTransaction<'_> {
             if value.len() > MAX_SETTING {
                 return Err(ModelError::Invalid(format!("{name} may have at most {MAX_SETTING} characters")));
             }
-            let before = self.book.configured(name);
+            let before = self.snapshot.configured(name);
             if before == Some(value) {
                 continue;
             }
@@ -54,12 +54,12 @@ impl Model {
     /// Whether read-only mode is switched on.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
-        self.read(|book| book.configured_flag(READ_ONLY)) == Some(true)
+        self.read(|snapshot| snapshot.configured_flag(READ_ONLY)) == Some(true)
     }
 
     /// The saved replication policies. Cheap.
     #[must_use]
     pub fn placement_rules(&self) -> PlacementRules {
-        self.read(|book| book.placement_rules().clone())
+        self.read(|snapshot| snapshot.placement_rules().clone())
     }
 }

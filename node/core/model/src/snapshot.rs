@@ -19,7 +19,7 @@ use crate::access_keys::AccessKeys;
 use crate::account_details::DetailIndex;
 use crate::draft::IdOf;
 use crate::entry::{GroupEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, ScopedValue, UserEntry};
-use crate::external::OutsideIndex;
+use crate::external::ExternalIndex;
 use crate::id_index::{IdIndex, Numbered};
 use crate::labelled::Labelled;
 use crate::login_at::Logins;
@@ -80,7 +80,7 @@ pub struct ModelSnapshot {
     quotas: BTreeMap<ScopeId, Quota>,
     configuration: BTreeMap<Arc<str>, SettingValue>,
     pub(super) logins: Logins,
-    pub(super) outside: OutsideIndex,
+    pub(super) outside: ExternalIndex,
     upstreams: Upstreams,
     security: SecurityEntries,
     placement: PlacementRules,
@@ -120,7 +120,7 @@ impl ModelSnapshot {
             quotas: BTreeMap::new(),
             configuration: BTreeMap::new(),
             logins: Logins::default(),
-            outside: OutsideIndex::default(),
+            outside: ExternalIndex::default(),
             upstreams: Upstreams::default(),
             security: SecurityEntries::default(),
             placement: PlacementRules::default(),
@@ -138,10 +138,10 @@ impl ModelSnapshot {
     #[cfg(any(test, feature = "testing"))]
     #[must_use]
     pub fn of(mesh: MeshId, entries: impl IntoIterator<Item = (Topic, Value)>) -> Self {
-        let mut book = Self::new(mesh);
+        let mut snapshot = Self::new(mesh);
         let numbered = entries.into_iter().zip(1..);
-        numbered.for_each(|((topic, value), at)| book.take(TopicEntry { at, topic, value: Some(value) }));
-        book
+        numbered.for_each(|((topic, value), at)| snapshot.take(TopicEntry { at, topic, value: Some(value) }));
+        snapshot
     }
 
     /// The number of the last change included. It grows with every change, so data derived from the snapshot is valid
@@ -391,7 +391,7 @@ impl ModelSnapshot {
 
     /// Whether a project is a proxy for other registries, to which nobody can push.
     #[must_use]
-    pub fn stands_for_others(&self, project: &ProjectName) -> bool {
+    pub fn is_proxy_project(&self, project: &ProjectName) -> bool {
         self.project(project).is_some_and(|project| project.proxied.is_some())
     }
 
@@ -420,7 +420,7 @@ impl ModelSnapshot {
 
     /// Looks up a user by a typed name: its exact spelling, or else as [`only_alike`] finds it.
     #[must_use]
-    pub fn person_called(&self, name: &str) -> Option<&UserEntry> {
+    pub fn user_called(&self, name: &str) -> Option<&UserEntry> {
         let alike = self.spellings.get(&name.to_ascii_lowercase()).into_iter().flatten();
         self.user(name).or(only_alike(name, alike.filter_map(|name| self.user(name)), |user| &user.name))
     }
@@ -467,9 +467,9 @@ impl ModelSnapshot {
 
     /// The ids of a user's groups. An id that two groups or users share is ambiguous, and yields none.
     pub fn groups_of(&self, user: u32) -> impl Iterator<Item = u32> {
-        let outside = self.user_by_id(user).into_iter().flat_map(|user| self.outside_groups_of(&user.is));
-        let outside = outside.filter(move |group| !group.is.members.contains(&user));
-        let ids = self.groups_naming(user).chain(outside).map(|group| group.is.id);
+        let external = self.user_by_id(user).into_iter().flat_map(|user| self.external_groups_of(&user.is));
+        let external = external.filter(move |group| !group.is.members.contains(&user));
+        let ids = self.groups_naming(user).chain(external).map(|group| group.is.id);
         ids.filter(move |id| !self.users.is_contested(user) && !self.groups.is_contested(*id))
     }
 

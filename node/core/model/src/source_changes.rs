@@ -30,7 +30,7 @@ impl ModelSnapshot {
     /// Rejects a name with which a user of a directory other than `own` logs in, as after a rename there.
     pub(super) fn check_directory_logins(&self, name: &str, own: Option<SourceId>) -> Result<(), ModelError> {
         let mut others = self.ldap_directories().map(|it| SourceId::Ldap(it.id)).filter(|it| Some(*it) != own);
-        if others.any(|source| self.people_called(source, name).next().is_some()) {
+        if others.any(|source| self.users_called(source, name).next().is_some()) {
             return Err(ModelError::Exists(format!("user {name}")));
         }
         Ok(())
@@ -41,25 +41,25 @@ impl ModelSnapshot {
     ///
     /// # Errors
     /// [`ModelError::Invalid`] if it is the name of one account, and its source has given that to another.
-    pub fn person_meant(&self, name: &str) -> Result<Option<u32>, ModelError> {
+    pub fn user_meant(&self, name: &str) -> Result<Option<u32>, ModelError> {
         let holder = |source, login: &str| {
-            self.people_called(source, login).max_by_key(|user| (!self.is_shut_out(&user.is), user.is.created))
+            self.users_called(source, login).max_by_key(|user| (!self.is_shut_out(&user.is), user.is.created))
         };
-        let Some(account) = self.person_called(name) else {
+        let Some(account) = self.user_called(name) else {
             let at_source =
                 name.rsplit_once('@').and_then(|(login, source)| holder(self.source_named(source).ok()?, login));
             return Ok(at_source.map(|user| user.is.id).or_else(|| Some(self.directory_login(name)?.user?.is.id)));
         };
-        let Some(outside) = &account.is.outside else { return Ok(Some(account.is.id)) };
+        let Some(external) = &account.is.outside else { return Ok(Some(account.is.id)) };
         // At a provider where users choose their names, a second one must not make the first ambiguous.
-        let is_own_name = matches!(outside.source, SourceId::Oidc(_)) && outside.login.eq_ignore_ascii_case(name);
-        match holder(outside.source, name).filter(|other| other.is.id != account.is.id && !is_own_name) {
+        let is_own_name = matches!(external.source, SourceId::Oidc(_)) && external.login.eq_ignore_ascii_case(name);
+        match holder(external.source, name).filter(|other| other.is.id != account.is.id && !is_own_name) {
             None => Ok(Some(account.is.id)),
             Some(other) => Err(ModelError::Invalid(format!(
                 "{name} means two people: write {} for the one who has the name now, or {}@{} for the one who was renamed",
                 other.name,
-                outside.login,
-                self.source_state(outside.source).unwrap_or_default().0
+                external.login,
+                self.source_state(external.source).unwrap_or_default().0
             ))),
         }
     }
@@ -88,31 +88,34 @@ impl ModelTransaction<'_> {
         (name, disabled): (&str, bool),
         remaining: Option<&BTreeSet<String>>,
     ) -> Result<(), ModelError> {
-        let book = self.book;
-        if book.source_state(source).is_none_or(|(old, _)| !old.eq_ignore_ascii_case(name)) {
+        let snapshot = self.snapshot;
+        if snapshot.source_state(source).is_none_or(|(old, _)| !old.eq_ignore_ascii_case(name)) {
             // Users of a deleted source can't log in.
             let is_other = |user: &&UserEntry| {
-                user.is.outside.as_ref().is_none_or(|it| it.source != source && book.source_state(it.source).is_some())
+                user.is
+                    .outside
+                    .as_ref()
+                    .is_none_or(|it| it.source != source && snapshot.source_state(it.source).is_some())
             };
-            if let Some(user) = book.users().filter(is_other).find(|user| has_suffix(&user.name, name)) {
+            if let Some(user) = snapshot.users().filter(is_other).find(|user| has_suffix(&user.name, name)) {
                 return Err(ModelError::Invalid(format!(
                     "the account {} would pass for a person of this source: choose another name, or delete the account",
                     user.name
                 )));
             }
         }
-        let closes = disabled && book.is_source_open(source);
+        let closes = disabled && snapshot.is_source_open(source);
         let remaining: Option<BTreeSet<_>> =
             remaining.map(|names| names.iter().map(|it| group_key(source, it)).collect());
-        for old in book.people_of(source) {
+        for old in snapshot.users_of(source) {
             let account = old.is.outside.as_ref().filter(|it| it.administrator);
             let is_demoted = account.zip(remaining.as_ref()).is_some_and(|(it, groups)| it.groups.is_disjoint(groups));
             if !closes && !is_demoted {
                 continue;
             }
             let mut user = User { generation: old.is.generation + 1, ..old.is.clone() };
-            if let Some(outside) = user.outside.as_mut().filter(|_| is_demoted) {
-                (outside.administrator, user.administrator) = (false, false);
+            if let Some(external) = user.outside.as_mut().filter(|_| is_demoted) {
+                (external.administrator, user.administrator) = (false, false);
                 self.put_outside(&old.name, Some(&old.is), user);
             } else {
                 // The source's own audit entry covers this.

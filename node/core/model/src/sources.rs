@@ -1,7 +1,7 @@
 //! The identity sources beside local accounts: their names, and whether they are in use.
 
 use protocol::record::RecordKind;
-use protocol::record::governed::{LdapDirectory, OidcProvider, OutsideGroupKey, SourceId};
+use protocol::record::governed::{ExternalGroupKey, LdapDirectory, OidcProvider, SourceId};
 use protocol::record::value::Value;
 
 use crate::ModelError;
@@ -32,10 +32,10 @@ pub const fn source_kind(source: SourceId) -> &'static str {
 
 /// The key of a group as its source names it. Distinguished names are compared as a directory compares them.
 #[must_use]
-pub fn group_key(source: SourceId, name: &str) -> OutsideGroupKey {
+pub fn group_key(source: SourceId, name: &str) -> ExternalGroupKey {
     match source {
-        SourceId::Ldap(_) => OutsideGroupKey::of(source, &normal_dn(name).unwrap_or_else(|| name.to_owned())),
-        SourceId::Oidc(_) => OutsideGroupKey::of(source, name),
+        SourceId::Ldap(_) => ExternalGroupKey::of(source, &normal_dn(name).unwrap_or_else(|| name.to_owned())),
+        SourceId::Oidc(_) => ExternalGroupKey::of(source, name),
     }
 }
 
@@ -165,10 +165,10 @@ impl ModelSnapshot {
     /// Returns the reason that a source can't be deleted now. A disabled one can be: its users are already locked out.
     #[must_use]
     pub fn source_in_use(&self, source: SourceId, disabled: bool) -> Option<String> {
-        let people = self.people_of(source).count();
-        (people > 0 && !disabled).then(|| {
+        let users = self.users_of(source).count();
+        (users > 0 && !disabled).then(|| {
             format!(
-                "{people} accounts log in through {}: move them with `portolan identity link`, or disable the source \
+                "{users} accounts log in through {}: move them with `portolan identity link`, or disable the source \
                  first",
                 self.source_label(source)
             )

@@ -27,10 +27,10 @@ pub trait StoredItem: Clone + Default + PartialEq + Send + Sync + 'static {
     fn name(&self) -> &str;
 
     /// The items in a scope.
-    fn all(book: &ModelSnapshot, scope: Option<ScopeId>) -> Vec<Self>;
+    fn all(snapshot: &ModelSnapshot, scope: Option<ScopeId>) -> Vec<Self>;
 
     /// One item in a scope.
-    fn get(book: &ModelSnapshot, scope: Option<ScopeId>, id: u32) -> Option<Self>;
+    fn get(snapshot: &ModelSnapshot, scope: Option<ScopeId>, id: u32) -> Option<Self>;
 
     /// Sets the time of the last change, and the id and creation time of a new item.
     fn stamp(&mut self, new_id: Option<u32>, now: Timestamp);
@@ -162,8 +162,8 @@ impl ModelTransaction<'_> {
         before: Option<serde_json::Value>,
         after: Option<serde_json::Value>,
     ) -> ScopeId {
-        let scope = item.record_scope(self.book).or(scope).unwrap_or_else(|| self.book.mesh_wide());
-        let project = self.book.project_of(&scope).map(|project| &project.name);
+        let scope = item.record_scope(self.snapshot).or(scope).unwrap_or_else(|| self.snapshot.mesh_wide());
+        let project = self.snapshot.project_of(&scope).map(|project| &project.name);
         let kind = GovernedKind::of(T::KIND);
         self.tell(&Told { kind, name: item.name(), project, before: before.as_ref(), after: after.as_ref() });
         scope
@@ -180,7 +180,7 @@ impl ModelTransaction<'_> {
         permissions: BTreeSet<String>,
         description: &str,
     ) -> Result<u32, ModelError> {
-        let old = self.book.role(name).map(AsRef::as_ref);
+        let old = self.snapshot.role(name).map(AsRef::as_ref);
         let mut role = old.cloned().unwrap_or_default();
         (role.name, role.is.permissions, role.is.description) = (name.into(), permissions, description.to_owned());
         Ok(self.save_item(None, old, role)?.is.id)

@@ -19,9 +19,9 @@ use crate::*;
 
 /// A model over an in-memory backend.
 pub(super) struct House {
-    pub(super) directory: Arc<Model>,
+    pub(super) model: Arc<Model>,
     pub(super) store: Arc<Store>,
-    _yard: TestDisk,
+    _test_disk: TestDisk,
 }
 
 impl House {
@@ -30,20 +30,20 @@ impl House {
     }
 
     async fn over(meta: Arc<MetaStore>) -> Self {
-        let (store, yard) = Self::store(meta);
-        Self { directory: Model::open(Arc::clone(&store), TaskScope::new()).await.unwrap(), store, _yard: yard }
+        let (store, test_disk) = Self::store(meta);
+        Self { model: Model::open(Arc::clone(&store), TaskScope::new()).await.unwrap(), store, _test_disk: test_disk }
     }
 
     pub(super) async fn of_block(block: IdBlock) -> Self {
-        let (store, yard) = Self::store(Arc::new(MetaStore::in_memory()));
-        let directory = Model::giving(block, Arc::clone(&store), TaskScope::new()).await.unwrap();
-        Self { directory, store, _yard: yard }
+        let (store, test_disk) = Self::store(Arc::new(MetaStore::in_memory()));
+        let model = Model::giving(block, Arc::clone(&store), TaskScope::new()).await.unwrap();
+        Self { model, store, _test_disk: test_disk }
     }
 
     fn store(meta: Arc<MetaStore>) -> (Arc<Store>, TestDisk) {
-        let yard = TestDisk::new();
-        let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
-        (yard.store(meta, blobs), yard)
+        let test_disk = TestDisk::new();
+        let blobs = Arc::new(MemoryBlobs::new(Arc::new(test_disk.clock.clone())));
+        (test_disk.store(meta, blobs), test_disk)
     }
 
     pub(super) async fn robot(&self, name: &str) -> u32 {
@@ -69,10 +69,10 @@ impl House {
         &self,
         decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, ModelError>,
     ) -> Result<T, ModelError> {
-        self.directory.change(&act(), decide).await
+        self.model.change(&act(), decide).await
     }
 
-    pub(super) async fn person(&self, name: &str) -> Result<u32, ModelError> {
+    pub(super) async fn user(&self, name: &str) -> Result<u32, ModelError> {
         let profile = Profile { email: format!("{name}@example.org"), ..Profile::default() };
         self.change(|draft| draft.create_user(name, &profile, false, vec![1])).await
     }
@@ -100,9 +100,9 @@ pub(super) fn member(entity: Entity) -> MemberKey {
 #[tokio::test]
 async fn ids_are_never_given_out_again_also_after_a_restart() {
     let house = House::new().await;
-    let first = house.person("ann").await.unwrap();
+    let first = house.user("ann").await.unwrap();
     house.change(|draft| draft.delete_user(first).or(Ok(()))).await.unwrap();
-    let second = house.person("ben").await.unwrap();
+    let second = house.user("ben").await.unwrap();
     house.change(|draft| draft.delete_user(second)).await.unwrap();
     let profile = Profile { email: "c@example.org".into(), ..Profile::default() };
     let again = house.again().await;
@@ -113,22 +113,22 @@ async fn ids_are_never_given_out_again_also_after_a_restart() {
 #[tokio::test]
 async fn names_and_addresses_are_one_persons() {
     let house = House::new().await;
-    house.person("ann").await.unwrap();
+    house.user("ann").await.unwrap();
     for taken in ["ann", "ANN"] {
-        assert!(matches!(house.person(taken).await, Err(ModelError::Exists(_))), "{taken}");
+        assert!(matches!(house.user(taken).await, Err(ModelError::Exists(_))), "{taken}");
     }
     let same = Profile { email: "Ann@Example.org".into(), ..Profile::default() };
     let other = house.change(|draft| draft.create_user("ben", &same, false, vec![])).await;
     assert!(matches!(other, Err(ModelError::Exists(_))));
     for bad in ["", "a b", "a:b", "a$b", "a+b", "a\0", "anonymous", "Operator", "Portolan"] {
-        assert!(matches!(house.person(bad).await, Err(ModelError::Invalid(_))), "{bad:?}");
+        assert!(matches!(house.user(bad).await, Err(ModelError::Invalid(_))), "{bad:?}");
     }
 }
 
 #[tokio::test]
 async fn the_built_in_administrator_stays() {
     let house = House::new().await;
-    assert_eq!(house.person("root").await.unwrap(), USER_ADMIN);
+    assert_eq!(house.user("root").await.unwrap(), USER_ADMIN);
     let refused = [
         house.change(|draft| draft.delete_user(USER_ADMIN)).await,
         house.change(|draft| draft.set_disabled(USER_ADMIN, true)).await,
@@ -140,24 +140,25 @@ async fn the_built_in_administrator_stays() {
 #[tokio::test]
 async fn memberships_die_with_whom_they_are_of() {
     let house = House::new().await;
-    house.person("root").await.unwrap();
-    let (ann, shop) = (house.person("ann").await.unwrap(), house.project("shop").await);
+    house.user("root").await.unwrap();
+    let (ann, shop) = (house.user("ann").await.unwrap(), house.project("shop").await);
     let crew = house.change(|draft| draft.create_group("crew", 3, "")).await.unwrap();
     house.change(|draft| draft.set_group_members(crew, [ann].into())).await.unwrap();
     for entity in [Entity::User(ann), Entity::Group(crew)] {
         house.change(|draft| draft.add_member(&shop, &member(entity), 2)).await.unwrap();
     }
-    let members = || house.directory.read(|book| book.members(&book.project(&shop).unwrap().scope).count());
-    let mine = || house.directory.read(|book| book.memberships(&book.project(&shop).unwrap().scope, ann).count());
+    let members = || house.model.read(|snapshot| snapshot.members(&snapshot.project(&shop).unwrap().scope).count());
+    let mine =
+        || house.model.read(|snapshot| snapshot.memberships(&snapshot.project(&shop).unwrap().scope, ann).count());
     assert_eq!((members(), mine()), (2, 2));
     house.change(|draft| draft.delete_group(crew)).await.unwrap();
     assert_eq!((members(), mine()), (1, 1));
-    let entry = house.directory.read(|book| book.user_by_id(ann).cloned()).unwrap();
-    let verifier = house.directory.verifier(&entry).await;
+    let entry = house.model.read(|snapshot| snapshot.user_by_id(ann).cloned()).unwrap();
+    let verifier = house.model.verifier(&entry).await;
     house.change(|draft| draft.delete_user(ann)).await.unwrap();
     assert_eq!((members(), mine()), (0, 0));
     assert!(verifier.unwrap().is_some());
-    assert_eq!(house.directory.verifier(&entry).await.unwrap(), None, "nor is the password kept");
+    assert_eq!(house.model.verifier(&entry).await.unwrap(), None, "nor is the password kept");
 }
 
 #[tokio::test]
@@ -176,8 +177,8 @@ async fn a_robot_of_the_system_may_nothing_in_a_later_project_of_that_name() {
         secret: [1; 32],
     };
     let id = house.change(|draft| draft.create_robot(&new)).await.unwrap();
-    let holds = || house.directory.read(|book| book.robot_by_id(id).unwrap().is.is.permissions.clone());
-    let generation = || house.directory.read(|book| book.robot_by_id(id).unwrap().is.is.generation);
+    let holds = || house.model.read(|snapshot| snapshot.robot_by_id(id).unwrap().is.is.permissions.clone());
+    let generation = || house.model.read(|snapshot| snapshot.robot_by_id(id).unwrap().is.is.generation);
     let before = generation();
     house.change(|draft| draft.delete_project(&shop, true)).await.unwrap();
     let again = new_project("shop", 8);
@@ -202,7 +203,7 @@ async fn what_a_robot_may_in_a_deleted_project_comes_back_with_it_unless_it_was_
         let house = &house;
         async move { house.change(|draft| draft.change_robot(id, &change)).await.unwrap() }
     };
-    let holds = || house.directory.read(|book| book.robot(None, "ferry").unwrap().is.is.permissions.clone());
+    let holds = || house.model.read(|snapshot| snapshot.robot(None, "ferry").unwrap().is.is.permissions.clone());
     let delete = || house.change(|draft| draft.delete_project(&shop, true));
     let undelete = || house.change(|draft| draft.undelete_project(&shop));
     give(&["* tag:list", "shop repository:pull"]).await;
@@ -219,37 +220,38 @@ async fn what_a_robot_may_in_a_deleted_project_comes_back_with_it_unless_it_was_
     // Nor does a later robot of that name inherit this one's rights, even if an earlier version wrote the delete.
     give(&["shop repository:pull"]).await;
     let later = Robot { id: 77, created: Timestamp(9), ..Robot::default() };
-    let topic =
-        house.directory.read(|book| ModelTransaction::new(book, Timestamp(9)).mesh_wide(RecordKind::ROBOT, "ferry"));
-    house.directory.hear(topic, Value::Robot(later));
+    let topic = house
+        .model
+        .read(|snapshot| ModelTransaction::new(snapshot, Timestamp(9)).mesh_wide(RecordKind::ROBOT, "ferry"));
+    house.model.hear(topic, Value::Robot(later));
     assert_eq!(holds(), [""; 0]);
 }
 
 #[tokio::test]
 async fn what_an_earlier_version_said_in_one_record_counts_until_it_is_changed_here() {
     let house = House::new().await;
-    house.person("root").await.unwrap();
-    let ann = house.person("ann").await.unwrap();
+    house.user("root").await.unwrap();
+    let ann = house.user("ann").await.unwrap();
     house.project("shop").await;
-    let email = || house.directory.read(|book| book.user("ann").unwrap().is.email.clone());
-    let own = || house.directory.read(|book| format!("{:?}", book.accounts.own(RecordKind::USER, "ann")));
+    let email = || house.model.read(|snapshot| snapshot.user("ann").unwrap().is.email.clone());
+    let own = || house.model.read(|snapshot| format!("{:?}", snapshot.accounts.own(RecordKind::USER, "ann")));
     assert!(email() == "ann@example.org" && !own().contains("ann@example.org"), "{}", own());
     let topic =
-        |kind, name| house.directory.read(|book| ModelTransaction::new(book, Timestamp(9)).mesh_wide(kind, name));
-    let old = house.directory.read(|book| book.user("ann").unwrap().is.clone());
-    house.directory.hear(topic(RecordKind::USER, "ann"), Value::User(User { email: "ann@old.example".into(), ..old }));
+        |kind, name| house.model.read(|snapshot| ModelTransaction::new(snapshot, Timestamp(9)).mesh_wide(kind, name));
+    let old = house.model.read(|snapshot| snapshot.user("ann").unwrap().is.clone());
+    house.model.hear(topic(RecordKind::USER, "ann"), Value::User(User { email: "ann@old.example".into(), ..old }));
     assert_eq!(email(), "ann@old.example");
     house.change(|draft| draft.set_disabled(ann, true)).await.unwrap();
     assert!(email() == "ann@old.example" && !own().contains("old.example"), "{}", own());
 
     let permissions = vec!["/ user:list".into(), "shop tag:list".into()];
     let old = Robot { id: 9, permissions: permissions.clone(), ..Robot::default() };
-    house.directory.hear(topic(RecordKind::ROBOT, "ferry"), Value::Robot(old));
+    house.model.hear(topic(RecordKind::ROBOT, "ferry"), Value::Robot(old));
     let off = RobotChange { disabled: Some(true), ..RobotChange::default() };
     house.change(|draft| draft.change_robot(9, &off)).await.unwrap();
-    house.directory.read(|book| {
-        assert_eq!(book.robot_by_id(9).unwrap().is.is.permissions, permissions);
-        let own = format!("{:?}", book.accounts.own(RecordKind::ROBOT, "ferry"));
+    house.model.read(|snapshot| {
+        assert_eq!(snapshot.robot_by_id(9).unwrap().is.is.permissions, permissions);
+        let own = format!("{:?}", snapshot.accounts.own(RecordKind::ROBOT, "ferry"));
         assert!(own.contains("user:list") && !own.contains("shop"), "{own}");
     });
 }
@@ -257,9 +259,9 @@ async fn what_an_earlier_version_said_in_one_record_counts_until_it_is_changed_h
 #[tokio::test]
 async fn what_must_end_log_ins_raises_the_generation() {
     let house = House::new().await;
-    house.person("root").await.unwrap();
-    let ann = house.person("ann").await.unwrap();
-    let generation = || house.directory.read(|book| book.user_by_id(ann).unwrap().is.generation);
+    house.user("root").await.unwrap();
+    let ann = house.user("ann").await.unwrap();
+    let generation = || house.model.read(|snapshot| snapshot.user_by_id(ann).unwrap().is.generation);
     let mut seen = vec![generation()];
     house.change(|draft| draft.set_verifier(ann, vec![2])).await.unwrap();
     seen.push(generation());
@@ -276,19 +278,19 @@ async fn what_must_end_log_ins_raises_the_generation() {
 #[test]
 fn a_person_said_in_a_projects_scope_is_nobody() {
     let mesh = MeshId::of(&tests_author().key());
-    let mut book = ModelSnapshot::new(mesh);
+    let mut snapshot = ModelSnapshot::new(mesh);
     let scope = ScopeId::project(&mesh, &"shop".parse().unwrap(), &[7; 16]);
     let value = Value::User(User { id: 9, administrator: true, ..User::default() });
-    for (at, scope, there) in [(1, scope, false), (2, book.mesh_wide(), true)] {
+    for (at, scope, there) in [(1, scope, false), (2, snapshot.mesh_wide(), true)] {
         let topic = Topic { scope, kind: RecordKind::USER, key: RecordKey::named("eve") };
-        book.take(TopicEntry { at, topic, value: Some(value.clone()) });
-        assert_eq!((book.user("eve").is_some(), book.user_by_id(9).is_some()), (there, there));
+        snapshot.take(TopicEntry { at, topic, value: Some(value.clone()) });
+        assert_eq!((snapshot.user("eve").is_some(), snapshot.user_by_id(9).is_some()), (there, there));
     }
 }
 
 #[test]
 fn of_two_accounts_with_one_id_the_end_of_one_leaves_the_other() {
-    let mut book = ModelSnapshot::new(MeshId::of(&tests_author().key()));
+    let mut snapshot = ModelSnapshot::new(MeshId::of(&tests_author().key()));
     let said = |at, name, value: Option<User>| {
         let scope = ScopeId::mesh_wide(&MeshId::of(&tests_author().key()));
         let topic = Topic { scope, kind: RecordKind::USER, key: RecordKey::named(name) };
@@ -296,18 +298,18 @@ fn of_two_accounts_with_one_id_the_end_of_one_leaves_the_other() {
     };
     let user = || Some(User { id: 9, ..User::default() });
     for entry in [said(1, "ann", user()), said(2, "ben", user()), said(3, "ann", None)] {
-        book.take(entry);
+        snapshot.take(entry);
     }
-    assert_eq!(book.user_by_id(9).map(|user| &*user.name), Some("ben"));
+    assert_eq!(snapshot.user_by_id(9).map(|user| &*user.name), Some("ben"));
 }
 
 #[test]
 fn when_no_id_is_left_nothing_is_made() {
-    let mut book = ModelSnapshot::new(MeshId::of(&tests_author().key()));
-    book.given_out(IdOf::User, u32::MAX);
-    book.given_out(IdOf::User, IdBlock::SIZE - 1);
+    let mut snapshot = ModelSnapshot::new(MeshId::of(&tests_author().key()));
+    snapshot.given_out(IdOf::User, u32::MAX);
+    snapshot.given_out(IdOf::User, IdBlock::SIZE - 1);
     let profile = Profile { email: "ann@example.org".into(), ..Profile::default() };
-    let made = ModelTransaction::new(&book, Timestamp(5)).create_user("ann", &profile, false, vec![]);
+    let made = ModelTransaction::new(&snapshot, Timestamp(5)).create_user("ann", &profile, false, vec![]);
     assert!(matches!(made, Err(ModelError::Refused(_))), "{made:?}");
 }
 
@@ -315,7 +317,7 @@ fn when_no_id_is_left_nothing_is_made() {
 async fn a_change_decided_on_an_old_book_is_decided_again() {
     let house = House::new().await;
     let other = house.again().await;
-    house.person("ann").await.unwrap();
+    house.user("ann").await.unwrap();
     // The other does not know ann yet: its first attempt is stale, its second sees her.
     let profile = Profile { email: "other@example.org".into(), ..Profile::default() };
     let tries = std::sync::atomic::AtomicUsize::new(0);
@@ -328,7 +330,7 @@ async fn a_change_decided_on_an_old_book_is_decided_again() {
     assert!(matches!(outcome, Err(ModelError::Exists(_))), "{outcome:?}");
     assert_eq!(tries.into_inner(), 2);
     let considered: Result<u32, ModelError> = other.consider(|draft| draft.create_user("ben", &profile, false, vec![]));
-    assert!(considered.is_ok() && other.read(|book| book.user("ben").is_none()), "asked, not done");
+    assert!(considered.is_ok() && other.read(|snapshot| snapshot.user("ben").is_none()), "asked, not done");
     // Nothing but a Write of the store changes it.
     let topic =
         Topic { scope: other.read(ModelSnapshot::mesh_wide), kind: RecordKind::USER, key: RecordKey::named("ann") };
@@ -336,7 +338,7 @@ async fn a_change_decided_on_an_old_book_is_decided_again() {
         at: 0,
         writes: vec![Write::Delete(topic)],
         local: vec![],
-        tell: vec![],
+        emit: vec![],
         due: Timestamp(9),
         act: act(),
     };
@@ -372,7 +374,7 @@ fn step() -> impl Strategy<Value = Step> {
         (n(), n()).prop_map(|(a, b)| Step::Rename(a, b)),
         (n(), prop::collection::vec(n(), 0..3)).prop_map(|(group, who)| Step::Crew(group, who)),
         n().prop_map(Step::Disband),
-        (any::<bool>(), n(), n()).prop_map(|(person, who, role)| Step::Join(person, who, role)),
+        (any::<bool>(), n(), n()).prop_map(|(user, who, role)| Step::Join(user, who, role)),
         n().prop_map(Step::Part),
         n().prop_map(Step::Project),
         n().prop_map(Step::Close),
@@ -388,7 +390,7 @@ impl House {
     async fn take(&self, step: &Step, nonce: u8) {
         let project: ProjectName = "shop0".parse().unwrap();
         let done = match step {
-            Step::Person(n) => self.person(&format!("p{n}")).await.map(drop),
+            Step::Person(n) => self.user(&format!("p{n}")).await.map(drop),
             Step::Leave(n) => self.change(|draft| draft.delete_user(u32::from(*n))).await,
             Step::Disable(n, out) => self.change(|draft| draft.set_disabled(u32::from(*n), *out)).await,
             Step::Group(n) => self.change(|draft| draft.create_group(&format!("g{n}"), 3, "")).await.map(drop),
@@ -398,9 +400,9 @@ impl House {
                 self.change(|draft| draft.set_group_members(u32::from(*group), who.clone())).await
             }
             Step::Disband(n) => self.change(|draft| draft.delete_group(u32::from(*n))).await,
-            Step::Join(person, who, role) => {
+            Step::Join(user, who, role) => {
                 let who = u32::from(*who);
-                let entity = if *person { Entity::User(who) } else { Entity::Group(who) };
+                let entity = if *user { Entity::User(who) } else { Entity::Group(who) };
                 self.change(|draft| draft.add_member(&project, &member(entity), u32::from(*role))).await.map(drop)
             }
             Step::Part(n) => self.change(|draft| draft.remove_member(&project, u32::from(*n))).await,
@@ -455,8 +457,8 @@ fn open_redb(dir: &Scratch, scope: &TaskScope) -> Arc<MetaStore> {
     Arc::new(meta.unwrap())
 }
 
-fn text(directory: &Model) -> String {
-    directory.read(|book| format!("{book:#?}"))
+fn text(model: &Model) -> String {
+    model.read(|snapshot| format!("{snapshot:#?}"))
 }
 
 #[tokio::test]
@@ -467,20 +469,20 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
         let scope = TaskScope::new();
         let house = House::over(open_redb(&dir, &scope)).await;
         if let Some(before) = &before {
-            assert_eq!(text(&house.directory), *before, "start {start}");
+            assert_eq!(text(&house.model), *before, "start {start}");
         }
-        let admin = if start == 0 { house.person("root").await.unwrap() } else { USER_ADMIN };
+        let admin = if start == 0 { house.user("root").await.unwrap() } else { USER_ADMIN };
         let (shop, bank) = (house.project(&format!("shop{start}")).await, house.project(&format!("bank{start}")).await);
-        let person = house.person(&format!("ann{start}")).await.unwrap();
+        let user = house.user(&format!("ann{start}")).await.unwrap();
         let crew = house.change(|draft| draft.create_group(&format!("crew{start}"), 3, "")).await.unwrap();
-        house.change(|draft| draft.set_group_members(crew, [person, admin].into())).await.unwrap();
+        house.change(|draft| draft.set_group_members(crew, [user, admin].into())).await.unwrap();
         let id = house.change(|draft| draft.put_role("looker", [format!("tag:list{start}")].into(), "")).await.unwrap();
-        for (entity, role) in [(Entity::User(person), 2), (Entity::Group(crew), id)] {
+        for (entity, role) in [(Entity::User(user), 2), (Entity::Group(crew), id)] {
             house.change(|draft| draft.add_member(&shop, &member(entity), role)).await.unwrap();
         }
-        let part = MemberKey { entity: Entity::User(person), repositories: Some("team/**".into()) };
+        let part = MemberKey { entity: Entity::User(user), repositories: Some("team/**".into()) };
         house.change(|draft| draft.add_member(&bank, &part, 3)).await.unwrap();
-        let of_shop = house.directory.read(|book| book.project(&shop).unwrap().scope);
+        let of_shop = house.model.read(|snapshot| snapshot.project(&shop).unwrap().scope);
         let quota = Value::Quota(Quota { bytes: Some(4096), updated: Timestamp(1) });
         let set = house.change(|draft| {
             draft.put(projects::quota_topic(of_shop), &quota);
@@ -505,12 +507,12 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
         house.change(|draft| draft.save_item(Some(of_shop), None, label.clone())).await.unwrap();
         // A deleted item does not come back, and its dependents go with it.
         house.change(|draft| draft.delete_project(&bank, true)).await.unwrap();
-        house.change(|draft| draft.set_disabled(person, true)).await.unwrap();
-        house.change(|draft| draft.set_verifier(person, vec![start])).await.unwrap();
-        assert_eq!(text(&house.directory), text(&*house.again().await));
-        before = Some(text(&house.directory));
-        let entry = house.directory.read(|book| book.user_by_id(person).cloned()).unwrap();
-        assert_eq!(house.directory.verifier(&entry).await.unwrap(), Some(vec![start]));
+        house.change(|draft| draft.set_disabled(user, true)).await.unwrap();
+        house.change(|draft| draft.set_verifier(user, vec![start])).await.unwrap();
+        assert_eq!(text(&house.model), text(&*house.again().await));
+        before = Some(text(&house.model));
+        let entry = house.model.read(|snapshot| snapshot.user_by_id(user).cloned()).unwrap();
+        assert_eq!(house.model.verifier(&entry).await.unwrap(), Some(vec![start]));
         drop(house);
         assert_eq!(scope.stop(std::time::Duration::from_secs(10)).await, 0, "the writer ended");
     }
@@ -522,13 +524,13 @@ async fn of_two_that_change_at_once_each_is_done_whole_or_told_to_try_again() {
     let house = House::over(open_redb(&dir, &scope)).await;
     let others = [house.again().await, house.again().await];
     let work = |side: usize| {
-        let directory = Arc::clone(&others[side]);
+        let model = Arc::clone(&others[side]);
         scope.run("one side", async move {
             let mut made = Vec::new();
             for n in 0..40 {
                 let name = format!("p{side}-{n}");
                 let profile = Profile { email: format!("{name}@example.org"), ..Profile::default() };
-                match directory.change(&act(), |draft| draft.create_user(&name, &profile, false, vec![])).await {
+                match model.change(&act(), |draft| draft.create_user(&name, &profile, false, vec![])).await {
                     Ok(id) => made.push((id, name)),
                     Err(error) => assert!(matches!(error, ModelError::Contended), "{error}"),
                 }
@@ -540,10 +542,10 @@ async fn of_two_that_change_at_once_each_is_done_whole_or_told_to_try_again() {
     let mut made = [one.unwrap(), two.unwrap()].concat();
     made.sort_unstable();
     assert!(made.len() >= 40 && made.windows(2).all(|pair| pair[0].0 != pair[1].0), "{made:?}");
-    for directory in [house.again().await, others[0].clone(), others[1].clone()] {
-        directory.refresh().await.unwrap();
+    for model in [house.again().await, others[0].clone(), others[1].clone()] {
+        model.refresh().await.unwrap();
         let mut known: Vec<_> =
-            directory.read(|book| book.users().map(|user| (user.is.id, user.name.to_string())).collect());
+            model.read(|snapshot| snapshot.users().map(|user| (user.is.id, user.name.to_string())).collect());
         known.sort_unstable();
         assert_eq!(known, made, "what was answered, and nothing else");
     }
@@ -561,13 +563,13 @@ async fn a_change_that_others_are_always_faster_than_is_given_up() {
         .change(&act(), |draft| {
             let n = tries.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
             // Another change commits first, each time.
-            tokio::task::block_in_place(|| runtime.block_on(house.person(&format!("quick{n}")))).unwrap();
+            tokio::task::block_in_place(|| runtime.block_on(house.user(&format!("quick{n}")))).unwrap();
             draft.create_user("late", &profile, false, vec![])
         })
         .await;
     assert!(matches!(outcome, Err(ModelError::Contended)), "{outcome:?}");
     assert_eq!(tries.into_inner(), TRIES, "not for ever");
-    assert_eq!(slow.read(|book| (book.users().len(), book.user("late").is_some())), (TRIES, false));
+    assert_eq!(slow.read(|snapshot| (snapshot.users().len(), snapshot.user("late").is_some())), (TRIES, false));
     let late = slow.change(&act(), |draft| draft.create_user("late", &profile, false, vec![])).await;
     assert!(late.is_ok_and(|id: u32| id as usize == TRIES + 1), "nothing of the tries was kept");
 }
@@ -584,7 +586,7 @@ proptest! {
                 house.take(step, n as u8).await;
             }
             let again = house.again().await;
-            assert_eq!(text(&house.directory), text(&again));
+            assert_eq!(text(&house.model), text(&again));
         });
     }
 }
@@ -592,8 +594,8 @@ proptest! {
 #[tokio::test]
 async fn the_end_of_an_account_tells_of_its_groups_and_long_lists_are_told_of_by_their_length() {
     let house = House::new().await;
-    house.person("root").await.unwrap();
-    let ann = house.person("ann").await.unwrap();
+    house.user("root").await.unwrap();
+    let ann = house.user("ann").await.unwrap();
     let crew = house.change(|draft| draft.create_group("crew", 3, "")).await.unwrap();
     house.change(|draft| draft.set_group_members(crew, [ann].into())).await.unwrap();
     let told = async || {
@@ -675,120 +677,120 @@ fn sites(names: &[&str]) -> SiteSelector {
 #[tokio::test]
 async fn a_password_is_known_where_its_person_belongs_and_none_can_be_planted() {
     let house = House::new().await;
-    let directory = &house.directory;
+    let model = &house.model;
     let act = act();
     for name in ["admin", "ann", "ben"] {
         let profile = Profile { email: format!("{name}@shop.example"), ..Profile::default() };
         let make = |draft: &mut ModelTransaction<'_>| draft.create_user(name, &profile, name == "admin", name.into());
-        directory.change(&act, make).await.unwrap();
+        model.change(&act, make).await.unwrap();
     }
     let team = new_project("team", 1);
-    directory.change(&act, |draft| draft.create_project(&team)).await.unwrap();
-    let id = |name: &str| directory.read(|book| book.user(name).unwrap().is.id);
+    model.change(&act, |draft| draft.create_project(&team)).await.unwrap();
+    let id = |name: &str| model.read(|snapshot| snapshot.user(name).unwrap().is.id);
     for name in ["admin", "ann"] {
         let key = MemberKey { entity: Entity::User(id(name)), repositories: None };
-        directory.change(&act, |draft| draft.add_member(&team.name, &key, 2)).await.unwrap();
+        model.change(&act, |draft| draft.add_member(&team.name, &key, 2)).await.unwrap();
     }
-    let scope = directory.read(|book| book.project(&team.name).unwrap().scope);
+    let scope = model.read(|snapshot| snapshot.project(&team.name).unwrap().scope);
     let account = |name: &str| {
-        let user = directory.read(|book| book.user(name).cloned()).unwrap();
+        let user = model.read(|snapshot| snapshot.user(name).cloned()).unwrap();
         Account { name: name.into(), created: user.is.created, said: user.is.verifier.unwrap() }
     };
     let (admin, ann, ben) = (account("admin"), account("ann"), account("ben"));
     let asked = [admin.clone(), ann.clone(), ben.clone()];
-    assert_eq!(directory.known_at(&Shop(vec![scope]), &asked), [ann.clone()].into());
-    assert!(directory.known_at(&Shop(Vec::new()), &asked).is_empty());
+    assert_eq!(model.known_at(&Shop(vec![scope]), &asked), [ann.clone()].into());
+    assert!(model.known_at(&Shop(Vec::new()), &asked).is_empty());
 
     // As a shop: verifiers not meant for it are deleted, and missing ones are reported.
     let shop = Shop(vec![scope]);
-    assert_eq!(directory.lacking(&shop).await.unwrap(), []);
-    assert_eq!(directory.verifiers(&asked).await.unwrap(), [None, Some(b"ann".to_vec()), None]);
-    directory.change(&act, |draft| draft.set_verifier(id("ann"), b"new".to_vec())).await.unwrap();
+    assert_eq!(model.lacking(&shop).await.unwrap(), []);
+    assert_eq!(model.verifiers(&asked).await.unwrap(), [None, Some(b"ann".to_vec()), None]);
+    model.change(&act, |draft| draft.set_verifier(id("ann"), b"new".to_vec())).await.unwrap();
     let is = account("ann");
     let forget = |draft: &mut ModelTransaction<'_>| {
-        let user = draft.book.user("ann").unwrap();
+        let user = draft.snapshot.user("ann").unwrap();
         draft.keep(verifier_name("ann", &user.is), None);
         Ok::<_, ModelError>(())
     };
-    directory.change(&act, forget).await.unwrap();
-    assert_eq!(directory.lacking(&shop).await.unwrap(), std::slice::from_ref(&is));
+    model.change(&act, forget).await.unwrap();
+    assert_eq!(model.lacking(&shop).await.unwrap(), std::slice::from_ref(&is));
 
     // Neither another user's password nor an old one replaces the right one.
     let planted = Account { said: protocol::record::governed::commitment(b"planted"), ..is.clone() };
-    let heard = [(is.clone(), b"planted".to_vec()), (planted, b"planted".to_vec()), (ann, b"ann".to_vec())];
-    assert_eq!(directory.take_verifiers(&heard).await.unwrap(), 0);
-    assert_eq!(directory.lacking(&shop).await.unwrap().len(), 1);
-    assert_eq!(directory.take_verifiers(&[(is, b"new".to_vec())]).await.unwrap(), 1);
-    assert_eq!(directory.lacking(&shop).await.unwrap(), []);
+    let received = [(is.clone(), b"planted".to_vec()), (planted, b"planted".to_vec()), (ann, b"ann".to_vec())];
+    assert_eq!(model.take_verifiers(&received).await.unwrap(), 0);
+    assert_eq!(model.lacking(&shop).await.unwrap().len(), 1);
+    assert_eq!(model.take_verifiers(&[(is, b"new".to_vec())]).await.unwrap(), 1);
+    assert_eq!(model.lacking(&shop).await.unwrap(), []);
 }
 
 #[tokio::test]
 async fn a_site_that_is_in_no_mesh_any_more_forgets_nobody() {
     let house = House::new().await;
-    house.person("root").await.unwrap();
-    let ann = house.person("ann").await.unwrap();
-    assert_eq!(house.directory.lacking(&Alone).await.unwrap(), []);
-    let ann = house.directory.read(|book| book.user_by_id(ann).cloned()).unwrap();
-    assert!(house.directory.verifier(&ann).await.unwrap().is_some(), "people log in there as before");
-    assert_eq!(house.directory.lacking(&Shop(Vec::new())).await.unwrap(), []);
-    assert_eq!(house.directory.verifier(&ann).await.unwrap(), None, "she has no role there");
+    house.user("root").await.unwrap();
+    let ann = house.user("ann").await.unwrap();
+    assert_eq!(house.model.lacking(&Alone).await.unwrap(), []);
+    let ann = house.model.read(|snapshot| snapshot.user_by_id(ann).cloned()).unwrap();
+    assert!(house.model.verifier(&ann).await.unwrap().is_some(), "people log in there as before");
+    assert_eq!(house.model.lacking(&Shop(Vec::new())).await.unwrap(), []);
+    assert_eq!(house.model.verifier(&ann).await.unwrap(), None, "she has no role there");
 }
 
 #[tokio::test]
 async fn where_a_person_logs_in_can_be_said_and_takes_the_place_of_their_roles() {
     let house = House::new().await;
-    house.person("root").await.unwrap();
-    let (ann, team) = (house.person("ann").await.unwrap(), house.project("team").await);
+    house.user("root").await.unwrap();
+    let (ann, team) = (house.user("ann").await.unwrap(), house.project("team").await);
     house.change(|draft| draft.add_member(&team, &member(Entity::User(ann)), 2)).await.unwrap();
-    let shop = Shop(vec![house.directory.read(|book| book.project(&team).unwrap().scope)]);
-    let user = |id| house.directory.read(|book| book.user_by_id(id).cloned()).unwrap();
+    let shop = Shop(vec![house.model.read(|snapshot| snapshot.project(&team).unwrap().scope)]);
+    let user = |id| house.model.read(|snapshot| snapshot.user_by_id(id).cloned()).unwrap();
     let knows = async |site: &Shop, id: u32| {
         let user = user(id);
         let account =
             Account { name: user.name.to_string(), created: user.is.created, said: user.is.verifier.unwrap() };
-        !house.directory.known_at(site, &[account]).is_empty()
+        !house.model.known_at(site, &[account]).is_empty()
     };
-    let say = async |id: u32, names: &[&str]| {
+    let write_record = async |id: u32, names: &[&str]| {
         let sites = sites(names);
         house.change(|draft| draft.set_login_at(id, &sites)).await
     };
     assert!(knows(&shop, ann).await && !knows(&Shop(Vec::new()), ann).await, "by her role");
 
-    say(ann, &["plant"]).await.unwrap();
+    write_record(ann, &["plant"]).await.unwrap();
     assert!(!knows(&shop, ann).await, "though it holds her project");
-    let held = house.directory.verifier(&user(ann)).await.unwrap();
-    assert!(held.is_some() && house.directory.lacking(&shop).await.unwrap().is_empty());
-    assert_eq!(house.directory.verifier(&user(ann)).await.unwrap(), None, "the shop forgets her");
+    let held = house.model.verifier(&user(ann)).await.unwrap();
+    assert!(held.is_some() && house.model.lacking(&shop).await.unwrap().is_empty());
+    assert_eq!(house.model.verifier(&user(ann)).await.unwrap(), None, "the shop forgets her");
     for named in [&["plant", "shop"][..], &["region=north"]] {
-        say(ann, named).await.unwrap();
+        write_record(ann, named).await.unwrap();
         assert!(knows(&shop, ann).await && knows(&Shop(Vec::new()), ann).await, "{named:?}");
     }
     assert!(!knows(&shop, 1).await);
-    say(1, &["shop"]).await.unwrap();
+    write_record(1, &["shop"]).await.unwrap();
     house.change(|draft| draft.set_administrator(ann, true)).await.unwrap();
     assert!(knows(&shop, 1).await && knows(&shop, ann).await, "administrators too, where it is said");
-    say(ann, &[]).await.unwrap();
+    write_record(ann, &[]).await.unwrap();
     assert!(!knows(&shop, ann).await, "the default: she administers the system now");
 
     let again = house.again().await;
-    assert_eq!(again.read(|book| book.login_at(&user(1)).cloned()), Some(sites(&["shop"])));
+    assert_eq!(again.read(|snapshot| snapshot.login_at(&user(1)).cloned()), Some(sites(&["shop"])));
     let many: Vec<String> = (0..33).map(|n| format!("shop-{n}")).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     let long = "s".repeat(64);
     for bad in [&many[..], &[""], &["region="], &["=north"], &["a b"], &["a=b=c"], &[&long]] {
-        assert!(matches!(say(ann, bad).await, Err(ModelError::Invalid(_))), "{bad:?}");
+        assert!(matches!(write_record(ann, bad).await, Err(ModelError::Invalid(_))), "{bad:?}");
     }
-    assert!(matches!(say(99, &["shop"]).await, Err(ModelError::Absent(_))));
+    assert!(matches!(write_record(99, &["shop"]).await, Err(ModelError::Absent(_))));
 }
 
 #[tokio::test]
 async fn fewer_sites_end_log_ins_and_more_do_not() {
     let house = House::new().await;
-    let ann = house.person("ann").await.unwrap();
+    let ann = house.user("ann").await.unwrap();
     let mut seen = Vec::new();
     for said in [&["shop"][..], &["shop"], &["shop", "plant"], &["plant"], &[], &[]] {
         house.change(|draft| draft.set_login_at(ann, &sites(said))).await.unwrap();
-        seen.push(house.directory.read(|book| book.user_by_id(ann).unwrap().is.generation));
+        seen.push(house.model.read(|snapshot| snapshot.user_by_id(ann).unwrap().is.generation));
     }
     assert_eq!(seen, [2, 2, 2, 3, 4, 4]);
 }
@@ -796,48 +798,48 @@ async fn fewer_sites_end_log_ins_and_more_do_not() {
 #[tokio::test]
 async fn what_was_said_of_one_account_is_not_said_of_the_next_of_that_name() {
     let house = House::new().await;
-    house.person("root").await.unwrap();
-    let ann = house.person("ann").await.unwrap();
+    house.user("root").await.unwrap();
+    let ann = house.user("ann").await.unwrap();
     house.change(|draft| draft.set_login_at(ann, &sites(&["shop"]))).await.unwrap();
-    let first = house.directory.read(|book| book.user("ann").cloned()).unwrap();
+    let first = house.model.read(|snapshot| snapshot.user("ann").cloned()).unwrap();
     let topic = Topic {
-        scope: house.directory.read(ModelSnapshot::mesh_wide),
+        scope: house.model.read(ModelSnapshot::mesh_wide),
         kind: RecordKind::CONFIGURATION,
         key: RecordKey::named("login_at/ann"),
     };
-    let said = house.directory.store.meta().entries(0, 1000).await.unwrap();
+    let said = house.model.store.meta().entries(0, 1000).await.unwrap();
     let said = said.into_iter().find(|entry| entry.topic == topic).unwrap().value.unwrap();
     house.change(|draft| draft.delete_user(ann)).await.unwrap();
-    assert_eq!(house.directory.read(|book| book.login_at(&first).cloned()), None);
+    assert_eq!(house.model.read(|snapshot| snapshot.login_at(&first).cloned()), None);
 
     // A site of an earlier version deletes only the account, and a recreated account is a different one.
-    house.directory.hear(topic.clone(), said);
+    house.model.hear(topic.clone(), said);
     let next = Arc::new(NamedValue { name: "ann".into(), is: User { created: Timestamp(6), ..first.is.clone() } });
-    assert_eq!(house.directory.read(|book| book.login_at(&first).cloned()), Some(sites(&["shop"])));
-    assert_eq!(house.directory.read(|book| book.login_at(&next).cloned()), None);
+    assert_eq!(house.model.read(|snapshot| snapshot.login_at(&first).cloned()), Some(sites(&["shop"])));
+    assert_eq!(house.model.read(|snapshot| snapshot.login_at(&next).cloned()), None);
 
     // A setting that only a later version can parse keeps the password at the sites that hold everybody's.
     let later = protocol::record::governed::SettingValue { value: "{\"but\":\"not at sea\"}".into() };
-    house.directory.hear(topic, Value::Configured(later));
-    assert_eq!(house.directory.read(|book| book.login_at(&next).cloned()), Some(SiteSelector::new()));
+    house.model.hear(topic, Value::Configured(later));
+    assert_eq!(house.model.read(|snapshot| snapshot.login_at(&next).cloned()), Some(SiteSelector::new()));
 }
 
 #[tokio::test]
 async fn a_long_read_does_not_delay_a_change() {
     let house = House::new().await;
-    let (directory, (end, ended)) = (Arc::clone(&house.directory), std::sync::mpsc::channel());
+    let (model, (end, ended)) = (Arc::clone(&house.model), std::sync::mpsc::channel());
     let (begin, begun) = tokio::sync::oneshot::channel();
     let scope = TaskScope::new();
     let reading = scope.run_blocking("read", move || {
-        directory.read(|book| {
+        model.read(|snapshot| {
             begin.send(()).unwrap();
-            ended.recv_timeout(std::time::Duration::from_secs(20)).map(|()| book.user("ann").is_none())
+            ended.recv_timeout(std::time::Duration::from_secs(20)).map(|()| snapshot.user("ann").is_none())
         })
     });
     let changing = async {
         begun.await.unwrap();
-        house.person("ann").await.unwrap();
-        assert!(house.directory.read(|book| book.user("ann").is_some()));
+        house.user("ann").await.unwrap();
+        assert!(house.model.read(|snapshot| snapshot.user("ann").is_some()));
         end.send(()).unwrap();
     };
     assert_eq!(tokio::join!(reading, changing).0.unwrap(), Ok(true), "the reader keeps the state it began with");

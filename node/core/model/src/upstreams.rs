@@ -108,7 +108,7 @@ impl Model {
     pub fn may_state(&self, topic: &Topic) -> bool {
         let meta = self.store.meta();
         let (trust, own) = (meta.trust(), meta.membership().grant);
-        let project = self.read(|book| book.project_of(&topic.scope).map(|project| project.name.clone()));
+        let project = self.read(|snapshot| snapshot.project_of(&topic.scope).map(|project| project.name.clone()));
         let allows = |action| trust.allows(&own, action, &topic.scope, project.as_ref());
         own == RecordId::NONE || topic.kind.action().is_none_or(allows)
     }
@@ -132,7 +132,7 @@ impl Model {
                 at,
                 writes: vec![write.clone()],
                 local: Vec::new(),
-                tell: Vec::new(),
+                emit: Vec::new(),
                 due,
                 act: act.clone(),
             };
@@ -165,11 +165,11 @@ mod tests {
         let house = House::new().await;
         let hub = Upstream { url: origin("https://Hub.docker.com/").unwrap(), ..Upstream::default() };
         let id = house.change(|draft| draft.save_item(None, None, hub.clone())).await.unwrap().id;
-        house.directory.read(|book| {
-            let hub = book.upstreams().get(id).unwrap();
+        house.model.read(|snapshot| {
+            let hub = snapshot.upstreams().get(id).unwrap();
             assert_eq!((hub.url.as_str(), answers_at(hub)), ("https://hub.docker.com", DOCKER_HUB));
-            assert_eq!(book.upstreams().meant_by("docker.io"), Some(hub));
-            assert_eq!(book.upstreams().meant_by("hub.docker.com"), None);
+            assert_eq!(snapshot.upstreams().meant_by("docker.io"), Some(hub));
+            assert_eq!(snapshot.upstreams().meant_by("hub.docker.com"), None);
         });
     }
 }

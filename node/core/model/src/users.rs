@@ -81,7 +81,7 @@ fn check_user_name(name: &str) -> Result<(), ModelError> {
 
 /// Whether this is a valid user name. Any other name can only be a robot's.
 #[must_use]
-pub fn may_name_a_person(name: &str) -> bool {
+pub fn may_name_a_user(name: &str) -> bool {
     check_user_name(name).is_ok()
 }
 
@@ -116,8 +116,8 @@ impl ModelSnapshot {
     /// # Errors
     /// [`ModelError::Refused`], [`ModelError::Absent`].
     pub fn check_is_local(&self, id: u32, what: &str) -> Result<(), ModelError> {
-        let Some(outside) = &self.user_or(id)?.is.outside else { return Ok(()) };
-        let source = self.source_label(outside.source);
+        let Some(external) = &self.user_or(id)?.is.outside else { return Ok(()) };
+        let source = self.source_label(external.source);
         Err(ModelError::Refused(format!("this account logs in through {source}: change {what} there")))
     }
 
@@ -143,7 +143,7 @@ impl ModelTransaction<'_> {
         check_profile(profile, name != "admin")?;
         self.check_room_for_user()?;
         self.check_new_name(name, None)?;
-        if self.book.is_taken(&profile.email, 0) {
+        if self.snapshot.is_taken(&profile.email, 0) {
             return Err(ModelError::Exists(format!("a user with the address {}", profile.email)));
         }
         let Profile { email, real_name, comment } = profile.clone();
@@ -171,7 +171,7 @@ impl ModelTransaction<'_> {
     }
 
     pub(super) fn check_room_for_user(&self) -> Result<(), ModelError> {
-        if self.book.users().len() >= MAX_PEOPLE {
+        if self.snapshot.users().len() >= MAX_PEOPLE {
             return Err(ModelError::Refused(format!("this mesh has reached its limit of {MAX_PEOPLE} users")));
         }
         Ok(())
@@ -180,15 +180,15 @@ impl ModelTransaction<'_> {
     /// Refuses a name that a new account of this source may not have.
     pub(super) fn check_new_name(&self, name: &str, source: Option<SourceId>) -> Result<(), ModelError> {
         check_user_name(name)?;
-        self.book.check_source_suffix(name, source)?;
-        self.book.check_directory_logins(name, source)?;
+        self.snapshot.check_source_suffix(name, source)?;
+        self.snapshot.check_directory_logins(name, source)?;
         // Readers would take two names that differ only by case for one user.
-        if self.book.is_user_said(name) || self.book.users().any(|user| user.name.eq_ignore_ascii_case(name)) {
+        if self.snapshot.is_user_said(name) || self.snapshot.users().any(|user| user.name.eq_ignore_ascii_case(name)) {
             return Err(ModelError::Exists(format!("user {name}")));
         }
         let (looks, is_ascii) = (names::looks(name), name.is_ascii());
         let is_alike = |user: &&UserEntry| !(is_ascii && user.name.is_ascii()) && names::looks(&user.name) == looks;
-        if let Some(other) = self.book.users().find(is_alike) {
+        if let Some(other) = self.snapshot.users().find(is_alike) {
             return Err(ModelError::Exists(format!("user {}, whose name looks the same,", other.name)));
         }
         Ok(())
@@ -196,7 +196,7 @@ impl ModelTransaction<'_> {
 
     /// Changes a user's account. A change that ends rights or log-ins raises the generation.
     fn change_user(&mut self, id: u32, change: impl FnOnce(&mut User)) -> Result<(), ModelError> {
-        let old = self.book.user_or(id)?;
+        let old = self.snapshot.user_or(id)?;
         let mut user = old.is.clone();
         change(&mut user);
         if user == old.is {
@@ -213,12 +213,12 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Invalid`], [`ModelError::Exists`], [`ModelError::Absent`].
     pub fn describe_user(&mut self, id: u32, profile: &Profile) -> Result<(), ModelError> {
-        let old = &self.book.user_or(id)?.is;
+        let old = &self.snapshot.user_or(id)?.is;
         check_profile(profile, id != USER_ADMIN && old.outside.is_none())?;
         if (&old.email, &old.real_name) != (&profile.email, &profile.real_name) {
-            self.book.check_is_local(id, "the name and the mail address")?;
+            self.snapshot.check_is_local(id, "the name and the mail address")?;
         }
-        if self.book.is_taken(&profile.email, id) {
+        if self.snapshot.is_taken(&profile.email, id) {
             return Err(ModelError::Exists(format!("a user with the address {}", profile.email)));
         }
         let Profile { email, real_name, comment } = profile.clone();
@@ -243,24 +243,24 @@ impl ModelTransaction<'_> {
         if id == USER_ADMIN && !administrator {
             return Err(ModelError::Refused("the built-in administrator must remain an administrator".into()));
         }
-        let user = self.book.user_or(id)?;
+        let user = self.snapshot.user_or(id)?;
         if !user.is.administrator && !administrator {
             return Ok(());
         }
         // The source's next confirmation would undo the demotion.
-        let by_group = user.is.outside.as_ref().filter(|it| it.administrator || self.book.is_in_admin_group(it));
-        if let Some(outside) = by_group.filter(|_| !administrator) {
+        let by_group = user.is.outside.as_ref().filter(|it| it.administrator || self.snapshot.is_in_admin_group(it));
+        if let Some(external) = by_group.filter(|_| !administrator) {
             return Err(ModelError::Refused(format!(
                 "{} is an administrator through a group of {}: remove them from that group there first",
                 user.name,
-                self.book.source_label(outside.source)
+                self.snapshot.source_label(external.source)
             )));
         }
         self.change_user(id, |user| {
             user.generation += u64::from(!administrator);
             user.administrator = administrator;
-            if let Some(outside) = &mut user.outside {
-                outside.administrator = false;
+            if let Some(external) = &mut user.outside {
+                external.administrator = false;
             }
         })
     }
@@ -289,14 +289,14 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Absent`].
     pub fn set_verifier(&mut self, id: u32, verifier: Vec<u8>) -> Result<(), ModelError> {
-        self.book.check_is_local(id, "the password")?;
+        self.snapshot.check_is_local(id, "the password")?;
         // Whoever knew the old password could have created keys.
         self.delete_access_keys(id)?;
         self.change_user(id, |user| {
             user.generation += 1;
             user.verifier = Some(commitment(&verifier));
         })?;
-        let user = self.book.user_or(id)?;
+        let user = self.snapshot.user_or(id)?;
         self.keep(verifier_name(&user.name, &user.is), Some(verifier));
         Ok(())
     }
@@ -309,7 +309,7 @@ impl ModelTransaction<'_> {
         if id == USER_ADMIN {
             return Err(ModelError::Refused("the built-in administrator can't be deleted".into()));
         }
-        let user = self.book.user_or(id)?;
+        let user = self.snapshot.user_or(id)?;
         self.tell(&told(&user.name, Some(&user.is), None));
         self.delete(self.mesh_wide(RecordKind::USER, &user.name));
         self.keep(verifier_name(&user.name, &user.is), None);
@@ -317,7 +317,7 @@ impl ModelTransaction<'_> {
         self.forget_confirmation(&user.name);
         self.delete_access_keys(id)?;
         self.end_memberships(Entity::User(id));
-        let groups: Vec<_> = self.book.groups_naming(id).collect();
+        let groups: Vec<_> = self.snapshot.groups_naming(id).collect();
         for group in groups {
             let mut members = group.is.members.clone();
             members.remove(&id);
@@ -327,9 +327,9 @@ impl ModelTransaction<'_> {
     }
 
     pub(super) fn end_memberships(&mut self, entity: Entity) {
-        let projects: Vec<_> = self.book.projects().collect();
+        let projects: Vec<_> = self.snapshot.projects().collect();
         for project in projects {
-            let theirs = self.book.members(&project.scope).filter(|(key, _)| key.entity == entity);
+            let theirs = self.snapshot.members(&project.scope).filter(|(key, _)| key.entity == entity);
             for (key, _) in theirs {
                 self.delete(protocol::view::Topic {
                     scope: project.scope,
@@ -355,11 +355,11 @@ impl ModelTransaction<'_> {
 
     pub(super) fn check_new_group(&self, name: &str, origin: u8, dn: &str) -> Result<(), ModelError> {
         check_group(name, origin, dn)?;
-        if self.book.groups().len() >= MAX_PEOPLE {
+        if self.snapshot.groups().len() >= MAX_PEOPLE {
             return Err(ModelError::Refused(format!("this mesh has reached its limit of {MAX_PEOPLE} groups")));
         }
         let same_dn = |group: &&crate::GroupEntry| !dn.is_empty() && group.is.dn.eq_ignore_ascii_case(dn);
-        if self.book.is_group_said(name) || self.book.groups().any(|group| same_dn(&group)) {
+        if self.snapshot.is_group_said(name) || self.snapshot.groups().any(|group| same_dn(&group)) {
             return Err(ModelError::Exists(format!("group {name}")));
         }
         Ok(())
@@ -368,8 +368,8 @@ impl ModelTransaction<'_> {
     pub(super) fn put_group(&mut self, name: &str, before: Option<&Group>, group: Group) {
         let shown = |group: &Group| {
             let mut shown = serde_json::json!(group);
-            if let (Some(fields), Some(outside)) = (shown.as_object_mut(), group.outside) {
-                fields.insert("source".into(), self.book.source_label(outside.source).into());
+            if let (Some(fields), Some(external)) = (shown.as_object_mut(), group.outside) {
+                fields.insert("source".into(), self.snapshot.source_label(external.source).into());
             }
             shown
         };
@@ -389,12 +389,12 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Invalid`], [`ModelError::Exists`], [`ModelError::Absent`].
     pub fn rename_group(&mut self, id: u32, name: &str) -> Result<(), ModelError> {
-        let old = self.book.group_by_id(id).ok_or(ModelError::Absent("group"))?;
+        let old = self.snapshot.group_by_id(id).ok_or(ModelError::Absent("group"))?;
         check_group(name, old.is.origin, &old.is.dn)?;
         if *old.name == *name {
             return Ok(());
         }
-        if self.book.is_group_said(name) {
+        if self.snapshot.is_group_said(name) {
             return Err(ModelError::Exists(format!("group {name}")));
         }
         self.delete(self.mesh_wide(RecordKind::GROUP, &old.name));
@@ -407,8 +407,8 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Absent`]: the group, or a user.
     pub fn set_group_members(&mut self, id: u32, members: BTreeSet<u32>) -> Result<(), ModelError> {
-        let old = self.book.group_by_id(id).ok_or(ModelError::Absent("group"))?;
-        if members.iter().any(|member| self.book.user_by_id(*member).is_none()) {
+        let old = self.snapshot.group_by_id(id).ok_or(ModelError::Absent("group"))?;
+        if members.iter().any(|member| self.snapshot.user_by_id(*member).is_none()) {
             return Err(ModelError::Absent("user"));
         }
         if members.len() > MAX_GROUP {
@@ -425,7 +425,7 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Absent`].
     pub fn delete_group(&mut self, id: u32) -> Result<(), ModelError> {
-        let group = self.book.group_by_id(id).ok_or(ModelError::Absent("group"))?;
+        let group = self.snapshot.group_by_id(id).ok_or(ModelError::Absent("group"))?;
         let before = Some(&group.is);
         self.tell(&Told { kind: GovernedKind::Group, name: &group.name, project: None, before, after: None });
         self.delete(self.mesh_wide(RecordKind::GROUP, &group.name));
@@ -439,11 +439,11 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Exists`], [`ModelError::Absent`], [`ModelError::Invalid`].
     pub fn add_member(&mut self, project: &ProjectName, key: &MemberKey, role: u32) -> Result<u32, ModelError> {
-        let project = self.book.project(project).ok_or(ModelError::Absent("project"))?;
+        let project = self.snapshot.project(project).ok_or(ModelError::Absent("project"))?;
         let name = self.name_of(&key.entity)?;
         if let Some(pattern) = &key.repositories {
             check_pattern(pattern)?;
-            let theirs = self.book.members(&project.scope).filter(|(other, _)| other.entity == key.entity);
+            let theirs = self.snapshot.members(&project.scope).filter(|(other, _)| other.entity == key.entity);
             let patterns = theirs.filter_map(|(other, _)| other.repositories.as_ref()).chain([pattern]);
             if patterns.map(|pattern| protocol::pattern::wildcard_length(pattern)).sum::<usize>() > MAX_WILDCARDS {
                 return Err(ModelError::Invalid(format!(
@@ -452,10 +452,10 @@ impl ModelTransaction<'_> {
                 )));
             }
         }
-        if self.book.member(&project.scope, key).is_some() {
+        if self.snapshot.member(&project.scope, key).is_some() {
             return Err(ModelError::Exists(format!("this membership of {name}")));
         }
-        if self.book.members(&project.scope).count() >= MAX_MEMBERS {
+        if self.snapshot.members(&project.scope).count() >= MAX_MEMBERS {
             return Err(ModelError::Invalid(format!("a project may have at most {MAX_MEMBERS} memberships")));
         }
         let id = self.id(IdOf::Member)?;
@@ -469,8 +469,8 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Absent`].
     pub fn change_member(&mut self, project: &ProjectName, id: u32, role: u32) -> Result<(), ModelError> {
-        let project = self.book.project(project).ok_or(ModelError::Absent("project"))?;
-        let (key, old) = self.book.member_by_id(&project.scope, id).ok_or(ModelError::Absent("member"))?;
+        let project = self.snapshot.project(project).ok_or(ModelError::Absent("project"))?;
+        let (key, old) = self.snapshot.member_by_id(&project.scope, id).ok_or(ModelError::Absent("member"))?;
         let name = self.name_of(&key.entity).unwrap_or_default();
         let roles = [role].into();
         if old.roles != roles {
@@ -485,8 +485,8 @@ impl ModelTransaction<'_> {
     /// # Errors
     /// [`ModelError::Absent`].
     pub fn remove_member(&mut self, project: &ProjectName, id: u32) -> Result<(), ModelError> {
-        let project = self.book.project(project).ok_or(ModelError::Absent("project"))?;
-        let (key, old) = self.book.member_by_id(&project.scope, id).ok_or(ModelError::Absent("member"))?;
+        let project = self.snapshot.project(project).ok_or(ModelError::Absent("project"))?;
+        let (key, old) = self.snapshot.member_by_id(&project.scope, id).ok_or(ModelError::Absent("member"))?;
         let name = self.name_of(&key.entity).unwrap_or_default();
         self.put_member(project, key, &name, (Some(old), None));
         Ok(())
@@ -510,8 +510,8 @@ impl ModelTransaction<'_> {
     }
 
     fn name_of(&self, entity: &Entity) -> Result<String, ModelError> {
-        let user = |id| self.book.user_by_id(id).map(|user| &user.name).ok_or(ModelError::Absent("user"));
-        let group = |id| self.book.group_by_id(id).map(|group| &group.name).ok_or(ModelError::Absent("group"));
+        let user = |id| self.snapshot.user_by_id(id).map(|user| &user.name).ok_or(ModelError::Absent("user"));
+        let group = |id| self.snapshot.group_by_id(id).map(|group| &group.name).ok_or(ModelError::Absent("group"));
         let name = match entity {
             Entity::User(id) => user(*id)?,
             Entity::Group(id) => group(*id)?,

@@ -33,8 +33,8 @@ impl Account {
     }
 
     /// Returns the user, if this is still their account and their password.
-    fn find<'b>(&self, book: &'b ModelSnapshot) -> Option<&'b UserEntry> {
-        book.user(&self.name).filter(|user| user.is.created == self.created && user.is.verifier == Some(self.said))
+    fn find<'b>(&self, snapshot: &'b ModelSnapshot) -> Option<&'b UserEntry> {
+        snapshot.user(&self.name).filter(|user| user.is.created == self.created && user.is.verifier == Some(self.said))
     }
 }
 
@@ -81,9 +81,9 @@ impl ModelSnapshot {
 
     /// Those of them who have a password.
     fn verifiers_at(&self, site: &impl VerifierHolder) -> BTreeMap<String, UserEntry> {
-        let mut people = self.logs_in_at(site);
-        people.retain(|_, user| user.is.outside.is_none() || user.is.verifier.is_some());
-        people
+        let mut users = self.logs_in_at(site);
+        users.retain(|_, user| user.is.outside.is_none() || user.is.verifier.is_some());
+        users
     }
 
     /// Whether a user may log in at a site.
@@ -104,12 +104,12 @@ impl Model {
         let kept = self.store.meta().locals(VERIFIER.into()).await?;
         let kept: BTreeMap<String, Vec<u8>> =
             kept.into_iter().map(|(name, kept)| (format!("{VERIFIER}{name}"), kept)).collect();
-        let wanted = self.read(|book| book.verifiers_at(here));
+        let wanted = self.read(|snapshot| snapshot.verifiers_at(here));
         if kept.keys().any(|name| !wanted.contains_key(name)) {
-            let act = self.own_act("log-ins");
+            let act = self.own_context("log-ins");
             let forget = self.settle(&act, |draft| {
                 // Uses the current snapshot, which includes accounts created meanwhile.
-                let wanted = draft.book.verifiers_at(here);
+                let wanted = draft.snapshot.verifiers_at(here);
                 kept.keys().filter(|name| !wanted.contains_key(*name)).for_each(|name| draft.keep(name.clone(), None));
                 Ok::<_, ModelError>(())
             });
@@ -123,10 +123,10 @@ impl Model {
     /// Returns the accounts in `asked` that may log in at a site.
     #[must_use]
     pub fn known_at(&self, site: &impl VerifierHolder, asked: &[Account]) -> BTreeSet<Account> {
-        self.read(|book| {
-            let there = book.logs_in_at(site);
+        self.read(|snapshot| {
+            let there = snapshot.logs_in_at(site);
             let is_there = |user: &UserEntry| there.contains_key(&verifier_name(&user.name, &user.is));
-            asked.iter().filter(|account| account.find(book).is_some_and(is_there)).cloned().collect()
+            asked.iter().filter(|account| account.find(snapshot).is_some_and(is_there)).cloned().collect()
         })
     }
 
@@ -134,7 +134,7 @@ impl Model {
     pub async fn verifiers(&self, asked: &[Account]) -> Result<Vec<Option<Vec<u8>>>, MetaError> {
         let mut found = Vec::with_capacity(asked.len());
         for account in asked {
-            let user = self.read(|book| account.find(book).cloned());
+            let user = self.read(|snapshot| account.find(snapshot).cloned());
             found.push(match user {
                 Some(user) => self.verifier(&user).await?,
                 None => None,
@@ -145,12 +145,14 @@ impl Model {
 
     /// Stores verifiers received from another site, except those that do not match the accounts' records. Returns the
     /// number stored.
-    pub async fn take_verifiers(self: &Arc<Self>, heard: &[(Account, Vec<u8>)]) -> Result<usize, ModelError> {
-        let act = self.own_act("log-ins");
+    pub async fn take_verifiers(self: &Arc<Self>, received: &[(Account, Vec<u8>)]) -> Result<usize, ModelError> {
+        let act = self.own_context("log-ins");
         let take = self.settle(&act, |draft| {
             let mut taken = 0;
-            for (account, verifier) in heard.iter().filter(|(account, verifier)| commitment(verifier) == account.said) {
-                if let Some(user) = account.find(draft.book) {
+            for (account, verifier) in
+                received.iter().filter(|(account, verifier)| commitment(verifier) == account.said)
+            {
+                if let Some(user) = account.find(draft.snapshot) {
                     draft.keep(verifier_name(&user.name, &user.is), Some(verifier.clone()));
                     taken += 1;
                 }

@@ -58,7 +58,7 @@ impl ModelTransaction<'_> {
     /// Stores the key set that was fetched for a trust, unless it is there already. `ids` go into the audit log.
     pub fn set_fetched_keys(&mut self, trust: &WorkloadTrust, keys: &str, ids: &[String]) {
         let fetched = IssuerKeys { issuer: trust.issuer.clone(), keys: keys.to_owned() };
-        if self.book.fetched_keys(trust) == Some(&fetched) {
+        if self.snapshot.fetched_keys(trust) == Some(&fetched) {
             return;
         }
         let (before, after) = (serde_json::json!({}), serde_json::json!({ "fetched_keys": ids }));
@@ -69,9 +69,10 @@ impl ModelTransaction<'_> {
 
     /// Disables the trusts of a robot that is being deleted: whoever takes its name next must not get its workloads.
     pub(super) fn disable_trusts_of(&mut self, robot: u32) -> Result<(), crate::ModelError> {
-        let book = self.book;
-        let is_its = |trust: &&WorkloadTrust| book.robot_of(&trust.robot).is_some_and(|found| found.is.is.id == robot);
-        for trust in book.workload_trusts().filter(|trust| !trust.disabled).filter(is_its) {
+        let snapshot = self.snapshot;
+        let is_its =
+            |trust: &&WorkloadTrust| snapshot.robot_of(&trust.robot).is_some_and(|found| found.is.is.id == robot);
+        for trust in snapshot.workload_trusts().filter(|trust| !trust.disabled).filter(is_its) {
             self.save_item(None, Some(trust), WorkloadTrust { disabled: true, ..trust.clone() })?;
         }
         Ok(())
@@ -79,13 +80,13 @@ impl ModelTransaction<'_> {
 
     /// Deletes the key set that was fetched for a trust.
     pub fn forget_fetched_keys(&mut self, trust: &WorkloadTrust) {
-        if self.book.fetched_keys(trust).is_some() {
+        if self.snapshot.fetched_keys(trust).is_some() {
             self.delete(self.fetched_keys_topic(trust));
         }
     }
 
     fn fetched_keys_topic(&self, trust: &WorkloadTrust) -> Topic {
-        let scope = trust.record_scope(self.book).unwrap_or_else(|| self.book.mesh_wide());
+        let scope = trust.record_scope(self.snapshot).unwrap_or_else(|| self.snapshot.mesh_wide());
         Self::topic(scope, RecordKind::ISSUER_KEYS, &trust.id.to_string())
     }
 }
@@ -101,12 +102,12 @@ impl StoredItem for WorkloadTrust {
         &self.name
     }
 
-    fn all(book: &ModelSnapshot, _: Option<ScopeId>) -> Vec<Self> {
-        book.workload_trusts().cloned().collect()
+    fn all(snapshot: &ModelSnapshot, _: Option<ScopeId>) -> Vec<Self> {
+        snapshot.workload_trusts().cloned().collect()
     }
 
-    fn get(book: &ModelSnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
-        book.workload_trust(id).cloned()
+    fn get(snapshot: &ModelSnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
+        snapshot.workload_trust(id).cloned()
     }
 
     fn stamp(&mut self, new_id: Option<u32>, now: Timestamp) {
@@ -120,8 +121,8 @@ impl StoredItem for WorkloadTrust {
         (RecordKey::named(&self.id.to_string()), Value::WorkloadTrust(self.clone()))
     }
 
-    fn record_scope(&self, book: &ModelSnapshot) -> Option<ScopeId> {
-        book.scope_of_trust(self).flatten()
+    fn record_scope(&self, snapshot: &ModelSnapshot) -> Option<ScopeId> {
+        snapshot.scope_of_trust(self).flatten()
     }
 
     fn audited(&self) -> serde_json::Value {

@@ -23,10 +23,10 @@ impl Projects {
 
     /// Returns the caller's tenant for costly work. An account is one tenant from any address; anonymous callers are
     /// grouped by address.
-    pub fn party_of(&self, caller: PrincipalKind, address: Option<IpAddr>) -> Tenant {
+    pub fn tenant_of(&self, caller: PrincipalKind, address: Option<IpAddr>) -> Tenant {
         match caller {
             PrincipalKind::User(id) => Tenant::User(id),
-            PrincipalKind::Robot(id) => self.party_of_robot(id),
+            PrincipalKind::Robot(id) => self.tenant_of_robot(id),
             PrincipalKind::Operator => Tenant::Operator,
             PrincipalKind::Anonymous => address.map(client_network).map_or(Tenant::Operator, Tenant::Address),
         }
@@ -34,22 +34,24 @@ impl Projects {
 
     /// Returns a robot's tenant for costly work. Anyone can create a project with robots, so all robots of one owner
     /// are one tenant. The robots of an administrator's project form one tenant together.
-    fn party_of_robot(&self, id: u32) -> Tenant {
-        self.model.read(|book| {
-            let project = book.robot_by_id(id).and_then(|robot| book.project_of(robot.scope.as_ref()?));
-            project.map_or(Tenant::Robot(id), |project| book.party_of_project(project))
+    fn tenant_of_robot(&self, id: u32) -> Tenant {
+        self.model.read(|snapshot| {
+            let project = snapshot.robot_by_id(id).and_then(|robot| snapshot.project_of(robot.scope.as_ref()?));
+            project.map_or(Tenant::Robot(id), |project| snapshot.tenant_of_project(project))
         })
     }
 
     /// Returns the tenant for a project's own work, such as its webhooks.
-    pub fn party_of_scope(&self, scope: ScopeId) -> Tenant {
-        self.model.read(|book| book.project_of(&scope).map_or(Tenant::Project(scope), |it| book.party_of_project(it)))
+    pub fn tenant_of_scope(&self, scope: ScopeId) -> Tenant {
+        self.model.read(|snapshot| {
+            snapshot.project_of(&scope).map_or(Tenant::Project(scope), |it| snapshot.tenant_of_project(it))
+        })
     }
 
     /// Whether a site's grant covers a project, or would once the project exists.
     pub fn site_covers_project(&self, site: &NodeKey, key: &ProjectKey) -> bool {
         let roster = self.site.records().present();
-        match (self.model.read(|book| key.find(book).cloned()), key) {
+        match (self.model.read(|snapshot| key.find(snapshot).cloned()), key) {
             (Some(project), _) => roster.would_hold(site, Some(&project.scope), &project.name),
             (None, ProjectKey::Name(name)) => name.parse().is_ok_and(|name| roster.would_hold(site, None, &name)),
             (None, ProjectKey::Id(_)) => false,
@@ -59,7 +61,9 @@ impl Projects {
     /// As [`Self::site_covers_project`], but a project that is hidden from the caller counts only if an absent one would.
     pub fn site_covers_project_for(&self, caller: &Principal, site: &NodeKey, key: &ProjectKey) -> bool {
         let is_known = caller.scope_allows_administration()
-            && self.model.read(|book| key.find(book).is_some_and(|it| rights::knows_of(book, caller.kind(), it)));
+            && self
+                .model
+                .read(|snapshot| key.find(snapshot).is_some_and(|it| rights::knows_of(snapshot, caller.kind(), it)));
         let covers_name =
             |name: &str| name.parse().is_ok_and(|name| self.site.records().present().would_hold(site, None, &name));
         (is_known || matches!(key, ProjectKey::Name(name) if covers_name(name))) && self.site_covers_project(site, key)
@@ -67,7 +71,7 @@ impl Projects {
 
     /// Whether a robot belongs to a project that a site holds.
     pub fn site_covers_robot(&self, site: &NodeKey, id: u32) -> bool {
-        let scope = self.model.read(|book| book.robot_by_id(id)?.scope);
+        let scope = self.model.read(|snapshot| snapshot.robot_by_id(id)?.scope);
         scope.is_some_and(|scope| self.site.records().present().may_hold(site, &scope))
     }
 
@@ -90,10 +94,10 @@ impl Projects {
         const ADD_MEMBERS: Permission = Permission::new(Resource::Member, Verb::Create);
         let project = on.project().filter(|_| caller.scope_allows_administration()).ok_or(AccessDenial::Forbidden)?;
         let is_own = *name == **caller.name();
-        self.model.read(|book| {
-            let listener = if rights::is_administrator(book, caller.kind()) {
+        self.model.read(|snapshot| {
+            let listener = if rights::is_administrator(snapshot, caller.kind()) {
                 ExplanationAudience::OfSystem
-            } else if rights::allows(book, caller.kind(), ADD_MEMBERS, AccessTarget::Project(&project)) {
+            } else if rights::allows(snapshot, caller.kind(), ADD_MEMBERS, AccessTarget::Project(&project)) {
                 ExplanationAudience::OfProject
             } else if is_own {
                 ExplanationAudience::Oneself
@@ -102,12 +106,14 @@ impl Projects {
             };
             let kind = match listener {
                 _ if is_own => Some(caller.kind()),
-                ExplanationAudience::OfSystem => why::account(book, name),
-                ExplanationAudience::OfProject | ExplanationAudience::Oneself => why::account_in(book, name, &project),
+                ExplanationAudience::OfSystem => why::account(snapshot, name),
+                ExplanationAudience::OfProject | ExplanationAudience::Oneself => {
+                    why::account_in(snapshot, name, &project)
+                }
             };
-            let found = why::explain(book, self.clock.now(), (name, kind), (permission, on), listener);
+            let found = why::explain(snapshot, self.clock.now(), (name, kind), (permission, on), listener);
             let logs_in_here = match kind {
-                Some(PrincipalKind::User(id)) => is_own || self.site.takes_log_in(book, id),
+                Some(PrincipalKind::User(id)) => is_own || self.site.takes_log_in(snapshot, id),
                 Some(PrincipalKind::Anonymous | PrincipalKind::Robot(_) | PrincipalKind::Operator) | None => true,
             };
             Ok(if logs_in_here { Explanation { account: kind, ..found } } else { found.elsewhere(name) })

@@ -10,16 +10,16 @@ use storage::meta::{MetaError, PublishManifest};
 use crate::Projects;
 
 /// The immutability rules of a project. A proxy cache has none: its tags follow the upstream.
-pub fn immutable_in(book: &ModelSnapshot, project: &ProjectName) -> ImmutableTags {
-    let project = book.project(project).filter(|project| project.proxied.is_none());
-    ImmutableTags::new(project.map(|project| ImmutableRule::all(book, Some(project.scope))).unwrap_or_default())
+pub fn immutable_in(snapshot: &ModelSnapshot, project: &ProjectName) -> ImmutableTags {
+    let project = snapshot.project(project).filter(|project| project.proxied.is_none());
+    ImmutableTags::new(project.map(|project| ImmutableRule::all(snapshot, Some(project.scope))).unwrap_or_default())
 }
 
 impl Projects {
     /// The immutability rules of a repository's project.
     #[must_use]
     pub fn immutable_tags(&self, repository: &RepositoryName) -> ImmutableTags {
-        self.model.read(|book| immutable_in(book, &repository.project()))
+        self.model.read(|snapshot| immutable_in(snapshot, &repository.project()))
     }
 
     /// Refuses a push that would move an immutable tag, before its tags wait for a gate or go to their home site.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use auth::PrincipalKind;
 use auth::policy::{
-    AdminPermit, CreateProject, ProjectPermit, Visibility, VisibleModel, rights, still, still_administers,
+    AdminPermit, CreateProject, ProjectPermit, Visibility, VisibleModel, recheck_admin_permit, recheck_permit, rights,
 };
 use model::{ModelError, ModelSnapshot, ProjectEntry};
 use protocol::ProjectName;
@@ -33,11 +33,11 @@ pub struct NewProject {
 }
 
 /// Checks that a user may own one more project.
-fn has_room(book: &ModelSnapshot, owner: Option<u32>) -> Result<(), ModelError> {
-    let owner = owner.filter(|id| !rights::is_administrator(book, PrincipalKind::User(*id)));
-    let Some(owner) = owner.and_then(|id| book.user_by_id(id)) else { return Ok(()) };
-    let is_theirs = |project: &&Arc<ProjectEntry>| book.owner_of(project).is_some_and(|is| is.is.id == owner.is.id);
-    if book.projects().filter(is_theirs).count() < MAX_OWNED {
+fn has_room(snapshot: &ModelSnapshot, owner: Option<u32>) -> Result<(), ModelError> {
+    let owner = owner.filter(|id| !rights::is_administrator(snapshot, PrincipalKind::User(*id)));
+    let Some(owner) = owner.and_then(|id| snapshot.user_by_id(id)) else { return Ok(()) };
+    let is_theirs = |project: &&Arc<ProjectEntry>| snapshot.owner_of(project).is_some_and(|is| is.is.id == owner.is.id);
+    if snapshot.projects().filter(is_theirs).count() < MAX_OWNED {
         return Ok(());
     }
     Err(ModelError::Refused(format!(
@@ -69,11 +69,11 @@ impl Projects {
         let NewProject { name, public, sparse, metadata, .. } = new;
         let asked = model::NewProjectEntry { name: name.clone(), public, sparse, metadata, owner, quota, nonce };
         let make = self.model.change(act, |draft| {
-            has_room(draft.book, owner)?;
+            has_room(draft.snapshot, owner)?;
             draft.create_project(&asked)
         });
         make.await?;
-        let made = self.model.read(|book| book.project(&name).cloned());
+        let made = self.model.read(|snapshot| snapshot.project(&name).cloned());
         made.ok_or(ModelError::Absent("project"))
     }
 
@@ -96,7 +96,7 @@ impl Projects {
         self.store.make_room();
         let act = self.audit.act(permit.actor(), request);
         let delete = self.model.change(&act, |draft| {
-            still(draft.book, permit)?;
+            recheck_permit(draft.snapshot, permit)?;
             draft.delete_project(permit.name(), false)
         });
         delete.await
@@ -112,7 +112,7 @@ impl Projects {
         self.store.make_room();
         let act = self.audit.act(permit.actor(), request);
         let delete = self.model.change(&act, |draft| {
-            still_administers(draft.book, permit)?;
+            recheck_admin_permit(draft.snapshot, permit)?;
             draft.delete_project(name, true)
         });
         delete.await
@@ -123,20 +123,20 @@ impl Projects {
     #[must_use]
     pub fn seen_projects(
         &self,
-        sight: &Visibility,
+        visibility: &Visibility,
         wants: impl Fn(VisibleModel<'_>, &ProjectEntry) -> bool,
     ) -> Vec<Arc<ProjectEntry>> {
-        self.model.read(|book| {
-            let seen = book.projects().filter(|project| sight.sees(book, &project.name));
-            seen.filter(|project| wants(VisibleModel::new(book, *sight), project)).cloned().collect()
+        self.model.read(|snapshot| {
+            let seen = snapshot.projects().filter(|project| visibility.sees(snapshot, &project.name));
+            seen.filter(|project| wants(VisibleModel::new(snapshot, *visibility), project)).cloned().collect()
         })
     }
 
     /// Counts the members of a project for each built-in role.
     #[must_use]
     pub fn count_members(&self, permit: &ProjectPermit) -> BTreeMap<u32, u32> {
-        self.model.read(|book| {
-            let whole = book.members(&permit.project().scope).filter(|(key, _)| key.repositories.is_none());
+        self.model.read(|snapshot| {
+            let whole = snapshot.members(&permit.project().scope).filter(|(key, _)| key.repositories.is_none());
             let mut counts = BTreeMap::new();
             for role in whole.filter_map(|(_, member)| auth::policy::roles::weakest(member)) {
                 *counts.entry(role).or_default() += 1;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use auth::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, rights, still};
+use auth::policy::{AccessTarget, Permission, ProjectPermit, Resource, Verb, recheck_permit, rights};
 use model::{ModelError, ModelSnapshot, ModelTransaction, ProjectChange, ProxySettings};
 use protocol::record::governed::Metadata;
 use protocol::record::value::{ProjectSettings, TagMode};
@@ -139,18 +139,18 @@ pub fn all(settings: &ProjectSettings) -> Metadata {
 
 /// Two settings decide when retention deletes images, so changing them takes the right to change retention.
 fn check_retention_right(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     permit: &ProjectPermit,
     change: &ProjectChange,
 ) -> Result<(), ModelError> {
     const NEEDED: Permission = Permission::new(Resource::TagRetention, Verb::Update);
-    let project = book.project(permit.name()).ok_or(ModelError::Absent("project"))?;
+    let project = snapshot.project(permit.name()).ok_or(ModelError::Absent("project"))?;
     let changed = change.metadata.iter().find(|(name, value)| {
         let old = project.settings.metadata.get(name).map_or("", String::as_str);
         [RETENTION_SCHEDULE, RETENTION_WITHOUT_SITES].contains(&name.as_str()) && value.as_deref().unwrap_or("") != old
     });
     match changed {
-        Some((name, _)) if !rights::allows(book, permit.holder(), NEEDED, AccessTarget::Project(permit.name())) => {
+        Some((name, _)) if !rights::allows(snapshot, permit.holder(), NEEDED, AccessTarget::Project(permit.name())) => {
             Err(ModelError::Refused(format!("changing {name} also needs the permission {NEEDED}")))
         }
         Some(_) | None => Ok(()),
@@ -171,12 +171,12 @@ impl Projects {
         self.check_home(&change)?;
         let act = self.audit.act(permit.actor(), request);
         let decide = |draft: &mut ModelTransaction<'_>| {
-            still(draft.book, permit)?;
-            let project = draft.book.project(permit.name()).ok_or(ModelError::Absent("project"))?;
+            recheck_permit(draft.snapshot, permit)?;
+            let project = draft.snapshot.project(permit.name()).ok_or(ModelError::Absent("project"))?;
             if all(&project.settings).contains_key(name) {
                 return Err(ModelError::Exists(name.to_owned()));
             }
-            check_retention_right(draft.book, permit, &change)?;
+            check_retention_right(draft.snapshot, permit, &change)?;
             draft.change_project(permit.name(), &change)
         };
         self.model.change(&act, decide).await
@@ -192,8 +192,8 @@ impl Projects {
         self.check_home(&change)?;
         let act = self.audit.act(permit.actor(), request);
         let decide = |draft: &mut ModelTransaction<'_>| {
-            still(draft.book, permit)?;
-            check_retention_right(draft.book, permit, &change)?;
+            recheck_permit(draft.snapshot, permit)?;
+            check_retention_right(draft.snapshot, permit, &change)?;
             draft.change_project(permit.name(), &change)
         };
         self.model.change(&act, decide).await

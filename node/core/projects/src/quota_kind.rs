@@ -143,8 +143,8 @@ impl QuotaKind {
     }
 }
 
-fn limit_of(book: &ModelSnapshot, set: Option<Quota>) -> Option<u64> {
-    let default = || book.configured_number("storage_per_project").and_then(|bytes| u64::try_from(bytes).ok());
+fn limit_of(snapshot: &ModelSnapshot, set: Option<Quota>) -> Option<u64> {
+    let default = || snapshot.configured_number("storage_per_project").and_then(|bytes| u64::try_from(bytes).ok());
     set.map_or_else(default, |quota| quota.bytes)
 }
 
@@ -152,23 +152,23 @@ impl Projects {
     /// The storage limit that is enforced for a project, in bytes.
     #[must_use]
     pub fn quota_of(&self, name: &ProjectName) -> Option<u64> {
-        self.model.read(|book| {
-            let limit = limit_of(book, book.project(name).and_then(|project| book.quota(&project.scope)));
-            limit.filter(|_| book.configured_flag("quota_per_project_enable") != Some(false))
+        self.model.read(|snapshot| {
+            let limit = limit_of(snapshot, snapshot.project(name).and_then(|project| snapshot.quota(&project.scope)));
+            limit.filter(|_| snapshot.configured_flag("quota_per_project_enable") != Some(false))
         })
     }
 }
 
 impl ProjectQuota {
-    fn of(book: &ModelSnapshot, project: &ProjectEntry) -> Self {
-        let set = book.quota(&project.scope);
+    fn of(snapshot: &ModelSnapshot, project: &ProjectEntry) -> Self {
+        let set = snapshot.quota(&project.scope);
         Self {
             id: project.settings.id,
             project: Some((project.name.clone(), project.scope)),
-            owner: (book.owner_of(project).map_or(0, |owner| owner.is.id), project.settings.owner.clone()),
+            owner: (snapshot.owner_of(project).map_or(0, |owner| owner.is.id), project.settings.owner.clone()),
             created: project.settings.created,
             set,
-            limit: limit_of(book, set),
+            limit: limit_of(snapshot, set),
             used: 0,
         }
     }
@@ -194,14 +194,14 @@ impl StoredItem for ProjectQuota {
         self.project.as_ref().map_or("", |(name, _)| name.as_str())
     }
 
-    fn all(book: &ModelSnapshot, _: Option<ScopeId>) -> Vec<Self> {
-        let mut all: Vec<_> = book.projects().map(|project| Self::of(book, project)).collect();
+    fn all(snapshot: &ModelSnapshot, _: Option<ScopeId>) -> Vec<Self> {
+        let mut all: Vec<_> = snapshot.projects().map(|project| Self::of(snapshot, project)).collect();
         all.sort_unstable_by_key(|quota| quota.id);
         all
     }
 
-    fn get(book: &ModelSnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
-        book.project_by_id(id).map(|project| Self::of(book, project))
+    fn get(snapshot: &ModelSnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
+        snapshot.project_by_id(id).map(|project| Self::of(snapshot, project))
     }
 
     fn stamp(&mut self, _: Option<u32>, now: Timestamp) {

@@ -13,7 +13,7 @@ impl Projects {
     /// The regions to which the bytes of a repository are confined; `None`: they may be anywhere.
     #[must_use]
     pub fn residency_of(&self, repository: &RepositoryName) -> Option<RepositoryResidency> {
-        self.model.read(|book| RepositoryResidency::of(book, repository))
+        self.model.read(|snapshot| RepositoryResidency::of(snapshot, repository))
     }
 
     /// Refuses to accept or serve bytes of a repository at a site outside its regions.
@@ -45,7 +45,7 @@ impl Projects {
         to: &RepositoryName,
     ) -> Result<(), FetchError> {
         self.check_region(to)?;
-        let Some(source) = self.model.read(|book| RepositoryResidency::in_scope(book, scope, from)) else {
+        let Some(source) = self.model.read(|snapshot| RepositoryResidency::in_scope(snapshot, scope, from)) else {
             return Ok(());
         };
         self.site.check_residency(Some(&source), &self.store.meta().author())?;

@@ -99,7 +99,7 @@ impl Registry {
         let Some(freed) = freed? else { return Ok(false) };
         if let Some(image) = &image {
             // The store itself logs the deletion of a repository.
-            self.audit.note_uncached(actor, name, image, freed, request);
+            self.audit.log_eviction(actor, name, image, freed, request);
         }
         Ok(true)
     }
@@ -107,7 +107,7 @@ impl Registry {
     /// Removes the labels of a deleted manifest, so that a later push of it starts without them. On failure they stay
     /// on the invisible manifest.
     pub async fn forget_labels(&self, repository: &RepositoryName, digest: &Digest, act: &AuditContext) {
-        let has_any = self.model.read(|book| book.labels_on(repository, digest).next().is_some());
+        let has_any = self.model.read(|snapshot| snapshot.labels_on(repository, digest).next().is_some());
         if !has_any {
             return;
         }

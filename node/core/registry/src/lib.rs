@@ -34,7 +34,7 @@ use transfer::Transfers;
 use wiring::{Handles, Registrations};
 
 pub use content::{ArtifactError, BlobError, CopyError, ManifestError, PullRefusal, ReadableBlob, TagError};
-pub use pull::MirrorProject;
+pub use pull::ProxyProject;
 pub use push::{ManifestPush, PushedManifest};
 pub use replication_origin::{ChangeCameBack, FIRST_HAND, marked, of_actor, of_upstream};
 pub use uploads::{MountOutcome, ReceivedBlob, UploadError};

@@ -23,7 +23,7 @@ use crate::outage::fallback::{TagAnswer, TagRequest};
 
 /// A proxy project that serves requests naming a registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MirrorProject {
+pub struct ProxyProject {
     /// The project.
     pub project: ProjectName,
     /// Whether anonymous clients may pull from it.
@@ -34,7 +34,7 @@ pub struct MirrorProject {
     is_of_docker_hub: bool,
 }
 
-impl MirrorProject {
+impl ProxyProject {
     /// Whether a runtime has already prefixed a name with this project, as with containerd's `override_path`. The
     /// upstream may have an owner with the project's name, so only Docker Hub's names are unambiguous.
     #[must_use]
@@ -70,9 +70,9 @@ impl Registry {
         request: &Arc<str>,
         reserve: impl Fn(u64) -> Option<Share>,
     ) -> Result<Option<Served>, ManifestError> {
-        let place = self.content.proxied_for(permit);
-        let may_lack_parts = place.is_some() || self.site.member().is_some();
-        let needs_no_bytes = head && (place.is_none() || !self.gates.is_gated(permit));
+        let proxied = self.content.proxied_for(permit);
+        let may_lack_parts = proxied.is_some() || self.site.member().is_some();
+        let needs_no_bytes = head && (proxied.is_none() || !self.gates.is_gated(permit));
         let is_before_push = head && permit.is_for_push();
         let request = match reference {
             Reference::Tag(tag) if !is_before_push => Some(TagRequest { permit, tag, id: request, reserve: &reserve }),
@@ -80,7 +80,7 @@ impl Registry {
         };
         // In a block, so that the two steps share their space in the request's future.
         let newest = {
-            let newest = pin!(self.content.read_manifest_in(permit, place, reference, needs_no_bytes));
+            let newest = pin!(self.content.read_manifest_in(permit, proxied, reference, needs_no_bytes));
             match &request {
                 None => newest.await,
                 Some(request) => match self.read_tag_in_time(request, newest).await {
@@ -125,10 +125,10 @@ impl Registry {
 
     /// Returns the proxy projects for the registry `ns`, ordered by upstream priority and then by age.
     #[must_use]
-    pub fn stand_ins(&self, ns: &str) -> Vec<MirrorProject> {
-        self.model.read(|book| {
-            let Some(upstream) = book.upstreams().meant_by(ns) else { return Vec::new() };
-            let stands = book.projects().filter_map(|project| {
+    pub fn proxy_projects_for(&self, ns: &str) -> Vec<ProxyProject> {
+        self.model.read(|snapshot| {
+            let Some(upstream) = snapshot.upstreams().meant_by(ns) else { return Vec::new() };
+            let stands = snapshot.projects().filter_map(|project| {
                 let at = ProxySettings::upstreams_of(&project.settings).iter().position(|id| *id == upstream.id)?;
                 Some(((at, project.settings.id), project))
             });
@@ -136,7 +136,7 @@ impl Registry {
             stands.sort_unstable_by_key(|(rank, _)| *rank);
             let mut vendors = upstream.kind.parse().ok().into_iter().chain(RegistryVendor::of_host(ns));
             let is_docker_hub = vendors.any(|vendor| vendor == RegistryVendor::DockerHub);
-            let stand_in = |project: &ProjectEntry| MirrorProject {
+            let stand_in = |project: &ProjectEntry| ProxyProject {
                 project: project.name.clone(),
                 open: upstream.open && project.settings.public,
                 in_path: project.settings.metadata.get(IN_PATH).map(|value| value == "true"),
@@ -156,20 +156,20 @@ impl Registry {
     ) -> Result<WhyPull, ManifestError> {
         let own =
             self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).await.map_err(InternalError::from)?;
-        let Some(place) = self.cache.place(repository).filter(|_| own.is_none()) else {
+        let Some(proxied) = self.cache.proxied(repository).filter(|_| own.is_none()) else {
             return own
                 .map(|_| WhyPull { upstreams: Vec::new(), failures: Vec::new(), plan: None })
                 .ok_or(ManifestError::Unknown);
         };
         let standings = self.cache.standings();
         let rests = |id: u32| standings.iter().any(|(is, how)| is.id == id && how.resting);
-        let upstreams = place.upstreams.iter().map(|is| (is.name.clone(), rests(is.id))).collect();
-        let failures = place
+        let upstreams = proxied.upstreams.iter().map(|is| (is.name.clone(), rests(is.id))).collect();
+        let failures = proxied
             .upstreams
             .iter()
             .filter_map(|is| Some((is.name.clone(), self.cache.last_error(is)?.to_string())))
             .collect();
-        Ok(WhyPull { upstreams, failures, plan: Some(self.cache.plan(&place, tag).await?) })
+        Ok(WhyPull { upstreams, failures, plan: Some(self.cache.plan(&proxied, tag).await?) })
     }
 
     /// Opens a blob, or its download, for reading.
@@ -202,7 +202,7 @@ impl Registry {
     }
 
     /// Logs a pull that a gate or a denial rejected. Runtimes retry, so repeats are counted.
-    pub fn note_refused_pull(
+    pub fn log_refused_pull(
         &self,
         permit: &Permit<PullRight>,
         reference: &Reference,
@@ -211,7 +211,7 @@ impl Registry {
     ) {
         let after = Some(json!({ "digest": refusal.digest(), "objection": refusal.reason() }));
         let told = AuditEvent { after, ..self.audit.pull_event(permit, reference).refused("DENIED") };
-        self.audit.sink().note_repeated(AuditDraft { act: self.audit.act(&self.audit.puller(permit), request), told });
+        self.audit.sink().log_repeated(AuditDraft { act: self.audit.act(&self.audit.puller(permit), request), told });
     }
 }
 
@@ -238,7 +238,7 @@ mod tests {
             ("hub/library/nginx", true, Some(false), false),
             ("hubs/library/nginx", true, Some(true), false),
         ] {
-            let project = MirrorProject { project: "hub".parse().unwrap(), open: true, in_path, is_of_docker_hub };
+            let project = ProxyProject { project: "hub".parse().unwrap(), open: true, in_path, is_of_docker_hub };
             assert_eq!(project.is_named_in(&name.parse().unwrap()), is_named, "{name}");
         }
     }

@@ -72,7 +72,7 @@ impl PullLog {
         let repositories = waiting.iter().map(|pulls| pulls.repository.clone()).collect();
         while !waiting.is_empty() {
             let batch = waiting.split_off(waiting.len().saturating_sub(BATCH));
-            if let Err(error) = meta.note_pulls(batch.clone()).await {
+            if let Err(error) = meta.record_pulls(batch.clone()).await {
                 for ManifestPulls { repository, digest, tag, count, last } in waiting.into_iter().chain(batch) {
                     self.add((repository, digest, tag), count, last);
                 }

@@ -84,7 +84,7 @@ impl Registry {
         let outcome = self.gates.publish_or_hold(publish).await;
         if let Some(limit) = quota {
             let push = (tags.as_slice(), &*permit.actor().name);
-            self.note_quota((permit.repository(), digest), push, limit, outcome.as_ref().err()).await;
+            self.log_quota((permit.repository(), digest), push, limit, outcome.as_ref().err()).await;
         }
         Ok(PushedManifest { digest, subject, tags, is_held: outcome? })
     }
@@ -148,7 +148,7 @@ impl Registry {
     }
 
     /// Logs that a push was rejected by the project's quota, or has nearly exhausted it.
-    pub(crate) async fn note_quota(
+    pub(crate) async fn log_quota(
         &self,
         image: (&RepositoryName, Digest),
         (tags, by): (&[Tag], &str),
@@ -168,6 +168,6 @@ impl Registry {
             Some(_) | None => return,
         };
         let event = SiteEvent::of_image(kind, image, json!({ "message": message }));
-        self.audit.note_event(SiteEvent { tags: tags.iter().map(ToString::to_string).collect(), ..event }, Some(by));
+        self.audit.log_event(SiteEvent { tags: tags.iter().map(ToString::to_string).collect(), ..event }, Some(by));
     }
 }

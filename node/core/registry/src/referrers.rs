@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use auth::policy::{Permit, PullRight};
-use base::workers::slot_pools::wait_aside;
+use base::workers::slot_pools::without_slot;
 use content::{ManifestError, manifests_unavailable};
 use protocol::{Digest, MediaType, Reference, RepositoryName};
 use storage::error::InternalError;
@@ -31,7 +31,7 @@ impl Registry {
     /// Whether the referrers of a repository must be fetched from an upstream.
     #[must_use]
     pub fn asks_for_referrers(&self, repository: &RepositoryName) -> bool {
-        self.cache.place(repository).is_some()
+        self.cache.proxied(repository).is_some()
     }
 
     /// Whether a manifest has any pushed referrer. Most have none.
@@ -54,7 +54,7 @@ impl Registry {
     ) -> Result<Referrers, ManifestError> {
         let page = self.page(after, limit);
         let repository = permit.repository();
-        let listing = match self.content.mirrored_referrers(permit, subject, artifact_type, &page).await {
+        let listing = match self.content.cached_referrers(permit, subject, artifact_type, &page).await {
             Some(listing) => listing?,
             None => Box::pin(self.pushed_referrers(repository, subject, artifact_type, page)).await?,
         };
@@ -92,7 +92,7 @@ impl Registry {
         // As for a pull: do not wait after an earlier failure, and treat "no site has it" as a result.
         let (mut lost, is_partial) = (BTreeSet::new(), remote.len() > MAX_RETRIED);
         for digest in remote.into_iter().take(MAX_RETRIED) {
-            match wait_aside(Box::pin(self.transfers.manifest(repository, &digest))).await {
+            match without_slot(Box::pin(self.transfers.manifest(repository, &digest))).await {
                 Ok(Ok(true)) => {}
                 Ok(Ok(false) | Err(FetchError::Absent)) => lost.extend([digest]),
                 Ok(Err(_)) | Err(_) => return Err(manifests_unavailable()),

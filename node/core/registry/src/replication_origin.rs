@@ -54,7 +54,7 @@ pub fn marked(actor: &Actor, origin: &str) -> Actor {
 impl Registry {
     /// The name of this mesh as an origin.
     pub fn own_origin(&self) -> String {
-        name_of(&self.model.read(|book| book.mesh_wide()).0)
+        name_of(&self.model.read(|snapshot| snapshot.mesh_wide()).0)
     }
 
     /// The permit for a change that another registry's rule sends with this origin. A text that is no origin is ignored.

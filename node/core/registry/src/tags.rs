@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use auth::policy::{CatalogPermit, DeleteRight, PULL, Permit, PullRight, VisibleRepositories};
-use base::workers::breathe;
+use base::workers::yield_now;
 use content::TagError;
 use protocol::{RepositoryName, Tag};
 use storage::error::InternalError;
@@ -26,7 +26,7 @@ impl Registry {
         limit: Option<usize>,
     ) -> Result<Listing<Tag>, TagError> {
         let page = self.page(after, limit);
-        if let Some(tags) = self.content.mirrored_tags(permit, &page).await {
+        if let Some(tags) = self.content.cached_tags(permit, &page).await {
             return tags;
         }
         let tags = self.store.meta().tags(permit.repository(), page).await.map_err(InternalError::from)?;
@@ -62,8 +62,8 @@ impl Registry {
     ) -> Result<Listing<RepositoryName>, InternalError> {
         let mut page = self.page(after, limit);
         let mut seen = Listing { items: Vec::new(), more: false };
-        let sight = self.model.read(|book| permit.sight().repositories(book, PULL, None));
-        match sight {
+        let visibility = self.model.read(|snapshot| permit.visibility().repositories(snapshot, PULL, None));
+        match visibility {
             VisibleRepositories::Nothing => return Ok(seen),
             VisibleRepositories::Everything => return Ok(self.store.meta().repositories(page).await?),
             VisibleRepositories::Parts(_) => {}
@@ -72,7 +72,7 @@ impl Registry {
         loop {
             let listing = self.store.meta().repositories(page.clone()).await?;
             page.after = listing.items.last().map(|name| name.as_str().to_owned());
-            for name in listing.items.into_iter().filter(|name| sight.has(name)) {
+            for name in listing.items.into_iter().filter(|name| visibility.has(name)) {
                 if seen.items.len() == wanted {
                     seen.more = true;
                     return Ok(seen);
@@ -82,7 +82,7 @@ impl Registry {
             if !listing.more {
                 break;
             }
-            breathe().await;
+            yield_now().await;
         }
         Ok(seen)
     }

@@ -109,7 +109,7 @@ pub trait GovernedResource: Sized + 'static {
     }
 
     /// Returns the reason an item can't be deleted now; `None` if it can.
-    fn in_use(book: &ModelSnapshot, item: &Self::Item) -> Option<String>;
+    fn in_use(snapshot: &ModelSnapshot, item: &Self::Item) -> Option<String>;
 
     /// Builds the API response for an item. `project` is the id of the project it is listed in.
     fn show(
@@ -206,7 +206,7 @@ pub trait GovernedResource: Sized + 'static {
 #[derive(Debug)]
 pub struct ItemContext<'a> {
     /// The state in the transaction.
-    pub book: &'a ModelSnapshot,
+    pub snapshot: &'a ModelSnapshot,
     /// The item's project; `None` for the system.
     pub scope: Option<ScopeId>,
     /// Whether the caller is a system administrator.
@@ -347,7 +347,7 @@ pub fn expand_patterns(field: &str, patterns: &[String]) -> Result<Vec<String>, 
 /// Checks a pattern of repositories below a project.
 pub fn check_repositories(context: &ItemContext<'_>, pattern: &str) -> Result<(), ModelError> {
     check_pattern(pattern)?;
-    check_can_match(context.scope.and_then(|scope| context.book.project_of(&scope)).map(|it| &it.name), pattern)
+    check_can_match(context.scope.and_then(|scope| context.snapshot.project_of(&scope)).map(|it| &it.name), pattern)
 }
 
 /// Refuses a pattern of repositories, without braces, that would silently match nothing below a project.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use auth::Actor;
 use auth::policy::{
-    AdminPermit, Permission, ProjectPermit, Resource, SystemPermit, Verb, rights, still, still_administers,
+    AdminPermit, Permission, ProjectPermit, Resource, SystemPermit, Verb, recheck_admin_permit, recheck_permit, rights,
 };
 use model::{ModelError, ModelSnapshot, ModelTransaction, ProjectEntry, StoredItem};
 use protocol::record::ScopeId;
@@ -74,39 +74,38 @@ impl GovernedPermit {
         Ok(self.project().map(|project| project.scope))
     }
 
-    fn is_administrator(&self, book: &ModelSnapshot) -> bool {
+    fn is_administrator(&self, snapshot: &ModelSnapshot) -> bool {
         match self {
             Self::Account(_) | Self::System(_) => false,
-            Self::Administrator(permit) => permit.holds_in(book),
-            Self::Project(permit) => rights::is_administrator(book, permit.holder()),
+            Self::Administrator(permit) => permit.holds_in(snapshot),
+            Self::Project(permit) => rights::is_administrator(snapshot, permit.holder()),
         }
     }
 
     /// Whether the holder may pull from all projects and push to them.
-    fn reaches_all(&self, book: &ModelSnapshot) -> bool {
+    fn reaches_all(&self, snapshot: &ModelSnapshot) -> bool {
         match self {
-            Self::System(permit) => permit.covers_all_projects(book, true),
-            Self::Account(_) | Self::Administrator(_) | Self::Project(_) => self.is_administrator(book),
+            Self::System(permit) => permit.covers_all_projects(snapshot, true),
+            Self::Account(_) | Self::Administrator(_) | Self::Project(_) => self.is_administrator(snapshot),
         }
     }
 
     /// Refuses a change in a project that the kind keeps for system administrators.
-    fn check_changes<K: GovernedResource>(&self, book: &ModelSnapshot) -> Result<(), ModelError> {
+    fn check_changes<K: GovernedResource>(&self, snapshot: &ModelSnapshot) -> Result<(), ModelError> {
         match K::ADMINISTRATORS_ONLY {
-            Some(why) if self.project().is_some() && !self.is_administrator(book) => Err(ModelError::Refused(format!(
-                "only a system administrator may change a {}, because {why}",
-                K::SPEC.noun
-            ))),
+            Some(why) if self.project().is_some() && !self.is_administrator(snapshot) => Err(ModelError::Refused(
+                format!("only a system administrator may change a {}, because {why}", K::SPEC.noun),
+            )),
             _ => Ok(()),
         }
     }
 
     /// Checks the permit again before a write: rights may have changed since it was issued.
-    pub fn recheck(&self, book: &ModelSnapshot) -> Result<(), ModelError> {
+    pub fn recheck(&self, snapshot: &ModelSnapshot) -> Result<(), ModelError> {
         match self {
             Self::Account(_) | Self::System(_) => Ok(()),
-            Self::Administrator(permit) => still_administers(book, permit),
-            Self::Project(permit) => still(book, permit),
+            Self::Administrator(permit) => recheck_admin_permit(snapshot, permit),
+            Self::Project(permit) => recheck_permit(snapshot, permit),
         }
     }
 }
@@ -137,8 +136,12 @@ pub async fn secret_of<K: GovernedResource>(store: &Store, item: &K::Item) -> Re
     store.secrets().get(&slot).await
 }
 
-fn existing<K: GovernedResource>(book: &ModelSnapshot, scope: Option<ScopeId>, id: u32) -> Result<K::Item, ModelError> {
-    K::Item::get(book, scope, id).ok_or(ModelError::Absent(K::SPEC.noun))
+fn existing<K: GovernedResource>(
+    snapshot: &ModelSnapshot,
+    scope: Option<ScopeId>,
+    id: u32,
+) -> Result<K::Item, ModelError> {
+    K::Item::get(snapshot, scope, id).ok_or(ModelError::Absent(K::SPEC.noun))
 }
 
 fn refuse_built_in<K: GovernedResource>(id: u32) -> Result<(), GovernedError> {
@@ -154,7 +157,7 @@ fn needs_two_requests(noun: &str) -> ModelError {
 
 /// Rejects a duplicate name, and an item beyond the limit.
 fn check_among_others<K: GovernedResource>(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     scope: Option<ScopeId>,
     old: Option<&K::Item>,
     new: &K::Item,
@@ -163,7 +166,7 @@ fn check_among_others<K: GovernedResource>(
         return Ok(());
     }
     let KindSpec { noun, limit, .. } = *K::SPEC;
-    let mut others = K::Item::all(book, scope);
+    let mut others = K::Item::all(snapshot, scope);
     others.retain(|other| other.id() != new.id() && K::built_in(other.id()).is_none());
     if others.iter().any(|other| K::same_name(other.name(), new.name())) {
         return Err(ModelError::Exists(format!("{noun} {}", new.name())));
@@ -183,7 +186,7 @@ impl Resources {
     ) -> Result<Option<ScopeId>, ModelError> {
         let writes = !matches!(verb, Verb::List | Verb::Read);
         if let (true, GovernedPermit::System(permit)) = (K::REACHES_ALL_PROJECTS, permit)
-            && !self.model.read(|book| permit.covers_all_projects(book, writes))
+            && !self.model.read(|snapshot| permit.covers_all_projects(snapshot, writes))
         {
             return Err(ModelError::Refused(crate::NEEDS_ALL_PROJECTS.into()));
         }
@@ -194,10 +197,11 @@ impl Resources {
     /// (`Some(None)`).
     #[must_use]
     pub fn project_of_item(&self, spec: &KindSpec, id: u32) -> Option<Option<Arc<ProjectEntry>>> {
-        self.model.read(|book| {
-            let project =
-                |scope: Option<ScopeId>| scope.map_or(Some(None), |scope| book.project_of(&scope).cloned().map(Some));
-            book.items().scopes_of(spec.record, id).find_map(project)
+        self.model.read(|snapshot| {
+            let project = |scope: Option<ScopeId>| {
+                scope.map_or(Some(None), |scope| snapshot.project_of(&scope).cloned().map(Some))
+            };
+            snapshot.items().scopes_of(spec.record, id).find_map(project)
         })
     }
 
@@ -210,7 +214,7 @@ impl Resources {
     ) -> Result<Vec<K::Item>, ModelError> {
         const { assert!(K::SPEC.record.0 == K::Item::KIND.0, "a kind's spec names another record than its item") };
         let scope = self.scope_for::<K>(permit, Verb::List)?;
-        let mut items = self.model.read(|book| K::Item::all(book, scope));
+        let mut items = self.model.read(|snapshot| K::Item::all(snapshot, scope));
         K::select(service, &mut items, filters).await?;
         Ok(items)
     }
@@ -221,7 +225,7 @@ impl Resources {
     /// `ModelError::Absent`, also for an item outside the scope of the permit.
     pub fn item<K: GovernedResource>(&self, permit: &GovernedPermit, id: u32) -> Result<K::Item, ModelError> {
         let scope = self.scope_for::<K>(permit, Verb::Read)?;
-        self.model.read(|book| existing::<K>(book, scope, id))
+        self.model.read(|snapshot| existing::<K>(snapshot, scope, id))
     }
 
     /// Updates the item with this id, or creates one. Returns its id. A request that sets or removes the secret is never
@@ -237,7 +241,7 @@ impl Resources {
         let scope = self.scope_for::<K>(permit, if id.is_some() { Verb::Update } else { Verb::Create })?;
         id.map_or(Ok(()), refuse_built_in::<K>)?;
         // An unknown id is refused only in the transaction: a site that forwards changes may not have the item yet.
-        let seen = self.model.read(|book| K::Item::get(book, scope, id?));
+        let seen = self.model.read(|snapshot| K::Item::get(snapshot, scope, id?));
         K::before_save(service, seen.as_ref(), &mut change).await;
         let stored = match &seen {
             Some(seen) => secret_of::<K>(&self.store, seen).await.map_err(ModelError::from)?,
@@ -246,17 +250,18 @@ impl Resources {
         let touches_secret = K::SECRET.is_some_and(|rules| rules.is_touched_by(&change, id.is_some()));
         let is_local = touches_secret && !self.model.may_govern();
         let decide = |draft: &mut ModelTransaction<'_>| -> Result<u32, ModelError> {
-            permit.recheck(draft.book)?;
-            permit.check_changes::<K>(draft.book)?;
-            let old = id.map(|id| existing::<K>(draft.book, scope, id)).transpose()?;
+            permit.recheck(draft.snapshot)?;
+            permit.check_changes::<K>(draft.snapshot)?;
+            let old = id.map(|id| existing::<K>(draft.snapshot, scope, id)).transpose()?;
             let old = old.as_ref();
             let mut new = old.cloned().unwrap_or_default();
             K::apply(&change, &mut new)?;
-            check_among_others::<K>(draft.book, scope, old, &new)?;
-            let (is_administrator, reaches_all) = (permit.is_administrator(draft.book), permit.reaches_all(draft.book));
+            check_among_others::<K>(draft.snapshot, scope, old, &new)?;
+            let (is_administrator, reaches_all) =
+                (permit.is_administrator(draft.snapshot), permit.reaches_all(draft.snapshot));
             K::check(
                 &ItemContext {
-                    book: draft.book,
+                    snapshot: draft.snapshot,
                     scope,
                     is_administrator,
                     reaches_all,
@@ -301,11 +306,11 @@ impl Resources {
         old: Option<&K::Item>,
         new: K::Item,
     ) -> Result<K::Item, ModelError> {
-        let (book, now) = (draft.book, draft.now);
-        check_among_others::<K>(book, scope, old, &new)?;
+        let (snapshot, now) = (draft.snapshot, draft.now);
+        check_among_others::<K>(snapshot, scope, old, &new)?;
         K::check(
             &ItemContext {
-                book,
+                snapshot,
                 scope,
                 is_administrator: false,
                 reaches_all: false,
@@ -328,13 +333,13 @@ impl Resources {
         id: Option<u32>,
         change: &K::Change,
     ) -> Result<K::Item, ModelError> {
-        self.model.read(|book| {
-            let old = id.map(|id| existing::<K>(book, scope, id)).transpose()?;
+        self.model.read(|snapshot| {
+            let old = id.map(|id| existing::<K>(snapshot, scope, id)).transpose()?;
             let mut new = old.clone().unwrap_or_default();
             K::apply(change, &mut new)?;
-            check_among_others::<K>(book, scope, old.as_ref(), &new)?;
+            check_among_others::<K>(snapshot, scope, old.as_ref(), &new)?;
             let context = ItemContext {
-                book,
+                snapshot,
                 scope,
                 is_administrator: true,
                 reaches_all: true,
@@ -386,14 +391,14 @@ impl Resources {
     ) -> Result<K::Item, GovernedError> {
         let scope = self.scope_for::<K>(permit, Verb::Delete)?;
         refuse_built_in::<K>(id)?;
-        if let Some(item) = self.model.read(|book| K::Item::get(book, scope, id)) {
+        if let Some(item) = self.model.read(|snapshot| K::Item::get(snapshot, scope, id)) {
             K::before_delete(service, permit, &item, request).await?;
         }
         let decide = |draft: &mut ModelTransaction<'_>| {
-            permit.recheck(draft.book)?;
-            permit.check_changes::<K>(draft.book)?;
-            let item = existing::<K>(draft.book, scope, id)?;
-            if let Some(reason) = K::in_use(draft.book, &item) {
+            permit.recheck(draft.snapshot)?;
+            permit.check_changes::<K>(draft.snapshot)?;
+            let item = existing::<K>(draft.snapshot, scope, id)?;
+            if let Some(reason) = K::in_use(draft.snapshot, &item) {
                 return Err(ModelError::InUse(reason));
             }
             if let Some(rules) = K::SECRET {

@@ -79,11 +79,11 @@ pub fn check_total(others: impl Iterator<Item = TagSelection>, new: &TagSelectio
 
 /// Refuses a new pattern of repositories that would silently match nothing.
 pub fn check_below_project(
-    (book, scope): (&ModelSnapshot, Option<ScopeId>),
+    (snapshot, scope): (&ModelSnapshot, Option<ScopeId>),
     old: Option<&TagSelection>,
     new: &TagSelection,
 ) -> Result<(), ModelError> {
-    let project = scope.and_then(|scope| book.project_of(&scope)).map(|project| &project.name);
+    let project = scope.and_then(|scope| snapshot.project_of(&scope)).map(|project| &project.name);
     let is_new = |pattern: &&String| old.is_none_or(|old| patterns(old).all(|known| known != *pattern));
     for pattern in new.repositories.iter().chain(&new.except_repositories).filter(is_new) {
         let pattern = Doublestar::parse(pattern).map_err(invalid)?;

@@ -83,19 +83,19 @@ impl Site {
     /// Whether a user's access keys work here. As for passwords, but without the search for a role, which each request
     /// would pay for: without one, a key reaches no private project here.
     #[must_use]
-    pub fn takes_keys_of(&self, book: &ModelSnapshot, user: &model::UserEntry) -> bool {
+    pub fn takes_keys_of(&self, snapshot: &ModelSnapshot, user: &model::UserEntry) -> bool {
         let is_named = |sites| {
             let roster = self.records().present();
             roster.is_one_of(&roster.me(), sites)
         };
-        book.login_at(user).map_or(!user.is.administrator, is_named) || self.takes_all_log_ins()
+        snapshot.login_at(user).map_or(!user.is.administrator, is_named) || self.takes_all_log_ins()
     }
 
     /// Whether a user may log in here.
     #[must_use]
-    pub fn takes_log_in(&self, book: &ModelSnapshot, user: u32) -> bool {
+    pub fn takes_log_in(&self, snapshot: &ModelSnapshot, user: u32) -> bool {
         let roster = self.records().present();
-        book.user_by_id(user).is_some_and(|user| book.may_log_in_at(&At(&roster, roster.me()), user))
+        snapshot.user_by_id(user).is_some_and(|user| snapshot.may_log_in_at(&At(&roster, roster.me()), user))
     }
 }
 
@@ -103,15 +103,15 @@ impl Site {
 #[derive(Debug)]
 pub struct VerifierExchange {
     site: Arc<Site>,
-    directory: Arc<Model>,
+    model: Arc<Model>,
     clock: Arc<dyn Clock>,
 }
 
 impl VerifierExchange {
     /// Creates the service for a site.
     #[must_use]
-    pub const fn new(site: Arc<Site>, directory: Arc<Model>, clock: Arc<dyn Clock>) -> Self {
-        Self { site, directory, clock }
+    pub const fn new(site: Arc<Site>, model: Arc<Model>, clock: Arc<dyn Clock>) -> Self {
+        Self { site, model, clock }
     }
 
     /// Fetches missing verifiers, for as long as it is polled.
@@ -120,7 +120,7 @@ impl VerifierExchange {
         let (mut looked, mut lacking, mut again, mut round) = (None, 0, AGAIN.0, 0);
         loop {
             let roster = self.site.records().present();
-            let last = self.directory.read(ModelSnapshot::last);
+            let last = self.model.read(ModelSnapshot::last);
             let is_same = |(was, then): &(Arc<SiteRoster>, u64)| Arc::ptr_eq(was, &roster) && *then == last;
             let is_old = looked.as_ref().is_some_and(is_same);
             if !is_old || lacking > 0 {
@@ -143,37 +143,37 @@ impl VerifierExchange {
 
     /// Requests missing verifiers from other sites, and returns how many are still missing.
     async fn catch_up(&self, roster: &SiteRoster, round: usize) -> Result<usize, ModelError> {
-        let mut lacking = self.directory.lacking(&At(roster, roster.me())).await?;
+        let mut lacking = self.model.lacking(&At(roster, roster.me())).await?;
         let Some(member) = self.site.member().filter(|_| !lacking.is_empty()) else { return Ok(0) };
         let mut peers = self.site.neighbours(|_| true).await;
         let first = (round * SITES) % peers.len().max(1);
         peers.rotate_left(first);
         for peer in peers.into_iter().take(SITES) {
             // A request reveals who has a role in which project, so it goes only to sites that know that already.
-            let known = self.directory.known_at(&At(roster, peer), &lacking);
+            let known = self.model.known_at(&At(roster, peer), &lacking);
             let known: Vec<Account> = known.into_iter().collect();
             for asked in known.chunks(ASKED) {
                 let answer = tokio::select! {
                     answer = ask(member, peer, asked) => answer,
                     () = self.clock.sleep(ANSWER) => Err(io::ErrorKind::TimedOut.into()),
                 };
-                let heard = match answer {
-                    Ok(heard) => heard,
+                let received = match answer {
+                    Ok(received) => received,
                     Err(error) => {
                         tracing::debug!(?peer, %error, "a site did not say how passwords are checked");
                         break;
                     }
                 };
-                let taken = self.directory.take_verifiers(&heard).await?;
-                if taken < heard.len() {
+                let taken = self.model.take_verifiers(&received).await?;
+                if taken < received.len() {
                     tracing::warn!(
                         ?peer,
-                        refused = heard.len() - taken,
+                        refused = received.len() - taken,
                         "a site sent password verifiers that match no record"
                     );
                 }
             }
-            lacking = self.directory.lacking(&At(roster, roster.me())).await?;
+            lacking = self.model.lacking(&At(roster, roster.me())).await?;
             if lacking.is_empty() {
                 break;
             }
@@ -197,8 +197,8 @@ impl VerifierExchange {
     }
 
     async fn answer(&self, peer: NodeKey, asked: &[Account]) -> io::Result<Vec<Option<Vec<u8>>>> {
-        let allowed = self.directory.known_at(&At(&self.site.records().present(), peer), asked);
-        let verifiers = self.directory.verifiers(asked).await.map_err(io::Error::other)?;
+        let allowed = self.model.known_at(&At(&self.site.records().present(), peer), asked);
+        let verifiers = self.model.verifiers(asked).await.map_err(io::Error::other)?;
         let given = asked.iter().zip(verifiers);
         Ok(given.map(|(account, verifier)| verifier.filter(|_| allowed.contains(account))).collect())
     }

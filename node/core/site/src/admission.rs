@@ -33,7 +33,7 @@ impl Admission for SiteAdmission {
         self.store.meta().membership().chain.clone()
     }
 
-    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
+    fn evaluate(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
         Box::pin(async move {
             let meta = self.store.meta();
             // A self-consistent chain may be new here: another authority may have admitted the site a moment ago.
@@ -49,7 +49,7 @@ impl Admission for SiteAdmission {
                     break;
                 }
                 // On a full disk the stored state decides: the peer's earlier grant may still be valid.
-                if let Err(error) = self.records.take_in(vec![held]).await {
+                if let Err(error) = self.records.ingest(vec![held]).await {
                     tracing::warn!(?peer, %error, "a peer's new grants can't be stored");
                     break;
                 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use base::workers::{TaskScope, breathe};
+use base::workers::{TaskScope, yield_now};
 use bytes::Bytes;
 use mesh::exchange::PeerBlobRequest;
 use mesh::link::Link;
@@ -39,14 +39,14 @@ pub struct SiteBlobs {
     /// The site, for access checks.
     pub site: Arc<Site>,
     /// The policies that keep bytes in their regions.
-    pub directory: Arc<Model>,
+    pub model: Arc<Model>,
     /// The task scope for reads that block on the disk.
     pub scope: TaskScope,
 }
 
 impl SiteBlobs {
     fn allows_region(&self, peer: &NodeKey, scope: ScopeId, repository: &RepositoryName) -> bool {
-        let residency = self.directory.read(|book| RepositoryResidency::in_scope(book, Some(scope), repository));
+        let residency = self.model.read(|snapshot| RepositoryResidency::in_scope(snapshot, Some(scope), repository));
         self.site.check_residency(residency.as_ref(), peer).is_ok()
     }
 
@@ -56,9 +56,9 @@ impl SiteBlobs {
             return Ok(false);
         }
         // A policy that came with the image may be stored and not yet in the model.
-        self.directory.refresh().await.map_err(io::Error::other)?;
-        let is_confined = self.directory.read(|book| {
-            let rules = book.placement_rules();
+        self.model.refresh().await.map_err(io::Error::other)?;
+        let is_confined = self.model.read(|snapshot| {
+            let rules = snapshot.placement_rules();
             rules.in_scope(None).chain(rules.in_scope(Some(scope))).any(|it| !it.policy().allowed_regions.is_empty())
         });
         if !is_confined {
@@ -165,14 +165,14 @@ impl BlobRights for SiteBlobs {
             }
             for (at, repository) in holders.into_iter().enumerate() {
                 if at % 64 == 63 {
-                    breathe().await;
+                    yield_now().await;
                 }
                 let project = meta.scope(&repository.project()).await.map_err(io::Error::other)?;
                 if let Some(project) = project.filter(|project| repository_scope(project, &repository) == *scope) {
                     return Ok(roster.may_hold(peer, &project) && self.allows_region(peer, project, &repository));
                 }
             }
-            breathe().await;
+            yield_now().await;
             Ok(false)
         })
     }

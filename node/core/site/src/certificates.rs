@@ -22,7 +22,7 @@ use crate::ca::{Authority, Certified, NotCertified, Shown};
 #[derive(Debug)]
 pub struct Certificates {
     wanted: Vec<HostPattern>,
-    papers: IdentityFiles,
+    identity_files: IdentityFiles,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
     provider: CryptoProvider,
@@ -38,21 +38,22 @@ struct State {
 impl Certificates {
     /// Loads the stored CA. `begins` is the mesh that this node founded, whose CA it creates if there is none.
     pub fn open(
-        papers: IdentityFiles,
+        identity_files: IdentityFiles,
         wanted: Vec<HostPattern>,
         begins: Option<MeshId>,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
     ) -> Result<Arc<Self>, IdentityError> {
-        let kept =
-            papers.ca()?.map(|bytes| canonical::decode(&bytes).ok().and_then(|kept| Authority::of_kept(kept).ok()));
+        let kept = identity_files
+            .ca()?
+            .map(|bytes| canonical::decode(&bytes).ok().and_then(|kept| Authority::of_kept(kept).ok()));
         let authority = match kept {
-            Some(authority) => Some(Arc::new(authority.ok_or_else(|| papers.damaged_ca())?)),
+            Some(authority) => Some(Arc::new(authority.ok_or_else(|| identity_files.damaged_ca())?)),
             None => None,
         };
         let state = Mutex::new(State { authority, shown: None });
         let provider = ring::default_provider();
-        let certificates = Arc::new(Self { wanted, papers, clock, entropy, provider, state });
+        let certificates = Arc::new(Self { wanted, identity_files, clock, entropy, provider, state });
         if let Some(mesh) = begins.filter(|_| certificates.authority().is_none()) {
             let made = Authority::of_mesh(&mesh, certificates.clock.now(), &*certificates.entropy);
             if let Err(error) = made.and_then(|made| certificates.keep(made)) {
@@ -77,7 +78,7 @@ impl Certificates {
     /// # Errors
     /// [`NotCertified::Kept`].
     pub fn keep(&self, authority: Authority) -> Result<(), NotCertified> {
-        self.papers.keep_ca(&canonical::encode(&authority.keep())).map_err(std::io::Error::other)?;
+        self.identity_files.keep_ca(&canonical::encode(&authority.keep())).map_err(std::io::Error::other)?;
         *self.state() = State { authority: Some(Arc::new(authority)), shown: None };
         Ok(())
     }

@@ -113,10 +113,10 @@ const IS_IN_TIME: Condition = |invitation, shown| invitation.used.is_some() || s
 #[must_use]
 pub fn shown(invitations: &[Invitation], secret: &InvitationSecret, by: &NodeKey, now: Timestamp) -> Option<usize> {
     let showing = Showing { secret: secret.hash(), by: *by, now };
-    judged(invitations, &showing, &[IS_KNOWN, IS_FREE, IS_IN_TIME])
+    evaluated(invitations, &showing, &[IS_KNOWN, IS_FREE, IS_IN_TIME])
 }
 
-fn judged(invitations: &[Invitation], showing: &Showing, conditions: &[Condition]) -> Option<usize> {
+fn evaluated(invitations: &[Invitation], showing: &Showing, conditions: &[Condition]) -> Option<usize> {
     invitations.iter().position(|invitation| conditions.iter().all(|holds| holds(invitation, showing)))
 }
 
@@ -175,7 +175,7 @@ mod tests {
         for (what, invitation, secret, by, now, others) in attempts {
             assert!(!at(invitation, &secret, &by, now), "{what}");
             let showing = Showing { secret: secret.hash(), by, now: Timestamp(now) };
-            assert_eq!(judged(std::slice::from_ref(invitation), &showing, &others), Some(0), "{what}");
+            assert_eq!(evaluated(std::slice::from_ref(invitation), &showing, &others), Some(0), "{what}");
         }
     }
 
@@ -199,7 +199,7 @@ mod tests {
         assert_eq!(at(&here, 2), Some(1), "whoever shows it becomes the site it was written for, and no other");
         assert_eq!((at(&elsewhere, 2), at(&here, 3)), (None, None));
         let showing = Showing { secret: InvitationSecret([2; 32]).hash(), by, now: Timestamp(1) };
-        assert_eq!(judged(&elsewhere, &showing, &[IS_FREE, IS_IN_TIME]), Some(0), "were secrets not compared");
+        assert_eq!(evaluated(&elsewhere, &showing, &[IS_FREE, IS_IN_TIME]), Some(0), "were secrets not compared");
         // The stored hash is not accepted as the secret either.
         assert_eq!(shown(&here, &InvitationSecret(here[0].secret), &by, Timestamp(1)), None);
     }

@@ -80,7 +80,7 @@ impl LoginTurn {
     ) -> io::Result<Vec<u8>> {
         let (place, late) = (Arc::clone(&self.place), clock.sleep(self.patience));
         let asking = async move {
-            let _place = place;
+            let _slot = place;
             tokio::select! {
                 answer = exchange => answer,
                 () = late => Err(io::ErrorKind::TimedOut.into()),
@@ -111,9 +111,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_client_that_hangs_up_keeps_its_place_until_the_authority_answers() {
-        let places = WorkSlots::new(WorkLimits { places: 1, places_each: 1, waiting: 0, waiting_each: 0 });
-        let place = Arc::new(places.take(Tenant::User(1)).await.unwrap());
-        let turn = LoginTurn { place, tasks: TaskScope::new(), patience: Duration::from_secs(3600) };
+        let places = WorkSlots::new(WorkLimits { slots: 1, slots_each: 1, waiting: 0, waiting_each: 0 });
+        let slot = Arc::new(places.take(Tenant::User(1)).await.unwrap());
+        let turn = LoginTurn { place: slot, tasks: TaskScope::new(), patience: Duration::from_secs(3600) };
         let ((asked, is_asked), (answer, answered)) =
             (tokio::sync::oneshot::channel(), tokio::sync::oneshot::channel());
         let exchange = async move {

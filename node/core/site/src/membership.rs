@@ -133,7 +133,7 @@ pub struct OpenSite {
     /// The records as the mesh sees them, and the roster.
     pub records: Arc<SiteRecords>,
     /// The node's identity files.
-    pub papers: IdentityFiles,
+    pub identity_files: IdentityFiles,
     /// The clock, which peers may correct.
     pub time: Arc<CorrectedClock>,
     /// Randomness.
@@ -149,7 +149,7 @@ pub struct OpenSite {
 pub struct Site {
     store: Arc<Store>,
     records: Arc<SiteRecords>,
-    papers: IdentityFiles,
+    identity_files: IdentityFiles,
     clock: Arc<dyn Clock>,
     /// The same clock, for correcting it.
     time: Arc<CorrectedClock>,
@@ -190,7 +190,7 @@ impl Site {
     /// The site of a store.
     #[must_use]
     pub fn new(parts: OpenSite) -> Arc<Self> {
-        let OpenSite { store, records, papers, time, entropy, certificates, advertised } = parts;
+        let OpenSite { store, records, identity_files, time, entropy, certificates, advertised } = parts;
         let clock = Arc::<CorrectedClock>::clone(&time);
         // A machine without a battery-backed clock starts in 1970, before its grants were written.
         if let Some(moment) = store.meta().trust().passed(&store.meta().membership().grant) {
@@ -200,7 +200,7 @@ impl Site {
         Arc::new(Self {
             store,
             records,
-            papers,
+            identity_files,
             clock,
             time,
             ahead: time::Ahead::default(),
@@ -364,7 +364,11 @@ impl Site {
         let after = json!({ "node": grant.node.to_string(), "labels": grant.labels, "grant_ends": grant.not_after.0 });
         let told = told(operation, &grant.site, Some(after));
         let (topic, value) = (self.topic(RecordKind::GRANT, &grant.node), grant.to_bytes());
-        Ok(self.store.meta().testify(topic, Some(value), self.store.due(), self.own_act(request), Some(told)).await?)
+        Ok(self
+            .store
+            .meta()
+            .write_trust_record(topic, Some(value), self.store.due(), self.own_context(request), Some(told))
+            .await?)
     }
 
     /// The topic about a node in the trust scope.
@@ -372,7 +376,7 @@ impl Site {
         Topic { scope: ScopeId::trust(self.records.trust().mesh()), kind, key: RecordKey::hash(&node.0) }
     }
 
-    fn own_act(&self, request: &str) -> AuditContext {
+    fn own_context(&self, request: &str) -> AuditContext {
         AuditContext {
             actor: "portolan".into(),
             at: self.clock.now(),
@@ -397,7 +401,7 @@ impl Site {
         let mut had = Vec::with_capacity(digests.len());
         for digest in digests {
             let is_here = self.store.meta().held(digest).await?.is_some_and(|row| row.quarantined.is_none());
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
             had.push(is_here && self.is_in(scope, digest).await?);
         }
         Ok(had)

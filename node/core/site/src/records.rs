@@ -31,7 +31,7 @@ const LOOK: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 pub struct SiteRecords {
     store: Arc<Store>,
-    directory: Arc<Model>,
+    model: Arc<Model>,
     clock: Arc<dyn Clock>,
     roster: Mutex<Arc<SiteRoster>>,
     /// Also signals changes of the roster, which changes with time alone when a grant lapses.
@@ -44,11 +44,11 @@ fn io(error: MetaError) -> std::io::Error {
 
 impl SiteRecords {
     /// The records of a store.
-    pub async fn open(store: Arc<Store>, directory: Arc<Model>, clock: Arc<dyn Clock>) -> Result<Arc<Self>, MetaError> {
+    pub async fn open(store: Arc<Store>, model: Arc<Model>, clock: Arc<dyn Clock>) -> Result<Arc<Self>, MetaError> {
         let (trust, me) = (store.meta().trust(), store.meta().author());
         let scopes = store.meta().scopes().await?;
         let roster = Mutex::new(Arc::new(SiteRoster::new(me, trust, &scopes, clock.now())));
-        Ok(Arc::new(Self { store, directory, clock, roster, changes: watch::Sender::new(0) }))
+        Ok(Arc::new(Self { store, model, clock, roster, changes: watch::Sender::new(0) }))
     }
 
     /// The roster as of now.
@@ -79,7 +79,7 @@ impl SiteRecords {
                 }
             }
             // A site's revocation or a resolved conflict changes accounts without any record about them.
-            if let Err(error) = self.directory.refresh().await {
+            if let Err(error) = self.model.refresh().await {
                 tracing::warn!(%error, "account changes can't be read");
             }
             self.renew(false).await;
@@ -108,7 +108,8 @@ impl SiteRecords {
     #[must_use]
     pub fn private(&self, name: &str) -> Option<ScopeId> {
         let name: ProjectName = name.parse().ok()?;
-        self.directory.read(|book| book.project(&name).filter(|project| !project.settings.public).map(|one| one.scope))
+        self.model
+            .read(|snapshot| snapshot.project(&name).filter(|project| !project.settings.public).map(|one| one.scope))
     }
 
     /// The mesh's trust state.
@@ -141,10 +142,10 @@ impl RecordStore for SiteRecords {
         })
     }
 
-    fn take_in(&self, heard: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
+    fn ingest(&self, received: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
         Box::pin(async move {
-            let taken = self.store.meta().take_in(heard, self.store.due()).await.map_err(io)?;
-            self.directory.refresh().await.map_err(io)?;
+            let taken = self.store.meta().ingest(received, self.store.due()).await.map_err(io)?;
+            self.model.refresh().await.map_err(io)?;
             self.renew(false).await;
             Ok(IntakeOutcome { taken: taken.taken, strangers: taken.strangers })
         })

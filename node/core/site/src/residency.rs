@@ -55,21 +55,21 @@ pub struct RepositoryResidency {
 impl RepositoryResidency {
     /// Returns the residency of a repository in the project that has its name, or that a push would create.
     #[must_use]
-    pub fn of(book: &ModelSnapshot, repository: &RepositoryName) -> Option<Self> {
-        if book.placement_rules().is_empty() {
+    pub fn of(snapshot: &ModelSnapshot, repository: &RepositoryName) -> Option<Self> {
+        if snapshot.placement_rules().is_empty() {
             return None;
         }
-        Self::in_scope(book, book.project(&repository.project()).map(|project| project.scope), repository)
+        Self::in_scope(snapshot, snapshot.project(&repository.project()).map(|project| project.scope), repository)
     }
 
     /// Returns the residency of a repository in the project of this scope, which may be deleted. `None`: its bytes may
     /// be anywhere.
     #[must_use]
-    pub fn in_scope(book: &ModelSnapshot, scope: Option<ScopeId>, repository: &RepositoryName) -> Option<Self> {
-        if scope.and_then(|scope| book.project_of(&scope)).is_some_and(|project| project.proxied.is_some()) {
+    pub fn in_scope(snapshot: &ModelSnapshot, scope: Option<ScopeId>, repository: &RepositoryName) -> Option<Self> {
+        if scope.and_then(|scope| snapshot.project_of(&scope)).is_some_and(|project| project.proxied.is_some()) {
             return None;
         }
-        let rules = book.placement_rules();
+        let rules = snapshot.placement_rules();
         let own = scope.into_iter().flat_map(|scope| rules.in_scope(Some(scope)));
         let confining = rules.in_scope(None).chain(own).filter_map(|rule| {
             let regions = Residency::of(repository.project_str(), repository.path(), [rule]).regions()?;

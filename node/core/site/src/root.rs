@@ -222,7 +222,7 @@ mod tests {
         );
         let signed = carried.sign(&root, &RealEntropy).unwrap().to_string();
         let held = signed.parse::<SignedRootStatements>().unwrap().open(&root.key()).unwrap();
-        assert!(matches!(MeshTrust::evaluate(root.key(), &held).handshake(&node, NOW, false), Handshake::Full(_)));
+        assert!(matches!(MeshTrust::from_records(root.key(), &held).handshake(&node, NOW, false), Handshake::Full(_)));
         assert_eq!(super::lines(&held), request.lines());
         assert_eq!(signed.parse::<UnsignedRootStatements>(), Err(RootTextError::Request));
     }

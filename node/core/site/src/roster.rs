@@ -298,7 +298,7 @@ mod tests {
             .zip(grants)
             .map(|(life, grant)| grant.by_root(&root, Incarnation(life), Timestamp(1000), Vec::new()).unwrap())
             .collect();
-        Arc::new(MeshTrust::evaluate(root.key(), &held))
+        Arc::new(MeshTrust::from_records(root.key(), &held))
     }
 
     fn grant(n: u8, over: &[RightExtent]) -> Grant {

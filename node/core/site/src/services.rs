@@ -85,11 +85,11 @@ impl Services for SiteServices {
             match (&*exchange.head, terms) {
                 (mesh::renew::HEAD, _) => self.site.renew_peer(peer, exchange).await.map_err(Error::other),
                 (ping::HEAD, PeerTerms::Full) => ping::answer(exchange).await.map_err(Error::other),
-                (positions::HEAD, PeerTerms::Full) => self.site.tell_positions(peer, exchange).await,
+                (positions::HEAD, PeerTerms::Full) => self.site.report_positions(peer, exchange).await,
                 (damage::HEAD, PeerTerms::Full) => self.damage.serve(peer, exchange).await,
-                (links::HEAD, PeerTerms::Full) => self.site.tell_links(exchange).await.map_err(Error::other),
+                (links::HEAD, PeerTerms::Full) => self.site.report_links(exchange).await.map_err(Error::other),
                 (certify::HEAD, PeerTerms::Full) => self.site.certify_peer(peer, exchange).await.map_err(Error::other),
-                (time::HEAD, PeerTerms::Full) => self.site.tell_the_time(exchange).await.map_err(Error::other),
+                (time::HEAD, PeerTerms::Full) => self.site.report_time(exchange).await.map_err(Error::other),
                 (leaving::HEAD, PeerTerms::Full) => self.site.take_leave(peer, exchange).await.map_err(Error::other),
                 // Dropping the stream signals that the service is not offered here. A newer peer may request unknown
                 // ones.

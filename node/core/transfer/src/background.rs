@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::config::KeptManifests;
-use base::workers::breathe;
+use base::workers::yield_now;
 use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, ScopeId};
 use protocol::trust::MeshTrust;
@@ -66,7 +66,7 @@ impl Transfers {
             if !page.more {
                 return Ok(());
             }
-            breathe().await;
+            yield_now().await;
         }
     }
 }

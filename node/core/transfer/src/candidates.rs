@@ -52,7 +52,7 @@ impl Transfers {
             None => Vec::new(),
         };
         let keepers = self.keepers(pushers.clone(), scope);
-        let ground = |peer: &NodeKey| match known.iter().find(|(key, _)| key == peer).map(|(_, ground)| *ground) {
+        let basis = |peer: &NodeKey| match known.iter().find(|(key, _)| key == peer).map(|(_, basis)| *basis) {
             Some(CandidateGround::Hint) => SourceGround::Hint,
             _ if pushers.contains(peer) => SourceGround::Pushed,
             _ if keepers.contains(peer) => SourceGround::Authority,
@@ -60,7 +60,7 @@ impl Transfers {
             Some(CandidateGround::Present) => SourceGround::Present,
             Some(CandidateGround::Lost) | None => SourceGround::Lost,
         };
-        let consider = |peer: &NodeKey, reply| trail.consider(&self.0.parts.site.name_of(peer), ground(peer), reply);
+        let consider = |peer: &NodeKey, reply| trail.consider(&self.0.parts.site.name_of(peer), basis(peer), reply);
         let mut candidates: Vec<NodeKey> = known.iter().map(|(peer, _)| *peer).collect();
         if self.0.parts.clock.monotonic() < self.0.started + STARTING {
             candidates.extend(

@@ -101,7 +101,7 @@ impl Inner {
         let tell = &progress.state;
         let trail = self.transfers.begin(TransferSubject::of(wanted, TransferKind::Blob));
         sources.iter().for_each(|source| source.announce(&trail));
-        let outcome = self.bring(wanted, sources, progress, &mut pace, &trail).await;
+        let outcome = self.fetch(wanted, sources, progress, &mut pace, &trail).await;
         let state = match trail.ended(outcome) {
             Ok(blob) => State::Here(blob),
             Err(why) => {
@@ -122,7 +122,7 @@ impl Inner {
         tell.send_replace(state);
     }
 
-    async fn bring(
+    async fn fetch(
         &self,
         wanted: &WantedContent,
         sources: &[Arc<dyn ContentSource>],
@@ -132,33 +132,33 @@ impl Inner {
     ) -> Result<OpenBlob, FetchError> {
         // Replication has many small downloads at once, and must not use up the share of a project's pulls.
         let (tell, project) = (&progress.state, wanted.project.filter(|_| pace.borrow().is_none()));
-        let party = sources.iter().find_map(|source| source.party()).or(project.map(Tenant::Project));
-        let place = self.places(&wanted.ground).take(party.unwrap_or(Tenant::Operator)).await;
-        let _place = place.map_err(|full| FetchError::Unreachable(full.to_string()))?;
+        let tenant = sources.iter().find_map(|source| source.tenant()).or(project.map(Tenant::Project));
+        let slot = self.places(&wanted.basis).take(tenant.unwrap_or(Tenant::Operator)).await;
+        let _slot = slot.map_err(|full| FetchError::Unreachable(full.to_string()))?;
         if let Some(blob) = self.ended(wanted).await? {
             trail.forget();
             self.hand_round(wanted).await?;
             return Ok(blob);
         }
-        let mut desk = self.desk(wanted).await?;
-        trail.resumes_at(desk.writer.info().offset);
-        while let Err(why) = self.fill(&mut desk, wanted, sources, progress, pace, trail).await {
+        let mut sink = self.sink(wanted).await?;
+        trail.resumes_at(sink.writer.info().offset);
+        while let Err(why) = self.fill(&mut sink, wanted, sources, progress, pace, trail).await {
             if !self.gives_up(wanted, tell, Some(pace)) {
                 continue;
             }
-            let id = desk.writer.info().id.clone();
-            drop(desk);
+            let id = sink.writer.info().id.clone();
+            drop(sink);
             if let Err(error) = self.parts.store.uploads().cancel_empty(&id).await {
                 tracing::debug!(%error, "the session of a download that failed stays until it expires");
             }
             return Err(why);
         }
-        if desk.writer.agrees(&wanted.digest).await? {
+        if sink.writer.agrees(&wanted.digest).await? {
             // Clients do not have to wait for this node's disk.
-            let blob = OpenBlob { file: Arc::clone(&desk.file), size: desk.writer.info().offset };
+            let blob = OpenBlob { file: Arc::clone(&sink.file), size: sink.writer.info().offset };
             tell.send_replace(State::Verified(blob));
         }
-        let DownloadSink { writer, file } = desk;
+        let DownloadSink { writer, file } = sink;
         let id = writer.info().id.clone();
         match writer.finish(&wanted.digest).await {
             Ok(staged) => {
@@ -189,7 +189,7 @@ impl Inner {
     }
 
     /// Resumes the session that an earlier download left, or starts a new one.
-    async fn desk(&self, wanted: &WantedContent) -> Result<DownloadSink, FetchError> {
+    async fn sink(&self, wanted: &WantedContent) -> Result<DownloadSink, FetchError> {
         let uploads = self.parts.store.uploads();
         loop {
             let mut writer = uploads.take_up(begin(wanted)).await?.saved_every(SAVED_EVERY);
@@ -206,7 +206,7 @@ impl Inner {
     /// Reads from the sources, one after the other, until the blob is complete.
     async fn fill(
         &self,
-        desk: &mut DownloadSink,
+        sink: &mut DownloadSink,
         wanted: &WantedContent,
         sources: &[Arc<dyn ContentSource>],
         progress: &Progress,
@@ -214,16 +214,16 @@ impl Inner {
         trail: &TransferTrail,
     ) -> Result<(), FetchError> {
         let (clock, mut why) = (&self.parts.clock, FetchError::Absent);
-        let (mut advanced, mut attempts) = ((clock.monotonic(), desk.writer.info().offset), 0);
+        let (mut advanced, mut attempts) = ((clock.monotonic(), sink.writer.info().offset), 0);
         loop {
             for source in sources {
                 loop {
-                    if wanted.size == Some(desk.writer.info().offset) {
+                    if wanted.size == Some(sink.writer.info().offset) {
                         // An earlier download had all of it.
                         return Ok(());
                     }
-                    let error = match source.open(wanted, desk.writer.info().offset, trail).await {
-                        Ok(opened) => match self.take(desk, wanted, opened, progress, trail).await? {
+                    let error = match source.open(wanted, sink.writer.info().offset, trail).await {
+                        Ok(opened) => match self.take(sink, wanted, opened, progress, trail).await? {
                             Ok(()) => return Ok(()),
                             Err(error) => trail.broke_off(error),
                         },
@@ -235,7 +235,7 @@ impl Inner {
                     }
                 }
             }
-            let (now, offset) = (clock.monotonic(), desk.writer.info().offset);
+            let (now, offset) = (clock.monotonic(), sink.writer.info().offset);
             if offset >= advanced.1 + GROUP as u64 {
                 (advanced, attempts) = ((now, offset), 0);
                 continue;
@@ -244,7 +244,7 @@ impl Inner {
             let is_awaited = progress.state.receiver_count() > 1
                 || progress.sharing.get().asked.is_some_and(|at| now < at + STILL_ASKING);
             // An upstream would be asked again with each attempt.
-            let may_wait = pace.borrow().is_none() && !matches!(wanted.ground, FetchBasis::Upstream(_));
+            let may_wait = pace.borrow().is_none() && !matches!(wanted.basis, FetchBasis::Upstream(_));
             let is_worth_waiting = is_awaited && may_wait && sources.iter().any(|it| it.awaits_link());
             if !is_worth_waiting || now > advanced.0 + PATIENCE {
                 return Err(why);
@@ -257,14 +257,14 @@ impl Inner {
     /// Writes the data from one source. The outer error is local, the inner one the source's.
     async fn take(
         &self,
-        desk: &mut DownloadSink,
+        sink: &mut DownloadSink,
         wanted: &WantedContent,
         opened: ContentStream,
         progress: &Progress,
         trail: &TransferTrail,
     ) -> Result<Result<(), SourceError>, FetchError> {
         let (ContentStream { size, at, pieces }, tell) = (opened, &progress.state);
-        let from = desk.writer.info().offset;
+        let from = sink.writer.info().offset;
         let known = wanted.size.or_else(|| match &*tell.borrow() {
             State::Coming { blob, .. } => Some(blob.size),
             State::Waiting | State::Verified(_) | State::Here(_) | State::Unkept(..) | State::Failed(_) => None,
@@ -273,7 +273,7 @@ impl Inner {
             let why = format!("a source sends {size} bytes from offset {at}; expected {known:?} from {from}");
             return Ok(Err(SourceError::Broken(why)));
         }
-        let coming = |to| State::Coming { blob: OpenBlob { file: Arc::clone(&desk.file), size }, to };
+        let coming = |to| State::Coming { blob: OpenBlob { file: Arc::clone(&sink.file), size }, to };
         progress.sharing.get().resumes(pieces.proof(), from);
         tell.send_replace(coming(from));
         trail.identify(wanted.digest, size);
@@ -295,7 +295,7 @@ impl Inner {
                         }
                         at += bytes.len() as u64;
                         gulped += bytes.len();
-                        desk.writer.append(bytes).await?;
+                        sink.writer.append(bytes).await?;
                         last_proof = Some(proof);
                     }
                     Err(error) => outcome = Err(error),
@@ -304,14 +304,14 @@ impl Inner {
                     next = pipe.try_recv().ok();
                 }
             }
-            let written = desk.writer.flush().await?;
+            let written = sink.writer.flush().await?;
             if let Some(proof) = last_proof {
                 let mut shared = progress.sharing.get();
-                (shared.proof, shared.tree) = (proof.map(Arc::new), desk.writer.shared_tree());
+                (shared.proof, shared.tree) = (proof.map(Arc::new), sink.writer.shared_tree());
             }
             tell.send_replace(coming(written));
             if written < size && self.parts.clock.monotonic() > saved + SAVED_AFTER {
-                desk.writer.save().await?;
+                sink.writer.save().await?;
                 saved = self.parts.clock.monotonic();
             }
             if outcome.is_err() {
@@ -353,7 +353,7 @@ impl Inner {
 
     /// Links a blob from one repository into the others that requested it, and ends the download.
     async fn hand_round(&self, wanted: &WantedContent) -> Result<(), FetchError> {
-        let key = (wanted.ground.clone(), wanted.digest);
+        let key = (wanted.basis.clone(), wanted.digest);
         let mut done = (wanted.repository.clone(), wanted.project);
         loop {
             let next = {
@@ -386,12 +386,12 @@ impl Inner {
 
 /// Each download has its own principal; no real name contains NUL.
 fn begin(wanted: &WantedContent) -> NewUpload {
-    let WantedContent { repository, digest, ground, .. } = wanted;
-    NewUpload { principal: owner(ground, digest).into(), repository: repository.clone(), algorithm: digest.algorithm() }
+    let WantedContent { repository, digest, basis, .. } = wanted;
+    NewUpload { principal: owner(basis, digest).into(), repository: repository.clone(), algorithm: digest.algorithm() }
 }
 
-fn owner(ground: &FetchBasis, digest: &Digest) -> String {
-    match ground {
+fn owner(basis: &FetchBasis, digest: &Digest) -> String {
+    match basis {
         FetchBasis::Project(scope) => format!("\0fetch of {digest} for project {}", blake3::Hash::from_bytes(scope.0)),
         FetchBasis::Repository(scope, name) => format!("\0fetch of {digest} for {name} of project {scope}"),
         FetchBasis::Upstream(name) => format!("\0fetch of {digest} from {name}"),

@@ -71,7 +71,7 @@ impl Peers {
     pub(super) async fn nearby(&self, search: &Search<'_>, may_order: bool) -> Option<Found> {
         let (Search { wanted, trail, .. }, name) = (search, |site: &NodeKey| self.fetch.0.parts.site.name_of(site));
         let is_large = wanted.size? > GROUP as u64;
-        if !is_large && !matches!(wanted.ground, FetchBasis::Upstream(_)) {
+        if !is_large && !matches!(wanted.basis, FetchBasis::Upstream(_)) {
             return None;
         }
         let group = self.uplink_group(search).await;
@@ -98,8 +98,8 @@ impl Peers {
         let leader = leader.filter(|site| self.fetch.link_to(site) != TrafficLink::Lan && self.may_ask(site, wanted));
         let helpers = above.map(|site| (site, SourceGround::FetchesForUplink));
         let helpers: Vec<_> = helpers.chain(leader.map(|site| (site, SourceGround::FetchesForRegion))).collect();
-        for (site, ground) in helpers.into_iter().filter(|_| may_order && is_large) {
-            match self.order(search, site, ground).await {
+        for (site, basis) in helpers.into_iter().filter(|_| may_order && is_large) {
+            match self.order(search, site, basis).await {
                 Ordered::Found(found) => return Some(*found),
                 Ordered::Declined => {}
                 Ordered::Failed => break,
@@ -124,7 +124,7 @@ impl Peers {
         None
     }
 
-    async fn order(&self, search: &Search<'_>, site: NodeKey, ground: SourceGround) -> Ordered {
+    async fn order(&self, search: &Search<'_>, site: NodeKey, basis: SourceGround) -> Ordered {
         let (Search { wanted, trail, .. }, clock) = (search, &self.fetch.0.parts.clock);
         if self.passed.len() + 1 >= MAX_HOPS || self.history().failed_helpers.contains(&site) {
             return Ordered::Declined;
@@ -134,9 +134,9 @@ impl Peers {
         let source = self.source(site, Supply::Fetch(Box::new(order)));
         self.fetch.0.helpers.lock().insert((wanted.digest, site));
         let (helper, deadline) = (AwaitedHelper(self.fetch.clone(), (wanted.digest, site)), self.now() + SEARCHING);
-        trail.explain(&source.name, ground);
+        trail.explain(&source.name, basis);
         // A circuit to a neighbour crosses the uplink twice.
-        if ground == SourceGround::FetchesForUplink && (source.connect().await.is_err() || source.is_relayed()) {
+        if basis == SourceGround::FetchesForUplink && (source.connect().await.is_err() || source.is_relayed()) {
             trail.replied(&source.name, SourceReply::failed(&"it has no direct link"));
             return Ordered::Declined;
         }
@@ -155,7 +155,7 @@ impl Peers {
                 Err(error) => break (SourceReply::failed(&SourceError::from(error)), Ordered::Declined),
             };
             // Only an upstream's blob comes without proofs.
-            if offer.root.is_none() && !matches!(wanted.ground, FetchBasis::Upstream(_)) {
+            if offer.root.is_none() && !matches!(wanted.basis, FetchBasis::Upstream(_)) {
                 break (SourceReply::Declined, Ordered::Declined);
             }
             let found = Found { helper: Some(helper), ..Found::new(source.clone(), offer) };

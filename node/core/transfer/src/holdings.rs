@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base::workers::breathe;
+use base::workers::yield_now;
 use mesh::member::MeshMember;
 use protocol::holdings::HoldingState;
 use protocol::record::ScopeId;
@@ -29,7 +29,7 @@ type Told = BTreeMap<Digest, Vec<(RepositoryName, ScopeId, HoldingState)>>;
 
 impl Transfers {
     /// Announces the stored images, as long as it is polled.
-    pub async fn tell_holdings(&self) {
+    pub async fn announce_holdings(&self) {
         let (mut told, mut is_current) = (Told::new(), false);
         loop {
             let changes = self.0.parts.store.meta().take_image_changes();
@@ -37,7 +37,7 @@ impl Transfers {
                 let outcome = if is_current && !changes.everything {
                     self.tell(member, changes.images.into_iter().collect(), &mut told).await
                 } else {
-                    self.tell_all(member, &mut told).await
+                    self.report_all(member, &mut told).await
                 };
                 is_current = outcome.is_ok();
                 if let Err(error) = outcome {
@@ -50,7 +50,7 @@ impl Transfers {
     }
 
     /// Checks every image that was announced or is stored.
-    async fn tell_all(&self, member: &MeshMember, told: &mut Told) -> Result<(), MetaError> {
+    async fn report_all(&self, member: &MeshMember, told: &mut Told) -> Result<(), MetaError> {
         let mut announced = Vec::new();
         for (image, places) in &*told {
             announced.extend(places.iter().map(|(name, ..)| (name.clone(), *image)));
@@ -99,7 +99,7 @@ impl Transfers {
                 places.shrink_to_fit();
                 told.insert(image, places);
             }
-            breathe().await;
+            yield_now().await;
         }
         Ok(())
     }

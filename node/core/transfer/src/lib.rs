@@ -128,7 +128,7 @@ pub struct OpenTransfers {
     /// The store for fetched content.
     pub store: Arc<Store>,
     /// The model of projects.
-    pub directory: Arc<Model>,
+    pub model: Arc<Model>,
     /// The access to other sites.
     pub site: Arc<Site>,
     /// The task scope in which downloads run.
@@ -225,12 +225,12 @@ impl Transfers {
     /// A download of its own, for a caller about to join that of another repository. The upstream may refuse that
     /// repository, or its manifest may give a wrong length.
     fn fallback(&self, wanted: &WantedContent) -> Option<WantedContent> {
-        let FetchBasis::Upstream(name) = &wanted.ground else { return None };
+        let FetchBasis::Upstream(name) = &wanted.basis else { return None };
         let downloads = self.0.downloads();
-        let running = downloads.get(&(wanted.ground.clone(), wanted.digest))?;
+        let running = downloads.get(&(wanted.basis.clone(), wanted.digest))?;
         let is_shared = running.repositories.iter().any(|(repository, _)| *repository != wanted.repository);
-        let ground = FetchBasis::Upstream(format!("{name} {}", wanted.repository).into());
-        is_shared.then(|| WantedContent { ground, ..wanted.clone() })
+        let basis = FetchBasis::Upstream(format!("{name} {}", wanted.repository).into());
+        is_shared.then(|| WantedContent { basis, ..wanted.clone() })
     }
 
     async fn begin_reading(
@@ -238,12 +238,12 @@ impl Transfers {
         wanted: WantedContent,
         sources: Vec<Arc<dyn ContentSource>>,
     ) -> Result<DownloadReader, FetchError> {
-        let begins = match &wanted.ground {
+        let begins = match &wanted.basis {
             FetchBasis::Project(_) | FetchBasis::Repository(..) => BEGINS,
             FetchBasis::Upstream(_) => BEGINS_OUTSIDE,
         };
         // Another site soon reports whether it has the blob, and then an error is more useful than a truncated body.
-        let size = wanted.size.filter(|_| matches!(wanted.ground, FetchBasis::Upstream(_)));
+        let size = wanted.size.filter(|_| matches!(wanted.basis, FetchBasis::Upstream(_)));
         let clock = &self.0.parts.clock;
         let download = self.join(wanted, sources.clone(), watch::Sender::new(None));
         let (early, late) = (clock.sleep(EARLY), clock.sleep(begins));
@@ -263,7 +263,7 @@ impl Transfers {
         sources: Vec<Arc<dyn ContentSource>>,
         pace: watch::Sender<rate_limited::CurrentPace>,
     ) -> Download {
-        let (key, wanted) = ((wanted.ground.clone(), wanted.digest), Arc::new(wanted));
+        let (key, wanted) = ((wanted.basis.clone(), wanted.digest), Arc::new(wanted));
         let whose = (wanted.repository.clone(), wanted.project);
         let mut downloads = self.0.downloads();
         // A download whose task was lost would never finish.
@@ -276,7 +276,7 @@ impl Transfers {
             return Download { wanted, ..running.download.clone() };
         }
         let (tell, state) = watch::channel(download::State::Waiting);
-        let is_large_from_site = !matches!(wanted.ground, FetchBasis::Upstream(_))
+        let is_large_from_site = !matches!(wanted.basis, FetchBasis::Upstream(_))
             && wanted.size.is_none_or(|size| size > protocol::tree::GROUP as u64);
         let (paces, sharing) = (pace.subscribe(), Arc::default());
         let download = Download { state, wanted: Arc::clone(&wanted), sharing: Arc::clone(&sharing) };
@@ -298,8 +298,10 @@ impl Transfers {
 
     /// Whether the bytes of a repository may be at this site.
     pub fn check_region(&self, repository: &RepositoryName) -> Result<(), Box<ResidencyRefusal>> {
-        let OpenTransfers { directory, site, store, .. } = &self.0.parts;
-        let Some(residency) = directory.read(|book| RepositoryResidency::of(book, repository)) else { return Ok(()) };
+        let OpenTransfers { model, site, store, .. } = &self.0.parts;
+        let Some(residency) = model.read(|snapshot| RepositoryResidency::of(snapshot, repository)) else {
+            return Ok(());
+        };
         site.check_residency(Some(&residency), &store.meta().author())
     }
 
@@ -323,8 +325,8 @@ impl Transfers {
 }
 
 impl Inner {
-    const fn places(&self, ground: &FetchBasis) -> &WorkSlots {
-        match ground {
+    const fn places(&self, basis: &FetchBasis) -> &WorkSlots {
+        match basis {
             FetchBasis::Project(_) | FetchBasis::Repository(..) => &self.places,
             FetchBasis::Upstream(_) => &self.places_outside,
         }

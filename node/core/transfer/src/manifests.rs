@@ -101,9 +101,9 @@ impl Transfers {
         if self.is_absent(&item).await? {
             self.check_region(repository)?;
             let arrival = async {
-                let party = self.scope_of(repository).map_or(Tenant::Operator, Tenant::Project);
+                let tenant = self.scope_of(repository).map_or(Tenant::Operator, Tenant::Project);
                 let turn = match self.0.manifests.running(&item) {
-                    None => Some(self.0.manifests.pull_turns.take(party).await.ok()?),
+                    None => Some(self.0.manifests.pull_turns.take(tenant).await.ok()?),
                     Some(_) => None,
                 };
                 let mut outcome = self.start_in_turn(item, &self.0.manifests.pull_slots).await?;
@@ -204,7 +204,7 @@ impl Transfers {
             size: said.size,
             root: said.root,
             image: Some(*digest),
-            ground: FetchBasis::Project(scope),
+            basis: FetchBasis::Project(scope),
         };
         let trail = self.begin_transfer(TransferSubject::of(&wanted, TransferKind::Manifest));
         let outcome = self.receive_manifest(&peers, &wanted, said.media_type, &trail).await;

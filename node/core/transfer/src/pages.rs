@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::workers::slot_pools::wait_aside;
+use base::workers::slot_pools::without_slot;
 use protocol::{Digest, RepositoryName};
 
 use crate::manifests::Outcome;
@@ -89,6 +89,6 @@ impl Transfers {
                 () = self.0.parts.clock.sleep(longest) => false,
             }
         };
-        wait_aside(bounded).await.unwrap_or(false)
+        without_slot(bounded).await.unwrap_or(false)
     }
 }

@@ -174,7 +174,7 @@ impl Peers {
         bytes: Range<u64>,
         trail: &TransferTrail,
     ) -> Result<ContentStream, SourceError> {
-        let (project, scope) = match (&wanted.ground, wanted.project) {
+        let (project, scope) = match (&wanted.basis, wanted.project) {
             (FetchBasis::Project(project), _) => (*project, *project),
             (&FetchBasis::Repository(project, _), _) | (FetchBasis::Upstream(_), Some(project)) => {
                 (project, repository_scope(&project, &wanted.repository))
@@ -198,7 +198,7 @@ impl Peers {
         let search = Search { wanted, project, request, trail };
         let found = match Box::pin(self.nearby(&search, !is_part)).await {
             Some(found) => found,
-            None if matches!(wanted.ground, FetchBasis::Upstream(_)) => {
+            None if matches!(wanted.basis, FetchBasis::Upstream(_)) => {
                 return Err(SourceError::Absent("the mesh".into()));
             }
             None => {

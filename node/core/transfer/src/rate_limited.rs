@@ -172,7 +172,7 @@ impl Inner {
         tell: &watch::Sender<download::State>,
         pace: Option<&mut watch::Receiver<CurrentPace>>,
     ) -> bool {
-        let (key, mut downloads) = ((wanted.ground.clone(), wanted.digest), self.downloads());
+        let (key, mut downloads) = ((wanted.basis.clone(), wanted.digest), self.downloads());
         if pace.is_some_and(|pace| pace.borrow_and_update().has_changed()) {
             return false;
         }

@@ -63,7 +63,7 @@ impl Transfers {
         range: Range<u64>,
     ) -> Option<Vec<u8>> {
         let (wanted, len) = (&reader.download().wanted, usize::try_from(range.end - range.start).ok()?);
-        let is_upstream = matches!(wanted.ground, FetchBasis::Upstream(_));
+        let is_upstream = matches!(wanted.basis, FetchBasis::Upstream(_));
         let is_written = range.end <= reader.written();
         let is_proven = {
             let shared = reader.download().sharing.get();

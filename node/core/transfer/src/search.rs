@@ -108,11 +108,11 @@ impl Peers {
         self.fetch.0.parts.scope.spawn("request for a blob", async move {
             let asked = async {
                 source.connect().await?;
-                let place = match share {
+                let slot = match share {
                     Some(project) => fetch.0.link_shares.take(site, project, request.size).await?,
                     None => None,
                 };
-                Ok(Found { place, ..Box::pin(fetch.ask_for_offer(source, request)).await? })
+                Ok(Found { place: slot, ..Box::pin(fetch.ask_for_offer(source, request)).await? })
             };
             tokio::select! {
                 answer = asked => drop(tell.send((site, answer)).await),
@@ -226,7 +226,7 @@ mod tests {
                 () = std::future::ready(()) => {}
             }
         }
-        assert_eq!(running.len(), FROM_SITE.places_each);
+        assert_eq!(running.len(), FROM_SITE.slots_each);
         assert!(shares.take(site, busy, Some(500)).await.is_ok());
         assert!(shares.take(site, ScopeId([2; 32]), None).await.is_ok());
     }

@@ -114,8 +114,8 @@ impl DownloadPace for DemandPace {
 impl Transfers {
     /// Whether a site may hold the bytes of a repository, by its rights and its region.
     pub(super) fn may_hold(&self, site: &NodeKey, project: &ScopeId, repository: &RepositoryName) -> bool {
-        let OpenTransfers { directory, site: here, .. } = &self.0.parts;
-        let residency = directory.read(|book| RepositoryResidency::in_scope(book, Some(*project), repository));
+        let OpenTransfers { model, site: here, .. } = &self.0.parts;
+        let residency = model.read(|snapshot| RepositoryResidency::in_scope(snapshot, Some(*project), repository));
         here.records().present().may_hold(site, project) && here.check_residency(residency.as_ref(), site).is_ok()
     }
 
@@ -178,7 +178,7 @@ impl Transfers {
     pub async fn share(&self, download: Download) -> Option<Box<dyn ArrivingBlob>> {
         let reader = DownloadReader::begin(download).await.ok()?;
         let Download { wanted, sharing, .. } = reader.download();
-        let root = match wanted.ground {
+        let root = match wanted.basis {
             FetchBasis::Upstream(_) => None,
             FetchBasis::Project(_) | FetchBasis::Repository(..) => Some(sharing.get().proof.as_ref()?.root),
         };

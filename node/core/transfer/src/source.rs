@@ -48,7 +48,7 @@ pub struct WantedContent {
     /// The image it is part of. A site that has the image is likely to have this.
     pub image: Option<Digest>,
     /// The basis for fetching it.
-    pub ground: FetchBasis,
+    pub basis: FetchBasis,
 }
 
 /// The reason that a source did not deliver all of the content.
@@ -131,7 +131,7 @@ pub trait ContentSource: Debug + Send + Sync + 'static {
     }
 
     /// The tenant whose share the download uses; `None`: its project.
-    fn party(&self) -> Option<Tenant> {
+    fn tenant(&self) -> Option<Tenant> {
         None
     }
 

@@ -103,7 +103,7 @@ pub(super) struct Stripes {
     paused: Option<SourceError>,
     last_error: Option<SourceError>,
     tick: Sleep,
-    _place: Option<WorkSlot>,
+    _slot: Option<WorkSlot>,
     helper: Option<AwaitedHelper>,
 }
 
@@ -112,7 +112,7 @@ impl Stripes {
     pub(super) fn new(peers: &Peers, search: Search<'_>, end: u64, found: Found, allowed: AllowedRange) -> Self {
         let (Found { source, offer, first, mut others, place, helper }, now) = (found, peers.now());
         let (Search { wanted, request, trail, .. }, fetch) = (search, &peers.fetch);
-        let root = offer.root.filter(|_| !matches!(wanted.ground, FetchBasis::Upstream(_)));
+        let root = offer.root.filter(|_| !matches!(wanted.basis, FetchBasis::Upstream(_)));
         // Further sources must not be more expensive than the first.
         let link = fetch.link_to(&source.site);
         others.retain(|site| fetch.link_to(site) <= link && !fetch.is_metered(site) && peers.may_ask(site, wanted));
@@ -138,7 +138,7 @@ impl Stripes {
             paused: None,
             last_error: None,
             tick: fetch.0.parts.clock.sleep(TICK),
-            _place: place,
+            _slot: place,
             helper,
         };
         stripes.scheduler.add_source(source.site, now);
@@ -258,13 +258,13 @@ impl Stripes {
             Event::Ended(outcome) => {
                 let Some(mut running) = self.running.remove(&id) else { return };
                 running.allowed.take_if(|_| outcome.is_ok());
-                let end = self.judge(&running, outcome);
+                let end = self.evaluate(&running, outcome);
                 self.scheduler.ended(id, end, now);
             }
         }
     }
 
-    fn judge(&mut self, running: &Running, outcome: Result<Outcome, RequestError>) -> RangeEnd {
+    fn evaluate(&mut self, running: &Running, outcome: Result<Outcome, RequestError>) -> RangeEnd {
         let (PeerSource { site, name, .. }, mut history) = (&*running.source, self.peers.history());
         let is_starved = !running.has_data
             && (!running.is_poll || running.offer.is_some_and(|offer| offer.available <= self.scheduler.prefix()))

@@ -22,36 +22,37 @@ use crate::{OpenTransfers, Transfers};
 pub struct TestSite {
     pub fetch: Transfers,
     pub store: Arc<Store>,
-    pub directory: Arc<Model>,
-    pub yard: TestDisk,
+    pub model: Arc<Model>,
+    pub test_disk: TestDisk,
 }
 
 pub async fn place() -> TestSite {
-    let yard = TestDisk::new();
+    let test_disk = TestDisk::new();
     let blobs = MemoryBlobs::new(Arc::new(RealClock::new()));
-    let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::new(blobs));
-    place_over(yard, store).await
+    let store = test_disk.store(Arc::new(MetaStore::in_memory()), Arc::new(blobs));
+    place_over(test_disk, store).await
 }
 
 /// The same over a store without projects.
-pub async fn place_over(yard: TestDisk, store: Arc<Store>) -> TestSite {
+pub async fn place_over(test_disk: TestDisk, store: Arc<Store>) -> TestSite {
     let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
     let act = AuditContext { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Default::default() };
     for name in ["a", "b"] {
         let project = StoredProject { name: name.parse().unwrap(), public: true, sparse: true, created: Timestamp(1) };
         assert!(store.meta().create_project(project, act.clone()).await.unwrap());
     }
-    let directory = Model::open(Arc::clone(&store), yard.scope.clone()).await.unwrap();
-    let records = SiteRecords::open(Arc::clone(&store), Arc::clone(&directory), Arc::clone(&clock)).await.unwrap();
+    let model = Model::open(Arc::clone(&store), test_disk.scope.clone()).await.unwrap();
+    let records = SiteRecords::open(Arc::clone(&store), Arc::clone(&model), Arc::clone(&clock)).await.unwrap();
     let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
-    let papers = IdentityFiles { fs: Arc::new(RealDisk), data: yard.dir.root().into(), entropy: Arc::clone(&entropy) };
+    let identity_files =
+        IdentityFiles { fs: Arc::new(RealDisk), data: test_disk.dir.root().into(), entropy: Arc::clone(&entropy) };
     let (time, kept) = (Arc::new(base::os::CorrectedClock::new(Arc::clone(&clock))), Arc::clone(&store));
     let certificates =
-        Certificates::open(papers.clone(), Vec::new(), None, Arc::clone(&clock), Arc::clone(&entropy)).unwrap();
+        Certificates::open(identity_files.clone(), Vec::new(), None, Arc::clone(&clock), Arc::clone(&entropy)).unwrap();
     let advertised = Vec::new();
-    let site = Site::new(OpenSite { store: kept, records, papers, time, entropy, certificates, advertised });
-    let (scope, parts) = (yard.scope.clone(), Arc::clone(&store));
-    let (book, directory) = (Arc::clone(&directory), directory);
-    let fetch = Transfers::new(OpenTransfers { store: parts, directory: book, site, scope, clock });
-    TestSite { fetch, store, directory, yard }
+    let site = Site::new(OpenSite { store: kept, records, identity_files, time, entropy, certificates, advertised });
+    let (scope, parts) = (test_disk.scope.clone(), Arc::clone(&store));
+    let (snapshot, model) = (Arc::clone(&model), model);
+    let fetch = Transfers::new(OpenTransfers { store: parts, model: snapshot, site, scope, clock });
+    TestSite { fetch, store, model, test_disk }
 }

@@ -84,7 +84,7 @@ impl ContentSource for Scripted {
     }
 }
 
-fn wanted(repository: &str, bytes: &[u8], ground: u8) -> WantedContent {
+fn wanted(repository: &str, bytes: &[u8], basis: u8) -> WantedContent {
     WantedContent {
         repository: repository.parse().unwrap(),
         project: None,
@@ -92,7 +92,7 @@ fn wanted(repository: &str, bytes: &[u8], ground: u8) -> WantedContent {
         size: Some(bytes.len() as u64),
         root: None,
         image: None,
-        ground: FetchBasis::Project(ScopeId([ground; 32])),
+        basis: FetchBasis::Project(ScopeId([basis; 32])),
     }
 }
 
@@ -198,7 +198,7 @@ async fn the_last_group_waits_for_the_digest_and_a_wrong_blob_is_never_whole() {
 #[tokio::test]
 async fn nobody_who_pulls_waits_for_the_disk_or_fails_with_it() {
     let place = place().await;
-    place.yard.disk.fail(Call::Sync, "uploads", 0, std::io::ErrorKind::StorageFull);
+    place.test_disk.disk.fail(Call::Sync, "uploads", 0, std::io::ErrorKind::StorageFull);
     let bytes = content(3 * GROUP);
     let source = Scripted::new(bytes.len(), [vec![give(&bytes)]]);
     let follower = place.fetch.blob(wanted("a/x", &bytes, 1), sources(&[&source])).await.unwrap();
@@ -271,7 +271,7 @@ async fn a_digest_that_somebody_only_knows_brings_nobody_the_bytes_of_others() {
 #[tokio::test]
 async fn a_refusal_for_one_repository_does_not_fail_another() {
     let (place, bytes) = (place().await, content(2 * GROUP));
-    let of = |name: &str| WantedContent { ground: FetchBasis::Upstream("1".into()), ..wanted(name, &bytes, 1) };
+    let of = |name: &str| WantedContent { basis: FetchBasis::Upstream("1".into()), ..wanted(name, &bytes, 1) };
     let (none, right) = (Scripted::new(bytes.len(), []), Scripted::new(bytes.len(), [vec![give(&bytes)]]));
     let _first = place.fetch.join(of("a/x"), sources(&[&none]), watch::Sender::new(None));
     let follower = place.fetch.blob(of("a/y"), sources(&[&right])).await.unwrap();

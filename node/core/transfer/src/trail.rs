@@ -37,7 +37,7 @@ pub struct TransferSubject {
 
 impl TransferSubject {
     pub(super) fn of(wanted: &WantedContent, kind: TransferKind) -> Self {
-        let from = match wanted.ground {
+        let from = match wanted.basis {
             FetchBasis::Project(_) | FetchBasis::Repository(..) => OriginKind::Site,
             FetchBasis::Upstream(_) => OriginKind::Upstream,
         };
@@ -147,7 +147,7 @@ pub(super) fn cut(text: &dyn Display) -> Box<str> {
 #[derive(Clone, Debug)]
 pub(super) struct Step {
     source: Box<str>,
-    ground: SourceGround,
+    basis: SourceGround,
     pub(super) reply: SourceReply,
     sent: u64,
     /// The link and the class of its last bytes.
@@ -176,9 +176,9 @@ impl TransferRecord {
         Self { subject, at, took: Duration::ZERO, resumed_at: 0, end: None, steps: Vec::new(), sender: None }
     }
 
-    pub(super) fn consider(&mut self, source: &str, ground: SourceGround, reply: SourceReply) {
+    pub(super) fn consider(&mut self, source: &str, basis: SourceGround, reply: SourceReply) {
         if self.steps.len() < MAX_STEPS && self.steps.iter().all(|step| *step.source != *source) {
-            self.steps.push(Step { source: source.into(), ground, reply, sent: 0, link: None, class: None });
+            self.steps.push(Step { source: source.into(), basis, reply, sent: 0, link: None, class: None });
         }
     }
 
@@ -192,9 +192,9 @@ impl TransferRecord {
         }
     }
 
-    pub(super) fn explain(&mut self, source: &str, ground: SourceGround) {
-        self.consider(source, ground, SourceReply::Pending);
-        self.steps.iter_mut().filter(|step| *step.source == *source).for_each(|step| step.ground = ground);
+    pub(super) fn explain(&mut self, source: &str, basis: SourceGround) {
+        self.consider(source, basis, SourceReply::Pending);
+        self.steps.iter_mut().filter(|step| *step.source == *source).for_each(|step| step.basis = basis);
     }
 
     /// The source that has sent most counts as the sender, until it fails.
@@ -246,9 +246,9 @@ impl TransferRecord {
             1 => ", and one other source was asked first".into(),
             _ => format!(", and {at} other sources were asked first"),
         };
-        let kind = if matches!(self.steps[at].ground, SourceGround::Upstream(_)) { kind } else { OriginKind::Site };
+        let kind = if matches!(self.steps[at].basis, SourceGround::Upstream(_)) { kind } else { OriginKind::Site };
         let check = if self.is_check() { "; it confirmed the cached copy" } else { "" };
-        let reason = format!("{}{before}{check}.", self.steps[at].ground.sentence());
+        let reason = format!("{}{before}{check}.", self.steps[at].basis.sentence());
         ContentOrigin { kind, name: Some(self.steps[at].source.to_string()), reason }
     }
 
@@ -257,7 +257,7 @@ impl TransferRecord {
     pub fn shown(&self, image: Option<String>) -> Transfer {
         let tried = |step: &Step| TriedSource {
             source: step.source.to_string(),
-            why: format!("{}.", step.ground.sentence()),
+            why: format!("{}.", step.basis.sentence()),
             outcome: self.words(step),
             bytes: step.sent,
             link: step.link,

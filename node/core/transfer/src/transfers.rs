@@ -117,13 +117,13 @@ impl TransferTrail {
     }
 
     /// Records a further reason for asking a source.
-    pub(super) fn explain(&self, source: &str, ground: SourceGround) {
-        self.edit(|record| record.explain(source, ground));
+    pub(super) fn explain(&self, source: &str, basis: SourceGround) {
+        self.edit(|record| record.explain(source, basis));
     }
 
     /// Appends a source, unless it is listed already.
-    pub fn consider(&self, source: &str, ground: SourceGround, reply: SourceReply) {
-        self.edit(|record| record.consider(source, ground, reply));
+    pub fn consider(&self, source: &str, basis: SourceGround, reply: SourceReply) {
+        self.edit(|record| record.consider(source, basis, reply));
     }
 
     /// Records the latest reply of a source.
@@ -232,8 +232,8 @@ mod tests {
     fn a_download_that_changed_its_source_tells_what_each_one_did() {
         let log = TransferLog::new(Arc::new(RealClock::new()));
         let trail = log.begin(subject(TransferKind::Blob, 30));
-        for (site, ground) in [("a", SourceGround::Hint), ("b", SourceGround::Pushed), ("c", SourceGround::Present)] {
-            trail.consider(site, ground, SourceReply::NotAsked);
+        for (site, basis) in [("a", SourceGround::Hint), ("b", SourceGround::Pushed), ("c", SourceGround::Present)] {
+            trail.consider(site, basis, SourceReply::NotAsked);
         }
         trail.replied("a", SourceReply::Sends);
         trail.received_from("a", TrafficLink::Region, TransferClass::Pull, 10);

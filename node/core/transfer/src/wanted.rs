@@ -49,7 +49,7 @@ impl Transfers {
 
     /// The scope of a repository's project.
     pub(super) fn scope_of(&self, repository: &RepositoryName) -> Option<ScopeId> {
-        self.0.parts.directory.read(|book| Some(book.project(&repository.project())?.scope))
+        self.0.parts.model.read(|snapshot| Some(snapshot.project(&repository.project())?.scope))
     }
 
     pub(super) async fn said(
@@ -150,19 +150,19 @@ impl Transfers {
         let root = claims.iter().find_map(|claim| claim.root);
         let size = size.or(claims.first().map(|claim| claim.size));
         // Under residency, naming a digest must not move a blob from a confined repository into another.
-        let is_open = self.0.parts.directory.read(|book| {
-            book.project_of(&scope).is_some_and(|project| {
-                let rules = book.placement_rules().of_project(project);
+        let is_open = self.0.parts.model.read(|snapshot| {
+            snapshot.project_of(&scope).is_some_and(|project| {
+                let rules = snapshot.placement_rules().of_project(project);
                 project.settings.public && rules.iter().all(|rule| rule.policy().allowed_regions.is_empty())
             })
         });
-        let ground = if root.is_some() || is_open {
+        let basis = if root.is_some() || is_open {
             FetchBasis::Project(scope)
         } else {
             FetchBasis::Repository(scope, repository.clone())
         };
         let (repository, digest) = (repository.clone(), *digest);
-        Ok(Some(WantedContent { repository, project: Some(scope), digest, size, root, image, ground }))
+        Ok(Some(WantedContent { repository, project: Some(scope), digest, size, root, image, basis }))
     }
 
     /// As [`Transfers::wanted`], and `None` if the repository has the blob.

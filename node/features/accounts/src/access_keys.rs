@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::access_keys::{AccessKeyCreated, AccessKeyInfo, AccessKeyReq};
-use auth::policy::{KeyPermit, PersonPermit, rights};
+use auth::policy::{KeyPermit, UserPermit, rights};
 use auth::{ClientSecret, PrincipalKind, SHORTEST_KEY, new_access_key, robot_secret_kept};
 use model::{ModelError, ModelSnapshot, ModelTransaction, UserEntry};
 use protocol::record::ScopeId;
@@ -33,8 +33,8 @@ const WORDS: [(KeyAccess, &str); 5] = [
 /// Whether a response may name the project with this scope.
 type MayName<'a> = &'a (dyn Fn(Option<&ScopeId>) -> bool + Sync);
 
-fn account(book: &ModelSnapshot, user: u32) -> Result<&UserEntry, ModelError> {
-    book.user_by_id(user).ok_or(ModelError::Absent("user"))
+fn account(snapshot: &ModelSnapshot, user: u32) -> Result<&UserEntry, ModelError> {
+    snapshot.user_by_id(user).ok_or(ModelError::Absent("user"))
 }
 
 fn read_access(word: Option<&str>) -> Result<KeyAccess, ModelError> {
@@ -56,7 +56,7 @@ fn read_life(text: Option<&str>) -> Result<Duration, ModelError> {
 
 /// Resolves project names to scopes. A project hidden from the owner is rejected like a missing one.
 fn read_projects(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     owner: u32,
     names: &[String],
     may_name: MayName<'_>,
@@ -65,9 +65,9 @@ fn read_projects(
         return Err(invalid(format!("a key may name at most {MAX_PROJECTS} projects: name none for all")));
     }
     let scope = |name: &String| {
-        let project = name.parse().ok().and_then(|name| book.project(&name));
-        let known =
-            project.filter(|it| rights::knows_of(book, PrincipalKind::User(owner), it) && may_name(Some(&it.scope)));
+        let project = name.parse().ok().and_then(|name| snapshot.project(&name));
+        let known = project
+            .filter(|it| rights::knows_of(snapshot, PrincipalKind::User(owner), it) && may_name(Some(&it.scope)));
         known
             .map(|it| it.scope)
             .ok_or_else(|| invalid(format!("there is no project {name:?} that this account can see")))
@@ -91,7 +91,7 @@ impl NewKey {
         owner: u32,
         (projects, replaces): (BTreeSet<ScopeId>, bool),
     ) -> Result<AccessKeyCreated, ModelError> {
-        let (user, name, expires) = (account(draft.book, owner)?, self.name.clone(), draft.now.plus(self.life));
+        let (user, name, expires) = (account(draft.snapshot, owner)?, self.name.clone(), draft.now.plus(self.life));
         let (secret, access) = (robot_secret_kept(&self.secret), self.access);
         let key = AccessKey { name: name.clone(), secret, access, projects, expires, ..AccessKey::default() };
         let id = draft.create_access_key(user, key, replaces)?;
@@ -105,13 +105,13 @@ impl Accounts {
     ///
     /// # Errors
     /// `ModelError::Absent`.
-    pub fn access_keys(&self, permit: &PersonPermit, may_name: MayName<'_>) -> Result<Vec<AccessKeyInfo>, ModelError> {
-        self.model.read(|book| {
+    pub fn access_keys(&self, permit: &UserPermit, may_name: MayName<'_>) -> Result<Vec<AccessKeyInfo>, ModelError> {
+        self.model.read(|snapshot| {
             let project = |scope: &ScopeId| {
-                let project = book.project_of(scope).filter(|_| may_name(Some(scope)));
+                let project = snapshot.project_of(scope).filter(|_| may_name(Some(scope)));
                 project.map_or_else(|| "(unknown)".to_owned(), |project| project.name.to_string())
             };
-            let keys = book.access_keys_of(account(book, permit.user())?).map(|(id, key)| AccessKeyInfo {
+            let keys = snapshot.access_keys_of(account(snapshot, permit.user())?).map(|(id, key)| AccessKeyInfo {
                 id: id.number,
                 name: key.name.clone(),
                 access: WORDS.iter().filter(|(access, _)| *access == key.access).map(|(_, word)| *word).collect(),
@@ -138,29 +138,24 @@ impl Accounts {
         }
         let key = NewKey { name: asked.name.clone(), access, life, secret: new_access_key(&*self.entropy) };
         let create = |draft: &mut ModelTransaction<'_>| {
-            let owner = permit.owner(draft.book)?;
-            let projects = read_projects(draft.book, owner, &asked.projects, may_name)?;
+            let owner = permit.owner(draft.snapshot)?;
+            let projects = read_projects(draft.snapshot, owner, &asked.projects, may_name)?;
             key.store(draft, owner, (projects, false))
         };
         self.model.change(&self.audit.act(permit.actor(), request), create).await
     }
 
     /// Deletes a key, which also invalidates the registry tokens issued for it.
-    pub async fn delete_access_key(
-        &self,
-        permit: &PersonPermit,
-        id: u32,
-        request: &Arc<str>,
-    ) -> Result<(), ModelError> {
+    pub async fn delete_access_key(&self, permit: &UserPermit, id: u32, request: &Arc<str>) -> Result<(), ModelError> {
         let delete =
-            |draft: &mut ModelTransaction<'_>| draft.delete_access_key(account(draft.book, permit.user())?, id);
+            |draft: &mut ModelTransaction<'_>| draft.delete_access_key(account(draft.snapshot, permit.user())?, id);
         self.model.change(&self.audit.act(permit.actor(), request), delete).await
     }
 
     /// Whether an account can have a CLI secret. As in Harbor, only OIDC users can.
     #[must_use]
-    pub fn has_cli_secret(&self, permit: &PersonPermit) -> bool {
-        let source = self.model.read(|book| Some(book.user_by_id(permit.user())?.is.outside.as_ref()?.source));
+    pub fn has_cli_secret(&self, permit: &UserPermit) -> bool {
+        let source = self.model.read(|snapshot| Some(snapshot.user_by_id(permit.user())?.is.outside.as_ref()?.source));
         matches!(source, Some(SourceId::Oidc(_)))
     }
 
@@ -173,7 +168,7 @@ impl Accounts {
     ) -> Result<(), ModelError> {
         let key = NewKey { name: CLI_SECRET.into(), access: KeyAccess::Delete, life: DAY * MOST_DAYS, secret };
         let replace = |draft: &mut ModelTransaction<'_>| {
-            let owner = permit.owner(draft.book)?;
+            let owner = permit.owner(draft.snapshot)?;
             if !(SHORTEST_KEY..=128).contains(&key.secret.reveal().len()) || key.secret.is_jwt() {
                 return Err(invalid(format!(
                     "a CLI secret must have {SHORTEST_KEY} to 128 random characters, because every site stores its hash"

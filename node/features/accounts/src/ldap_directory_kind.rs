@@ -111,7 +111,7 @@ impl GovernedResource for LdapDirectoryKind {
     const REACHES_ALL_PROJECTS: bool = false;
     const SECRET: Option<SecretRules<Self>> = Some(SecretRules {
         purpose: Authenticator::SEARCH_PASSWORD,
-        created: |directory| directory.created,
+        created: |model| model.created,
         bound_to: Authenticator::search_password_binding,
         change: |context| match context.change.bind_password.as_ref().map(api_types::Hidden::reveal) {
             None => Ok(SecretChange::Keep),
@@ -151,8 +151,8 @@ impl GovernedResource for LdapDirectoryKind {
         draft.follow_source(SourceId::Ldap(new.id), (&new.name, new.disabled), lost_group.then_some(&new.admin_groups))
     }
 
-    fn in_use(book: &ModelSnapshot, directory: &LdapDirectory) -> Option<String> {
-        book.source_in_use(SourceId::Ldap(directory.id), directory.disabled)
+    fn in_use(snapshot: &ModelSnapshot, directory: &LdapDirectory) -> Option<String> {
+        snapshot.source_in_use(SourceId::Ldap(directory.id), directory.disabled)
     }
 
     async fn show(accounts: &Accounts, it: &LdapDirectory, _: Option<u32>) -> Result<Self::Answer, ModelError> {

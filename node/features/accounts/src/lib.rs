@@ -37,7 +37,7 @@ pub use oidc::OidcError;
 pub use oidc::flow::{BrowserLogin, CALLBACK_PATH, ProviderAnswer, ProviderLogin};
 pub use oidc::harbor::{CLIENT_SECRET, shown};
 pub use oidc_provider_kind::OidcProviderKind;
-pub use robots::{NewRobot, RequestedPermission, RobotUpdate, creator, gifts_of};
+pub use robots::{NewRobot, RequestedPermission, RobotUpdate, creator, permissions_of};
 pub use role_kind::RoleKind;
 pub use users::{NewPassword, NewUser, RequestOrigin, UserError};
 pub use workload_trust_kind::WorkloadTrustKind;
@@ -85,7 +85,7 @@ impl Accounts {
         node.protocol(logins::PROVIDER_HEAD, self, |this, peer, exchange| logins::serve(this, peer, exchange));
         let refresh = (Arc::clone(self), node.workers.scope().clone());
         node.periodic("people of providers", PROVIDERS_PERIOD, &refresh, async |(this, scope)| {
-            Box::pin(this.refresh_provider_people(&scope)).await;
+            Box::pin(this.refresh_provider_users(&scope)).await;
         });
         node.worker("keys of issuers", self, async move |this| {
             loop {

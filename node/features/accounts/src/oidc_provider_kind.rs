@@ -144,12 +144,13 @@ impl GovernedResource for OidcProviderKind {
         if !context.may_govern {
             return Err(ModelError::NotHere);
         }
-        Self::check_issuer_stays(context.book, old, new)
+        Self::check_issuer_stays(context.snapshot, old, new)
     }
 
     async fn before_save(accounts: &Accounts, old: Option<&OidcProvider>, change: &mut OidcProviderReq) {
         if old.is_none() {
-            let is_taken = accounts.model.read(|book| book.oidc_providers().any(|other| !other.own_redirect_uri));
+            let is_taken =
+                accounts.model.read(|snapshot| snapshot.oidc_providers().any(|other| !other.own_redirect_uri));
             change.own_redirect_uri.get_or_insert(is_taken);
         }
     }
@@ -166,15 +167,15 @@ impl GovernedResource for OidcProviderKind {
         draft.follow_source(SourceId::Oidc(new.id), (&new.name, new.disabled), remaining)
     }
 
-    fn in_use(book: &ModelSnapshot, provider: &OidcProvider) -> Option<String> {
-        book.source_in_use(SourceId::Oidc(provider.id), provider.disabled)
+    fn in_use(snapshot: &ModelSnapshot, provider: &OidcProvider) -> Option<String> {
+        snapshot.source_in_use(SourceId::Oidc(provider.id), provider.disabled)
     }
 
     async fn show(accounts: &Accounts, provider: &OidcProvider, _: Option<u32>) -> Result<Self::Answer, ModelError> {
         let has_secret = accounts.client_secret(provider).await?.is_some();
         let (refresh, provider) = (show_period(refresh_period(provider).as_secs()), provider.clone());
         Ok(OidcProviderInfo {
-            people: accounts.model.read(|book| book.people_of(SourceId::Oidc(provider.id)).count()) as u64,
+            people: accounts.model.read(|snapshot| snapshot.users_of(SourceId::Oidc(provider.id)).count()) as u64,
             id: provider.id,
             name: provider.name,
             description: provider.description,
@@ -231,12 +232,12 @@ impl OidcProviderKind {
     };
 
     fn check_issuer_stays(
-        book: &ModelSnapshot,
+        snapshot: &ModelSnapshot,
         old: Option<&OidcProvider>,
         new: &OidcProvider,
     ) -> Result<(), ModelError> {
         let moves = old.is_some_and(|old| old.issuer.trim_end_matches('/') != new.issuer.trim_end_matches('/'));
-        if moves && book.people_of(SourceId::Oidc(new.id)).next().is_some() {
+        if moves && snapshot.users_of(SourceId::Oidc(new.id)).next().is_some() {
             return Err(invalid(
                 "the issuer can't change once people have logged in, because another issuer may give their ids to \
                  others: add a new provider, and move them with `portolan identity link`",

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use auth::policy::rights::{AccessTarget, EVERYWHERE, SYSTEM, allows, may_hand_on, robot_permission};
 use auth::policy::roles::{PROJECT_VOCABULARY, SYSTEM_VOCABULARY};
-use auth::policy::{Permission, Resource, RobotPermit, Verb, Visibility, still};
+use auth::policy::{Permission, Resource, RobotPermit, Verb, Visibility, recheck_permit};
 use auth::{Authenticator, ClientSecret, PrincipalKind, full_name};
 use model::{ModelError, ModelSnapshot, RobotChange, RobotEntry};
 use protocol::ProjectName;
@@ -30,7 +30,7 @@ pub struct NewRobot {
     /// Its name, without prefix and project.
     pub name: String,
     /// The requested permissions.
-    pub gifts: Vec<RequestedPermission>,
+    pub permissions: Vec<RequestedPermission>,
     /// The lifetime in days; `None`: unlimited.
     pub days: Option<u32>,
     /// Free text.
@@ -45,7 +45,7 @@ pub struct NewRobot {
 #[derive(Clone, Debug, Default)]
 pub struct RobotUpdate {
     /// The new permissions; `None`: unchanged.
-    pub gifts: Option<Vec<RequestedPermission>>,
+    pub permissions: Option<Vec<RequestedPermission>>,
     /// The lifetime in days.
     pub days: Option<Option<u32>>,
     /// Free text.
@@ -79,9 +79,9 @@ pub fn creator(robot: &RobotEntry) -> Option<PrincipalKind> {
 }
 
 /// Checks that these permissions are valid for a robot of `project`, or of the system.
-fn check_gifts(project: Option<&ProjectName>, gifts: &[RequestedPermission]) -> Result<(), ModelError> {
+fn check_permissions(project: Option<&ProjectName>, permissions: &[RequestedPermission]) -> Result<(), ModelError> {
     let invalid = |text: String| Err(ModelError::Invalid(text));
-    for RequestedPermission { namespace, permission } in gifts {
+    for RequestedPermission { namespace, permission } in permissions {
         let vocabulary = if namespace == SYSTEM { SYSTEM_VOCABULARY } else { PROJECT_VOCABULARY };
         if !vocabulary.contains(permission) {
             return invalid(format!(
@@ -97,21 +97,21 @@ fn check_gifts(project: Option<&ProjectName>, gifts: &[RequestedPermission]) -> 
 
 /// Checks that `giver` may delegate all these permissions, and that each project exists.
 fn check_giver<'g>(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     giver: PrincipalKind,
-    gifts: impl IntoIterator<Item = &'g RequestedPermission>,
+    permissions: impl IntoIterator<Item = &'g RequestedPermission>,
 ) -> Result<(), ModelError> {
     // A body can repeat one permission a thousand times, and all other changes wait for this check.
     let mut seen = std::collections::BTreeSet::new();
-    for RequestedPermission { namespace, permission } in gifts.into_iter().filter(|gift| seen.insert(*gift)) {
-        if !may_hand_on(book, giver, *permission, namespace) {
+    for RequestedPermission { namespace, permission } in permissions.into_iter().filter(|gift| seen.insert(*gift)) {
+        if !may_hand_on(snapshot, giver, *permission, namespace) {
             return Err(ModelError::Refused(format!(
                 "this account can't grant {permission} in {namespace}, because it does not hold that permission itself"
             )));
         }
         if namespace != SYSTEM && namespace != EVERYWHERE {
             let name = namespace.parse::<ProjectName>().ok();
-            name.and_then(|name| book.project(&name)).ok_or(ModelError::Absent("project"))?;
+            name.and_then(|name| snapshot.project(&name)).ok_or(ModelError::Absent("project"))?;
         }
     }
     Ok(())
@@ -119,7 +119,7 @@ fn check_giver<'g>(
 
 /// Reads a robot's permissions from its record. Unreadable entries grant nothing.
 #[must_use]
-pub fn gifts_of(robot: &RobotEntry) -> Vec<RequestedPermission> {
+pub fn permissions_of(robot: &RobotEntry) -> Vec<RequestedPermission> {
     let read = |text: &String| {
         let (namespace, permission) = text.split_once(' ')?;
         let (resource, action) = permission.split_once(':')?;
@@ -129,23 +129,23 @@ pub fn gifts_of(robot: &RobotEntry) -> Vec<RequestedPermission> {
     robot.is.is.permissions.iter().filter_map(read).collect()
 }
 
-fn record(gifts: &[RequestedPermission]) -> Vec<String> {
-    gifts.iter().map(|gift| robot_permission(&gift.namespace, gift.permission)).collect()
+fn record(permissions: &[RequestedPermission]) -> Vec<String> {
+    permissions.iter().map(|gift| robot_permission(&gift.namespace, gift.permission)).collect()
 }
 
 /// Looks up a robot by id, if it belongs to the permit's project or to the system as the permit does.
-fn robot_of<'b>(book: &'b ModelSnapshot, permit: &RobotPermit, id: u32) -> Result<&'b RobotEntry, ModelError> {
-    permit.within().map_or(Ok(()), |within| still(book, within))?;
+fn robot_of<'b>(snapshot: &'b ModelSnapshot, permit: &RobotPermit, id: u32) -> Result<&'b RobotEntry, ModelError> {
+    permit.within().map_or(Ok(()), |within| recheck_permit(snapshot, within))?;
     let scope = permit.project().map(|project| project.scope);
-    book.robot_by_id(id).filter(|robot| robot.scope == scope).ok_or(ModelError::Absent("robot"))
+    snapshot.robot_by_id(id).filter(|robot| robot.scope == scope).ok_or(ModelError::Absent("robot"))
 }
 
 /// Whether the caller may see a robot in a list.
-fn is_listed(book: &ModelSnapshot, sight: &Visibility, robot: &RobotEntry) -> bool {
+fn is_listed(snapshot: &ModelSnapshot, visibility: &Visibility, robot: &RobotEntry) -> bool {
     const LIST: Permission = Permission::new(Resource::Robot, Verb::List);
     match robot.scope {
-        None => allows(book, sight.holder(), LIST, AccessTarget::System),
-        Some(scope) => book.project_of(&scope).is_some_and(|project| sight.has(book, LIST, &project.name)),
+        None => allows(snapshot, visibility.holder(), LIST, AccessTarget::System),
+        Some(scope) => snapshot.project_of(&scope).is_some_and(|project| visibility.has(snapshot, LIST, &project.name)),
     }
 }
 
@@ -155,13 +155,13 @@ impl Accounts {
     #[must_use]
     pub fn robots_made_by(
         &self,
-        sight: &Visibility,
+        visibility: &Visibility,
         maker: PrincipalKind,
         wants: impl Fn(Option<&ScopeId>) -> bool,
     ) -> Vec<String> {
-        self.model.read(|book| {
+        self.model.read(|snapshot| {
             let (mut robots, mut by_maker) = (Vec::new(), std::collections::BTreeMap::<u32, Vec<_>>::new());
-            for robot in book.robots() {
+            for robot in snapshot.robots() {
                 match creator(robot) {
                     Some(by) if by == maker => robots.push(robot),
                     Some(PrincipalKind::Robot(id)) => by_maker.entry(id).or_default().push(robot),
@@ -175,8 +175,10 @@ impl Accounts {
                 next += 1;
             }
             robots.sort_unstable_by_key(|robot| robot.is.is.id);
-            let left = robots.into_iter().filter(|robot| wants(robot.scope.as_ref()) && is_listed(book, sight, robot));
-            left.map(|robot| full_name(book, robot)).collect()
+            let left = robots
+                .into_iter()
+                .filter(|robot| wants(robot.scope.as_ref()) && is_listed(snapshot, visibility, robot));
+            left.map(|robot| full_name(snapshot, robot)).collect()
         })
     }
 
@@ -189,8 +191,8 @@ impl Accounts {
         request: &Arc<str>,
     ) -> Result<(u32, ClientSecret), ModelError> {
         let project = permit.project().map(|project| project.name.clone());
-        let NewRobot { name, gifts, days, description, disabled, ignore_pulls } = new;
-        check_gifts(project.as_ref(), &gifts)?;
+        let NewRobot { name, permissions: gifts, days, description, disabled, ignore_pulls } = new;
+        check_permissions(project.as_ref(), &gifts)?;
         let (secret, kept) = auth.new_robot_secret();
         let permissions = record(&gifts);
         let creator = creator_word(permit.holder());
@@ -207,8 +209,8 @@ impl Accounts {
         };
         let act = self.audit.act(permit.actor(), request);
         let make = self.model.change(&act, |draft| {
-            permit.within().map_or(Ok(()), |within| still(draft.book, within))?;
-            check_giver(draft.book, permit.holder(), &gifts)?;
+            permit.within().map_or(Ok(()), |within| recheck_permit(draft.snapshot, within))?;
+            check_giver(draft.snapshot, permit.holder(), &gifts)?;
             draft.create_robot(&asked)
         });
         Ok((make.await?, secret))
@@ -219,24 +221,30 @@ impl Accounts {
         &self,
         permit: &RobotPermit,
         id: u32,
-        wish: &RobotUpdate,
+        update: &RobotUpdate,
         request: &Arc<str>,
     ) -> Result<(), ModelError> {
         let project = permit.project().map(|project| &project.name);
-        let gifts = wish.gifts.as_deref();
-        gifts.map_or(Ok(()), |gifts| check_gifts(project, gifts))?;
-        let RobotUpdate { days, description, disabled, ignore_pulls, .. } = wish.clone();
-        let change =
-            RobotChange { permissions: gifts.map(record), days, description, disabled, ignore_pulls, secret: None };
+        let permissions = update.permissions.as_deref();
+        permissions.map_or(Ok(()), |permissions| check_permissions(project, permissions))?;
+        let RobotUpdate { days, description, disabled, ignore_pulls, .. } = update.clone();
+        let change = RobotChange {
+            permissions: permissions.map(record),
+            days,
+            description,
+            disabled,
+            ignore_pulls,
+            secret: None,
+        };
         let act = self.audit.act(permit.actor(), request);
         let change = self.model.change(&act, |draft| {
-            let robot = robot_of(draft.book, permit, id)?;
-            let (held, was) = (gifts_of(robot), &robot.is.is);
+            let robot = robot_of(draft.snapshot, permit, id)?;
+            let (held, was) = (permissions_of(robot), &robot.is.is);
             // Enabling a robot or extending its lifetime counts as granting all its permissions again.
             let lives_longer = days.is_some_and(|days| days.unwrap_or(u32::MAX) > was.days.unwrap_or(u32::MAX));
             let is_revived = lives_longer || (was.disabled && disabled == Some(false));
-            let new = gifts.unwrap_or(&held).iter().filter(|gift| is_revived || !held.contains(gift));
-            check_giver(draft.book, permit.holder(), new)?;
+            let new = permissions.unwrap_or(&held).iter().filter(|gift| is_revived || !held.contains(gift));
+            check_giver(draft.snapshot, permit.holder(), new)?;
             draft.change_robot(id, &change)
         });
         change.await
@@ -264,11 +272,11 @@ impl Accounts {
         let change = RobotChange { secret: Some(kept), ..RobotChange::default() };
         let act = self.audit.act(permit.actor(), request);
         let refresh = self.model.change(&act, |draft| {
-            let robot = robot_of(draft.book, permit, id)?;
+            let robot = robot_of(draft.snapshot, permit, id)?;
             // Anyone with the secret can act as the robot.
-            let gifts = gifts_of(robot);
-            gifts.iter().try_for_each(|RequestedPermission { namespace, permission }| {
-                let may = may_hand_on(draft.book, permit.holder(), *permission, namespace);
+            let permissions = permissions_of(robot);
+            permissions.iter().try_for_each(|RequestedPermission { namespace, permission }| {
+                let may = may_hand_on(draft.snapshot, permit.holder(), *permission, namespace);
                 let why = || ModelError::Refused("this robot has permissions that this account lacks".into());
                 if may { Ok(()) } else { Err(why()) }
             })?;
@@ -282,7 +290,7 @@ impl Accounts {
     pub async fn delete_robot(&self, permit: &RobotPermit, id: u32, request: &Arc<str>) -> Result<(), ModelError> {
         let act = self.audit.act(permit.actor(), request);
         let delete = self.model.change(&act, |draft| {
-            robot_of(draft.book, permit, id)?;
+            robot_of(draft.snapshot, permit, id)?;
             draft.delete_robot(id)
         });
         delete.await

@@ -84,9 +84,9 @@ impl GovernedResource for RoleKind {
         Ok(())
     }
 
-    fn in_use(book: &ModelSnapshot, role: &NamedRole) -> Option<String> {
+    fn in_use(snapshot: &ModelSnapshot, role: &NamedRole) -> Option<String> {
         // The message has no count, since a site that forwards the request may hold only some projects.
-        let mut members = book.projects().flat_map(|project| book.members(&project.scope));
+        let mut members = snapshot.projects().flat_map(|project| snapshot.members(&project.scope));
         let is_held = members.any(|(_, member)| member.roles.contains(&role.is.id));
         is_held.then(|| "some member has this role: give them another role first".to_owned())
     }

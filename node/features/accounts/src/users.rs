@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use auth::policy::{AdminPermit, CreateUser, PersonPermit, SystemPermit, rights};
+use auth::policy::{AdminPermit, CreateUser, SystemPermit, UserPermit, rights};
 use auth::{AuthError, Authenticator, ClientSecret, WeakPassword, check_rules};
 use model::{ModelError, Profile, SiteSelector};
 
@@ -70,7 +70,7 @@ pub struct RequestOrigin<'a> {
     /// The authenticator that checks passwords.
     pub auth: &'a Authenticator,
     /// The client address that is charged for password check slots.
-    pub party: Option<IpAddr>,
+    pub tenant: Option<IpAddr>,
     /// The request's id.
     pub request: &'a Arc<str>,
 }
@@ -87,7 +87,7 @@ fn check_profile(profile: &Profile) -> Result<(), ModelError> {
 
 impl Accounts {
     /// Creates a user without administrator rights. Returns the id.
-    pub async fn create_person(
+    pub async fn create_user(
         &self,
         permit: &CreateUser,
         new: &NewUser,
@@ -97,7 +97,7 @@ impl Accounts {
         check_rules(&new.password)?;
         // Hashing is expensive, so reject an invalid request first.
         self.model.consider(|draft| draft.create_user(&new.name, &new.profile, false, Vec::new()))?;
-        let verifier = asker.auth.new_verifier(&new.password, asker.party).await?;
+        let verifier = asker.auth.new_verifier(&new.password, asker.tenant).await?;
         let act = self.audit.act(permit.actor(), asker.request);
         let make = self.model.change(&act, |draft| {
             draft.create_user(&new.name, &new.profile, false, verifier.clone()).map_err(UserError::from)
@@ -106,9 +106,9 @@ impl Accounts {
     }
 
     /// Changes a user's profile.
-    pub async fn describe_person(
+    pub async fn describe_user(
         &self,
-        permit: &PersonPermit,
+        permit: &UserPermit,
         profile: &Profile,
         request: &Arc<str>,
     ) -> Result<(), ModelError> {
@@ -120,15 +120,15 @@ impl Accounts {
     /// Sets whether a user's pulls are ignored as uses of the image. Only an administrator may change that.
     pub async fn set_ignore_pulls(
         &self,
-        permit: &PersonPermit,
+        permit: &UserPermit,
         ignore_pulls: bool,
         request: &Arc<str>,
     ) -> Result<(), ModelError> {
         let act = self.audit.act(permit.actor(), request);
         let change = self.model.change(&act, |draft| {
             let is_change =
-                draft.book.user_by_id(permit.user()).is_some_and(|user| user.is.ignore_pulls != ignore_pulls);
-            if is_change && !rights::is_administrator(draft.book, permit.holder()) {
+                draft.snapshot.user_by_id(permit.user()).is_some_and(|user| user.is.ignore_pulls != ignore_pulls);
+            if is_change && !rights::is_administrator(draft.snapshot, permit.holder()) {
                 return Err(ModelError::Refused("only an administrator can change ignore_pulls".into()));
             }
             draft.set_ignore_pulls(permit.user(), ignore_pulls)
@@ -137,7 +137,7 @@ impl Accounts {
     }
 
     /// Deletes another user's account.
-    pub async fn delete_person(&self, permit: &PersonPermit, request: &Arc<str>) -> Result<(), ModelError> {
+    pub async fn delete_user(&self, permit: &UserPermit, request: &Arc<str>) -> Result<(), ModelError> {
         if permit.is_own() {
             return Err(ModelError::Refused("you can't delete your own account: ask another administrator".into()));
         }
@@ -172,7 +172,7 @@ impl Accounts {
     /// Disables or re-enables another user.
     pub async fn set_disabled(
         &self,
-        permit: &PersonPermit,
+        permit: &UserPermit,
         disabled: bool,
         request: &Arc<str>,
     ) -> Result<(), ModelError> {
@@ -186,30 +186,30 @@ impl Accounts {
     /// Sets a password, which ends all earlier log-ins. Users who set their own must present the old one.
     pub async fn set_password(
         &self,
-        permit: &PersonPermit,
+        permit: &UserPermit,
         password: &NewPassword,
         asker: RequestOrigin<'_>,
     ) -> Result<(), UserError> {
         let (user, NewPassword { old, new }) = (permit.user(), password);
         check_rules(new)?;
         // Check this before any comparison, which would reveal the password at the source.
-        self.model.read(|book| book.check_is_local(user, "the password"))?;
-        let generation = |book: &model::ModelSnapshot| book.user_by_id(user).map(|user| user.is.generation);
+        self.model.read(|snapshot| snapshot.check_is_local(user, "the password"))?;
+        let generation = |snapshot: &model::ModelSnapshot| snapshot.user_by_id(user).map(|user| user.is.generation);
         let before = self.model.read(generation).ok_or(ModelError::Absent("user"))?;
         if permit.is_own() {
             let old = old.as_ref().ok_or(UserError::WrongPassword)?;
-            asker.auth.check_password(user, old, asker.party).await?;
+            asker.auth.check_password(user, old, asker.tenant).await?;
             if old == new {
                 return Err(UserError::Same);
             }
-        } else if asker.auth.is_password(user, new, asker.party).await? {
+        } else if asker.auth.is_password(user, new, asker.tenant).await? {
             return Err(UserError::Same);
         }
-        let verifier = asker.auth.new_verifier(new, asker.party).await?;
+        let verifier = asker.auth.new_verifier(new, asker.tenant).await?;
         let act = self.audit.act(permit.actor(), asker.request);
         let set = self.model.change(&act, |draft| {
             // The old password was verified against the account's earlier state.
-            if permit.is_own() && generation(draft.book).is_some_and(|now| now != before) {
+            if permit.is_own() && generation(draft.snapshot).is_some_and(|now| now != before) {
                 return Err(UserError::WrongPassword);
             }
             draft.set_verifier(user, verifier.clone()).map_err(UserError::from)
@@ -261,17 +261,20 @@ impl Accounts {
     ) -> Result<(), ModelError> {
         let act = self.audit.act(permit.actor(), request);
         let set = self.model.change(&act, |draft| {
-            let before = draft.book.group_by_id(group).map(|group| &group.is.members);
+            let before = draft.snapshot.group_by_id(group).map(|group| &group.is.members);
             let id = |name: &String| {
                 // Clients send the present members back by the names of their accounts.
-                let stays =
-                    draft.book.user(name).map(|user| user.is.id).filter(|id| before.is_some_and(|it| it.contains(id)));
-                let id = if stays.is_some() { stays } else { draft.book.person_meant(name)? };
+                let stays = draft
+                    .snapshot
+                    .user(name)
+                    .map(|user| user.is.id)
+                    .filter(|id| before.is_some_and(|it| it.contains(id)));
+                let id = if stays.is_some() { stays } else { draft.snapshot.user_meant(name)? };
                 id.ok_or_else(|| ModelError::Invalid(format!("there is no user {name}")))
             };
             let members = names.iter().map(id).collect::<Result<BTreeSet<_>, _>>()?;
             let joins = before.is_some_and(|before| !members.is_subset(before));
-            if joins && !rights::may_fill(draft.book, permit.holder(), group) {
+            if joins && !rights::may_fill(draft.snapshot, permit.holder(), group) {
                 return Err(ModelError::Refused(
                     "this group has project roles that this account may not assign: ask an administrator of the system"
                         .into(),

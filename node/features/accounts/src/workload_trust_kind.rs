@@ -107,15 +107,17 @@ impl GovernedResource for WorkloadTrustKind {
     }
 
     fn check(context: &ItemContext<'_>, old: Option<&WorkloadTrust>, new: &WorkloadTrust) -> Result<(), ModelError> {
-        let (book, robot) = (context.book, &new.robot);
+        let (snapshot, robot) = (context.snapshot, &new.robot);
         let is_new_robot = old.is_none_or(|old| old.robot != *robot || old.disabled);
-        if book.scope_of_trust(new).is_none() || (is_new_robot && !new.disabled && book.robot_of(robot).is_none()) {
-            return Err(invalid(match robot.strip_prefix(&book.robot_prefix()) {
+        if snapshot.scope_of_trust(new).is_none()
+            || (is_new_robot && !new.disabled && snapshot.robot_of(robot).is_none())
+        {
+            return Err(invalid(match robot.strip_prefix(&snapshot.robot_prefix()) {
                 Some(short) => format!("name the robot without its prefix: {short}"),
                 None => format!("there is no robot {robot:?}: create it first, and name it as NAME or PROJECT+NAME"),
             }));
         }
-        if old.is_some_and(|old| book.scope_of_trust(old) != book.scope_of_trust(new)) {
+        if old.is_some_and(|old| snapshot.scope_of_trust(old) != snapshot.scope_of_trust(new)) {
             return Err(invalid("a workload trust can't move to the robot of another project: create a new trust"));
         }
         Ok(())
@@ -126,9 +128,9 @@ impl GovernedResource for WorkloadTrustKind {
     }
 
     async fn show(accounts: &Accounts, trust: &WorkloadTrust, _: Option<u32>) -> Result<Self::Answer, ModelError> {
-        let (key_ids, ready) = accounts.model.read(|book| {
-            let keys = book.keys_of_trust(trust).and_then(|keys| KeySet::parse(keys).ok());
-            (keys.unwrap_or_default().ids(), workload::readiness(book, trust, accounts.clock.now()).map(drop))
+        let (key_ids, ready) = accounts.model.read(|snapshot| {
+            let keys = snapshot.keys_of_trust(trust).and_then(|keys| KeySet::parse(keys).ok());
+            (keys.unwrap_or_default().ids(), workload::readiness(snapshot, trust, accounts.clock.now()).map(drop))
         });
         let status = ready.map_or_else(|refusal| refusal.to_string(), |()| "ready".to_owned());
         let failure = accounts.key_fetch_failure(trust).map(|why| format!("; the last fetch of keys failed: {why}"));

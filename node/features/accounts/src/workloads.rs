@@ -57,8 +57,8 @@ impl Accounts {
             return;
         }
         let mut origins: BTreeMap<KeyOrigin, Vec<u32>> = BTreeMap::new();
-        self.model.read(|book| {
-            for (origin, id) in book.workload_trusts().filter_map(|trust| Some((origin_of(trust)?, trust.id))) {
+        self.model.read(|snapshot| {
+            for (origin, id) in snapshot.workload_trusts().filter_map(|trust| Some((origin_of(trust)?, trust.id))) {
                 origins.entry(origin).or_default().push(id);
             }
         });
@@ -93,13 +93,13 @@ impl Accounts {
             return Err(format!("its key set has {} bytes, and at most {MAX_KEY_SET} are accepted", text.len()));
         }
         let store = |draft: &mut ModelTransaction<'_>| {
-            let book = draft.book;
-            for trust in book.workload_trusts().filter(|trust| origin_of(trust).as_ref() == Some(origin)) {
+            let snapshot = draft.snapshot;
+            for trust in snapshot.workload_trusts().filter(|trust| origin_of(trust).as_ref() == Some(origin)) {
                 draft.set_fetched_keys(trust, &text, &ids);
             }
             Ok::<_, ModelError>(())
         };
-        self.model.change(&self.model.own_act("issuer keys"), store).await.map_err(|error| error.to_string())?;
+        self.model.change(&self.model.own_context("issuer keys"), store).await.map_err(|error| error.to_string())?;
         // Discovery ignores a final slash, but the issuer of a token is compared exactly.
         if discovery.issuer != origin.0 {
             return Err(format!(
@@ -121,19 +121,21 @@ impl Accounts {
     /// `ModelError::Invalid` for a text that is not a token.
     pub fn test_workload(&self, _: &AdminPermit, token: &str) -> Result<WorkloadTest, ModelError> {
         let token = Jwt::parse(token.trim()).map_err(|why| invalid(format!("the token can't be read: {why}")))?;
-        self.model.read(|book| {
+        self.model.read(|snapshot| {
             let is_of_issuer = |trust: &WorkloadTrust| token.check_issuer(&trust.issuer).is_ok();
-            let is_known = book.workload_trusts().any(is_of_issuer);
+            let is_known = snapshot.workload_trusts().any(is_of_issuer);
             let (mut admitting, mut trusts) = (Vec::new(), Vec::new());
-            for trust in book.workload_trusts().filter(|trust| !is_known || is_of_issuer(trust)) {
-                let outcome = workload::admit(book, trust, &token, self.clock.now());
+            for trust in snapshot.workload_trusts().filter(|trust| !is_known || is_of_issuer(trust)) {
+                let outcome = workload::admit(snapshot, trust, &token, self.clock.now());
                 admitting.extend(outcome.as_ref().ok().map(|robot| (trust, *robot)));
                 let accepts = outcome.is_ok();
-                let reason = outcome
-                    .map_or_else(|why| why.to_string(), |robot| format!("it logs in as {}", full_name(book, robot)));
+                let reason = outcome.map_or_else(
+                    |why| why.to_string(),
+                    |robot| format!("it logs in as {}", full_name(snapshot, robot)),
+                );
                 trusts.push(WorkloadVerdict { name: trust.name.clone(), accepts, reason });
             }
-            let robot = workload::preferred(book, admitting, "").map(|(_, robot)| full_name(book, robot));
+            let robot = workload::preferred(snapshot, admitting, "").map(|(_, robot)| full_name(snapshot, robot));
             Ok(WorkloadTest { robot, claims: token.claims.lines(), trusts })
         })
     }

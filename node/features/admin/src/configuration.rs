@@ -201,16 +201,16 @@ impl Default {
 }
 
 /// Returns a setting of the directory or provider that Harbor's settings map to, if that exists.
-fn of_source(book: &ModelSnapshot, name: &str) -> Option<Value> {
-    accounts::shown(book, name).or_else(|| accounts::shown(book, name))
+fn of_source(snapshot: &ModelSnapshot, name: &str) -> Option<Value> {
+    accounts::shown(snapshot, name).or_else(|| accounts::shown(snapshot, name))
 }
 
 impl Item {
-    fn value(&self, book: &ModelSnapshot, token_minutes: i64) -> Value {
+    fn value(&self, snapshot: &ModelSnapshot, token_minutes: i64) -> Value {
         let unset = || if self.name == TOKEN_MINUTES { json!(token_minutes) } else { self.default.value() };
         match self.range {
             Range::Fixed => unset(),
-            Range::OfSource => of_source(book, self.name).unwrap_or_else(unset),
+            Range::OfSource => of_source(snapshot, self.name).unwrap_or_else(unset),
             Range::Flag
             | Range::Word(_)
             | Range::Number(..)
@@ -221,7 +221,7 @@ impl Item {
             | Range::Syslog
             | Range::Networks
             | Range::EventTypes => {
-                let set = book.configured(self.name).and_then(|text| serde_json::from_str(text).ok());
+                let set = snapshot.configured(self.name).and_then(|text| serde_json::from_str(text).ok());
                 // A value that another version wrote and this one does not support is ignored.
                 set.filter(|value| self.range.refuse(value).is_none()).unwrap_or_else(unset)
             }
@@ -295,7 +295,7 @@ fn is_empty(value: &Value) -> bool {
 
 /// Validates the requested settings and returns only those that change.
 fn decide(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     token_minutes: i64,
     wanted: &BTreeMap<String, Value>,
 ) -> Result<BTreeMap<String, String>, ConfigurationError> {
@@ -318,9 +318,10 @@ fn decide(
             continue;
         }
         // A value shown from this node's own configuration does not bind the other sites yet.
-        let is_own = item.name == TOKEN_MINUTES && book.configured(name).is_none() && *value != item.default.value();
-        let is_undecided = item.name == WEBHOOKS_ON && book.configured(name).is_none();
-        if item.value(book, token_minutes) == *value && !is_own && !is_undecided {
+        let is_own =
+            item.name == TOKEN_MINUTES && snapshot.configured(name).is_none() && *value != item.default.value();
+        let is_undecided = item.name == WEBHOOKS_ON && snapshot.configured(name).is_none();
+        if item.value(snapshot, token_minutes) == *value && !is_own && !is_undecided {
             continue;
         }
         if let Some(why) = item.range.refuse(value) {
@@ -335,14 +336,14 @@ impl Admin {
     /// Returns every item. `token_minutes`: the lifetime of this node's tokens.
     #[must_use]
     pub fn configuration(&self, _permit: &SystemPermit, token_minutes: i64) -> Vec<Configured> {
-        self.model.read(|book| {
+        self.model.read(|snapshot| {
             let shown = |item: &Item| {
-                let is_set = book.configured(item.name).is_some() || of_source(book, item.name).is_some();
+                let is_set = snapshot.configured(item.name).is_some() || of_source(snapshot, item.name).is_some();
                 let editable = (is_set || !FIXED_IN_0_2.contains(&item.name)) && !matches!(item.range, Range::Fixed);
                 let value = if item.name == WEBHOOKS_ON && !is_set {
-                    json!(book.items().projects_with(RecordKind::WEBHOOK).next().is_some())
+                    json!(snapshot.items().projects_with(RecordKind::WEBHOOK).next().is_some())
                 } else {
-                    item.value(book, token_minutes)
+                    item.value(snapshot, token_minutes)
                 };
                 Configured { name: item.name, value, editable }
             };
@@ -362,20 +363,22 @@ impl Admin {
         let act = self.audit.act(permit.actor(), request);
         self.model
             .change(&act, |draft| {
-                let settings = decide(draft.book, token_minutes, wanted)?;
+                let settings = decide(draft.snapshot, token_minutes, wanted)?;
                 self.accounts.configure_directory(draft, wanted)?;
                 self.accounts.configure_provider(draft, wanted)?;
                 Ok::<_, ConfigurationError>(draft.configure(&settings)?)
             })
             .await?;
-        self.obey_configuration();
+        self.apply_settings();
         Ok(())
     }
 
     /// The system's list of ignored vulnerabilities.
     #[must_use]
     pub fn system_allowlist(&self) -> KeptAllowlist {
-        self.model.read(|book| serde_json::from_str(book.configured(SYSTEM_ALLOWLIST)?).ok()).unwrap_or_default()
+        self.model
+            .read(|snapshot| serde_json::from_str(snapshot.configured(SYSTEM_ALLOWLIST)?).ok())
+            .unwrap_or_default()
     }
 
     /// Replaces that list by one in JSON.
@@ -393,13 +396,13 @@ impl Admin {
     #[must_use]
     pub fn configured(&self, name: &str) -> Option<Value> {
         let item = ITEMS.iter().find(|item| item.name == name)?;
-        Some(self.model.read(|book| item.value(book, 0)))
+        Some(self.model.read(|snapshot| item.value(snapshot, 0)))
     }
 
     /// Applies the settings to in-memory state: the entry types that the audit log writes. Call it at startup and after
     /// every model change, which includes changes by other sites.
-    pub fn obey_configuration(&self) {
-        let off = self.model.read(|book| book.configured_text(EVENTS_OFF)).unwrap_or_default();
+    pub fn apply_settings(&self) {
+        let off = self.model.read(|snapshot| snapshot.configured_text(EVENTS_OFF)).unwrap_or_default();
         let off: BTreeSet<EventType> = words(&off).filter_map(EventType::parse).collect();
         if off != self.audit.sink().switched_off() {
             self.audit.sink().switch_off(off);
@@ -415,13 +418,13 @@ mod tests {
 
     use super::*;
 
-    fn book() -> ModelSnapshot {
+    fn snapshot() -> ModelSnapshot {
         let author = storage::meta::tests_author();
         ModelSnapshot::new(protocol::record::MeshId::of(&author.key()))
     }
 
     fn set(name: &str, value: Value) -> Result<BTreeMap<String, String>, String> {
-        decide(&book(), 30, &BTreeMap::from([(name.to_owned(), value)])).map_err(|error| error.to_string())
+        decide(&snapshot(), 30, &BTreeMap::from([(name.to_owned(), value)])).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -507,7 +510,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_judged(text in ".{0,80}", item in 0..ITEMS.len()) {
+        fn any_text_is_evaluated(text in ".{0,80}", item in 0..ITEMS.len()) {
             let _ = set(ITEMS[item].name, json!(text));
         }
     }

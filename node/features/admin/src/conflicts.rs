@@ -63,12 +63,12 @@ impl Fields {
     }
 }
 
-fn user_name(book: &ModelSnapshot, id: u32) -> String {
-    book.user_by_id(id).map_or_else(|| id.to_string(), |user| user.name.to_string())
+fn user_name(snapshot: &ModelSnapshot, id: u32) -> String {
+    snapshot.user_by_id(id).map_or_else(|| id.to_string(), |user| user.name.to_string())
 }
 
 /// Returns the fields of the kinds that users edit; none for other kinds.
-fn fields(book: &ModelSnapshot, topic: &Topic, value: &Value) -> Fields {
+fn fields(snapshot: &ModelSnapshot, topic: &Topic, value: &Value) -> Fields {
     let mut all = Fields::default();
     if let Value::Label(it) = value {
         all.text("name", Some(&it.name)).text("description", Some(&it.description)).text("colour", Some(&it.color));
@@ -76,21 +76,21 @@ fn fields(book: &ModelSnapshot, topic: &Topic, value: &Value) -> Fields {
         all.flag("administrator", it.administrator).flag("disabled", it.disabled);
         all.text("email", Some(&it.email)).text("real name", Some(&it.real_name)).text("comment", Some(&it.comment));
         all.hidden("password", &it.verifier.unwrap_or_default());
-        if let Some(outside) = &it.outside {
-            all.text("source", Some(book.source_label(outside.source)))
-                .text("id at the source", Some(&outside.subject));
-            all.flag("refused by the source", outside.refused.is_some());
-            all.each("group", book.outside_groups_of(it).map(|group| &group.name));
+        if let Some(external) = &it.outside {
+            all.text("source", Some(snapshot.source_label(external.source)))
+                .text("id at the source", Some(&external.subject));
+            all.flag("refused by the source", external.refused.is_some());
+            all.each("group", snapshot.external_groups_of(it).map(|group| &group.name));
         }
     } else if let Value::Particulars(it) = value {
         for name in TEXTS {
             all.text(name, it.texts.get(name));
         }
     } else if let Value::Group(it) = value {
-        all.each("member", it.members.iter().map(|id| user_name(book, *id)));
-        all.text("source", it.outside.map(|outside| book.source_label(outside.source)));
+        all.each("member", it.members.iter().map(|id| user_name(snapshot, *id)));
+        all.text("source", it.outside.map(|external| snapshot.source_label(external.source)));
     } else if let Value::Member(it) = value {
-        let custom = |id| book.role_by_id(id).map_or_else(|| id.to_string(), |role| role.name.to_string());
+        let custom = |id| snapshot.role_by_id(id).map_or_else(|| id.to_string(), |role| role.name.to_string());
         let roles: Vec<_> = it.roles.iter().map(|id| role_name(*id).map_or_else(|| custom(*id), Into::into)).collect();
         all.text("role", Some(roles.join(", ")));
     } else if let Value::Robot(it) = value {
@@ -150,7 +150,7 @@ impl Version {
 }
 
 /// Returns the name of a conflict's subject, and its project.
-pub(super) fn subject(book: &ModelSnapshot, topic: &Topic, versions: &[Version]) -> (String, Option<String>) {
+pub(super) fn subject(snapshot: &ModelSnapshot, topic: &Topic, versions: &[Version]) -> (String, Option<String>) {
     let own_name = versions.iter().filter_map(Version::value).find_map(|value| {
         if let Value::Label(it) = value {
             Some(it.name.clone())
@@ -164,8 +164,10 @@ pub(super) fn subject(book: &ModelSnapshot, topic: &Topic, versions: &[Version])
     });
     let member = |key: MemberKey| {
         let who = match key.entity {
-            Entity::User(id) => user_name(book, id),
-            Entity::Group(id) => book.group_by_id(id).map_or_else(|| id.to_string(), |group| group.name.to_string()),
+            Entity::User(id) => user_name(snapshot, id),
+            Entity::Group(id) => {
+                snapshot.group_by_id(id).map_or_else(|| id.to_string(), |group| group.name.to_string())
+            }
         };
         key.repositories.map_or_else(|| who.clone(), |pattern| format!("{who} ({pattern})"))
     };
@@ -177,13 +179,13 @@ pub(super) fn subject(book: &ModelSnapshot, topic: &Topic, versions: &[Version])
         }
         _ => None,
     };
-    let project = book.project_of(&topic.scope).filter(|_| topic.kind != RecordKind::PROJECT);
+    let project = snapshot.project_of(&topic.scope).filter(|_| topic.kind != RecordKind::PROJECT);
     (own_name.or(by_key).unwrap_or_else(|| called(topic)), project.map(|project| project.name.to_string()))
 }
 
 /// Returns each version's values for the fields in which the versions differ.
-pub(super) fn differences(book: &ModelSnapshot, topic: &Topic, versions: &[Version]) -> Vec<Vec<DifferingField>> {
-    let said: Vec<_> = versions.iter().map(|version| Some(fields(book, topic, version.value()?).0)).collect();
+pub(super) fn differences(snapshot: &ModelSnapshot, topic: &Topic, versions: &[Version]) -> Vec<Vec<DifferingField>> {
+    let said: Vec<_> = versions.iter().map(|version| Some(fields(snapshot, topic, version.value()?).0)).collect();
     let known = || said.iter().flatten();
     let names: BTreeSet<&String> = known().flat_map(BTreeMap::keys).collect();
     let differs = |name: &&String| known().zip(known().skip(1)).any(|(a, b)| a.get(*name) != b.get(*name));
@@ -209,11 +211,11 @@ fn cut(text: &str) -> String {
     text.chars().take(MAX_CHARS).chain(text.chars().nth(MAX_CHARS).map(|_| '…')).collect()
 }
 
-fn open_conflict(trust: &MeshTrust, book: &ModelSnapshot, conflict: &Conflict) -> OpenConflict {
+fn open_conflict(trust: &MeshTrust, snapshot: &ModelSnapshot, conflict: &Conflict) -> OpenConflict {
     let topic = &conflict.topic;
     let versions: Vec<_> = conflict.heads.iter().map(|head| Version::of(topic.kind, head)).collect();
-    let (subject, project) = subject(book, topic, &versions);
-    let heads = conflict.heads.iter().zip(differences(book, topic, &versions));
+    let (subject, project) = subject(snapshot, topic, &versions);
+    let heads = conflict.heads.iter().zip(differences(snapshot, topic, &versions));
     OpenConflict {
         kind: conflict.topic.kind.to_string(),
         what: called(&conflict.topic),
@@ -228,7 +230,10 @@ impl Admin {
     /// Lists unresolved conflicts.
     pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, InternalError> {
         let (conflicts, trust) = (self.store.meta().conflicts(MOST).await?, self.store.meta().trust());
-        Ok(conflicts.iter().map(|conflict| self.model.read(|book| open_conflict(&trust, book, conflict))).collect())
+        Ok(conflicts
+            .iter()
+            .map(|conflict| self.model.read(|snapshot| open_conflict(&trust, snapshot, conflict)))
+            .collect())
     }
 }
 
@@ -243,14 +248,17 @@ mod tests {
 
     /// The subject, and a line for each version. `None` is a delete.
     fn told(kind: RecordKind, key: &str, values: Vec<Option<Value>>) -> (String, Vec<String>) {
-        let book = ModelSnapshot::new(MeshId::of(&NodeKey([1; 32])));
-        let topic = Topic { scope: book.mesh_wide(), kind, key: RecordKey::named(key) };
+        let snapshot = ModelSnapshot::new(MeshId::of(&NodeKey([1; 32])));
+        let topic = Topic { scope: snapshot.mesh_wide(), kind, key: RecordKey::named(key) };
         let version = |value: Option<Value>| value.map_or(Version::Deleted, |it| Version::Exists(Box::new(it)));
         let versions: Vec<_> = values.into_iter().map(version).collect();
         let line = |fields: Vec<DifferingField>| {
             fields.iter().map(|it| format!("{}: {}", it.name, it.value)).collect::<Vec<_>>().join("; ")
         };
-        (subject(&book, &topic, &versions).0, differences(&book, &topic, &versions).into_iter().map(line).collect())
+        (
+            subject(&snapshot, &topic, &versions).0,
+            differences(&snapshot, &topic, &versions).into_iter().map(line).collect(),
+        )
     }
 
     #[test]

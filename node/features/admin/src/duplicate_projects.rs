@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::policy::{AdminPermit, still_administers};
+use auth::policy::{AdminPermit, recheck_admin_permit};
 use base::cost::Mutex;
 use model::{BUILT_IN, MERGE, Model, ModelError, ModelSnapshot, ProjectChange, ProjectEntry};
 use protocol::identity::NodeSecret;
@@ -48,7 +48,7 @@ type Pair = (ScopeId, ScopeId);
 #[derive(Debug)]
 pub(crate) struct DuplicateProjects {
     store: Arc<Store>,
-    directory: Arc<Model>,
+    model: Arc<Model>,
     site: Arc<Site>,
     secret: NodeSecret,
     clock: Arc<dyn Clock>,
@@ -61,12 +61,12 @@ impl DuplicateProjects {
     #[must_use]
     pub(crate) fn new(
         store: Arc<Store>,
-        directory: Arc<Model>,
+        model: Arc<Model>,
         site: Arc<Site>,
         secret: NodeSecret,
         clock: Arc<dyn Clock>,
     ) -> Arc<Self> {
-        Arc::new(Self { store, directory, site, secret, clock, waits: Mutex::default() })
+        Arc::new(Self { store, model, site, secret, clock, waits: Mutex::default() })
     }
 
     /// Merges duplicates for as long as it is polled.
@@ -74,7 +74,7 @@ impl DuplicateProjects {
         let mut seen: Option<(_, Arc<MeshTrust>)> = None;
         loop {
             // Records about projects and their members change the model; this site's rights follow from trust.
-            let (last, trust) = (self.directory.read(ModelSnapshot::last), self.store.meta().trust());
+            let (last, trust) = (self.model.read(ModelSnapshot::last), self.store.meta().trust());
             let is_same = seen.as_ref().is_some_and(|(seen, by)| *seen == last && Arc::ptr_eq(by, &trust));
             if !is_same && self.site.member().is_some() && !self.site.is_leaving() {
                 match self.look().await {
@@ -100,13 +100,14 @@ impl DuplicateProjects {
         let mut done = self.done().await?;
         let mut waits = BTreeMap::new();
         for (name, scope) in meta.scopes().await? {
-            let meant = self.directory.read(|book| book.project(&name).filter(|meant| meant.scope != scope).cloned());
+            let meant =
+                self.model.read(|snapshot| snapshot.project(&name).filter(|meant| meant.scope != scope).cloned());
             let Some(meant) = meant else { continue };
             if done.contains(&(scope, meant.scope)) {
                 continue;
             }
             let Some(later) = self.open(&scope).await? else { continue };
-            let why = self.directory.read(|book| withheld(book, &meant, &scope, &later));
+            let why = self.model.read(|snapshot| withheld(snapshot, &meant, &scope, &later));
             let why = why.map(|why| format!("{why}. To merge them: portolan project merge {name}"));
             if let Some(why) = why.or_else(|| self.shut(&meant)) {
                 if self.has_said(&scope).await? {
@@ -189,12 +190,13 @@ impl DuplicateProjects {
             let there: Vec<&StoredRecord> =
                 page.items.iter().take_while(|held| held.record.scope() == *scope).collect();
             let own: Vec<&StoredRecord> = there.iter().copied().filter(|held| held.record.author() == me).collect();
-            let immutable = self.directory.read(|book| projects::immutable_in(book, &meant.name));
-            let voice = ReplaySource { from: meta, into: meta, secret: &self.secret, now: self.clock.now(), immutable };
-            let said = voice.repeat(meant, &own, str::to_owned).await?;
+            let immutable = self.model.read(|snapshot| projects::immutable_in(snapshot, &meant.name));
+            let source =
+                ReplaySource { from: meta, into: meta, secret: &self.secret, now: self.clock.now(), immutable };
+            let said = source.repeat(meant, &own, str::to_owned).await?;
             count += said.len();
             if !said.is_empty() {
-                meta.take_in(said, self.store.due()).await?;
+                meta.ingest(said, self.store.due()).await?;
             }
             // Including records that were replayed before a crash.
             for (repository, digest) in own.iter().filter_map(|held| manifest_of(held)) {
@@ -205,7 +207,7 @@ impl DuplicateProjects {
                     request: "project made twice".into(),
                     via: ActorOrigin::default(),
                 };
-                meta.bring_over(AdoptManifest { repository, digest, from, due, act }).await?;
+                meta.adopt_manifest(AdoptManifest { repository, digest, from, due, act }).await?;
             }
             match there.last() {
                 Some(last) if page.more && there.len() == page.items.len() => after = RecordAt::of(last),
@@ -248,7 +250,7 @@ impl Admin {
         let change = ProjectChange { metadata, ..ProjectChange::default() };
         let act = self.audit.act(permit.actor(), request);
         let decide = |draft: &mut model::ModelTransaction<'_>| {
-            still_administers(draft.book, permit)?;
+            recheck_admin_permit(draft.snapshot, permit)?;
             draft.change_project(name, &change)
         };
         self.model.change(&act, decide).await
@@ -263,7 +265,7 @@ pub(super) fn is_merged(project: &ProjectEntry) -> bool {
 /// Returns the reason why the later project's images need approval to appear in the earlier; `None`: everybody who
 /// would see them there could already see them.
 fn withheld(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     meant: &ProjectEntry,
     later: &ScopeId,
     settings: &ProjectSettings,
@@ -276,25 +278,26 @@ fn withheld(
     }
     let pulls = |member: &Member| {
         let may = |role: &u32| {
-            let custom = || book.role_by_id(*role).is_some_and(|role| role.is.permissions.contains(PULL));
+            let custom = || snapshot.role_by_id(*role).is_some_and(|role| role.is.permissions.contains(PULL));
             *role <= BUILT_IN || custom()
         };
         member.roles.iter().all(may)
     };
     let could = |entity| {
-        let mut members = book.members(later);
+        let mut members = snapshot.members(later);
         members.any(|(key, member)| key.entity == entity && key.repositories.is_none() && pulls(member))
     };
-    has_others(book, &meant.scope, could)
+    has_others(snapshot, &meant.scope, could)
         .then_some("the earlier project has members or robots that could not see the later one")
 }
 
 /// Whether a project has robots of its own, or members other than the expected ones and system administrators.
-pub(super) fn has_others(book: &ModelSnapshot, scope: &ScopeId, expected: impl Fn(Entity) -> bool) -> bool {
+pub(super) fn has_others(snapshot: &ModelSnapshot, scope: &ScopeId, expected: impl Fn(Entity) -> bool) -> bool {
     let administers = |entity| match entity {
-        Entity::User(id) => book.user_by_id(id).is_some_and(|user| user.is.administrator),
+        Entity::User(id) => snapshot.user_by_id(id).is_some_and(|user| user.is.administrator),
         Entity::Group(_) => false,
     };
     let is_other = |entity| !expected(entity) && !administers(entity);
-    book.members(scope).any(|(key, _)| is_other(key.entity)) || book.robots().any(|robot| robot.scope == Some(*scope))
+    snapshot.members(scope).any(|(key, _)| is_other(key.entity))
+        || snapshot.robots().any(|robot| robot.scope == Some(*scope))
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::membership::{AffectedItem, RemovalPreview};
-use base::workers::breathe;
+use base::workers::yield_now;
 use protocol::delete_hold::ForwardingSite;
 use protocol::identity::NodeKey;
 use protocol::record::value::{TagMode, TagValue, Value};
@@ -65,7 +65,7 @@ impl CompromisedSites {
 #[derive(Default)]
 pub(super) struct UndoProgress {
     trust: Option<Arc<MeshTrust>>,
-    thefts: CompromisedSites,
+    compromised: CompromisedSites,
     read_to: u64,
     topics: BTreeSet<Topic>,
 }
@@ -81,7 +81,7 @@ struct Reversal {
 
 impl Admin {
     /// Undoes forwarded changes as revocations arrive, for as long as it is polled.
-    pub async fn follow_thefts(&self) {
+    pub async fn follow_compromised_sites(&self) {
         let (mut commits, mut progress) = (self.store.meta().commits(), UndoProgress::default());
         loop {
             if let Err(error) = self.undo_forwarded(&mut progress).await {
@@ -90,7 +90,7 @@ impl Admin {
                 self.clock.sleep(RETRY).await;
                 continue;
             }
-            if !progress.thefts.0.is_empty() {
+            if !progress.compromised.0.is_empty() {
                 self.clock.sleep(PAUSE).await;
             }
             if commits.changed().await.is_err() {
@@ -102,14 +102,14 @@ impl Admin {
     /// Adds the changes that this site and others would undo to a preview.
     pub(super) async fn preview_forwarded(&self, site: &str, preview: &mut RemovalPreview) -> Result<(), MetaError> {
         let Some((node, since)) = self.site.key_of(site).zip(preview.since) else { return Ok(()) };
-        let mut thefts = CompromisedSites::of(&self.store.meta().trust());
-        thefts.0.insert(node, Timestamp(since));
-        for topic in self.marked_topics(&thefts, 0).await?.0 {
+        let mut compromised = CompromisedSites::of(&self.store.meta().trust());
+        compromised.0.insert(node, Timestamp(since));
+        for topic in self.marked_topics(&compromised, 0).await?.0 {
             let (kind, name) = match topic.key.as_manifest().filter(|_| topic.kind == RecordKind::MANIFEST) {
                 Some((repository, _)) => ("image", repository.to_string()),
                 None => ("tag", called(&topic)),
             };
-            for Reversal { head, digest, .. } in self.reversals(&topic, &thefts).await? {
+            for Reversal { head, digest, .. } in self.reversals(&topic, &compromised).await? {
                 for (list, digest) in [(&mut preview.goes, named_digest(&head)), (&mut preview.returns, digest)] {
                     let Some(digest) = digest else { continue };
                     let item = AffectedItem { kind: kind.into(), name: name.clone(), digest: Some(digest.to_string()) };
@@ -129,18 +129,18 @@ impl Admin {
         let meta = self.store.meta();
         let (trust, mut topics) = (meta.trust(), BTreeSet::new());
         if !progress.trust.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, &trust)) {
-            let thefts = CompromisedSites::of(&trust);
-            if thefts != progress.thefts {
-                (progress.thefts, progress.read_to) = (thefts, 0);
+            let compromised = CompromisedSites::of(&trust);
+            if compromised != progress.compromised {
+                (progress.compromised, progress.read_to) = (compromised, 0);
             }
             // A revocation's lists, or the right to delete, may have arrived.
             topics.clone_from(&progress.topics);
             progress.trust = Some(Arc::clone(&trust));
         }
-        if (progress.thefts.0.is_empty() && topics.is_empty()) || trust.lasting(&meta.author()).is_none() {
+        if (progress.compromised.0.is_empty() && topics.is_empty()) || trust.lasting(&meta.author()).is_none() {
             return Ok(());
         }
-        let (fresh, read_to) = self.marked_topics(&progress.thefts, progress.read_to).await?;
+        let (fresh, read_to) = self.marked_topics(&progress.compromised, progress.read_to).await?;
         progress.read_to = read_to;
         progress.topics.extend(fresh.iter().cloned());
         topics.extend(fresh);
@@ -148,14 +148,14 @@ impl Admin {
         // A tag needs its manifest.
         topics.sort_by_key(|topic| topic.kind == RecordKind::TAG);
         for topic in topics {
-            for Reversal { head, value, is_for_this_site, .. } in self.reversals(&topic, &progress.thefts).await? {
+            for Reversal { head, value, is_for_this_site, .. } in self.reversals(&topic, &progress.compromised).await? {
                 if !is_for_this_site {
                     continue;
                 }
                 let (name, via) = (called(&topic), ActorOrigin::default());
                 let act =
                     AuditContext { actor: UNDO_ACTOR.into(), at: self.clock.now(), request: "revocation".into(), via };
-                match meta.restate(topic.clone(), value, vec![head.record.id()], self.store.due(), act).await {
+                match meta.rewrite_record(topic.clone(), value, vec![head.record.id()], self.store.due(), act).await {
                     Ok(Some(_)) => tracing::info!(name, "a tag or image was put back after a revocation"),
                     Ok(None) => {}
                     Err(MetaError::Content(why)) => {
@@ -164,13 +164,17 @@ impl Admin {
                     Err(error) => return Err(error),
                 }
             }
-            breathe().await;
+            yield_now().await;
         }
         Ok(())
     }
 
     /// Returns the topics of the marked records that arrived after a sequence number, and the last sequence number.
-    async fn marked_topics(&self, thefts: &CompromisedSites, from: u64) -> Result<(BTreeSet<Topic>, u64), MetaError> {
+    async fn marked_topics(
+        &self,
+        compromised: &CompromisedSites,
+        from: u64,
+    ) -> Result<(BTreeSet<Topic>, u64), MetaError> {
         let (mut topics, mut after) = (BTreeSet::new(), from);
         loop {
             let (page, last) = self.store.meta().kept(after, PAGE).await?;
@@ -179,38 +183,38 @@ impl Admin {
             }
             for stored in &page {
                 // A new reversal must not cause another one.
-                if thefts.requested(stored) || (from == 0 && is_undo(stored)) {
+                if compromised.requested(stored) || (from == 0 && is_undo(stored)) {
                     topics.extend(Topic::of(&stored.record));
                 }
             }
             after = last;
-            breathe().await;
+            yield_now().await;
         }
     }
 
     /// The marked heads of a topic that differ from the last honest version.
-    async fn reversals(&self, topic: &Topic, thefts: &CompromisedSites) -> Result<Vec<Reversal>, MetaError> {
+    async fn reversals(&self, topic: &Topic, compromised: &CompromisedSites) -> Result<Vec<Reversal>, MetaError> {
         let (meta, mut found) = (self.store.meta(), Vec::new());
         let name = match topic.kind {
             RecordKind::TAG => topic.key.as_tag().map(|(repository, _)| repository.project()),
             RecordKind::MANIFEST => topic.key.as_manifest().map(|(repository, _)| repository.project()),
             _ => None,
         };
-        let mode = self.model.read(|book| {
-            let project = book.project(name.as_ref()?).filter(|project| project.scope == topic.scope)?;
+        let mode = self.model.read(|snapshot| {
+            let project = snapshot.project(name.as_ref()?).filter(|project| project.scope == topic.scope)?;
             Some((project.settings.mode.clone(), project.settings.epoch))
         });
         let Some((mode, epoch)) = mode else { return Ok(found) };
         let (trust, heads) = (meta.trust(), meta.heads(topic).await?);
         let is_skipped = |stored: &StoredRecord| {
             is_undo(stored)
-                || thefts.requested(stored)
+                || compromised.requested(stored)
                 || trust.ruling(&stored.record) == Some(false)
-                || thefts.at(stored).any(|node| *node == stored.record.author())
+                || compromised.at(stored).any(|node| *node == stored.record.author())
         };
         let has_honest_head = heads.iter().any(|head| !is_skipped(head));
         for head in heads {
-            let before = match (has_honest_head, thefts.requested(&head), is_undo(&head)) {
+            let before = match (has_honest_head, compromised.requested(&head), is_undo(&head)) {
                 // A delete of this head alone lets the honest one count.
                 (true, true, _) => None,
                 (false, true, _) | (false, _, true) => self.version_before(head.record.id(), &is_skipped).await?,

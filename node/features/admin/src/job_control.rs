@@ -43,7 +43,7 @@ impl Admin {
         }
         jobs.check_names(&job.kind, &job.parameters)?;
         let job = jobs.start(job, act).await?;
-        self.audit.note_job(permit.actor(), request, &job, json!({ "action": "run", "parameters": job.parameters }));
+        self.audit.log_job(permit.actor(), request, &job, json!({ "action": "run", "parameters": job.parameters }));
         Ok(job)
     }
 
@@ -58,7 +58,7 @@ impl Admin {
     pub(crate) async fn stop_job_as(&self, actor: &Actor, id: &str, request: &Arc<str>) -> Result<JobInfo, JobError> {
         let job = self.jobs.get(id)?;
         if !job.state.has_ended() && !job.stop_requested {
-            self.audit.note_job(actor, request, &job, json!({ "action": "stop" }));
+            self.audit.log_job(actor, request, &job, json!({ "action": "stop" }));
         }
         self.jobs.stop(id, &actor.name).await
     }
@@ -68,7 +68,7 @@ impl Admin {
         let earlier = self.jobs(permit).get(id)?;
         MaintenanceOrder::Run(&earlier.kind, &earlier.parameters).check(permit)?;
         let job = self.jobs(permit).retry(id, self.audit.act(permit.actor(), request)).await?;
-        self.audit.note_job(permit.actor(), request, &job, json!({ "action": "retry", "parameters": job.parameters }));
+        self.audit.log_job(permit.actor(), request, &job, json!({ "action": "retry", "parameters": job.parameters }));
         Ok(job)
     }
 
@@ -100,7 +100,7 @@ impl Admin {
         let after = jobs.schedule(kind)?;
         let shown = |schedule: &JobSchedule| Some(json!({ "when": schedule.when, "parameters": schedule.parameters }));
         let told = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job_schedule/{kind}"));
-        self.audit.note(permit.actor(), request, AuditEvent { before: shown(&before), after: shown(&after), ..told });
+        self.audit.record(permit.actor(), request, AuditEvent { before: shown(&before), after: shown(&after), ..told });
         Ok(after)
     }
 }

@@ -114,7 +114,7 @@ impl Admin {
             }
         }
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, resource);
-        self.audit.note(permit.actor(), request, AuditEvent { after: Some(json!({ "action": action })), ..event });
+        self.audit.record(permit.actor(), request, AuditEvent { after: Some(json!({ "action": action })), ..event });
         Ok(())
     }
 

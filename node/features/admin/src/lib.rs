@@ -100,7 +100,7 @@ pub struct Admin {
     scope: TaskScope,
     snapshots: Snapshots,
     migration: Option<Arc<Migration>>,
-    twins: Arc<DuplicateProjects>,
+    duplicates: Arc<DuplicateProjects>,
     live: Arc<live::LiveState>,
     /// The wall-clock and the monotonic time of the start.
     started: (Timestamp, Duration),
@@ -135,7 +135,7 @@ impl Admin {
             scope: node.scope.clone(),
             snapshots: parts.snapshots,
             migration: parts.migration,
-            twins: DuplicateProjects::new(
+            duplicates: DuplicateProjects::new(
                 Arc::clone(&node.store),
                 Arc::clone(&node.model),
                 Arc::clone(&node.site),
@@ -155,8 +155,8 @@ impl Admin {
         if let Some(migration) = &self.migration {
             node.worker("what was before this node joined", migration, Migration::follow);
         }
-        node.worker("projects that were made twice", &self.twins, DuplicateProjects::follow);
-        node.worker("changes requested by stolen sites", self, async |this| this.follow_thefts().await);
+        node.worker("projects that were made twice", &self.duplicates, DuplicateProjects::follow);
+        node.worker("changes requested by stolen sites", self, async |this| this.follow_compromised_sites().await);
         node.worker("series", self, async |this| this.keep_series(&this.metrics).await);
     }
 }

@@ -18,10 +18,10 @@ pub(super) struct LiveState {
 
 impl Admin {
     /// The state of this site, as far as the caller may know it. The caller's own fields are left empty.
-    pub async fn site_for_session(&self, sight: &auth::policy::Visibility) -> CallerSession {
+    pub async fn site_for_session(&self, visibility: &auth::policy::Visibility) -> CallerSession {
         let public =
             CallerSession { read_only: self.refuses_changes(), now: self.clock.now().0, ..CallerSession::default() };
-        if sight.holder() == auth::PrincipalKind::Anonymous {
+        if visibility.holder() == auth::PrincipalKind::Anonymous {
             return public;
         }
         CallerSession {

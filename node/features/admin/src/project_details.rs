@@ -35,28 +35,28 @@ impl Admin {
     /// Returns information about a project beyond its settings.
     pub async fn about_project(
         &self,
-        sight: &Visibility,
+        visibility: &Visibility,
         project: &ProjectEntry,
     ) -> Result<ProjectDetails, InternalError> {
-        let repositories = self.artifacts.count_repositories(sight, project).await?;
-        Ok(self.model.read(|book| ProjectDetails {
-            owner: book.owner_of(project).map(|owner| owner.is.id),
-            roles: match sight.holder() {
-                PrincipalKind::User(id) => auth::policy::roles::roles_of(book, &project.scope, id),
+        let repositories = self.artifacts.count_repositories(visibility, project).await?;
+        Ok(self.model.read(|snapshot| ProjectDetails {
+            owner: snapshot.owner_of(project).map(|owner| owner.is.id),
+            roles: match visibility.holder() {
+                PrincipalKind::User(id) => auth::policy::roles::roles_of(snapshot, &project.scope, id),
                 PrincipalKind::Anonymous | PrincipalKind::Robot(_) | PrincipalKind::Operator => Vec::new(),
             },
             repositories,
             upstreams: ProxySettings::upstreams_of(&project.settings)
                 .into_iter()
-                .filter_map(|id| Some((id, book.upstreams().get(id)?.name.clone())))
+                .filter_map(|id| Some((id, snapshot.upstreams().get(id)?.name.clone())))
                 .collect(),
-            is_seen_whole: sight.sees_whole(book, project),
-            is_for_account: sight.holder() != PrincipalKind::Anonymous,
-            has_retention: lifecycle::has_policy(book, project),
-            is_gated: project.proxied.is_some() && gates::enforces_gates(book, project),
+            is_seen_whole: visibility.sees_whole(snapshot, project),
+            is_for_account: visibility.holder() != PrincipalKind::Anonymous,
+            has_retention: lifecycle::has_policy(snapshot, project),
+            is_gated: project.proxied.is_some() && gates::enforces_gates(snapshot, project),
             mirror_of: ProxySettings::upstreams_of(&project.settings)
                 .first()
-                .and_then(|id| book.upstreams().get(*id))
+                .and_then(|id| snapshot.upstreams().get(*id))
                 .filter(|upstream| upstream.open && project.settings.public)
                 .map(|upstream| upstream.url.clone()),
         }))

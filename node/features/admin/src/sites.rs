@@ -37,7 +37,7 @@ impl Admin {
     ) -> Result<String, MeshError> {
         let (site, terms) = audited(&invite);
         let token = self.site.invite(invite).await?;
-        self.audit.note_site(permit, &site, terms, request);
+        self.audit.log_site_change(permit, &site, terms, request);
         Ok(token.to_string())
     }
 
@@ -67,7 +67,7 @@ impl Admin {
         let entries: Vec<_> = invites.iter().map(audited).collect();
         let tokens = self.site.invite_all(invites).await?;
         for (site, terms) in entries {
-            self.audit.note_site(permit, &site, terms, request);
+            self.audit.log_site_change(permit, &site, terms, request);
         }
         Ok(tokens.into_iter().map(|(site, token)| (site, token.to_string())).collect())
     }
@@ -84,7 +84,7 @@ impl Admin {
             json!({ "enrolment_key": { "projects": enrol.projects, "may_delete": enrol.may_delete } }),
         );
         let token = self.site.enrol(enrol).await?;
-        self.audit.note_site(permit, &name, terms, request);
+        self.audit.log_site_change(permit, &name, terms, request);
         Ok(token.to_string())
     }
 
@@ -103,21 +103,21 @@ impl Admin {
         request: &Arc<str>,
     ) -> Result<String, MeshError> {
         let site = self.site.approve(machine, site, labels).await?;
-        self.audit.note_site(permit, &site, json!({ "approved": machine }), request);
+        self.audit.log_site_change(permit, &site, json!({ "approved": machine }), request);
         Ok(site)
     }
 
     /// Denies a machine's join request.
     pub async fn deny(&self, permit: &AdminPermit, machine: &str, request: &Arc<str>) -> Result<(), MeshError> {
         self.site.deny(machine).await?;
-        self.audit.note_site(permit, machine, json!({ "denied": true }), request);
+        self.audit.log_site_change(permit, machine, json!({ "denied": true }), request);
         Ok(())
     }
 
     /// Withdraws an invitation or an enrolment key.
     pub async fn withdraw(&self, permit: &AdminPermit, name: &str, request: &Arc<str>) -> Result<(), MeshError> {
         self.site.withdraw(name).await?;
-        self.audit.note_site(permit, name, json!({ "withdrawn": true }), request);
+        self.audit.log_site_change(permit, name, json!({ "withdrawn": true }), request);
         Ok(())
     }
 
@@ -130,27 +130,27 @@ impl Admin {
         request: &Arc<str>,
     ) -> Result<RemovedSite, MeshError> {
         let ended = self.site.end(site, ending, self.audit.act(permit.actor(), request)).await?;
-        self.artifacts.hear_of_accounts().await;
+        self.artifacts.refresh_accounts().await;
         Box::pin(self.undo_forwarded(&mut UndoProgress::default())).await?;
         let had = self.scopes_of(&ended.node);
         let trust = self.store.meta().trust();
         let was_authority = self.site.key_of(&ended.node).is_some_and(|node| trust.may_admit(&node));
         let rotate = match ending {
             SiteEndReason::Retired => SecretsToRotate::default(),
-            SiteEndReason::Compromised { .. } => self.model.read(|book| to_rotate(book, &had, was_authority)),
+            SiteEndReason::Compromised { .. } => self.model.read(|snapshot| to_rotate(snapshot, &had, was_authority)),
         };
         Ok(RemovedSite { rotate, ..ended })
     }
 
     /// Previews the revocation of a compromised site. Changes nothing.
-    pub async fn outlook(
+    pub async fn revocation_preview(
         &self,
         _permit: &AdminPermit,
         site: &str,
         since: Option<Timestamp>,
         signer: VerdictSigner,
     ) -> Result<RemovalPreview, MeshError> {
-        let mut preview = self.site.outlook(site, since, signer).await?;
+        let mut preview = self.site.revocation_preview(site, since, signer).await?;
         Box::pin(self.preview_forwarded(site, &mut preview)).await?;
         Ok(preview)
     }
@@ -160,8 +160,8 @@ impl Admin {
         let Some(node) = self.site.key_of(site) else { return BTreeSet::new() };
         let trust = self.store.meta().trust();
         let grants: Vec<_> = trust.grants_of(&node).collect();
-        self.model.read(|book| {
-            let held = book.projects().filter(|project| {
+        self.model.read(|snapshot| {
+            let held = snapshot.projects().filter(|project| {
                 grants.iter().any(|grant| trust.allows(grant, GrantAction::Hold, &project.scope, Some(&project.name)))
             });
             held.map(|project| project.scope).collect()
@@ -200,14 +200,14 @@ impl Admin {
     }
 
     /// Ingests the root's signed statements. Returns their descriptions.
-    pub async fn hear_root(
+    pub async fn receive_root(
         &self,
         permit: &AdminPermit,
         signed: SignedRootStatements,
         request: &Arc<str>,
     ) -> Result<Vec<String>, MeshError> {
-        let said = self.site.hear_root(signed).await?;
-        self.audit.note_site(permit, "root", json!({ "said": said }), request);
+        let said = self.site.receive_root(signed).await?;
+        self.audit.log_site_change(permit, "root", json!({ "said": said }), request);
         Ok(said)
     }
 
@@ -223,7 +223,7 @@ impl Admin {
         self.placement.allow_departure(self.placement.departing_node(Some(site))?, force).await?;
         let removed = Box::pin(self.end_site(permit, site, SiteEndReason::Retired, request)).await?;
         if force {
-            self.audit.note_site(permit, site, json!({ "forced": true }), request);
+            self.audit.log_site_change(permit, site, json!({ "forced": true }), request);
         }
         Ok(removed)
     }
@@ -236,22 +236,22 @@ fn audited(invite: &SiteToInvite) -> (String, serde_json::Value) {
 }
 
 /// Lists the accounts whose secrets a site with these projects may know.
-fn to_rotate(book: &ModelSnapshot, had: &BTreeSet<ScopeId>, was_authority: bool) -> SecretsToRotate {
-    let robots = book.robots().filter(|robot| robot.scope.is_none_or(|scope| had.contains(&scope)));
+fn to_rotate(snapshot: &ModelSnapshot, had: &BTreeSet<ScopeId>, was_authority: bool) -> SecretsToRotate {
+    let robots = snapshot.robots().filter(|robot| robot.scope.is_none_or(|scope| had.contains(&scope)));
     let members: BTreeSet<u32> = had
         .iter()
-        .flat_map(|scope| book.members(scope))
+        .flat_map(|scope| snapshot.members(scope))
         .flat_map(|(key, _)| match key.entity {
             Entity::User(id) => vec![id],
-            Entity::Group(id) => book.members_of_groups(&[id].into()).into_iter().collect(),
+            Entity::Group(id) => snapshot.members_of_groups(&[id].into()).into_iter().collect(),
         })
         .collect();
     // An authority holds every password verifier. Any site may hold those of users with a list of sites to log in at.
-    let people = book.users().filter(|user| {
-        was_authority || user.is.administrator || members.contains(&user.is.id) || book.login_at(user).is_some()
+    let users = snapshot.users().filter(|user| {
+        was_authority || user.is.administrator || members.contains(&user.is.id) || snapshot.login_at(user).is_some()
     });
     SecretsToRotate {
-        robots: robots.take(MAX_NAMED).map(|robot| full_name(book, robot)).collect(),
-        people: people.take(MAX_NAMED).map(|user| user.name.to_string()).collect(),
+        robots: robots.take(MAX_NAMED).map(|robot| full_name(snapshot, robot)).collect(),
+        people: users.take(MAX_NAMED).map(|user| user.name.to_string()).collect(),
     }
 }

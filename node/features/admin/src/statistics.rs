@@ -2,7 +2,7 @@
 
 use api_types::node::DiskStatus;
 use auth::policy::{SystemPermit, Visibility};
-use base::workers::breathe;
+use base::workers::yield_now;
 use storage::error::InternalError;
 
 use crate::Admin;
@@ -24,18 +24,18 @@ pub struct Statistics {
 
 impl Admin {
     /// Returns the totals of the visible content.
-    pub async fn statistics(&self, sight: &Visibility) -> Result<Statistics, InternalError> {
+    pub async fn statistics(&self, visibility: &Visibility) -> Result<Statistics, InternalError> {
         let mut found = Statistics::default();
-        for project in self.projects.seen_projects(sight, |_, _| true) {
+        for project in self.projects.seen_projects(visibility, |_, _| true) {
             let (projects, repositories) = match project.settings.public {
                 true => (&mut found.public_projects, &mut found.public_repositories),
                 false => (&mut found.private_projects, &mut found.private_repositories),
             };
             *projects += 1;
-            *repositories += self.artifacts.count_repositories(sight, &project).await?;
-            breathe().await;
+            *repositories += self.artifacts.count_repositories(visibility, &project).await?;
+            yield_now().await;
         }
-        if self.model.read(|book| sight.sees_all(book)) {
+        if self.model.read(|snapshot| visibility.sees_all(snapshot)) {
             found.bytes = self.store.meta().counts().await?.bytes;
         }
         Ok(found)

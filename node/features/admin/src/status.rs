@@ -62,7 +62,7 @@ impl Admin {
     pub async fn status(&self, _permit: &AdminPermit) -> Result<Status, InternalError> {
         let contested = self.model.read(model::ModelSnapshot::contested);
         let contested_ids = contested.iter().map(ToString::to_string).collect();
-        let (shown, made_twice) = (self.site.shown().await, self.twins.waiting());
+        let (shown, made_twice) = (self.site.shown().await, self.duplicates.waiting());
         let taken_out = site::taken_out(&shown);
         let other_sites = if taken_out.is_none() { shown.notes } else { Vec::new() };
         let out_of_mesh = self.site.kept_out().or(taken_out);
@@ -96,25 +96,25 @@ mod tests {
         let mut status = healthy();
         status.contested_ids = vec!["project 9: secret, plan".into()];
         status.made_twice = vec!["secret was made twice".into()];
-        assert_eq!(status.ailment(), None);
+        assert_eq!(status.problem(), None);
         let failed = "blobs/sha256/ab/abcd: input/output error";
         status.gc = Some(LastRun { ended: Timestamp(0), outcome: Err(failed.into()) });
-        assert_eq!(status.ailment().unwrap(), "the last garbage collection failed");
+        assert_eq!(status.problem().unwrap(), "the last garbage collection failed");
         status.scrub = Some(LastRun { ended: Timestamp(0), outcome: Err(failed.into()) });
-        assert_eq!(status.ailment().unwrap(), "the last scrub failed");
+        assert_eq!(status.problem().unwrap(), "the last scrub failed");
         let found = ScrubReport { quarantined: 2, missing: 1, ..ScrubReport::default() };
         status.scrub = Some(LastRun { ended: Timestamp(0), outcome: Ok(found) });
-        for (damaged, ailment) in [
+        for (damaged, problem) in [
             (Some(0), "the last garbage collection failed"),
             (Some(1), "the last checks found 1 blob damaged or missing"),
             (None, "the last checks found 3 blobs damaged or missing"),
         ] {
             status.damaged_blobs = damaged;
-            assert_eq!(status.ailment().unwrap(), ailment);
+            assert_eq!(status.problem().unwrap(), problem);
         }
         status.disk.refusing_uploads = Some("97% used".into());
-        assert_eq!(status.ailment().unwrap(), "refuses uploads: 97% used");
+        assert_eq!(status.problem().unwrap(), "refuses uploads: 97% used");
         status.read_only = Some("sync failed".into());
-        assert_eq!(status.ailment().unwrap(), "read-only: sync failed");
+        assert_eq!(status.problem().unwrap(), "read-only: sync failed");
     }
 }

@@ -3,7 +3,7 @@
 //! It has no records, so its ids derive from names and digests instead of a counter.
 
 use auth::policy::VisibleRepositories;
-use base::workers::breathe;
+use base::workers::yield_now;
 use cache::Image;
 use content::{ArtifactError, MAX_LOOKED, ManifestError};
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
@@ -72,17 +72,17 @@ pub(super) fn tags(image: &Image) -> impl Iterator<Item = TagView> + '_ {
 impl Artifacts {
     /// Rejects writes to a repository of a proxy project.
     pub(super) fn is_own(&self, repository: &RepositoryName) -> Result<(), ArtifactError> {
-        if self.content.stands_for_others(&repository.project()) { Err(ArtifactError::OfAnother) } else { Ok(()) }
+        if self.content.is_proxy_project(&repository.project()) { Err(ArtifactError::OfAnother) } else { Ok(()) }
     }
 
     /// Returns a repository's cached images; none unless it is in a proxy project.
     pub fn images(&self, name: &RepositoryName) -> Vec<Image> {
-        if self.content.stands_for_others(&name.project()) { self.cache.images(name) } else { Vec::new() }
+        if self.content.is_proxy_project(&name.project()) { self.cache.images(name) } else { Vec::new() }
     }
 
     /// Returns a repository's view, including its cached content.
     pub(super) fn with_cached(&self, name: &RepositoryName, own: Option<RepositoryView>) -> Option<RepositoryView> {
-        if !self.content.stands_for_others(&name.project()) {
+        if !self.content.is_proxy_project(&name.project()) {
             return own;
         }
         let images = self.cache.images(name);
@@ -106,7 +106,7 @@ impl Artifacts {
         asked: &RepositoryQuery,
         slice: ListingRange,
     ) -> Result<Option<CountedPage<RepositoryView>>, InternalError> {
-        if !self.content.stands_for_others(project) {
+        if !self.content.is_proxy_project(project) {
             return Ok(None);
         }
         let mut names = self.cache.repositories(project);
@@ -134,7 +134,7 @@ impl Artifacts {
             let page = self.store.meta().repositories(Page { after, limit: NAMES_AT_ONCE }).await?;
             after = page.items.last().map(ToString::to_string).filter(|last| page.more && last.starts_with(&below));
             names.extend(page.items.into_iter().filter(|name| name.as_str().starts_with(&below)));
-            breathe().await;
+            yield_now().await;
         }
         Ok(names)
     }
@@ -145,7 +145,7 @@ impl Artifacts {
         name: &RepositoryName,
         image: &Image,
     ) -> Result<Option<ArtifactView>, ArtifactError> {
-        breathe().await;
+        yield_now().await;
         let shown = self.cache.shown(name, &image.digest).await.map_err(ManifestError::from)?;
         Ok(shown.map(|shown| ArtifactView {
             id: number(&image.digest.to_string()),
@@ -227,7 +227,7 @@ async fn repository_page<F: Future<Output = Result<Option<RepositoryView>, Inter
 ) -> Result<CountedPage<RepositoryView>, InternalError> {
     let mut found = Vec::new();
     for name in names {
-        breathe().await;
+        yield_now().await;
         if !is_wanted(&name) {
             continue;
         }
@@ -246,7 +246,7 @@ async fn repository_page<F: Future<Output = Result<Option<RepositoryView>, Inter
     let (CountedPage { items: shown, total }, mut items) = (page(found, slice), Vec::new());
     for (_, name) in shown {
         items.extend(read(name).await?);
-        breathe().await;
+        yield_now().await;
     }
     Ok(CountedPage { items, total })
 }

@@ -148,7 +148,7 @@ impl Artifacts {
                 Step::Look(digest) if seen.insert(digest) => digest,
                 Step::Look(_) => continue,
             };
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
             if seen.len() > MAX_COPIED {
                 return Err(ArtifactError::TooMany { what: "manifests", most: MAX_COPIED });
             }

@@ -422,11 +422,11 @@ mod tests {
 
     #[test]
     fn an_answer_reads_no_more_than_it_has_room_for() {
-        let mut room = ReadBudget::default();
-        assert!(room.takes(MAX_READ) && !room.takes(1) && room.takes(0));
-        room.has_tags(MAX_TAGS.0 - 1);
-        assert_eq!(room.tags(), MAX_TAGS.1);
-        assert_eq!((0..MAX_CHILDREN + 5).filter(|_| room.takes_child()).count(), MAX_CHILDREN);
+        let mut budget = ReadBudget::default();
+        assert!(budget.takes(MAX_READ) && !budget.takes(1) && budget.takes(0));
+        budget.has_tags(MAX_TAGS.0 - 1);
+        assert_eq!(budget.tags(), MAX_TAGS.1);
+        assert_eq!((0..MAX_CHILDREN + 5).filter(|_| budget.takes_child()).count(), MAX_CHILDREN);
     }
 
     proptest! {

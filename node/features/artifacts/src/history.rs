@@ -101,7 +101,7 @@ pub fn history_entry(trust: &MeshTrust, held: &StoredRecord) -> HistoryEntry {
         record: record.id().to_string(),
         site: body.and_then(|body| trust.grant(&body.grant)).map(|grant| grant.site.clone()).unwrap_or_default(),
         via,
-        void: trust.judge(record, None, None).is_err(),
+        void: trust.evaluate(record, None, None).is_err(),
         differences: Vec::new(),
     }
 }
@@ -193,7 +193,7 @@ impl Artifacts {
         let (act, due) = (self.audit.act(permit.actor(), request), self.store.due());
         match self.store.meta().choose_head(ChooseHead { record, due, act }).await? {
             ChooseHeadOutcome::Done => {
-                self.hear_of_accounts().await;
+                self.refresh_accounts().await;
                 Ok(())
             }
             ChooseHeadOutcome::Unknown => Err(RecordsError::Unknown),
@@ -203,7 +203,7 @@ impl Artifacts {
     }
 
     /// Refreshes the model, so that accounts reflect a decision before the caller gets the response.
-    pub async fn hear_of_accounts(&self) {
+    pub async fn refresh_accounts(&self) {
         if let Err(error) = self.model.refresh().await {
             tracing::warn!(%error, "account changes can't be read yet");
         }

@@ -80,12 +80,12 @@ impl GovernedResource for LabelKind {
 
     fn check(context: &ItemContext<'_>, old: Option<&Label>, new: &Label) -> Result<(), ModelError> {
         let needed =
-            old.filter(|old| old.name != new.name).and_then(|old| why_needed(context.book, context.scope, old));
+            old.filter(|old| old.name != new.name).and_then(|old| why_needed(context.snapshot, context.scope, old));
         needed.map_or(Ok(()), |why| Err(ModelError::InUse(why)))
     }
 
-    fn in_use(book: &ModelSnapshot, label: &Label) -> Option<String> {
-        why_needed(book, book.items().scopes_of(RecordKind::LABEL, label.id).next()?, label)
+    fn in_use(snapshot: &ModelSnapshot, label: &Label) -> Option<String> {
+        why_needed(snapshot, snapshot.items().scopes_of(RecordKind::LABEL, label.id).next()?, label)
     }
 
     async fn show(_: &Artifacts, label: &Label, project: Option<u32>) -> Result<Self::Answer, ModelError> {
@@ -116,8 +116,8 @@ impl GovernedResource for LabelKind {
     ) -> Result<(), ModelError> {
         let act = artifacts.audit.act(permit.actor(), request);
         let batch = |draft: &mut ModelTransaction<'_>| {
-            permit.recheck(draft.book)?;
-            Self::in_use(draft.book, label).map_or(Ok(()), |why| Err(ModelError::InUse(why)))?;
+            permit.recheck(draft.snapshot)?;
+            Self::in_use(draft.snapshot, label).map_or(Ok(()), |why| Err(ModelError::InUse(why)))?;
             Ok::<_, ModelError>(draft.forget_places_of(label.id, BATCH))
         };
         while artifacts.model.change(&act, batch).await? > 0 {}
@@ -127,17 +127,17 @@ impl GovernedResource for LabelKind {
 
 /// Returns the reason a label must keep its name. Rules select by name: without the label, or with another one under
 /// that name, they would send, drop or delete the images that have it.
-fn why_needed(book: &ModelSnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
+fn why_needed(snapshot: &ModelSnapshot, scope: Option<ScopeId>, label: &Label) -> Option<String> {
     let name = &label.name;
     let in_scope = |scope: Option<ScopeId>| {
-        let retains = RetentionRule::all(book, scope).iter().any(|rule| rule.labels.contains(name));
-        let places = || book.placement_rules().in_scope(scope).any(|rule| rule.policy().labels.contains(name));
+        let retains = RetentionRule::all(snapshot, scope).iter().any(|rule| rule.labels.contains(name));
+        let places = || snapshot.placement_rules().in_scope(scope).any(|rule| rule.policy().labels.contains(name));
         retains.then_some("retention rule").or_else(|| places().then_some("replication policy"))
     };
     if let Some(rule) = in_scope(scope) {
         return Some(format!("a {rule} selects images by the label {name}: change it first"));
     }
-    let mut projects = book.projects().filter(|_| scope.is_none());
+    let mut projects = snapshot.projects().filter(|_| scope.is_none());
     if let Some((project, rule)) = projects.find_map(|it| Some((&it.name, in_scope(Some(it.scope))?))) {
         // The caller may not know of the project.
         tracing::info!(%project, label = ?name, "a rule of a project keeps a label from being renamed or deleted");
@@ -145,7 +145,7 @@ fn why_needed(book: &ModelSnapshot, scope: Option<ScopeId>, label: &Label) -> Op
             "a {rule} selects images by the label {name}: change it first; the node's log names its project"
         ));
     }
-    rule_that_needs(book, scope, label)
+    rule_that_needs(snapshot, scope, label)
 }
 
 impl LabelKind {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use auth::policy::{Permission, ProjectPermit, Resource, Verb, still};
+use auth::policy::{Permission, ProjectPermit, Resource, Verb, recheck_permit};
 use content::{ArtifactError, proven};
 use model::ModelTransaction;
 use protocol::{Digest, Reference, RepositoryName};
@@ -30,7 +30,7 @@ impl Artifacts {
         let digest = self.resolve(repository, reference).await?.digest;
         let act = self.audit.act(permit.actor(), request);
         let decide = |draft: &mut ModelTransaction<'_>| {
-            still(draft.book, permit)?;
+            recheck_permit(draft.snapshot, permit)?;
             draft.put_label_on(repository, &digest, label)
         };
         Ok(self.model.change(&act, decide).await?)
@@ -51,7 +51,7 @@ impl Artifacts {
         let digest = self.resolve(repository, reference).await?.digest;
         let act = self.audit.act(permit.actor(), request);
         let decide = |draft: &mut ModelTransaction<'_>| {
-            still(draft.book, permit)?;
+            recheck_permit(draft.snapshot, permit)?;
             draft.take_label_off(repository, &digest, label)
         };
         Ok(self.model.change(&act, decide).await?)
@@ -59,9 +59,9 @@ impl Artifacts {
 
     /// As `Registry::forget_labels`, for all manifests of a repository.
     pub(super) async fn forget_all_labels(&self, repository: &RepositoryName, act: &AuditContext) {
-        let digests: Vec<Digest> = self.model.read(|book| {
-            let scope = book.project(&repository.project()).map(|project| project.scope);
-            scope.iter().flat_map(|scope| book.labelled().manifests(scope, repository)).copied().collect()
+        let digests: Vec<Digest> = self.model.read(|snapshot| {
+            let scope = snapshot.project(&repository.project()).map(|project| project.scope);
+            scope.iter().flat_map(|scope| snapshot.labelled().manifests(scope, repository)).copied().collect()
         });
         for digest in digests {
             self.registry.forget_labels(repository, &digest, act).await;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use auth::policy::{LIST_ARTIFACTS, Permission, ProjectPermit, Resource, Verb, Visibility};
-use base::workers::breathe;
+use base::workers::yield_now;
 use cache::Image;
 use content::{ArtifactError, MAX_LOOKED, ManifestError, manifests_unavailable, proven};
 use model::LabelEntry;
@@ -150,10 +150,10 @@ impl Artifacts {
     pub async fn survey_project(
         &self,
         permit: &ProjectPermit,
-        sight: &Visibility,
+        visibility: &Visibility,
         survey: SearchedFields,
     ) -> Result<Vec<Candidate>, ArtifactError> {
-        let seen = self.model.read(|book| sight.repositories(book, LIST_ARTIFACTS, Some(permit.name())));
+        let seen = self.model.read(|snapshot| visibility.repositories(snapshot, LIST_ARTIFACTS, Some(permit.name())));
         if seen.is_nothing() {
             return Ok(Vec::new());
         }
@@ -185,16 +185,16 @@ impl Artifacts {
         found: &mut Vec<Candidate>,
     ) -> Result<(), ArtifactError> {
         let (meta, name) = (self.store.meta(), &repository.name);
-        let room = ListingRange { offset: 0, limit: MAX_LOOKED - found.len() };
+        let budget = ListingRange { offset: 0, limit: MAX_LOOKED - found.len() };
         let shown = if survey.all {
-            meta.artifacts(name, ArtifactOrder::Digest, room).await.map_err(InternalError::from)?
+            meta.artifacts(name, ArtifactOrder::Digest, budget).await.map_err(InternalError::from)?
         } else {
-            self.content.listed_artifacts(name, room).await?
+            self.content.listed_artifacts(name, budget).await?
         };
         // The repository may have been deleted since it was listed.
         let CountedPage { items: mut views, total } = shown.unwrap_or(CountedPage { items: Vec::new(), total: 0 });
         views.extend(self.cached_artifacts(name, survey.all).await?);
-        if total > views.len() as u64 || views.len() > room.limit {
+        if total > views.len() as u64 || views.len() > budget.limit {
             return Err(ArtifactError::TooMany { what: "artifacts", most: MAX_LOOKED });
         }
         if survey.all {
@@ -204,7 +204,7 @@ impl Artifacts {
         for view in views {
             let tags = tags.remove(&view.digest).unwrap_or_default();
             let types = if survey.types { Some(self.types(name, &view).await?) } else { None };
-            breathe().await;
+            yield_now().await;
             found.push(Candidate { view, repository: Arc::clone(repository), tags, types });
         }
         Ok(())
@@ -253,7 +253,7 @@ impl Artifacts {
         with: ArtifactExtras,
     ) -> Result<Vec<Artifact>, ArtifactError> {
         self.fetch_for_details(&candidates, with).await?;
-        let mut room = ReadBudget::default();
+        let mut budget = ReadBudget::default();
         let mut artifacts = Vec::with_capacity(candidates.len());
         let mut cached = (None, Vec::new());
         for Candidate { view, repository, .. } in candidates {
@@ -263,8 +263,8 @@ impl Artifacts {
             if cached.0.as_ref() != Some(&repository.name) {
                 cached = (Some(repository.name.clone()), self.images(&repository.name));
             }
-            artifacts.push(self.detailed(view, repository, with, (&mut room, &cached.1)).await?);
-            breathe().await;
+            artifacts.push(self.detailed(view, repository, with, (&mut budget, &cached.1)).await?);
+            yield_now().await;
         }
         Ok(artifacts)
     }
@@ -303,7 +303,7 @@ impl Artifacts {
         mut view: ArtifactView,
         repository: Arc<RepositoryView>,
         with: ArtifactExtras,
-        (room, cached): (&mut ReadBudget, &[Image]),
+        (budget, cached): (&mut ReadBudget, &[Image]),
     ) -> Result<Artifact, ArtifactError> {
         let (meta, name) = (self.store.meta(), &repository.name);
         // Its manifest may have been fetched since it was listed.
@@ -316,8 +316,8 @@ impl Artifacts {
         }
         let (mut tags, mut accessories) = (Vec::new(), Vec::new());
         if with.tags {
-            tags = meta.tags_of(name, &view.digest, room.tags()).await.map_err(InternalError::from)?;
-            room.has_tags(tags.len());
+            tags = meta.tags_of(name, &view.digest, budget.tags()).await.map_err(InternalError::from)?;
+            budget.has_tags(tags.len());
             tags.extend(cached.iter().filter(|image| image.digest == view.digest).flat_map(cached::tags));
         }
         if with.accessories {
@@ -326,8 +326,9 @@ impl Artifacts {
             accessories.extend(self.cached_accessories(name, &view.digest, cached).await?);
         }
         let labels = if with.labels {
-            self.model.read(|book| {
-                book.labels_on(name, &view.digest)
+            self.model.read(|snapshot| {
+                snapshot
+                    .labels_on(name, &view.digest)
                     .map(|label| LabelEntry { scope: label.scope, is: label.is.clone() })
                     .collect()
             })
@@ -335,20 +336,20 @@ impl Artifacts {
             Vec::new()
         };
         let mut described = Described::default();
-        if room.takes(view.size)
+        if budget.takes(view.size)
             && let Some(stored) = self.stored(name, &Reference::Digest(view.digest)).await?
-            && room.takes_parsed(&stored.bytes)
+            && budget.takes_parsed(&stored.bytes)
         {
             described = Described::read(&stored);
-            self.add_config(name, &mut described, room).await?;
-            for child in described.children.iter_mut().filter(|_| room.takes_child()) {
+            self.add_config(name, &mut described, budget).await?;
+            for child in described.children.iter_mut().filter(|_| budget.takes_child()) {
                 let view = meta.artifact(name, &Reference::Digest(child.digest)).await.map_err(InternalError::from)?;
                 child.id = view.map_or(0, |view| view.id);
             }
         }
-        room.immutable.take_if(|(project, _)| project.as_str() != name.project_str());
+        budget.immutable.take_if(|(project, _)| project.as_str() != name.project_str());
         let immutable =
-            room.immutable.get_or_insert_with(|| (name.project(), self.projects.immutable_tags(name))).1.clone();
+            budget.immutable.get_or_insert_with(|| (name.project(), self.projects.immutable_tags(name))).1.clone();
         let source_pushed = self.content.source_pushed(name, &view.digest).await?;
         Ok(Artifact { view, repository, tags, immutable, described, accessories, labels, source_pushed })
     }
@@ -358,13 +359,13 @@ impl Artifacts {
         &self,
         name: &RepositoryName,
         described: &mut Described,
-        room: &mut ReadBudget,
+        budget: &mut ReadBudget,
     ) -> Result<(), ArtifactError> {
         let Some((digest, size)) = described.config.filter(|_| described.shows_config()) else { return Ok(()) };
         if size <= content::MAX_CONFIG
-            && room.takes(size)
+            && budget.takes(size)
             && let Some(bytes) = self.content.config(name, &digest).await?
-            && room.takes_parsed(&bytes)
+            && budget.takes_parsed(&bytes)
         {
             described.extra = describe::extra(&described.kind, &bytes);
         }
@@ -462,7 +463,7 @@ impl Artifacts {
             if !listing.more || after.is_none() || about.len() >= most {
                 return Ok(about);
             }
-            breathe().await;
+            yield_now().await;
         }
     }
 
@@ -477,7 +478,7 @@ impl Artifacts {
             views.extend(
                 self.store.meta().artifact(name, &Reference::Digest(*digest)).await.map_err(InternalError::from)?,
             );
-            breathe().await;
+            yield_now().await;
         }
         Ok(views)
     }

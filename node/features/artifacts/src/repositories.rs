@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use auth::policy::{PULL, Permission, ProjectPermit, Resource, Verb, Visibility, VisibleRepositories};
-use base::workers::breathe;
+use base::workers::yield_now;
 use content::{ArtifactError, MAX_DESCRIPTION, MAX_LOOKED, proven};
 use model::ProjectEntry;
 use protocol::{Digest, ProjectName, RepositoryName};
@@ -121,7 +121,7 @@ pub async fn survey<F: Future<Output = Result<CountedPage<RepositoryView>, Inter
         if total <= offset + SURVEYED_AT_ONCE as u64 {
             break;
         }
-        breathe().await;
+        yield_now().await;
     }
     Ok(found)
 }
@@ -148,12 +148,12 @@ impl Artifacts {
     /// Returns a page of the visible repositories, of one project or of all.
     pub async fn repositories(
         &self,
-        sight: &Visibility,
+        visibility: &Visibility,
         project: Option<&ProjectName>,
         asked: RepositoryQuery,
     ) -> Result<CountedPage<RepositoryView>, InternalError> {
         let slice = part(asked.page, asked.size);
-        self.some_repositories(sight, project, asked, slice).await
+        self.some_repositories(visibility, project, asked, slice).await
     }
 
     /// Like [`Artifacts::repositories`], but returns all pages, for filters on more than names. Descriptions are
@@ -163,12 +163,12 @@ impl Artifacts {
     /// `ArtifactError::TooMany`.
     pub async fn survey_repositories(
         &self,
-        sight: &Visibility,
+        visibility: &Visibility,
         project: Option<&ProjectName>,
         asked: RepositoryQuery,
         is_wanted: impl Fn(&RepositoryView) -> bool,
     ) -> Result<Vec<RepositoryView>, ArtifactError> {
-        survey(|slice| self.some_repositories(sight, project, asked.clone(), slice), is_wanted).await
+        survey(|slice| self.some_repositories(visibility, project, asked.clone(), slice), is_wanted).await
     }
 
     /// Completes the descriptions of repositories from [`Artifacts::survey_repositories`].
@@ -186,12 +186,12 @@ impl Artifacts {
 
     async fn some_repositories(
         &self,
-        sight: &Visibility,
+        visibility: &Visibility,
         project: Option<&ProjectName>,
         asked: RepositoryQuery,
         slice: ListingRange,
     ) -> Result<CountedPage<RepositoryView>, InternalError> {
-        let seen = self.model.read(|book| sight.repositories(book, LIST_REPOSITORIES, project));
+        let seen = self.model.read(|snapshot| visibility.repositories(snapshot, LIST_REPOSITORIES, project));
         let (projects, is_parted) = match &seen {
             VisibleRepositories::Nothing => return Ok(CountedPage { items: Vec::new(), total: 0 }),
             VisibleRepositories::Parts(parts) => (Some(Arc::new(parts.projects())), parts.is_parted()),
@@ -202,7 +202,7 @@ impl Artifacts {
             // A limit would count hidden repositories too, and so reveal them.
             let holders = self.store.meta().blob_repositories(blob, usize::MAX).await?;
             // Harbor mounts from the first one named, and does not notice when the mount is declined.
-            let pulled = self.model.read(|book| sight.repositories(book, PULL, project));
+            let pulled = self.model.read(|snapshot| visibility.repositories(snapshot, PULL, project));
             let holders = holders.into_iter().filter(|holder| pulled.has(holder)).collect();
             asked.wanted = Some(Arc::new(Holding { holders, wanted: asked.wanted }));
         }
@@ -226,8 +226,12 @@ impl Artifacts {
     }
 
     /// Counts a project's repositories. For a caller who sees only some of them, counts those.
-    pub async fn count_repositories(&self, sight: &Visibility, project: &ProjectEntry) -> Result<u64, InternalError> {
-        if self.model.read(|book| sight.sees_whole(book, project)) {
+    pub async fn count_repositories(
+        &self,
+        visibility: &Visibility,
+        project: &ProjectEntry,
+    ) -> Result<u64, InternalError> {
+        if self.model.read(|snapshot| visibility.sees_whole(snapshot, project)) {
             return Ok(self.store.meta().project_totals(&project.name).await?.repositories);
         }
         let asked = RepositoryQuery {
@@ -239,7 +243,7 @@ impl Artifacts {
             page: 1,
             size: 1,
         };
-        Ok(self.repositories(sight, Some(&project.name), asked).await?.total)
+        Ok(self.repositories(visibility, Some(&project.name), asked).await?.total)
     }
 
     /// Returns a project's totals.

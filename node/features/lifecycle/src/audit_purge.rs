@@ -172,7 +172,7 @@ impl Lifecycle {
         let (before, parameters) = (shown(), parameters.map(|parameters| parameters_of(&AuditPurgeJob(parameters))));
         jobs.set_schedule(KIND, when, parameters, Some(label)).await?;
         let told = AuditEvent::done(Operation::Update, AuditResource::Configuration, "audit_log_purge_schedule");
-        self.audit.note(permit.actor(), request, AuditEvent { before, after: shown(), ..told });
+        self.audit.record(permit.actor(), request, AuditEvent { before, after: shown(), ..told });
         Ok(())
     }
 }

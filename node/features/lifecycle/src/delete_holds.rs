@@ -8,7 +8,7 @@ use api_types::deleted::{ChangeOrigin, DeletedContent, DeletedProject, DeletedPr
 use api_types::history::HistoryEntry;
 use artifacts::history_entry;
 use auth::policy::AdminPermit;
-use base::workers::breathe;
+use base::workers::yield_now;
 use jobs::JobWaitError;
 use protocol::record::{ScopeId, StoredRecord};
 use protocol::view::Topic;
@@ -73,7 +73,7 @@ impl Lifecycle {
             list.more |= shown.pushes.len() > limit;
             shown.pushes.truncate(limit);
             list.projects.push(shown);
-            breathe().await;
+            yield_now().await;
         }
         list.projects.sort_by_key(|project| Reverse((project.unseen, project.deleted.last().map(|last| last.at))));
         list.more |= list.projects.len() > limit;
@@ -91,7 +91,7 @@ impl Lifecycle {
             }
             list.more |= newest.len() > limit;
             newest.truncate(limit);
-            breathe().await;
+            yield_now().await;
         }
         let mut tags = BTreeMap::new();
         for hold in newest {
@@ -200,7 +200,7 @@ impl Lifecycle {
                 return Ok(found);
             }
             after = page.items.last().map(ToString::to_string);
-            breathe().await;
+            yield_now().await;
         }
     }
 
@@ -218,7 +218,11 @@ impl Lifecycle {
         let released = self.store.release_holds(project).await.map_err(|error| JobWaitError::Failed(error.into()))?;
         let name = format!("deleted images of {}", project.map_or("all projects", ProjectName::as_str));
         let event = AuditEvent::done(Operation::Purge, AuditResource::Artifact, name);
-        self.audit.note(permit.actor(), request, AuditEvent { after: Some(json!({ "released": released })), ..event });
+        self.audit.record(
+            permit.actor(),
+            request,
+            AuditEvent { after: Some(json!({ "released": released })), ..event },
+        );
         let actor = self.audit.act(permit.actor(), request).actor;
         tracing::warn!(released, %actor, "deleted images were released before their holds ended");
         let report = self.collect_garbage(permit, GcMode::None, None, request).await?;

@@ -67,7 +67,7 @@ impl JobKind for DeleteUntaggedJob {
 
 /// Refuses a project that does not exist.
 pub(super) fn check_project(lifecycle: &Lifecycle, project: Option<&ProjectName>) -> Result<(), String> {
-    let unknown = project.filter(|name| lifecycle.model.read(|book| book.project(name).is_none()));
+    let unknown = project.filter(|name| lifecycle.model.read(|snapshot| snapshot.project(name).is_none()));
     unknown.map_or(Ok(()), |name| Err(format!("there is no project {name}")))
 }
 

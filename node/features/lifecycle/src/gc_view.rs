@@ -55,7 +55,7 @@ impl Lifecycle {
     ) -> Result<JobInfo, JobError> {
         let job = JobRequest { kind: KIND.into(), parameters: self.gc_parameters(options), external: false };
         let job = self.jobs.start(job, self.audit.act(permit.actor(), request)).await?;
-        self.audit.note_job(permit.actor(), request, &job, json!({ "action": "run", "parameters": job.parameters }));
+        self.audit.log_job(permit.actor(), request, &job, json!({ "action": "run", "parameters": job.parameters }));
         Ok(job)
     }
 
@@ -105,7 +105,7 @@ impl Lifecycle {
         let before = shown();
         jobs.set_schedule(KIND, when, parameters, Some(label)).await?;
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job_schedule/{KIND}"));
-        self.audit.note(permit.actor(), request, AuditEvent { before, after: shown(), ..event });
+        self.audit.record(permit.actor(), request, AuditEvent { before, after: shown(), ..event });
         Ok(())
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base::workers::breathe;
+use base::workers::yield_now;
 use protocol::record::RecordKind;
 use protocol::{RepositoryName, Timestamp};
 use storage::meta::MetaError;
@@ -71,7 +71,7 @@ impl Lifecycle {
             if records.len() < PAGE {
                 return Ok(());
             }
-            breathe().await;
+            yield_now().await;
         }
     }
 

@@ -227,10 +227,10 @@ impl GovernedResource for RetentionRuleKind {
     }
 
     fn check(context: &ItemContext<'_>, old: Option<&RetentionRule>, new: &RetentionRule) -> Result<(), ModelError> {
-        let all = <RetentionRule as model::StoredItem>::all(context.book, context.scope).into_iter();
+        let all = <RetentionRule as model::StoredItem>::all(context.snapshot, context.scope).into_iter();
         let others = all.filter(|rule| old.is_none_or(|old| old.id != rule.id));
         resources::check_total(others.map(|rule| rule.selection), &new.selection)?;
-        resources::check_below_project((context.book, context.scope), old.map(|old| &old.selection), &new.selection)
+        resources::check_below_project((context.snapshot, context.scope), old.map(|old| &old.selection), &new.selection)
     }
 
     fn in_use(_: &ModelSnapshot, _: &RetentionRule) -> Option<String> {

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api_types::mesh::Undeleted;
-use auth::policy::{AdminPermit, still_administers};
-use base::workers::breathe;
+use auth::policy::{AdminPermit, recheck_admin_permit};
+use base::workers::yield_now;
 use model::ModelError;
 use protocol::record::value::{ManifestValue, Value};
 use protocol::record::{HybridTime, RecordId, RecordKind, ScopeId, StoredRecord};
@@ -39,7 +39,7 @@ impl Lifecycle {
             None => None,
         };
         let open = self.model.change(&act, |draft| {
-            still_administers(draft.book, permit)?;
+            recheck_admin_permit(draft.snapshot, permit)?;
             match scope {
                 Some(scope) => draft.undelete_project_of(name, scope),
                 None => draft.undelete_project(name),
@@ -98,7 +98,7 @@ impl Lifecycle {
         &self,
         after: RecordAt,
     ) -> Result<(Vec<(RepositoryName, Digest, ManifestValue)>, Option<RecordAt>), MetaError> {
-        breathe().await;
+        yield_now().await;
         let page = self.store.meta().records(Some(after), PAGE).await?;
         let next = page.items.last().map(RecordAt::of).filter(|last| page.more && last.scope == after.scope);
         Ok((
@@ -156,7 +156,7 @@ impl Lifecycle {
         let scope = closed.ok_or(ModelError::Absent("deleted project with unseen pushes"))?.scope;
         let act = self.audit.act(permit.actor(), request);
         let discard = self.model.change(&act, |draft| {
-            still_administers(draft.book, permit)?;
+            recheck_admin_permit(draft.snapshot, permit)?;
             draft.discard_project(name, scope);
             Ok(())
         });

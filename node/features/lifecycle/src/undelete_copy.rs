@@ -49,7 +49,7 @@ impl Lifecycle {
         request: &Arc<str>,
     ) -> Result<Digest, CopyError<RecordsError>> {
         let act = self.audit.act(permit.actor(), request);
-        let place = self.namesakes(repository, id, act).await.map_err(CopyError::Refused)?;
+        let place = self.same_name(repository, id, act).await.map_err(CopyError::Refused)?;
         let rescue = Box::pin(self.plan_rescue(&place, reference)).await;
         let Rescue { image, tag, plan, order } = rescue.map_err(CopyError::Refused)?;
         let copy = async {
@@ -72,7 +72,7 @@ impl Lifecycle {
         Ok(image)
     }
 
-    async fn namesakes<'a>(
+    async fn same_name<'a>(
         &self,
         repository: &'a RepositoryName,
         id: &str,

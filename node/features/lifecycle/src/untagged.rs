@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base::workers::breathe;
+use base::workers::yield_now;
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
 use storage::error::InternalError;
@@ -188,7 +188,7 @@ impl Lifecycle {
             if after.is_none() || stop() {
                 return Ok(orphans);
             }
-            breathe().await;
+            yield_now().await;
         }
     }
 
@@ -224,7 +224,7 @@ impl Lifecycle {
             let tags = self.store.meta().tags_ever(repository, Page { after, limit: PAGE }).await?;
             after = tags.items.last().map(ToString::to_string);
             for tag in tags.items {
-                breathe().await;
+                yield_now().await;
                 let mut next: Option<Timestamp> = None;
                 for version in self.store.meta().tag_history(repository, &tag, HISTORY).await? {
                     if let (Some(digest), Some(next)) = (version.digest, next) {

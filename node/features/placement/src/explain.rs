@@ -80,7 +80,7 @@ impl Placement {
         (name, reference): (&RepositoryName, &Reference),
         at: Option<&str>,
     ) -> Result<WhyHeld, ArtifactError> {
-        let project = self.model.read(|book| book.project(&name.project()).cloned());
+        let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
         let project = project.ok_or(ModelError::Absent("project"))?;
         if project.proxied.is_some() {
             let why = "no policy applies to a proxy cache: see `portolan why pull`";
@@ -100,10 +100,11 @@ impl Placement {
         }
         // Only `newest` compares an image with the others.
         let is_compared = placement.rules_of(name.path()).any(|rule| rule.policy().newest > 0);
-        let (judged, index) = if is_compared { (images.as_slice(), index) } else { (std::slice::from_ref(image), 0) };
+        let (evaluated, index) =
+            if is_compared { (images.as_slice(), index) } else { (std::slice::from_ref(image), 0) };
         let (mut forms, mut parts_at, mut shown) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
         for site in &sites {
-            let decisions = placement.explain(&site.key, name.path(), judged, index, now);
+            let decisions = placement.explain(&site.key, name.path(), evaluated, index, now);
             let wanting = decisions.iter().filter(|(_, decision)| matches!(decision, PlacementDecision::Wanted(_)));
             let platforms = platforms_of(wanting.map(|(rule, _)| &rule.policy().platforms));
             let mut reasons: Vec<_> = decisions.into_iter().filter_map(|(rule, is)| reason(rule, site, is)).collect();
@@ -124,7 +125,7 @@ impl Placement {
                 pushed_here: pushers.contains(&site.key),
                 reasons,
             });
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
         // If not all sites can be queried, those that should hold the image come first.
         let invited: Vec<NodeKey> = view.sites_for(&project).map(|site| site.key).collect();

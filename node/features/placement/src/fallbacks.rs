@@ -49,7 +49,7 @@ impl Placement {
     /// A site that does not respond may have any version written before it was last seen. Such a version stays for the
     /// period of a delete hold after its successor was written.
     pub async fn fallbacks_at_sites(&self, name: &RepositoryName) -> Result<BTreeSet<Digest>, ArtifactError> {
-        let project = self.model.read(|book| book.project(&name.project()).cloned());
+        let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
         let (Some(project), Some(member)) = (project, self.site.member()) else { return Ok(BTreeSet::new()) };
         let (mut ledger, mut histories, mut after) = (PartLedger::default(), Vec::new(), None);
         while let Some(page) =

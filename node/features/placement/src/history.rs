@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::placement::{PolicyFieldChange, PolicyVersion};
 use artifacts::history_entry;
 use auth::policy::AdminPermit;
-use base::workers::breathe;
+use base::workers::yield_now;
 use content::ArtifactError;
 use model::ModelError;
 use protocol::record::governed::PlacementPolicy;
@@ -68,10 +68,10 @@ impl Placement {
         project: Option<&str>,
         name: &str,
     ) -> Result<Vec<PolicyVersion>, ArtifactError> {
-        let find = |name: &str| self.model.read(|book| book.project(&name.parse().ok()?).cloned());
+        let find = |name: &str| self.model.read(|snapshot| snapshot.project(&name.parse().ok()?).cloned());
         let project = project.map(|name| find(name).ok_or(ModelError::Absent("project"))).transpose()?;
         let (rules, place) = (self.model.placement_rules(), project.as_ref().map(|project| project.scope));
-        let scope = place.unwrap_or_else(|| self.model.read(|book| book.mesh_wide()));
+        let scope = place.unwrap_or_else(|| self.model.read(|snapshot| snapshot.mesh_wide()));
         let mut records = Vec::new();
         let named = rules.in_scope(place).map(|rule| rule.policy()).filter(|policy| policy.name == name);
         for id in named.map(|policy| policy.id).collect::<Vec<_>>() {
@@ -147,7 +147,7 @@ impl Placement {
                 }
             }
             next = meta.held_records(earlier).await?;
-            breathe().await;
+            yield_now().await;
         }
         found.sort_by_key(|record| record.held.record.time());
         Ok(found)

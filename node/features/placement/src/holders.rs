@@ -180,9 +180,9 @@ impl Placement {
         let turn = Arc::new(turn);
         let ReadableImage { scope, name, digest, parts, here, forbidden } = image.clone();
         let view = self.content.placement_view().await;
-        let judged =
+        let evaluated =
             |site: &NodeKey, had: &[bool]| Parts::of(&parts, had, &digest, &self.policy_platforms(&view, site, &name));
-        let mut sites = vec![holder(self.site.name(), Some(judged(view.me(), &here)), None)];
+        let mut sites = vec![holder(self.site.name(), Some(evaluated(view.me(), &here)), None)];
         let roster = self.site.records().present();
         let peers = self.site.neighbours(|node| roster.may_hold(node, &scope)).await;
         let picture = match self.site.member() {
@@ -216,7 +216,7 @@ impl Placement {
             for (at, is_held) in anywhere.iter_mut().enumerate() {
                 *is_held |= has.as_ref().is_none_or(|had| had.get(at) == Some(&true));
             }
-            let has = has.map(|had| judged(&peer, &had));
+            let has = has.map(|had| evaluated(&peer, &had));
             sites.push(holder(self.site.name_of(&peer), has, seen.get(&peer).copied()));
         }
         if let Some(refusal) = forbidden {
@@ -224,7 +224,7 @@ impl Placement {
                 site.reason = Some(format!("or it does not tell: {refusal}"));
             }
         } else if let lost @ 1.. = anywhere.iter().filter(|is_held| !**is_held).count()
-            && self.cache.place(&name).is_none()
+            && self.cache.proxied(&name).is_none()
             && sites.iter().all(|site| site.state != "whole")
         {
             let reason = format!("no site has {lost} of the image's {} parts: push it again", anywhere.len());
@@ -241,7 +241,7 @@ impl Placement {
 
     /// The platforms to which a site's policies limit a repository; none means all.
     pub fn policy_platforms(&self, view: &PlacementView, site: &NodeKey, name: &RepositoryName) -> BTreeSet<String> {
-        let project = self.model.read(|book| book.project(&name.project()).cloned());
+        let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
         project.map(|project| view.platforms_at(site, &project, name.path())).unwrap_or_default()
     }
 

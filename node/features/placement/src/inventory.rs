@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::workers::breathe;
+use base::workers::yield_now;
 use content::{ArtifactError, ManifestPushes, PlacementView};
 use model::{PlacementRules, ProjectEntry};
 use protocol::identity::NodeKey;
@@ -64,11 +64,11 @@ impl Placement {
         if view.is_empty() {
             return Ok(CoveredRepositories::default());
         }
-        breathe().await;
+        yield_now().await;
         let page = self.store.meta().repositories(Page { after: after.map(ToString::to_string), limit: PAGE }).await?;
         let next = page.items.last().filter(|_| page.more).cloned();
         let covered = |name: RepositoryName| {
-            let project = self.model.read(|book| book.project(&name.project()).cloned())?;
+            let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned())?;
             let is_covered = view.rules().of_project(&project).iter().any(|rule| rule.covers_repository(name.path()));
             is_covered.then_some((project, name))
         };
@@ -94,7 +94,7 @@ impl Placement {
         rules: &PlacementRules,
         name: &RepositoryName,
     ) -> Result<RepositoryInventory, ArtifactError> {
-        let Some(project) = self.model.read(|book| book.project(&name.project()).cloned()) else {
+        let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned()) else {
             return Ok(RepositoryInventory::default());
         };
         let found = self.read_inventory(project.scope, name).await?;
@@ -144,10 +144,10 @@ impl Placement {
             self.scope.drive("list the images of a repository", read).await.map_err(InternalError::from)?
         };
         let mut found = found.map_err(InternalError::from)?;
-        self.model.read(|book| {
-            let labelled: BTreeSet<_> = book.labelled().manifests(&scope, name).collect();
+        self.model.read(|snapshot| {
+            let labelled: BTreeSet<_> = snapshot.labelled().manifests(&scope, name).collect();
             for image in found.images.iter_mut().filter(|image| labelled.contains(&image.digest)) {
-                image.labels = book.labels_on(name, &image.digest).map(|label| label.is.name.clone()).collect();
+                image.labels = snapshot.labels_on(name, &image.digest).map(|label| label.is.name.clone()).collect();
             }
         });
         Ok(found)

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use api_types::placement::HeldState;
-use base::workers::slot_pools::wait_aside;
+use base::workers::slot_pools::without_slot;
 use content::{ArtifactError, ImagePart, SMALL_BLOB};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
@@ -181,7 +181,7 @@ impl PartLedger {
             held.insert(me, here);
         }
         // If too many lists are waiting already, the other sites count as away.
-        let _ = wait_aside(async {
+        let _ = without_slot(async {
             while let Some((site, parts)) = answered.recv().await {
                 held.insert(site, parts);
             }

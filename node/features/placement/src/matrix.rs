@@ -148,7 +148,7 @@ impl MatrixPage<'_> {
         if let Some(cursor) = self.query.after {
             let wrong = || ModelError::Invalid("after must be the next of an earlier page".into());
             let (name, order) = read_cursor(cursor).ok_or_else(wrong)?;
-            if let Some(project) = placement.model.read(|book| book.project(&name.project()).cloned())
+            if let Some(project) = placement.model.read(|snapshot| snapshot.project(&name.project()).cloned())
                 && Box::pin(self.add(placement, (&project, &name), Some(order))).await?
             {
                 return Ok(true);

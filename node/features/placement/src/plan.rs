@@ -102,14 +102,15 @@ impl Placement {
         let absent = || ModelError::Absent("policy");
         let scope = match (request.id, &request.policy) {
             (None, None) => return Ok(None),
-            (Some(id), _) => {
-                self.model.read(|book| book.items().scopes_of(RecordKind::PLACEMENT, id).next()).ok_or_else(absent)?
-            }
+            (Some(id), _) => self
+                .model
+                .read(|snapshot| snapshot.items().scopes_of(RecordKind::PLACEMENT, id).next())
+                .ok_or_else(absent)?,
             (None, Some(PolicyReq { scope, project_id, .. })) => match scope.as_deref() {
                 Some("g") => None,
                 Some("p") => {
                     let id = project_id.and_then(|id| u32::try_from(id).ok());
-                    let scope = self.model.read(|book| Some(book.project_by_id(id?)?.scope));
+                    let scope = self.model.read(|snapshot| Some(snapshot.project_by_id(id?)?.scope));
                     Some(scope.ok_or(ModelError::Absent("project"))?)
                 }
                 _ => return Err(ModelError::Invalid("scope must be g for the mesh or p for a project".into())),
@@ -117,7 +118,9 @@ impl Placement {
         };
         let policy = match &request.policy {
             Some(change) => self.resources.try_item::<PolicyKind>(permit, scope, request.id, &change.clone().into())?,
-            None => self.model.read(|book| PlacementPolicy::get(book, scope, request.id?)).ok_or_else(absent)?,
+            None => {
+                self.model.read(|snapshot| PlacementPolicy::get(snapshot, scope, request.id?)).ok_or_else(absent)?
+            }
         };
         Ok(Some((scope, policy)))
     }
@@ -203,9 +206,9 @@ impl<'a> Planner<'a> {
                 all.extend(&parts);
             }
             if is_planned {
-                self.warnings.note_selected(rule, project);
+                self.warnings.record_selected(rule, project);
                 if let Some(warning) = self.ledger.platform_warning(&parts) {
-                    self.warnings.note_missing_platform(rule, name, image, warning);
+                    self.warnings.record_missing_platform(rule, name, image, warning);
                 }
             }
             form_of.insert((at, id), (u32::try_from(self.forms.len()).unwrap_or(u32::MAX), is_planned));
@@ -321,14 +324,14 @@ impl<'a> Planner<'a> {
         let held = self.ledger.ask(placement, asked, question).await?;
         for (site, share) in sites {
             plan.sites.push(self.planned_site(site, share, held.get(&site.key)));
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
         let planned = self.forms.iter().filter(|form| form.is_planned);
         plan.images = count_images(planned.clone());
         plan.bytes = self.ledger.bytes(self.ledger.union(planned.map(|form| &form.parts)));
         plan.missing_bytes = plan.sites.iter().filter_map(|site| site.missing_bytes).fold(0, u64::saturating_add);
         for (scope, rule) in view.rules().all().filter(|(_, rule)| self.is_about(rule)) {
-            let project = scope.map(|scope| placement.model.read(|book| book.project_of(&scope).cloned()));
+            let project = scope.map(|scope| placement.model.read(|snapshot| snapshot.project_of(&scope).cloned()));
             if project.as_ref().is_none_or(Option::is_some) {
                 plan.policies.push(rule.policy().name.clone());
                 warnings.check_rule(placement, view, project.flatten().as_deref(), rule, plan.truncated);

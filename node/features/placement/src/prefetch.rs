@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use api_types::images::PrefetchReport as Prefetched;
 use auth::policy::ProjectPermit;
-use base::workers::breathe;
 use base::workers::slots::{Tenant, WorkLimits};
+use base::workers::yield_now;
 use content::{ArtifactError, BlobError};
 use jobs::{JobError, JobHandle, JobKind, JobRules, JobWaitError};
 use protocol::{Reference, RepositoryName};
@@ -17,8 +17,7 @@ use crate::Placement;
 
 /// The limits for callers who wait for a prefetch. The kind's other slots stay free for administrators' jobs and the
 /// schedule.
-pub(crate) const PREFETCH_LIMITS: WorkLimits =
-    WorkLimits { places: 28, places_each: 8, waiting: 512, waiting_each: 64 };
+pub(crate) const PREFETCH_LIMITS: WorkLimits = WorkLimits { slots: 28, slots_each: 8, waiting: 512, waiting_each: 64 };
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -56,8 +55,8 @@ impl JobKind for PrefetchJob {
 
     async fn run(&self, placement: &Placement, job: &JobHandle) -> Result<Prefetched, PrefetchError> {
         let (repository, reference) = self.image().ok_or(PrefetchError::NoImage)?;
-        let fetched = match placement.cache.place(&repository) {
-            Some(place) => placement.cache.prefetch(&place, &reference, job).await.map_err(BlobError::from)?,
+        let fetched = match placement.cache.proxied(&repository) {
+            Some(proxied) => placement.cache.prefetch(&proxied, &reference, job).await.map_err(BlobError::from)?,
             None => placement.prefetch_from_sites(&repository, reference, job).await?.ok_or(PrefetchError::NoImage)?,
         };
         let Prefetched { blobs, bytes, here, .. } = fetched;
@@ -83,11 +82,11 @@ impl JobKind for PrefetchJob {
 }
 
 impl Placement {
-    /// Fetches an image within the share of `party`. `None`: there is no such image.
+    /// Fetches an image within the share of `tenant`. `None`: there is no such image.
     pub async fn prefetch(
         &self,
         permit: &ProjectPermit,
-        party: Tenant,
+        tenant: Tenant,
         repository: &RepositoryName,
         reference: Reference,
     ) -> Result<Option<Prefetched>, JobWaitError<BlobError>> {
@@ -98,7 +97,7 @@ impl Placement {
             Reference::Tag(tag) => format!("{repository}:{tag}"),
             Reference::Digest(digest) => format!("{repository}@{digest}"),
         };
-        let slot = self.prefetches.take(party).await.map_err(|_| JobError::Busy(PrefetchJob::RULES.name))?;
+        let slot = self.prefetches.take(tenant).await.map_err(|_| JobError::Busy(PrefetchJob::RULES.name))?;
         let act = self.audit.act(permit.actor(), &"prefetch".into());
         match self.jobs.run_in_slot(self, PrefetchJob { image }, act, Some(slot)).await {
             Ok(fetched) => Ok(Some(fetched)),
@@ -145,7 +144,7 @@ impl Placement {
         let mut fetched = Prefetched::default();
         for part in image.parts.iter().filter(|part| !part.is_accessory) {
             job.progress(fetched.blobs + fetched.here, None, "blobs");
-            breathe().await;
+            yield_now().await;
             if part.is_manifest {
                 fetched.manifests += 1;
             } else if self.content.blob_size(repository, &part.digest).await.map_err(InternalError::from)?.is_some() {

@@ -106,14 +106,14 @@ struct Rebuild<'a> {
 impl Rebuild<'_> {
     async fn repository(&mut self, name: &RepositoryName) -> Result<(), ArtifactError> {
         let service = self.placement;
-        let Some(project) = service.model.read(|book| book.project(&name.project()).cloned()) else {
+        let Some(project) = service.model.read(|snapshot| snapshot.project(&name.project()).cloned()) else {
             return Ok(());
         };
         let view = service.content.placement_view().await;
         let (placement, inventory) = (view.for_project(&project), service.inventory(view.rules(), name).await?);
         let mut wanted = service.rules_wanting_here(&view, &placement, name, &inventory).await?;
         for (at, image) in inventory.images.iter().enumerate() {
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
             let pushers = service.transfers.pushers_of(name, &image.digest).await.map_err(InternalError::from)?;
             let rules = wanted.remove(&at).unwrap_or_default();
             let platforms = if pushers.iter().any(|pusher| self.earlier.contains(pusher)) {
@@ -132,11 +132,11 @@ impl Rebuild<'_> {
                 Some(why @ FetchError::Unkept(_)) => return Err(ManifestError::from(why).into()),
                 Some(FetchError::Absent) => {
                     self.report.lost += 1;
-                    self.note_missing(format!("{shown}: no other site has it"));
+                    self.record_missing(format!("{shown}: no other site has it"));
                 }
                 Some(FetchError::Unreachable(why) | FetchError::Wrong(why)) => {
                     self.report.unreachable += 1;
-                    self.note_missing(format!("{shown}: {why}"));
+                    self.record_missing(format!("{shown}: {why}"));
                 }
             }
             self.job.progress(self.report.images, None, &format!("images, at {name}"));
@@ -144,7 +144,7 @@ impl Rebuild<'_> {
         Ok(())
     }
 
-    fn note_missing(&mut self, line: String) {
+    fn record_missing(&mut self, line: String) {
         self.job.log(&line);
         if self.report.missing.len() < MAX_NAMED {
             self.report.missing.push(line);

@@ -69,15 +69,15 @@ impl Placement {
         let has_room = |size: Option<u64>| size.is_some_and(|size| size <= spare);
         if !is_able {
             return Err(BlobArrival::Declined);
-        } else if let Some(place) = self.cache.place(repository) {
-            let place = place.for_look();
+        } else if let Some(proxied) = self.cache.proxied(repository) {
+            let proxied = proxied.uncounted();
             // The manifest gives the size, and lets a pull at this site join the download.
-            if let Some(image) = image.filter(|_| self.cache.size(&place, &request.digest).is_none()) {
-                drop(self.cache.manifest(&place, &Reference::Digest(image), false).await);
+            if let Some(image) = image.filter(|_| self.cache.size(&proxied, &request.digest).is_none()) {
+                drop(self.cache.manifest(&proxied, &Reference::Digest(image), false).await);
             }
-            let is_named = has_room(self.cache.size(&place, &request.digest));
+            let is_named = has_room(self.cache.size(&proxied, &request.digest));
             return if is_named {
-                self.cache_for_site(place, request.digest).await
+                self.cache_for_site(proxied, request.digest).await
             } else {
                 Err(BlobArrival::Declined)
             };
@@ -95,9 +95,9 @@ impl Placement {
     }
 
     /// Runs in a task of its own, so that the cache counts the blob although the request has stopped waiting.
-    async fn cache_for_site(&self, place: ProxiedRepository, digest: Digest) -> Result<Download, BlobArrival> {
-        let mirror = self.cache.clone();
-        match self.scope.run("blob for another site", async move { mirror.blob(&place, &digest).await }).await {
+    async fn cache_for_site(&self, proxied: ProxiedRepository, digest: Digest) -> Result<Download, BlobArrival> {
+        let cache = self.cache.clone();
+        match self.scope.run("blob for another site", async move { cache.blob(&proxied, &digest).await }).await {
             Ok(Ok(CachedBlob::Coming(reader))) => Ok(reader.download().clone()),
             Ok(Ok(CachedBlob::Linked) | Err(_)) | Err(_) => Err(BlobArrival::None),
         }

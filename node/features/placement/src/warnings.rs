@@ -37,10 +37,11 @@ fn names<'a>(sites: impl Iterator<Item = &'a PlacedSite>) -> String {
 }
 
 /// Returns warnings about names in a policy that do not exist or should not be used.
-fn unknown_names(book: &ModelSnapshot, project: Option<&ProjectEntry>, policy: &PlacementPolicy) -> Vec<String> {
+fn unknown_names(snapshot: &ModelSnapshot, project: Option<&ProjectEntry>, policy: &PlacementPolicy) -> Vec<String> {
     let mut found = Vec::new();
     for pattern in &policy.projects {
-        let mut matching = book.projects().filter(|one| one.proxied.is_none() && matches(pattern, one.name.as_str()));
+        let mut matching =
+            snapshot.projects().filter(|one| one.proxied.is_none() && matches(pattern, one.name.as_str()));
         match matching.next() {
             None => found.push(format!("no project matches {pattern:?}; proxy caches do not count")),
             Some(one) if one.name.as_str() == pattern && !one.settings.public => found.push(format!(
@@ -50,9 +51,9 @@ fn unknown_names(book: &ModelSnapshot, project: Option<&ProjectEntry>, policy: &
         }
     }
     if !policy.labels.is_empty() {
-        let projects = book.projects().filter(|one| project.is_none_or(|own| own.scope == one.scope));
+        let projects = snapshot.projects().filter(|one| project.is_none_or(|own| own.scope == one.scope));
         let scopes = projects.map(|one| Some(one.scope)).chain([None]);
-        let known: BTreeSet<_> = scopes.flat_map(|scope| Label::all(book, scope)).map(|label| label.name).collect();
+        let known: BTreeSet<_> = scopes.flat_map(|scope| Label::all(snapshot, scope)).map(|label| label.name).collect();
         found.extend(policy.labels.difference(&known).map(|label| format!("there is no label {label:?}")));
     }
     found
@@ -98,12 +99,12 @@ impl PlanWarnings {
     }
 
     /// Records that a rule places an image of a project.
-    pub(super) fn note_selected(&mut self, rule: &PlacementRule, project: &ProjectEntry) {
+    pub(super) fn record_selected(&mut self, rule: &PlacementRule, project: &ProjectEntry) {
         self.selected.entry(rule.policy().id).or_default().entry(project.scope).or_insert_with(|| project.clone());
     }
 
     /// Records an image whose index lacks a platform of the rule.
-    pub(super) fn note_missing_platform(
+    pub(super) fn record_missing_platform(
         &mut self,
         rule: &PlacementRule,
         name: &RepositoryName,
@@ -149,7 +150,7 @@ impl PlanWarnings {
         is_truncated: bool,
     ) {
         let policy = rule.policy();
-        let mut found = placement.model.read(|book| unknown_names(book, project, policy));
+        let mut found = placement.model.read(|snapshot| unknown_names(snapshot, project, policy));
         found.extend(about_sites(view.sites(), rule));
         let projects = self.selected.remove(&policy.id).unwrap_or_default();
         if policy.unreadable {
@@ -206,14 +207,14 @@ impl PlanWarnings {
                 format!("images counted with all their platforms, because this site lacks their index: {estimated}")
             }),
         ];
-        let outside = self.pushed_outside.iter().map(|(site, repositories)| {
+        let external = self.pushed_outside.iter().map(|(site, repositories)| {
             let repositories = some(repositories.iter().map(String::as_str));
             format!("{site} is outside the allowed regions, and images of {repositories} were pushed there")
         });
         let unmatched = self.unmatched.iter().map(|((policy, warning), images)| {
             format!("{policy}: {warning} in {}", some(images.iter().map(String::as_str)))
         });
-        let mut all: Vec<_> = general.into_iter().flatten().chain(outside).chain(unmatched).collect();
+        let mut all: Vec<_> = general.into_iter().flatten().chain(external).chain(unmatched).collect();
         all.extend(self.sentences);
         let more = all.len().saturating_sub(MAX_WARNINGS);
         all.truncate(MAX_WARNINGS);

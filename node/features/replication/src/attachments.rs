@@ -45,7 +45,7 @@ impl Attempt<'_> {
             Err(error) => error,
         };
         let text = format!("failed to copy {what}: {error}");
-        self.of.note(&text);
+        self.of.record(&text);
         let mut deferred = self.deferred.lock();
         // A transient failure takes precedence, so that the image is retried.
         if error.is_passing() {
@@ -90,7 +90,7 @@ impl Attempt<'_> {
             match Box::pin(self.copy_referrer(subject, digest, depth)).await {
                 // Only a Portolan reads these reports, and a registry that limits artifact types never takes them.
                 Err(TransferError::Declined(400 | 415 | 422, why)) if kind == scanners::REPORT_MEDIA_TYPE => {
-                    self.of.note(&format!("left out the scan report {what}: {why}"));
+                    self.of.record(&format!("left out the scan report {what}: {why}"));
                 }
                 outcome => arrived.extend(self.defer(&what, outcome)?.map(|()| digest)),
             }
@@ -104,7 +104,7 @@ impl Attempt<'_> {
         if let Some(unlisted) = Box::pin(self.copy_manifest(digest, &reference, from, depth)).await? {
             Box::pin(self.change_referrers_tag(&subject, digest, Some(&unlisted))).await?;
         }
-        self.of.note(&format!("{} {digest}, which refers to {subject}", self.verb()));
+        self.of.record(&format!("{} {digest}, which refers to {subject}", self.verb()));
         Ok(())
     }
 }

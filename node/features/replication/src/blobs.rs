@@ -97,12 +97,12 @@ impl Attempt<'_> {
         let (note, mut holder) = (upload_note(of, digest), None);
         // It may have been begun for another repository. Then it is finished there, and mounted.
         if size > PIECE
-            && let Some(stored) = of.run.replication.outside_value::<StoredUpload>(note).await?
+            && let Some(stored) = of.run.replication.external_value::<StoredUpload>(note).await?
             && let Ok(there) = stored.repository.parse::<RemoteName>()
             && let Some(upload) = self.client.resume_upload(&there, &stored.address).await?
             && upload.offset <= size
         {
-            of.note(&format!("{digest}: going on at byte {} of {size}", upload.offset));
+            of.record(&format!("{digest}: going on at byte {} of {size}", upload.offset));
             Box::pin(self.upload(blob, &there, upload)).await?;
             if there == of.there {
                 return Ok(());
@@ -229,7 +229,7 @@ impl Attempt<'_> {
         let mut writer = uploads.take_up(begin).await?.saved_every(SAVED_EVERY);
         let (id, mut at) = (writer.info().id.clone(), writer.info().offset);
         if at > 0 {
-            of.note(&format!("{digest}: going on at byte {at} of {size}"));
+            of.record(&format!("{digest}: going on at byte {at} of {size}"));
         }
         let filled: Result<(), TransferError> = async {
             if at >= *size {

@@ -36,7 +36,7 @@ impl Attempt<'_> {
         let Some(present) = self.at_destination(&reference).await? else { return Ok(()) };
         let is_meant = |was: &Digest| *was == present || placeholder(tag, *was).is_ok_and(|it| it.digest == present);
         let Some(was) = history.iter().filter_map(|version| version.digest).find(is_meant) else {
-            of.note(&format!("{tag}: kept at the destination, where it names {present}, which it never named here"));
+            of.record(&format!("{tag}: kept at the destination, where it names {present}, which it never named here"));
             return Ok(());
         };
         if !Box::pin(self.is_selected_there(was)).await? {
@@ -49,7 +49,7 @@ impl Attempt<'_> {
             }
             outcome => outcome?,
         }
-        of.note(&format!("{tag}: deleted"));
+        of.record(&format!("{tag}: deleted"));
         Ok(())
     }
 
@@ -98,7 +98,7 @@ impl Attempt<'_> {
             Box::pin(self.change_referrers_tag(&subject, digest, None)).await?;
         }
         self.delete_there(&reference, &origin).await?;
-        self.of.note(&format!("{digest}: deleted"));
+        self.of.record(&format!("{digest}: deleted"));
         Ok(())
     }
 }

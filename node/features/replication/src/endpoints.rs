@@ -56,7 +56,7 @@ impl Transfer<'_> {
     /// Rejects a repository that no rule may copy. It is checked again before each image.
     pub(super) fn check_repository(&self) -> Result<(), TransferError> {
         let (replication, here) = (self.run.replication, &self.here);
-        if replication.cache.place(here).is_some() {
+        if replication.cache.proxied(here).is_some() {
             return Err(TransferError::Lasting(format!("{} is a proxy project: rules do not use it", here.project())));
         }
         self.check_project()?;
@@ -75,9 +75,9 @@ impl Transfer<'_> {
     /// rule spells out, sent. A transfer keeps to its first project.
     pub(super) fn check_project(&self) -> Result<(), TransferError> {
         let (rule, selection, name) = (&self.run.rule, &self.run.selection, self.here.project());
-        let found = self.run.replication.model.read(|book| {
-            let project = book.project(&name)?;
-            let is_of_administrator = book.owner_of(project).is_some_and(|owner| owner.is.administrator)
+        let found = self.run.replication.model.read(|snapshot| {
+            let project = snapshot.project(&name)?;
+            let is_of_administrator = snapshot.owner_of(project).is_some_and(|owner| owner.is.administrator)
                 && !project.settings.metadata.contains_key(MADE_BY_ROBOT);
             Some((project.scope, is_of_administrator || project.settings.created < rule.updated))
         });
@@ -193,16 +193,16 @@ impl Attempt<'_> {
         let (of, replication, project) = (self.of, self.of.run.replication, self.of.here.project());
         if !of.run.rule.pulls {
             if of.run.upstream.kind == "harbor" && self.client.ensure_harbor_project(&of.there).await? {
-                of.note("created the project there, as a private one");
+                of.record("created the project there, as a private one");
             }
             return Ok(());
         }
-        if replication.model.read(|book| book.project(&project).is_some()) {
+        if replication.model.read(|snapshot| snapshot.project(&project).is_some()) {
             return of.check_project();
         }
         let act = replication.audit.act(of.permit::<auth::policy::PushRight>(&of.here).actor(), &of.request());
         match replication.projects.make_project(&act, NewProject::named(project.clone()), None).await {
-            Ok(_) => of.note(&format!("created the project {project}, as a private one")),
+            Ok(_) => of.record(&format!("created the project {project}, as a private one")),
             Err(ModelError::Exists(_)) => {}
             Err(ModelError::NotHere) => {
                 return Err(TransferError::Lasting(format!("this site can't create projects: create {project} first")));
@@ -239,7 +239,7 @@ impl Attempt<'_> {
             Reference::Tag(tag) => match self.of.listed_there.get_or_try_init(list).await? {
                 Some(listed) => !listed.contains(tag),
                 None if !pushes && status == 403 && subject_of(tag).is_some() => {
-                    self.of.note(&format!("{tag}: refused, as is the list of tags; if it exists, it was not copied"));
+                    self.of.record(&format!("{tag}: refused, as is the list of tags; if it exists, it was not copied"));
                     true
                 }
                 None => pushes,
@@ -361,7 +361,7 @@ impl Attempt<'_> {
             let push =
                 ManifestPush { reference: Reference::Digest(manifest.digest), tags, media_type, body, source_time };
             if of.run.replication.registry.push_manifest(&of.permit(&of.here), push, &of.request()).await?.is_held {
-                of.note(&format!("{reference}: the tag is held until the image passes the project's gates"));
+                of.record(&format!("{reference}: the tag is held until the image passes the project's gates"));
             }
             return Ok(true);
         }

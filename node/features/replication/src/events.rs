@@ -37,7 +37,7 @@ pub(super) struct Watcher<'a> {
 pub(super) struct News {
     pub(super) changes: BTreeSet<Change>,
     /// Repositories with a new verdict, after which a gate may let an image out.
-    pub(super) judged: BTreeSet<String>,
+    pub(super) evaluated: BTreeSet<String>,
 }
 
 impl Watcher<'_> {
@@ -57,14 +57,14 @@ impl Watcher<'_> {
         let first = registry::of_actor(&body.actor);
         if !self.selection.takes_repository(name.as_str())
             || (first.is_some() && first == self.upstream)
-            || self.replication.cache.place(&name).is_some()
+            || self.replication.cache.proxied(&name).is_some()
         {
             return Ok(());
         }
         let present = self.replication.store.meta().artifact(&name, &reference).await?;
         let mut change = Change { repository: name.to_string(), reference: reference.to_string(), origin: None };
         match (reference, present) {
-            _ if body.kind == RecordKind::VERDICT => drop(news.judged.insert(change.repository)),
+            _ if body.kind == RecordKind::VERDICT => drop(news.evaluated.insert(change.repository)),
             (Reference::Digest(digest), Some(_)) => self.add_tags_above(&name, digest, news).await?,
             (Reference::Digest(_), None) => {
                 if self.rule.deletes && self.selection.takes_whole_repositories() && is_deleted_manifest(held) {
@@ -124,7 +124,7 @@ fn is_deleted_manifest(held: &StoredRecord) -> bool {
 
 impl Replication {
     pub(super) fn label_names(&self, name: &RepositoryName, digest: &Digest) -> Vec<String> {
-        self.model.read(|book| book.labels_on(name, digest).map(|label| label.is.name.clone()).collect())
+        self.model.read(|snapshot| snapshot.labels_on(name, digest).map(|label| label.is.name.clone()).collect())
     }
 
     /// Returns the sequence number from which a rule follows the records: just before its own newest one, so that it
@@ -145,7 +145,7 @@ impl Replication {
             if let Some(index) = meta.kept(from, PAGE).await?.0.iter().rposition(is_own) {
                 return Ok(meta.kept(from, index + 1).await?.1);
             }
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
         Ok(last)
     }

@@ -97,7 +97,7 @@ impl Replication {
         id: u32,
         is_dry: bool,
     ) -> Result<(ReplicationRule, UpstreamEntry), ExecutionError> {
-        let rule = self.model.read(|book| ReplicationRule::get(book, None, id));
+        let rule = self.model.read(|snapshot| ReplicationRule::get(snapshot, None, id));
         let rule = rule.ok_or(ExecutionError::Absent("replication rule"))?;
         let refuse = |why: &str| ExecutionError::Refused(format!("the rule {} {why}", rule.name));
         if rule.disabled && !is_dry {
@@ -106,14 +106,14 @@ impl Replication {
         if rule.site != self.site.name() {
             return Err(refuse(&format!("runs at the site {0}: start it there (--site {0})", rule.site)));
         }
-        let upstream = self.model.read(|book| book.upstreams().get(rule.upstream).cloned());
+        let upstream = self.model.read(|snapshot| snapshot.upstreams().get(rule.upstream).cloned());
         let upstream = upstream.ok_or_else(|| refuse("names an upstream that was deleted: give it another"))?;
         Ok((rule, upstream))
     }
 
     /// Whether a rule automatically pushes a repository to this name at an upstream.
     pub(super) fn is_pushed_to(&self, here: &RepositoryName, upstream: u32, there: &RemoteName) -> bool {
-        let mut rules = self.model.read(|book| ReplicationRule::all(book, None));
+        let mut rules = self.model.read(|snapshot| ReplicationRule::all(snapshot, None));
         rules.retain(|it| it.upstream == upstream && !it.pulls && !it.disabled && it.trigger != RuleTrigger::Manual);
         let mut selections = rules.iter().filter_map(|rule| RuleSelection::of(rule).ok());
         selections.any(|it| it.takes_repository(here.as_str()) && it.destination(here.as_str()) == there.as_str())
@@ -144,8 +144,8 @@ impl Replication {
         Ok(self.jobs.start_by(request, trigger, act).await?.number)
     }
 
-    fn check_sight(&self, permit: &SystemPermit) -> Result<(), ExecutionError> {
-        if self.model.read(|book| permit.covers_all_projects(book, false)) {
+    fn check_visibility(&self, permit: &SystemPermit) -> Result<(), ExecutionError> {
+        if self.model.read(|snapshot| permit.covers_all_projects(snapshot, false)) {
             Ok(())
         } else {
             Err(ExecutionError::Denied)
@@ -153,14 +153,14 @@ impl Replication {
     }
 
     fn execution_job(&self, permit: &SystemPermit, id: u64) -> Result<JobInfo, ExecutionError> {
-        self.check_sight(permit)?;
+        self.check_visibility(permit)?;
         self.jobs.get(&ReplicationJob::RULES.id(id)).map_err(|_| ExecutionError::Absent("execution"))
     }
 
-    fn note_execution(&self, permit: &SystemPermit, request: &Arc<str>, id: u64, details: serde_json::Value) {
+    fn record_execution(&self, permit: &SystemPermit, request: &Arc<str>, id: u64, details: serde_json::Value) {
         let name = format!("job/{}", ReplicationJob::RULES.id(id));
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, name);
-        self.audit.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
+        self.audit.record(permit.actor(), request, AuditEvent { after: Some(details), ..event });
     }
 
     /// Starts an execution and returns its id.
@@ -170,10 +170,10 @@ impl Replication {
         asked: StartReplicationExecution,
         request: &Arc<str>,
     ) -> Result<u64, ExecutionError> {
-        self.check_sight(permit)?;
+        self.check_visibility(permit)?;
         let order = ReplicationJob { rule: asked.policy_id, trigger: RuleTrigger::Manual, dry_run: asked.dry_run };
         let id = self.start_rule(order, self.audit.act(permit.actor(), request)).await?;
-        self.note_execution(permit, request, id, json!({ "action": "run", "parameters": order }));
+        self.record_execution(permit, request, id, json!({ "action": "run", "parameters": order }));
         Ok(id)
     }
 
@@ -186,14 +186,14 @@ impl Replication {
     ) -> Result<(), ExecutionError> {
         let job = self.execution_job(permit, id)?;
         if !job.state.has_ended() && !job.stop_requested {
-            self.note_execution(permit, request, id, json!({ "action": "stop" }));
+            self.record_execution(permit, request, id, json!({ "action": "stop" }));
         }
         Ok(self.jobs.stop(&job.id, &permit.actor().name).await.map(drop)?)
     }
 
     /// The executions at this site, the newest first.
     pub async fn executions(&self, permit: &SystemPermit) -> Result<Vec<ReplicationExecution>, ExecutionError> {
-        self.check_sight(permit)?;
+        self.check_visibility(permit)?;
         let jobs = self.replication_jobs();
         let mut tallies = self.tallies().await?;
         Ok(jobs.iter().filter_map(|job| shown(job, tallies.remove(&job.number).unwrap_or_default())).collect())

@@ -57,7 +57,7 @@ pub(super) struct StoredTask {
 }
 
 impl StoredTask {
-    pub(super) fn note(&mut self, at: Timestamp, text: &str) {
+    pub(super) fn record(&mut self, at: Timestamp, text: &str) {
         if self.log.len() >= LOG_LINES {
             self.log.remove(0);
             self.dropped += 1;
@@ -112,12 +112,12 @@ fn task_name(execution: u64, id: u64) -> String {
 }
 
 impl Replication {
-    pub(super) async fn outside_value<T: DeserializeOwned>(&self, name: String) -> Result<Option<T>, MetaError> {
+    pub(super) async fn external_value<T: DeserializeOwned>(&self, name: String) -> Result<Option<T>, MetaError> {
         Ok(self.store.meta().local(name).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
     }
 
     /// The values whose names are a prefix and a number.
-    pub(super) async fn outside_values<T: DeserializeOwned>(
+    pub(super) async fn external_values<T: DeserializeOwned>(
         &self,
         prefix: &str,
     ) -> Result<BTreeMap<u64, T>, MetaError> {
@@ -127,19 +127,19 @@ impl Replication {
     }
 
     pub(super) async fn tallies(&self) -> Result<BTreeMap<u64, Tally>, MetaError> {
-        self.outside_values(TALLIES).await
+        self.external_values(TALLIES).await
     }
 
     pub(super) async fn tally(&self, execution: u64) -> Result<Tally, MetaError> {
-        Ok(self.outside_value(format!("{TALLIES}{execution}")).await?.unwrap_or_default())
+        Ok(self.external_value(format!("{TALLIES}{execution}")).await?.unwrap_or_default())
     }
 
     pub(super) async fn stored_tasks(&self, execution: u64) -> Result<Vec<StoredTask>, MetaError> {
-        Ok(self.outside_values(&tasks_prefix(execution)).await?.into_values().collect())
+        Ok(self.external_values(&tasks_prefix(execution)).await?.into_values().collect())
     }
 
     pub(super) async fn stored_task(&self, execution: u64, id: u64) -> Result<Option<StoredTask>, MetaError> {
-        self.outside_value(task_name(execution, id)).await
+        self.external_value(task_name(execution, id)).await
     }
 
     /// Removes the data of forgotten jobs, the tasks beyond [`MAX_TASKS`], and the entries of abandoned uploads.

@@ -73,14 +73,14 @@ impl Run<'_> {
             let page = self.replication.store.meta().repositories(Page { after, limit: PAGE }).await?;
             after = page.items.last().map(|name| name.as_str().to_owned());
             for name in &page.items {
-                if self.selection.takes_repository(name.as_str()) && self.replication.cache.place(name).is_none() {
+                if self.selection.takes_repository(name.as_str()) && self.replication.cache.proxied(name).is_none() {
                     names.insert(name.as_str().to_owned());
                 }
             }
             if !page.more {
                 return Ok(names);
             }
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
     }
 

@@ -65,9 +65,9 @@ const FIELDS: &[FieldSpec] = &[
     .flag("runs-at"),
 ];
 
-fn has_label(book: &ModelSnapshot, name: &str) -> bool {
-    let mut scopes = book.items().projects_with(RecordKind::LABEL).map(Some).chain([None]);
-    scopes.any(|scope| Label::all(book, scope).iter().any(|label| label.name == name))
+fn has_label(snapshot: &ModelSnapshot, name: &str) -> bool {
+    let mut scopes = snapshot.items().projects_with(RecordKind::LABEL).map(Some).chain([None]);
+    scopes.any(|scope| Label::all(snapshot, scope).iter().any(|label| label.name == name))
 }
 
 impl GovernedResource for ReplicationRuleKind {
@@ -119,7 +119,7 @@ impl GovernedResource for ReplicationRuleKind {
 
     async fn before_save(replication: &Replication, _: Option<&ReplicationRule>, change: &mut RuleChange) {
         let names = [change.body.from.as_deref(), change.body.to.as_deref()];
-        let id_of = |name: Option<&str>| replication.model.read(|book| Some(book.upstreams().named(name?)?.id));
+        let id_of = |name: Option<&str>| replication.model.read(|snapshot| Some(snapshot.upstreams().named(name?)?.id));
         (change.named, change.here) = (names.map(id_of), replication.site.name());
     }
 
@@ -152,12 +152,13 @@ impl GovernedResource for ReplicationRuleKind {
         rule: &ReplicationRule,
     ) -> Result<(), ModelError> {
         let unknown = || invalid(format!("there is no upstream with the id {}", rule.upstream));
-        let upstream = context.book.upstreams().get(rule.upstream).ok_or_else(unknown)?;
+        let upstream = context.snapshot.upstreams().get(rule.upstream).ok_or_else(unknown)?;
         if rule.pulls && upstream.kind != "harbor" && RuleSelection::of(rule).is_ok_and(|it| it.needs_labels()) {
             return Err(invalid("a pull rule can filter by labels only at an upstream of the type harbor"));
         }
         let before = old.map(excluding_labels).unwrap_or_default();
-        if let Some(label) = excluding_labels(rule).difference(&before).find(|name| !has_label(context.book, name)) {
+        if let Some(label) = excluding_labels(rule).difference(&before).find(|name| !has_label(context.snapshot, name))
+        {
             return Err(invalid(format!(
                 "there is no label {label:?}, so the rule would leave nothing out: create it first"
             )));
@@ -187,7 +188,7 @@ impl GovernedResource for ReplicationRuleKind {
     ) -> Result<Self::Answer, ModelError> {
         // A caller who may read rules may not be allowed to read upstreams, so the login is omitted.
         let mut there = api_types::registry::Registry { id: rule.upstream.into(), ..Default::default() };
-        if let Some(upstream) = replication.model.read(|book| book.upstreams().get(rule.upstream).cloned()) {
+        if let Some(upstream) = replication.model.read(|snapshot| snapshot.upstreams().get(rule.upstream).cloned()) {
             (there.name, there.kind, there.url) = (upstream.name.clone(), upstream.kind.clone(), upstream.url.clone());
             (there.creation_time, there.update_time) =
                 (api_types::time(upstream.created), api_types::time(upstream.updated));

@@ -124,7 +124,7 @@ impl<'a> Run<'a> {
     async fn do_task(&self, mut task: StoredTask) -> Result<(), TransferError> {
         let now = self.replication.clock.now();
         let verb = if task.started.is_some() { "going on after a restart" } else { "started" };
-        task.note(now, &format!("{verb}: {} -> {}", task.source, task.destination));
+        task.record(now, &format!("{verb}: {} -> {}", task.source, task.destination));
         (task.status, task.started) = (ReplicationStatus::InProgress, task.started.or(Some(now)));
         self.save_task(&task).await?;
         let task = Mutex::new(task);
@@ -136,18 +136,18 @@ impl<'a> Run<'a> {
         let mut tally = self.tally.lock().await;
         if let Err(error) = outcome {
             (task.status, task.error) = (ReplicationStatus::Failed, error.to_string());
-            task.note(now, &format!("failed: {error}"));
+            task.record(now, &format!("failed: {error}"));
             tally.failed += 1;
             if tally.first_error.is_empty() {
                 tally.first_error = format!("{}: {error}", task.source);
             }
         } else {
             task.status = ReplicationStatus::Succeed;
-            task.note(now, &format!("done; bytes of blobs: {}", task.bytes));
+            task.record(now, &format!("done; bytes of blobs: {}", task.bytes));
             tally.succeeded += 1;
         }
         task.ended = Some(now);
-        self.note_end(&task);
+        self.record_end(&task);
         tally.bytes += task.bytes;
         self.job.progress(tally.succeeded + tally.failed, Some(tally.total), "repositories");
         Ok(self.replication.store.meta().put_locals(vec![task.row(self.number), tally.row(self.number)]).await?)
@@ -155,7 +155,7 @@ impl<'a> Run<'a> {
 
     /// Notifies webhooks of a task that failed or copied blobs. The project's members read this, so it names nothing
     /// external.
-    fn note_end(&self, task: &StoredTask) {
+    fn record_end(&self, task: &StoredTask) {
         let has_failed = task.status == ReplicationStatus::Failed;
         let (own, way) = if self.rule.pulls { (&task.destination, "from") } else { (&task.source, "to") };
         let Ok(own) = own.parse::<RepositoryName>() else { return };
@@ -167,7 +167,7 @@ impl<'a> Run<'a> {
         let details = json!({ "status": status, "message": message, "name": own.path(), "outgoing": !self.rule.pulls });
         let kind = RegistryEventType::Replication;
         let event = SiteEvent { kind, project: own.project(), image: None, tags: Vec::new(), details };
-        self.replication.audit.note_event(event, None);
+        self.replication.audit.log_event(event, None);
     }
 
     pub(super) async fn save_task(&self, task: &StoredTask) -> Result<(), TransferError> {

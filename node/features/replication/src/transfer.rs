@@ -103,8 +103,8 @@ impl<'a> Transfer<'a> {
         })
     }
 
-    pub(super) fn note(&self, text: &str) {
-        self.task.lock().note(self.run.replication.clock.now(), text);
+    pub(super) fn record(&self, text: &str) {
+        self.task.lock().record(self.run.replication.clock.now(), text);
     }
 
     /// Does the task. One image that fails does not hold up the others.
@@ -166,13 +166,13 @@ impl<'a> Transfer<'a> {
             let error = match Box::pin(self.try_once(change)).await {
                 Ok(()) => break self.run.goes_on().await,
                 Err(TransferError::CameFromThere) => {
-                    self.note(&format!("{name}: skipped, because this change came from there"));
+                    self.record(&format!("{name}: skipped, because this change came from there"));
                     break Ok(());
                 }
                 Err(error) => error,
             };
             if error.is_passing() {
-                self.note(&format!("{name}: {error}"));
+                self.record(&format!("{name}: {error}"));
                 self.save_now_and_then().await?;
             }
             if let Err(error) = self.run.pause_after(error, &mut tries).await {
@@ -181,7 +181,7 @@ impl<'a> Transfer<'a> {
         };
         if let Err(error) = outcome {
             let state = if matches!(error, TransferError::Incomplete(_)) { "incomplete" } else { "not copied" };
-            self.note(&format!("{name}: {state}: {error}"));
+            self.record(&format!("{name}: {state}: {error}"));
             self.failures.lock().push(format!("{name}: {error}"));
         } else if let Some(left) = &mut self.task.lock().changes {
             left.retain(|other| other != change);
@@ -214,14 +214,14 @@ impl<'a> Transfer<'a> {
             if self.run.order.trigger == RuleTrigger::EventBased {
                 return attempt.delete_tag(&tag).await;
             }
-            self.note(&format!("{tag}: the source has no such tag"));
+            self.record(&format!("{tag}: the source has no such tag"));
             return Ok(());
         };
         if !is_selected || !self.run.selection.takes_labels(&self.labels_of(&digest)) {
             return Ok(());
         }
         if self.run.selection.only_images && !Box::pin(attempt.is_image_at_source(digest)).await? {
-            self.note(&format!("{tag}: left out, because the rule selects only images"));
+            self.record(&format!("{tag}: left out, because the rule selects only images"));
             return Ok(());
         }
         attempt.copy_tag(&tag, digest, 0).await?;
@@ -298,25 +298,25 @@ impl Attempt<'_> {
             let present = self.at_destination(&reference).await?;
             if present != Some(digest) {
                 if let Some(other) = present.filter(|_| !of.run.rule.overrides) {
-                    of.note(&format!("{tag}: kept as {other} at the destination, because override is off"));
+                    of.record(&format!("{tag}: kept as {other} at the destination, because override is off"));
                     return Ok(());
                 }
                 let history = self.history(tag).await?;
                 if of.run.rule.pulls && self.would_undo(&history, digest) {
-                    of.note(&format!("{tag}: kept, because it was changed here after it was {digest}"));
+                    of.record(&format!("{tag}: kept, because it was changed here after it was {digest}"));
                     return Ok(());
                 }
                 if let Some(other) = present.filter(|_| subject_of(tag).is_some())
                     && Box::pin(self.was_added_to(other, digest, &history)).await?
                 {
-                    of.note(&format!("{tag}: kept as {other} at the destination, which has added to it"));
+                    of.record(&format!("{tag}: kept as {other} at the destination, which has added to it"));
                     return Ok(());
                 }
                 let first = history.first().filter(|_| !of.run.rule.pulls).and_then(|it| registry::of_actor(&it.actor));
                 let origin = self.origin_to_send(first.as_deref())?;
                 let time = if subject_of(tag).is_some() { None } else { Box::pin(self.source_time(&digest)).await? };
                 self.copy_manifest(digest, &reference, Provenance { origin: &origin, time }, depth).await?;
-                of.note(&format!("{tag}: {} {digest}", self.verb()));
+                of.record(&format!("{tag}: {} {digest}", self.verb()));
             }
             self.copy_attachments(digest, depth).await
         })

@@ -68,7 +68,7 @@ impl Replication {
     /// Starts the executions that schedules and records require. On a site without such rules it only reads the
     /// model.
     pub(crate) async fn start_due_replication(&self) {
-        let mut rules = self.model.read(|book| ReplicationRule::all(book, None));
+        let mut rules = self.model.read(|snapshot| ReplicationRule::all(snapshot, None));
         rules.retain(|rule| !rule.disabled && rule.trigger != RuleTrigger::Manual && rule.site == self.site.name());
         if let Err(why) = Box::pin(self.follow_rules(&rules)).await {
             tracing::warn!(%why, "replication rules could not be followed; this is tried again");
@@ -78,7 +78,7 @@ impl Replication {
     async fn follow_rules(&self, rules: &[ReplicationRule]) -> Result<(), MetaError> {
         let mut states = self.state.triggers.lock().await;
         if states.is_none() {
-            *states = Some(self.outside_values(STATES).await?);
+            *states = Some(self.external_values(STATES).await?);
         }
         let states = states.get_or_insert_default();
         let ids: BTreeSet<u64> = rules.iter().map(|rule| rule.id.into()).collect();
@@ -152,7 +152,7 @@ impl Replication {
         if state.batch.is_empty() {
             let (mut news, place) = self.read_news(rule, state.place.unwrap_or_default().max(state.read)).await?;
             let now = self.clock.now();
-            let due = state.failed.iter().filter(|it| it.due <= now || news.judged.contains(&it.change.repository));
+            let due = state.failed.iter().filter(|it| it.due <= now || news.evaluated.contains(&it.change.repository));
             let due: Vec<Change> = due.map(|failed| failed.change.clone()).collect();
             news.changes.extend(due);
             if !news.changes.is_empty() || place > state.place.unwrap_or_default() + UNSAVED_PLACES {
@@ -182,8 +182,9 @@ impl Replication {
             self.model.refresh().await?;
             if watcher.is_none() {
                 let selection = RuleSelection::of(rule).map_err(ExecutionError::Refused)?;
-                let upstream =
-                    self.model.read(|book| book.upstreams().get(rule.upstream).map(|it| registry::of_upstream(it)));
+                let upstream = self
+                    .model
+                    .read(|snapshot| snapshot.upstreams().get(rule.upstream).map(|it| registry::of_upstream(it)));
                 watcher = Some(Watcher { replication: self, rule, selection, upstream });
             }
             if let Some(watcher) = &watcher {
@@ -195,7 +196,7 @@ impl Replication {
             if news.changes.len() >= BATCH {
                 break;
             }
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
         Ok((news, place))
     }
@@ -232,6 +233,6 @@ impl Replication {
 
     /// The changes that the present execution of an event-based rule copies.
     pub(super) async fn batch_of(&self, rule: u32) -> Result<Vec<Change>, MetaError> {
-        Ok(self.outside_value::<TriggerState>(format!("{STATES}{rule}")).await?.unwrap_or_default().batch)
+        Ok(self.external_value::<TriggerState>(format!("{STATES}{rule}")).await?.unwrap_or_default().batch)
     }
 }

@@ -139,7 +139,7 @@ impl Scanning {
     ) -> Result<ScanOutput, AdapterError> {
         let access = self.adapters.access.subscribe().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         let access = access.ok_or_else(|| unusable("this node does not listen"))?;
-        let project = self.model.read(|book| book.project(&repository.project()).cloned());
+        let project = self.model.read(|snapshot| snapshot.project(&repository.project()).cloned());
         let view = self.artifacts.look_up(repository, &Reference::Digest(*digest)).await.ok();
         let (project, view) = project.zip(view).ok_or_else(|| unusable("the image is gone"))?;
         let (mut client, abilities) = self.contact(scanner).await?;
@@ -188,7 +188,7 @@ impl Scanning {
     ) -> Result<(AdapterClient, AdapterAbilities), AdapterError> {
         let secret = self.scanner_secret(scanner).await.map_err(|_| unusable("its secret can't be read"))?;
         let outcome = self.greet_adapter(scanner, secret).await;
-        self.note_contact(scanner, outcome.as_ref().ok().map(|(_, abilities)| &abilities.metadata));
+        self.record_contact(scanner, outcome.as_ref().ok().map(|(_, abilities)| &abilities.metadata));
         outcome
     }
 
@@ -202,7 +202,7 @@ impl Scanning {
         Ok((client, abilities))
     }
 
-    pub(super) fn note_contact(&self, scanner: &ScannerAdapter, metadata: Option<&ScannerAdapterMetadata>) {
+    pub(super) fn record_contact(&self, scanner: &ScannerAdapter, metadata: Option<&ScannerAdapterMetadata>) {
         let contact =
             Contact { of: scanner.updated, at: self.clock.monotonic(), metadata: metadata.cloned().map(Arc::new) };
         self.adapters.contacts.lock().insert(scanner.id, contact);

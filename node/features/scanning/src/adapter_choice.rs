@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api_types::content::Scanner;
 use api_types::scanners::{ScannerAdapterMetadata, ScannerCapability, ScannerRegistration, ScannerRegistrationReq};
-use auth::policy::{ProjectPermit, SystemPermit, still};
+use auth::policy::{ProjectPermit, SystemPermit, recheck_permit};
 use model::{
     BUILT_IN_SCANNER, ModelError, ModelSnapshot, ModelTransaction, ProjectChange, ProjectEntry, StoredItem as _,
 };
@@ -34,18 +34,18 @@ pub enum ScannerError {
     Directory(#[from] ModelError),
 }
 
-fn chosen(book: &ModelSnapshot, project: &ProjectEntry) -> ScannerAdapter {
+fn chosen(snapshot: &ModelSnapshot, project: &ProjectEntry) -> ScannerAdapter {
     let id = project.settings.metadata.get(projects::SCANNER).and_then(|id| id.parse().ok());
-    id.and_then(|id| ScannerAdapter::get(book, None, id)).unwrap_or_else(|| ScannerKind::default_in(book))
+    id.and_then(|id| ScannerAdapter::get(snapshot, None, id)).unwrap_or_else(|| ScannerKind::default_in(snapshot))
 }
 
-fn existing(book: &ModelSnapshot, id: u32) -> Result<ScannerAdapter, ModelError> {
-    ScannerAdapter::get(book, None, id).ok_or(ModelError::Absent("scanner"))
+fn existing(snapshot: &ModelSnapshot, id: u32) -> Result<ScannerAdapter, ModelError> {
+    ScannerAdapter::get(snapshot, None, id).ok_or(ModelError::Absent("scanner"))
 }
 
 /// As [`existing`], for a scanner that is to be used from now on.
-fn usable(book: &ModelSnapshot, id: u32) -> Result<(), ModelError> {
-    if existing(book, id)?.disabled { Err(ModelError::Invalid("this scanner is disabled".into())) } else { Ok(()) }
+fn usable(snapshot: &ModelSnapshot, id: u32) -> Result<(), ModelError> {
+    if existing(snapshot, id)?.disabled { Err(ModelError::Invalid("this scanner is disabled".into())) } else { Ok(()) }
 }
 
 impl Scanning {
@@ -53,7 +53,7 @@ impl Scanning {
     /// other sites.
     #[must_use]
     pub fn adapter_for(&self, project: &ProjectEntry) -> Option<ScannerAdapter> {
-        Some(self.model.read(|book| chosen(book, project))).filter(|scanner| self.uses_adapter(scanner))
+        Some(self.model.read(|snapshot| chosen(snapshot, project))).filter(|scanner| self.uses_adapter(scanner))
     }
 
     fn uses_adapter(&self, scanner: &ScannerAdapter) -> bool {
@@ -64,15 +64,15 @@ impl Scanning {
 
     /// The scanner of a project; `None` if that is the built-in one and this site has none.
     pub async fn project_scanner(&self, permit: &ProjectPermit) -> Option<ScannerRegistration> {
-        let scanner = self.model.read(|book| chosen(book, permit.project()));
+        let scanner = self.model.read(|snapshot| chosen(snapshot, permit.project()));
         let last = self.last_contact(&scanner);
         let is_recent = last.as_ref().is_some_and(|last| self.clock.monotonic().saturating_sub(last.at) < CONTACT_AGE);
         if self.uses_adapter(&scanner) && !is_recent {
             // Recorded first, so that concurrent requests do not contact it as well.
-            self.note_contact(&scanner, last.and_then(|last| last.metadata).as_deref());
+            self.record_contact(&scanner, last.and_then(|last| last.metadata).as_deref());
             tokio::select! {
                 _ = Box::pin(self.contact(&scanner)) => {}
-                () = self.clock.sleep(CONTACT_WAIT) => self.note_contact(&scanner, None),
+                () = self.clock.sleep(CONTACT_WAIT) => self.record_contact(&scanner, None),
             }
         }
         self.scanner_for_members(&scanner).await
@@ -81,7 +81,7 @@ impl Scanning {
     /// The scanners that a project can choose from.
     pub async fn scanner_candidates(&self, _: &ProjectPermit) -> Vec<ScannerRegistration> {
         let mut shown = Vec::new();
-        for scanner in self.model.read(|book| ScannerAdapter::all(book, None)) {
+        for scanner in self.model.read(|snapshot| ScannerAdapter::all(snapshot, None)) {
             shown.extend(self.scanner_for_members(&scanner).await);
         }
         shown
@@ -144,7 +144,7 @@ impl Scanning {
 
     /// Fetches a scanner's metadata and capabilities.
     pub async fn scanner_metadata(&self, _: &SystemPermit, id: u32) -> Result<ScannerAdapterMetadata, ScannerError> {
-        let scanner = self.model.read(|book| existing(book, id))?;
+        let scanner = self.model.read(|snapshot| existing(snapshot, id))?;
         if id == BUILT_IN_SCANNER {
             return Ok(self.built_in_metadata().await.ok_or(ModelError::Absent("scanner"))?);
         }
@@ -165,12 +165,12 @@ impl Scanning {
         if id == Some(BUILT_IN_SCANNER) {
             return self.scanner_metadata(permit, BUILT_IN_SCANNER).await.map(drop);
         }
-        let old = id.map(|id| self.model.read(|book| existing(book, id))).transpose()?;
+        let old = id.map(|id| self.model.read(|snapshot| existing(snapshot, id))).transpose()?;
         let change = request.into();
         let (trial, secret) = ScannerKind::trial(self, old.as_ref(), &change).await?;
         let outcome = self.greet_adapter(&trial, secret).await;
         if old.as_ref() == Some(&trial) && change.secret().is_none() {
-            self.note_contact(&trial, outcome.as_ref().ok().map(|(_, abilities)| &abilities.metadata));
+            self.record_contact(&trial, outcome.as_ref().ok().map(|(_, abilities)| &abilities.metadata));
         }
         outcome.map(drop).map_err(|error| ScannerError::Unusable(error.to_string()))
     }
@@ -183,7 +183,7 @@ impl Scanning {
         request: &Arc<str>,
     ) -> Result<(), ModelError> {
         let decide = |draft: &mut ModelTransaction<'_>| {
-            if is_default { usable(draft.book, id) } else { existing(draft.book, id).map(drop) }?;
+            if is_default { usable(draft.snapshot, id) } else { existing(draft.snapshot, id).map(drop) }?;
             ScannerKind::set_default(draft, id, is_default).map(drop)
         };
         self.model.change(&self.audit.act(permit.actor(), request), decide).await
@@ -199,8 +199,8 @@ impl Scanning {
         let mut change = ProjectChange::default();
         change.metadata.push((projects::SCANNER.to_owned(), id.map(|id| id.to_string())));
         let decide = |draft: &mut ModelTransaction<'_>| {
-            still(draft.book, permit)?;
-            id.map_or(Ok(()), |id| usable(draft.book, id))?;
+            recheck_permit(draft.snapshot, permit)?;
+            id.map_or(Ok(()), |id| usable(draft.snapshot, id))?;
             draft.change_project(permit.name(), &change)
         };
         self.model.change(&self.audit.act(permit.actor(), request), decide).await

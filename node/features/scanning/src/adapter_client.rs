@@ -154,7 +154,7 @@ pub(super) struct AdapterClient {
 
 impl AdapterClient {
     pub(super) fn open(
-        mirror: &ProxyCache,
+        cache: &ProxyCache,
         scanner: &ScannerAdapter,
         secret: Option<Vec<u8>>,
     ) -> Result<Self, AdapterError> {
@@ -176,7 +176,7 @@ impl AdapterClient {
             secrets.extend([encoded, secret].into_iter().chain(password.filter(|password| !password.is_empty())));
         }
         let http =
-            mirror.service_client(origin, Trust { insecure: scanner.skip_certificate_check, ..Trust::default() })?;
+            cache.service_client(origin, Trust { insecure: scanner.skip_certificate_check, ..Trust::default() })?;
         Ok(Self { http, prefix, login, secrets })
     }
 

@@ -106,7 +106,7 @@ impl Scanning {
 
     /// The artifact that the mesh's settings name as a database.
     pub(super) fn database_setting(&self, kind: DatabaseKind) -> Option<(RepositoryName, Tag)> {
-        tagged_artifact(&self.model.read(|book| book.configured_text(setting_of(kind)))?)
+        tagged_artifact(&self.model.read(|snapshot| snapshot.configured_text(setting_of(kind)))?)
     }
 
     /// A database that is set and has been fetched.

@@ -1,6 +1,6 @@
 //! Reads of manifests and blobs for scans, from this site, another site or an upstream.
 
-use base::workers::slot_pools::wait_aside;
+use base::workers::slot_pools::without_slot;
 use cache::{CacheError, CachedManifest};
 use content::{BlobError, ManifestError, ReadableBlob};
 use gates::ContentClass;
@@ -52,7 +52,7 @@ fn unread(error: ManifestError) -> ScanFailure {
 
 /// Waits for another site. A list that reads a report releases its slot meanwhile.
 async fn aside<T>(wait: impl Future<Output = T>) -> Result<T, FetchError> {
-    wait_aside(wait).await.map_err(|full| FetchError::Unreachable(full.to_string()))
+    without_slot(wait).await.map_err(|full| FetchError::Unreachable(full.to_string()))
 }
 
 impl Scanning {
@@ -63,8 +63,8 @@ impl Scanning {
         reference: &Reference,
     ) -> Result<Option<(StoredManifest, Manifest)>, ScanFailure> {
         let mut found = Box::pin(self.content.pushed_manifest(repository, reference)).await.map_err(unread)?;
-        if let Some(place) = self.cache.place(repository).filter(|_| found.is_none()) {
-            found = match Box::pin(self.cache.manifest(&place, reference, false)).await.map(|served| served.found) {
+        if let Some(proxied) = self.cache.proxied(repository).filter(|_| found.is_none()) {
+            found = match Box::pin(self.cache.manifest(&proxied, reference, false)).await.map(|served| served.found) {
                 Ok(CachedManifest::Here(stored)) => Some(stored),
                 Ok(CachedManifest::Described { .. }) | Err(CacheError::Absent(_)) => None,
                 Err(error) => return Err(unread(error.into())),
@@ -93,8 +93,8 @@ impl Scanning {
     }
 
     async fn whole_blob(&self, repository: &RepositoryName, digest: &Digest) -> Result<OpenBlob, BlobError> {
-        let found = match self.cache.place(repository) {
-            Some(place) => self.content.mirrored_blob(&place, digest).await?,
+        let found = match self.cache.proxied(repository) {
+            Some(proxied) => self.content.cached_blob(&proxied, digest).await?,
             None => match self.content.open_blob_of(repository, digest).await {
                 Err(why @ (BlobError::Unknown | BlobError::Damaged)) => {
                     let wanted = self.transfers.wanted(repository, digest).await?.ok_or(why)?;

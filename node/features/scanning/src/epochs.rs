@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use base::workers::breathe;
+use base::workers::yield_now;
 use gates::epoch_topic;
 use protocol::identity::NodeKey;
 use protocol::record::governed::{ScanEpoch, ScanVerdict};
@@ -47,16 +47,19 @@ fn rank(work: &str, me: &NodeKey, others: impl Iterator<Item = NodeKey>) -> u32 
 impl Scanning {
     pub(super) fn epoch_of(&self, scope: &ScopeId, node: &NodeKey) -> Option<ScanEpoch> {
         let node = node.to_string();
-        self.model
-            .read(|book| book.security().scan_epochs(scope).find(|(key, _)| **key == node).map(|(_, it)| it.clone()))
+        self.model.read(|snapshot| {
+            snapshot.security().scan_epochs(scope).find(|(key, _)| **key == node).map(|(_, it)| it.clone())
+        })
     }
 
     /// The other sites that have announced that they scan for a project, without their lists of exceptions.
-    pub(super) fn other_epochs(&self, duty: &ScanSettings) -> Vec<(NodeKey, ScanEpoch)> {
+    pub(super) fn other_epochs(&self, scan_settings: &ScanSettings) -> Vec<(NodeKey, ScanEpoch)> {
         let me = self.store.meta().author();
-        self.model.read(|book| {
-            let all =
-                book.security().scan_epochs(&duty.scope).filter_map(|(node, epoch)| Some((node.parse().ok()?, epoch)));
+        self.model.read(|snapshot| {
+            let all = snapshot
+                .security()
+                .scan_epochs(&scan_settings.scope)
+                .filter_map(|(node, epoch)| Some((node.parse().ok()?, epoch)));
             let short = |it: &ScanEpoch| ScanEpoch {
                 site: it.site.clone(),
                 scanner: it.scanner.clone(),
@@ -68,17 +71,22 @@ impl Scanning {
     }
 
     /// The other scanning sites that are still in the mesh and whose verdicts count.
-    pub(super) fn other_scanners(&self, duty: &ScanSettings) -> BTreeMap<NodeKey, String> {
-        let (roster, all) = (self.site.records().present(), self.other_epochs(duty).into_iter());
-        all.filter(|(node, it)| roster.keys().contains(node) && duty.counts(&it.site))
+    pub(super) fn other_scanners(&self, scan_settings: &ScanSettings) -> BTreeMap<NodeKey, String> {
+        let (roster, all) = (self.site.records().present(), self.other_epochs(scan_settings).into_iter());
+        all.filter(|(node, it)| roster.keys().contains(node) && scan_settings.counts(&it.site))
             .map(|(node, it)| (node, it.site))
             .collect()
     }
 
     /// Returns the delay for which this site leaves an image to others: first to the site that received the push, then
     /// to those of higher rank.
-    pub(super) fn wait_for_turn(&self, duty: &ScanSettings, image: &ScanTarget, pusher: Option<NodeKey>) -> Duration {
-        let (me, mut others) = (self.store.meta().author(), self.other_scanners(duty));
+    pub(super) fn wait_for_turn(
+        &self,
+        scan_settings: &ScanSettings,
+        image: &ScanTarget,
+        pusher: Option<NodeKey>,
+    ) -> Duration {
+        let (me, mut others) = (self.store.meta().author(), self.other_scanners(scan_settings));
         let Some(setup) = self.scan_setup().ok().filter(|_| pusher != Some(me)) else { return Duration::ZERO };
         let pusher_scans = pusher.and_then(|pusher| others.remove(&pusher)).is_some();
         setup.config.turn.0.saturating_mul(u32::from(pusher_scans) + rank(&image.to_string(), &me, others.into_keys()))
@@ -86,17 +94,17 @@ impl Scanning {
 
     /// The sites whose verdicts this one should take over: they have not caught up with its database in the time that it
     /// takes to find one, and the sites of higher rank have had their turn.
-    pub(super) fn silent_scanners(&self, duty: &ScanSettings, database: Timestamp) -> BTreeSet<NodeKey> {
+    pub(super) fn silent_scanners(&self, scan_settings: &ScanSettings, database: Timestamp) -> BTreeSet<NodeKey> {
         let Ok(setup) = self.scan_setup() else { return BTreeSet::new() };
         let (now, me, trivy) = (self.clock.monotonic(), self.store.meta().author(), ScannerName::trivy("").name);
-        let all = self.other_epochs(duty).into_iter().filter(|(_, epoch)| epoch.scanner == trivy);
+        let all = self.other_epochs(scan_settings).into_iter().filter(|(_, epoch)| epoch.scanner == trivy);
         let (behind, current): (BTreeMap<_, _>, BTreeMap<_, _>) = all.partition(|(_, epoch)| epoch.database < database);
         let mut laggards = self.state.laggards.lock();
         laggards.retain(|(scope, node), (seen, _)| {
-            *scope != duty.scope || behind.get(node).is_some_and(|it| it.database == *seen)
+            *scope != scan_settings.scope || behind.get(node).is_some_and(|it| it.database == *seen)
         });
         let is_silent = |(node, epoch): &(NodeKey, ScanEpoch)| {
-            let since = laggards.entry((duty.scope, *node)).or_insert((epoch.database, now)).1;
+            let since = laggards.entry((scan_settings.scope, *node)).or_insert((epoch.database, now)).1;
             let turns = setup.config.turn.0.saturating_mul(1 + rank(&node.to_string(), &me, current.keys().copied()));
             now.saturating_sub(since) >= setup.config.database_every.0.saturating_add(turns)
         };
@@ -105,7 +113,7 @@ impl Scanning {
 
     /// Writes or deletes a verdict or an epoch.
     pub(super) async fn record_scan(&self, topic: Topic, value: Option<Value>) -> Result<(), ScanObstacle> {
-        match Box::pin(self.model.observe(topic, value.as_ref(), self.scan_act())).await {
+        match Box::pin(self.model.observe(topic, value.as_ref(), self.scan_context())).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(ScanObstacle::NoRight),
             Err(error) => Err(ScanObstacle::Unrecorded(error.to_string())),
@@ -128,12 +136,12 @@ impl Scanning {
         if self.epoch_of(&scope, &self.store.meta().author()).is_some() {
             return Ok(());
         }
-        let judged =
+        let evaluated =
             self.images_with_verdicts(scope).await.map_err(|error| ScanObstacle::Unrecorded(error.to_string()))?;
         // Where there are verdicts already, they have to be matched again first.
         let database = self
             .database(DatabaseKind::Vulnerabilities)
-            .filter(|_| judged.is_empty() && matches!(engine, Engine::Trivy(_)));
+            .filter(|_| evaluated.is_empty() && matches!(engine, Engine::Trivy(_)));
         self.record_epoch(scope, engine.name(), database.map_or(Timestamp(0), |it| it.made), BTreeSet::new()).await
     }
 
@@ -166,7 +174,7 @@ impl Scanning {
         let (_writing, me) = (self.state.writing.lock().await, self.store.meta().author());
         let mut except = BTreeSet::new();
         for image in self.images_with_verdicts(scope).await.map_err(failure)?.difference(confirmed) {
-            breathe().await;
+            yield_now().await;
             let verdicts = self.gates.verdicts_of(scope, &image.repository, &image.digest).await.map_err(failure)?;
             if verdicts.iter().any(|one| one.author == me && one.verdict.scanner == scanner && one.database < database)
             {
@@ -212,7 +220,7 @@ impl Scanning {
                 Some(last) if page.more && last.scope == scope => after = last,
                 Some(_) | None => return Ok(topics),
             }
-            breathe().await;
+            yield_now().await;
         }
     }
 }

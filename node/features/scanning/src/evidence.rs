@@ -91,7 +91,7 @@ impl Scanning {
             let (digest, bytes) = hashed.await.map_err(failure)?;
             parts.push(json!({ "mediaType": media_type, "digest": digest, "size": bytes.len() }));
             let staged = self.store.uploads().stage(bytes, &digest).await.map_err(failure)?;
-            self.store.commit_blob(staged, place, self.scan_act()).await.map_err(failure)?;
+            self.store.commit_blob(staged, place, self.scan_context()).await.map_err(failure)?;
         }
         annotations.insert(SCANNER, scanner.to_owned());
         annotations.insert("org.opencontainers.image.created", scanners::write_time(self.clock.now()));
@@ -107,7 +107,8 @@ impl Scanning {
         });
         let bytes = Bytes::from(manifest.to_string());
         let (digest, parsed) = (Digest::sha256(&bytes), Manifest::parse(&bytes, Some(&kind)).map_err(failure)?);
-        let publish = PublishManifest::of(&image.repository, digest, &parsed, bytes, self.store.due(), self.scan_act());
+        let publish =
+            PublishManifest::of(&image.repository, digest, &parsed, bytes, self.store.due(), self.scan_context());
         let quota = self.projects.quota_of(&image.repository.project());
         Box::pin(self.content.publish_here(PublishManifest { project: Some(image.scope), quota, ..publish }))
             .await
@@ -128,7 +129,8 @@ impl Scanning {
             let heads = meta.heads(&manifest_topic(image, &digest)).await?;
             if !is_kept(kind, &digest) && heads.iter().all(|head| authors.contains(&head.record.author())) {
                 // A site that may delete only its own manifests leaves the others.
-                let deleted = meta.delete_manifest(&image.repository, &digest, self.store.due(), self.scan_act()).await;
+                let deleted =
+                    meta.delete_manifest(&image.repository, &digest, self.store.due(), self.scan_context()).await;
                 drop(deleted.inspect_err(|error| tracing::debug!(%error, %image, "a replaced referrer stays")));
             }
         }
@@ -162,7 +164,7 @@ impl Scanning {
         repository: &RepositoryName,
         verdict: &ScanVerdict,
     ) -> Option<ScanReport> {
-        self.model.read(|book| book.project(&repository.project()).filter(|it| it.scope == scope).map(drop))?;
+        self.model.read(|snapshot| snapshot.project(&repository.project()).filter(|it| it.scope == scope).map(drop))?;
         let document = Box::pin(self.read_evidence(repository, verdict.report?, REPORT_MEDIA_TYPE)).await?;
         self.scope.run_blocking("read a report", move || serde_json::from_slice(&document).ok()).await.ok()?
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::live::ChangeTopic;
-use base::workers::breathe;
+use base::workers::yield_now;
 use model::ModelSnapshot;
 use protocol::identity::NodeKey;
 use protocol::record::value::Value;
@@ -50,7 +50,7 @@ pub(super) struct SiteStanding {
 
 /// The time and scan settings of a project's last sweep.
 struct Swept {
-    duty: ScanSettings,
+    scan_settings: ScanSettings,
     due: Duration,
     cache_due: Duration,
 }
@@ -125,31 +125,33 @@ impl Scanning {
     /// Determines the projects for which this site can scan, and announces them to the other sites.
     async fn review(&self, seen: &mut Follower) {
         let mut standing = SiteStanding::default();
-        seen.duties = self.scan_duties().into_iter().map(|duty| (duty.scope, duty)).collect();
+        seen.duties =
+            self.scan_duties().into_iter().map(|scan_settings| (scan_settings.scope, scan_settings)).collect();
         seen.with_trivy.clear();
-        for duty in seen.duties.values() {
-            let engine = self.scan_engine(duty, duty.wants).await;
+        for scan_settings in seen.duties.values() {
+            let engine = self.scan_engine(scan_settings, scan_settings.wants).await;
             let is_trivy = matches!(engine, Ok(Engine::Trivy(_)));
-            seen.with_trivy.extend(is_trivy.then(|| duty.clone()));
-            if !duty.is_automatic() {
+            seen.with_trivy.extend(is_trivy.then(|| scan_settings.clone()));
+            if !scan_settings.is_automatic() {
                 continue;
             }
             let ready = match engine {
-                Ok(_) if is_trivy && self.lacks_database(duty.wants) => Err(ScanObstacle::NoDatabase),
-                Ok(_) if self.epoch_of(&duty.scope, &self.store.meta().author()).is_some() => Ok(()),
+                Ok(_) if is_trivy && self.lacks_database(scan_settings.wants) => Err(ScanObstacle::NoDatabase),
+                Ok(_) if self.epoch_of(&scan_settings.scope, &self.store.meta().author()).is_some() => Ok(()),
                 Ok(engine) => {
                     let _writing = self.state.writing.lock().await;
-                    self.announce_scanner(duty.scope, &engine).await
+                    self.announce_scanner(scan_settings.scope, &engine).await
                 }
                 Err(obstacle) => Err(obstacle),
             };
             match ready {
-                Ok(()) => drop(standing.serving.insert(duty.scope)),
+                Ok(()) => drop(standing.serving.insert(scan_settings.scope)),
                 Err(obstacle) => drop(standing.obstacle.get_or_insert(obstacle)),
             }
         }
-        seen.swept
-            .retain(|scope, swept| standing.serving.contains(scope) && seen.duties.get(scope) == Some(&swept.duty));
+        seen.swept.retain(|scope, swept| {
+            standing.serving.contains(scope) && seen.duties.get(scope) == Some(&swept.scan_settings)
+        });
         self.state.laggards.lock().retain(|(scope, _), _| seen.duties.contains_key(scope));
         let mut old = self.state.standing.lock();
         match &standing.obstacle {
@@ -185,36 +187,36 @@ impl Scanning {
                 if tags.and_then(|body| body.key.as_tag()).is_some_and(|tag| databases.contains(&Some(tag))) {
                     seen.databases = None;
                 }
-                if let Some(duty) = seen.duties.get(&held.record.scope())
-                    && let Err(cause) = Box::pin(self.follow_record(duty, held)).await
+                if let Some(scan_settings) = seen.duties.get(&held.record.scope())
+                    && let Err(cause) = Box::pin(self.follow_record(scan_settings, held)).await
                 {
                     tracing::warn!(%cause, "a change was not considered for scans; the next sweep will");
                 }
             }
             place = last;
-            breathe().await;
+            yield_now().await;
         }
     }
 
-    async fn follow_record(&self, duty: &ScanSettings, held: &StoredRecord) -> Result<(), ScanFailure> {
+    async fn follow_record(&self, scan_settings: &ScanSettings, held: &StoredRecord) -> Result<(), ScanFailure> {
         let Some(body) = held.record.body() else { return Ok(()) };
-        let is_served = self.state.standing.lock().serving.contains(&duty.scope);
+        let is_served = self.state.standing.lock().serving.contains(&scan_settings.scope);
         if body.kind == RecordKind::UPSTREAM_TAG && is_served {
-            return self.consider_observed(duty, held).await;
+            return self.consider_observed(scan_settings, held).await;
         }
         let key = matches!(body.kind, RecordKind::MANIFEST | RecordKind::VERDICT).then(|| body.key.as_manifest());
         let Some((repository, digest)) = key.flatten() else { return Ok(()) };
-        let image = ScanTarget { scope: duty.scope, repository, digest };
-        let has_scanned = self.epoch_of(&duty.scope, &self.store.meta().author()).is_some();
-        if (has_scanned && self.forget_if_deleted(duty, &image).await?) || !is_served {
+        let image = ScanTarget { scope: scan_settings.scope, repository, digest };
+        let has_scanned = self.epoch_of(&scan_settings.scope, &self.store.meta().author()).is_some();
+        if (has_scanned && self.forget_if_deleted(scan_settings, &image).await?) || !is_served {
             return Ok(());
         }
-        self.consider_scan(duty, &image, Urgency::Pushed).await?;
+        self.consider_scan(scan_settings, &image, Urgency::Pushed).await?;
         // An image may have been waiting for another site's SBOM.
         if let Some(Ok(Value::Pushed(value))) = held.value.as_deref().map(|bytes| Value::read(body.kind, bytes))
-            && let Some(digest) = value.subject.filter(|_| duty.wants.sbom)
+            && let Some(digest) = value.subject.filter(|_| scan_settings.wants.sbom)
         {
-            self.consider_scan(duty, &ScanTarget { digest, ..image }, Urgency::Pushed).await?;
+            self.consider_scan(scan_settings, &ScanTarget { digest, ..image }, Urgency::Pushed).await?;
         }
         Ok(())
     }
@@ -227,10 +229,14 @@ impl Scanning {
         }
         let (me, mut behind) = (self.store.meta().author(), BTreeSet::new());
         if let Some(database) = self.database(DatabaseKind::Vulnerabilities) {
-            for duty in &seen.with_trivy {
-                let own = self.epoch_of(&duty.scope, &me).filter(|epoch| epoch.database < database.made).map(|_| me);
+            for scan_settings in &seen.with_trivy {
+                let own =
+                    self.epoch_of(&scan_settings.scope, &me).filter(|epoch| epoch.database < database.made).map(|_| me);
                 behind.extend(
-                    self.silent_scanners(duty, database.made).into_iter().chain(own).map(|node| (duty.scope, node)),
+                    self.silent_scanners(scan_settings, database.made)
+                        .into_iter()
+                        .chain(own)
+                        .map(|node| (scan_settings.scope, node)),
                 );
             }
         }
@@ -252,27 +258,27 @@ impl Scanning {
 
     async fn sweep_due(&self, seen: &mut Follower) {
         let serving = self.state.standing.lock().serving.clone();
-        for duty in serving.iter().filter_map(|scope| seen.duties.get(scope)) {
+        for scan_settings in serving.iter().filter_map(|scope| seen.duties.get(scope)) {
             let now = self.clock.monotonic();
-            let fresh = || Swept { duty: duty.clone(), due: now, cache_due: now + CACHE_SWEEP };
-            let swept = seen.swept.entry(duty.scope).or_insert_with(fresh);
-            if self.scan_board().take_overflow(&duty.scope) {
+            let fresh = || Swept { scan_settings: scan_settings.clone(), due: now, cache_due: now + CACHE_SWEEP };
+            let swept = seen.swept.entry(scan_settings.scope).or_insert_with(fresh);
+            if self.scan_queue().take_overflow(&scan_settings.scope) {
                 swept.due = swept.due.min(now + SWEEP_AGAIN);
             }
             if swept.due <= now {
-                let outcome = Box::pin(self.sweep(duty)).await;
+                let outcome = Box::pin(self.sweep(scan_settings)).await;
                 swept.due = now + if outcome.is_ok() { SWEEP } else { SWEEP_AGAIN };
                 drop(
                     outcome.inspect_err(
                         |cause| tracing::warn!(%cause, "a project's images could not be listed for scans"),
                     ),
                 );
-            } else if duty.is_cache && swept.cache_due <= now {
+            } else if scan_settings.is_cache && swept.cache_due <= now {
                 swept.cache_due = now + CACHE_SWEEP;
-                for image in self.cached_manifests(duty.scope) {
-                    breathe().await;
+                for image in self.cached_manifests(scan_settings.scope) {
+                    yield_now().await;
                     // The next sweep reports failures.
-                    let _ = self.consider_scan(duty, &image, Urgency::Pushed).await;
+                    let _ = self.consider_scan(scan_settings, &image, Urgency::Pushed).await;
                 }
             }
         }

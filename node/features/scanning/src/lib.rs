@@ -155,7 +155,7 @@ struct ScanSetup {
 #[derive(Debug, Default)]
 pub(crate) struct ScanningState {
     setup: OnceLock<ScanSetup>,
-    board: Mutex<WorkQueue>,
+    work_queue: Mutex<WorkQueue>,
     /// Signals that a scan was queued.
     queued: Notify,
     /// Signals that a scan ended or left the queue.
@@ -187,8 +187,8 @@ impl Scanning {
         self.state.setup.get().ok_or(ScanObstacle::NoScanner)
     }
 
-    fn scan_board(&self) -> MutexGuard<'_, WorkQueue> {
-        self.state.board.lock()
+    fn scan_queue(&self) -> MutexGuard<'_, WorkQueue> {
+        self.state.work_queue.lock()
     }
 
     fn scan_target(&self, scope: ScopeId, repository: &RepositoryName, digest: &Digest) -> ScanTarget {
@@ -196,7 +196,7 @@ impl Scanning {
     }
 
     /// The node itself as the author of a change.
-    fn scan_act(&self) -> AuditContext {
+    fn scan_context(&self) -> AuditContext {
         AuditContext {
             actor: "portolan".into(),
             at: self.clock.now(),
@@ -208,7 +208,7 @@ impl Scanning {
     /// Asks for a scan of an image that a pull found without a verdict. It is cheap, and does nothing at a site that does
     /// not scan for the project.
     fn request_scan(&self, repository: &RepositoryName, digest: &Digest) {
-        let scope = self.model.read(|book| book.project(&repository.project()).map(|project| project.scope));
+        let scope = self.model.read(|snapshot| snapshot.project(&repository.project()).map(|project| project.scope));
         if let Some(scope) = scope.filter(|scope| self.state.standing.lock().serving.contains(scope)) {
             let order = ScanOrder::automatic(ScanWants { report: true, sbom: false }, Urgency::Awaited);
             self.queue_scan(&self.scan_target(scope, repository, digest), order, std::time::Duration::ZERO);
@@ -219,6 +219,6 @@ impl Scanning {
     #[must_use]
     pub fn scan_state(&self, scope: ScopeId, repository: &RepositoryName, digest: &Digest) -> Option<ScanState> {
         let image = self.scan_target(scope, repository, digest);
-        self.scan_board().state(&image).filter(|state| state.phase != api_types::scanning::ScanPhase::Success).cloned()
+        self.scan_queue().state(&image).filter(|state| state.phase != api_types::scanning::ScanPhase::Success).cloned()
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::config::Config;
-use base::workers::breathe;
+use base::workers::yield_now;
 use gates::{SiteVerdict, epoch_topic};
 use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
 use protocol::identity::NodeKey;
@@ -84,9 +84,9 @@ struct Rematch<'a> {
 impl Scanning {
     async fn rematch(&self, job: &JobHandle) -> Result<RematchReport, ScanFailure> {
         let (mut duties, mut found) = (Vec::new(), None);
-        for duty in self.scan_duties() {
-            if let Ok(Engine::Trivy(trivy)) = self.scan_engine(&duty, ScanWants::default()).await {
-                duties.push(duty);
+        for scan_settings in self.scan_duties() {
+            if let Ok(Engine::Trivy(trivy)) = self.scan_engine(&scan_settings, ScanWants::default()).await {
+                duties.push(scan_settings);
                 found = Some(trivy);
             }
         }
@@ -104,8 +104,8 @@ impl Scanning {
             folder.kept_sboms().await
         };
         let (mut run, mut is_complete) = (Rematch { scanning: self, job, trivy, database, report, unused }, true);
-        for duty in &duties {
-            let of_project = Box::pin(run.project(duty)).await.inspect_err(|cause| job.log(&cause.0));
+        for scan_settings in &duties {
+            let of_project = Box::pin(run.project(scan_settings)).await.inspect_err(|cause| job.log(&cause.0));
             is_complete &= of_project.is_ok();
             outcome = outcome.and(of_project);
         }
@@ -119,20 +119,20 @@ impl Scanning {
 }
 
 impl Rematch<'_> {
-    async fn project(&mut self, duty: &ScanSettings) -> Result<(), ScanFailure> {
+    async fn project(&mut self, scan_settings: &ScanSettings) -> Result<(), ScanFailure> {
         let (scanning, made) = (self.scanning, self.database.made);
-        let (me, silent) = (scanning.store.meta().author(), scanning.silent_scanners(duty, made));
+        let (me, silent) = (scanning.store.meta().author(), scanning.silent_scanners(scan_settings, made));
         let (mut confirmed, mut unfinished) = (BTreeSet::new(), BTreeSet::<NodeKey>::new());
-        for image in scanning.images_with_verdicts(duty.scope).await.map_err(failure)? {
-            breathe().await;
-            if scanning.forget_if_deleted(duty, &image).await? {
+        for image in scanning.images_with_verdicts(scan_settings.scope).await.map_err(failure)? {
+            yield_now().await;
+            if scanning.forget_if_deleted(scan_settings, &image).await? {
                 continue;
             }
             self.unused.remove(&image.sbom_name());
             let verdicts =
                 scanning.gates.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
             let is_orphan = |one: &&SiteVerdict| {
-                silent.contains(&one.author) || scanning.epoch_of(&duty.scope, &one.author).is_none()
+                silent.contains(&one.author) || scanning.epoch_of(&scan_settings.scope, &one.author).is_none()
             };
             let old = verdicts.iter().find(|one| one.author == me).or(verdicts.first().filter(is_orphan));
             let Some(old) = old.filter(|one| one.database < made) else { continue };
@@ -141,7 +141,7 @@ impl Rematch<'_> {
                 unfinished.insert(old.author);
                 continue;
             }
-            match Box::pin(self.image(duty, &image, old)).await {
+            match Box::pin(self.image(scan_settings, &image, old)).await {
                 Ok(is_confirmed) => {
                     self.report.taken_over += u64::from(is_confirmed && old.author != me);
                     confirmed.extend(is_confirmed.then_some(image));
@@ -154,35 +154,40 @@ impl Rematch<'_> {
             }
             self.job.progress(self.report.matched + self.report.scanned + self.report.failed, None, "images");
         }
-        if scanning.epoch_of(&duty.scope, &me).is_some() {
+        if scanning.epoch_of(&scan_settings.scope, &me).is_some() {
             let scanner = Engine::Trivy(Arc::clone(&self.trivy)).name();
-            scanning.state_epoch(duty.scope, (scanner, made), &confirmed).await?;
+            scanning.state_epoch(scan_settings.scope, (scanner, made), &confirmed).await?;
         }
         for node in silent {
             // With work left, the wait for it begins again. Otherwise it has no turn until it announces itself anew.
-            scanning.state.laggards.lock().remove(&(duty.scope, node));
+            scanning.state.laggards.lock().remove(&(scan_settings.scope, node));
             if !unfinished.contains(&node)
-                && scanning.epoch_of(&duty.scope, &node).is_some_and(|epoch| epoch.database < made)
+                && scanning.epoch_of(&scan_settings.scope, &node).is_some_and(|epoch| epoch.database < made)
             {
-                scanning.record_scan(epoch_topic(duty.scope, &node), None).await?;
+                scanning.record_scan(epoch_topic(scan_settings.scope, &node), None).await?;
             }
         }
         Ok(())
     }
 
     /// Returns whether the verdict in force holds for the database now.
-    async fn image(&mut self, duty: &ScanSettings, image: &ScanTarget, old: &SiteVerdict) -> Result<bool, ScanFailure> {
+    async fn image(
+        &mut self,
+        scan_settings: &ScanSettings,
+        image: &ScanTarget,
+        old: &SiteVerdict,
+    ) -> Result<bool, ScanFailure> {
         let (scanning, engine) = (self.scanning, Engine::Trivy(Arc::clone(&self.trivy)));
         let (setup, log) = (scanning.scan_setup()?, Arc::new(|_: &str| {}) as ScanLog);
         let _turn = setup.turns.acquire().await.map_err(failure)?;
         let sbom = match old.verdict.sbom {
-            _ if old.verdict.scanner != engine.name() || !duty.counts(&old.site) => None,
+            _ if old.verdict.scanner != engine.name() || !scan_settings.counts(&old.site) => None,
             Some(referrer) => scanning.read_evidence(&image.repository, referrer, CYCLONEDX_MEDIA_TYPE).await,
             None => setup.folder.kept_sbom(image.sbom_name()).await,
         };
         let Some(sbom) = sbom else {
             let order = ScanOrder { epoch_follows: true, ..ScanOrder::automatic(REPORT, Urgency::Background) };
-            let result = Box::pin(scanning.scan_now(image, duty.clone(), engine, order, &log)).await?;
+            let result = Box::pin(scanning.scan_now(image, scan_settings.clone(), engine, order, &log)).await?;
             let is_confirmed = scanning.keep_result(result.ok_or_else(|| failure("the image can't be had"))?).await?;
             self.report.scanned += 1;
             return Ok(is_confirmed);
@@ -190,14 +195,14 @@ impl Rematch<'_> {
         let TrivyResult { report, original } =
             self.trivy.match_sbom(sbom, &self.database, scanning.trivy_run(&log)?).await.map_err(failure)?;
         let mut manifest = None;
-        if !duty.is_cache {
+        if !scan_settings.is_cache {
             manifest = scanning.manifest_for_scan(&image.repository, &Reference::Digest(image.digest)).await?;
         }
         let (output, original) = (ScanOutput { report: Some(report), sbom: None }, Some(original));
-        let (image, duty) = (image.clone(), duty.clone());
+        let (image, scan_settings) = (image.clone(), scan_settings.clone());
         let result = ScanResult {
             image,
-            duty,
+            scan_settings,
             engine,
             manifest,
             output,

@@ -104,7 +104,7 @@ impl Scanning {
             let digests: Vec<_> = level.iter().map(|(digest, _)| *digest).collect();
             Box::pin(self.content.fetch_for_page(name, &digests)).await?;
             for (digest, platform) in std::mem::take(&mut level) {
-                base::workers::breathe().await;
+                base::workers::yield_now().await;
                 let image = self.scan_target(permit.project().scope, name, &digest);
                 if self.seems_an_image(&image).await? {
                     found.push((image, platform));
@@ -112,7 +112,7 @@ impl Scanning {
                 }
                 let mut stored =
                     self.store.meta().manifest(name, &Reference::Digest(digest)).await.map_err(InternalError::from)?;
-                if stored.is_none() && self.cache.place(name).is_some() {
+                if stored.is_none() && self.cache.proxied(name).is_some() {
                     stored = self.cache.shown(name, &digest).await.ok().flatten().map(|shown| shown.manifest);
                 }
                 let children = stored.map(|stored| platforms_of(&stored.bytes)).unwrap_or_default();
@@ -134,25 +134,25 @@ impl Scanning {
     ) -> Result<(), ScanRefusal> {
         proven(permit, Self::scan_permission(kind, Verb::Create), name)?;
         let images = self.images_meant(permit, name, reference).await?;
-        let duty = self.scan_duty(&permit.project().scope).ok_or(ArtifactError::UnknownRepository)?;
+        let scan_settings = self.scan_settings(&permit.project().scope).ok_or(ArtifactError::UnknownRepository)?;
         let wants = ScanWants { report: kind == ScanType::Vulnerability, sbom: kind == ScanType::Sbom };
         if images.is_empty() {
             return Err(ScanRefusal::NoImage);
         }
-        if wants.sbom && duty.is_cache {
+        if wants.sbom && scan_settings.is_cache {
             return Err(ScanRefusal::SbomInCache);
         }
-        self.scan_engine(&duty, wants).await?;
+        self.scan_engine(&scan_settings, wants).await?;
         let order = ScanOrder { wants, urgency: Urgency::Awaited, is_requested: true, epoch_follows: false };
         let is_full = |(image, _): &(ScanTarget, _)| self.queue_scan(image, order, Duration::ZERO) == Queued::Full;
         if images.iter().any(is_full) { Err(ScanRefusal::Full) } else { Ok(()) }
     }
 
     pub(super) fn stop_one_scan(&self, image: &ScanTarget, by: &str) -> bool {
-        let stopped = self.scan_board().stop(image, self.clock.now());
+        let stopped = self.scan_queue().stop(image, self.clock.now());
         if stopped {
-            self.scan_board().note(image, &format!("stopped by {by}"), self.clock.now());
-            self.note_scan(
+            self.scan_queue().record(image, &format!("stopped by {by}"), self.clock.now());
+            self.log_scan(
                 api_types::webhooks::RegistryEventType::ScanningStopped,
                 image,
                 serde_json::json!({}),
@@ -174,7 +174,7 @@ impl Scanning {
         proven(permit, Self::scan_permission(kind, Verb::Stop), name)?;
         let mut is_over = false;
         for (image, _) in self.images_meant(permit, name, reference).await? {
-            let state = self.scan_board().state(&image).cloned();
+            let state = self.scan_queue().state(&image).cloned();
             is_over |= match state {
                 // The right to stop SBOMs is no right to keep an image from getting its verdict.
                 Some(state) if kind == ScanType::Sbom && state.wants.report => state.phase == ScanPhase::Success,
@@ -209,7 +209,7 @@ impl Scanning {
         let (mut scans, is_member) = (Vec::new(), self.reads_scan_details(permit, name));
         for (image, platform) in self.images_meant(permit, name, reference).await? {
             // The state is read first: a scan that has succeeded has written its verdict.
-            let state = self.scan_board().state(&image).cloned();
+            let state = self.scan_queue().state(&image).cloned();
             let verdicts =
                 self.gates.verdicts_of(image.scope, name, &image.digest).await.map_err(InternalError::from)?;
             let (verdict, state) = (verdicts.first(), state.as_ref());
@@ -237,7 +237,7 @@ impl Scanning {
     /// public is not enough.
     fn reads_scan_details(&self, permit: &ProjectPermit, name: &RepositoryName) -> bool {
         let (read, on) = (Permission::new(Resource::Scan, Verb::Read), AccessTarget::Repository(name));
-        self.model.read(|book| rights::own(book, permit.holder(), read, on).is_some())
+        self.model.read(|snapshot| rights::own(snapshot, permit.holder(), read, on).is_some())
     }
 
     /// The log of the latest scan with this report. `None`: the artifact has no such report.
@@ -252,7 +252,7 @@ impl Scanning {
         let mut images = self.images_meant(permit, name, reference).await?.into_iter().map(|(image, _)| image);
         let Some(image) = images.find(|image| report_id(&image.digest) == report) else { return Ok(None) };
         let is_member = self.reads_scan_details(permit, name);
-        let log = self.scan_board().log(&image).filter(|_| is_member);
+        let log = self.scan_queue().log(&image).filter(|_| is_member);
         if log.is_some() {
             return Ok(log);
         }
@@ -277,7 +277,7 @@ impl Scanning {
     pub async fn scanning_status(&self) -> (ScanningStatus, u64) {
         let (mut status, mut unscanned, mut others) = (ScanningStatus::default(), 0, BTreeSet::new());
         let duties = self.scan_duties();
-        if duties.is_empty() && self.scan_board().states().next().is_none() {
+        if duties.is_empty() && self.scan_queue().states().next().is_none() {
             return (status, 0);
         }
         if let Some(built_in) = self.built_in_scanner().await {
@@ -288,10 +288,10 @@ impl Scanning {
             let standing = self.state.standing.lock();
             (standing.serving.clone(), standing.obstacle.clone())
         };
-        for duty in duties.iter().filter(|duty| duty.is_automatic()) {
-            let sites = self.other_scanners(duty);
+        for scan_settings in duties.iter().filter(|scan_settings| scan_settings.is_automatic()) {
+            let sites = self.other_scanners(scan_settings);
             status.projects += 1;
-            unscanned += u64::from(sites.is_empty() && !serving.contains(&duty.scope));
+            unscanned += u64::from(sites.is_empty() && !serving.contains(&scan_settings.scope));
             others.extend(sites.into_values());
         }
         status.other_sites = others.into_iter().collect();
@@ -306,7 +306,7 @@ impl Scanning {
             }
         };
         let mut latest = None;
-        for (image, state) in self.scan_board().states() {
+        for (image, state) in self.scan_queue().states() {
             status.waiting += u64::from(state.phase == ScanPhase::Pending);
             status.running += u64::from(state.phase == ScanPhase::Running);
             status.failed += u64::from(state.phase == ScanPhase::Error);

@@ -27,7 +27,7 @@ const RESTATED_AFTER: Duration = Duration::from_secs(24 * 3600);
 /// A finished scan.
 pub(super) struct ScanResult {
     pub(super) image: ScanTarget,
-    pub(super) duty: ScanSettings,
+    pub(super) scan_settings: ScanSettings,
     pub(super) engine: Engine,
     /// The image's manifest. `None` only in a proxy cache, where it may have been evicted.
     pub(super) manifest: Option<(StoredManifest, Manifest)>,
@@ -86,12 +86,12 @@ impl Scanning {
         let _writing = self.state.writing.lock().await;
         let ScanOutput { report, sbom } = std::mem::take(&mut result.output);
         let original = result.original.take();
-        let (ScanResult { image, duty, log, .. }, me) = (&result, self.store.meta().author());
-        if !duty.is_cache && !self.is_pushed(&image.repository, &image.digest).await.map_err(failure)? {
+        let (ScanResult { image, scan_settings, log, .. }, me) = (&result, self.store.meta().author());
+        if !scan_settings.is_cache && !self.is_pushed(&image.repository, &image.digest).await.map_err(failure)? {
             return Ok(false);
         }
         let earlier = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
-        let counted = earlier.iter().find(|one| duty.counts(&one.site));
+        let counted = earlier.iter().find(|one| scan_settings.counts(&one.site));
         if let Some((newer, report)) = counted.zip(report.as_ref())
             && (newer.author != me && newer.verdict.scanner == report.scanner.name && newer.database > report.database)
         {
@@ -99,7 +99,7 @@ impl Scanning {
             self.confirm_verdict(&result).await?;
             return Ok(false);
         }
-        self.announce_scanner(duty.scope, &result.engine).await?;
+        self.announce_scanner(scan_settings.scope, &result.engine).await?;
         let scanner = report
             .as_ref()
             .map_or_else(|| result.engine.name(), |it| format!("{} {}", it.scanner.name, it.scanner.version));
@@ -118,7 +118,7 @@ impl Scanning {
         let is_stated =
             !is_new && !result.is_requested && has_statement(self.evidence_of(image).await.map_err(failure)?);
         let mut statement = None;
-        if duty.publishes && !is_stated {
+        if scan_settings.publishes && !is_stated {
             let name = image.to_string();
             let signed = self.statement(image, move || vuln_predicate(&name, &report, original.as_deref())).await?;
             statement = self.try_to_store(&result, &scanner, "signed statement", signed).await;
@@ -135,7 +135,7 @@ impl Scanning {
 
     /// Tries to store a referrer. The verdict does not depend on it.
     async fn try_to_store(&self, result: &ScanResult, scanner: &str, what: &str, new: NewEvidence) -> Option<Digest> {
-        let (subject, _) = result.manifest.as_ref().filter(|_| !result.duty.is_cache)?;
+        let (subject, _) = result.manifest.as_ref().filter(|_| !result.scan_settings.is_cache)?;
         let added = Box::pin(self.add_evidence(&result.image, (subject, scanner), new)).await;
         added.inspect_err(|cause| (result.log)(&format!("the {what} is not stored: {cause}"))).ok()
     }
@@ -180,8 +180,8 @@ impl Scanning {
         sbom: Option<Digest>,
         earlier: &[SiteVerdict],
     ) -> Result<(Arc<ScanVerdict>, bool), ScanFailure> {
-        let (ScanResult { image, duty, log, .. }, now) = (result, self.clock.now());
-        let counted = earlier.iter().find(|one| duty.counts(&one.site));
+        let (ScanResult { image, scan_settings, log, .. }, now) = (result, self.clock.now());
+        let counted = earlier.iter().find(|one| scan_settings.counts(&one.site));
         let dates = match counted {
             Some(one) => Some(Arc::clone(&one.verdict)),
             None => self.verdict_elsewhere(result).await.map_err(failure)?,
@@ -198,8 +198,8 @@ impl Scanning {
             ..ScanVerdict::default()
         };
         let found = Arc::clone(report);
-        let judge = move || blank.with_findings(found.verdict_findings(now), dates.as_deref());
-        let mut verdict = self.scope.run_blocking("sort findings", judge).await.map_err(failure)?;
+        let evaluate = move || blank.with_findings(found.verdict_findings(now), dates.as_deref());
+        let mut verdict = self.scope.run_blocking("sort findings", evaluate).await.map_err(failure)?;
         let unchanged = counted.filter(|one| {
             let old = &*one.verdict;
             let is_current = match (result.epoch_follows, &result.engine) {
@@ -229,7 +229,7 @@ impl Scanning {
             self.confirm_verdict(result).await?;
             if result.is_requested {
                 let kind = api_types::webhooks::RegistryEventType::ScanningCompleted;
-                self.note_scan(kind, image, AuditTrail::scan_details(&one.verdict), None);
+                self.log_scan(kind, image, AuditTrail::scan_details(&one.verdict), None);
             }
             return Ok((Arc::clone(&one.verdict), false));
         }
@@ -243,12 +243,12 @@ impl Scanning {
     /// The verdict of the same image in another repository of the project, so that a copy does not restart the grace
     /// period.
     async fn verdict_elsewhere(&self, result: &ScanResult) -> Result<Option<Arc<ScanVerdict>>, MetaError> {
-        let ScanResult { image, duty, manifest, .. } = result;
+        let ScanResult { image, scan_settings, manifest, .. } = result;
         let Some(config) = manifest.as_ref().and_then(|(_, manifest)| manifest.config()) else { return Ok(None) };
         let all = self.store.meta().blob_repositories(&config.digest, TWINS).await?;
         for repository in all.iter().filter(|name| name.project() == image.repository.project()) {
             let found = self.gates.verdicts_of(image.scope, repository, &image.digest).await?;
-            if let Some(one) = found.into_iter().find(|one| duty.counts(&one.site)) {
+            if let Some(one) = found.into_iter().find(|one| scan_settings.counts(&one.site)) {
                 return Ok(Some(one.verdict));
             }
         }
@@ -256,12 +256,16 @@ impl Scanning {
     }
 
     /// Deletes this site's verdict and referrers of an image that was deleted. Returns whether the image is gone.
-    pub(super) async fn forget_if_deleted(&self, duty: &ScanSettings, image: &ScanTarget) -> Result<bool, ScanFailure> {
+    pub(super) async fn forget_if_deleted(
+        &self,
+        scan_settings: &ScanSettings,
+        image: &ScanTarget,
+    ) -> Result<bool, ScanFailure> {
         // Other sites may have an image in their caches that this one has evicted.
-        if duty.is_cache || self.is_pushed(&image.repository, &image.digest).await.map_err(failure)? {
+        if scan_settings.is_cache || self.is_pushed(&image.repository, &image.digest).await.map_err(failure)? {
             return Ok(false);
         }
-        if self.scan_board().forget(image) {
+        if self.scan_queue().forget(image) {
             self.scan_changed(image);
         }
         let (_writing, me) = (self.state.writing.lock().await, self.store.meta().author());

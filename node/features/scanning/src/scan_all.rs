@@ -7,7 +7,7 @@ use std::time::Duration;
 use api_types::jobs::{JobInfo, JobParameters, JobRequest, JobState, JobTrigger};
 use api_types::scanning::{ScanAllMetrics, ScanPhase};
 use auth::policy::SystemPermit;
-use base::workers::breathe;
+use base::workers::yield_now;
 use jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, StoredSchedule};
 use protocol::{ProjectName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -50,10 +50,10 @@ impl JobKind for ScanAllJob {
 
     async fn run(&self, scanning: &Scanning, job: &JobHandle) -> Result<ScanTally, ScanFailure> {
         let (mut work, mut tally) = (Vec::new(), ScanTally::default());
-        for (duty, engine) in scanning.scannable_projects(self.project.as_ref()).await? {
+        for (scan_settings, engine) in scanning.scannable_projects(self.project.as_ref()).await? {
             let mut images = Vec::new();
-            for image in scanning.manifests_of_project(duty.scope).await.map_err(failure)? {
-                breathe().await;
+            for image in scanning.manifests_of_project(scan_settings.scope).await.map_err(failure)? {
+                yield_now().await;
                 if job.should_stop() {
                     return Ok(tally);
                 }
@@ -64,12 +64,12 @@ impl JobKind for ScanAllJob {
                 }
             }
             tally.images += images.len() as u64;
-            work.push((duty, engine, images));
+            work.push((scan_settings, engine, images));
         }
-        for (duty, engine, images) in work {
+        for (scan_settings, engine, images) in work {
             let (began, is_adapter) = (scanning.clock.now(), matches!(engine, Engine::Adapter(_)));
             let order = ScanOrder {
-                wants: ScanWants { report: true, ..duty.wants },
+                wants: ScanWants { report: true, ..scan_settings.wants },
                 urgency: Urgency::Background,
                 is_requested: true,
                 epoch_follows: is_adapter,
@@ -85,7 +85,8 @@ impl JobKind for ScanAllJob {
     }
 
     fn check_names(&self, scanning: &Scanning) -> Result<(), String> {
-        let unknown = self.project.as_ref().filter(|name| scanning.model.read(|book| book.project(name).is_none()));
+        let unknown =
+            self.project.as_ref().filter(|name| scanning.model.read(|snapshot| snapshot.project(name).is_none()));
         unknown.map_or(Ok(()), |name| Err(format!("there is no project {name}")))
     }
 }
@@ -96,14 +97,14 @@ impl Scanning {
         &self,
         only: Option<&ProjectName>,
     ) -> Result<Vec<(ScanSettings, Engine)>, ScanObstacle> {
-        let duties: Vec<_> = self.model.read(|book| {
-            let chosen = book.projects().filter(|project| only.is_none_or(|name| *name == project.name));
-            chosen.map(|project| ScanSettings::of(book, project)).collect()
+        let duties: Vec<_> = self.model.read(|snapshot| {
+            let chosen = snapshot.projects().filter(|project| only.is_none_or(|name| *name == project.name));
+            chosen.map(|project| ScanSettings::of(snapshot, project)).collect()
         });
         let (mut able, mut obstacle) = (Vec::new(), None);
-        for duty in duties {
-            match self.scan_engine(&duty, REPORT).await {
-                Ok(engine) => able.push((duty, engine)),
+        for scan_settings in duties {
+            match self.scan_engine(&scan_settings, REPORT).await {
+                Ok(engine) => able.push((scan_settings, engine)),
                 Err(cause) => obstacle = Some(cause),
             }
         }
@@ -137,7 +138,7 @@ impl Scanning {
             }
             let Some(image) = open.pop_front() else { return Ok(scanned) };
             ended.mark_unchanged();
-            let state = self.scan_board().state(&image).map(|state| (state.phase, state.error.clone()));
+            let state = self.scan_queue().state(&image).map(|state| (state.phase, state.error.clone()));
             match state {
                 Some((ScanPhase::Pending | ScanPhase::Running, _)) => {
                     open.push_front(image);
@@ -173,9 +174,9 @@ impl Scanning {
         self.jobs.list(Some(KIND)).unwrap_or_default()
     }
 
-    fn note_scan_all(&self, permit: &SystemPermit, request: &Arc<str>, details: serde_json::Value) {
+    fn record_scan_all(&self, permit: &SystemPermit, request: &Arc<str>, details: serde_json::Value) {
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, "scan_all");
-        self.audit.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
+        self.audit.record(permit.actor(), request, AuditEvent { after: Some(details), ..event });
     }
 
     /// Starts a scan of all images without waiting for it.
@@ -186,7 +187,7 @@ impl Scanning {
         }
         let job = JobRequest { kind: KIND.into(), parameters: JobParameters::new(), external: false };
         self.jobs.start(job, self.audit.act(permit.actor(), request)).await?;
-        self.note_scan_all(permit, request, json!({ "action": "run" }));
+        self.record_scan_all(permit, request, json!({ "action": "run" }));
         Ok(())
     }
 
@@ -197,7 +198,7 @@ impl Scanning {
             stopped |= self.jobs.stop(&job.id, &permit.actor().name).await.is_ok();
         }
         if stopped {
-            self.note_scan_all(permit, request, json!({ "action": "stop" }));
+            self.record_scan_all(permit, request, json!({ "action": "stop" }));
         }
         stopped
     }
@@ -255,7 +256,7 @@ impl Scanning {
     ) -> Result<(), JobError> {
         let details = json!({ "type": label, "when": String::from(when.clone()) });
         self.jobs.set_schedule(KIND, when, None, Some(label)).await?;
-        self.note_scan_all(permit, request, details);
+        self.record_scan_all(permit, request, details);
         Ok(())
     }
 }

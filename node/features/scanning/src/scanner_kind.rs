@@ -199,11 +199,12 @@ impl GovernedResource for ScannerKind {
         change: &ScannerChange,
         scanner: &ScannerAdapter,
     ) -> Result<bool, ModelError> {
-        let book = draft.book;
+        let snapshot = draft.snapshot;
         // As in Harbor, the first scanner becomes the default, unless a site scans with its own already.
-        let some_site_scans = || book.projects().any(|one| book.security().scan_epochs(&one.scope).next().is_some());
+        let some_site_scans =
+            || snapshot.projects().any(|one| snapshot.security().scan_epochs(&one.scope).next().is_some());
         let is_only =
-            change.is_first_engine && !scanner.disabled && chosen_default(book).is_none() && !some_site_scans();
+            change.is_first_engine && !scanner.disabled && chosen_default(snapshot).is_none() && !some_site_scans();
         match change.request.is_default.or(is_only.then_some(true)) {
             Some(is_default) => Self::set_default(draft, scanner.id, is_default),
             None => Ok(false),
@@ -217,13 +218,13 @@ impl GovernedResource for ScannerKind {
 
 impl ScannerKind {
     /// The scanner of projects that choose none.
-    pub(crate) fn default_in(book: &ModelSnapshot) -> ScannerAdapter {
-        chosen_default(book).unwrap_or_else(built_in_scanner)
+    pub(crate) fn default_in(snapshot: &ModelSnapshot) -> ScannerAdapter {
+        chosen_default(snapshot).unwrap_or_else(built_in_scanner)
     }
 
     /// Makes a scanner the default, or the built-in one in its place. Returns whether that is a change.
     pub(crate) fn set_default(draft: &mut ModelTransaction<'_>, id: u32, is_default: bool) -> Result<bool, ModelError> {
-        if (Self::default_in(draft.book).id == id) == is_default {
+        if (Self::default_in(draft.snapshot).id == id) == is_default {
             return Ok(false);
         }
         let id = if is_default { id } else { BUILT_IN_SCANNER };
@@ -255,8 +256,8 @@ impl Scanning {
     }
 }
 
-fn chosen_default(book: &ModelSnapshot) -> Option<ScannerAdapter> {
-    ScannerAdapter::get(book, None, u32::try_from(book.configured_number(DEFAULT)?).ok()?)
+fn chosen_default(snapshot: &ModelSnapshot) -> Option<ScannerAdapter> {
+    ScannerAdapter::get(snapshot, None, u32::try_from(snapshot.configured_number(DEFAULT)?).ok()?)
 }
 
 /// Describes the recipient that can read the secret.

@@ -63,16 +63,16 @@ pub(super) struct ScanSettings {
 }
 
 impl ScanSettings {
-    pub(super) fn of(book: &ModelSnapshot, project: &ProjectEntry) -> Self {
+    pub(super) fn of(snapshot: &ModelSnapshot, project: &ProjectEntry) -> Self {
         let is_on = |switch: &str| project.settings.metadata.get(switch).is_some_and(|value| value == "true");
-        let gates = [None, Some(project.scope)].into_iter().flat_map(|scope| PullGate::all(book, scope));
+        let gates = [None, Some(project.scope)].into_iter().flat_map(|scope| PullGate::all(snapshot, scope));
         let gates = gates.filter(|gate| gate.mode != GateMode::Off && gate.severity.is_some());
         let named = gates.map(|gate| gate.scanned_at.clone()).filter(|sites| !sites.is_empty());
         let is_cache = project.proxied.is_some();
         Self {
             scope: project.scope,
             wants: ScanWants {
-                report: is_on("auto_scan") || needs_verdicts(book, project),
+                report: is_on("auto_scan") || needs_verdicts(snapshot, project),
                 sbom: is_on("auto_sbom_generation") && !is_cache,
             },
             publishes: is_on("publish_verdicts") && !is_cache,
@@ -95,29 +95,33 @@ impl ScanSettings {
 
 impl Scanning {
     /// Returns a project's scan settings; `None` if it is gone.
-    pub(super) fn scan_duty(&self, scope: &ScopeId) -> Option<ScanSettings> {
-        self.model.read(|book| book.project_of(scope).map(|project| ScanSettings::of(book, project)))
+    pub(super) fn scan_settings(&self, scope: &ScopeId) -> Option<ScanSettings> {
+        self.model.read(|snapshot| snapshot.project_of(scope).map(|project| ScanSettings::of(snapshot, project)))
     }
 
     /// The projects that ask for scans, and those in which this site has scanned.
     pub(super) fn scan_duties(&self) -> Vec<ScanSettings> {
         let me = self.store.meta().author().to_string();
-        self.model.read(|book| {
-            let has_scanned = |scope| book.security().scan_epochs(&scope).any(|(node, _)| *node == me);
-            let all = book.projects().map(|project| ScanSettings::of(book, project));
-            all.filter(|duty| duty.is_automatic() || has_scanned(duty.scope)).collect()
+        self.model.read(|snapshot| {
+            let has_scanned = |scope| snapshot.security().scan_epochs(&scope).any(|(node, _)| *node == me);
+            let all = snapshot.projects().map(|project| ScanSettings::of(snapshot, project));
+            all.filter(|scan_settings| scan_settings.is_automatic() || has_scanned(scan_settings.scope)).collect()
         })
     }
 
     /// The engine with which this site scans for a project. Trivy's databases may still have to be fetched.
-    pub(super) async fn scan_engine(&self, duty: &ScanSettings, wants: ScanWants) -> Result<Engine, ScanObstacle> {
-        if !self.model.may_state(&epoch_topic(duty.scope, &self.store.meta().author())) {
+    pub(super) async fn scan_engine(
+        &self,
+        scan_settings: &ScanSettings,
+        wants: ScanWants,
+    ) -> Result<Engine, ScanObstacle> {
+        if !self.model.may_state(&epoch_topic(scan_settings.scope, &self.store.meta().author())) {
             return Err(ScanObstacle::NoRight);
         }
-        if !duty.counts(&self.site.name()) {
-            return Err(ScanObstacle::OtherSites(Vec::from_iter(duty.sites.iter().cloned()).join(" or ")));
+        if !scan_settings.counts(&self.site.name()) {
+            return Err(ScanObstacle::OtherSites(Vec::from_iter(scan_settings.sites.iter().cloned()).join(" or ")));
         }
-        let project = self.model.read(|book| book.project_of(&duty.scope).cloned());
+        let project = self.model.read(|snapshot| snapshot.project_of(&scan_settings.scope).cloned());
         if let Some(adapter) = project.and_then(|project| self.adapter_for(&project)) {
             return Ok(Engine::Adapter(Box::new(adapter)));
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api_types::scanning::ScanPhase;
-use base::workers::breathe;
+use base::workers::yield_now;
 use protocol::record::value::Value;
 use protocol::record::{RecordKind, ScopeId, StoredRecord};
 use protocol::{RepositoryName, Timestamp};
@@ -26,16 +26,18 @@ impl Scanning {
     /// Returns the scan results that an image lacks; `None` if it has all.
     pub(super) async fn missing_of(
         &self,
-        duty: &ScanSettings,
+        scan_settings: &ScanSettings,
         image: &ScanTarget,
     ) -> Result<Option<ScanWants>, MetaError> {
         let verdicts = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await?;
-        let verdict = verdicts.iter().find(|one| duty.counts(&one.site));
-        let is_to_state = duty.publishes && verdict.is_some_and(|one| one.author == self.store.meta().author());
-        let is_to_list = duty.wants.sbom && verdict.is_none_or(|one| one.verdict.sbom.is_none());
+        let verdict = verdicts.iter().find(|one| scan_settings.counts(&one.site));
+        let is_to_state =
+            scan_settings.publishes && verdict.is_some_and(|one| one.author == self.store.meta().author());
+        let is_to_list = scan_settings.wants.sbom && verdict.is_none_or(|one| one.verdict.sbom.is_none());
         let evidence = if is_to_state || is_to_list { self.evidence_of(image).await? } else { Vec::new() };
         let lacks = |wanted| evidence.iter().all(|(kind, _)| *kind != wanted);
-        let report = (duty.wants.report && verdict.is_none()) || (is_to_state && lacks(EvidenceKind::Statement));
+        let report =
+            (scan_settings.wants.report && verdict.is_none()) || (is_to_state && lacks(EvidenceKind::Statement));
         let sbom = is_to_list && lacks(EvidenceKind::Sbom);
         Ok((report || sbom).then_some(ScanWants { report, sbom }))
     }
@@ -43,46 +45,54 @@ impl Scanning {
     /// Queues a scan of a manifest if it is an image that lacks something, and withdraws one that is no longer needed.
     pub(super) async fn consider_scan(
         &self,
-        duty: &ScanSettings,
+        scan_settings: &ScanSettings,
         image: &ScanTarget,
         urgency: Urgency,
     ) -> Result<Queued, ScanFailure> {
-        let missing = self.missing_of(duty, image).await.map_err(failure)?;
+        let missing = self.missing_of(scan_settings, image).await.map_err(failure)?;
         let Some(wants) = missing.filter(|_| self.projects.check_region(&image.repository).is_ok()) else {
-            if self.scan_board().withdraw(image) {
+            if self.scan_queue().withdraw(image) {
                 self.scan_changed(image);
             }
             return Ok(Queued::Known);
         };
         // Results that the last scan could not store are retried by the next sweep, not in reaction to that scan's own
         // records.
-        let has_succeeded = self.scan_board().state(image).is_some_and(|state| state.phase == ScanPhase::Success);
+        let has_succeeded = self.scan_queue().state(image).is_some_and(|state| state.phase == ScanPhase::Success);
         if (has_succeeded && urgency != Urgency::Background) || !self.seems_an_image(image).await.map_err(failure)? {
             return Ok(Queued::Known);
         }
-        let pusher = if duty.is_cache {
+        let pusher = if scan_settings.is_cache {
             Some(self.store.meta().author())
         } else {
             let heads = self.store.meta().heads(&manifest_topic(image, &image.digest)).await.map_err(failure)?;
             heads.first().map(|head| head.record.author())
         };
-        Ok(self.queue_scan(image, ScanOrder::automatic(wants, urgency), self.wait_for_turn(duty, image, pusher)))
+        Ok(self.queue_scan(
+            image,
+            ScanOrder::automatic(wants, urgency),
+            self.wait_for_turn(scan_settings, image, pusher),
+        ))
     }
 
     /// Queues a scan of an image that a site without a scanner has pulled by tag through a proxy cache.
-    pub(super) async fn consider_observed(&self, duty: &ScanSettings, held: &StoredRecord) -> Result<(), ScanFailure> {
+    pub(super) async fn consider_observed(
+        &self,
+        scan_settings: &ScanSettings,
+        held: &StoredRecord,
+    ) -> Result<(), ScanFailure> {
         let (author, key) = (held.record.author(), held.record.body().and_then(|body| body.key.as_tag()));
         let value = held.value.as_deref().and_then(|bytes| Value::read(RecordKind::UPSTREAM_TAG, bytes).ok());
         let (Some((repository, _)), Some(Value::Observed(seen))) = (key, value) else { return Ok(()) };
-        if author == self.store.meta().author() || self.other_scanners(duty).contains_key(&author) {
+        if author == self.store.meta().author() || self.other_scanners(scan_settings).contains_key(&author) {
             return Ok(());
         }
-        let image = self.scan_target(duty.scope, &repository, &seen.digest);
-        if let Some(wants) = self.missing_of(duty, &image).await.map_err(failure)? {
+        let image = self.scan_target(scan_settings.scope, &repository, &seen.digest);
+        if let Some(wants) = self.missing_of(scan_settings, &image).await.map_err(failure)? {
             self.queue_scan(
                 &image,
                 ScanOrder::automatic(wants, Urgency::Pushed),
-                self.wait_for_turn(duty, &image, None),
+                self.wait_for_turn(scan_settings, &image, None),
             );
         }
         Ok(())
@@ -90,7 +100,7 @@ impl Scanning {
 
     /// The manifests in this site's cache of a project.
     pub(super) fn cached_manifests(&self, scope: ScopeId) -> Vec<ScanTarget> {
-        let Some(name) = self.model.read(|book| book.project_of(&scope).map(|it| it.name.clone())) else {
+        let Some(name) = self.model.read(|snapshot| snapshot.project_of(&scope).map(|it| it.name.clone())) else {
             return Vec::new();
         };
         let of = |repository: RepositoryName| {
@@ -103,7 +113,7 @@ impl Scanning {
     /// The manifests of a project: pushed at any site, or cached at this one.
     pub(super) async fn manifests_of_project(&self, scope: ScopeId) -> Result<Vec<ScanTarget>, MetaError> {
         let (meta, mut found) = (self.store.meta(), self.cached_manifests(scope));
-        let Some(name) = self.model.read(|book| book.project_of(&scope).map(|it| it.name.clone())) else {
+        let Some(name) = self.model.read(|snapshot| snapshot.project_of(&scope).map(|it| it.name.clone())) else {
             return Ok(found);
         };
         let mut after = Some(format!("{name}/"));
@@ -113,7 +123,7 @@ impl Scanning {
                 for location in [ManifestLocation::Stored, ManifestLocation::Remote] {
                     let mut last = None;
                     loop {
-                        breathe().await;
+                        yield_now().await;
                         let digests = meta.manifests_in(repository, location, last, PAGE).await?;
                         found.extend(digests.items.iter().map(|digest| self.scan_target(scope, repository, digest)));
                         last = digests.items.last().copied();
@@ -129,18 +139,20 @@ impl Scanning {
     }
 
     /// Considers all images of a project, until the queue is full.
-    pub(super) async fn sweep(&self, duty: &ScanSettings) -> Result<(), ScanFailure> {
-        for image in self.manifests_of_project(duty.scope).await.map_err(failure)? {
-            breathe().await;
-            if self.consider_scan(duty, &image, Urgency::Background).await? == Queued::Full {
+    pub(super) async fn sweep(&self, scan_settings: &ScanSettings) -> Result<(), ScanFailure> {
+        for image in self.manifests_of_project(scan_settings.scope).await.map_err(failure)? {
+            yield_now().await;
+            if self.consider_scan(scan_settings, &image, Urgency::Background).await? == Queued::Full {
                 return Ok(());
             }
         }
-        if duty.is_cache {
+        if scan_settings.is_cache {
             let since = Timestamp(self.clock.now().0.saturating_sub(OBSERVED_FOR.as_secs() * 1000));
-            for topic in self.topics_since(duty.scope, RecordKind::UPSTREAM_TAG, since).await.map_err(failure)? {
+            for topic in
+                self.topics_since(scan_settings.scope, RecordKind::UPSTREAM_TAG, since).await.map_err(failure)?
+            {
                 for head in self.store.meta().heads(&topic).await.map_err(failure)? {
-                    self.consider_observed(duty, &head).await?;
+                    self.consider_observed(scan_settings, &head).await?;
                 }
             }
         }

@@ -207,7 +207,7 @@ impl WorkQueue {
     }
 
     /// Adds a line to the log of a scan.
-    pub(super) fn note(&mut self, image: &ScanTarget, text: &str, at: Timestamp) {
+    pub(super) fn record(&mut self, image: &ScanTarget, text: &str, at: Timestamp) {
         let Some(Entry { log, .. }) = self.entries.get_mut(image) else { return };
         if log.len() == LOG_LINES {
             log.pop_front();
@@ -295,53 +295,53 @@ mod tests {
 
     #[test]
     fn projects_take_turns_and_what_is_awaited_comes_first() {
-        let mut board = WorkQueue::default();
+        let mut work_queue = WorkQueue::default();
         for (project, number, order) in [(1, 1, PUSHED), (1, 2, PUSHED), (1, 3, ASKED), (2, 4, PUSHED), (2, 5, PUSHED)]
         {
-            board.queue(&image(project, number), order, Duration::ZERO, NOW);
+            work_queue.queue(&image(project, number), order, Duration::ZERO, NOW);
         }
-        let taken: Vec<_> = std::iter::from_fn(|| board.take(NOW.1)).map(|scan| scan.image).collect();
+        let taken: Vec<_> = std::iter::from_fn(|| work_queue.take(NOW.1)).map(|scan| scan.image).collect();
         assert_eq!(taken, [image(1, 3), image(2, 4), image(1, 1), image(2, 5), image(1, 2)]);
     }
 
     #[test]
     fn a_failed_scan_waits_longer_each_time_unless_somebody_asks() {
-        let (mut board, mut now, mut pauses) = (WorkQueue::default(), NOW, Vec::new());
-        board.queue(&image(1, 1), PUSHED, Duration::ZERO, now);
+        let (mut work_queue, mut now, mut pauses) = (WorkQueue::default(), NOW, Vec::new());
+        work_queue.queue(&image(1, 1), PUSHED, Duration::ZERO, now);
         for _ in 0..8 {
-            let scan = board.take(now.1).unwrap();
-            board.finish(&scan, Err(ScanFailure("no".into())), now);
-            assert_eq!(board.queue(&image(1, 1), PUSHED, Duration::ZERO, now), Queued::Known);
-            assert!(board.take(now.1).is_none());
-            pauses.push((board.next_due().unwrap() - now.1).as_secs());
-            now.1 = board.next_due().unwrap();
+            let scan = work_queue.take(now.1).unwrap();
+            work_queue.finish(&scan, Err(ScanFailure("no".into())), now);
+            assert_eq!(work_queue.queue(&image(1, 1), PUSHED, Duration::ZERO, now), Queued::Known);
+            assert!(work_queue.take(now.1).is_none());
+            pauses.push((work_queue.next_due().unwrap() - now.1).as_secs());
+            now.1 = work_queue.next_due().unwrap();
         }
         assert_eq!(pauses, [10, 40, 160, 640, 2560, 10_240, 21_600, 21_600]);
-        assert_eq!(board.queue(&image(1, 1), ASKED, Duration::ZERO, NOW), Queued::New);
-        assert!(board.take(NOW.1).is_some());
+        assert_eq!(work_queue.queue(&image(1, 1), ASKED, Duration::ZERO, NOW), Queued::New);
+        assert!(work_queue.take(NOW.1).is_some());
     }
 
     #[test]
     fn the_end_of_a_stopped_scan_does_not_end_the_next() {
-        let mut board = WorkQueue::default();
-        board.queue(&image(1, 1), PUSHED, Duration::ZERO, NOW);
-        let first = board.take(NOW.1).unwrap();
-        assert!(board.stop(&first.image, NOW.0));
-        assert_eq!(board.queue(&first.image, PUSHED, Duration::ZERO, NOW), Queued::Known);
-        board.queue(&first.image, ASKED, Duration::ZERO, NOW);
-        board.take(NOW.1).unwrap();
-        board.finish(&first, Ok(true), NOW);
-        assert_eq!(board.state(&first.image).unwrap().phase, ScanPhase::Running);
+        let mut work_queue = WorkQueue::default();
+        work_queue.queue(&image(1, 1), PUSHED, Duration::ZERO, NOW);
+        let first = work_queue.take(NOW.1).unwrap();
+        assert!(work_queue.stop(&first.image, NOW.0));
+        assert_eq!(work_queue.queue(&first.image, PUSHED, Duration::ZERO, NOW), Queued::Known);
+        work_queue.queue(&first.image, ASKED, Duration::ZERO, NOW);
+        work_queue.take(NOW.1).unwrap();
+        work_queue.finish(&first, Ok(true), NOW);
+        assert_eq!(work_queue.state(&first.image).unwrap().phase, ScanPhase::Running);
     }
 
     #[test]
     fn a_full_project_leaves_room_for_others_and_is_looked_at_again() {
-        let mut board = WorkQueue::default();
-        let queued = (0..=WAITING.0).map(|number| board.queue(&image(1, number), PUSHED, Duration::ZERO, NOW));
+        let mut work_queue = WorkQueue::default();
+        let queued = (0..=WAITING.0).map(|number| work_queue.queue(&image(1, number), PUSHED, Duration::ZERO, NOW));
         assert_eq!(queued.filter(|queued| *queued == Queued::Full).count(), 1);
-        assert_eq!(board.queue(&image(2, 0), PUSHED, Duration::ZERO, NOW), Queued::New);
-        assert!(!board.take_overflow(&ScopeId([1; 32])));
-        (0..WAITING.0).for_each(|number| assert!(board.withdraw(&image(1, number))));
-        assert!(board.take_overflow(&ScopeId([1; 32])));
+        assert_eq!(work_queue.queue(&image(2, 0), PUSHED, Duration::ZERO, NOW), Queued::New);
+        assert!(!work_queue.take_overflow(&ScopeId([1; 32])));
+        (0..WAITING.0).for_each(|number| assert!(work_queue.withdraw(&image(1, number))));
+        assert!(work_queue.take_overflow(&ScopeId([1; 32])));
     }
 }

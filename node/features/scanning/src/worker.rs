@@ -30,7 +30,7 @@ impl Scanning {
     }
 
     pub(super) fn queue_scan(&self, image: &ScanTarget, order: ScanOrder, delay: Duration) -> Queued {
-        let queued = self.scan_board().queue(image, order, delay, self.moment());
+        let queued = self.scan_queue().queue(image, order, delay, self.moment());
         if queued == Queued::New {
             self.audit.announce_image(image.scope, image.repository.clone());
         }
@@ -50,7 +50,7 @@ impl Scanning {
     pub(super) async fn work_off_scans(&self) {
         let Ok(setup) = self.scan_setup() else { return };
         loop {
-            let wait = self.scan_board().next_due().map_or(IDLE, |due| due.saturating_sub(self.clock.monotonic()));
+            let wait = self.scan_queue().next_due().map_or(IDLE, |due| due.saturating_sub(self.clock.monotonic()));
             if !wait.is_zero() || self.model.is_read_only() {
                 tokio::select! {
                     () = self.state.queued.notified() => {}
@@ -59,7 +59,7 @@ impl Scanning {
                 continue;
             }
             let Ok(turn) = Arc::clone(&setup.turns).acquire_owned().await else { return };
-            let Some(scan) = self.scan_board().take(self.clock.monotonic()) else { continue };
+            let Some(scan) = self.scan_queue().take(self.clock.monotonic()) else { continue };
             let this = self.clone();
             self.scope.spawn("scan", async move {
                 this.run_scan(scan).await;
@@ -71,7 +71,7 @@ impl Scanning {
     async fn run_scan(&self, scan: TakenScan) {
         self.scan_changed(&scan.image);
         let (this, image) = (self.clone(), scan.image.clone());
-        let log: ScanLog = Arc::new(move |line| this.scan_board().note(&image, line, this.clock.now()));
+        let log: ScanLog = Arc::new(move |line| this.scan_queue().record(&image, line, this.clock.now()));
         let (this, image, order, stop, lines) =
             (self.clone(), scan.image.clone(), scan.order, Arc::clone(&scan.stop), Arc::clone(&log));
         // In a task of its own, so that a panic ends the scan as failed.
@@ -86,16 +86,16 @@ impl Scanning {
         if let Err(cause) = &outcome {
             tracing::warn!(image = %scan.image, %cause, "a scan failed");
             log(&format!("failed: {cause}"));
-            self.note_scan(RegistryEventType::ScanningFailed, &scan.image, json!({ "message": cause.0 }), None);
+            self.log_scan(RegistryEventType::ScanningFailed, &scan.image, json!({ "message": cause.0 }), None);
         }
-        self.scan_board().finish(&scan, outcome, self.moment());
+        self.scan_queue().finish(&scan, outcome, self.moment());
         self.scan_changed(&scan.image);
         self.state.queued.notify_one();
     }
 
     /// Records the webhook event for the end of a scan that writes no verdict.
-    pub(super) fn note_scan(&self, kind: RegistryEventType, image: &ScanTarget, details: Value, by: Option<&str>) {
-        self.audit.note_event(SiteEvent::of_image(kind, (&image.repository, image.digest), details), by);
+    pub(super) fn log_scan(&self, kind: RegistryEventType, image: &ScanTarget, details: Value, by: Option<&str>) {
+        self.audit.log_event(SiteEvent::of_image(kind, (&image.repository, image.digest), details), by);
     }
 
     /// Returns whether there was anything to do.
@@ -105,18 +105,18 @@ impl Scanning {
         mut order: ScanOrder,
         log: &ScanLog,
     ) -> Result<bool, ScanFailure> {
-        let Some(duty) = self.scan_duty(&image.scope) else { return Ok(false) };
+        let Some(scan_settings) = self.scan_settings(&image.scope) else { return Ok(false) };
         if !order.is_requested {
-            if duty.wants.sbom {
+            if scan_settings.wants.sbom {
                 self.fetch_evidence(image).await;
             }
-            match self.missing_of(&duty, image).await.map_err(failure)? {
+            match self.missing_of(&scan_settings, image).await.map_err(failure)? {
                 Some(wants) => order.wants = wants,
                 None => return Ok(false),
             }
         }
-        let engine = self.scan_engine(&duty, order.wants).await?;
-        let Some(result) = self.scan_now(image, duty, engine, order, log).await? else { return Ok(false) };
+        let engine = self.scan_engine(&scan_settings, order.wants).await?;
+        let Some(result) = self.scan_now(image, scan_settings, engine, order, log).await? else { return Ok(false) };
         self.keep_result(result).await?;
         Ok(true)
     }
@@ -125,7 +125,7 @@ impl Scanning {
     pub(super) async fn scan_now(
         &self,
         image: &ScanTarget,
-        duty: ScanSettings,
+        scan_settings: ScanSettings,
         engine: Engine,
         order: ScanOrder,
         log: &ScanLog,
@@ -193,7 +193,17 @@ impl Scanning {
         }
         let (ScanOrder { is_requested, epoch_follows, .. }, manifest) = (order, Some(manifest));
         let (image, log) = (image.clone(), Arc::clone(log));
-        Ok(Some(ScanResult { image, duty, engine, manifest, output, original, is_requested, epoch_follows, log }))
+        Ok(Some(ScanResult {
+            image,
+            scan_settings,
+            engine,
+            manifest,
+            output,
+            original,
+            is_requested,
+            epoch_follows,
+            log,
+        }))
     }
 
     async fn within<T>(
@@ -210,8 +220,8 @@ impl Scanning {
     /// Queues the platforms of an index that another site has pulled through a proxy cache. That site does not report
     /// which it pulled.
     fn queue_cached_platforms(&self, index: &ScanTarget, bytes: &[u8], wants: ScanWants) {
-        let Some(place) = self.cache.place(&index.repository) else { return };
-        let named: Vec<_> = place.proxied.platforms.iter().map(String::as_str).collect();
+        let Some(proxied) = self.cache.proxied(&index.repository) else { return };
+        let named: Vec<_> = proxied.settings.platforms.iter().map(String::as_str).collect();
         let wanted = if named.is_empty() { &USUAL_PLATFORMS[..] } else { &named };
         for (digest, platform) in platforms_of(bytes) {
             let platform = platform.unwrap_or_default();

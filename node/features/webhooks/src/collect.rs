@@ -57,8 +57,8 @@ struct Collector<'a> {
 }
 
 /// Whether the setting `notification_enable` lets webhooks work.
-pub(super) fn are_enabled(book: &ModelSnapshot) -> bool {
-    book.configured_flag("notification_enable") != Some(false)
+pub(super) fn are_enabled(snapshot: &ModelSnapshot) -> bool {
+    snapshot.configured_flag("notification_enable") != Some(false)
 }
 
 impl Webhooks {
@@ -78,7 +78,7 @@ impl Webhooks {
         }
         loop {
             match Box::pin(collector.round()).await {
-                Ok(true) => base::workers::breathe().await,
+                Ok(true) => base::workers::yield_now().await,
                 Ok(false) => self.clock.sleep(if collector.cursor.is_some() { BUSY } else { IDLE }).await,
                 Err(error) => {
                     tracing::warn!(%error, "events could not be queued for webhooks; this is tried again");
@@ -102,7 +102,7 @@ impl Webhooks {
         let (mut batch, mut seen, mut waits) = (Box::pin(self.read_events(cursor)).await?, 0, 0);
         while batch.events.len() < BACKLOG.0 && batch.events.iter().any(|found| !found.is_own) {
             if batch.more {
-                base::workers::breathe().await;
+                base::workers::yield_now().await;
             } else {
                 let now = self.clock.now();
                 let has_late = batch.events.iter().skip(seen).any(|found| {
@@ -224,9 +224,12 @@ impl Collector<'_> {
         if basis == self.basis {
             return Ok(());
         }
-        let (mut all, allowed_networks): (Hooks, _) = webhooks.model.read(|book| {
-            let of = |scope| Webhook::all(book, Some(scope)).into_iter().map(move |hook| ((scope, hook.id), hook));
-            (book.projects().flat_map(|project| of(project.scope)).collect(), book.configured_text(ALLOWED_NETWORKS))
+        let (mut all, allowed_networks): (Hooks, _) = webhooks.model.read(|snapshot| {
+            let of = |scope| Webhook::all(snapshot, Some(scope)).into_iter().map(move |hook| ((scope, hook.id), hook));
+            (
+                snapshot.projects().flat_map(|project| of(project.scope)).collect(),
+                snapshot.configured_text(ALLOWED_NETWORKS),
+            )
         });
         let queues = webhooks.state.queues.lock().clone();
         for (key, queue) in queues {

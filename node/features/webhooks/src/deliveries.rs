@@ -142,7 +142,7 @@ impl Webhooks {
         if !self.model.read(are_enabled) {
             return Some(SWITCHED_OFF.to_owned());
         }
-        let allowed = self.model.read(|book| book.configured_text(ALLOWED_NETWORKS)).unwrap_or_default();
+        let allowed = self.model.read(|snapshot| snapshot.configured_text(ALLOWED_NETWORKS)).unwrap_or_default();
         let (url, allowed) = (ReceiverUrl::parse(&hook.url)?, networks(&allowed).unwrap_or_default());
         let is_closed = tokio::select! {
             is_closed = self.cache.is_receiver_closed(&url, &allowed) => is_closed,
@@ -161,7 +161,7 @@ impl Webhooks {
     /// # Errors
     /// `ModelError::Absent`.
     pub fn webhooks(&self, permit: &ProjectPermit, id: Option<i64>) -> Result<Vec<Webhook>, ModelError> {
-        let mut all = self.model.read(|book| Webhook::all(book, Some(permit.project().scope)));
+        let mut all = self.model.read(|snapshot| Webhook::all(snapshot, Some(permit.project().scope)));
         all.retain(|hook| id.is_none_or(|id| id == i64::from(hook.id)));
         if id.is_some() && all.is_empty() { Err(ModelError::Absent("webhook")) } else { Ok(all) }
     }
@@ -178,7 +178,7 @@ impl Webhooks {
         let shown = finished.saturating_sub(LOG_LENGTH) + 1..=queue.head().last.min(finished + LOG_LENGTH);
         for number in only.map_or(shown, |number| number..=number).rev() {
             all.extend(self.event_state(&queue.delivery_key(number)).await?.map(|it| WebhookDelivery::of(number, it)));
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
         Ok(all)
     }
@@ -202,7 +202,7 @@ impl Webhooks {
         let _turn = self
             .state
             .tests
-            .take(self.projects.party_of_scope(permit.project().scope))
+            .take(self.projects.tenant_of_scope(permit.project().scope))
             .await
             .map_err(|_| WebhookTestError::Busy)?;
         let (project, mut random) = (permit.project(), [0; 16]);

@@ -54,7 +54,7 @@ impl Webhooks {
         tagged: &BTreeSet<(RepositoryName, Digest)>,
     ) -> Result<Option<RegistryEvent>, MetaError> {
         let record = &held.record;
-        let project = self.model.read(|book| book.project_of(&record.scope()).map(|found| found.name.clone()));
+        let project = self.model.read(|snapshot| snapshot.project_of(&record.scope()).map(|found| found.name.clone()));
         let (Some(body), Some(project)) = (record.body(), project) else { return Ok(None) };
         let change = match body.kind {
             RecordKind::TAG => self.tag_change(held).await?,
@@ -65,7 +65,7 @@ impl Webhooks {
         let Some(Change { kind, repository, digest, tags, details }) = change else { return Ok(None) };
         // A record of a revoked or unauthorized site must not start a deployment.
         let (meta, trust) = (self.store.meta(), self.store.meta().trust());
-        let may = |action| trust.judge(record, action, Some(&project)).is_ok();
+        let may = |action| trust.evaluate(record, action, Some(&project)).is_ok();
         let deletes = matches!(kind, Type::DeleteArtifact | Type::DeleteTag);
         let counts = may(body.kind.action()) || (deletes && may(Some(GrantAction::Delete)));
         if repository.project() != project || !(counts || record.author() == meta.author()) {

@@ -90,10 +90,10 @@ pub const ALLOWED_NETWORKS: &str = "webhook_allowed_networks";
 pub(crate) const EACH_SITE: &str = "*";
 
 /// Test deliveries that run at once.
-const TESTS: WorkLimits = WorkLimits { places: 8, places_each: 2, waiting: 0, waiting_each: 0 };
+const TESTS: WorkLimits = WorkLimits { slots: 8, slots_each: 2, waiting: 0, waiting_each: 0 };
 
 /// The limits on concurrent deliveries. Each has a socket. One tenant has enough slots for all webhooks of a project.
-const DELIVERIES: WorkLimits = WorkLimits { places: 256, places_each: 64, waiting: 1024, waiting_each: 256 };
+const DELIVERIES: WorkLimits = WorkLimits { slots: 256, slots_each: 64, waiting: 1024, waiting_each: 256 };
 
 /// A failure to read events.
 #[derive(Debug, thiserror::Error)]

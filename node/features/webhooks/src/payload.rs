@@ -51,8 +51,8 @@ impl Webhooks {
 
     /// The body for an event.
     pub(super) async fn payload_of(&self, (scope, hook): (ScopeId, &Webhook), event: &RegistryEvent) -> String {
-        let settings = |book: &model::ModelSnapshot| {
-            book.project_of(&scope).map(|project| (project.settings.id, project.settings.public))
+        let settings = |snapshot: &model::ModelSnapshot| {
+            snapshot.project_of(&scope).map(|project| (project.settings.id, project.settings.public))
         };
         let (project_id, is_public) = self.model.read(settings).unwrap_or_default();
         let repository_created = match event.repository.parse::<RepositoryName>() {

@@ -92,7 +92,7 @@ pub(super) fn event_id(hash: &str) -> String {
 
 impl Webhooks {
     /// The events after a cursor, of the projects whose log the caller may read.
-    pub async fn events(&self, sight: &Visibility, query: &EventQuery) -> Result<RegistryEventPage, EventError> {
+    pub async fn events(&self, visibility: &Visibility, query: &EventQuery) -> Result<RegistryEventPage, EventError> {
         const READ: Permission = Permission::new(Resource::Log, Verb::List);
         let mut cursor = match query.since.as_str() {
             "start" => EventCursor::default(),
@@ -107,7 +107,9 @@ impl Webhooks {
                 let is_wanted = query.project.as_ref().is_none_or(|project| *project == event.project)
                     && (query.types.is_empty() || query.types.contains(&event.kind));
                 let is_visible = || {
-                    self.model.read(|book| book.project_of(&scope).is_some_and(|it| sight.has(book, READ, &it.name)))
+                    self.model.read(|snapshot| {
+                        snapshot.project_of(&scope).is_some_and(|it| visibility.has(snapshot, READ, &it.name))
+                    })
                 };
                 if is_wanted && is_visible() {
                     page.events.push(RegistryEvent { cursor: self.seal_cursor(cursor), ..event });
@@ -116,7 +118,7 @@ impl Webhooks {
             if !page.more || page.events.len() >= EVENTS_IN_ANSWER {
                 break;
             }
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
         page.cursor = self.seal_cursor(cursor);
         Ok(page)

@@ -139,7 +139,9 @@ impl Webhooks {
     /// The webhook of a queue, if it is to be sent now.
     fn active_webhook(&self, queue: &WebhookQueue) -> Option<Webhook> {
         let head = queue.head();
-        let hook = self.model.read(|book| Webhook::get(book, Some(head.scope), head.id).filter(|_| are_enabled(book)));
+        let hook = self
+            .model
+            .read(|snapshot| Webhook::get(snapshot, Some(head.scope), head.id).filter(|_| are_enabled(snapshot)));
         hook.filter(|hook| !hook.disabled && queue.is_of(hook))
     }
 
@@ -168,7 +170,7 @@ impl Webhooks {
                 () = queue.retry.notified() => {}
             }
         }
-        let Some(_place) = self.place_of_delivery(queue, client).await else { return Ok(()) };
+        let Some(_slot) = self.place_of_delivery(queue, client).await else { return Ok(()) };
         let Some(hook) = self.active_webhook(queue) else { return Ok(()) };
         let attempt = self.send_event((queue.head().scope, &hook), &delivery.event, clock.now(), client).await;
         if !attempt.is_delivered && delivery.attempts == 0 {
@@ -198,11 +200,11 @@ impl Webhooks {
         if places.load().1 > 0 {
             *client = None;
         }
-        let place = places.take(self.projects.party_of_scope(queue.head().scope)).await.ok();
-        if place.is_none() {
+        let slot = places.take(self.projects.tenant_of_scope(queue.head().scope)).await.ok();
+        if slot.is_none() {
             self.clock.sleep(CROWDED_PAUSE).await;
         }
-        place
+        slot
     }
 
     /// Sends an event once.
@@ -222,7 +224,7 @@ impl Webhooks {
         else {
             return DeliveryAttempt::failed("the webhook's URL or secrets are invalid: enter them again");
         };
-        let allowed = self.model.read(|book| book.configured_text(ALLOWED_NETWORKS)).unwrap_or_default();
+        let allowed = self.model.read(|snapshot| snapshot.configured_text(ALLOWED_NETWORKS)).unwrap_or_default();
         let terms = (hook.url.clone(), hook.insecure, networks(&allowed).unwrap_or_default());
         let open = match client.take().filter(|(known, _)| *known == terms) {
             Some((_, open)) => open,

@@ -96,7 +96,7 @@ fn in_ascii(json: &serde_json::Value) -> String {
 
 impl Webhooks {
     fn syslog_endpoint(&self) -> Option<SyslogEndpoint> {
-        SyslogEndpoint::parse(&self.model.read(|book| book.configured_text(SETTING))?)
+        SyslogEndpoint::parse(&self.model.read(|snapshot| snapshot.configured_text(SETTING))?)
     }
 
     /// Forwards the audit log while a server is set, for as long as the node runs.

@@ -225,7 +225,7 @@ impl GovernedResource for WebhookKind {
     }
 
     async fn warning(webhooks: &Webhooks, project: Option<ScopeId>, id: u32) -> Option<String> {
-        let hook = webhooks.model.read(|book| Webhook::get(book, project, id)).filter(|hook| !hook.disabled)?;
+        let hook = webhooks.model.read(|snapshot| Webhook::get(snapshot, project, id)).filter(|hook| !hook.disabled)?;
         let obstacle = webhooks.delivery_obstacle(&hook).await.map(|why| format!("no event will be delivered: {why}"));
         obstacle.or_else(|| webhooks.host_warning(&hook))
     }

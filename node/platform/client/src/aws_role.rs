@@ -12,8 +12,8 @@ use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue, Method};
 use serde_json::Value;
 
-use crate::UpstreamSeams;
-use crate::config::UpstreamTerms;
+use crate::UpstreamIo;
+use crate::config::UpstreamConfig;
 use crate::error::UpstreamError;
 use crate::keyring::read_credentials;
 use crate::pool::Question;
@@ -39,23 +39,23 @@ fn missing(cause: impl std::fmt::Display) -> UpstreamError {
 /// The role's keys. `sts` exchanges a web identity, and is reached under `terms`.
 pub(super) async fn role_keys(
     sts: RemoteOrigin,
-    terms: &UpstreamTerms,
-    seams: &UpstreamSeams,
+    terms: &UpstreamConfig,
+    io: &UpstreamIo,
 ) -> Result<Credentials, UpstreamError> {
     if let (Some(file), Some(role)) = (variable("AWS_WEB_IDENTITY_TOKEN_FILE"), variable("AWS_ROLE_ARN")) {
         let mut form = String::from("Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleSessionName=portolan");
-        for (name, value) in [("&RoleArn=", role), ("&WebIdentityToken=", read(file, seams).await?)] {
+        for (name, value) in [("&RoleArn=", role), ("&WebIdentityToken=", read(file, io).await?)] {
             form.push_str(name);
             encode(&mut form, &value);
         }
-        let api = VendorApi::open(sts, terms, seams).await?;
+        let api = VendorApi::open(sts, terms, io).await?;
         let (_, body) = api.ask("/", &post("application/x-www-form-urlencoded", form)).await?;
         return keys_in_xml(&String::from_utf8_lossy(&body));
     }
     let relative = variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI").map(|path| format!("{ECS_AGENT}{path}"));
     let text = match relative.or_else(|| variable("AWS_CONTAINER_CREDENTIALS_FULL_URI")) {
-        Some(url) => Box::pin(of_container(&url, seams)).await?,
-        None => Box::pin(of_instance(seams)).await?,
+        Some(url) => Box::pin(of_container(&url, io)).await?,
+        None => Box::pin(of_instance(io)).await?,
     };
     let said: Value = serde_json::from_str(&text).unwrap_or_default();
     keys(["AccessKeyId", "SecretAccessKey", "Token"].map(|name| said[name].as_str()))
@@ -75,21 +75,21 @@ fn keys_in_xml(xml: &str) -> Result<Credentials, UpstreamError> {
     })
 }
 
-async fn read(path: String, seams: &UpstreamSeams) -> Result<String, UpstreamError> {
-    let (fs, file) = (Arc::clone(&seams.fs), PathBuf::from(&path));
-    let text = seams.scope.run_blocking("token of an AWS role", move || read_credentials(&*fs, &file)).await;
+async fn read(path: String, io: &UpstreamIo) -> Result<String, UpstreamError> {
+    let (fs, file) = (Arc::clone(&io.fs), PathBuf::from(&path));
+    let text = io.scope.run_blocking("token of an AWS role", move || read_credentials(&*fs, &file)).await;
     let text = text.map_err(missing)?.map_err(|error| missing(format_args!("{path}: {error}")))?;
     Ok(text.trim().to_owned())
 }
 
 /// A client for an endpoint of this machine, and the path. It uses no proxy, and opens only the endpoint's own address.
-async fn nearby(url: &str, seams: &UpstreamSeams) -> Result<(VendorApi, String), UpstreamError> {
+async fn nearby(url: &str, io: &UpstreamIo) -> Result<(VendorApi, String), UpstreamError> {
     let RemoteUrl { origin, path } = RemoteUrl::parse(url).ok_or_else(|| missing("its endpoint is not a URL"))?;
-    let mut terms = UpstreamTerms::new(origin.clone());
+    let mut terms = UpstreamConfig::new(origin.clone());
     let address = origin.address().or_else(|| (origin.host() == "localhost").then(|| IpAddr::from([127, 0, 0, 1])));
     terms.open.extend(address.and_then(|address| address.to_string().parse::<AddressBlock>().ok()));
     (terms.through, terms.patience.connect, terms.patience.answer) = (None, NEARBY, NEARBY);
-    Ok((VendorApi::open(origin, &terms, seams).await?, path))
+    Ok((VendorApi::open(origin, &terms, io).await?, path))
 }
 
 fn with_header(method: Method, name: HeaderName, value: &str) -> Result<Question, UpstreamError> {
@@ -107,20 +107,20 @@ async fn text_at(api: &VendorApi, path: &str, question: &Question) -> Result<Str
     Ok(String::from_utf8_lossy(&body).trim().to_owned())
 }
 
-async fn of_container(url: &str, seams: &UpstreamSeams) -> Result<String, UpstreamError> {
+async fn of_container(url: &str, io: &UpstreamIo) -> Result<String, UpstreamError> {
     let token = match variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
-        Some(file) => Some(read(file, seams).await?),
+        Some(file) => Some(read(file, io).await?),
         None => variable("AWS_CONTAINER_AUTHORIZATION_TOKEN"),
     };
     let question = token.map_or_else(|| Ok(bare(Method::GET)), |it| with_header(Method::GET, AUTHORIZATION, &it))?;
-    let (api, path) = nearby(url, seams).await?;
+    let (api, path) = nearby(url, io).await?;
     text_at(&api, &path, &question).await
 }
 
 /// By version 2 of the metadata service: a session token, the role's name, its keys.
-async fn of_instance(seams: &UpstreamSeams) -> Result<String, UpstreamError> {
+async fn of_instance(io: &UpstreamIo) -> Result<String, UpstreamError> {
     let endpoint = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
-    let (api, _) = nearby(endpoint.as_deref().unwrap_or(EC2_METADATA), seams).await?;
+    let (api, _) = nearby(endpoint.as_deref().unwrap_or(EC2_METADATA), io).await?;
     let mut begin = with_header(Method::PUT, HeaderName::from_static("x-aws-ec2-metadata-token-ttl-seconds"), "60")?;
     begin.headers.insert(http::header::CONTENT_LENGTH, HeaderValue::from(0));
     let session = text_at(&api, "/latest/api/token", &begin).await?;

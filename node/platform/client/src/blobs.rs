@@ -77,7 +77,7 @@ impl UpstreamClient {
             at: offset,
             due: Duration::ZERO,
             waited: Duration::ZERO,
-            brought: 0,
+            fetched: 0,
         }))
     }
 
@@ -137,7 +137,7 @@ pub struct UpstreamBlobStream {
     due: Duration,
     // The time waited and the bytes received since the last speed check.
     waited: Duration,
-    brought: u64,
+    fetched: u64,
 }
 
 impl UpstreamBlobStream {
@@ -159,7 +159,7 @@ impl UpstreamBlobStream {
     /// [`UpstreamError`]. The bytes received before are still valid, and the download can resume after them.
     pub async fn next(&mut self) -> Result<Option<Bytes>, UpstreamError> {
         let inner = &*self.upstream.0;
-        let (clock, guards, patience) = (&inner.seams.clock, inner.guards, inner.terms.patience);
+        let (clock, guards, patience) = (&inner.io.clock, inner.guards, inner.terms.patience);
         let early = self.due.saturating_sub(clock.monotonic());
         if !early.is_zero() {
             clock.sleep(early).await;
@@ -184,12 +184,12 @@ impl UpstreamBlobStream {
         if guards.has(Guard::Length) && self.at > self.size {
             return Err(wrong(self.size + 1));
         }
-        self.brought += bytes.len() as u64;
+        self.fetched += bytes.len() as u64;
         if self.waited >= UpstreamTimeouts::WINDOW {
-            if guards.has(Guard::Drip) && self.brought < patience.slowest * self.waited.as_secs() {
+            if guards.has(Guard::Drip) && self.fetched < patience.slowest * self.waited.as_secs() {
                 return Err(late(&origin, Stage::Speed, self.waited));
             }
-            (self.waited, self.brought) = (Duration::ZERO, 0);
+            (self.waited, self.fetched) = (Duration::ZERO, 0);
         }
         let pause = inner.bytes.lock().take(now, bytes.len() as u64);
         self.due = now + pause;

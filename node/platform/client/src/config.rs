@@ -155,7 +155,7 @@ impl Default for UpstreamTimeouts {
 
 /// The configuration of one upstream. [`crate::RegistryVendor`] has presets for well-known registries.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UpstreamTerms {
+pub struct UpstreamConfig {
     /// The registry.
     pub origin: RemoteOrigin,
     /// Whether a name of one component stands for one of `library`, as at Docker Hub.
@@ -184,7 +184,7 @@ pub struct UpstreamTerms {
     pub patience: UpstreamTimeouts,
 }
 
-impl UpstreamTerms {
+impl UpstreamConfig {
     /// Returns the default configuration of a registry: anonymous, on public addresses, with the system's trusted
     /// certificates.
     #[must_use]

@@ -15,7 +15,7 @@ use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::config::UpstreamTerms;
+use crate::config::UpstreamConfig;
 use crate::connection::Connection;
 use crate::error::{Stage, UpstreamError, UpstreamViolation};
 use crate::guard::{Guard, Guards};
@@ -36,13 +36,13 @@ pub(super) struct Dial {
     network: Arc<dyn Network>,
     clock: Arc<dyn Clock>,
     tls: TlsConnector,
-    terms: UpstreamTerms,
+    terms: UpstreamConfig,
     guards: Guards,
 }
 
 impl Dial {
     pub(super) fn new(
-        terms: &UpstreamTerms,
+        terms: &UpstreamConfig,
         network: Arc<dyn Network>,
         clock: Arc<dyn Clock>,
         guards: Guards,
@@ -137,7 +137,7 @@ impl Dial {
     }
 }
 
-impl UpstreamTerms {
+impl UpstreamConfig {
     /// Returns the proxy for an origin. A host with a blocked address gets none, so the check of direct connections
     /// applies to it.
     pub async fn proxy_for(&self, to: &RemoteOrigin, network: &dyn Network, clock: &dyn Clock) -> Option<&ProxyServer> {

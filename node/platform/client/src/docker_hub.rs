@@ -35,7 +35,7 @@ impl UpstreamClient {
             return Err(refused(StatusCode::UNAUTHORIZED));
         };
         let origin = API.parse::<RemoteOrigin>().map_err(|error| UpstreamError::Terms(error.to_string()))?;
-        let api = VendorApi::open(origin.clone(), &inner.terms, &inner.seams).await?;
+        let api = VendorApi::open(origin.clone(), &inner.terms, &inner.io).await?;
         let login = json!({ "identifier": name, "secret": secret.reveal() }).to_string();
         let (status, body) = api.ask("/v2/auth/token", &post("application/json", login)).await?;
         if !status.is_success() {

@@ -14,9 +14,9 @@ use protocol::Reference;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
-use crate::UpstreamSeams;
+use crate::UpstreamIo;
 use crate::aws_role::role_keys;
-use crate::config::{Login, UpstreamSecret, UpstreamTerms};
+use crate::config::{Login, UpstreamConfig, UpstreamSecret};
 use crate::dial::hostile;
 use crate::error::{UpstreamError, UpstreamViolation};
 use crate::name::RemoteName;
@@ -123,16 +123,16 @@ type Exchanged = (Duration, AwsSigner, Result<Login, UpstreamError>);
 /// The API of one ECR registry.
 pub(super) struct Ecr {
     address: EcrAddress,
-    terms: UpstreamTerms,
-    seams: UpstreamSeams,
+    terms: UpstreamConfig,
+    io: UpstreamIo,
     last: Mutex<Option<Exchanged>>,
 }
 
 impl Ecr {
     /// `None` for any other registry.
-    pub(super) fn of(terms: &UpstreamTerms, seams: &UpstreamSeams) -> Option<Self> {
+    pub(super) fn of(terms: &UpstreamConfig, io: &UpstreamIo) -> Option<Self> {
         let address = EcrAddress::of(&terms.origin)?;
-        Some(Self { address, terms: terms.clone(), seams: seams.clone(), last: Mutex::default() })
+        Some(Self { address, terms: terms.clone(), io: io.clone(), last: Mutex::default() })
     }
 
     /// Returns the login for the registry. `refused`: the last one was rejected.
@@ -141,12 +141,12 @@ impl Ecr {
         let mut last = self.last.lock().await;
         if let Some((at, known, outcome)) = &*last {
             let time = if refused || outcome.is_err() { RETRY_TIME } else { PASSWORD_TIME };
-            if *known == signer && self.seams.clock.monotonic().saturating_sub(*at) < time {
+            if *known == signer && self.io.clock.monotonic().saturating_sub(*at) < time {
                 return outcome.clone();
             }
         }
         let outcome = Box::pin(self.exchange(&signer)).await;
-        *last = Some((self.seams.clock.monotonic(), signer, outcome.clone()));
+        *last = Some((self.io.clock.monotonic(), signer, outcome.clone()));
         outcome
     }
 
@@ -204,12 +204,12 @@ impl Ecr {
                            and switch insecure off";
                 return Err(UpstreamError::Terms(why.into()).into());
             }
-            AwsSigner::Role => Box::pin(role_keys(self.address.sts.clone(), &self.terms, &self.seams)).await?,
+            AwsSigner::Role => Box::pin(role_keys(self.address.sts.clone(), &self.terms, &self.io)).await?,
         };
-        let now = SystemTime::UNIX_EPOCH + Duration::from_millis(self.seams.clock.now().0);
+        let now = SystemTime::UNIX_EPOCH + Duration::from_millis(self.io.clock.now().0);
         let question = signed(&self.address, keys, now, (action, request.to_string()))
             .map_err(|error| UpstreamError::Terms(format!("a request to ECR can't be signed: {error}")))?;
-        let api = VendorApi::open(self.address.api.clone(), &self.terms, &self.seams).await?;
+        let api = VendorApi::open(self.address.api.clone(), &self.terms, &self.io).await?;
         let (status, body) = api.ask("/", &question).await?;
         let said: Value = serde_json::from_slice(&body).unwrap_or_default();
         let code = said["__type"].as_str().and_then(|name| name.rsplit('#').next()).unwrap_or("no reason given");

@@ -28,37 +28,37 @@ impl Turns {
 
 impl Inner {
     /// Waits until a tenant may use a connection. The slot also covers the request's token requests and redirects.
-    pub(super) async fn turn(&self, party: Tenant, size: Size) -> Result<WorkSlot, UpstreamError> {
+    pub(super) async fn turn(&self, tenant: Tenant, size: Size) -> Result<WorkSlot, UpstreamError> {
         let limit = self.terms.patience.turn;
         match size {
-            Size::Small => self.wait_in(&self.turns.small, party, limit).await,
-            Size::Large => self.wait_in(&self.turns.large, party, limit.max(UpstreamTimeouts::QUEUE)).await,
+            Size::Small => self.wait_in(&self.turns.small, tenant, limit).await,
+            Size::Large => self.wait_in(&self.turns.large, tenant, limit.max(UpstreamTimeouts::QUEUE)).await,
         }
     }
 
     /// Waits until the rate limit allows a request of this tenant.
-    pub(super) async fn keep_pace(&self, party: Tenant) -> Result<(), UpstreamError> {
+    pub(super) async fn keep_pace(&self, tenant: Tenant) -> Result<(), UpstreamError> {
         if self.terms.limits.requests_per_minute == 0 {
             return Ok(());
         }
         let longest = self.terms.patience.turn;
-        let _next = self.wait_in(&self.turns.rate, party, longest).await?;
-        let now = self.seams.clock.monotonic();
+        let _next = self.wait_in(&self.turns.rate, tenant, longest).await?;
+        let now = self.io.clock.monotonic();
         // The request is counted only after the wait, so a caller that disconnects does not use up the rate.
         let mut preview = *self.requests.lock();
         let wait =
             preview.take_within(now, 1, longest).ok_or_else(|| late(&self.terms.origin, Stage::Turn, longest))?;
         if !wait.is_zero() {
-            self.pool.note_wait(wait);
-            self.seams.clock.sleep(wait).await;
+            self.pool.record_wait(wait);
+            self.io.clock.sleep(wait).await;
         }
         *self.requests.lock() = preview;
         Ok(())
     }
 
-    async fn wait_in(&self, line: &WorkSlots, party: Tenant, limit: Duration) -> Result<WorkSlot, UpstreamError> {
-        let (clock, origin) = (&*self.seams.clock, &self.terms.origin);
-        let mut taking = Box::pin(line.take(party));
+    async fn wait_in(&self, line: &WorkSlots, tenant: Tenant, limit: Duration) -> Result<WorkSlot, UpstreamError> {
+        let (clock, origin) = (&*self.io.clock, &self.terms.origin);
+        let mut taking = Box::pin(line.take(tenant));
         let at_once = tokio::select! {
             biased;
             taken = &mut taking => Some(taken),
@@ -69,7 +69,7 @@ impl Inner {
         } else {
             let began = clock.monotonic();
             let taken = within(clock, origin, Stage::Turn, limit, taking).await;
-            self.pool.note_wait(clock.monotonic().saturating_sub(began));
+            self.pool.record_wait(clock.monotonic().saturating_sub(began));
             taken?
         };
         taken.map_err(|_| late(origin, Stage::Turn, limit))

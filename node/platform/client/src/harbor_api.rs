@@ -72,7 +72,7 @@ impl UpstreamClient {
         question.headers.insert("x-is-resource-name", HeaderValue::from_static("true"));
         let place = RemoteUrl::new(inner.terms.origin.clone(), format!("/api/v2.0{path}"));
         let answer = Box::pin(inner.pool.ask(&place, &question)).await.and_then(|answer| self.unless_failing(answer));
-        self.note_outcome(answer.as_ref().err());
+        self.record_outcome(answer.as_ref().err());
         answer
     }
 

@@ -66,14 +66,14 @@ pub(super) enum Closed {
 impl Health {
     /// Checks whether a request may be sent now. After a pause one probe goes first, and the others wait for its
     /// outcome.
-    pub(super) fn ask(&mut self, now: Duration, party: Tenant) -> Result<(), Closed> {
+    pub(super) fn ask(&mut self, now: Duration, tenant: Tenant) -> Result<(), Closed> {
         if let Some(until) = self.limited {
             if now < until {
                 return Err(Closed::Limited(until.saturating_sub(now)));
             }
             self.limited = None;
         }
-        if let Some(until) = self.resting.filter(|_| self.only.is_none_or(|only| only == party)) {
+        if let Some(until) = self.resting.filter(|_| self.only.is_none_or(|only| only == tenant)) {
             if now < until {
                 return Err(Closed::Resting(until.saturating_sub(now)));
             }
@@ -90,9 +90,9 @@ impl Health {
         self.resting = None;
     }
 
-    /// Records a missing response or a server error. `party`: the caller, if its request may be the cause.
-    pub(super) fn failed(&mut self, now: Duration, party: Option<Tenant>) {
-        self.only = party.filter(|_| self.failures == 0 || self.only == party);
+    /// Records a missing response or a server error. `tenant`: the caller, if its request may be the cause.
+    pub(super) fn failed(&mut self, now: Duration, tenant: Option<Tenant>) {
+        self.only = tenant.filter(|_| self.failures == 0 || self.only == tenant);
         self.failures = self.failures.saturating_add(1);
         if self.failures >= FAILURES {
             let rest = FIRST_REST.saturating_mul(1 << self.rests.min(8)).min(LONGEST_REST);

@@ -36,22 +36,22 @@ impl ScriptedUpstream {
         self.with(guards, |_| {})
     }
 
-    fn with(&self, guards: Guards, change: impl FnOnce(&mut UpstreamTerms)) -> UpstreamClient {
-        let mut terms = UpstreamTerms::new("http://registry.test".parse().unwrap());
+    fn with(&self, guards: Guards, change: impl FnOnce(&mut UpstreamConfig)) -> UpstreamClient {
+        let mut terms = UpstreamConfig::new("http://registry.test".parse().unwrap());
         terms.patience.tries = 1;
         change(&mut terms);
-        let seams = UpstreamSeams {
+        let io = UpstreamIo {
             clock: Arc::new(self.clock.clone()),
             entropy: Arc::new(Zeros),
             fs: Arc::new(RealDisk),
-            network: Arc::new(self.town.clone()),
+            network: Arc::new(self.network.clone()),
             scope: self.scope.clone(),
         };
-        UpstreamClient::guarded(terms, seams, guards).unwrap()
+        UpstreamClient::guarded(terms, io, guards).unwrap()
     }
 
     fn dialled(&self) -> Vec<String> {
-        self.town.dialled.lock().iter().map(ToString::to_string).collect()
+        self.network.dialled.lock().iter().map(ToString::to_string).collect()
     }
 }
 

@@ -15,13 +15,13 @@ use protocol::io::{Access, Clock, FileSystem};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
-use crate::config::{Login, UpstreamCredentials, UpstreamSecret, UpstreamTerms};
+use crate::config::{Login, UpstreamConfig, UpstreamCredentials, UpstreamSecret};
 use crate::ecr::{AwsSigner, Ecr};
 use crate::error::UpstreamError;
 use crate::guard::{Guard, Guards};
 use crate::preset::RegistryVendor;
 use crate::target::RemoteOrigin;
-use crate::{UpstreamSeams, helper};
+use crate::{UpstreamIo, helper};
 
 /// Largest file of credentials.
 const MAX_FILE: u64 = 256 * 1024;
@@ -73,11 +73,11 @@ enum Named {
 }
 
 impl Keyring {
-    pub(super) fn new(terms: &UpstreamTerms, guards: Guards, seams: &UpstreamSeams) -> Self {
-        let UpstreamTerms { credentials, origin, given_for, realms, .. } = terms.clone();
-        let UpstreamSeams { fs, clock, scope, .. } = seams.clone();
+    pub(super) fn new(terms: &UpstreamConfig, guards: Guards, io: &UpstreamIo) -> Self {
+        let UpstreamConfig { credentials, origin, given_for, realms, .. } = terms.clone();
+        let UpstreamIo { fs, clock, scope, .. } = io.clone();
         let realms = realms.iter().map(|realm| realm.to_ascii_lowercase()).collect();
-        let ecr = Ecr::of(terms, seams);
+        let ecr = Ecr::of(terms, io);
         Self { source: credentials, origin, given_for, realms, guards, fs, clock, scope, last: Mutex::default(), ecr }
     }
 

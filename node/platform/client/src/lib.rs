@@ -71,7 +71,7 @@ pub use base::egress::cidr::{AddressBlock, BlockError};
 pub use blobs::UpstreamBlobStream;
 pub use catalog::Catalog;
 pub use config::{
-    ClientCertificate, Limits, Login, Trust, UpstreamCredentials, UpstreamSecret, UpstreamTerms, UpstreamTimeouts,
+    ClientCertificate, Limits, Login, Trust, UpstreamConfig, UpstreamCredentials, UpstreamSecret, UpstreamTimeouts,
 };
 pub use ecr::check_ecr_upstream;
 pub use error::{Stage, UpstreamError, UpstreamViolation};
@@ -91,7 +91,7 @@ pub use writing::UpstreamWriteError;
 
 /// The environment that an upstream client needs.
 #[derive(Clone, Debug)]
-pub struct UpstreamSeams {
+pub struct UpstreamIo {
     /// The clock.
     pub clock: Arc<dyn Clock>,
     /// Randomness for retry jitter.
@@ -109,8 +109,8 @@ pub struct UpstreamSeams {
 pub struct UpstreamClient(Arc<Inner>, Tenant);
 
 struct Inner {
-    terms: UpstreamTerms,
-    seams: UpstreamSeams,
+    terms: UpstreamConfig,
+    io: UpstreamIo,
     guards: Guards,
     pool: Arc<Pool>,
     tokens: Tokens,
@@ -149,15 +149,15 @@ impl UpstreamClient {
     ///
     /// # Errors
     /// [`UpstreamError::Terms`] if the configured certificates can't be used.
-    pub fn new(terms: UpstreamTerms, seams: UpstreamSeams) -> Result<Self, UpstreamError> {
-        Self::guarded(terms, seams, Guards::default())
+    pub fn new(terms: UpstreamConfig, io: UpstreamIo) -> Result<Self, UpstreamError> {
+        Self::guarded(terms, io, Guards::default())
     }
 
-    fn guarded(terms: UpstreamTerms, seams: UpstreamSeams, guards: Guards) -> Result<Self, UpstreamError> {
-        let (clock, scope) = (Arc::clone(&seams.clock), seams.scope.clone());
-        let dial = Dial::new(&terms, Arc::clone(&seams.network), Arc::clone(&clock), guards)?;
+    fn guarded(terms: UpstreamConfig, io: UpstreamIo, guards: Guards) -> Result<Self, UpstreamError> {
+        let (clock, scope) = (Arc::clone(&io.clock), io.scope.clone());
+        let dial = Dial::new(&terms, Arc::clone(&io.network), Arc::clone(&clock), guards)?;
         let pool = Pool::new(dial, Arc::clone(&clock), (&terms.limits, terms.patience), guards, scope);
-        let keyring = Keyring::new(&terms, guards, &seams);
+        let keyring = Keyring::new(&terms, guards, &io);
         let inner = Inner {
             turns: fair_queue::Turns::new(&terms.limits),
             tokens: Tokens::new(terms.origin.clone(), keyring, clock, guards),
@@ -169,16 +169,16 @@ impl UpstreamClient {
             failures: AtomicU64::default(),
             last_error: Mutex::default(),
             terms,
-            seams,
+            io,
             guards,
         };
         Ok(Self(Arc::new(inner), Tenant::Operator))
     }
 
-    /// The same upstream, whose requests use the share of `party`.
+    /// The same upstream, whose requests use the share of `tenant`.
     #[must_use]
-    pub fn for_party(self, party: Tenant) -> Self {
-        Self(self.0, party)
+    pub fn for_tenant(self, tenant: Tenant) -> Self {
+        Self(self.0, tenant)
     }
 
     /// The error of the last request; `None` if it got a response, or there was none.
@@ -190,12 +190,12 @@ impl UpstreamClient {
     /// The remaining pause, after failures or at the upstream's request.
     #[must_use]
     pub fn pause_left(&self) -> Option<Duration> {
-        self.0.health.lock().pause_left(self.0.seams.clock.monotonic())
+        self.0.health.lock().pause_left(self.0.io.clock.monotonic())
     }
 
     /// The client's configuration.
     #[must_use]
-    pub fn terms(&self) -> &UpstreamTerms {
+    pub fn terms(&self) -> &UpstreamConfig {
         &self.0.terms
     }
 
@@ -208,7 +208,7 @@ impl UpstreamClient {
             requests: inner.pool.requests.load(Ordering::Relaxed),
             bytes: inner.pool.bytes.load(Ordering::Relaxed),
             failures: inner.failures.load(Ordering::Relaxed),
-            resting: health.is_resting(inner.seams.clock.monotonic()),
+            resting: health.is_resting(inner.io.clock.monotonic()),
             allowance: *inner.allowance.lock(),
             connections: inner.pool.in_use(),
             waits: inner.pool.waits.load(Ordering::Relaxed),

@@ -199,19 +199,19 @@ impl Inner {
         let (origin, validators) = (answer.origin().clone(), Validators::read(&answer.head.headers));
         let bytes = answer.whole(MAX_BYTES as u64).await?;
         let (guards, body) = (self.guards, bytes.clone());
-        let judge = move || judge(&origin, &body, expected, said.as_ref(), guards);
+        let evaluate = move || evaluate(&origin, &body, expected, said.as_ref(), guards);
         let (digest, media_type) = if bytes.len() < LARGE {
-            judge()?
+            evaluate()?
         } else {
-            let judged = self.seams.scope.run_blocking("manifest of an upstream", judge).await;
-            judged.map_err(|lost| UpstreamError::Terms(lost.to_string()))??
+            let evaluated = self.io.scope.run_blocking("manifest of an upstream", evaluate).await;
+            evaluated.map_err(|lost| UpstreamError::Terms(lost.to_string()))??
         };
         Ok(VerifiedManifest { bytes, digest, media_type, validators })
     }
 }
 
 /// Validates a manifest, and returns its digest and media type.
-fn judge(
+fn evaluate(
     origin: &RemoteOrigin,
     body: &[u8],
     expected: Option<(Guard, Digest)>,

@@ -83,7 +83,7 @@ pub(super) struct Body {
     pool: Arc<Pool>,
     _turn: OwnedSemaphorePermit,
     /// Its tenant's slot, held as long as the body.
-    pub(super) party_turn: Option<WorkSlot>,
+    pub(super) tenant_turn: Option<WorkSlot>,
 }
 
 /// Splits the connection limit between small responses and blobs.
@@ -169,13 +169,13 @@ impl Pool {
         }
         let began = self.clock.monotonic();
         let turn = within(&*self.clock, &to.origin, Stage::Turn, limit, Arc::clone(turns).acquire_owned()).await;
-        self.note_wait(self.clock.monotonic().saturating_sub(began));
+        self.record_wait(self.clock.monotonic().saturating_sub(began));
         // The semaphore is never closed.
         turn?.map_err(|_| late(&to.origin, Stage::Turn, limit))
     }
 
     /// Counts a request that had to wait for its turn.
-    pub(super) fn note_wait(&self, time: Duration) {
+    pub(super) fn record_wait(&self, time: Duration) {
         self.waits.fetch_add(1, Ordering::Relaxed);
         self.waited.fetch_add(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
@@ -215,7 +215,7 @@ impl Pool {
         let (origin, pool) = (to.origin.clone(), Arc::clone(self));
         Ok(Answer {
             head,
-            body: Body { incoming, connection: Some(connection), origin, pool, _turn: turn, party_turn: None },
+            body: Body { incoming, connection: Some(connection), origin, pool, _turn: turn, tenant_turn: None },
         })
     }
 

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::config::UpstreamTerms;
+use crate::config::UpstreamConfig;
 use crate::target::RemoteOrigin;
 
 /// A kind of registry.
@@ -138,9 +138,9 @@ impl RegistryVendor {
     ///
     /// # Errors
     /// [`PresetError::NoAddress`] for a kind that is found at many hosts, when none is given.
-    pub fn terms(self, origin: Option<RemoteOrigin>) -> Result<UpstreamTerms, PresetError> {
+    pub fn terms(self, origin: Option<RemoteOrigin>) -> Result<UpstreamConfig, PresetError> {
         let usual = || self.host().and_then(|host| host.parse().ok());
-        let mut terms = UpstreamTerms::new(origin.or_else(usual).ok_or(PresetError::NoAddress(self))?);
+        let mut terms = UpstreamConfig::new(origin.or_else(usual).ok_or(PresetError::NoAddress(self))?);
         match self {
             Self::DockerHub => {
                 terms.library = true;

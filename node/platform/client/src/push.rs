@@ -169,7 +169,7 @@ impl UpstreamClient {
         let question = Question { method: Method::PATCH, headers, body: Bytes::new(), size: Size::Large };
         let answer = Box::pin(self.stream(&upload.place, &question, upload.offset..end, source)).await?;
         let answer = answer.and_then(|answer| self.unless_failing(answer));
-        self.note_outcome(answer.as_ref().err());
+        self.record_outcome(answer.as_ref().err());
         let answer = answer.map_err(failed)?;
         if !answer.status().is_success() {
             return Err(refusal(answer).await.into());
@@ -190,7 +190,7 @@ impl UpstreamClient {
         range: std::ops::Range<u64>,
         source: &mut S,
     ) -> Result<Result<Answer, UpstreamError>, S::Error> {
-        let (inner, clock) = (&*self.0, &*self.0.seams.clock);
+        let (inner, clock) = (&*self.0, &*self.0.io.clock);
         let (sender, body) = Outgoing::streamed(range.end - range.start);
         // The first chunks also wait for a connection, and the last ones for the buffers of a slow link.
         let patience = UpstreamTimeouts::FIRST;
@@ -220,7 +220,7 @@ impl UpstreamClient {
     }
 
     fn take_bytes(&self, count: u64) -> std::time::Duration {
-        let now = self.0.seams.clock.monotonic();
+        let now = self.0.io.clock.monotonic();
         self.0.bytes.lock().take(now, count)
     }
 
@@ -234,7 +234,7 @@ impl UpstreamClient {
         let RemoteUpload { mut place, scope, .. } = upload;
         place.path.push_str(if place.path.contains('?') { "&digest=" } else { "?digest=" });
         encode(&mut place.path, &digest.to_string());
-        self.0.seams.clock.sleep(self.take_bytes(rest.len() as u64)).await;
+        self.0.io.clock.sleep(self.take_bytes(rest.len() as u64)).await;
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, OCTETS), (CONTENT_LENGTH, HeaderValue::from(rest.len()))]);
         let question = Question { method: Method::PUT, headers, body: rest, size: Size::Large };
         let (answer, _) = self.write(&scope, place, &question).await?;

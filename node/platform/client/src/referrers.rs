@@ -96,7 +96,7 @@ impl UpstreamClient {
             let goes_on = !listed.is_empty();
             let parse =
                 move || (goes_on || is_list(&page, said.as_ref())).then(|| Manifest::parse(&page, said.as_ref()));
-            let index = self.0.seams.scope.run_blocking("referrers of an upstream", parse).await;
+            let index = self.0.io.scope.run_blocking("referrers of an upstream", parse).await;
             let Some(index) = index.map_err(|lost| UpstreamError::Terms(lost.to_string()))? else { return Ok(None) };
             let index = index.map_err(|fault| hostile(&origin, UpstreamViolation::Manifest(fault)))?;
             listed.extend_from_slice(index.children());
@@ -148,7 +148,7 @@ impl UpstreamClient {
     ) -> Result<Option<(Digest, Manifest)>, UpstreamError> {
         let ManifestAnswer::Here(found) = self.manifest(repository, reference, None).await? else { return Ok(None) };
         let parse = move || Manifest::parse(&found.bytes, Some(&found.media_type)).map(|it| (found.digest, it));
-        let parsed = self.0.seams.scope.run_blocking("referrers of an upstream", parse).await;
+        let parsed = self.0.io.scope.run_blocking("referrers of an upstream", parse).await;
         let parsed = parsed.map_err(|lost| UpstreamError::Terms(lost.to_string()))?;
         parsed.map(Some).map_err(|fault| hostile(&self.0.terms.origin, UpstreamViolation::Manifest(fault)))
     }

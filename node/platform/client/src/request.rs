@@ -38,14 +38,14 @@ pub(super) struct UpstreamRequest<'a> {
 
 impl Inner {
     /// Sends a request, with bounded retries after transient errors.
-    pub(super) async fn ask(&self, party: Tenant, ask: &UpstreamRequest<'_>) -> Result<Answer, UpstreamError> {
+    pub(super) async fn ask(&self, tenant: Tenant, ask: &UpstreamRequest<'_>) -> Result<Answer, UpstreamError> {
         let mut tries = 0;
         loop {
-            self.may_ask(party)?;
-            let turn = Box::pin(self.turn(party, ask.size)).await?;
-            let error = match Box::pin(self.once(party, ask)).await {
+            self.may_ask(tenant)?;
+            let turn = Box::pin(self.turn(tenant, ask.size)).await?;
+            let error = match Box::pin(self.once(tenant, ask)).await {
                 Ok(mut answer) => {
-                    answer.body.party_turn = Some(turn);
+                    answer.body.tenant_turn = Some(turn);
                     self.health.lock().answered();
                     *self.last_error.lock() = None;
                     return Ok(answer);
@@ -53,18 +53,18 @@ impl Inner {
                 Err(error) => error,
             };
             drop(turn);
-            self.note(party, &error);
+            self.record(tenant, &error);
             *self.last_error.lock() = Some(error.clone());
             tries += 1;
             let Some(pause) = self.pause(&error, tries) else { return Err(error) };
             tracing::debug!(upstream = %self.terms.origin, %error, ?pause, "an upstream is asked again");
-            self.seams.clock.sleep(pause).await;
+            self.io.clock.sleep(pause).await;
         }
     }
 
-    pub(super) fn may_ask(&self, party: Tenant) -> Result<(), UpstreamError> {
-        let now = self.seams.clock.monotonic();
-        let open = self.health.lock().ask(now, party);
+    pub(super) fn may_ask(&self, tenant: Tenant) -> Result<(), UpstreamError> {
+        let now = self.io.clock.monotonic();
+        let open = self.health.lock().ask(now, tenant);
         let host = || self.terms.origin.host().into();
         open.map_err(|closed| match closed {
             Closed::Resting(rest) => UpstreamError::Resting { host: host(), rest },
@@ -73,8 +73,8 @@ impl Inner {
     }
 
     /// Records an error in the upstream's health.
-    pub(super) fn note(&self, party: Tenant, error: &UpstreamError) {
-        let now = self.seams.clock.monotonic();
+    pub(super) fn record(&self, tenant: Tenant, error: &UpstreamError) {
+        let now = self.io.clock.monotonic();
         let mut health = self.health.lock();
         match error {
             // The cause is local.
@@ -96,7 +96,7 @@ impl Inner {
                     error,
                     UpstreamError::Unreachable { .. } | UpstreamError::Late { stage: Stage::Connect, .. }
                 );
-                health.failed(now, (!is_down).then_some(party));
+                health.failed(now, (!is_down).then_some(tenant));
             }
             UpstreamError::Limited { .. } | UpstreamError::Denied { .. } | UpstreamError::Hostile { .. } => {
                 health.answered()
@@ -108,10 +108,10 @@ impl Inner {
     /// but routers that do not know the path return other statuses.
     pub(super) async fn ask_if_known(
         &self,
-        party: Tenant,
+        tenant: Tenant,
         ask: &UpstreamRequest<'_>,
     ) -> Result<Option<Answer>, UpstreamError> {
-        let answer = self.ask(party, ask).await?;
+        let answer = self.ask(tenant, ask).await?;
         match answer.status().as_u16() {
             200 => Ok(Some(answer)),
             400 | 404 | 405 | 406 | 415 | 501 => {
@@ -131,7 +131,7 @@ impl Inner {
             return None;
         }
         let mut noise = [0];
-        self.seams.entropy.fill(&mut noise);
+        self.io.entropy.fill(&mut noise);
         let usual = FIRST_PAUSE.saturating_mul(1 << (tries - 1).min(10));
         // Jitter of 0.5 to 1.5 times, so that many nodes do not retry at once.
         let usual = usual / 2 + usual * u32::from(noise[0]) / 256;
@@ -152,7 +152,7 @@ impl Inner {
     }
 
     /// Makes one attempt, with as many requests as authentication and redirects take.
-    async fn once(&self, party: Tenant, ask: &UpstreamRequest<'_>) -> Result<Answer, UpstreamError> {
+    async fn once(&self, tenant: Tenant, ask: &UpstreamRequest<'_>) -> Result<Answer, UpstreamError> {
         let (mut scope, path) = match ask.repository.map(|name| self.remote(name)) {
             Some(repository) => (format!("repository:{repository}:pull"), format!("/v2/{repository}/{}", ask.path)),
             None => (REGISTRY.to_owned(), format!("/v2/{}", ask.path)),
@@ -161,7 +161,7 @@ impl Inner {
         let mut authorization = self.tokens.authorization(&self.pool, &scope, None).await?;
         let (mut trail, mut at_home, mut challenged, mut visiting) = (Vec::new(), true, false, false);
         loop {
-            self.keep_pace(party).await?;
+            self.keep_pace(tenant).await?;
             let mut headers = ask.headers.clone();
             headers.extend(authorization.clone().map(|shown| (AUTHORIZATION, shown)));
             let question = Question { method: ask.method.clone(), headers, body: Bytes::new(), size: ask.size };
@@ -169,14 +169,14 @@ impl Inner {
             // Some registries reject the credentials on other paths that they merely don't know.
             let is_known = ["manifests/", "blobs/"].iter().any(|known| ask.path.starts_with(known));
             if let (true, 401, Some(shown)) = (at_home && is_known, answer.status().as_u16(), &authorization)
-                && let Err(denied) = self.judge(&answer)
+                && let Err(denied) = self.evaluate(&answer)
             {
                 self.tokens.not_taken(&scope, shown, denied).await;
             }
             match answer.status().as_u16() {
                 401 if at_home && !(challenged && self.guards.has(Guard::Asking)) => {
                     challenged = true;
-                    let denied = self.judge(&answer);
+                    let denied = self.evaluate(&answer);
                     let known = self.tokens.challenged(&answer.head.headers)?;
                     let name = ask.repository.map(|name| self.remote(name));
                     if let Some(reading) = name.and_then(|name| Tokens::reading(&answer.head.headers, &name)) {
@@ -196,7 +196,7 @@ impl Inner {
                 }
                 401 if !at_home && !visiting && answer.head.headers.contains_key(WWW_AUTHENTICATE) => {
                     visiting = true;
-                    let denied = self.judge(&answer);
+                    let denied = self.evaluate(&answer);
                     authorization = self.tokens.visiting(&self.pool, &place, &answer.head.headers).await?;
                     answer.leave().await;
                     if authorization.is_none() {
@@ -212,7 +212,7 @@ impl Inner {
                     trail.push(std::mem::replace(&mut place, next));
                 }
                 _ => {
-                    self.judge(&answer)?;
+                    self.evaluate(&answer)?;
                     return Ok(answer);
                 }
             }
@@ -240,17 +240,17 @@ impl Inner {
     }
 
     /// Converts a response that refuses the request into an error.
-    pub(super) fn judge(&self, answer: &Answer) -> Result<(), UpstreamError> {
+    pub(super) fn evaluate(&self, answer: &Answer) -> Result<(), UpstreamError> {
         if let Some(allowance) = Allowance::read(&answer.head.headers) {
             *self.allowance.lock() = Some(allowance);
         }
         let (host, status) = (answer.origin().host().into(), answer.status().as_u16());
-        let after = retry_after(&answer.head.headers, self.seams.clock.now(), self.guards.has(Guard::Wait));
+        let after = retry_after(&answer.head.headers, self.io.clock.now(), self.guards.has(Guard::Wait));
         match status {
             401 | 403 => Err(UpstreamError::Denied { host, status }),
             429 | 503 if status == 429 || after.is_some() => {
                 if let Some(after) = after {
-                    let now = self.seams.clock.monotonic();
+                    let now = self.io.clock.monotonic();
                     self.health.lock().limit(now, after);
                 }
                 Err(UpstreamError::Limited { host, after })

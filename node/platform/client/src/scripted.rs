@@ -121,7 +121,7 @@ impl Network for LoopbackNetwork {
 /// A scripted server.
 pub struct ScriptedUpstream {
     pub clock: ManualClock,
-    pub town: LoopbackNetwork,
+    pub network: LoopbackNetwork,
     pub scope: TaskScope,
     asked: Arc<Mutex<Vec<Asked>>>,
 }
@@ -131,7 +131,7 @@ impl ScriptedUpstream {
         let (play, scope, asked): (Play, _, _) = (Arc::new(play), TaskScope::new(), Arc::default());
         let plain = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let secure = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let town = LoopbackNetwork {
+        let network = LoopbackNetwork {
             plain: plain.local_addr().unwrap(),
             secure: secure.local_addr().unwrap(),
             dialled: Arc::default(),
@@ -142,12 +142,12 @@ impl ScriptedUpstream {
             "evil",
             listen(secure, Some(crate::hostile::tls::acceptor()), play, Arc::clone(&asked), scope.clone()),
         );
-        Self { clock: ManualClock::new(), town, scope, asked }
+        Self { clock: ManualClock::new(), network, scope, asked }
     }
 
     /// The network in which this is `registry.test`.
     pub fn network(&self) -> Arc<dyn Network> {
-        Arc::new(self.town.clone())
+        Arc::new(self.network.clone())
     }
 
     pub fn asked(&self) -> Vec<Asked> {

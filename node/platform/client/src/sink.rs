@@ -14,14 +14,14 @@ use http::{HeaderMap, Method, StatusCode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UdpSocket;
 
-use crate::config::UpstreamTerms;
+use crate::config::UpstreamConfig;
 use crate::dial::{Dial, Stream, hostile, unreachable};
 use crate::error::{Stage, UpstreamError, UpstreamViolation};
 use crate::guard::Guards;
 use crate::pool::{Question, Size};
 use crate::target::{RemoteOrigin, RemoteUrl};
 use crate::timeout::within;
-use crate::{UpstreamClient, UpstreamSeams};
+use crate::{UpstreamClient, UpstreamIo};
 
 /// The timeout for a receiver to respond, or to accept bytes.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -38,8 +38,8 @@ impl ReceiverUrl {
     }
 
     /// Whether its host has addresses, and none that is public or in `allowed`.
-    pub async fn is_closed(&self, allowed: &[AddressBlock], seams: &UpstreamSeams) -> bool {
-        let found = addresses(&self.0.origin, seams).await.unwrap_or_default();
+    pub async fn is_closed(&self, allowed: &[AddressBlock], io: &UpstreamIo) -> bool {
+        let found = addresses(&self.0.origin, io).await.unwrap_or_default();
         !found.is_empty() && !found.iter().any(|address| is_open(*address, allowed))
     }
 }
@@ -60,14 +60,14 @@ impl WebhookClient {
         ReceiverUrl(url): ReceiverUrl,
         (allowed, insecure): (Vec<AddressBlock>, bool),
         through: Option<OutboundProxy>,
-        seams: UpstreamSeams,
+        io: UpstreamIo,
     ) -> Result<Self, UpstreamError> {
-        let mut terms = UpstreamTerms::new(url.origin.clone());
+        let mut terms = UpstreamConfig::new(url.origin.clone());
         (terms.open, terms.trust.insecure, terms.certificate_opens_private) = (allowed, insecure, false);
         terms.patience.answer = PATIENCE;
         (terms.through, terms.private_is_direct) = (through, true);
-        let scope = seams.scope.clone();
-        let client = scope.run_blocking("read certificates", move || UpstreamClient::new(terms, seams)).await;
+        let scope = io.scope.clone();
+        let client = scope.run_blocking("read certificates", move || UpstreamClient::new(terms, io)).await;
         Ok(Self { client: client.map_err(|lost| UpstreamError::Terms(lost.to_string()))??, url })
     }
 
@@ -85,11 +85,11 @@ impl WebhookClient {
     }
 }
 
-async fn addresses(origin: &RemoteOrigin, seams: &UpstreamSeams) -> Result<Vec<std::net::IpAddr>, UpstreamError> {
+async fn addresses(origin: &RemoteOrigin, io: &UpstreamIo) -> Result<Vec<std::net::IpAddr>, UpstreamError> {
     if let Some(address) = origin.address() {
         return Ok(vec![address]);
     }
-    let found = within(&*seams.clock, origin, Stage::Connect, PATIENCE, seams.network.resolve(origin.host())).await?;
+    let found = within(&*io.clock, origin, Stage::Connect, PATIENCE, io.network.resolve(origin.host())).await?;
     found.map_err(|error| unreachable(origin, error))
 }
 
@@ -104,7 +104,7 @@ pub struct LogConnection {
     carrier: Carrier,
     queue: Arc<SendQueue>,
     origin: RemoteOrigin,
-    seams: UpstreamSeams,
+    io: UpstreamIo,
 }
 
 impl std::fmt::Debug for LogConnection {
@@ -115,10 +115,10 @@ impl std::fmt::Debug for LogConnection {
 
 impl LogConnection {
     /// Connects by UDP, or else by TCP, with TLS if the origin is secure.
-    pub async fn open(origin: RemoteOrigin, is_udp: bool, seams: UpstreamSeams) -> Result<Self, UpstreamError> {
-        let queue = Arc::new(SendQueue::watching(Arc::clone(&seams.network)));
+    pub async fn open(origin: RemoteOrigin, is_udp: bool, io: UpstreamIo) -> Result<Self, UpstreamError> {
+        let queue = Arc::new(SendQueue::watching(Arc::clone(&io.network)));
         let carrier = if is_udp {
-            let found = addresses(&origin, &seams).await?;
+            let found = addresses(&origin, &io).await?;
             let first = *found.first().ok_or_else(|| unreachable(&origin, std::io::ErrorKind::NotFound.into()))?;
             if !is_open(first, &AddressBlock::PRIVATE) {
                 return Err(hostile(&origin, UpstreamViolation::Address(first)));
@@ -126,26 +126,26 @@ impl LogConnection {
             let socket = base::os::datagrams_to((first, origin.port()).into()).await;
             Carrier::Datagrams(socket.map_err(|error| unreachable(&origin, error))?)
         } else {
-            let mut terms = UpstreamTerms::new(origin.clone());
+            let mut terms = UpstreamConfig::new(origin.clone());
             terms.open.extend(AddressBlock::PRIVATE);
-            let (network, clock) = (Arc::clone(&queue) as Arc<dyn Network>, Arc::clone(&seams.clock));
+            let (network, clock) = (Arc::clone(&queue) as Arc<dyn Network>, Arc::clone(&io.clock));
             let dial = move || Dial::new(&terms, network, clock, Guards::default());
-            let dial = seams.scope.run_blocking("read certificates", dial).await;
+            let dial = io.scope.run_blocking("read certificates", dial).await;
             Carrier::Stream(dial.map_err(|lost| UpstreamError::Terms(lost.to_string()))??.connect(&origin).await?)
         };
-        Ok(Self { carrier, queue, origin, seams })
+        Ok(Self { carrier, queue, origin, io })
     }
 
     /// Sends one message.
     pub async fn send(&mut self, message: &[u8]) -> Result<(), UpstreamError> {
-        let Self { carrier, origin, seams, .. } = self;
+        let Self { carrier, origin, io, .. } = self;
         let sending = async {
             match carrier {
                 Carrier::Stream(stream) => stream.write_all(message).await.and(stream.flush().await),
                 Carrier::Datagrams(socket) => socket.send(message).await.map(drop),
             }
         };
-        let sent = within(&*seams.clock, origin, Stage::Body, PATIENCE, Box::pin(sending)).await?;
+        let sent = within(&*io.clock, origin, Stage::Body, PATIENCE, Box::pin(sending)).await?;
         sent.map_err(|error| unreachable(origin, error))
     }
 
@@ -155,11 +155,11 @@ impl LogConnection {
     /// # Errors
     /// [`UpstreamError`] if the connection ends, or nothing is acknowledged for a long time.
     pub async fn acknowledged(&mut self, interval: Duration) -> Result<(), UpstreamError> {
-        let (mut least, mut progress) = (u64::MAX, self.seams.clock.monotonic());
+        let (mut least, mut progress) = (u64::MAX, self.io.clock.monotonic());
         loop {
             let queue = Arc::clone(&self.queue);
-            let left = self.seams.scope.run_blocking("read a send queue", move || queue.unacknowledged()).await;
-            let now = self.seams.clock.monotonic();
+            let left = self.io.scope.run_blocking("read a send queue", move || queue.unacknowledged()).await;
+            let now = self.io.clock.monotonic();
             match left.ok().flatten() {
                 Some(0) => return Ok(()),
                 Some(left) if left < least => (least, progress) = (left, now),
@@ -177,7 +177,7 @@ impl LogConnection {
     /// # Errors
     /// [`UpstreamError`] if the server closes or refuses the connection meanwhile.
     pub async fn stays_open(&mut self, time: Duration) -> Result<(), UpstreamError> {
-        let Self { carrier, origin, seams, .. } = self;
+        let Self { carrier, origin, io, .. } = self;
         let closed = async {
             let mut ignored = [0; 256];
             loop {
@@ -187,7 +187,7 @@ impl LogConnection {
                 };
                 match read {
                     Ok(0) => return std::io::ErrorKind::ConnectionAborted.into(),
-                    Ok(_) => base::workers::breathe().await,
+                    Ok(_) => base::workers::yield_now().await,
                     Err(error) => return error,
                 }
             }
@@ -195,7 +195,7 @@ impl LogConnection {
         tokio::select! {
             biased;
             error = closed => Err(unreachable(origin, error)),
-            () = seams.clock.sleep(time) => Ok(()),
+            () = io.clock.sleep(time) => Ok(()),
         }
     }
 }

@@ -98,7 +98,7 @@ impl UpstreamClient {
             }
             let (next, origin) = (trail.next(&answer)?, answer.origin().clone());
             let page = answer.whole(MAX_PAGE).await?;
-            let read = self.0.seams.scope.run_blocking("tags of an upstream", move || {
+            let read = self.0.io.scope.run_blocking("tags of an upstream", move || {
                 let read = found.read(&page);
                 (found, read)
             });

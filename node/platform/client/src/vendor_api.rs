@@ -4,12 +4,12 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, StatusCode};
 
-use crate::config::{UpstreamCredentials, UpstreamTerms};
+use crate::config::{UpstreamConfig, UpstreamCredentials};
 use crate::error::UpstreamError;
 use crate::pool::Question;
 use crate::target::{RemoteOrigin, RemoteUrl};
 use crate::writing::bare;
-use crate::{UpstreamClient, UpstreamSeams};
+use crate::{UpstreamClient, UpstreamIo};
 
 /// The largest response, in bytes.
 const MAX_ANSWER: u64 = 64 * 1024;
@@ -28,12 +28,12 @@ impl VendorApi {
     /// Creates a client with the proxy, certificates and timeouts of `terms`, but without their login.
     pub(super) async fn open(
         origin: RemoteOrigin,
-        terms: &UpstreamTerms,
-        seams: &UpstreamSeams,
+        terms: &UpstreamConfig,
+        io: &UpstreamIo,
     ) -> Result<Self, UpstreamError> {
-        let terms = UpstreamTerms { origin, credentials: UpstreamCredentials::Anonymous, ..terms.clone() };
-        let (scope, seams) = (&seams.scope, seams.clone());
-        let client = scope.run_blocking("read certificates", move || UpstreamClient::new(terms, seams)).await;
+        let terms = UpstreamConfig { origin, credentials: UpstreamCredentials::Anonymous, ..terms.clone() };
+        let (scope, io) = (&io.scope, io.clone());
+        let client = scope.run_blocking("read certificates", move || UpstreamClient::new(terms, io)).await;
         Ok(Self(client.map_err(|lost| UpstreamError::Terms(lost.to_string()))??))
     }
 

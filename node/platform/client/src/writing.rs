@@ -107,7 +107,7 @@ impl UpstreamClient {
         self.0.may_ask(self.1)?;
         let _turn = Box::pin(self.0.turn(self.1, question.size)).await?;
         let outcome = Box::pin(self.follow_write(scope, place, question)).await;
-        self.note_outcome(outcome.as_ref().err());
+        self.record_outcome(outcome.as_ref().err());
         outcome
     }
 
@@ -148,15 +148,15 @@ impl UpstreamClient {
     /// Turns 429 and server errors into errors. A 401 or 403 stays a response, because its body has the reason.
     pub(super) fn unless_failing(&self, answer: Answer) -> Result<Answer, UpstreamError> {
         if !matches!(answer.status().as_u16(), 401 | 403) {
-            self.0.judge(&answer)?;
+            self.0.evaluate(&answer)?;
         }
         Ok(answer)
     }
 
     /// Records a request's outcome in the upstream's health.
-    pub(super) fn note_outcome(&self, error: Option<&UpstreamError>) {
+    pub(super) fn record_outcome(&self, error: Option<&UpstreamError>) {
         match error {
-            Some(error) => self.0.note(self.1, error),
+            Some(error) => self.0.record(self.1, error),
             None => self.0.health.lock().answered(),
         }
         *self.0.last_error.lock() = error.cloned();

@@ -31,7 +31,7 @@ pub(crate) struct LoggedFacts {
 
 impl LoggedFacts {
     /// Reads a line.
-    pub(crate) fn note(&mut self, line: &str) {
+    pub(crate) fn record(&mut self, line: &str) {
         let value = |start: &str| Some(line.split_once(start)?.1.split('"').next()?.to_owned());
         if line.contains("[alpine] Detecting vulnerabilities") {
             self.repository = value(" repository=\"").filter(|release| !release.is_empty());

@@ -121,17 +121,17 @@ impl Trivy {
         // Trivy's own limit is five minutes. This one ends it if the node was killed.
         let time = format!("{}s", run.bounds.time.as_secs().saturating_add(5));
         let usual = ["--cache-dir", CACHE, "--no-progress", "--timeout", &time, "--output", OUTPUT];
-        let heard = Mutex::new((LoggedFacts::default(), 0));
+        let received = Mutex::new((LoggedFacts::default(), 0));
         let log = |line: &str| {
-            let mut heard = heard.lock();
-            heard.0.note(line);
-            if !line.contains(" DEBUG ") && heard.1 < LOG_LINES {
-                heard.1 += 1;
+            let mut received = received.lock();
+            received.0.record(line);
+            if !line.contains(" DEBUG ") && received.1 < LOG_LINES {
+                received.1 += 1;
                 (run.log)(line);
             }
         };
         process::run(&self.program, &[command, &OFFLINE, &usual].concat(), work, run.bounds, &log).await?;
-        let logged = std::mem::take(&mut heard.lock().0);
+        let logged = std::mem::take(&mut received.lock().0);
         let path = work.path.join(OUTPUT);
         let read = move || {
             let mut document = Vec::new();

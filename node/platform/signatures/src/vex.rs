@@ -71,7 +71,7 @@ struct Standing {
 }
 
 impl Standing {
-    fn note(&mut self, scope: Scope, dismissed: bool) {
+    fn record(&mut self, scope: Scope, dismissed: bool) {
         match scope {
             Scope::Image => *self = Self { image: dismissed, packages: BTreeMap::new() },
             Scope::Package { name, version } => {
@@ -126,7 +126,7 @@ pub fn vex_dismissals(predicate: &Value, subject: &Digest) -> Vec<VexDismissal> 
         let dismissed = matches!(statement["status"].as_str(), Some("not_affected" | "fixed"));
         let standing = standings.entry(name).or_default();
         for scope in scopes(statement, subject, one_image, dismissed) {
-            standing.note(scope, dismissed);
+            standing.record(scope, dismissed);
         }
     }
     let dismissal = |(name, first): (&&str, &&str)| {

@@ -125,7 +125,7 @@ pub fn open_by(
         }
     };
     let shown = || folder.path(MESH).display().to_string();
-    let trust = MeshTrust::evaluate(membership.root, &membership.chain);
+    let trust = MeshTrust::from_records(membership.root, &membership.chain);
     if !trust.grants_of(&node.key()).any(|grant| grant == membership.grant) {
         return Err(IdentityError::Damaged(shown()));
     }
@@ -651,13 +651,14 @@ mod tests {
         let dir = Scratch::new();
         let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
         let author = open(&RealDisk, dir.root(), &entropy, Timestamp(1000), false).unwrap();
-        let papers = IdentityFiles { fs: Arc::new(RealDisk), data: dir.root().into(), entropy: Arc::clone(&entropy) };
-        let root = papers.root().unwrap().unwrap();
+        let identity_files =
+            IdentityFiles { fs: Arc::new(RealDisk), data: dir.root().into(), entropy: Arc::clone(&entropy) };
+        let root = identity_files.root().unwrap().unwrap();
         let next = Grant::of_first_site(author.key(), "one".into(), Timestamp(5000));
         let held = next.by_root(&root, Incarnation(3), Timestamp(5000), Vec::new()).unwrap();
-        papers.replace(&MeshMembership::by(root.key(), vec![held.clone()]).unwrap()).unwrap();
-        papers.remove_root().unwrap();
-        assert!(papers.root().unwrap().is_none());
+        identity_files.replace(&MeshMembership::by(root.key(), vec![held.clone()]).unwrap()).unwrap();
+        identity_files.remove_root().unwrap();
+        assert!(identity_files.root().unwrap().is_none());
         let again = open(&RealDisk, dir.root(), &entropy, Timestamp(9000), true).unwrap();
         assert!(again.key() == author.key() && again.membership().grant == held.record.id());
     }

@@ -320,7 +320,7 @@ mod tests {
     use crate::uploads::testing::TestDisk;
 
     struct Site {
-        _yard: TestDisk,
+        _test_disk: TestDisk,
         blobs: Arc<MemoryBlobs>,
         store: Arc<Store>,
         scope: TaskScope,
@@ -328,11 +328,11 @@ mod tests {
 
     impl Site {
         fn new() -> Self {
-            let yard = TestDisk::new();
-            let clock = Arc::new(yard.clock.clone());
+            let test_disk = TestDisk::new();
+            let clock = Arc::new(test_disk.clock.clone());
             let blobs = Arc::new(MemoryBlobs::new(Arc::clone(&clock) as Arc<_>));
-            let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::clone(&blobs) as Arc<_>);
-            Self { scope: yard.scope.clone(), _yard: yard, blobs, store }
+            let store = test_disk.store(Arc::new(MetaStore::in_memory()), Arc::clone(&blobs) as Arc<_>);
+            Self { scope: test_disk.scope.clone(), _test_disk: test_disk, blobs, store }
         }
 
         fn plant(&self, bytes: impl Into<Bytes>) -> Digest {
@@ -441,11 +441,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_bad_sector_ends_nothing() {
-        let yard = TestDisk::new();
-        let (fs, clock) = (Arc::new(yard.disk.clone()), Arc::new(yard.clock.clone()));
-        let blobs = FileBlobs::open(fs, yard.dir.root(), clock, yard.scope.clone(), yard.health.clone());
+        let test_disk = TestDisk::new();
+        let (fs, clock) = (Arc::new(test_disk.disk.clone()), Arc::new(test_disk.clock.clone()));
+        let blobs = FileBlobs::open(fs, test_disk.dir.root(), clock, test_disk.scope.clone(), test_disk.health.clone());
         let blobs = Arc::new(blobs.unwrap());
-        let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::clone(&blobs) as Arc<_>);
+        let store = test_disk.store(Arc::new(MetaStore::in_memory()), Arc::clone(&blobs) as Arc<_>);
         let large = vec![7; 5_000_000];
         let (bad_layer, layer) = (Digest::sha256(&large), Digest::sha256(b"layer"));
         let config = Digest::sha256(b"{}");
@@ -454,13 +454,13 @@ mod tests {
         let kept = image(&named_config, &named("layer.v1.tar", &layer, 5));
         let unreadable = image(&named_config, "");
         for bytes in [&large[..], b"layer", b"{}", lost.as_bytes(), kept.as_bytes(), unreadable.as_bytes()] {
-            let staged = yard.uploads.stage(Bytes::copy_from_slice(bytes), &Digest::sha256(bytes)).await.unwrap();
+            let staged = test_disk.uploads.stage(Bytes::copy_from_slice(bytes), &Digest::sha256(bytes)).await.unwrap();
             blobs.commit(staged, false).await.unwrap();
         }
         for digest in [bad_layer, Digest::sha256(unreadable.as_bytes())] {
-            yard.disk.fail(Call::Read, &digest.hex(), 0, std::io::ErrorKind::Other);
+            test_disk.disk.fail(Call::Read, &digest.hex(), 0, std::io::ErrorKind::Other);
         }
-        let report = Rebuild::new(Arc::clone(&store), yard.scope.clone()).unwrap().run().await.unwrap();
+        let report = Rebuild::new(Arc::clone(&store), test_disk.scope.clone()).unwrap().run().await.unwrap();
         assert_eq!((report.files, report.damaged, report.incomplete, report.manifests), (6, 2, 1, 1));
         assert!(store.meta().held(&Digest::sha256(kept.as_bytes())).await.unwrap().is_some());
     }

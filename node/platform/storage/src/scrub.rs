@@ -140,7 +140,7 @@ impl Scrub {
     /// Checks one row. Returns `false` if the scope stops.
     async fn row(&mut self, digest: &Digest, row: &BlobRow) -> Result<bool, StoreError> {
         if row.quarantined.is_some() {
-            self.store.note_damaged(*digest);
+            self.store.record_damaged(*digest);
             self.report.still_damaged += 1;
             return Ok(true);
         }
@@ -269,37 +269,37 @@ mod tests {
     use crate::uploads::testing::{TestDisk, content};
 
     struct Site {
-        yard: TestDisk,
+        test_disk: TestDisk,
         meta: MetaStore,
         store: Arc<Store>,
     }
 
     impl Site {
-        async fn over(yard: TestDisk, blobs: Arc<dyn BlobStore>) -> Self {
+        async fn over(test_disk: TestDisk, blobs: Arc<dyn BlobStore>) -> Self {
             let meta = MetaStore::in_memory();
-            let store = yard.store(Arc::new(meta.clone()), blobs);
+            let store = test_disk.store(Arc::new(meta.clone()), blobs);
             let project =
                 StoredProject { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
             assert!(store.meta().create_project(project, act()).await.unwrap());
-            Self { yard, meta, store }
+            Self { test_disk, meta, store }
         }
 
         async fn in_memory() -> (Self, Arc<MemoryBlobs>) {
-            let yard = TestDisk::new();
-            let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
-            (Self::over(yard, Arc::clone(&blobs) as Arc<dyn BlobStore>).await, blobs)
+            let test_disk = TestDisk::new();
+            let blobs = Arc::new(MemoryBlobs::new(Arc::new(test_disk.clock.clone())));
+            (Self::over(test_disk, Arc::clone(&blobs) as Arc<dyn BlobStore>).await, blobs)
         }
 
         async fn push(&self, bytes: &[u8]) -> Digest {
             let digest = Digest::sha256(bytes);
-            let staged = self.yard.uploads.stage(Bytes::copy_from_slice(bytes), &digest).await.unwrap();
+            let staged = self.test_disk.uploads.stage(Bytes::copy_from_slice(bytes), &digest).await.unwrap();
             assert!(self.store.commit_blob(staged, (&repository(), None), act()).await.unwrap());
             digest
         }
 
         async fn scrub(&self) -> Result<ScrubReport, StoreError> {
-            let clock = Arc::new(self.yard.clock.clone());
-            Scrub::new(Arc::clone(&self.store), clock, self.yard.scope.clone(), 1 << 20).run().await
+            let clock = Arc::new(self.test_disk.clock.clone());
+            Scrub::new(Arc::clone(&self.store), clock, self.test_disk.scope.clone(), 1 << 20).run().await
         }
 
         async fn quarantined(&self, digest: &Digest) -> bool {
@@ -320,11 +320,11 @@ mod tests {
         let (site, _) = Site::in_memory().await;
         site.push(&content(3 << 20)).await;
         site.push(b"small").await;
-        let began = site.yard.clock.monotonic();
+        let began = site.test_disk.clock.monotonic();
         let report = site.scrub().await.unwrap();
         let expected = ScrubReport { blobs: 2, bytes: (3 << 20) + 5, complete: true, ..ScrubReport::default() };
         assert_eq!(report, expected);
-        let took = (site.yard.clock.monotonic() - began).as_secs_f64();
+        let took = (site.test_disk.clock.monotonic() - began).as_secs_f64();
         assert!((3.0..3.1).contains(&took), "{took}");
     }
 
@@ -380,18 +380,19 @@ mod tests {
 
     #[tokio::test]
     async fn one_flipped_bit_on_the_disk_is_found() {
-        let yard = TestDisk::new();
-        let (fs, clock) = (Arc::new(yard.disk.clone()), Arc::new(yard.clock.clone()));
-        let blobs = FileBlobs::open(fs, yard.dir.root(), clock, yard.scope.clone(), yard.health.clone()).unwrap();
-        let site = Site::over(yard, Arc::new(blobs)).await;
+        let test_disk = TestDisk::new();
+        let (fs, clock) = (Arc::new(test_disk.disk.clone()), Arc::new(test_disk.clock.clone()));
+        let blobs = FileBlobs::open(fs, test_disk.dir.root(), clock, test_disk.scope.clone(), test_disk.health.clone())
+            .unwrap();
+        let site = Site::over(test_disk, Arc::new(blobs)).await;
         let mut bytes = content(100_000);
         let digest = site.push(&bytes).await;
         bytes[70_000] ^= 4;
-        let path = site.yard.dir.path("blobs/sha256").join(&digest.hex()[..2]).join(digest.hex());
+        let path = site.test_disk.dir.path("blobs/sha256").join(&digest.hex()[..2]).join(digest.hex());
         std::fs::write(&path, &bytes).unwrap();
         assert_eq!(site.scrub().await.unwrap().quarantined, 1);
         assert!(!path.exists());
-        let aside = site.yard.dir.path("quarantine").join(format!("sha256-{}", digest.hex()));
+        let aside = site.test_disk.dir.path("quarantine").join(format!("sha256-{}", digest.hex()));
         assert_eq!(std::fs::read(aside).unwrap(), bytes);
     }
 
@@ -435,7 +436,7 @@ mod tests {
     async fn it_stops_when_its_scope_does() {
         let (site, _) = Site::in_memory().await;
         site.push(b"x").await;
-        site.yard.scope.stop(Duration::from_secs(10)).await;
+        site.test_disk.scope.stop(Duration::from_secs(10)).await;
         assert_eq!(site.scrub().await.unwrap(), ScrubReport::default());
     }
 }

@@ -248,7 +248,7 @@ impl Store {
     pub async fn hold(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<BlobRow>, StoreError> {
         let until = self.clock.now().plus(self.leases.exists);
         // Record this before the lookup, so that a later delete sees it.
-        self.told.note(repository, digest, until, self.clock.now());
+        self.told.record(repository, digest, until, self.clock.now());
         let row = self.meta().hold_blob(repository, digest, until, until.plus(self.leases.exists)).await?;
         if row.is_none() {
             self.told.forget(repository, digest);
@@ -467,7 +467,7 @@ impl Store {
         if still {
             self.meta().quarantine(digest, act).await?;
             self.engines.blobs.quarantine(digest).await?;
-            self.note_damaged(*digest);
+            self.record_damaged(*digest);
         }
         Ok(still)
     }

@@ -115,9 +115,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_small_blob_is_what_its_name_says_or_not_given() {
-        let yard = TestDisk::new();
-        let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
-        let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::clone(&blobs) as Arc<_>);
+        let test_disk = TestDisk::new();
+        let blobs = Arc::new(MemoryBlobs::new(Arc::new(test_disk.clock.clone())));
+        let store = test_disk.store(Arc::new(MetaStore::in_memory()), Arc::clone(&blobs) as Arc<_>);
         let digest = Digest::sha256(b"abc");
         for (bytes, expected) in [
             (None, SmallBlobRead::Absent),
@@ -129,7 +129,7 @@ mod tests {
             if let Some(bytes) = bytes {
                 blobs.plant(digest, Bytes::from_static(bytes));
             }
-            assert_eq!(store.read_small(&digest, 3, &yard.scope).await.unwrap(), expected);
+            assert_eq!(store.read_small(&digest, 3, &test_disk.scope).await.unwrap(), expected);
         }
     }
 }

@@ -27,56 +27,56 @@ const UNCHANGED: &str = "schedule.type is missing: nothing was changed";
 
 const HERE: &str = "/api/v2.0/system/purgeaudit";
 
-pub(crate) fn get_purge_history(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    crate::gc::list_runs(ask, ask.call.services().lifecycle.purges(ask.system()?).iter().map(job))
+pub(crate) fn get_purge_history(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    crate::gc::list_runs(req, req.call.services().lifecycle.purges(req.system()?).iter().map(job))
 }
 
-pub(crate) fn get_purge_job(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&job(&run(ask)?.0))
+pub(crate) fn get_purge_job(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&job(&run(req)?.0))
 }
 
-pub(crate) fn get_purge_job_log(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (run, log) = run(ask)?;
+pub(crate) fn get_purge_job_log(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (run, log) = run(req)?;
     let head = format!("{} purge {} of {}\n", api_types::time(Timestamp(run.created)), run.number, run.started_by);
     let lines = log.lines.iter().map(|line| format!("{} {}\n", api_types::time(Timestamp(line.at)), line.text));
     Ok(ApiRequest::text(std::iter::once(head).chain(lines).collect::<String>()))
 }
 
-pub(crate) async fn stop_purge(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    if ask.call.services().lifecycle.stop_purge(ask.system()?, id(ask)?).await {
+pub(crate) async fn stop_purge(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    if req.call.services().lifecycle.stop_purge(req.system()?, id(req)?).await {
         return Ok(ApiRequest::done());
     }
     Err(error::not_found("purge"))
 }
 
-pub(crate) fn get_purge_schedule(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    match ask.call.services().lifecycle.purge_schedule(ask.system()?) {
+pub(crate) fn get_purge_schedule(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    match req.call.services().lifecycle.purge_schedule(req.system()?) {
         Some((schedule, next)) => ApiRequest::json(&planned(schedule, next)),
         None => ApiRequest::json(&BTreeMap::<String, Value>::new()),
     }
 }
 
-pub(crate) async fn create_purge_schedule(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked = ask.read().await?;
-    let id = schedule(ask, asked).await?;
-    Ok(ask.created(&format!("{HERE}/{id}")))
+pub(crate) async fn create_purge_schedule(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked = req.read().await?;
+    let id = schedule(req, asked).await?;
+    Ok(req.created(&format!("{HERE}/{id}")))
 }
 
-pub(crate) async fn update_purge_schedule(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: ScheduleReq = ask.read().await?;
+pub(crate) async fn update_purge_schedule(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: ScheduleReq = req.read().await?;
     if asked.schedule.as_ref().is_some_and(|when| when.kind.as_deref().is_none_or(str::is_empty)) {
         return Ok(ApiRequest::warning(ApiRequest::done(), Some(UNCHANGED)));
     }
-    schedule(ask, asked).await?;
+    schedule(req, asked).await?;
     Ok(ApiRequest::done())
 }
 
-fn id(ask: &ApiRequest<'_>) -> Result<u64, Error> {
-    u64::try_from(ask.matched.id("purge_id")?).map_err(Error::internal)
+fn id(req: &ApiRequest<'_>) -> Result<u64, Error> {
+    u64::try_from(req.matched.id("purge_id")?).map_err(Error::internal)
 }
 
-fn run(ask: &ApiRequest<'_>) -> Result<(JobInfo, JobLog), Error> {
-    ask.call.services().lifecycle.purge(ask.system()?, id(ask)?).ok_or_else(|| error::not_found("purge"))
+fn run(req: &ApiRequest<'_>) -> Result<(JobInfo, JobLog), Error> {
+    req.call.services().lifecycle.purge(req.system()?, id(req)?).ok_or_else(|| error::not_found("purge"))
 }
 
 /// A client's request to run or schedule a purge.
@@ -86,8 +86,8 @@ enum Wish {
 }
 
 /// Starts a purge or sets the schedule. Returns the number of the purge, or 0.
-async fn schedule(ask: &ApiRequest<'_>, asked: ScheduleReq) -> Result<u64, Error> {
-    let (services, permit, request) = (ask.call.services(), ask.system()?, &ask.call.id);
+async fn schedule(req: &ApiRequest<'_>, asked: ScheduleReq) -> Result<u64, Error> {
+    let (services, permit, request) = (req.call.services(), req.system()?, &req.call.id);
     match read(asked)? {
         Wish::Now(parameters) => Ok(services.lifecycle.begin_purge(permit, parameters, request).await?.number),
         Wish::Schedule { label, when, parameters } => {
@@ -268,7 +268,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_judged(kind in ".{0,12}", cron in ".{0,30}", types in ".{0,40}", hours: i64) {
+        fn any_text_is_evaluated(kind in ".{0,12}", cron in ".{0,30}", types in ".{0,40}", hours: i64) {
             let mut one = plan(&kind, &cron);
             one["parameters"]["include_event_types"] = json!(types);
             one["parameters"]["audit_retention_hour"] = json!(hours);

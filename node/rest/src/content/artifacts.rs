@@ -32,14 +32,14 @@ const ADDITIONS: [&str; 8] =
 /// Parameters that have no effect here; they are parsed so that an invalid value is rejected.
 const NEVER_THERE: [&str; 2] = ["with_immutable_status", "with_inherited_accessory"];
 
-fn with(ask: &ApiRequest<'_>, accessories: bool) -> Result<ArtifactExtras, Error> {
+fn with(req: &ApiRequest<'_>, accessories: bool) -> Result<ArtifactExtras, Error> {
     for name in NEVER_THERE {
-        flag(ask, name, false)?;
+        flag(req, name, false)?;
     }
     Ok(ArtifactExtras {
-        tags: flag(ask, "with_tag", true)?,
-        labels: flag(ask, "with_label", false)?,
-        accessories: flag(ask, "with_accessory", accessories)?,
+        tags: flag(req, "with_tag", true)?,
+        labels: flag(req, "with_label", false)?,
+        accessories: flag(req, "with_accessory", accessories)?,
     })
 }
 
@@ -111,16 +111,16 @@ impl<'a> Wanted<'a> {
     }
 
     /// Filters the candidates.
-    fn of(&self, ask: &ApiRequest<'_>, mut all: Vec<Candidate>) -> Vec<Candidate> {
+    fn of(&self, req: &ApiRequest<'_>, mut all: Vec<Candidate>) -> Vec<Candidate> {
         all.retain(|candidate| self.takes(candidate));
         if !self.labels.is_empty() {
-            ask.visible(|directory| all.retain(|candidate| self.is_labelled(directory, candidate)));
+            req.visible(|model| all.retain(|candidate| self.is_labelled(model, candidate)));
         }
         all
     }
 
-    fn is_labelled(&self, directory: VisibleModel<'_>, candidate: &Candidate) -> bool {
-        let on = directory.label_ids(LIST_ARTIFACTS, &candidate.repository.name, &candidate.view.digest);
+    fn is_labelled(&self, model: VisibleModel<'_>, candidate: &Candidate) -> bool {
+        let on = model.label_ids(LIST_ARTIFACTS, &candidate.repository.name, &candidate.view.digest);
         self.labels.iter().all(|label| on.contains(label))
     }
 
@@ -175,27 +175,27 @@ impl<'a> Wanted<'a> {
 const SORTED_BY: [&str; 7] = ["push_time", "pull_time", "size", "id", "digest", "repository_name", "type"];
 
 /// A page of the artifacts of a repository.
-pub(crate) async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (list, with) = (ask.list()?, with(ask, true)?);
-    let (wanted, name, permit) = (Wanted::read(&list)?, repository(ask)?, ask.project()?);
-    let services = ask.call.services();
+pub(crate) async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (list, with) = (req.list()?, with(req, true)?);
+    let (wanted, name, permit) = (Wanted::read(&list)?, repository(req)?, req.project()?);
+    let services = req.call.services();
     let (candidates, total) = if wanted.is_as_kept() {
         let size = usize::try_from(list.page.size).unwrap_or(usize::MAX);
         let shown = services.artifacts.artifacts(permit, &name, list.page.number, size).await?;
         (shown.items, shown.total)
     } else {
         let all = services.artifacts.survey(permit, &name, wanted.survey()).await?;
-        let all = wanted.of(ask, all);
+        let all = wanted.of(req, all);
         let page = list.page.sorted(all, |a, b| wanted.compare(a, b));
         (page.items, page.total)
     };
     let shown = services.artifacts.details(permit, candidates, with).await?;
-    lists::respond(ask, list.page, with_scans(ask, permit, shown).await?, total)
+    lists::respond(req, list.page, with_scans(req, permit, shown).await?, total)
 }
 
 /// The media type in which the client wants reports: the first supported one that it names. Both have the same format.
-fn report_type(ask: &ApiRequest<'_>) -> Option<&'static str> {
-    let named = ask.call.headers().get_all("x-accept-vulnerabilities").iter();
+fn report_type(req: &ApiRequest<'_>) -> Option<&'static str> {
+    let named = req.call.headers().get_all("x-accept-vulnerabilities").iter();
     let named = named.flat_map(|value| value.to_str().unwrap_or_default().split(','));
     let mut named = named.filter(|one| !one.trim().is_empty()).peekable();
     if named.peek().is_none() {
@@ -206,105 +206,105 @@ fn report_type(ask: &ApiRequest<'_>) -> Option<&'static str> {
 
 /// Converts artifacts to their API form, with the requested overviews.
 async fn with_scans(
-    ask: &ApiRequest<'_>,
+    req: &ApiRequest<'_>,
     permit: &ProjectPermit,
     artifacts: Vec<artifacts::Artifact>,
 ) -> Result<Vec<api_types::content::Artifact>, Error> {
-    let report_type = report_type(ask);
-    let scan = flag(ask, "with_scan_overview", false)? && report_type.is_some();
-    let parts = OverviewParts { scan, sbom: flag(ask, "with_sbom_overview", false)? };
-    let scans = Box::pin(ask.call.services().scanning.scan_overviews(permit, &artifacts, parts)).await?;
+    let report_type = report_type(req);
+    let scan = flag(req, "with_scan_overview", false)? && report_type.is_some();
+    let parts = OverviewParts { scan, sbom: flag(req, "with_sbom_overview", false)? };
+    let scans = Box::pin(req.call.services().scanning.scan_overviews(permit, &artifacts, parts)).await?;
     let (both, report_type) = (artifacts.into_iter().zip(scans), report_type.unwrap_or_default());
-    Ok(ask.visible(|directory| both.map(|(one, scans)| show::artifact(directory, one, scans, report_type)).collect()))
+    Ok(req.visible(|model| both.map(|(one, scans)| show::artifact(model, one, scans, report_type)).collect()))
 }
 
 /// A page of the artifacts of all visible repositories of a project. As in Harbor, it requires a login.
-pub(crate) async fn list_of_project(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (list, with) = (ask.list()?, with(ask, false)?);
-    let latest = flag(ask, "latest_in_repository", false)?;
-    ask.logged_in()?;
-    let key = ask.matched.project(ask.call.headers())?.ok_or_else(|| error::not_found("project"))?;
-    let permit = ask.permit_project(SEE_PROJECT, &key).or_else(|_| ask.permit_project(LIST_ARTIFACTS, &key))?;
-    if ask.visible(|directory| directory.repositories(LIST_ARTIFACTS, permit.name())).is_nothing() {
-        ask.permit_project(LIST_ARTIFACTS, &key)?;
+pub(crate) async fn list_of_project(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (list, with) = (req.list()?, with(req, false)?);
+    let latest = flag(req, "latest_in_repository", false)?;
+    req.logged_in()?;
+    let key = req.matched.project(req.call.headers())?.ok_or_else(|| error::not_found("project"))?;
+    let permit = req.permit_project(SEE_PROJECT, &key).or_else(|_| req.permit_project(LIST_ARTIFACTS, &key))?;
+    if req.visible(|model| model.repositories(LIST_ARTIFACTS, permit.name())).is_nothing() {
+        req.permit_project(LIST_ARTIFACTS, &key)?;
     }
     let wanted = Wanted::read(&list)?;
     let given = |key| list.filter.get(key).is_some();
     if latest && given("media_type") == given("artifact_type") {
         return Err(error::bad_request("latest_in_repository takes either media_type or artifact_type in q"));
     }
-    let all = ask.call.services().artifacts.survey_project(&permit, &ask.sight(), wanted.survey()).await?;
+    let all = req.call.services().artifacts.survey_project(&permit, &req.visibility(), wanted.survey()).await?;
     let mut told = HashSet::new();
     // The artifacts of a repository come newest first.
-    let all = wanted.of(ask, all).into_iter().filter(|candidate| !latest || told.insert(candidate.repository.id));
+    let all = wanted.of(req, all).into_iter().filter(|candidate| !latest || told.insert(candidate.repository.id));
     let found = list.page.sorted(all, |a, b| wanted.compare(a, b));
-    let shown = ask.call.services().artifacts.details(&permit, found.items, with).await?;
-    lists::respond(ask, list.page, with_scans(ask, &permit, shown).await?, found.total)
+    let shown = req.call.services().artifacts.details(&permit, found.items, with).await?;
+    lists::respond(req, list.page, with_scans(req, &permit, shown).await?, found.total)
 }
 
 /// An artifact.
-pub(crate) async fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let with = with(ask, false)?;
-    flag(ask, "with_signature", false)?;
+pub(crate) async fn get(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let with = with(req, false)?;
+    flag(req, "with_signature", false)?;
     let found =
-        ask.call.services().artifacts.artifact(ask.project()?, &repository(ask)?, &reference(ask)?, with).await?;
-    ApiRequest::json(&with_scans(ask, ask.project()?, vec![found]).await?.pop())
+        req.call.services().artifacts.artifact(req.project()?, &repository(req)?, &reference(req)?, with).await?;
+    ApiRequest::json(&with_scans(req, req.project()?, vec![found]).await?.pop())
 }
 
 /// Lists the sites that hold a whole artifact. It requires a login, since it names sites and queries each of them.
-pub(crate) async fn holders(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ask.logged_in()?;
-    let [project, path] = ["project_name", "repository_name"].map(|part| ask.matched.param(part).unwrap_or_default());
+pub(crate) async fn holders(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    req.logged_in()?;
+    let [project, path] = ["project_name", "repository_name"].map(|part| req.matched.param(part).unwrap_or_default());
     let name = format!("{project}/{path}").parse().map_err(|_| error::not_found("project"))?;
-    let (permit, reference) = (ask.permit_repository(READ_ARTIFACT, &name)?, reference(ask)?);
-    let services = ask.call.services();
+    let (permit, reference) = (req.permit_repository(READ_ARTIFACT, &name)?, reference(req)?);
+    let services = req.call.services();
     let image = services.placement.readable_image((&permit, READ_ARTIFACT), name, reference);
-    let image = list_query(ask.call, |_| async { Ok(image.await?) }).await?;
-    let turn = crate::forwarding::turn_to_ask_all(ask.call).await?;
+    let image = list_query(req.call, |_| async { Ok(image.await?) }).await?;
+    let turn = crate::forwarding::turn_to_ask_all(req.call).await?;
     let mut holders = Box::pin(services.placement.holders(&image, turn)).await?;
-    if let Ok(permit) = ask.call.gate().permit_administration(&ask.call.principal) {
+    if let Ok(permit) = req.call.authorizer().permit_administration(&req.call.principal) {
         holders.sites.extend(services.placement.sites_without_right(&permit, &image).await);
     }
     ApiRequest::json(&holders)
 }
 
 /// Deletes an artifact with all its tags.
-pub(crate) async fn delete(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (name, reference) = (repository(ask)?, reference(ask)?);
-    Box::pin(ask.call.services().artifacts.delete_artifact(ask.project()?, &name, &reference, &ask.call.id)).await?;
+pub(crate) async fn delete(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (name, reference) = (repository(req)?, reference(req)?);
+    Box::pin(req.call.services().artifacts.delete_artifact(req.project()?, &name, &reference, &req.call.id)).await?;
     Ok(ApiRequest::done())
 }
 
 /// Puts a label on an artifact.
-pub(crate) async fn add_label(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let LabelReq { id, .. } = ask.read().await?;
+pub(crate) async fn add_label(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let LabelReq { id, .. } = req.read().await?;
     let label = id.ok_or_else(|| error::bad_request("id must be a label id"))?;
     // An id that is out of range is not found.
     let label = u32::try_from(label).map_err(|_| error::not_found("label"))?;
-    let (name, reference) = (repository(ask)?, reference(ask)?);
-    ask.call.services().artifacts.add_label(ask.project()?, (&name, &reference), label, &ask.call.id).await?;
+    let (name, reference) = (repository(req)?, reference(req)?);
+    req.call.services().artifacts.add_label(req.project()?, (&name, &reference), label, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
 /// Takes a label off an artifact.
-pub(crate) async fn remove_label(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let label = u32::try_from(ask.matched.id("label_id")?).map_err(|_| error::not_found("label"))?;
-    let (name, reference) = (repository(ask)?, reference(ask)?);
-    ask.call.services().artifacts.remove_label(ask.project()?, (&name, &reference), label, &ask.call.id).await?;
+pub(crate) async fn remove_label(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let label = u32::try_from(req.matched.id("label_id")?).map_err(|_| error::not_found("label"))?;
+    let (name, reference) = (repository(req)?, reference(req)?);
+    req.call.services().artifacts.remove_label(req.project()?, (&name, &reference), label, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
 /// Copies an artifact from another repository of this node.
-pub(crate) async fn copy(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let query = ask.call.query()?;
+pub(crate) async fn copy(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
     let from = query.one("from")?.ok_or_else(|| error::unprocessable("from in query is required"))?;
     let (from, wanted) = parse(from)
         .ok_or_else(|| error::bad_request("from must be project/repository:tag or project/repository@digest"))?;
-    let source = ask.permit_repository(PULL, &from)?;
-    let to = repository(ask)?;
+    let source = req.permit_repository(PULL, &from)?;
+    let to = repository(req)?;
     let source = CopySource { permit: &source, repository: &from, reference: &wanted };
     let taken =
-        Box::pin(ask.call.services().artifacts.copy_artifact(ask.project()?, &to, source, &ask.call.id)).await?;
+        Box::pin(req.call.services().artifacts.copy_artifact(req.project()?, &to, source, &req.call.id)).await?;
     let warning = (!taken.is_empty()).then(|| {
         let named: Vec<_> = taken.iter().take(NAMED_TAGS).map(protocol::Tag::as_str).collect();
         let more = if taken.len() > NAMED_TAGS { " and more" } else { "" };
@@ -314,7 +314,7 @@ pub(crate) async fn copy(ask: &ApiRequest<'_>) -> Result<Response, Error> {
             named.join(", ")
         )
     });
-    let created = ask.created(&format!("{}/{wanted}", ask.call.path().trim_end_matches('/')));
+    let created = req.created(&format!("{}/{wanted}", req.call.path().trim_end_matches('/')));
     Ok(ApiRequest::warning(created, warning.as_deref()))
 }
 
@@ -331,15 +331,15 @@ fn parse(text: &str) -> Option<(RepositoryName, Reference)> {
 }
 
 /// A page of an artifact's accessories.
-pub(crate) async fn accessories(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (list, name) = (ask.list()?, repository(ask)?);
+pub(crate) async fn accessories(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (list, name) = (req.list()?, repository(req)?);
     let size = usize::try_from(list.page.size).unwrap_or(usize::MAX);
     let page = (list.filter.is_empty() && list.sort.is_empty()).then_some((list.page.number, size));
     let (subject, found) =
-        ask.call.services().artifacts.accessories(ask.project()?, &name, &reference(ask)?, page).await?;
+        req.call.services().artifacts.accessories(req.project()?, &name, &reference(req)?, page).await?;
     let all = found.items.iter().map(|view| show::accessory(name.as_str(), &subject, view));
     if page.is_some() {
-        return lists::respond(ask, list.page, all.collect(), found.total);
+        return lists::respond(req, list.page, all.collect(), found.total);
     }
     let page = sorted::page(&list, all, |one, key| match key {
         "digest" | "Digest" => Some(Field::Text(&one.digest)),
@@ -349,17 +349,17 @@ pub(crate) async fn accessories(ask: &ApiRequest<'_>) -> Result<Response, Error>
         "creation_time" => one.creation_time.timestamp().map(Field::at),
         _ => None,
     });
-    page.respond(&ask.call.head.uri)
+    page.respond(&req.call.head.uri)
 }
 
 /// Returns one of an artifact's additions beyond its manifest.
-pub(crate) async fn addition(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let addition = ask.matched.param("addition").unwrap_or_default();
+pub(crate) async fn addition(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let addition = req.matched.param("addition").unwrap_or_default();
     if !ADDITIONS.contains(&addition) {
         return Err(error::unprocessable(format!("addition in path should be one of {ADDITIONS:?}")));
     }
-    let (permit, name, reference) = (ask.project()?, repository(ask)?, reference(ask)?);
-    let services = ask.call.services();
+    let (permit, name, reference) = (req.project()?, repository(req)?, reference(req)?);
+    let services = req.call.services();
     if addition == "build_history" {
         let history = services.artifacts.build_history(permit, &name, &reference).await?;
         return ApiRequest::json(&history);
@@ -367,7 +367,7 @@ pub(crate) async fn addition(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     if addition == "vulnerabilities" {
         // Reports by their media types. An artifact that was never scanned has none.
         let report = Box::pin(services.scanning.vulnerability_report(permit, &name, &reference)).await?;
-        return ApiRequest::json(&report_type(ask).zip(report).into_iter().collect::<BTreeMap<_, _>>());
+        return ApiRequest::json(&report_type(req).zip(report).into_iter().collect::<BTreeMap<_, _>>());
     }
     if addition == "sbom" {
         let document = Box::pin(services.scanning.sbom_document(permit, &name, &reference)).await?;

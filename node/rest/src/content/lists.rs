@@ -9,10 +9,10 @@ use crate::request::ApiRequest;
 
 /// Responds with the items of a page and the total count.
 pub(super) fn respond<T: Serialize>(
-    ask: &ApiRequest<'_>,
+    req: &ApiRequest<'_>,
     page: Page,
     items: Vec<T>,
     total: u64,
 ) -> Result<Response, Error> {
-    Paged { items, total, page }.respond(&ask.call.head.uri)
+    Paged { items, total, page }.respond(&req.call.head.uri)
 }

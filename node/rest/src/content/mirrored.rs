@@ -12,8 +12,8 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 
 /// The image a query names, in the project of the path.
-fn image(ask: &ApiRequest<'_>, permit: &ProjectPermit) -> Result<(RepositoryName, Reference), Error> {
-    let (repository, reference) = image_in_query(ask)?;
+fn image(req: &ApiRequest<'_>, permit: &ProjectPermit) -> Result<(RepositoryName, Reference), Error> {
+    let (repository, reference) = image_in_query(req)?;
     if repository.project() != *permit.name() {
         return Err(wrong("it is in another project"));
     }
@@ -25,8 +25,8 @@ fn wrong(what: &str) -> Error {
 }
 
 /// The image that the parameter `image` names, in any project.
-pub(crate) fn image_in_query(ask: &ApiRequest<'_>) -> Result<(RepositoryName, Reference), Error> {
-    let query = ask.call.query()?;
+pub(crate) fn image_in_query(req: &ApiRequest<'_>) -> Result<(RepositoryName, Reference), Error> {
+    let query = req.call.query()?;
     let text = query.one("image")?.unwrap_or_default();
     let named = text.split_once('@').or_else(|| text.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')));
     let (name, reference) = named.unwrap_or((text, "latest"));
@@ -35,19 +35,19 @@ pub(crate) fn image_in_query(ask: &ApiRequest<'_>) -> Result<(RepositoryName, Re
     Ok((repository, reference))
 }
 
-pub(crate) async fn prefetch(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let permit = ask.project()?;
-    let (repository, reference) = image(ask, permit)?;
+pub(crate) async fn prefetch(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let permit = req.project()?;
+    let (repository, reference) = image(req, permit)?;
     let fetched =
-        ask.call.services().placement.prefetch(permit, list_queries::party(ask.call), &repository, reference).await?;
+        req.call.services().placement.prefetch(permit, list_queries::tenant(req.call), &repository, reference).await?;
     ApiRequest::json(&fetched.ok_or(ManifestError::Unknown)?)
 }
 
 /// Appends the upstreams whose last request failed. The cause names hosts, so only callers who may list registries see
 /// it.
-fn with_failures(ask: &ApiRequest<'_>, then: &str, failures: &[(String, String)]) -> String {
+fn with_failures(req: &ApiRequest<'_>, then: &str, failures: &[(String, String)]) -> String {
     const LIST: Permission = Permission::new(Resource::Registry, Verb::List);
-    let may_know = ask.call.gate().permit_system(ask.principal(), LIST).is_ok();
+    let may_know = req.call.authorizer().permit_system(req.principal(), LIST).is_ok();
     let mut parts = vec![then.to_owned()];
     for (name, cause) in failures {
         let failed = format!("the last request to {name} failed");
@@ -56,21 +56,21 @@ fn with_failures(ask: &ApiRequest<'_>, then: &str, failures: &[(String, String)]
     parts.join("; ")
 }
 
-pub(crate) async fn why(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let permit = ask.project()?;
-    let outage = Box::pin(ask.call.services().admin.outage(permit, ask.logged_in().is_ok())).await;
-    Box::pin(explain(ask, outage.clone())).await.map_err(|Error(error)| Error(error.absent_because(outage)))
+pub(crate) async fn why(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let permit = req.project()?;
+    let outage = Box::pin(req.call.services().admin.outage(permit, req.logged_in().is_ok())).await;
+    Box::pin(explain(req, outage.clone())).await.map_err(|Error(error)| Error(error.absent_because(outage)))
 }
 
-async fn explain(ask: &ApiRequest<'_>, outage: Option<String>) -> Result<Response, Error> {
-    let permit = ask.project()?;
-    let (repository, reference) = image(ask, permit)?;
+async fn explain(req: &ApiRequest<'_>, outage: Option<String>) -> Result<Response, Error> {
+    let permit = req.project()?;
+    let (repository, reference) = image(req, permit)?;
     let Reference::Tag(tag) = reference else {
         return Err(error::bad_request("the content of a digest never changes: ask about a tag"));
     };
-    let why = ask.call.services().registry.why_pull(permit, &repository, &tag).await?;
-    let local = ask.call.services().registry.local_image(permit, repository.clone(), tag.clone());
-    let local = list_query(ask.call, |_| async { Ok(local.await?) }).await?;
+    let why = req.call.services().registry.why_pull(permit, &repository, &tag).await?;
+    let local = req.call.services().registry.local_image(permit, repository.clone(), tag.clone());
+    let local = list_query(req.call, |_| async { Ok(local.await?) }).await?;
     let (parts, missing) = local.parts;
     let mut then = match &why.plan {
         Some(plan) if plan.is_here && missing > 0 => {
@@ -78,20 +78,20 @@ async fn explain(ask: &ApiRequest<'_>, outage: Option<String>) -> Result<Respons
             let then = format!(
                 "{first}the cache lacks {missing} of the image's {parts} parts: the upstream is asked for them"
             );
-            with_failures(ask, &then, &why.failures)
+            with_failures(req, &then, &why.failures)
         }
-        Some(plan) => with_failures(ask, plan.then, &why.failures),
-        None if missing == 0 && ask.call.services().projects.check_region(&repository).is_ok() => {
+        Some(plan) => with_failures(req, plan.then, &why.failures),
+        None if missing == 0 && req.call.services().projects.check_region(&repository).is_ok() => {
             let what = if local.is_whole { "the complete image" } else { "all that exists of the image" };
             format!("{what} is here: no other site is asked")
         }
         None => {
-            let (services, names_sites) = (ask.call.services(), ask.logged_in().is_ok());
+            let (services, names_sites) = (req.call.services(), req.logged_in().is_ok());
             let pull = Permission::new(Resource::Repository, Verb::Pull);
             let image =
                 services.placement.readable_image((permit, pull), repository.clone(), Reference::Tag(tag.clone()));
-            let image = list_query(ask.call, |_| async { Ok(image.await?) }).await?;
-            let turn = if names_sites { Some(crate::forwarding::turn_to_ask_all(ask.call).await?) } else { None };
+            let image = list_query(req.call, |_| async { Ok(image.await?) }).await?;
+            let turn = if names_sites { Some(crate::forwarding::turn_to_ask_all(req.call).await?) } else { None };
             Box::pin(services.placement.why_from_sites(&image, turn)).await?
         }
     };
@@ -99,16 +99,16 @@ async fn explain(ask: &ApiRequest<'_>, outage: Option<String>) -> Result<Respons
     if !local.platforms.is_empty() {
         then.push_str(&format!("; platforms that are complete here: {}", local.platforms));
     }
-    if ask.call.services().gates.has_enforced_gate(permit.project().scope, &repository) {
+    if req.call.services().gates.has_enforced_gate(permit.project().scope, &repository) {
         then.push_str(&format!("; a gate may refuse it: see `portolan why denied {repository}:{tag}`"));
     }
     let upstreams: Vec<_> =
         why.upstreams.iter().map(|(name, rests)| PullUpstream { name: name.clone(), left_alone: *rests }).collect();
     let known = why.plan.as_ref().and_then(|plan| plan.known);
-    let downloads = match ask.call.gate().permit_administration(&ask.call.principal) {
+    let downloads = match req.call.authorizer().permit_administration(&req.call.principal) {
         Ok(admin) => {
             let (repository, tag, cached) = (repository.clone(), tag.clone(), known.map(|(digest, _)| digest));
-            let sum = list_query(ask.call, move |call| async move {
+            let sum = list_query(req.call, move |call| async move {
                 Ok(call.services().artifacts.image_downloads(&admin, &repository, &tag, cached).await?)
             });
             Some(Box::pin(sum).await?)

@@ -58,40 +58,40 @@ fn asked(list: &ListQuery) -> Result<RepositoryQuery, Error> {
 }
 
 /// A page of the visible repositories of the project in the path.
-pub(crate) async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let list = ask.list()?;
-    let key = ProjectKey::Name(ask.matched.param("project_name").unwrap_or_default().to_owned());
+pub(crate) async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let list = req.list()?;
+    let key = ProjectKey::Name(req.matched.param("project_name").unwrap_or_default().to_owned());
     // A caller who may see some of its repositories may know of the project.
-    let permit = ask.permit_project(SEE_PROJECT, &key).or_else(|_| ask.permit_project(LIST_REPOSITORIES, &key))?;
+    let permit = req.permit_project(SEE_PROJECT, &key).or_else(|_| req.permit_project(LIST_REPOSITORIES, &key))?;
     let project = Arc::clone(permit.project());
-    if ask.visible(|directory| directory.repositories(LIST_REPOSITORIES, &project.name)).is_nothing() {
-        ask.permit_project(LIST_REPOSITORIES, &key)?;
+    if req.visible(|model| model.repositories(LIST_REPOSITORIES, &project.name)).is_nothing() {
+        req.permit_project(LIST_REPOSITORIES, &key)?;
     }
-    find(ask, &list, Some(&project.name)).await
+    find(req, &list, Some(&project.name)).await
 }
 
 /// A page of all visible repositories.
-pub(crate) async fn list_all(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let list = ask.list()?;
-    if !ask.principal().is_anonymous() {
-        ask.logged_in()?;
+pub(crate) async fn list_all(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let list = req.list()?;
+    if !req.principal().is_anonymous() {
+        req.logged_in()?;
     }
     // First, so that a wrong query is refused whether or not the project exists.
     asked(&list)?;
     let project = match list.filter.get("project_id").or_else(|| list.filter.get("ProjectID")) {
         None => None,
         Some(Pattern::Exact(id)) => {
-            let find = |id: u32| ask.visible(|directory| directory.project_by_id(id).map(|found| found.name.clone()));
+            let find = |id: u32| req.visible(|model| model.project_by_id(id).map(|found| found.name.clone()));
             match id.parse().ok().and_then(find) {
                 Some(project) => Some(project),
-                None => return page(ask, &list, CountedPage { items: Vec::new(), total: 0 }),
+                None => return page(req, &list, CountedPage { items: Vec::new(), total: 0 }),
             }
         }
         Some(Pattern::Fuzzy(_) | Pattern::Range(..) | Pattern::Any(_) | Pattern::All(_)) => {
             return Err(error::bad_request("q: project_id must be one number"));
         }
     };
-    find(ask, &list, project.as_ref()).await
+    find(req, &list, project.as_ref()).await
 }
 
 type Property = fn(&RepositoryView) -> Field<'_>;
@@ -126,42 +126,42 @@ fn stored_order(key: &str) -> Option<RepositoryKey> {
 }
 
 /// Responds with the requested page: from the store if it can filter and sort, or else by scanning each repository.
-async fn find(ask: &ApiRequest<'_>, list: &ListQuery, project: Option<&ProjectName>) -> Result<Response, Error> {
-    let (sight, services) = (ask.sight(), ask.call.services());
+async fn find(req: &ApiRequest<'_>, list: &ListQuery, project: Option<&ProjectName>) -> Result<Response, Error> {
+    let (visibility, services) = (req.visibility(), req.call.services());
     let looks_at_each = list.filter.terms().any(|(key, _)| property(key).is_some())
         || list.sort.iter().any(|sort| property(&sort.key).is_some() && stored_order(&sort.key).is_none());
     if !looks_at_each {
-        return page(ask, list, services.artifacts.repositories(&sight, project, asked(list)?).await?);
+        return page(req, list, services.artifacts.repositories(&visibility, project, asked(list)?).await?);
     }
     let is_wanted = |view: &RepositoryView| list.filter.matches(|key| field(view, key));
-    let wanted = services.artifacts.survey_repositories(&sight, project, asked(list)?, is_wanted).await?;
+    let wanted = services.artifacts.survey_repositories(&visibility, project, asked(list)?, is_wanted).await?;
     // The filter has seen the whole descriptions, and must not be applied to the truncated ones.
     let found = sorted::page(&ListQuery { filter: Filter::default(), ..list.clone() }, wanted.into_iter(), field);
     page(
-        ask,
+        req,
         list,
         CountedPage { items: services.artifacts.with_whole_descriptions(found.items).await?, total: found.total },
     )
 }
 
-fn page(ask: &ApiRequest<'_>, list: &ListQuery, shown: CountedPage<RepositoryView>) -> Result<Response, Error> {
-    let items = ask.visible(|directory| shown.items.iter().map(|view| show::repository(directory, view)).collect());
-    lists::respond(ask, list.page, items, shown.total)
+fn page(req: &ApiRequest<'_>, list: &ListQuery, shown: CountedPage<RepositoryView>) -> Result<Response, Error> {
+    let items = req.visible(|model| shown.items.iter().map(|view| show::repository(model, view)).collect());
+    lists::respond(req, list.page, items, shown.total)
 }
 
 /// A repository.
-pub(crate) async fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let view = ask.call.services().artifacts.repository(ask.project()?, &repository(ask)?).await?;
-    ApiRequest::json(&ask.visible(|directory| show::repository(directory, &view)))
+pub(crate) async fn get(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let view = req.call.services().artifacts.repository(req.project()?, &repository(req)?).await?;
+    ApiRequest::json(&req.visible(|model| show::repository(model, &view)))
 }
 
 /// Changes a repository's description.
-pub(crate) async fn update(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: RepositoryReq = ask.read().await?;
-    let (permit, name) = (ask.project()?, repository(ask)?);
+pub(crate) async fn update(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: RepositoryReq = req.read().await?;
+    let (permit, name) = (req.project()?, repository(req)?);
     // Harbor escapes HTML markup, and its clients expect that.
     let description = escape(&asked.description.unwrap_or_default());
-    ask.call.services().artifacts.describe_repository(permit, &name, description, &ask.call.id).await?;
+    req.call.services().artifacts.describe_repository(permit, &name, description, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
@@ -181,8 +181,8 @@ fn escape(text: &str) -> String {
 }
 
 /// Deletes a repository with all its content.
-pub(crate) async fn delete(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ask.call.services().artifacts.delete_repository(ask.project()?, &repository(ask)?, &ask.call.id).await?;
+pub(crate) async fn delete(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    req.call.services().artifacts.delete_repository(req.project()?, &repository(req)?, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 

@@ -19,33 +19,32 @@ const MAX_FOUND: usize = 100;
 const MAX_WORD: usize = 255;
 
 /// Finds projects and repositories. Anonymous callers find the public ones.
-pub(crate) async fn search(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    if !ask.principal().is_anonymous() {
-        ask.logged_in()?;
+pub(crate) async fn search(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    if !req.principal().is_anonymous() {
+        req.logged_in()?;
     }
-    let query = ask.call.query()?;
+    let query = req.call.query()?;
     let word = query.one("q")?.ok_or_else(|| error::unprocessable("q in query is required"))?;
     if word.len() > MAX_WORD {
         return Err(error::bad_request(format!("q may have at most {MAX_WORD} bytes")));
     }
-    let (services, word) = (ask.call.services(), word.to_lowercase());
-    let sight = ask.sight();
-    let found = services.projects.seen_projects(&sight, |_, project| project.name.as_str().contains(&word));
+    let (services, word) = (req.call.services(), word.to_lowercase());
+    let visibility = req.visibility();
+    let found = services.projects.seen_projects(&visibility, |_, project| project.name.as_str().contains(&word));
     let mut projects = Vec::new();
     for project in found.iter().take(MAX_FOUND) {
-        projects.push(shown_project(project, &services.admin.about_project(&sight, project).await?));
+        projects.push(shown_project(project, &services.admin.about_project(&visibility, project).await?));
     }
     let (by, descending) = (RepositoryKey::Name, false);
     let asked = RepositoryQuery { contains: word, wanted: None, blob: None, by, descending, page: 1, size: MAX_FOUND };
-    let shown = services.artifacts.repositories(&sight, None, asked).await?;
-    let repository =
-        ask.visible(|directory| shown.items.iter().filter_map(|view| show_repository(directory, view)).collect());
+    let shown = services.artifacts.repositories(&visibility, None, asked).await?;
+    let repository = req.visible(|model| shown.items.iter().filter_map(|view| show_repository(model, view)).collect());
     ApiRequest::json(&SearchResult { project: projects, repository })
 }
 
-fn show_repository(directory: VisibleModel<'_>, view: &RepositoryView) -> Option<SearchRepository> {
-    let project = directory.project(&view.name.project())?;
-    let shown = show::repository(directory, view);
+fn show_repository(model: VisibleModel<'_>, view: &RepositoryView) -> Option<SearchRepository> {
+    let project = model.project(&view.name.project())?;
+    let shown = show::repository(model, view);
     Some(SearchRepository {
         project_id: shown.project_id,
         project_name: project.name.to_string(),

@@ -16,14 +16,14 @@ fn perhaps(at: Option<Timestamp>) -> Time {
     at.map_or(Time::NEVER, time)
 }
 
-fn project_id(directory: VisibleModel<'_>, repository: &RepositoryView) -> i64 {
-    directory.project(&repository.name.project()).map_or(0, |project| project.settings.id.into())
+fn project_id(model: VisibleModel<'_>, repository: &RepositoryView) -> i64 {
+    model.project(&repository.name.project()).map_or(0, |project| project.settings.id.into())
 }
 
-pub(super) fn repository(directory: VisibleModel<'_>, view: &RepositoryView) -> Repository {
+pub(super) fn repository(model: VisibleModel<'_>, view: &RepositoryView) -> Repository {
     Repository {
         id: view.id.into(),
-        project_id: project_id(directory, view),
+        project_id: project_id(model, view),
         name: view.name.to_string(),
         description: view.description.clone(),
         artifact_count: number(view.artifacts),
@@ -63,7 +63,7 @@ pub(super) fn accessory(repository: &str, subject: &ArtifactView, view: &Artifac
 
 /// `report_type` is the media type that keys the scan overview.
 pub(super) fn artifact(
-    directory: VisibleModel<'_>,
+    model: VisibleModel<'_>,
     artifact: artifacts::Artifact,
     scans: ArtifactScans,
     report_type: &str,
@@ -95,7 +95,7 @@ pub(super) fn artifact(
         annotations: child.annotations,
         urls: child.urls.unwrap_or_default(),
     };
-    let project = u32::try_from(project_id(directory, &repository)).unwrap_or_default();
+    let project = u32::try_from(project_id(model, &repository)).unwrap_or_default();
     let unread = described.media_type.is_empty();
     Artifact {
         id: view.id.into(),
@@ -104,7 +104,7 @@ pub(super) fn artifact(
         media_type: if unread { view.media_type.as_str().to_owned() } else { described.media_type },
         manifest_media_type: view.media_type.as_str().to_owned(),
         artifact_type: described.artifact_type.or_else(|| view.artifact_type.as_ref().map(|is| is.as_str().to_owned())),
-        project_id: project_id(directory, &repository),
+        project_id: project_id(model, &repository),
         repository_id: repository.id.into(),
         digest: view.digest.to_string(),
         size: number(view.total),

@@ -16,33 +16,33 @@ use crate::q::{Field, ListQuery, SortKey};
 use crate::request::ApiRequest;
 
 /// Creates a tag. Harbor sends no `Location`.
-pub(crate) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: TagReq = ask.read().await?;
-    let (name, reference) = (repository(ask)?, reference(ask)?);
+pub(crate) async fn create(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: TagReq = req.read().await?;
+    let (name, reference) = (repository(req)?, reference(req)?);
     let tag = asked.name.unwrap_or_default();
     let tag = tag.parse().map_err(|error| error::bad_request(format!("name: {error}")))?;
-    ask.call.services().artifacts.create_tag(ask.project()?, &name, &reference, tag, &ask.call.id).await?;
+    req.call.services().artifacts.create_tag(req.project()?, &name, &reference, tag, &req.call.id).await?;
     Ok(ApiRequest::status(StatusCode::CREATED))
 }
 
 /// Points a tag at a manifest, whether the tag exists or not.
-pub(crate) async fn set(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let TagTargetReq { digest } = ask.read().await?;
-    let tag = ask.matched.param("tag_name").unwrap_or_default();
+pub(crate) async fn set(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let TagTargetReq { digest } = req.read().await?;
+    let tag = req.matched.param("tag_name").unwrap_or_default();
     let tag = tag.parse().map_err(|error| error::bad_request(format!("tag: {error}")))?;
-    ask.call.services().artifacts.set_tag(ask.project()?, &repository(ask)?, digest, tag, &ask.call.id).await?;
+    req.call.services().artifacts.set_tag(req.project()?, &repository(req)?, digest, tag, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
 /// A page of the tags of an artifact.
-pub(crate) async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let list = ask.list()?;
-    flag(ask, "with_immutable_status", false)?;
-    let services = ask.call.services();
+pub(crate) async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let list = req.list()?;
+    flag(req, "with_immutable_status", false)?;
+    let services = req.call.services();
     let (home, artifact, tags) =
-        services.artifacts.tags_of(ask.project()?, &repository(ask)?, &reference(ask)?).await?;
+        services.artifacts.tags_of(req.project()?, &repository(req)?, &reference(req)?).await?;
     let immutable = services.projects.immutable_tags(&home.name);
-    page_of(&list, tags).map(|tag| show::tag(&home, &artifact, &tag, &immutable)).respond(&ask.call.head.uri)
+    page_of(&list, tags).map(|tag| show::tag(&home, &artifact, &tag, &immutable)).respond(&req.call.head.uri)
 }
 
 /// The page of these tags that a query asks for.
@@ -75,10 +75,10 @@ fn compare(sort: &[SortKey], a: &TagView, b: &TagView) -> Ordering {
 }
 
 /// Removes a tag.
-pub(crate) async fn delete(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let tag = ask.matched.param("tag_name").unwrap_or_default();
+pub(crate) async fn delete(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let tag = req.matched.param("tag_name").unwrap_or_default();
     let tag = tag.parse().map_err(|_| error::not_found("tag"))?;
-    let (name, reference) = (repository(ask)?, reference(ask)?);
-    ask.call.services().artifacts.remove_tag(ask.project()?, &name, &reference, &tag, &ask.call.id).await?;
+    let (name, reference) = (repository(req)?, reference(req)?);
+    req.call.services().artifacts.remove_tag(req.project()?, &name, &reference, &tag, &req.call.id).await?;
     Ok(ApiRequest::done())
 }

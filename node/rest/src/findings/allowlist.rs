@@ -8,8 +8,8 @@ use crate::error::Error;
 use crate::projects::project::kept;
 use crate::request::ApiRequest;
 
-pub(super) fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let KeptAllowlist { items, expires_at } = ask.call.services().admin.system_allowlist();
+pub(super) fn get(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let KeptAllowlist { items, expires_at } = req.call.services().admin.system_allowlist();
     ApiRequest::json(&CveAllowlist {
         id: Some(1),
         project_id: Some(0),
@@ -20,8 +20,8 @@ pub(super) fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     })
 }
 
-pub(super) async fn set(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let list = kept(&ask.read().await?)?;
-    ask.call.services().admin.set_system_allowlist(ask.system()?, list, &ask.call.id).await?;
+pub(super) async fn set(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let list = kept(&req.read().await?)?;
+    req.call.services().admin.set_system_allowlist(req.system()?, list, &req.call.id).await?;
     Ok(ApiRequest::done())
 }

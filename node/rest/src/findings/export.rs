@@ -14,39 +14,40 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::ProjectKey;
 
-pub(super) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    ask.logged_in()?;
-    let criteria: ScanDataExportRequest = ask.read().await?;
-    let data_type = ask.call.headers().get("x-scan-data-type").map(|value| value.to_str().unwrap_or_default());
+pub(super) async fn create(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    req.logged_in()?;
+    let criteria: ScanDataExportRequest = req.read().await?;
+    let data_type = req.call.headers().get("x-scan-data-type").map(|value| value.to_str().unwrap_or_default());
     if data_type.is_some_and(|named| !is_same_type(named, REPORT_TYPES[0])) {
         return Err(error::bad_request(format!("X-Scan-Data-Type must be {}", REPORT_TYPES[0])));
     }
     let Some(&[project]) = criteria.projects.as_deref() else {
         return Err(error::bad_request("projects must hold the id of one project"));
     };
-    let permit = ask.permit_project(EXPORT_FINDINGS, &ProjectKey::Id(project))?;
-    ApiRequest::json(&ScanDataExportJob { id: ask.call.services().scanning.begin_export(&permit, criteria)? })
+    let permit = req.permit_project(EXPORT_FINDINGS, &ProjectKey::Id(project))?;
+    ApiRequest::json(&ScanDataExportJob { id: req.call.services().scanning.begin_export(&permit, criteria)? })
 }
 
-pub(super) fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let items = ask.call.services().scanning.own_exports(&ask.sight()).into_iter().map(|(_, export)| export).collect();
+pub(super) fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let items =
+        req.call.services().scanning.own_exports(&req.visibility()).into_iter().map(|(_, export)| export).collect();
     ApiRequest::json(&ScanDataExportExecutionList { items })
 }
 
 /// The export of the path, with the id of its project.
-fn named(ask: &ApiRequest<'_>) -> Result<(u32, ScanDataExportExecution), Error> {
-    let (id, own) = (ask.matched.id("execution_id")?, ask.call.services().scanning.own_exports(&ask.sight()));
+fn named(req: &ApiRequest<'_>) -> Result<(u32, ScanDataExportExecution), Error> {
+    let (id, own) = (req.matched.id("execution_id")?, req.call.services().scanning.own_exports(&req.visibility()));
     own.into_iter().find(|(_, export)| export.id == id).ok_or_else(|| ExportError::Absent.into())
 }
 
-pub(super) fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&named(ask)?.1)
+pub(super) fn get(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&named(req)?.1)
 }
 
-pub(super) async fn download(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (project, ScanDataExportExecution { id, .. }) = named(ask)?;
-    let permit = ask.permit_project(READ_EXPORT, &ProjectKey::Id(project.into()))?;
-    let mut response = Response::new(Body::full(ask.call.services().scanning.export_file(&permit, id).await?));
+pub(super) async fn download(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (project, ScanDataExportExecution { id, .. }) = named(req)?;
+    let permit = req.permit_project(READ_EXPORT, &ProjectKey::Id(project.into()))?;
+    let mut response = Response::new(Body::full(req.call.services().scanning.export_file(&permit, id).await?));
     let name = HeaderValue::try_from(format!("attachment; filename=\"scandata_export_{id}.csv\""));
     response.headers_mut().extend([
         (CONTENT_TYPE, HeaderValue::from_static("text/csv")),

@@ -37,16 +37,16 @@ pub(crate) const HEARTBEAT: Duration = Duration::from_secs(8);
 /// The reconnection delay for browsers, in milliseconds.
 pub(crate) const RETRY: u32 = 1000;
 
-const STREAMS: WorkLimits = WorkLimits { places: 128, places_each: 16, waiting: 0, waiting_each: 0 };
+const STREAMS: WorkLimits = WorkLimits { slots: 128, slots_each: 16, waiting: 0, waiting_each: 0 };
 
 /// The slots for streams. Anonymous clients have their own, so they can't use up those of accounts.
 #[derive(Debug)]
-pub(crate) struct StreamPlaces {
+pub(crate) struct StreamSlots {
     pub(crate) visitors: WorkSlots,
     pub(crate) accounts: WorkSlots,
 }
 
-impl StreamPlaces {
+impl StreamSlots {
     pub(crate) fn new() -> Self {
         Self { visitors: WorkSlots::new(STREAMS), accounts: WorkSlots::new(STREAMS) }
     }
@@ -58,7 +58,7 @@ pub(crate) fn not_forwarded() -> Error {
 }
 
 /// Takes the slot for one more stream, if the request may have one.
-pub(crate) async fn take_place(call: &ApiContext, sight: Visibility) -> Result<WorkSlot, Error> {
+pub(crate) async fn take_slot(call: &ApiContext, visibility: Visibility) -> Result<WorkSlot, Error> {
     if call.through().is_some() {
         return Err(not_forwarded());
     }
@@ -67,24 +67,25 @@ pub(crate) async fn take_place(call: &ApiContext, sight: Visibility) -> Result<W
         return Err(Error::new(StatusCode::NOT_ACCEPTABLE, "UNSUPPORTED", why));
     }
     let places = &call.api.streams;
-    let places = if sight.holder() == PrincipalKind::Anonymous { &places.visitors } else { &places.accounts };
+    let places = if visibility.holder() == PrincipalKind::Anonymous { &places.visitors } else { &places.accounts };
     let full = |_| Error::too_many(30, "too many event streams are open: close one, or poll /mesh/changes");
-    places.take(list_queries::party(call)).await.map_err(full)
+    places.take(list_queries::tenant(call)).await.map_err(full)
 }
 
-pub(super) async fn stream(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (call, sight) = (ask.call, ask.sight());
-    let (place, party) = (take_place(call, sight).await?, list_queries::party(call));
+pub(super) async fn stream(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (call, visibility) = (req.call, req.visibility());
+    let (slot, tenant) = (take_slot(call, visibility).await?, list_queries::tenant(call));
     let query = call.query()?;
     // A browser that connects again repeats the URL, and adds the header.
     let after = call.deciding_header("last-event-id")?.or(query.one("after")?).filter(|id| !id.is_empty());
-    call.services().admin.look_for_changes(&sight).await?;
-    let first = hints_since((&call.app, &call.api), party, sight, after).await?.hints;
+    call.services().admin.poll_changes(&visibility).await?;
+    let first = hints_since((&call.app, &call.api), tenant, visibility, after).await?.hints;
     let caller = CheckedCaller::new(&call.principal, call.credentials().ok().as_ref());
     let (sender, receiver) = mpsc::channel(1);
-    let stream = EventStream { app: Arc::clone(&call.app), api: Arc::clone(&call.api), caller, party, sight, sender };
+    let stream =
+        EventStream { app: Arc::clone(&call.app), api: Arc::clone(&call.api), caller, tenant, visibility, sender };
     call.app.parts.scope.spawn("events", async move {
-        let _place = place;
+        let _slot = slot;
         tokio::select! {
             _ = stream.run(first) => {}
             () = stream.sender.closed() => {}
@@ -107,8 +108,8 @@ struct EventStream {
     app: Arc<AppState>,
     api: Arc<RestApi>,
     caller: CheckedCaller,
-    party: Tenant,
-    sight: Visibility,
+    tenant: Tenant,
+    visibility: Visibility,
     sender: mpsc::Sender<Bytes>,
 }
 
@@ -122,7 +123,7 @@ impl EventStream {
         loop {
             let look = async {
                 ticks.tick().await;
-                self.api.services.admin.look_for_changes(&self.sight).await
+                self.api.services.admin.poll_changes(&self.visibility).await
             };
             let is_heartbeat = tokio::select! {
                 biased;
@@ -132,7 +133,7 @@ impl EventStream {
             let mark = Some(self.api.services.audit.change_mark());
             let since = if is_heartbeat || mark != answered {
                 // On a busy node the next tick tries again.
-                hints_since((&self.app, &self.api), self.party, self.sight, Some(&after)).await.ok()
+                hints_since((&self.app, &self.api), self.tenant, self.visibility, Some(&after)).await.ok()
             } else {
                 None
             };

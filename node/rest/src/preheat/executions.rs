@@ -4,7 +4,7 @@
 
 use api_types::preheat::{PreheatExecution, PreheatMetrics, PreheatTask};
 use api_types::replication_status::{PolicyAtSite, ReplicationState as State};
-use base::workers::slot_pools::wait_aside;
+use base::workers::slot_pools::without_slot;
 use placement::StatusQuery;
 use protocol::Timestamp;
 use protocol::record::governed::PlacementPolicy;
@@ -42,8 +42,8 @@ const fn status(state: State) -> &'static str {
 type Origin = (u32, &'static str, Timestamp);
 
 /// The executions of a policy, the newest first.
-async fn origins(ask: &ApiRequest<'_>, policy: &PlacementPolicy) -> Result<Vec<Origin>, Error> {
-    let starts = ask.call.services().placement.preheat_starts(ask.administrator()?, policy).await?;
+async fn origins(req: &ApiRequest<'_>, policy: &PlacementPolicy) -> Result<Vec<Origin>, Error> {
+    let starts = req.call.services().placement.preheat_starts(req.administrator()?, policy).await?;
     let standing = match translate::trigger(policy).0 {
         "manual" => None,
         "scheduled" => Some((policy.id, "SCHEDULE", policy.updated)),
@@ -53,21 +53,21 @@ async fn origins(ask: &ApiRequest<'_>, policy: &PlacementPolicy) -> Result<Vec<O
 }
 
 /// The policy and the execution that the path names.
-async fn named_execution(ask: &ApiRequest<'_>) -> Result<(PlacementPolicy, Origin), Error> {
-    let (policy, id) = (named_policy(ask).await?, ask.matched.id("execution_id")?);
-    let origin = origins(ask, &policy).await?.into_iter().find(|origin| i64::from(origin.0) == id);
+async fn named_execution(req: &ApiRequest<'_>) -> Result<(PlacementPolicy, Origin), Error> {
+    let (policy, id) = (named_policy(req).await?, req.matched.id("execution_id")?);
+    let origin = origins(req, &policy).await?.into_iter().find(|origin| i64::from(origin.0) == id);
     Ok((policy, origin.ok_or_else(|| error::not_found("execution"))?))
 }
 
-async fn progress(ask: &ApiRequest<'_>, policy: &PlacementPolicy) -> Result<Vec<PolicyAtSite>, Error> {
-    let permit = ask.administrator()?;
-    let query = StatusQuery { policy: Some(&policy.name), project: ask.matched.param("project_name"), metered: false };
+async fn progress(req: &ApiRequest<'_>, policy: &PlacementPolicy) -> Result<Vec<PolicyAtSite>, Error> {
+    let permit = req.administrator()?;
+    let query = StatusQuery { policy: Some(&policy.name), project: req.matched.param("project_name"), metered: false };
     let asking = Box::pin(async {
-        let turn = forwarding::turn_to_ask_all(ask.call).await?;
-        Ok::<_, Error>(ask.call.services().placement.replication_status(permit, query, turn).await)
+        let turn = forwarding::turn_to_ask_all(req.call).await?;
+        Ok::<_, Error>(req.call.services().placement.replication_status(permit, query, turn).await)
     });
     let busy = |_| Error::too_many(2, "too many requests wait for other sites: try again in a moment");
-    let found = wait_aside(asking).await.map_err(busy)??.into_iter().flat_map(|status| status.policies);
+    let found = without_slot(asking).await.map_err(busy)??.into_iter().flat_map(|status| status.policies);
     Ok(found.filter(|status| status.id == policy.id).flat_map(|status| status.sites).collect())
 }
 
@@ -104,27 +104,27 @@ fn summary(site: &PolicyAtSite) -> String {
     format!("{}: {}; it holds {} of {} images", site.site, site.state.words(), site.held, site.wanted)
 }
 
-pub(super) async fn start(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let policy = named_policy(ask).await?;
+pub(super) async fn start(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let policy = named_policy(req).await?;
     if policy.disabled {
         return Err(error::bad_request("the policy is disabled: enable it first"));
     }
     let (named, turn) =
-        ((&*policy.name, ask.matched.param("project_name")), forwarding::turn_to_ask_all(ask.call).await?);
-    let started = ask.call.services().placement.run_policy(ask.administrator()?, named, &ask.call.id, turn).await;
+        ((&*policy.name, req.matched.param("project_name")), forwarding::turn_to_ask_all(req.call).await?);
+    let started = req.call.services().placement.run_policy(req.administrator()?, named, &req.call.id, turn).await;
     started.ok_or_else(|| error::not_found("policy"))?;
-    let id = ask.call.services().placement.add_preheat_start(ask.administrator()?, &policy).await?;
-    Ok(ask.created(&format!("{}/executions/{id}", ask.call.path().trim_end_matches('/'))))
+    let id = req.call.services().placement.add_preheat_start(req.administrator()?, &policy).await?;
+    Ok(req.created(&format!("{}/executions/{id}", req.call.path().trim_end_matches('/'))))
 }
 
-pub(super) async fn stop(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    named_execution(ask).await?;
+pub(super) async fn stop(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    named_execution(req).await?;
     Err(error::bad_request("each site follows a policy by itself, so there is no run to stop: disable the policy"))
 }
 
-pub(super) async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (list, policy) = (ask.list()?, named_policy(ask).await?);
-    let (origins, sites) = (origins(ask, &policy).await?, progress(ask, &policy).await?);
+pub(super) async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (list, policy) = (req.list()?, named_policy(req).await?);
+    let (origins, sites) = (origins(req, &policy).await?, progress(req, &policy).await?);
     let executions = origins.into_iter().map(|origin| execution(&policy, origin, &sites));
     let page = sorted::page(&list, executions, |execution, key| match key {
         "start_time" => execution.start_time.timestamp().map(Field::at),
@@ -133,17 +133,17 @@ pub(super) async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
         "trigger" => Some(Field::Text(&execution.trigger)),
         _ => None,
     });
-    page.respond(&ask.call.head.uri)
+    page.respond(&req.call.head.uri)
 }
 
-pub(super) async fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (policy, origin) = named_execution(ask).await?;
-    ApiRequest::json(&execution(&policy, origin, &progress(ask, &policy).await?))
+pub(super) async fn get(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (policy, origin) = named_execution(req).await?;
+    ApiRequest::json(&execution(&policy, origin, &progress(req, &policy).await?))
 }
 
-pub(super) async fn tasks(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (list, (policy, (execution_id, ..))) = (ask.list()?, named_execution(ask).await?);
-    let sites = progress(ask, &policy).await?;
+pub(super) async fn tasks(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (list, (policy, (execution_id, ..))) = (req.list()?, named_execution(req).await?);
+    let sites = progress(req, &policy).await?;
     let task = |site: &PolicyAtSite| PreheatTask {
         id: task_id(site),
         execution_id,
@@ -162,12 +162,12 @@ pub(super) async fn tasks(ask: &ApiRequest<'_>) -> Result<Response, Error> {
         "status" => Some(Field::Text(&task.status)),
         _ => None,
     });
-    page.respond(&ask.call.head.uri)
+    page.respond(&req.call.head.uri)
 }
 
-pub(super) async fn log(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (id, (policy, _)) = (ask.matched.id("task_id")?, named_execution(ask).await?);
-    let sites = progress(ask, &policy).await?;
+pub(super) async fn log(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (id, (policy, _)) = (req.matched.id("task_id")?, named_execution(req).await?);
+    let sites = progress(req, &policy).await?;
     let site = sites.iter().find(|site| i64::from(task_id(site)) == id).ok_or_else(|| error::not_found("task"))?;
     let missing = site.lagging.iter().map(|image| {
         let error = image.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();

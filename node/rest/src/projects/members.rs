@@ -56,54 +56,54 @@ fn who(asked: &ProjectMember) -> Result<MemberSelector, Error> {
     who.ok_or_else(|| error::bad_request("at least one of member_user or member_group must be provided"))
 }
 
-pub(crate) fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (permit, query) = (ask.project()?, ask.call.query()?);
+pub(crate) fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (permit, query) = (req.project()?, req.call.query()?);
     let page = Page::read(&query)?;
     let named = query.one("entityname")?.filter(|name| !name.is_empty());
-    let members = ask.call.services().accounts.memberships(permit, false);
+    let members = req.call.services().accounts.memberships(permit, false);
     let members = members.into_iter().filter(|member| named.is_none_or(|name| *member.name == *name));
     let project = permit.project().settings.id;
-    page.of(members).map(|member| show(project, &member)).respond(&ask.call.head.uri)
+    page.of(members).map(|member| show(project, &member)).respond(&req.call.head.uri)
 }
 
-pub(crate) fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let permit = ask.project()?;
-    let member = ask.call.services().accounts.membership(permit, id(ask, "mid", "member")?)?;
+pub(crate) fn get(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let permit = req.project()?;
+    let member = req.call.services().accounts.membership(permit, id(req, "mid", "member")?)?;
     ApiRequest::json(&show(permit.project().settings.id, &member))
 }
 
-pub(crate) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: ProjectMember = ask.read().await?;
+pub(crate) async fn create(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: ProjectMember = req.read().await?;
     // As in Harbor, an existing member is reported first, whatever the role. 0 means no role.
     let (who, role) = (who(&asked)?, role(asked.role_id).unwrap_or_default());
-    let (services, auth) = (ask.call.services(), ask.call.authenticator());
+    let (services, auth) = (req.call.services(), req.call.authenticator());
     let is_of_provider = asked.member_group.is_some_and(|group| group.group_type == Some(model::OIDC_GROUP.into()));
     let who = if let (MemberSelector::GroupNamed(name), true) = (&who, is_of_provider) {
-        Box::pin(services.accounts.onboard_provider_group(ask.project()?, (name.clone(), role), &ask.call.id)).await?
+        Box::pin(services.accounts.onboard_provider_group(req.project()?, (name.clone(), role), &req.call.id)).await?
     } else {
-        Box::pin(services.accounts.onboard_member(ask.project()?, auth, (who, role), &ask.call.id)).await?
+        Box::pin(services.accounts.onboard_member(req.project()?, auth, (who, role), &req.call.id)).await?
     };
-    let made = services.accounts.add_member(ask.project()?, &who, None, role, &ask.call.id).await?;
-    let project = ask.matched.param("project_name_or_id").unwrap_or_default();
-    Ok(ask.created(&format!("/api/v2.0/projects/{project}/members/{made}")))
+    let made = services.accounts.add_member(req.project()?, &who, None, role, &req.call.id).await?;
+    let project = req.matched.param("project_name_or_id").unwrap_or_default();
+    Ok(req.created(&format!("/api/v2.0/projects/{project}/members/{made}")))
 }
 
-pub(crate) async fn update(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: RoleRequest = ask.read().await?;
-    let (member, role) = (id(ask, "mid", "member")?, role(asked.role_id)?);
-    ask.call.services().accounts.change_member(ask.project()?, member, role, &ask.call.id).await?;
+pub(crate) async fn update(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: RoleRequest = req.read().await?;
+    let (member, role) = (id(req, "mid", "member")?, role(asked.role_id)?);
+    req.call.services().accounts.change_member(req.project()?, member, role, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
-pub(crate) async fn delete(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (member, permit, services) = (id(ask, "mid", "member")?, ask.project()?, ask.call.services());
+pub(crate) async fn delete(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (member, permit, services) = (id(req, "mid", "member")?, req.project()?, req.call.services());
     let robots = match services.accounts.membership(permit, member)?.entity {
-        Entity::User(user) => services
-            .accounts
-            .robots_made_by(&ask.sight(), PrincipalKind::User(user), |scope| scope == Some(&permit.project().scope)),
+        Entity::User(user) => services.accounts.robots_made_by(&req.visibility(), PrincipalKind::User(user), |scope| {
+            scope == Some(&permit.project().scope)
+        }),
         Entity::Group(_) => Vec::new(),
     };
-    services.accounts.remove_member(permit, member, false, &ask.call.id).await?;
+    services.accounts.remove_member(permit, member, false, &req.call.id).await?;
     ApiRequest::json(&RobotsLeft { robots })
 }
 
@@ -124,9 +124,9 @@ fn show_grant(grant: ProjectMembership) -> Grant {
     }
 }
 
-pub(crate) fn list_grants(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let grants = ask.call.services().accounts.memberships(ask.project()?, true).into_iter().map(show_grant);
-    let page = sorted::page(&ask.list()?, grants, |grant, key| match key {
+pub(crate) fn list_grants(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let grants = req.call.services().accounts.memberships(req.project()?, true).into_iter().map(show_grant);
+    let page = sorted::page(&req.list()?, grants, |grant, key| match key {
         "id" => Some(Field::Number(grant.id)),
         "repository" => Some(Field::Text(&grant.repository)),
         "entity_type" => Some(Field::Text(&grant.entity_type)),
@@ -136,11 +136,11 @@ pub(crate) fn list_grants(ask: &ApiRequest<'_>) -> Result<Response, Error> {
         "role_name" => Some(Field::Text(&grant.role_name)),
         _ => None,
     });
-    page.respond(&ask.call.head.uri)
+    page.respond(&req.call.head.uri)
 }
 
-pub(crate) async fn create_grant(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let GrantReq { repository, entity_type, entity_name, role_id } = ask.read().await?;
+pub(crate) async fn create_grant(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let GrantReq { repository, entity_type, entity_name, role_id } = req.read().await?;
     let who = match entity_type.as_str() {
         "u" => MemberSelector::UserNamed(entity_name),
         "g" => MemberSelector::GroupNamed(entity_name),
@@ -148,13 +148,13 @@ pub(crate) async fn create_grant(ask: &mut ApiRequest<'_>) -> Result<Response, E
     };
     let role = role(Some(role_id))?;
     let made =
-        ask.call.services().accounts.add_member(ask.project()?, &who, Some(repository), role, &ask.call.id).await?;
-    let project = ask.matched.param("project_name_or_id").unwrap_or_default();
-    Ok(ask.created(&format!("/api/v2.0/mesh/projects/{project}/grants/{made}")))
+        req.call.services().accounts.add_member(req.project()?, &who, Some(repository), role, &req.call.id).await?;
+    let project = req.matched.param("project_name_or_id").unwrap_or_default();
+    Ok(req.created(&format!("/api/v2.0/mesh/projects/{project}/grants/{made}")))
 }
 
-pub(crate) async fn delete_grant(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let grant = id(ask, "grant_id", "grant")?;
-    ask.call.services().accounts.remove_member(ask.project()?, grant, true, &ask.call.id).await?;
+pub(crate) async fn delete_grant(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let grant = id(req, "grant_id", "grant")?;
+    req.call.services().accounts.remove_member(req.project()?, grant, true, &req.call.id).await?;
     Ok(ApiRequest::done())
 }

@@ -11,51 +11,51 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::route::Words;
 
-fn name<'a>(ask: &'a ApiRequest<'_>) -> &'a str {
-    ask.matched.param("meta_name").unwrap_or_default()
+fn name<'a>(req: &'a ApiRequest<'_>) -> &'a str {
+    req.matched.param("meta_name").unwrap_or_default()
 }
 
-fn all(ask: &ApiRequest<'_>) -> Result<Words, Error> {
-    let (permit, services) = (ask.project()?, ask.call.services());
+fn all(req: &ApiRequest<'_>) -> Result<Words, Error> {
+    let (permit, services) = (req.project()?, req.call.services());
     let settings = &permit.project().settings;
     let retention =
         services.lifecycle.has_retention_policy(permit).then(|| ("retention_id".to_owned(), settings.id.to_string()));
     Ok(projects::all(settings).into_iter().chain(retention).collect())
 }
 
-pub(crate) fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&all(ask)?)
+pub(crate) fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&all(req)?)
 }
 
-pub(crate) fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let mut all = all(ask)?;
-    let set: BTreeMap<_, _> = all.remove_entry(name(ask)).into_iter().collect();
+pub(crate) fn get(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let mut all = all(req)?;
+    let set: BTreeMap<_, _> = all.remove_entry(name(req)).into_iter().collect();
     ApiRequest::json(&set)
 }
 
-pub(crate) async fn add(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: Words = ask.read().await?;
+pub(crate) async fn add(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: Words = req.read().await?;
     let mut asked = asked.iter();
     let (Some((name, value)), None) = (asked.next(), asked.next()) else {
         return Err(error::bad_request("only allow one key/value pair"));
     };
-    ask.call.services().projects.add_metadata(ask.project()?, name, value, &ask.call.id).await?;
-    super::project::changed(ask)
+    req.call.services().projects.add_metadata(req.project()?, name, value, &req.call.id).await?;
+    super::project::changed(req)
 }
 
-pub(crate) async fn update(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: Words = ask.read().await?;
-    let name = name(ask);
+pub(crate) async fn update(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: Words = req.read().await?;
+    let name = name(req);
     let value = asked.get(name).ok_or_else(|| error::bad_request(format!("the body has no value for {name}")))?;
     let mut change = ProjectChange::default();
     add_change(&mut change, name, Some(value))?;
-    ask.call.services().projects.change_project(ask.project()?, change, &ask.call.id).await?;
-    super::project::changed(ask)
+    req.call.services().projects.change_project(req.project()?, change, &req.call.id).await?;
+    super::project::changed(req)
 }
 
-pub(crate) async fn delete(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+pub(crate) async fn delete(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let mut change = ProjectChange::default();
-    add_change(&mut change, name(ask), None)?;
-    ask.call.services().projects.change_project(ask.project()?, change, &ask.call.id).await?;
+    add_change(&mut change, name(req), None)?;
+    req.call.services().projects.change_project(req.project()?, change, &req.call.id).await?;
     Ok(ApiRequest::done())
 }

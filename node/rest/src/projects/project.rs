@@ -29,22 +29,22 @@ use crate::request::{ApiRequest, refused, refused_by_system};
 const MAX_ALLOWED: usize = 200;
 
 /// Rejects a registry token, so that nobody mistakes a partial list for a full one. Anonymous callers may list.
-fn no_token(ask: &ApiRequest<'_>) -> Result<(), Error> {
-    if ask.principal().scope_allows_administration() {
+fn no_token(req: &ApiRequest<'_>) -> Result<(), Error> {
+    if req.principal().scope_allows_administration() {
         return Ok(());
     }
-    Err(refused(ask.call, AccessDenial::Challenge))
+    Err(refused(req.call, AccessDenial::Challenge))
 }
 
 /// Returns a property of a project by any of the names that clients use.
-fn field<'a>(directory: VisibleModel<'_>, project: &'a ProjectEntry, name: &str) -> Option<Field<'a>> {
+fn field<'a>(model: VisibleModel<'_>, project: &'a ProjectEntry, name: &str) -> Option<Field<'a>> {
     let settings = &project.settings;
     match name {
         "name" | "Name" => Some(Field::Text(project.name.as_str())),
         "project_id" | "ProjectID" => Some(Field::Number(settings.id.into())),
         "public" | "Public" => Some(Field::Flag(settings.public)),
         "owner" | "owner_name" | "OwnerName" => Some(Field::Text(&settings.owner)),
-        "owner_id" | "OwnerID" => Some(Field::Number(directory.owner_id(project).map_or(0, i64::from))),
+        "owner_id" | "OwnerID" => Some(Field::Number(model.owner_id(project).map_or(0, i64::from))),
         "creation_time" | "CreationTime" => Some(Field::at(settings.created)),
         "update_time" | "UpdateTime" => Some(Field::at(settings.updated)),
         _ => None,
@@ -66,64 +66,64 @@ fn compare(keys: &[SortKey], a: &ProjectEntry, b: &ProjectEntry) -> Ordering {
     keys.iter().map(by).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
-pub(crate) async fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    no_token(ask)?;
-    let (asked, query, sight) = (ask.list()?, ask.call.query()?, ask.sight());
+pub(crate) async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    no_token(req)?;
+    let (asked, query, visibility) = (req.list()?, req.call.query()?, req.visibility());
     // The details cost little here, so they are always given.
-    crate::content::flag(ask, "with_detail", true)?;
+    crate::content::flag(req, "with_detail", true)?;
     let part = query.one("name")?.unwrap_or_default().to_lowercase();
     let owner = query.one("owner")?.filter(|owner| !owner.is_empty());
     let public = match query.one("public")? {
         None | Some("") => None,
         Some(text) => Some(flag(text).ok_or_else(|| error::unprocessable("public must be true or false"))?),
     };
-    let wants = |directory: VisibleModel<'_>, project: &ProjectEntry| {
+    let wants = |model: VisibleModel<'_>, project: &ProjectEntry| {
         // Names are lowercase.
         project.name.as_str().contains(&part)
             && owner.is_none_or(|owner| project.settings.owner == owner)
             && public.is_none_or(|public| project.settings.public == public)
-            && asked.filter.matches(|name| field(directory, project, name))
+            && asked.filter.matches(|name| field(model, project, name))
     };
-    let seen = ask.call.services().projects.seen_projects(&sight, wants);
+    let seen = req.call.services().projects.seen_projects(&visibility, wants);
     let page = asked.page.sorted(seen, |a, b| compare(&asked.sort, a, b));
     let mut shown = Vec::with_capacity(page.items.len());
     for project in &page.items {
-        shown.push(show(project, &ask.call.services().admin.about_project(&sight, project).await?));
+        shown.push(show(project, &req.call.services().admin.about_project(&visibility, project).await?));
     }
-    Paged { items: shown, total: page.total, page: page.page }.respond(&ask.call.head.uri)
+    Paged { items: shown, total: page.total, page: page.page }.respond(&req.call.head.uri)
 }
 
 /// Checks whether a project name is taken. Callers who may create projects learn that for any name; others only for
 /// visible projects.
-pub(crate) fn head(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let query = ask.call.query()?;
+pub(crate) fn head(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
     let name = query.one("project_name")?.ok_or_else(|| error::unprocessable("project_name in query is required"))?;
-    let permit = ask.call.gate().permit_create_project(ask.principal()).ok();
-    let there = name.parse().is_ok_and(|name| ask.visible(|directory| directory.is_name_taken(&name, permit.as_ref())));
+    let permit = req.call.authorizer().permit_create_project(req.principal()).ok();
+    let there = name.parse().is_ok_and(|name| req.visible(|model| model.is_name_taken(&name, permit.as_ref())));
     if there { Ok(ApiRequest::done()) } else { Err(error::not_found("project")) }
 }
 
-pub(crate) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let permit = |ask: &ApiRequest<'_>| {
-        let permit = ask.call.gate().permit_create_project(ask.principal());
-        permit.map_err(|denied| refused_by_system(ask.call, denied))
+pub(crate) async fn create(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let permit = |req: &ApiRequest<'_>| {
+        let permit = req.call.authorizer().permit_create_project(req.principal());
+        permit.map_err(|denied| refused_by_system(req.call, denied))
     };
-    permit(ask)?;
-    let by_name = header_flag(ask, "x-resource-name-in-location")?;
-    let asked: ProjectReq = ask.read().await?;
-    let permit = permit(ask)?;
+    permit(req)?;
+    let by_name = header_flag(req, "x-resource-name-in-location")?;
+    let asked: ProjectReq = req.read().await?;
+    let permit = permit(req)?;
     let name = asked.project_name.as_deref().unwrap_or_default();
     let name: ProjectName = name.parse().map_err(|error| error::bad_request(format!("project_name: {error}")))?;
     let mut change = wanted(&asked)?;
     if matches!(change.mode, Some(TagMode::Home(_))) {
         return Err(error::bad_request("tag_home can only be set after the project is created"));
     }
-    stand_for(ask, &asked, None, &mut change)?;
+    stand_for(req, &asked, None, &mut change)?;
     // Only administrators set a project's quota; other callers' values are not applied (CVE-2019-16097).
     let quota = match asked.storage_limit {
         None | Some(0) => None,
         Some(bytes) => {
-            Some(QuotaKind::read_limit(bytes)?).filter(|_| ask.call.gate().is_administrator(ask.principal()))
+            Some(QuotaKind::read_limit(bytes)?).filter(|_| req.call.authorizer().is_administrator(req.principal()))
         }
     };
     let set = change.metadata.into_iter().filter_map(|(name, value)| Some((name, value?)));
@@ -134,13 +134,13 @@ pub(crate) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> 
         metadata: set.collect(),
         quota,
     };
-    let made = ask.call.services().projects.create_project(&permit, new, &ask.call.id).await?;
+    let made = req.call.services().projects.create_project(&permit, new, &req.call.id).await?;
     let place = if by_name { made.name.to_string() } else { made.settings.id.to_string() };
     let is_ignored = asked.storage_limit.is_some_and(|bytes| bytes != 0) && quota.is_none();
     let ignored = [(is_ignored, "storage_limit is ignored: only system administrators set quotas")];
-    let created = ask.created(&format!("/api/v2.0/projects/{place}"));
+    let created = req.created(&format!("/api/v2.0/projects/{place}"));
     Ok(ApiRequest::ignoring(
-        ApiRequest::warning(created, ask.call.services().gates.switch_warning(&made.name)),
+        ApiRequest::warning(created, req.call.services().gates.switch_warning(&made.name)),
         &ignored,
     ))
 }
@@ -168,15 +168,15 @@ fn registries(known: &[(String, u32)], asked: &ProjectReq, now: &[u32]) -> Resul
 /// upstream credentials, so it requires the right to change registries. Other callers do not learn which registries
 /// exist.
 fn stand_for(
-    ask: &ApiRequest<'_>,
+    req: &ApiRequest<'_>,
     asked: &ProjectReq,
     project: Option<&ProjectEntry>,
     change: &mut ProjectChange,
 ) -> Result<(), Error> {
     const BIND: Permission = Permission::new(Resource::Registry, Verb::Update);
     let now = project.map(|project| ProxySettings::upstreams_of(&project.settings)).unwrap_or_default();
-    let permit = ask.permit_system(BIND);
-    let named = registries(&ask.visible(|directory| directory.upstream_ids(permit.as_ref().ok(), &now)), asked, &now);
+    let permit = req.permit_system(BIND);
+    let named = registries(&req.visible(|model| model.upstream_ids(permit.as_ref().ok(), &now)), asked, &now);
     if named.as_ref().is_ok_and(|named| named.as_ref().is_none_or(|named| *named == now)) {
         return Ok(());
     }
@@ -364,22 +364,22 @@ pub(crate) fn show(project: &ProjectEntry, about: &ProjectDetails) -> Project {
     }
 }
 
-pub(crate) async fn get(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let project = ask.project()?.project();
-    ApiRequest::json(&show(project, &ask.call.services().admin.about_project(&ask.sight(), project).await?))
+pub(crate) async fn get(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let project = req.project()?.project();
+    ApiRequest::json(&show(project, &req.call.services().admin.about_project(&req.visibility(), project).await?))
 }
 
-pub(crate) async fn update(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let mut asked: ProjectReq = ask.read().await?;
+pub(crate) async fn update(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let mut asked: ProjectReq = req.read().await?;
     // Clients send back the id of the project's own retention policy.
-    let own = ask.project()?.project().settings.id.to_string();
+    let own = req.project()?.project().settings.id.to_string();
     if let Some(metadata) = &mut asked.metadata {
         metadata.retention_id.take_if(|id| *id == own);
     }
     let mut change = wanted(&asked)?;
-    stand_for(ask, &asked, Some(ask.project()?.project()), &mut change)?;
-    ask.call.services().projects.change_project(ask.project()?, change, &ask.call.id).await?;
-    let name = ask.project()?.name().as_str();
+    stand_for(req, &asked, Some(req.project()?.project()), &mut change)?;
+    req.call.services().projects.change_project(req.project()?, change, &req.call.id).await?;
+    let name = req.project()?.name().as_str();
     let ignored = [
         (
             asked.project_name.is_some_and(|it| !it.is_empty() && it != name),
@@ -387,62 +387,62 @@ pub(crate) async fn update(ask: &mut ApiRequest<'_>) -> Result<Response, Error> 
         ),
         (asked.storage_limit.is_some_and(|bytes| bytes != 0), "storage_limit is ignored: change a quota under /quotas"),
     ];
-    Ok(ApiRequest::ignoring(changed(ask)?, &ignored))
+    Ok(ApiRequest::ignoring(changed(req)?, &ignored))
 }
 
 /// The response to a change of a project's settings.
-pub(super) fn changed(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    Ok(ApiRequest::warning(ApiRequest::done(), ask.call.services().gates.switch_warning(ask.project()?.name())))
+pub(super) fn changed(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    Ok(ApiRequest::warning(ApiRequest::done(), req.call.services().gates.switch_warning(req.project()?.name())))
 }
 
-pub(crate) async fn delete(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ask.call.services().projects.delete_project(ask.project()?, &ask.call.id).await?;
+pub(crate) async fn delete(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    req.call.services().projects.delete_project(req.project()?, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
 /// The project name in the path, for routes whose project need not exist.
-fn named(ask: &ApiRequest<'_>) -> Result<ProjectName, Error> {
-    let name = ask.matched.param("project_name").unwrap_or_default();
+fn named(req: &ApiRequest<'_>) -> Result<ProjectName, Error> {
+    let name = req.matched.param("project_name").unwrap_or_default();
     name.parse().map_err(|_| error::not_found("project"))
 }
 
-pub(crate) async fn delete_full(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ask.call.services().projects.delete_full_project(ask.administrator()?, &named(ask)?, &ask.call.id).await?;
+pub(crate) async fn delete_full(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    req.call.services().projects.delete_full_project(req.administrator()?, &named(req)?, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
-pub(crate) async fn merge(ask: &ApiRequest<'_>, merges: bool) -> Result<Response, Error> {
-    ask.call.services().admin.merge_project(ask.administrator()?, &named(ask)?, merges, &ask.call.id).await?;
+pub(crate) async fn merge(req: &ApiRequest<'_>, merges: bool) -> Result<Response, Error> {
+    req.call.services().admin.merge_project(req.administrator()?, &named(req)?, merges, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
-pub(crate) async fn undelete(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (permit, name) = (ask.administrator()?, named(ask)?);
-    let id = ask.call.query()?.one("id")?.map(str::to_owned);
+pub(crate) async fn undelete(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (permit, name) = (req.administrator()?, named(req)?);
+    let id = req.call.query()?.one("id")?.map(str::to_owned);
     ApiRequest::json(
-        &Box::pin(ask.call.services().lifecycle.undelete_project(permit, (&name, id.as_deref()), &ask.call.id)).await?,
+        &Box::pin(req.call.services().lifecycle.undelete_project(permit, (&name, id.as_deref()), &req.call.id)).await?,
     )
 }
 
-pub(crate) async fn discard(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (permit, name) = (ask.administrator()?, named(ask)?);
-    let id = ask.call.query()?.one("id")?.map(str::to_owned).ok_or_else(|| error::bad_request("id is missing"))?;
-    Box::pin(ask.call.services().lifecycle.discard_project(permit, (&name, &id), &ask.call.id)).await?;
+pub(crate) async fn discard(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (permit, name) = (req.administrator()?, named(req)?);
+    let id = req.call.query()?.one("id")?.map(str::to_owned).ok_or_else(|| error::bad_request("id is missing"))?;
+    Box::pin(req.call.services().lifecycle.discard_project(permit, (&name, &id), &req.call.id)).await?;
     Ok(ApiRequest::done())
 }
 
-pub(crate) async fn deletable(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let deletable = ask.call.services().artifacts.project_totals(ask.project()?).await?.repositories == 0;
+pub(crate) async fn deletable(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let deletable = req.call.services().artifacts.project_totals(req.project()?).await?.repositories == 0;
     let message = if deletable { "" } else { "the project contains repositories, can not be deleted" };
     ApiRequest::json(&ProjectDeletable { deletable, message: message.into() })
 }
 
-pub(crate) async fn summary(ask: &ApiRequest<'_>) -> Result<Response, Error> {
+pub(crate) async fn summary(req: &ApiRequest<'_>) -> Result<Response, Error> {
     const MEMBERS: Permission = Permission::new(Resource::Member, Verb::List);
     const QUOTA: Permission = Permission::new(Resource::Quota, Verb::Read);
-    let (permit, services) = (ask.project()?, ask.call.services());
-    let may = |permission| ask.call.gate().may(ask.principal(), permission, AccessTarget::Project(permit.name()));
-    let about = services.admin.about_project(&ask.sight(), permit.project()).await?;
+    let (permit, services) = (req.project()?, req.call.services());
+    let may = |permission| req.call.authorizer().may(req.principal(), permission, AccessTarget::Project(permit.name()));
+    let about = services.admin.about_project(&req.visibility(), permit.project()).await?;
     let mut summary = ProjectSummary { repo_count: number(about.repositories), ..ProjectSummary::default() };
     if may(MEMBERS) {
         let counts = services.projects.count_members(permit);

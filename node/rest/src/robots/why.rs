@@ -10,9 +10,9 @@ use crate::error::Error;
 use crate::request::ApiRequest;
 use crate::{error, request};
 
-pub(crate) async fn answer(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let who = ask.logged_in()?;
-    let query = ask.call.query()?;
+pub(crate) async fn answer(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let who = req.logged_in()?;
+    let query = req.call.query()?;
     let needed = |name: &'static str| {
         let text = query.one(name)?.filter(|text| !text.is_empty());
         text.ok_or_else(|| error::bad_request(format!("{name} in query is needed")))
@@ -22,13 +22,13 @@ pub(crate) async fn answer(ask: &ApiRequest<'_>) -> Result<Response, Error> {
     let place = Place::read(image)?;
     let name = query.one("principal")?.filter(|name| !name.is_empty());
     let name = name.unwrap_or_else(|| who.name());
-    let found = ask.call.services().projects.explain_right(who, name, permission, place.on());
-    let mut found = found.map_err(|denied| request::refused(ask.call, denied))?;
+    let found = req.call.services().projects.explain_right(who, name, permission, place.on());
+    let mut found = found.map_err(|denied| request::refused(req.call, denied))?;
     if let (Place::Repository(repository), Some(reference)) = (&place, reference_of(image))
         && permission == permission_of(RepositoryAction::Pull)
-        && let Some(permit) = ask.call.may::<PullRight>(repository)
+        && let Some(permit) = req.call.may::<PullRight>(repository)
     {
-        Box::pin(ask.call.services().gates.explain_gates(&permit, &reference, &mut found)).await?;
+        Box::pin(req.call.services().gates.explain_gates(&permit, &reference, &mut found)).await?;
     }
     let steps = found.steps.into_iter().map(|step| WhyStep { rule: step.rule.to_owned(), outcome: step.outcome });
     ApiRequest::json(&Why {

@@ -1,6 +1,6 @@
 //! Finding and deleting images in proxy caches. The upstream is a node like this one.
 
-use base::telemetry::{ProxyNumbers, UpstreamNumbers};
+use base::telemetry::{ProxyMetrics, UpstreamMetrics};
 use serde_json::{Value, json};
 
 use super::Edge;
@@ -208,7 +208,7 @@ async fn a_layer_that_nobody_named_here_is_there_whoever_asks_how() {
 async fn numbers_name_upstreams_to_those_who_may_list_them() {
     let (_far, edge, _) = hub().await;
     let numbers =
-        || ProxyNumbers { upstreams: vec![("there".into(), UpstreamNumbers::default())], ..Default::default() };
+        || ProxyMetrics { upstreams: vec![("there".into(), UpstreamMetrics::default())], ..Default::default() };
     edge.app.metrics().watch_proxy(numbers);
     let text = |answer: super::Answer| String::from_utf8(answer.body).unwrap();
     let anybody = text(edge.send("GET", "/metrics", "", b"").await);

@@ -205,7 +205,7 @@ async fn a_pull_counts_when_the_manifest_was_given() {
     let at = "/api/v2.0/projects/a/repositories/b";
     let artifact = || async { edge.admin("GET", &format!("{at}/artifacts/{digest}"), "", b"").await.json() };
     assert_eq!(artifact().await["pull_time"], "0001-01-01T00:00:00.000Z", "never");
-    edge.services.placement.note_pulls().await.unwrap();
+    edge.services.placement.record_pulls().await.unwrap();
     assert_eq!(edge.admin("GET", at, "", b"").await.json()["pull_count"], 2);
     let artifact = artifact().await;
     for time in [&artifact["pull_time"], &artifact["tags"][0]["pull_time"]] {

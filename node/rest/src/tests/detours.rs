@@ -90,7 +90,7 @@ async fn who_fills_a_group_could_have_given_its_roles() {
     edge.appoint("beta", json!({ "group_name": "crew" }), 1).await;
     let held = over_system(&["user:create", "user-group:update"]);
     let (_, _, clerk) = made(&edge, robot("system", "clerk", -1, &[held])).await;
-    let mole = super::requests::person("mole");
+    let mole = super::requests::user("mole");
     assert_eq!(edge.ask(&clerk, "POST", "/users", mole).await.status, 201);
     let join = json!({ "usernames": ["mole"] });
     assert_eq!(edge.ask(&clerk, "PUT", &crew, join.clone()).await.status, 403);
@@ -191,7 +191,7 @@ async fn a_person_has_so_many_projects_and_robots_outlive_who_made_them() {
     let (shown, owner) = (basic_of("ann", PILOT), u32::try_from(ann).unwrap());
     let at = edge.app.parts.clock.now();
     let act = AuditContext { actor: "test".into(), at, request: "r".into(), via: Default::default() };
-    let directory = &edge.services.model;
+    let model = &edge.services.model;
     for hundred in 0..10_u8 {
         let make = |draft: &mut model::ModelTransaction<'_>| {
             (0..100_u8).try_for_each(|one| {
@@ -211,7 +211,7 @@ async fn a_person_has_so_many_projects_and_robots_outlive_who_made_them() {
                     .map(drop)
             })
         };
-        directory.change(&act, make).await.unwrap();
+        model.change(&act, make).await.unwrap();
     }
     let one_more = json!({ "project_name": "one-more" });
     assert_eq!(edge.ask(&shown, "POST", "/projects", one_more.clone()).await.status, 403);
@@ -248,7 +248,7 @@ async fn clients_of_harbor_are_understood() {
 async fn nobody_brings_back_an_account_that_may_do_more() {
     let edge = Edge::start().await;
     edge.open_project("shop").await;
-    let boss = number(&edge.order("POST", "/users", super::requests::person("boss")).await);
+    let boss = number(&edge.order("POST", "/users", super::requests::user("boss")).await);
     assert_eq!(
         edge.order("PUT", &format!("/users/{boss}/sysadmin"), json!({ "sysadmin_flag": true })).await.status,
         200

@@ -29,19 +29,19 @@ fn each(list: &Value, field: &str) -> String {
 
 impl Edge {
     /// Writes a verdict into the records of `project`.
-    async fn judge_in(&self, project: &str, repository: &str, image: &Digest, findings: Vec<Finding>) {
-        let (directory, name) = (&self.services.model, repository.parse::<RepositoryName>().unwrap());
-        let scope = directory.store().meta().scope(&project.parse().unwrap()).await.unwrap().unwrap();
+    async fn evaluate_in(&self, project: &str, repository: &str, image: &Digest, findings: Vec<Finding>) {
+        let (model, name) = (&self.services.model, repository.parse::<RepositoryName>().unwrap());
+        let scope = model.store().meta().scope(&project.parse().unwrap()).await.unwrap().unwrap();
         let at = self.services.clock.now();
         let verdict = ScanVerdict { scanner: "Trivy".into(), database: at, scanned: at, ..ScanVerdict::default() };
         let value = RecordValue::Verdict(verdict.with_findings(findings, None));
         let act = AuditContext { actor: "test".into(), at, request: "r".into(), via: Default::default() };
-        assert!(directory.observe(verdict_topic(scope, &name, image), Some(&value), act).await.unwrap());
+        assert!(model.observe(verdict_topic(scope, &name, image), Some(&value), act).await.unwrap());
     }
 
-    async fn judged(&self, repository: &str, tag: Option<&str>, seed: &str, findings: Vec<Finding>) -> Digest {
+    async fn evaluated(&self, repository: &str, tag: Option<&str>, seed: &str, findings: Vec<Finding>) -> Digest {
         let image = self.push_image(repository, tag, seed).await;
-        self.judge_in(repository.split('/').next().unwrap(), repository, &image, findings).await;
+        self.evaluate_in(repository.split('/').next().unwrap(), repository, &image, findings).await;
         image
     }
 
@@ -81,18 +81,18 @@ async fn an_index_merges_its_images_and_never_scanned_is_not_clean() {
     };
     assert_eq!(overview("arm").await, Value::Null);
     assert_eq!(edge.shown_to_admin(&(at("arm") + "/additions/vulnerabilities")).await, json!({}));
-    edge.judge_in("open", "open/a", &amd, Vec::new()).await;
+    edge.evaluate_in("open", "open/a", &amd, Vec::new()).await;
     let half = overview("both").await;
     let expected = json!(["Not Scanned", "Unknown", 50, ["there is no verdict for 1 of its 2 platforms"]]);
     assert_eq!(json!(["scan_status", "severity", "complete_percent", "not_judged"].map(|it| &half[it])), expected);
     let report = edge.shown_to_admin(&(at("both") + "/additions/vulnerabilities")).await;
     assert_eq!(report[REPORT_TYPES[0]]["severity"], "Unknown");
-    edge.judge_in("open", "open/a", &amd, of_amd).await;
+    edge.evaluate_in("open", "open/a", &amd, of_amd).await;
 
-    edge.judge_in("open", "open/a", &arm, Vec::new()).await;
+    edge.evaluate_in("open", "open/a", &arm, Vec::new()).await;
     let clean = overview("arm").await;
     assert_eq!((&clean["severity"], &clean["summary"]["total"]), (&json!("None"), &json!(0)));
-    edge.judge_in("open", "open/a", &arm, vec![shared()]).await;
+    edge.evaluate_in("open", "open/a", &arm, vec![shared()]).await;
     let both = overview("both").await;
     assert_eq!(both["summary"], json!({ "total": 2, "fixable": 1, "summary": { "Critical": 1, "Low": 1 } }));
     assert_eq!((&both["scan_status"], &both["severity"]), (&json!("Success"), &json!("Critical")));
@@ -119,9 +119,9 @@ async fn findings_are_filtered_sorted_and_paged() {
     let edge = Edge::start().await;
     let high = finding("CVE-3", "libssl", Severity::High, 75, "");
     let child =
-        edge.judged("open/a", None, "a", vec![finding("CVE-2", "zlib", Severity::Low, 31, "2"), shared()]).await;
+        edge.evaluated("open/a", None, "a", vec![finding("CVE-2", "zlib", Severity::Low, 31, "2"), shared()]).await;
     let index = edge.index_of("open/a", "v1", &[child]).await;
-    edge.judged("shop/b", Some("v2"), "b", vec![high, finding("CVE-4", "zlib", Severity::Critical, 91, "")]).await;
+    edge.evaluated("shop/b", Some("v2"), "b", vec![high, finding("CVE-4", "zlib", Severity::Critical, 91, "")]).await;
     let shop = edge.shown_to_admin("/projects/shop").await["project_id"].take();
     for (query, expected) in [
         ("", "CVE-1 CVE-4 CVE-3 CVE-2"),
@@ -156,11 +156,11 @@ async fn findings_are_filtered_sorted_and_paged() {
 #[tokio::test]
 async fn the_search_follows_verdicts_images_and_projects() {
     let edge = Edge::start().await;
-    let image = edge.judged("shop/a", Some("1"), "a", vec![shared()]).await;
+    let image = edge.evaluated("shop/a", Some("1"), "a", vec![shared()]).await;
     assert_eq!(edge.ids_found("").await, "CVE-1");
-    edge.judge_in("shop", "shop/a", &image, vec![finding("CVE-2", "zlib", Severity::Low, 0, "")]).await;
+    edge.evaluate_in("shop", "shop/a", &image, vec![finding("CVE-2", "zlib", Severity::Low, 0, "")]).await;
     // A record of one project does not affect another's images.
-    edge.judge_in("open", "shop/a", &image, vec![shared()]).await;
+    edge.evaluate_in("open", "shop/a", &image, vec![shared()]).await;
     assert_eq!(edge.ids_found("").await, "CVE-2");
     for (method, path, expected) in [
         ("DELETE", "/mesh/projects/shop", ""),
@@ -180,8 +180,8 @@ async fn the_search_follows_verdicts_images_and_projects() {
 #[tokio::test]
 async fn a_member_finds_only_what_is_in_their_repositories() {
     let edge = Edge::start().await;
-    edge.judged("shop/web", Some("1"), "web", vec![shared()]).await;
-    edge.judged("shop/pay", Some("1"), "pay", vec![finding("CVE-9", "secret-lib", Severity::High, 0, "")]).await;
+    edge.evaluated("shop/web", Some("1"), "web", vec![shared()]).await;
+    edge.evaluated("shop/pay", Some("1"), "pay", vec![finding("CVE-9", "secret-lib", Severity::High, 0, "")]).await;
     edge.enrol("pilot").await;
     let pilot = basic_of("pilot", PILOT);
     let ask = async |path: &str| edge.ask(&pilot, "GET", path, Value::Null).await;
@@ -201,9 +201,10 @@ async fn a_member_finds_only_what_is_in_their_repositories() {
 #[tokio::test]
 async fn an_export_is_its_owners_alone_and_says_what_it_omits() {
     let edge = Edge::start().await;
-    edge.judged("shop/web", Some("v1"), "web", vec![shared(), finding("CVE-2", "=cmd()", Severity::Low, 0, "")]).await;
+    edge.evaluated("shop/web", Some("v1"), "web", vec![shared(), finding("CVE-2", "=cmd()", Severity::Low, 0, "")])
+        .await;
     let many = (0..3000).map(|n| finding(&format!("CVE-2026-{n}"), "linux-libc-dev", Severity::Low, 0, ""));
-    edge.judged("shop/big", Some("old"), "big", many.collect()).await;
+    edge.evaluated("shop/big", Some("old"), "big", many.collect()).await;
     edge.enrol("pilot").await;
     let (pilot, shop) = (basic_of("pilot", PILOT), edge.shown_to_admin("/projects/shop").await["project_id"].take());
     assert_eq!(edge.ask(&pilot, "POST", "/export/cve", json!({ "projects": [shop] })).await.status, 404);
@@ -241,7 +242,7 @@ async fn a_hundred_thousand_findings_are_searched() {
             let (id, package) = (format!("CVE-2026-{n}"), format!("package-{}", n % 900));
             finding(&id, &package, Severity::ALL[n % 6], (n % 100) as u8, ["", "2.0"][n % 2])
         };
-        edge.judged(&format!("open/r{}", image % 50), None, &image.to_string(), (0..400).map(one).collect()).await;
+        edge.evaluated(&format!("open/r{}", image % 50), None, &image.to_string(), (0..400).map(one).collect()).await;
     }
     let time = async |path: &str| {
         let began = edge.app.clock().monotonic();

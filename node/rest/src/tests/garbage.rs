@@ -87,7 +87,7 @@ async fn what_makes_no_sense_is_refused() {
 #[tokio::test]
 async fn what_was_collected_comes_back_while_it_is_in_the_trash() {
     let edge = Edge::start().await;
-    edge._yard.disk.set_space(Some(Space { total: 1 << 40, available: 1 << 39 }));
+    edge._test_disk.disk.set_space(Some(Space { total: 1 << 40, available: 1 << 39 }));
     let pushed = edge.push_about(Some("1"), "what it is made of", None).await;
     let (image, layer) = (format!("/v2/shop/app/manifests/{pushed}"), Digest::sha256(b"what it is made of"));
     let named = json!({ "repository": "shop/app", "digest": pushed }).to_string();
@@ -96,7 +96,7 @@ async fn what_was_collected_comes_back_while_it_is_in_the_trash() {
         ("/api/v2.0/mesh/projects/shop", "/api/v2.0/mesh/projects/shop/undelete", ""),
     ] {
         assert!(edge.admin("DELETE", delete, "", b"").await.status < 300, "{delete}");
-        edge._yard.clock.step(Duration::from_secs(2 * 3600));
+        edge._test_disk.clock.step(Duration::from_secs(2 * 3600));
         assert_eq!(edge.gc("").await.json()["freed"], 2, "{delete}");
         let back = edge.admin("POST", undelete, "Content-Type: application/json\r\n", body.as_bytes()).await;
         assert_eq!(back.status, 200, "{back:?}");

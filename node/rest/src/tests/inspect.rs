@@ -1,6 +1,6 @@
 //! Image inspection, and the usage of upstreams and projects.
 
-use base::telemetry::{TrafficLabels, TrafficNumbers};
+use base::telemetry::{TrafficLabels, TrafficMetrics};
 use protocol::Digest;
 use serde_json::{Value, json};
 
@@ -119,7 +119,7 @@ async fn a_visitor_sees_the_contents_of_a_public_image_and_that_is_no_pull() {
     let contents = edge.seen_by("", &format!("{APP}/artifacts/all/contents")).await;
     assert_eq!((&contents["config"], &contents["layers"]), (&Value::Null, &json!([])));
 
-    edge.services.placement.note_pulls().await.unwrap();
+    edge.services.placement.record_pulls().await.unwrap();
     assert_eq!(edge.looked_at("/projects/open/repositories/app").await["pull_count"], 0);
     assert_eq!(edge.refusal_for("", &format!("{APP}/artifacts/v2/contents")).await, 404);
 }
@@ -159,7 +159,7 @@ async fn a_document_is_a_json_layer_of_the_manifest_and_no_browser_runs_it() {
 async fn contents_and_documents_wait_for_a_caller_whose_memory_is_used_up() {
     let edge = Edge::start().await;
     edge.push_layers("open/app", "v1", &[b"[1]"]).await;
-    let visitor = edge.services.projects.party_of(auth::PrincipalKind::Anonymous, Some(edge.address.ip()));
+    let visitor = edge.services.projects.tenant_of(auth::PrincipalKind::Anonymous, Some(edge.address.ip()));
     for part in ["contents".to_owned(), format!("documents/{}", Digest::sha256(b"[1]"))] {
         let (path, unread) = (format!("{APP}/artifacts/v1/{part}"), edge.app.unread.take(visitor, 64 << 20));
         assert_eq!(edge.refusal_for("", &path).await, 429);
@@ -301,7 +301,7 @@ async fn only_administrators_see_traffic_by_source() {
 
     // `Edge` has metrics of its own, which watch nothing.
     let counts = vec![(TrafficLabels::new("there", "received", "upstream", "pull"), bytes)];
-    edge.app.metrics().watch_traffic(move || TrafficNumbers { counts: counts.clone(), ..TrafficNumbers::default() });
+    edge.app.metrics().watch_traffic(move || TrafficMetrics { counts: counts.clone(), ..TrafficMetrics::default() });
     let series = r#"portolan_transfer_bytes_total{peer="there",direction="received",link="upstream",class="pull"}"#;
     let metrics = String::from_utf8(edge.admin("GET", "/metrics", "", b"").await.body).unwrap();
     assert!(metrics.contains(&format!("{series} {bytes}\n")), "{metrics}");

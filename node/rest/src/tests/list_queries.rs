@@ -93,8 +93,8 @@ impl Edge {
             let survey = survey(&self.app, client, go);
             self.scope.spawn("survey", async move { drop(survey.await) });
         }
-        let places = *self.app.surveys.bounds();
-        until("all that may run do", || self.app.surveys.load().0 >= places.places_each).await;
+        let places = *self.app.list_queries.bounds();
+        until("all that may run do", || self.app.list_queries.load().0 >= places.slots_each).await;
     }
 }
 
@@ -103,9 +103,9 @@ async fn nothing_but_surveys_waits_for_surveys() {
     let edge = Edge::start().await;
     let blob = edge.push_blob("open/a", b"{}").await;
     edge.push_image("open/a", Some("1"), "one").await;
-    let (places, go) = (edge.app.surveys.bounds().places, Arc::new(Go::default()));
+    let (places, go) = (edge.app.list_queries.bounds().slots, Arc::new(Go::default()));
     edge.occupy((0..places).map(|n| u8::try_from(n).unwrap()), &go).await;
-    until("all places are taken", || edge.app.surveys.load() == (places, 0)).await;
+    until("all places are taken", || edge.app.list_queries.load() == (places, 0)).await;
 
     let blob = format!("/v2/open/a/blobs/{blob}");
     for at in ["/livez", "/readyz", "/v2/open/a/manifests/1", &blob, "/v2/open/a/tags/list", "/api/v2.0/health"] {
@@ -114,23 +114,23 @@ async fn nothing_but_surveys_waits_for_surveys() {
     }
     let list = edge.anonymous("/api/v2.0/projects/open/repositories");
     let let_go = async {
-        until("the list waits", || edge.app.surveys.load() == (places, 1)).await;
+        until("the list waits", || edge.app.list_queries.load() == (places, 1)).await;
         go.let_end(places);
     };
     let (list, ()) = tokio::join!(list, let_go);
     assert_eq!((list.status, list.json()[0]["name"].as_str()), (200, Some("open/a")));
-    until("all places are free", || edge.app.surveys.load() == (0, 0)).await;
+    until("all places are free", || edge.app.list_queries.load() == (0, 0)).await;
 }
 
 #[tokio::test]
 async fn one_party_leaves_places_to_others() {
     let edge = Edge::start().await;
-    let (places, go) = (*edge.app.surveys.bounds(), Arc::new(Go::default()));
-    edge.occupy(std::iter::repeat_n(1, places.places * 2), &go).await;
-    let waiting = places.places * 2 - places.places_each;
-    until("the others of it wait", || edge.app.surveys.load() == (places.places_each, waiting)).await;
+    let (places, go) = (*edge.app.list_queries.bounds(), Arc::new(Go::default()));
+    edge.occupy(std::iter::repeat_n(1, places.slots * 2), &go).await;
+    let waiting = places.slots * 2 - places.slots_each;
+    until("the others of it wait", || edge.app.list_queries.load() == (places.slots_each, waiting)).await;
     assert_eq!(edge.anonymous("/api/v2.0/projects").await.status, 200);
-    go.let_end(places.places * 2);
+    go.let_end(places.slots * 2);
 }
 
 #[tokio::test]
@@ -138,17 +138,17 @@ async fn every_survey_of_the_table_and_no_other_read_is_refused_when_too_many_wa
     let edge = Edge::start().await;
     let subject = edge.push_image("open/a", Some("1"), "one").await;
     edge.push_accessories(&subject, 1).await;
-    let places = *edge.app.surveys.bounds();
+    let places = *edge.app.list_queries.bounds();
     let (mut taken, mut held) = (Vec::new(), Vec::new());
     for n in 0.. {
-        let mut taking = Box::pin(edge.app.surveys.take(Tenant::User(1000 + n)));
+        let mut taking = Box::pin(edge.app.list_queries.take(Tenant::User(1000 + n)));
         match taking.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             std::task::Poll::Ready(Ok(place)) => taken.push(place),
             std::task::Poll::Ready(Err(WorkQueueFull)) => break,
             std::task::Poll::Pending => held.push(taking),
         }
     }
-    assert_eq!((taken.len(), held.len()), (places.places, places.waiting));
+    assert_eq!((taken.len(), held.len()), (places.slots, places.waiting));
 
     let mut asked: Vec<(String, bool)> = Vec::new();
     for route in table::all().iter().filter(|route| route.method == "GET") {
@@ -159,7 +159,7 @@ async fn every_survey_of_the_table_and_no_other_read_is_refused_when_too_many_wa
             word => word,
         });
         // These are surveys in part, and wait for other sites or tasks outside that.
-        let surveys = route.surveys
+        let surveys = route.list_queries
             || matches!(
                 route.operation,
                 "getHolders" | "listRegistryEvents" | "getContents" | "listChanges" | "listMissing"
@@ -218,8 +218,8 @@ async fn an_artifact_is_listed_with_all_its_tags() {
 fn no_machine_is_too_small_for_two_parties() {
     for cores in [0, 1, 2, 3, 4, 64] {
         let bounds = *list_queries::places(cores).bounds();
-        assert!(bounds.places_each >= 1 && bounds.places_each < bounds.places, "{cores}: {bounds:?}");
-        assert!(cores < 3 || bounds.places < cores);
+        assert!(bounds.slots_each >= 1 && bounds.slots_each < bounds.slots, "{cores}: {bounds:?}");
+        assert!(cores < 3 || bounds.slots < cores);
     }
 }
 
@@ -227,7 +227,7 @@ fn no_machine_is_too_small_for_two_parties() {
 async fn questions_that_read_a_whole_image_wait_among_the_surveys() {
     let edge = Edge::start().await;
     edge.push_image("open/a", Some("1"), "one").await;
-    let places = edge.app.surveys.bounds().places;
+    let places = edge.app.list_queries.bounds().slots;
     for path in [
         "/mesh/projects/open/why-pull?image=open/a:1",
         "/mesh/why?action=pull&image=open/a:1",
@@ -236,14 +236,14 @@ async fn questions_that_read_a_whole_image_wait_among_the_surveys() {
     ] {
         let go = Arc::new(Go::default());
         edge.occupy((0..places).map(|n| u8::try_from(n).unwrap()), &go).await;
-        until("all places are taken", || edge.app.surveys.load() == (places, 0)).await;
+        until("all places are taken", || edge.app.list_queries.load() == (places, 0)).await;
         let let_go = async {
-            until("the question waits", || edge.app.surveys.load() == (places, 1)).await;
+            until("the question waits", || edge.app.list_queries.load() == (places, 1)).await;
             go.let_end(places);
         };
         let (answer, ()) = tokio::join!(edge.order("GET", path, serde_json::Value::Null), let_go);
         assert_eq!(answer.status, 200, "{path}");
-        until("all places are free", || edge.app.surveys.load() == (0, 0)).await;
+        until("all places are free", || edge.app.list_queries.load() == (0, 0)).await;
     }
 }
 
@@ -251,7 +251,7 @@ async fn questions_that_read_a_whole_image_wait_among_the_surveys() {
 async fn a_late_list_shows_nothing_of_a_project_made_anew() {
     let edge = Edge::start().await;
     let (parts, nobody) = (&edge.app.parts, auth::Principal::anonymous());
-    let permit = parts.gate.permit::<auth::policy::PullRight>(&nobody, &"open/a".parse().unwrap()).unwrap();
+    let permit = parts.authorizer.permit::<auth::policy::PullRight>(&nobody, &"open/a".parse().unwrap()).unwrap();
     let subject = protocol::Digest::sha256(b"image");
     assert!(parts.registry.referrers(&permit, &subject, None, None, None).await.is_ok());
     assert_eq!(edge.order("DELETE", "/projects/open", json!(null)).await.status, 200);
@@ -263,7 +263,7 @@ async fn a_late_list_shows_nothing_of_a_project_made_anew() {
     let public = json!({ "metadata": { "public": "true" } });
     assert_eq!(edge.order("PUT", "/projects/open", public).await.status, 200);
     let name = permit.repository();
-    let fresh = parts.gate.permit::<auth::policy::PullRight>(&nobody, name).unwrap();
+    let fresh = parts.authorizer.permit::<auth::policy::PullRight>(&nobody, name).unwrap();
     let listed = parts.registry.referrers(&fresh, &subject, None, None, None).await.unwrap();
     let manifest = protocol::Reference::Digest(listed.listing.items[0].digest);
     for (permit, expected) in [(&fresh, true), (&permit, false)] {

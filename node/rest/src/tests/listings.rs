@@ -63,17 +63,17 @@ impl Edge {
         let verifier = self.app.parts.authenticator.new_verifier(&ClientSecret::new(SECRET), None).await.unwrap();
         let act = AuditContext { actor: "test".into(), at: Timestamp(5), request: "r".into(), via: Default::default() };
         let profile = Profile { email: format!("{name}@example.org"), real_name: name.into(), comment: String::new() };
-        let directory = &self.services.model;
-        let made = directory.change(&act, |draft| draft.create_user(name, &profile, false, verifier.clone())).await;
+        let model = &self.services.model;
+        let made = model.change(&act, |draft| draft.create_user(name, &profile, false, verifier.clone())).await;
         let id = made.unwrap();
         for (project, pattern) in parts {
             let key = MemberKey { entity: Entity::User(id), repositories: pattern.map(str::to_owned) };
             let project = project.parse().unwrap();
-            directory.change(&act, |draft| draft.add_member(&project, &key, GUEST)).await.unwrap();
+            model.change(&act, |draft| draft.add_member(&project, &key, GUEST)).await.unwrap();
         }
     }
 
-    async fn as_person(&self, name: &str, method: &str, target: &str) -> Answer {
+    async fn as_user(&self, name: &str, method: &str, target: &str) -> Answer {
         use base64::Engine as _;
         let encoded = base64::engine::general_purpose::STANDARD.encode(format!("{name}:{SECRET}"));
         self.send(method, target, &format!("Authorization: Basic {encoded}\r\n"), b"").await
@@ -311,14 +311,14 @@ async fn a_copy_is_whole_can_be_repeated_and_needs_the_right_to_read_its_source(
     let maintainer = MemberKey { entity: Entity::User(2), repositories: Some("**".into()) };
     let act = AuditContext { actor: "test".into(), at: Timestamp(6), request: "r".into(), via: Default::default() };
     let open = "open".parse().unwrap();
-    let directory = &edge.services.model;
-    let id = directory.read_in_test(|book| book.user("eve").unwrap().is.id);
+    let model = &edge.services.model;
+    let id = model.read_in_test(|snapshot| snapshot.user("eve").unwrap().is.id);
     let maintainer = MemberKey { entity: Entity::User(id), ..maintainer };
-    directory.change(&act, |draft| draft.add_member(&open, &maintainer, 4)).await.unwrap();
-    let own = edge.as_person("eve", "POST", &format!("{target}?from=open/copied/till:both")).await;
+    model.change(&act, |draft| draft.add_member(&open, &maintainer, 4)).await.unwrap();
+    let own = edge.as_user("eve", "POST", &format!("{target}?from=open/copied/till:both")).await;
     assert_eq!(own.status, 201);
     for from in ["shop/till:both", "none/till:both"] {
-        assert_eq!(edge.as_person("eve", "POST", &format!("{target}?from={from}")).await.status, 404, "{from}");
+        assert_eq!(edge.as_user("eve", "POST", &format!("{target}?from={from}")).await.status, 404, "{from}");
     }
 }
 
@@ -333,29 +333,29 @@ async fn everyone_sees_what_is_theirs_and_no_more() {
     let all = format!("{API}/repositories?sort=name");
     let anonymous = edge.send("GET", &all, "", b"").await;
     assert_eq!((names(&anonymous), anonymous.header("x-total-count")), (vec!["open/app".into()], Some("1")));
-    let seen = edge.as_person("ann", "GET", &all).await;
+    let seen = edge.as_user("ann", "GET", &all).await;
     assert_eq!(
         (names(&seen), seen.header("x-total-count")),
         (vec!["open/app".into(), "shop/team/app".into()], Some("2"))
     );
-    assert_eq!(names(&edge.as_person("bob", "GET", &all).await), ["open/app", "tools/app"]);
-    let newest = edge.as_person("bob", "GET", &format!("{API}/repositories?page_size=1")).await;
+    assert_eq!(names(&edge.as_user("bob", "GET", &all).await), ["open/app", "tools/app"]);
+    let newest = edge.as_user("bob", "GET", &format!("{API}/repositories?page_size=1")).await;
     assert_eq!((names(&newest), newest.header("x-total-count")), (vec!["tools/app".into()], Some("2")));
 
     let of_shop = format!("{API}/projects/shop/repositories");
-    assert_eq!(names(&edge.as_person("ann", "GET", &of_shop).await), ["shop/team/app"]);
-    assert_eq!(edge.as_person("bob", "GET", &of_shop).await.status, 404);
+    assert_eq!(names(&edge.as_user("ann", "GET", &of_shop).await), ["shop/team/app"]);
+    assert_eq!(edge.as_user("bob", "GET", &of_shop).await.status, 404);
     assert_eq!(edge.send("GET", &of_shop, "", b"").await.status, 401);
     for (path, status) in [("team%252Fapp", 200), ("app", 403), ("team%252Fdeep%252Fapp", 403), ("none", 403)] {
         for below in ["", "/artifacts"] {
-            let answer = edge.as_person("ann", "GET", &format!("{of_shop}/{path}{below}")).await;
+            let answer = edge.as_user("ann", "GET", &format!("{of_shop}/{path}{below}")).await;
             assert_eq!(answer.status, status, "{path}{below}");
         }
     }
     let artifacts = format!("{API}/projects/shop/artifacts");
-    let seen = edge.as_person("ann", "GET", &artifacts).await.json();
+    let seen = edge.as_user("ann", "GET", &artifacts).await.json();
     assert_eq!((&seen[0]["repository_name"], seen.as_array().unwrap().len()), (&json!("shop/team/app"), 1));
-    assert_eq!(edge.as_person("bob", "GET", &artifacts).await.status, 404);
+    assert_eq!(edge.as_user("bob", "GET", &artifacts).await.status, 404);
     let of_open = format!("{API}/projects/open/artifacts");
     assert_eq!(edge.send("GET", &of_open, "", b"").await.status, 401, "for accounts alone");
 
@@ -367,7 +367,7 @@ async fn everyone_sees_what_is_theirs_and_no_more() {
         let ask = |word: &str| format!("{API}/search?q={word}");
         let search = async |word: &str| match who {
             None => edge.send("GET", &ask(word), "", b"").await.json(),
-            Some(who) => edge.as_person(who, "GET", &ask(word)).await.json(),
+            Some(who) => edge.as_user(who, "GET", &ask(word)).await.json(),
         };
         let listed = |found: &Value, key: &str| -> Vec<String> {
             found.as_array().unwrap().iter().map(|one| one[key].as_str().unwrap().to_owned()).collect()
@@ -386,14 +386,14 @@ async fn the_catalog_shows_what_one_may_pull_in_full_pages() {
     }
     edge.guest("ann", &[("mine", None), ("shop", Some("team/*"))]).await;
     let page = async |target: &str| {
-        let answer = edge.as_person("ann", "GET", target).await;
+        let answer = edge.as_user("ann", "GET", target).await;
         (answer.json()["repositories"].clone(), answer.header("link").is_some())
     };
     assert_eq!(page("/v2/_catalog").await, (json!(["mine/a", "mine/b", "shop/team/app"]), false));
     assert_eq!(page("/v2/_catalog?n=2").await, (json!(["mine/a", "mine/b"]), true));
     assert_eq!(page("/v2/_catalog?n=2&last=mine/b").await, (json!(["shop/team/app"]), false));
     edge.guest("eve", &[]).await;
-    let nothing = edge.as_person("eve", "GET", "/v2/_catalog").await;
+    let nothing = edge.as_user("eve", "GET", "/v2/_catalog").await;
     assert_eq!((nothing.status, &nothing.json()["repositories"]), (200, &json!([])));
     let everything = edge.admin("GET", "/v2/_catalog", "", b"").await.json();
     assert_eq!(everything["repositories"].as_array().unwrap().len(), 7);

@@ -87,7 +87,7 @@ const PASSWORD: &str = "Correct horse 1";
 
 /// A node's HTTP server on a loopback port.
 struct Edge {
-    directory: Arc<Model>,
+    model: Arc<Model>,
     address: std::net::SocketAddr,
     app: Arc<AppState>,
     api: Arc<RestApi>,
@@ -98,7 +98,7 @@ struct Edge {
     fetch: Transfers,
     site: Arc<site::Site>,
     dir: Scratch,
-    _yard: TestDisk,
+    _test_disk: TestDisk,
 }
 
 /// Its writer has a scope of its own, which outlives the requests.
@@ -152,8 +152,8 @@ impl Edge {
         let (dir, scope) = (Scratch::new(), TaskScope::new());
         let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
         let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
-        let yard = TestDisk::new();
-        let health = yard.health.clone();
+        let test_disk = TestDisk::new();
+        let health = test_disk.health.clone();
         let meta = Arc::new(open_meta(&dir, &health));
         let blobs: Arc<dyn BlobStore> = if has_files {
             let fs = Arc::new(RealDisk);
@@ -161,28 +161,28 @@ impl Edge {
         } else {
             Arc::new(MemoryBlobs::new(Arc::clone(&clock)))
         };
-        let store = yard.store(Arc::clone(&meta), blobs);
+        let store = test_disk.store(Arc::clone(&meta), blobs);
         public_project(store.meta()).await;
         let rules =
             AuthRules { token_ttl: Duration::from_secs(300), cache_ttl: Duration::from_secs(3600), password_checks: 2 };
-        let directory = Model::open(Arc::clone(&store), scope.clone()).await.unwrap();
+        let model = Model::open(Arc::clone(&store), scope.clone()).await.unwrap();
         let auth = OpenAuth {
             store: Arc::clone(&store),
-            directory: Arc::clone(&directory),
+            model: Arc::clone(&model),
             clock: Arc::clone(&time),
             entropy: Arc::clone(&entropy),
             tasks: scope.clone(),
             rules,
         };
         let (authenticator, _) = Authenticator::open(auth, Some(ClientSecret::new(PASSWORD))).await.unwrap();
-        let records = site::records::SiteRecords::open(Arc::clone(&store), Arc::clone(&directory), Arc::clone(&clock));
-        let papers = storage::identity::IdentityFiles {
+        let records = site::records::SiteRecords::open(Arc::clone(&store), Arc::clone(&model), Arc::clone(&clock));
+        let identity_files = storage::identity::IdentityFiles {
             fs: Arc::new(RealDisk),
             data: dir.root().into(),
             entropy: Arc::clone(&entropy),
         };
         let certificates = site::certificates::Certificates::open(
-            papers.clone(),
+            identity_files.clone(),
             Vec::new(),
             None,
             Arc::clone(&clock),
@@ -192,7 +192,7 @@ impl Edge {
         let mesh = site::Site::new(site::OpenSite {
             store: Arc::clone(&store),
             records: records.await.unwrap(),
-            papers,
+            identity_files,
             time: Arc::new(base::os::CorrectedClock::new(Arc::clone(&clock))),
             entropy: Arc::clone(&entropy),
             certificates: Arc::clone(&certificates),
@@ -200,14 +200,14 @@ impl Edge {
         });
         let fetch = Transfers::new(OpenTransfers {
             store: Arc::clone(&store),
-            directory: Arc::clone(&directory),
+            model: Arc::clone(&model),
             site: Arc::clone(&mesh),
             scope: scope.clone(),
             clock: Arc::clone(&clock),
         });
-        let mirror = ProxyCache::open(OpenProxyCache {
+        let cache = ProxyCache::open(OpenProxyCache {
             store: Arc::clone(&store),
-            directory: Arc::clone(&directory),
+            model: Arc::clone(&model),
             fetch: fetch.clone(),
             clock: Arc::clone(&clock),
             entropy: Arc::clone(&entropy),
@@ -223,18 +223,18 @@ impl Edge {
         let snapshots = Snapshots::new(meta, Arc::clone(&fs), dir.path("snapshots"), 3, scope.clone());
         let limits = DiskLimits { ballast: 0, refuse_uploads_at: 100, keep_free: 0 };
         (config.projects.create, config.storage.data) = (ProjectCreation::Push, dir.root().into());
-        let audit = AuditTrail::new(audit(&store, &dir, &scope), Arc::clone(&directory), Arc::clone(&time), &*entropy);
+        let audit = AuditTrail::new(audit(&store, &dir, &scope), Arc::clone(&model), Arc::clone(&time), &*entropy);
         let handles = Handles {
             config: Arc::new(config.clone()),
             disk: DiskSpace::open(fs, dir.root().into(), limits, Arc::clone(&clock)).unwrap(),
-            model: Arc::clone(&directory),
+            model: Arc::clone(&model),
             site: Arc::clone(&mesh),
             transfers: fetch.clone(),
-            cache: mirror,
+            cache: cache,
             jobs: Jobs::new(Arc::clone(&store), Arc::clone(&clock), scope.clone()),
             resources: Resources::new(
                 Arc::clone(&store),
-                Arc::clone(&directory),
+                Arc::clone(&model),
                 Arc::clone(&mesh),
                 Arc::clone(&audit),
                 Arc::clone(&time),
@@ -261,7 +261,7 @@ impl Edge {
         server.serve(&app, &scope).unwrap();
         app.readiness().ready();
         Self {
-            directory,
+            model,
             address,
             app,
             api,
@@ -272,7 +272,7 @@ impl Edge {
             fetch,
             site: mesh,
             dir,
-            _yard: yard,
+            _test_disk: test_disk,
         }
     }
 

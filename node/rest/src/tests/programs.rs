@@ -99,8 +99,8 @@ async fn a_robot_of_the_system_does_in_each_project_what_it_was_given_there() {
     for name in ["shop/app", "bank/app", "port/app"] {
         edge.push_blob(name, b"x").await;
     }
-    let gifts = [within("shop", &PULL), within("bank", &["repository:pull", "repository:push"])];
-    let (_, name, shows) = made(&edge, robot("system", "ferry", 30, &gifts)).await;
+    let permissions = [within("shop", &PULL), within("bank", &["repository:pull", "repository:push"])];
+    let (_, name, shows) = made(&edge, robot("system", "ferry", 30, &permissions)).await;
     assert_eq!(name, "robot$ferry");
     let upload = async |name: &str| edge.send("POST", &format!("/v2/{name}/blobs/uploads/"), &shows, b"").await.status;
     assert_eq!((edge.looks(&shows, "shop/app").await, upload("bank/app").await), (200, 202));
@@ -118,11 +118,11 @@ async fn a_robot_of_the_system_does_in_each_project_what_it_was_given_there() {
     for (bad, status) in [
         (robot("system", "x", 1, &[within("none", &PULL)]), 404),
         (robot("system", "x", 1, &[within("shop", &["repository:fly"])]), 400),
-        (robot("project", "x", 1, &gifts), 400),
+        (robot("project", "x", 1, &permissions), 400),
         (robot("system", "x", 1, &[]), 400),
-        (robot("galaxy", "x", 1, &gifts), 400),
-        (robot("system", "Ferry", 1, &gifts), 400),
-        (robot("system", "ferry", 1, &gifts), 409),
+        (robot("galaxy", "x", 1, &permissions), 400),
+        (robot("system", "Ferry", 1, &permissions), 400),
+        (robot("system", "ferry", 1, &permissions), 409),
     ] {
         assert_eq!(edge.order("POST", "/robots", bad.clone()).await.status, status, "{bad}");
     }
@@ -143,8 +143,8 @@ async fn nobody_gives_a_robot_what_they_do_not_have() {
         robot("project", "maker", -1, &[within("shop", &["robot:create", "robot:read", "repository:pull"])]),
     )
     .await;
-    let ask = async |who: &str, level: &str, name: &str, gifts: &[Value]| {
-        edge.ask(who, "POST", "/robots", robot(level, name, 1, gifts)).await.status
+    let ask = async |who: &str, level: &str, name: &str, permissions: &[Value]| {
+        edge.ask(who, "POST", "/robots", robot(level, name, 1, permissions)).await.status
     };
     assert_eq!(ask(&ann, "project", "hers", &[within("shop", &PULL)]).await, 201);
     assert_eq!(ask(&ann, "project", "x", &[within("bank", &PULL)]).await, 403, "a guest makes none");

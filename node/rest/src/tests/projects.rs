@@ -13,13 +13,13 @@ const THEIRS: &str = "Deck-Hand-4711";
 
 impl Edge {
     /// Creates an account without rights.
-    pub(super) async fn person(&self, name: &str) {
+    pub(super) async fn user(&self, name: &str) {
         let verifier = self.app.parts.authenticator.new_verifier(&ClientSecret::new(THEIRS), None).await.unwrap();
         let profile = Profile { email: format!("{name}@example.org"), ..Profile::default() };
         let at = self.app.parts.clock.now();
         let act = AuditContext { actor: "test".into(), at, request: "test".into(), via: ActorOrigin::default() };
-        let directory = &self.services.model;
-        directory.change(&act, |draft| draft.create_user(name, &profile, false, verifier.clone())).await.unwrap();
+        let model = &self.services.model;
+        model.change(&act, |draft| draft.create_user(name, &profile, false, verifier.clone())).await.unwrap();
     }
 
     /// Sends a request as the administrator (`admin`), anonymously (an empty name), or as a user.
@@ -69,7 +69,7 @@ fn names(answer: &Answer) -> Vec<String> {
 #[tokio::test]
 async fn a_list_of_projects_shows_each_account_what_it_may_see() {
     let edge = Edge::start().await;
-    edge.person("eve").await;
+    edge.user("eve").await;
     // "open", which anyone may see, is there.
     for name in ["hidden", "ours"] {
         edge.project(name, false).await;
@@ -170,7 +170,7 @@ async fn a_project_with_repositories_is_not_deleted() {
 #[tokio::test]
 async fn cve_2019_16097_nobody_is_given_more_by_fields_that_are_not_theirs_to_set() {
     let edge = Edge::start().await;
-    edge.person("eve").await;
+    edge.user("eve").await;
     let body = json!({ "project_name": "mine", "storage_limit": 1_u64 << 40, "owner_id": 1, "owner_name": "admin", "current_user_role_id": 1, "project_id": 1 });
     let made = located(&edge.by("eve", "POST", "/projects", &body).await);
     let one = edge.get_by("eve", "/projects/mine").await.json();
@@ -194,7 +194,7 @@ async fn cve_2019_16097_nobody_is_given_more_by_fields_that_are_not_theirs_to_se
 #[tokio::test]
 async fn cve_2024_22278_a_maintainer_changes_no_settings_whatever_the_route() {
     let edge = Edge::start().await;
-    edge.person("mia").await;
+    edge.user("mia").await;
     edge.project("shop", false).await;
     edge.member("shop", "mia", 4).await;
     for (method, target, body) in [
@@ -220,8 +220,8 @@ async fn cve_2024_22278_a_maintainer_changes_no_settings_whatever_the_route() {
 #[tokio::test]
 async fn cve_2022_31667_ids_of_another_projects_members_grants_and_labels_are_nobodys_here() {
     let edge = Edge::start().await;
-    edge.person("eve").await;
-    edge.person("ann").await;
+    edge.user("eve").await;
+    edge.user("ann").await;
     let (ours, theirs) = (edge.project("ours", false).await, edge.project("theirs", false).await);
     edge.member("ours", "eve", 1).await;
     let member = edge.member("theirs", "ann", 3).await;
@@ -267,7 +267,7 @@ async fn cve_2022_31667_ids_of_another_projects_members_grants_and_labels_are_no
 async fn a_role_is_given_by_who_administers_the_project_or_may_as_much() {
     let edge = Edge::start().await;
     for name in ["chief", "eve", "ann"] {
-        edge.person(name).await;
+        edge.user(name).await;
     }
     edge.project("shop", false).await;
     let chief = edge.member("shop", "chief", 1).await;
@@ -312,7 +312,7 @@ async fn a_role_is_given_by_who_administers_the_project_or_may_as_much() {
 #[tokio::test]
 async fn a_right_over_some_repositories_shows_no_other() {
     let edge = Edge::start().await;
-    edge.person("ann").await;
+    edge.user("ann").await;
     edge.project("shop", false).await;
     edge.push_blob("shop/team/app", b"x").await;
     let digest = edge.push_blob("shop/other", b"x").await;
@@ -382,7 +382,7 @@ async fn quotas_are_ordered_and_set_by_who_may() {
 #[tokio::test]
 async fn labels_stand_where_they_were_made() {
     let edge = Edge::start().await;
-    edge.person("eve").await;
+    edge.user("eve").await;
     let shop = edge.project("shop", false).await;
     edge.member("shop", "eve", 4).await;
     let global = edge.label(json!({ "name": "fragile", "color": "#FF0000", "scope": "g" })).await;
@@ -409,7 +409,7 @@ async fn labels_stand_where_they_were_made() {
 #[tokio::test]
 async fn which_names_are_taken_is_told_to_who_could_find_out_by_making_one() {
     let edge = Edge::start().await;
-    edge.person("eve").await;
+    edge.user("eve").await;
     edge.project("secret", false).await;
     let head = "/projects?project_name=secret";
     assert_eq!(edge.by("eve", "HEAD", head, &Value::Null).await.status, 200);
@@ -426,7 +426,7 @@ async fn which_names_are_taken_is_told_to_who_could_find_out_by_making_one() {
 #[tokio::test]
 async fn a_right_that_ends_while_a_body_is_on_its_way_is_over() {
     let edge = Edge::start().await;
-    edge.person("eve").await;
+    edge.user("eve").await;
     edge.project("ours", false).await;
     let membership = edge.member("ours", "eve", 1).await;
     let body = json!({ "metadata": { "public": "true" } }).to_string();

@@ -139,11 +139,11 @@ async fn say_everything(edge: &Edge) {
         edge.open_project(project).await;
     }
     edge.push_image(&format!("{SECRET}/zz-repository"), Some("zz-tag"), "x").await;
-    let person = json!({
+    let user = json!({
         "username": "zz-user-name", "email": "zz-user-email@example.org", "realname": "zz-user-realname",
         "comment": "zz-user-comment", "password": PILOT,
     });
-    let id = number(&edge.order("POST", "/users", person).await);
+    let id = number(&edge.order("POST", "/users", user).await);
     edge.say("PUT", &format!("/mesh/users/{id}/login_at"), json!({ "login_at": ["zz-user-site"] })).await;
     edge.appoint(SECRET, json!({ "username": "zz-user-name" }), 2).await;
     let group = json!({ "group_name": "zz-group-name", "group_type": 1, "ldap_group_dn": "cn=zz-group-dn" });
@@ -201,7 +201,8 @@ async fn site_for_shop(edge: &Edge) -> SiteRoster {
     let grant = Grant::of_invited(node, "shop".into(), BTreeMap::new(), &over, false, IdBlock::default(), at);
     let grant = grant.by_root(&root, Incarnation(1), at, Vec::new()).unwrap();
     let scopes = edge.store().meta().scopes().await.unwrap();
-    let roster = SiteRoster::new(node, Arc::new(MeshTrust::evaluate(root.key(), [&grant])), &scopes, Timestamp(2000));
+    let roster =
+        SiteRoster::new(node, Arc::new(MeshTrust::from_records(root.key(), [&grant])), &scopes, Timestamp(2000));
     let holds = |name: &str| roster.would_hold(&node, None, &name.parse().unwrap());
     assert!(holds("shop") && !holds(SECRET));
     roster

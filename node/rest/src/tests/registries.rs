@@ -97,7 +97,7 @@ impl Edge {
     /// The credentials that this node would use for a registry.
     async fn login_of(&self, name: &str) -> Option<String> {
         let services = &self.services;
-        let upstream = services.model.read_in_test(|book| book.upstreams().named(name).cloned()).unwrap();
+        let upstream = services.model.read_in_test(|snapshot| snapshot.upstreams().named(name).cloned()).unwrap();
         let login = services.cache.upstream_login(&upstream).await.unwrap();
         login.map(|login| format!("{}:{}", login.user, login.password.reveal()))
     }
@@ -106,7 +106,7 @@ impl Edge {
 #[tokio::test]
 async fn a_project_stands_for_registries_if_an_administrator_says_so() {
     let edge = Edge::start().await;
-    edge.person("eve").await;
+    edge.user("eve").await;
     let hub = edge.services(&hub()).await;
     edge.services(&json!({ "name": "spare", "type": "harbor", "url": "https://spare.example" })).await;
     let body = json!({ "project_name": "mirror", "registry_id": hub, "public": true,

@@ -33,7 +33,7 @@ impl Edge {
 
     /// Creates a user with the password [`PILOT`].
     pub(super) async fn enrol(&self, name: &str) -> u64 {
-        number(&self.order("POST", "/users", person(name)).await)
+        number(&self.order("POST", "/users", user(name)).await)
     }
 
     pub(super) async fn open_project(&self, name: &str) {
@@ -70,6 +70,6 @@ impl Edge {
     }
 }
 
-pub(super) fn person(name: &str) -> Value {
+pub(super) fn user(name: &str) -> Value {
     json!({ "username": name, "email": format!("{name}@shop.example"), "realname": name, "password": PILOT })
 }

@@ -83,7 +83,7 @@ async fn a_label_that_a_rule_of_a_project_selects_by_keeps_its_name() {
 #[tokio::test]
 async fn a_secret_that_could_never_log_in_or_would_replace_another_is_refused() {
     let edge = Edge::start().await;
-    let mut ann = super::requests::person("ann");
+    let mut ann = super::requests::user("ann");
     ann["password"] = "eyJ.Horse.Battery9".into();
     assert_eq!(edge.order("POST", "/users", ann).await.status, 400);
     let keys = format!("/mesh/users/{}/keys", edge.enrol("ann").await);

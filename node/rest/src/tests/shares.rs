@@ -14,14 +14,14 @@ const EVE: Tenant = Tenant::User(2);
 #[tokio::test]
 async fn a_change_waits_only_for_its_own_party_and_then_needs_its_right() {
     let edge = Edge::start().await;
-    edge.person("eve").await;
+    edge.user("eve").await;
     edge.push_image("open/a", Some("1"), "one").await;
     for (line, at, body) in [
         (&edge.api.changes.turns, "/projects/open/metadatas/", json!({ "severity": "low" })),
         (&edge.api.changes.artifacts, "/projects/open/repositories/a/artifacts/1/tags", json!({ "name": "2" })),
     ] {
         let (member, mut turns) = (edge.member("open", "eve", 1).await, Vec::new());
-        for _ in 0..line.bounds().places_each {
+        for _ in 0..line.bounds().slots_each {
             turns.push(line.take(EVE).await);
         }
         let meanwhile = async {
@@ -37,7 +37,7 @@ async fn a_change_waits_only_for_its_own_party_and_then_needs_its_right() {
 #[tokio::test]
 async fn the_robots_of_a_person_do_not_hold_up_her_changes() {
     let edge = Edge::start().await;
-    edge.person("eve").await;
+    edge.user("eve").await;
     assert_eq!(edge.by("eve", "POST", "/projects", &json!({ "project_name": "hers" })).await.status, 201);
     let permissions =
         json!([{ "kind": "project", "namespace": "hers", "access": [{ "resource": "repository", "action": "pull" }] }]);
@@ -61,10 +61,10 @@ async fn the_robots_of_a_person_do_not_hold_up_her_changes() {
 #[tokio::test]
 async fn an_account_cannot_use_up_the_ids_of_a_site_in_a_day() {
     let edge = Edge::start().await;
-    edge.person("eve").await;
-    let (now, directory) = (edge.app.clock().now(), &edge.directory);
-    directory.charge_ids(EVE, now, 9_995).unwrap();
-    directory.charge_ids(Tenant::User(1), now, 10_000).unwrap();
+    edge.user("eve").await;
+    let (now, model) = (edge.app.clock().now(), &edge.model);
+    model.charge_ids(EVE, now, 9_995).unwrap();
+    model.charge_ids(Tenant::User(1), now, 10_000).unwrap();
     // The project and its first member take two ids. A policy takes one for each rule, also when it is only updated.
     assert_eq!(edge.by("eve", "POST", "/projects", &json!({ "project_name": "last" })).await.status, 201);
     let id = edge.by("eve", "GET", "/projects/last", &json!(null)).await.json()["project_id"].clone();
@@ -79,7 +79,7 @@ async fn an_account_cannot_use_up_the_ids_of_a_site_in_a_day() {
     };
     assert_eq!(edge.by("eve", "POST", "/retentions", &policy(1)).await.status, 201);
     assert_eq!(edge.by("eve", "PUT", &format!("/retentions/{id}"), &policy(9)).await.status, 429);
-    while directory.charge_ids(EVE, now, 1).is_ok() {}
+    while model.charge_ids(EVE, now, 1).is_ok() {}
     for (who, name, status) in [("eve", "open", 409), ("eve", "more", 429), ("admin", "more", 201)] {
         assert_eq!(edge.by(who, "POST", "/projects", &json!({ "project_name": name })).await.status, status, "{name}");
     }
@@ -87,11 +87,10 @@ async fn an_account_cannot_use_up_the_ids_of_a_site_in_a_day() {
 
     let open = json!({ "self_registration": true });
     assert_eq!(edge.by("admin", "PUT", "/configurations", &open).await.status, 200);
-    directory.charge_ids(Tenant::Address([127, 0, 0, 1].into()), now, 10_000).unwrap();
-    let person =
-        json!({ "username": "new", "email": "new@example.org", "realname": "New", "password": "Passw0rd-new" });
-    assert_eq!(edge.ask("", "POST", "/users", person).await.status, 429);
-    assert!(directory.charge_ids(EVE, now.plus(Duration::from_secs(24 * 3600)), 1).is_ok());
+    model.charge_ids(Tenant::Address([127, 0, 0, 1].into()), now, 10_000).unwrap();
+    let user = json!({ "username": "new", "email": "new@example.org", "realname": "New", "password": "Passw0rd-new" });
+    assert_eq!(edge.ask("", "POST", "/users", user).await.status, 429);
+    assert!(model.charge_ids(EVE, now.plus(Duration::from_secs(24 * 3600)), 1).is_ok());
 }
 
 /// Patterns are matched on the threads of pulls and in the only writer, so each kind that has some needs a total.

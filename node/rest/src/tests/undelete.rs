@@ -199,7 +199,7 @@ async fn a_copy_that_the_disk_interrupts_names_the_parts_that_it_left() {
     let edge = Edge::start().await;
     let image = edge.push_private().await;
     let (path, _) = edge.replace_app().await;
-    edge._yard.disk.fail(Call::Write, "uploads", 1, std::io::ErrorKind::StorageFull);
+    edge._test_disk.disk.fail(Call::Write, "uploads", 1, std::io::ErrorKind::StorageFull);
     let failed = edge.undelete_latest(&path).await;
     let text = failed.json().to_string();
     assert!(failed.status >= 500 && text.contains("already copied to app/web"), "{failed:?}");

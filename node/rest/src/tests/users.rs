@@ -7,7 +7,7 @@ use base::config::Config;
 use base::os::stepped::Stepped;
 use serde_json::{Value, json};
 
-use super::requests::{PILOT, basic_of, number, person};
+use super::requests::{PILOT, basic_of, number, user};
 use super::{Edge, basic};
 
 const ME: &str = "/users/current";
@@ -111,7 +111,7 @@ async fn passwords_are_not_too_easy_and_ones_own_takes_the_old_one() {
     let edge = Edge::start().await;
     let long = format!("Aa1{}", "x".repeat(126));
     for weak in ["", "Aa1xxxx", "alllower1", "ALLUPPER1", "NoDigits", &long] {
-        let mut user = person("ann");
+        let mut user = user("ann");
         user["password"] = json!(weak);
         assert_eq!(edge.order("POST", "/users", user).await.status, 400, "{weak:?}");
     }
@@ -141,23 +141,23 @@ async fn passwords_are_not_too_easy_and_ones_own_takes_the_old_one() {
 #[tokio::test]
 async fn people_register_themselves_only_where_that_is_switched_on() {
     let edge = Edge::start().await;
-    assert_eq!(edge.ask("", "POST", "/users", person("eve")).await.status, 401);
+    assert_eq!(edge.ask("", "POST", "/users", user("eve")).await.status, 401);
     let switch = async |on: bool| {
         assert_eq!(edge.order("PUT", "/configurations", json!({ "self_registration": on })).await.status, 200);
     };
     switch(true).await;
-    let mut wish = person("eve");
-    wish["sysadmin_flag"] = json!(true);
-    assert_eq!(edge.ask("", "POST", "/users", wish).await.status, 201);
+    let mut update = user("eve");
+    update["sysadmin_flag"] = json!(true);
+    assert_eq!(edge.ask("", "POST", "/users", update).await.status, 201);
     let eve = basic_of("eve", PILOT);
     assert_eq!(
         edge.ask(&eve, "GET", ME, Value::Null).await.json()["sysadmin_flag"],
         false,
         "nobody makes themselves more"
     );
-    assert_eq!(edge.ask(&eve, "POST", "/users", person("ben")).await.status, 403, "who has an account makes no other");
+    assert_eq!(edge.ask(&eve, "POST", "/users", user("ben")).await.status, 403, "who has an account makes no other");
     switch(false).await;
-    assert_eq!(edge.ask("", "POST", "/users", person("ben")).await.status, 401);
+    assert_eq!(edge.ask("", "POST", "/users", user("ben")).await.status, 401);
     assert_eq!(edge.ask(&eve, "GET", ME, Value::Null).await.status, 200, "who has registered stays");
 }
 

@@ -10,49 +10,49 @@ use crate::error;
 use crate::error::Error;
 use crate::request::ApiRequest;
 
-pub(crate) fn get_user_group(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(&shown(ask, &found(ask)?))
+pub(crate) fn get_user_group(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&shown(req, &found(req)?))
 }
 
-pub(crate) async fn update_user_group(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: UserGroupReq = ask.read().await?;
-    let (permit, name) = (ask.system()?, asked.group_name.unwrap_or_default());
-    ask.call.services().accounts.rename_group(permit, group(ask)?, &name, &ask.call.id).await?;
+pub(crate) async fn update_user_group(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: UserGroupReq = req.read().await?;
+    let (permit, name) = (req.system()?, asked.group_name.unwrap_or_default());
+    req.call.services().accounts.rename_group(permit, group(req)?, &name, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
-pub(crate) async fn delete_user_group(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ask.call.services().accounts.delete_group(ask.system()?, group(ask)?, &ask.call.id).await?;
+pub(crate) async fn delete_user_group(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    req.call.services().accounts.delete_group(req.system()?, group(req)?, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
-pub(crate) fn get_group_members(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let group = found(ask)?;
-    let permit = ask.system()?;
-    let names = ask.visible(|directory| directory.member_names(permit, &group));
-    let from_source = ask.visible(|directory| directory.outside_member_names(permit, &group));
+pub(crate) fn get_group_members(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let group = found(req)?;
+    let permit = req.system()?;
+    let names = req.visible(|model| model.member_names(permit, &group));
+    let from_source = req.visible(|model| model.external_member_names(permit, &group));
     ApiRequest::json(&GroupMembers { usernames: names, from_source })
 }
 
-pub(crate) async fn set_group_members(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: GroupMembers = ask.read().await?;
-    let permit = ask.system()?;
-    ask.call.services().accounts.set_group_members(permit, group(ask)?, &asked.usernames, &ask.call.id).await?;
+pub(crate) async fn set_group_members(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: GroupMembers = req.read().await?;
+    let permit = req.system()?;
+    req.call.services().accounts.set_group_members(permit, group(req)?, &asked.usernames, &req.call.id).await?;
     Ok(ApiRequest::done())
 }
 
-fn group(ask: &ApiRequest<'_>) -> Result<u32, Error> {
-    id(ask, "group_id")
+fn group(req: &ApiRequest<'_>) -> Result<u32, Error> {
+    id(req, "group_id")
 }
 
-fn found(ask: &ApiRequest<'_>) -> Result<GroupEntry, Error> {
-    let (permit, id) = (ask.system()?, group(ask)?);
-    let group = ask.visible(|directory| directory.group(permit, id).cloned());
+fn found(req: &ApiRequest<'_>) -> Result<GroupEntry, Error> {
+    let (permit, id) = (req.system()?, group(req)?);
+    let group = req.visible(|model| model.group(permit, id).cloned());
     group.ok_or_else(|| error::not_found("group"))
 }
 
-fn shown(ask: &ApiRequest<'_>, group: &GroupEntry) -> UserGroup {
-    let source = group.is.outside.map(|outside| ask.visible(|directory| directory.source_label(outside.source)));
+fn shown(req: &ApiRequest<'_>, group: &GroupEntry) -> UserGroup {
+    let source = group.is.outside.map(|external| req.visible(|directory| directory.source_label(external.source)));
     UserGroup {
         id: group.is.id.into(),
         group_name: group.name.to_string(),
@@ -67,32 +67,32 @@ fn shown(ask: &ApiRequest<'_>, group: &GroupEntry) -> UserGroup {
     }
 }
 
-pub(crate) fn list(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    ask.system()?;
-    let (asked, query) = (ask.list()?, ask.call.query()?);
+pub(crate) fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    req.system()?;
+    let (asked, query) = (req.list()?, req.call.query()?);
     let (name, dn) = (query.one("group_name")?.unwrap_or_default(), query.one("ldap_group_dn")?.unwrap_or_default());
-    let page = ask.visible(|directory| {
+    let page = req.visible(|model| {
         let is_dn = |group: &GroupEntry| dn.is_empty() || group.is.dn.eq_ignore_ascii_case(dn);
-        asked.page.of(directory.groups().filter(|group| has_piece(&group.name, name) && is_dn(group)).cloned())
+        asked.page.of(model.groups().filter(|group| has_piece(&group.name, name) && is_dn(group)).cloned())
     });
-    page.map(|group| shown(ask, &group)).respond(&ask.call.head.uri)
+    page.map(|group| shown(req, &group)).respond(&req.call.head.uri)
 }
 
-pub(crate) fn search(ask: &ApiRequest<'_>) -> Result<Response, Error> {
-    let (piece, asked) = piece(ask, "groupname")?;
-    let page = ask
-        .visible(|directory| asked.page.of(directory.groups().filter(|group| has_piece(&group.name, &piece)).cloned()));
+pub(crate) fn search(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let (piece, asked) = piece(req, "groupname")?;
+    let page =
+        req.visible(|model| asked.page.of(model.groups().filter(|group| has_piece(&group.name, &piece)).cloned()));
     let shown = page.map(|group| UserGroupSearchItem {
         id: group.is.id.into(),
         group_name: group.name.to_string(),
         group_type: group.is.origin.into(),
     });
-    shown.respond(&ask.call.head.uri)
+    shown.respond(&req.call.head.uri)
 }
 
-pub(crate) async fn create(ask: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let asked: UserGroupReq = ask.read().await?;
-    let (services, auth) = (ask.call.services(), ask.call.authenticator());
-    let id = Box::pin(services.accounts.create_any_group(ask.system()?, auth, &asked, &ask.call.id)).await?;
-    Ok(ask.created(&format!("/api/v2.0/usergroups/{id}")))
+pub(crate) async fn create(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: UserGroupReq = req.read().await?;
+    let (services, auth) = (req.call.services(), req.call.authenticator());
+    let id = Box::pin(services.accounts.create_any_group(req.system()?, auth, &asked, &req.call.id)).await?;
+    Ok(req.created(&format!("/api/v2.0/usergroups/{id}")))
 }

@@ -33,7 +33,7 @@ pub(super) async fn get(call: &RequestContext, name: &RepositoryName, digest: &D
         found = Box::pin(call.registry().read_blob(&permit, digest)).await;
     }
     if let Err(BlobError::Refused(why)) = &found {
-        super::note_refusal(call, &permit, &Reference::Digest(*digest), why);
+        super::record_refusal(call, &permit, &Reference::Digest(*digest), why);
     }
     let found = found.map_err(|error| refusal(call, error))?;
     if is_known(call, digest) {

@@ -38,7 +38,7 @@ pub(super) async fn get(
     let reserve = |bytes: u64| match bytes {
         0..=budget::SMALL => Some(None),
         // One copy is held for the response, and one waits to be parsed.
-        _ => call.app.unread.take(list_queries::party(call), 2 * bytes).map(Some),
+        _ => call.app.unread.take(list_queries::tenant(call), 2 * bytes).map(Some),
     };
     let served =
         call.registry().pull_manifest(&permit, (reference, call.is_head()), &call.id, reserve).await.transpose();
@@ -47,7 +47,7 @@ pub(super) async fn get(
         if !call.shown && logs_in_only_when_asked(call) {
             return Err(Error::unauthorized(Challenge::repository(name, RepositoryAction::Pull), why.to_string()));
         }
-        super::note_refusal(call, &permit, reference, why);
+        super::record_refusal(call, &permit, reference, why);
     }
     if let (Err(ManifestError::Unknown), Reference::Tag(tag)) = (&served, reference)
         && call.registry().is_tag_held(&permit, tag)
@@ -71,7 +71,7 @@ pub(super) async fn get(
     }
     if !call.is_head() {
         call.registry().count_pull(&permit, reference, &manifest.digest);
-        call.audit().note_pull(&permit, (reference, &manifest.digest), served.objection.as_deref(), &call.id);
+        call.audit().log_pull(&permit, (reference, &manifest.digest), served.objection.as_deref(), &call.id);
     }
     let length = manifest.bytes.len() as u64;
     let mut response = Response::new(if call.is_head() { Body::empty() } else { Body::full(manifest.bytes) });
@@ -142,13 +142,13 @@ pub(super) async fn put(
     if length > MAX_BYTES {
         return Err(Error::too_large(MAX_BYTES as u64, "a manifest"));
     }
-    let party = list_queries::party(call);
-    let body = body.collect(length, "a manifest", (&call.app.collected, party)).await?;
+    let tenant = list_queries::tenant(call);
+    let body = body.collect(length, "a manifest", (&call.app.collected, tenant)).await?;
     let push = registry::ManifestPush { reference: reference.clone(), tags, media_type, body, source_time };
     if push.body.len() < LARGE {
         return publish(call, name, push).await;
     }
-    let turn = call.app.large_pushes.take(party).await.map_err(|full| Error::too_many(2, full.to_string()))?;
+    let turn = call.app.large_pushes.take(tenant).await.map_err(|full| Error::too_many(2, full.to_string()))?;
     let (own, name) = (call.clone(), name.clone());
     let work = move || async move {
         let _turn = turn;

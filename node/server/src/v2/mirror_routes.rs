@@ -7,7 +7,7 @@
 use auth::RepositoryAction;
 use http::header::LINK;
 use http::{HeaderName, HeaderValue, Method};
-use registry::MirrorProject;
+use registry::ProxyProject;
 
 use super::route::Route;
 use crate::context::RequestContext;
@@ -20,7 +20,7 @@ const OCI_NAMESPACE: HeaderName = HeaderName::from_static("oci-namespace");
 #[derive(Debug)]
 pub(super) struct Elsewhere {
     ns: String,
-    projects: Vec<MirrorProject>,
+    projects: Vec<ProxyProject>,
 }
 
 /// Resolves the registry named by `ns` or by the listener. `None` means this node's own content.
@@ -50,7 +50,7 @@ pub(super) fn find(call: &RequestContext) -> Result<Option<Elsewhere>, Error> {
     if below == "_catalog" {
         return if matches!(call.origin.surface, Surface::Mirror(_)) { Err(Error::no_route()) } else { Ok(None) };
     }
-    let projects = call.registry().stand_ins(&ns);
+    let projects = call.registry().proxy_projects_for(&ns);
     Ok(Some(Elsewhere { ns, projects }))
 }
 
@@ -68,14 +68,14 @@ impl Elsewhere {
         if let Some(project) = self.projects.iter().find(|project| !is_mirror && project.is_named_in(name)) {
             // A runtime logs in only after a challenge. That reveals a private project, so it requires the `in_path`
             // setting.
-            if project.in_path.is_some() || call.gate().allows(&call.principal, RepositoryAction::Pull, name) {
+            if project.in_path.is_some() || call.authorizer().allows(&call.principal, RepositoryAction::Pull, name) {
                 return Some(asked.clone());
             }
         }
         self.projects.iter().find_map(|project| {
             let route = Route::parse(&format!("/v2/{}/{below}", project.project)).ok()?;
             let is_open = project.open || !call.principal.is_anonymous();
-            let may = is_open && call.gate().allows(&call.principal, RepositoryAction::Pull, route.repository()?);
+            let may = is_open && call.authorizer().allows(&call.principal, RepositoryAction::Pull, route.repository()?);
             may.then_some(route)
         })
     }

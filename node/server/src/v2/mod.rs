@@ -112,9 +112,14 @@ async fn handle(call: &RequestContext, route: &Route, body: &mut Receiving) -> R
 }
 
 /// Counts and audits a pull that a gate or a denial refused.
-fn note_refusal(call: &RequestContext, permit: &Permit<PullRight>, reference: &protocol::Reference, why: &PullRefusal) {
+fn record_refusal(
+    call: &RequestContext,
+    permit: &Permit<PullRight>,
+    reference: &protocol::Reference,
+    why: &PullRefusal,
+) {
     call.app.metrics().pulls_refused.inc();
-    call.registry().note_refused_pull(permit, reference, why, &call.id);
+    call.registry().log_refused_pull(permit, reference, why, &call.id);
 }
 
 /// Builds a response without a body.

@@ -61,7 +61,7 @@ async fn begin(call: &RequestContext, permit: &Permit<PushRight>, algorithm: Alg
 /// Finds a repository from which the caller may mount a blob. If the search fails, the client uploads the blob.
 async fn any_source(call: &RequestContext, digest: Digest) -> Option<RepositoryName> {
     let found = list_queries::answer(call, move |call| async move {
-        Ok(call.registry().find_mount_source(call.gate(), &call.principal, &digest).await?)
+        Ok(call.registry().find_mount_source(call.authorizer(), &call.principal, &digest).await?)
     });
     found.await.ok().flatten()
 }
@@ -75,7 +75,7 @@ async fn mount(
     if let Some(from) = from {
         wider_token_helps(call, permit.repository(), from)?;
     }
-    let outcome = call.registry().mount(permit, call.gate(), &call.principal, digest, from, &call.id).await;
+    let outcome = call.registry().mount(permit, call.authorizer(), &call.principal, digest, from, &call.id).await;
     match outcome.map_err(|error| Error::upload(error, permit.repository()))? {
         MountOutcome::Done(received) => {
             call.app.metrics().mounts.inc();
@@ -93,7 +93,7 @@ async fn mount(
 /// client that was denied the source is not challenged in a loop.
 fn wider_token_helps(call: &RequestContext, name: &RepositoryName, from: &RepositoryName) -> Result<(), Error> {
     let asked = call.principal.scope_names(from);
-    if asked || !call.gate().allows(&call.principal, RepositoryAction::Pull, from) {
+    if asked || !call.authorizer().allows(&call.principal, RepositoryAction::Pull, from) {
         return Ok(());
     }
     let help = Challenge::repository(name, RepositoryAction::Push).and_pull(from).insufficient();

@@ -27,7 +27,7 @@ async fn a_site_that_stopped_is_missed_and_one_that_was_taken_out_says_so() {
     })
     .await;
     assert_eq!(first.node.handles.site.levels().await.fresh, 2);
-    first.node.handles.site.end("shop", SiteEndReason::Retired, act(&first.world)).await.unwrap();
+    first.node.handles.site.end("shop", SiteEndReason::Retired, act(&first.env)).await.unwrap();
     eventually("the shop says that it is out", async || {
         site::taken_out(&shop.node.handles.site.shown().await).is_some()
     })

@@ -18,7 +18,7 @@ const DATA: &str = "/data";
 struct Original {
     disk: SimDisk,
     clock: Stepped,
-    ground: OpenedStorage,
+    opened: OpenedStorage,
     scope: TaskScope,
     runtime: Runtime,
 }
@@ -40,23 +40,23 @@ impl Original {
         let (disk, clock, runtime) = (SimDisk::new(), Stepped::default(), Runtime::new().unwrap());
         let mut config = Config::default();
         (config.storage.data, config.storage.ballast.0) = (DATA.into(), 0);
-        let world = Environment { fs: disk.file_system(), clock: Arc::new(clock.clone()), ..Environment::real() };
-        let (ground, scope) = runtime.block_on(async {
+        let env = Environment { fs: disk.file_system(), clock: Arc::new(clock.clone()), ..Environment::real() };
+        let (opened, scope) = runtime.block_on(async {
             let scope = TaskScope::new();
-            let ground = OpenedStorage::open(&config, &world, &scope).unwrap();
+            let opened = OpenedStorage::open(&config, &env, &scope).unwrap();
             let project =
                 StoredProject { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
-            ground.store.meta().create_project(project, act()).await.unwrap();
-            (ground, scope)
+            opened.store.meta().create_project(project, act()).await.unwrap();
+            (opened, scope)
         });
-        let original = Self { disk, clock, ground, scope, runtime };
+        let original = Self { disk, clock, opened, scope, runtime };
         blobs.iter().for_each(|bytes| original.push(bytes));
         original
     }
 
     fn push(&self, bytes: &[u8]) {
         self.runtime.block_on(async {
-            let store = &self.ground.store;
+            let store = &self.opened.store;
             let staged = store.uploads().stage(bytes.to_vec().into(), &Digest::sha256(bytes)).await.unwrap();
             assert!(store.commit_blob(staged, (&repository(), None), act()).await.unwrap());
         });
@@ -65,14 +65,14 @@ impl Original {
     /// Collects all blobs, which no manifest references.
     fn collect_everything(&self) {
         self.clock.step(Duration::from_secs(7 * 86_400));
-        assert!(self.runtime.block_on(self.ground.store.collect_garbage(GcMode::Now, || false)).unwrap().freed > 0);
+        assert!(self.runtime.block_on(self.opened.store.collect_garbage(GcMode::Now, || false)).unwrap().freed > 0);
     }
 
     /// Makes a back-up. `meanwhile` runs between each snapshot and the copying, with the snapshot's number.
     fn back_up(&self, meanwhile: impl Fn(u32)) -> Result<(Vec<u8>, BackupReport), BackupError> {
         let (round, fs, mut out) = (Cell::new(0), self.disk.file_system(), Vec::new());
         let snapshot = || {
-            self.runtime.block_on(self.ground.snapshots.take(self.clock.now())).unwrap();
+            self.runtime.block_on(self.opened.snapshots.take(self.clock.now())).unwrap();
             meanwhile(round.replace(round.get() + 1));
             Ok(())
         };
@@ -85,7 +85,7 @@ impl Drop for Original {
     fn drop(&mut self) {
         self.runtime.block_on(async {
             self.scope.stop(WORKERS_END).await;
-            self.ground.engines.stop(WORKERS_END).await;
+            self.opened.engines.stop(WORKERS_END).await;
         });
     }
 }

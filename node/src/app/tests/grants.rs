@@ -54,12 +54,12 @@ impl Clock for Calendar {
 pub(super) struct Running {
     dir: Scratch,
     config: Config,
-    pub(super) world: Environment,
+    pub(super) env: Environment,
     pub(super) node: Node,
     part: MeshRuntime,
 }
 
-fn world(calendar: &Calendar) -> Environment {
+fn env(calendar: &Calendar) -> Environment {
     Environment { clock: Arc::new(calendar.clone()), ..Environment::real() }
 }
 
@@ -82,29 +82,29 @@ pub(super) fn place() -> (Scratch, Config) {
 
 impl Running {
     pub(super) async fn start(calendar: &Calendar, invited: Option<String>) -> Self {
-        let ((dir, config), world) = (place(), world(calendar));
+        let ((dir, config), env) = (place(), env(calendar));
         if let Some(token) = invited {
-            sites::take_up(&config, &world, &token, &mut |_| {}).await.unwrap();
+            sites::take_up(&config, &env, &token, &mut |_| {}).await.unwrap();
         }
-        Self::open(dir, config, world).await
+        Self::open(dir, config, env).await
     }
 
-    pub(super) async fn open(dir: Scratch, config: Config, world: Environment) -> Self {
-        let node = Node::open(&config, &world, &mut None).await.unwrap();
+    pub(super) async fn open(dir: Scratch, config: Config, env: Environment) -> Self {
+        let node = Node::open(&config, &env, &mut None).await.unwrap();
         node.start_workers().await;
-        let part = MeshRuntime::take(node.means(&config)).await.unwrap();
-        Self { dir, config, world, node, part }
+        let part = MeshRuntime::take(node.runtime_config(&config)).await.unwrap();
+        Self { dir, config, env, node, part }
     }
 
     pub(super) async fn stop(self) -> (Scratch, Config, Environment) {
-        let Self { dir, config, world, node, part } = self;
+        let Self { dir, config, env, node, part } = self;
         node.stop(&config, &part).await.unwrap();
-        (dir, config, world)
+        (dir, config, env)
     }
 
     async fn restart(self) -> Self {
-        let (dir, config, world) = self.stop().await;
-        Self::open(dir, config, world).await
+        let (dir, config, env) = self.stop().await;
+        Self::open(dir, config, env).await
     }
 
     pub(super) async fn invite(&self, site: &str, authority: bool) -> String {
@@ -151,19 +151,19 @@ impl Running {
             quota: None,
             nonce: [name.len() as u8; 16],
         };
-        let directory = &self.node.services.model;
-        directory.change(&act(&self.world), |draft| draft.create_project(&new)).await.unwrap();
+        let model = &self.node.services.model;
+        model.change(&act(&self.env), |draft| draft.create_project(&new)).await.unwrap();
     }
 
-    async fn hears_of(&self, project: &str) {
+    async fn learns_of(&self, project: &str) {
         let name = project.parse().unwrap();
-        let directory = &self.node.services.model;
-        eventually(project, async || directory.read_in_test(|book| book.project(&name).is_some())).await;
+        let model = &self.node.services.model;
+        eventually(project, async || model.read_in_test(|snapshot| snapshot.project(&name).is_some())).await;
     }
 }
 
-pub(super) fn act(world: &Environment) -> AuditContext {
-    AuditContext { actor: "test".into(), at: world.clock.now(), request: "r".into(), via: ActorOrigin::default() }
+pub(super) fn act(env: &Environment) -> AuditContext {
+    AuditContext { actor: "test".into(), at: env.clock.now(), request: "r".into(), via: ActorOrigin::default() }
 }
 
 /// Waits until a condition holds, with a generous timeout.
@@ -197,17 +197,17 @@ async fn a_site_renews_in_time_and_one_that_lapsed_comes_back_without_a_restart(
     second.sees(&first.node.handles.site.name()).await;
 
     // It was offline for half a year.
-    let (dir, config, world) = second.stop().await;
+    let (dir, config, env) = second.stop().await;
     first.make_project("made-meanwhile").await;
     calendar.turn(200);
     first.gets_another_than(first.grant()).await;
     let trust = first.node.handles.store.meta().trust();
-    let key = world_key(&config, &world);
+    let key = world_key(&config, &env);
     assert_eq!(trust.handshake(&key, calendar.now(), false), Handshake::RenewOnly);
-    let second = Running::open(dir, config, world).await;
+    let second = Running::open(dir, config, env).await;
     assert_eq!(second.key(), key);
     second.gets_another_than(renewed).await;
-    second.hears_of("made-meanwhile").await;
+    second.learns_of("made-meanwhile").await;
     first.sees("shop").await;
     let grants = first.node.handles.store.meta().trust().grants_of(&key).count();
     assert_eq!(grants, 3, "as many grants as it took, and no more");
@@ -215,8 +215,8 @@ async fn a_site_renews_in_time_and_one_that_lapsed_comes_back_without_a_restart(
     first.stop().await;
 }
 
-fn world_key(config: &Config, world: &Environment) -> protocol::identity::NodeKey {
-    let signed = identity::open(&*world.fs, &config.storage.data, &world.entropy, world.clock.now(), true).unwrap();
+fn world_key(config: &Config, env: &Environment) -> protocol::identity::NodeKey {
+    let signed = identity::open(&*env.fs, &config.storage.data, &env.entropy, env.clock.now(), true).unwrap();
     signed.key()
 }
 
@@ -227,12 +227,12 @@ async fn a_box_whose_clock_stood_still_hears_what_was_said_meanwhile() {
     let shop = Running::start(&stopped, Some(first.invite("shop", false).await)).await;
     shop.sees(&first.node.handles.site.name()).await;
     assert_eq!(shop.node.handles.site.shown().await.clock_behind, 0);
-    let (dir, config, world) = shop.stop().await;
+    let (dir, config, env) = shop.stop().await;
     // Less than it takes for a new grant, which would prove the time.
     right.turn(50);
     first.make_project("made-meanwhile").await;
-    let shop = Running::open(dir, config, world).await;
-    shop.hears_of("made-meanwhile").await;
+    let shop = Running::open(dir, config, env).await;
+    shop.learns_of("made-meanwhile").await;
     first.sees("shop").await;
     let behind = shop.node.handles.site.shown().await.clock_behind;
     assert!((50 * 86_400 - 60..=50 * 86_400 + 60).contains(&behind), "{behind}");
@@ -273,7 +273,10 @@ async fn another_authority_renews_when_the_first_is_gone_and_nobody_can_lessen_a
         kind: RecordKind::GRANT,
         key: RecordKey::hash(&shop.key().0),
     };
-    let poor = meta.testify(topic, Some(canonical::encode(&grant)), Timestamp(0), act(&hub.world), None).await.unwrap();
+    let poor = meta
+        .write_trust_record(topic, Some(canonical::encode(&grant)), Timestamp(0), act(&hub.env), None)
+        .await
+        .unwrap();
     eventually("the poor grant", async || shop.node.handles.store.meta().trust().grant(&poor).is_some()).await;
     shop.node.handles.site.see_to_grant().await.unwrap();
     assert_ne!(shop.grant(), poor, "it goes on with what it had");
@@ -309,18 +312,18 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
     let shop = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
     shop.sees(&first.node.handles.site.name()).await;
     first.make_project("app").await;
-    shop.hears_of("app").await;
+    shop.learns_of("app").await;
     let name = "app".parse().unwrap();
     let scopes = shop.node.handles.store.meta().scopes().await.unwrap();
     let scope = scopes.into_iter().find(|(project, _)| *project == name).unwrap().1;
-    let born = shop.world.clock.now();
+    let born = shop.env.clock.now();
     let tags = async |digest: &[u8], at: Timestamp| {
         let topic = Topic::tag(scope, &"app/till".parse().unwrap(), &"1".parse().unwrap());
         let value = TagValue::new(Some(protocol::Digest::sha256(digest)), 0, false);
-        let act = AuditContext { at, ..act(&shop.world) };
+        let act = AuditContext { at, ..act(&shop.env) };
         // A thief can write with any timestamp.
         shop.node.handles.store.meta().set_back(at).await.unwrap();
-        let said = shop.node.handles.store.meta().testify(
+        let said = shop.node.handles.store.meta().write_trust_record(
             topic,
             Some(protocol::record::ValueLayout::to_bytes(&value)),
             Timestamp(0),
@@ -346,7 +349,7 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
     .await;
     first.node.handles.site.mark_arrival(&mut quiet).await.unwrap();
     calendar.turn(10);
-    let stolen = Timestamp(first.world.clock.now().0 - 5 * DAY);
+    let stolen = Timestamp(first.env.clock.now().0 - 5 * DAY);
     first.node.handles.site.mark_arrival(&mut quiet).await.unwrap();
     let dated_back = tags(b"the thief's", Timestamp(born.0 - DAY)).await;
     first.node.handles.site.mark_arrival(&mut quiet).await.unwrap();
@@ -355,12 +358,12 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
         .node
         .handles
         .site
-        .end("shop", SiteEndReason::Compromised { since: Some(stolen) }, act(&first.world))
+        .end("shop", SiteEndReason::Compromised { since: Some(stolen) }, act(&first.env))
         .await
         .unwrap();
     let trust = first.node.handles.store.meta().trust();
-    assert_eq!(trust.judge(&honest.record, None, None), Ok(()));
-    assert!(matches!(trust.judge(&dated_back.record, None, None), Err(VoidReason::NotEndorsed(_))));
+    assert_eq!(trust.evaluate(&honest.record, None, None), Ok(()));
+    assert!(matches!(trust.evaluate(&dated_back.record, None, None), Err(VoidReason::NotEndorsed(_))));
     shop.stop().await;
     first.stop().await;
 }
@@ -371,17 +374,17 @@ async fn a_suspension_that_claims_to_have_seen_nothing_shuts_no_site_out() {
     let first = Running::start(&calendar, None).await;
     let hub = Running::start(&calendar, Some(first.invite("hub", true).await)).await;
     let shop = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
-    let request = first.node.handles.site.request(RootAct::Authority, "hub", act(&first.world)).await.unwrap();
-    let root = papers(&first.config, &first.world).root().unwrap().unwrap();
+    let request = first.node.handles.site.request(RootAct::Authority, "hub", act(&first.env)).await.unwrap();
+    let root = identity_files(&first.config, &first.env).root().unwrap().unwrap();
     hub.sees("shop").await;
-    hub.node.handles.site.hear_root(request.sign(&root, &*first.world.entropy).unwrap()).await.unwrap();
+    hub.node.handles.site.receive_root(request.sign(&root, &*first.env.entropy).unwrap()).await.unwrap();
     let (there, here) = (hub.node.handles.store.meta(), first.node.handles.store.meta());
     let scope = protocol::record::ScopeId::trust(here.trust().mesh());
     let receipts = Topic { scope, kind: RecordKind::RECEIPT, key: RecordKey::hash(&hub.key().0) };
     eventually("the hub's receipt", async || !here.heads(&receipts).await.unwrap().is_empty()).await;
     let lie = protocol::trust::Suspension { node: first.key(), lifted: false, last: Vec::new() };
     let topic = Topic { scope, kind: RecordKind::SUSPENSION, key: RecordKey::hash(&first.key().0) };
-    there.testify(topic, Some(canonical::encode(&lie)), Timestamp(0), act(&hub.world), None).await.unwrap();
+    there.write_trust_record(topic, Some(canonical::encode(&lie)), Timestamp(0), act(&hub.env), None).await.unwrap();
     eventually("the suspension", async || !first.node.handles.site.may_issue()).await;
     assert_eq!(here.trust().lasting(&shop.key()), Some(shop.grant()));
     shop.stop().await;
@@ -396,9 +399,9 @@ async fn a_site_acts_on_a_grant_that_it_takes_up_without_a_further_record() {
     let hub = Running::start(&calendar, Some(first.invite("hub", true).await)).await;
     let (there, here) = (hub.node.handles.store.meta(), first.node.handles.store.meta());
     let invited = there.membership();
-    let request = first.node.handles.site.request(RootAct::Authority, "hub", act(&first.world)).await.unwrap();
-    let root = papers(&first.config, &first.world).root().unwrap().unwrap();
-    first.node.handles.site.hear_root(request.sign(&root, &*first.world.entropy).unwrap()).await.unwrap();
+    let request = first.node.handles.site.request(RootAct::Authority, "hub", act(&first.env)).await.unwrap();
+    let root = identity_files(&first.config, &first.env).root().unwrap().unwrap();
+    first.node.handles.site.receive_root(request.sign(&root, &*first.env.entropy).unwrap()).await.unwrap();
     let scope = protocol::record::ScopeId::trust(here.trust().mesh());
     let receipts = Topic { scope, kind: RecordKind::RECEIPT, key: RecordKey::hash(&hub.key().0) };
     eventually("the hub's receipt", async || !here.heads(&receipts).await.unwrap().is_empty()).await;
@@ -418,16 +421,16 @@ async fn who_may_say_what_of_whom() {
     let founder = first.node.handles.site.name();
     let hub = Running::start(&calendar, Some(first.invite("hub", true).await)).await;
     hub.sees(&founder).await;
-    let act = || act(&hub.world);
+    let act = || act(&hub.env);
     // The hub is below the first site, and has no authority over it.
     let ended = hub.node.handles.site.end(&founder, SiteEndReason::Retired, act()).await;
     assert!(matches!(ended, Err(MeshError::NotBelow(_))), "{ended:?}");
     assert!(matches!(hub.node.handles.site.suspend(&founder, act()).await, Err(MeshError::NotSuspended(_))));
     // The root makes it a sibling of the first site.
     let request = first.node.handles.site.request(RootAct::Authority, "hub", act()).await.unwrap();
-    let root = papers(&first.config, &first.world).root().unwrap().unwrap();
-    let signed = request.sign(&root, &*first.world.entropy).unwrap();
-    hub.node.handles.site.hear_root(signed).await.unwrap();
+    let root = identity_files(&first.config, &first.env).root().unwrap().unwrap();
+    let signed = request.sign(&root, &*first.env.entropy).unwrap();
+    hub.node.handles.site.receive_root(signed).await.unwrap();
     assert_eq!(hub.node.handles.store.meta().membership().chain.len(), 1, "it writes by the root's grant at once");
     assert!(!hub.node.handles.store.meta().membership().is_founder());
     // Now each may suspend the other, and both stay suspended until the root decides. A suspended authority may still
@@ -439,8 +442,8 @@ async fn who_may_say_what_of_whom() {
     first.node.handles.site.suspend("hub", act()).await.unwrap();
     first.node.handles.site.request(RootAct::Revoke { since: Some(Timestamp(0)) }, "hub", act()).await.unwrap();
     let request = hub.node.handles.site.request(RootAct::Reinstate, &founder, act()).await.unwrap();
-    let signed = request.sign(&root, &*first.world.entropy).unwrap();
-    hub.node.handles.site.hear_root(signed).await.unwrap();
+    let signed = request.sign(&root, &*first.env.entropy).unwrap();
+    hub.node.handles.site.receive_root(signed).await.unwrap();
     eventually("the root's word", async || first.node.handles.site.may_issue()).await;
     hub.stop().await;
     first.stop().await;
@@ -452,16 +455,16 @@ async fn a_site_that_becomes_an_authority_takes_others_in_without_a_restart() {
     let first = Running::start(&calendar, None).await;
     let shop = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
     shop.sees(&first.node.handles.site.name()).await;
-    let request = first.node.handles.site.request(RootAct::Authority, "shop", act(&first.world)).await.unwrap();
-    let root = papers(&first.config, &first.world).root().unwrap().unwrap();
-    shop.node.handles.site.hear_root(request.sign(&root, &*first.world.entropy).unwrap()).await.unwrap();
+    let request = first.node.handles.site.request(RootAct::Authority, "shop", act(&first.env)).await.unwrap();
+    let root = identity_files(&first.config, &first.env).root().unwrap().unwrap();
+    shop.node.handles.site.receive_root(request.sign(&root, &*first.env.entropy).unwrap()).await.unwrap();
     assert!(shop.node.handles.site.may_issue());
     let token = shop.invite("kiosk", false).await;
-    let ((dir, config), world) = (place(), world(&calendar));
+    let ((dir, config), env) = (place(), env(&calendar));
     // It accepts new sites a moment after its rights have changed.
-    eventually("the kiosk is taken in", async || sites::take_up(&config, &world, &token, &mut |_| {}).await.is_ok())
+    eventually("the kiosk is taken in", async || sites::take_up(&config, &env, &token, &mut |_| {}).await.is_ok())
         .await;
-    let kiosk = Running::open(dir, config, world).await;
+    let kiosk = Running::open(dir, config, env).await;
     kiosk.sees("shop").await;
     kiosk.stop().await;
     shop.stop().await;

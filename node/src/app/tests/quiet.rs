@@ -28,16 +28,16 @@ impl SimulatedSite {
         let listen = config.mesh.listen.take().filter(|_| number > 0);
         config.mesh.listen = listen.map(|at| at.replace("127.0.0.1", &format!("127.0.2.{number}")));
         config.mesh.discover = Some("off".into());
-        let world = Environment { fs: disk.file_system(), clock: Arc::new(clock.clone()), ..Environment::real() };
+        let env = Environment { fs: disk.file_system(), clock: Arc::new(clock.clone()), ..Environment::real() };
         if let Some(token) = invitation {
-            sites::take_up(&config, &world, &token, &mut |_| {}).await.unwrap();
+            sites::take_up(&config, &env, &token, &mut |_| {}).await.unwrap();
         }
-        let running = Running::open(dir, config, world).await;
+        let running = Running::open(dir, config, env).await;
         Self { running, disk }
     }
 
     async fn push(&self) {
-        let (store, act) = (&self.running.node.handles.store, act(&self.running.world));
+        let (store, act) = (&self.running.node.handles.store, act(&self.running.env));
         let repository: RepositoryName = "library/app".parse().unwrap();
         let stage = async |bytes: &[u8]| store.uploads().stage(bytes.to_vec().into(), &Digest::sha256(bytes)).await;
         store.commit_blob(stage(b"{}").await.unwrap(), (&repository, None), act.clone()).await.unwrap();
@@ -127,7 +127,7 @@ async fn a_lone_node_writes_nothing_in_a_quiet_hour() {
     // Traffic reaches the file of the series without a stop, and only once.
     site.running.node.app.metrics().content_out.inc();
     let file = Path::new(&site.running.node.services.admin.local_status().await.unwrap().data).join(SERIES);
-    while site.running.world.fs.file_len(&file).unwrap().is_none() {
+    while site.running.env.fs.file_len(&file).unwrap().is_none() {
         assert!(clock.monotonic() < QUIET, "the series is not written");
         step(&clock, STEP).await;
     }

@@ -32,9 +32,9 @@ async fn a_site_whose_port_is_taken_serves_and_takes_part_when_it_is_free() {
     let mut config = config(&dir);
     let other = UdpSocket::bind("127.0.0.1:0").unwrap();
     config.mesh.listen = Some(other.local_addr().unwrap().to_string());
-    let world = Environment { clock: Arc::new(Hasty(RealClock::new())), ..Environment::real() };
-    let node = Node::open(&config, &world, &mut None).await.unwrap();
-    let part = MeshRuntime::take(node.means(&config)).await.expect("it starts all the same");
+    let env = Environment { clock: Arc::new(Hasty(RealClock::new())), ..Environment::real() };
+    let node = Node::open(&config, &env, &mut None).await.unwrap();
+    let part = MeshRuntime::take(node.runtime_config(&config)).await.expect("it starts all the same");
     assert!(node.handles.site.kept_out().unwrap().contains("change mesh.listen"));
     assert!(node.handles.site.levels().await.is_kept_out);
     assert!(node.handles.site.member().is_none());
@@ -53,7 +53,7 @@ async fn a_node_that_waits_for_its_port_stops_at_once() {
     let other = UdpSocket::bind("127.0.0.1:0").unwrap();
     config.mesh.listen = Some(other.local_addr().unwrap().to_string());
     let node = Node::open(&config, &Environment::real(), &mut None).await.unwrap();
-    let part = MeshRuntime::take(node.means(&config)).await.unwrap();
+    let part = MeshRuntime::take(node.runtime_config(&config)).await.unwrap();
     node.stop(&config, &part).await.unwrap();
     assert!(node.handles.site.member().is_none());
 }

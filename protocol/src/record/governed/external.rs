@@ -19,9 +19,9 @@ pub enum SourceId {
 
 /// A hash that stands for one group of one source. Sites compare these, and don't learn the names of unmapped groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct OutsideGroupKey(pub [u8; 16]);
+pub struct ExternalGroupKey(pub [u8; 16]);
 
-impl OutsideGroupKey {
+impl ExternalGroupKey {
     /// The key of the group that a source calls `name`, in its normal spelling.
     #[must_use]
     pub fn of(source: SourceId, name: &str) -> Self {
@@ -36,7 +36,7 @@ pub struct ExternalGroup {
     /// The source.
     pub source: SourceId,
     /// The group there.
-    pub key: OutsideGroupKey,
+    pub key: ExternalGroupKey,
 }
 
 /// The reason a source rejects a user.
@@ -65,7 +65,7 @@ pub struct ExternalAccount {
     /// The user's log-in name at the source. It can differ from the account name.
     pub login: String,
     /// The user's groups at the source.
-    pub groups: BTreeSet<OutsideGroupKey>,
+    pub groups: BTreeSet<ExternalGroupKey>,
     /// Whether the source makes the account an administrator, or did until it rejected the user.
     pub administrator: bool,
     /// The reason the source rejects the user. `None` if it accepts them.
@@ -78,7 +78,7 @@ pub struct ExternalAccount {
 impl ExternalAccount {
     /// Whether both refer to the same user at the same source.
     #[must_use]
-    pub fn is_same_person(&self, other: &Self) -> bool {
+    pub fn is_same_user(&self, other: &Self) -> bool {
         self.source == other.source && self.subject == other.subject
     }
 
@@ -138,16 +138,16 @@ mod tests {
 
     fn ada(groups: &[&str], refused: Option<SourceRefusal>, verifier: Option<[u8; 32]>) -> User {
         let source = SourceId::Ldap(1);
-        let outside = ExternalAccount {
+        let external = ExternalAccount {
             source,
             subject: "id".into(),
             login: "ada".into(),
-            groups: groups.iter().map(|name| OutsideGroupKey::of(source, name)).collect(),
+            groups: groups.iter().map(|name| ExternalGroupKey::of(source, name)).collect(),
             administrator: false,
             refused,
             password_mark: 0,
         };
-        User { outside: Some(outside), verifier, ..User::default() }
+        User { outside: Some(external), verifier, ..User::default() }
     }
 
     #[test]
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn groups_of_one_name_differ_by_source() {
-        let keys = [SourceId::Ldap(1), SourceId::Ldap(2), SourceId::Oidc(1)].map(|at| OutsideGroupKey::of(at, "devs"));
+        let keys = [SourceId::Ldap(1), SourceId::Ldap(2), SourceId::Oidc(1)].map(|at| ExternalGroupKey::of(at, "devs"));
         assert_eq!(BTreeSet::from(keys).len(), 3);
     }
 }

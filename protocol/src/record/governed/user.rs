@@ -57,15 +57,15 @@ impl KindValue for User {
     const EDITED: bool = true;
 
     fn stricter(earlier: Self, later: Self) -> Self {
-        let (verifier, outside) = match (&earlier.outside, later.outside.clone()) {
-            (Some(one), Some(other)) if one.is_same_person(&other) => {
+        let (verifier, external) = match (&earlier.outside, later.outside.clone()) {
+            (Some(one), Some(other)) if one.is_same_user(&other) => {
                 (earlier.verifier.and(later.verifier), Some(ExternalAccount::stricter(one, other)))
             }
-            (_, outside) => (later.verifier, outside),
+            (_, external) => (later.verifier, external),
         };
         Self {
             verifier,
-            outside,
+            outside: external,
             administrator: earlier.administrator && later.administrator,
             disabled: earlier.disabled || later.disabled,
             ignore_pulls: earlier.ignore_pulls && later.ignore_pulls,

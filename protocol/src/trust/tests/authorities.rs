@@ -7,12 +7,12 @@ fn a_site_can_neither_revoke_nor_endorse() {
     let mut mesh = Mesh::new();
     let tag = mesh.tag(4, scope(7));
     mesh.revoke(3, 4, RevocationVerdict::Narrowed { last: Vec::new() });
-    assert_eq!(mesh.judge(&tag), Ok(()));
+    assert_eq!(mesh.evaluate(&tag), Ok(()));
     let list = mesh.endorse(1, 4, scope(7), 1, &[]);
     let verdict = Mesh::compromise(1, &[(scope(7), 1, &[list])], &[]);
     mesh.revoke(1, 4, verdict);
     mesh.endorse(3, 4, scope(7), 2, &[&tag]);
-    assert!(mesh.judge(&tag).is_err());
+    assert!(mesh.evaluate(&tag).is_err());
 }
 
 #[test]
@@ -20,11 +20,11 @@ fn only_the_root_revokes_an_authority() {
     let mut mesh = Mesh::new();
     mesh.revoke(2, 1, RevocationVerdict::Narrowed { last: Vec::new() });
     let tag = mesh.tag(3, scope(7));
-    assert_eq!(mesh.judge(&tag), Ok(()), "authorities stand side by side");
+    assert_eq!(mesh.evaluate(&tag), Ok(()), "authorities stand side by side");
     mesh.revoke(1, 1, RETIRED);
     assert!(matches!(mesh.trust().handshake(&key(1), NOW, false), Handshake::Full(_)), "nor itself");
     mesh.revoke(0, 1, RevocationVerdict::Narrowed { last: Vec::new() });
-    assert_eq!(mesh.judge(&tag), Err(VoidReason::NoGrant), "what it granted goes with it");
+    assert_eq!(mesh.evaluate(&tag), Err(VoidReason::NoGrant), "what it granted goes with it");
 }
 
 #[test]
@@ -35,13 +35,13 @@ fn the_root_ends_a_site_that_an_authority_let_in() {
     let list = mesh.endorse(0, 3, scope(7), 1, &[&good]);
     let verdict = Mesh::compromise(0, &[(scope(7), 1, &[list])], &[]);
     mesh.revoke(0, 3, verdict);
-    assert_eq!((mesh.judge(&good), mesh.judge(&other)), (Ok(()), Ok(())));
-    assert!(matches!(mesh.judge(&bad), Err(VoidReason::NotEndorsed(_))));
+    assert_eq!((mesh.evaluate(&good), mesh.evaluate(&other)), (Ok(()), Ok(())));
+    assert!(matches!(mesh.evaluate(&bad), Err(VoidReason::NotEndorsed(_))));
     assert_eq!(mesh.trust().handshake(&key(3), NOW, false), Handshake::Refused);
     let grant = mesh.grants[&4];
     let verdict = RevocationVerdict::Narrowed { last: Vec::new() };
     mesh.say(0, &Revocation::new(Target::Grant(grant), verdict));
-    assert!(matches!(mesh.judge(&other), Err(VoidReason::Revoked(_))));
+    assert!(matches!(mesh.evaluate(&other), Err(VoidReason::Revoked(_))));
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn the_root_suspends_an_authority_it_let_in() {
     suspend(&mut mesh, 0, 1, seen);
     mesh.admit(1, 5, site());
     let tag = mesh.tag(5, scope(7));
-    assert_eq!(mesh.judge(&tag), Err(VoidReason::NoGrant));
+    assert_eq!(mesh.evaluate(&tag), Err(VoidReason::NoGrant));
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn any_authority_revokes_any_site() {
     let mut mesh = Mesh::new();
     let tag = mesh.tag(3, scope(7));
     mesh.revoke(2, 3, RevocationVerdict::Narrowed { last: Vec::new() });
-    assert!(mesh.judge(&tag).is_err());
+    assert!(mesh.evaluate(&tag).is_err());
 }
 
 #[test]
@@ -71,8 +71,8 @@ fn who_issues_for_some_projects_ends_only_what_he_began() {
     for node in [3, 6] {
         mesh.revoke(5, node, RevocationVerdict::Narrowed { last: Vec::new() });
     }
-    assert_eq!(mesh.judge(&foreign), Ok(()));
-    assert!(matches!(mesh.judge(&own), Err(VoidReason::Revoked(_))));
+    assert_eq!(mesh.evaluate(&foreign), Ok(()));
+    assert!(matches!(mesh.evaluate(&own), Err(VoidReason::Revoked(_))));
 }
 
 #[test]
@@ -84,15 +84,15 @@ fn two_authorities_accuse_each_other_and_sites_go_on() {
     mesh.admit(1, 5, site());
     mesh.revoke(2, 3, RevocationVerdict::Narrowed { last: Vec::new() });
     let (tag, newcomer) = (mesh.tag(3, scope(7)), mesh.tag(5, scope(7)));
-    assert_eq!(mesh.judge(&tag), Ok(()), "a suspended authority's revocation does not count");
-    assert_eq!(mesh.judge(&newcomer), Err(VoidReason::NoGrant), "nor does its grant");
+    assert_eq!(mesh.evaluate(&tag), Ok(()), "a suspended authority's revocation does not count");
+    assert_eq!(mesh.evaluate(&newcomer), Err(VoidReason::NoGrant), "nor does its grant");
     let own = mesh.tag(1, scope(7));
-    assert_eq!(mesh.judge(&own), Ok(()), "what is no act of trust is not touched");
+    assert_eq!(mesh.evaluate(&own), Ok(()), "what is no act of trust is not touched");
     assert!(mesh.trust().is_suspended(&key(1)) && mesh.trust().is_suspended(&key(2)));
     // The root lifts the suspension of one of them.
     let lift = Suspension { node: key(1), lifted: true, last: Vec::new() };
     mesh.write(0, Mesh::trust_scope(), RecordKind::SUSPENSION, &lift, vec![second]);
-    assert_eq!((mesh.judge(&newcomer), mesh.judge(&tag)), (Ok(()), Ok(())));
+    assert_eq!((mesh.evaluate(&newcomer), mesh.evaluate(&tag)), (Ok(()), Ok(())));
     assert!(!mesh.trust().is_suspended(&key(1)) && mesh.trust().is_suspended(&key(2)));
     assert_ne!(first, second);
 }
@@ -112,15 +112,15 @@ fn the_root_lifts_what_its_word_follows_however_far_back() {
     let last = write(&mut mesh, 5, Vec::new());
     let tag = mesh.tag(3, scope(7));
     mesh.revoke(1, 3, RevocationVerdict::Narrowed { last: Vec::new() });
-    assert_eq!(mesh.judge(&tag), Ok(()));
+    assert_eq!(mesh.evaluate(&tag), Ok(()));
     let other = Suspension { node: key(2), lifted: true, last: Vec::new() };
     mesh.write(0, Mesh::trust_scope(), RecordKind::SUSPENSION, &other, vec![last]);
-    assert_eq!(mesh.judge(&tag), Ok(()), "the root spoke of another");
+    assert_eq!(mesh.evaluate(&tag), Ok(()), "the root spoke of another");
     let lift = Suspension { node: key(1), lifted: true, last: Vec::new() };
     mesh.write(0, Mesh::trust_scope(), RecordKind::SUSPENSION, &lift, vec![last]);
-    assert!(mesh.judge(&tag).is_err(), "all three are lifted");
+    assert!(mesh.evaluate(&tag).is_err(), "all three are lifted");
     write(&mut mesh, 2, Vec::new());
-    assert_eq!(mesh.judge(&tag), Ok(()), "a new one is not");
+    assert_eq!(mesh.evaluate(&tag), Ok(()), "a new one is not");
 }
 
 #[test]
@@ -132,9 +132,9 @@ fn only_the_root_lifts_a_suspension() {
     mesh.write(1, Mesh::trust_scope(), RecordKind::SUSPENSION, &lift, vec![id]);
     mesh.admit(1, 5, site());
     let tag = mesh.tag(5, scope(7));
-    assert_eq!(mesh.judge(&tag), Err(VoidReason::NoGrant));
+    assert_eq!(mesh.evaluate(&tag), Err(VoidReason::NoGrant));
     let grant = mesh.held.iter().find(|held| held.record.id() == mesh.grants[&5]).unwrap().record.clone();
-    assert_eq!(mesh.judge(&grant), Err(VoidReason::Suspended(id)));
+    assert_eq!(mesh.evaluate(&grant), Err(VoidReason::Suspended(id)));
 }
 
 #[test]
@@ -150,15 +150,15 @@ fn a_compromised_authoritys_acts_count_as_root_or_a_named_authority_endorses() {
     let list = mesh.endorse(0, 1, trust_scope, 1, &[&third]);
     let verdict = Mesh::compromise(0, &[(trust_scope, 1, &[list])], &[2]);
     mesh.revoke(0, 1, verdict);
-    assert_eq!(mesh.judge(&by_three), Ok(()));
-    assert_eq!(mesh.judge(&by_four), Err(VoidReason::NoGrant));
+    assert_eq!(mesh.evaluate(&by_three), Ok(()));
+    assert_eq!(mesh.evaluate(&by_four), Err(VoidReason::NoGrant));
     mesh.endorse(2, 1, trust_scope, 6, &[&fourth]);
-    assert_eq!(mesh.judge(&by_four), Ok(()), "the root named authority 2");
+    assert_eq!(mesh.evaluate(&by_four), Ok(()), "the root named authority 2");
     // If it is compromised too, its endorsement no longer counts.
     let list = mesh.endorse(0, 2, trust_scope, 2, &[]);
     let verdict = Mesh::compromise(0, &[(trust_scope, 2, &[list])], &[1]);
     mesh.revoke(0, 2, verdict);
-    assert_eq!((mesh.judge(&by_three), mesh.judge(&by_four)), (Ok(()), Err(VoidReason::NoGrant)));
+    assert_eq!((mesh.evaluate(&by_three), mesh.evaluate(&by_four)), (Ok(()), Err(VoidReason::NoGrant)));
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn an_unnamed_authority_does_not_endorse_its_equal() {
     let verdict = Mesh::compromise(0, &[(trust_scope, 1, &[list])], &[]);
     mesh.revoke(0, 1, verdict);
     mesh.endorse(2, 1, trust_scope, 2, &[&grant]);
-    assert_eq!(mesh.judge(&tag), Err(VoidReason::NoGrant));
+    assert_eq!(mesh.evaluate(&tag), Err(VoidReason::NoGrant));
 }
 
 #[test]

@@ -8,7 +8,7 @@ fn retired_everything_stands_also_what_comes_later() {
     let before = mesh.tag(3, scope(7));
     mesh.revoke(1, 3, RETIRED);
     let unseen = mesh.tag(3, scope(7));
-    assert_eq!((mesh.judge(&before), mesh.judge(&unseen)), (Ok(()), Ok(())));
+    assert_eq!((mesh.evaluate(&before), mesh.evaluate(&unseen)), (Ok(()), Ok(())));
     assert_eq!(mesh.trust().handshake(&key(3), NOW, false), Handshake::Refused);
     assert!(matches!(mesh.trust().handshake(&key(4), NOW, false), Handshake::Full(_)));
 }
@@ -21,13 +21,13 @@ fn retired_with_a_farewell_ends_where_the_node_itself_said() {
     let farewell = mesh.act(3, RecordKind::FAREWELL, &Departure { last: last.clone() });
     let after = mesh.tag(3, scope(7));
     let ending = mesh.revoke(1, 3, RevocationVerdict::Retired { farewell: Some(farewell) });
-    assert_eq!((mesh.judge(&before), mesh.judge(&after)), (Ok(()), Err(VoidReason::Revoked(ending))));
+    assert_eq!((mesh.evaluate(&before), mesh.evaluate(&after)), (Ok(()), Err(VoidReason::Revoked(ending))));
     // Another node's farewell does not count for this one.
     let mut other = Mesh::new();
     let tag = other.tag(3, scope(7));
     let foreign = other.act(4, RecordKind::FAREWELL, &Departure { last: Vec::new() });
     other.revoke(1, 3, RevocationVerdict::Retired { farewell: Some(foreign) });
-    assert_eq!(other.judge(&tag), Ok(()));
+    assert_eq!(other.evaluate(&tag), Ok(()));
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn narrowed_is_void_behind_the_named_place() {
     let last = vec![mesh.position(3)];
     let after = mesh.tag(3, scope(7));
     let ending = mesh.revoke(1, 3, RevocationVerdict::Narrowed { last });
-    assert_eq!((mesh.judge(&before), mesh.judge(&after)), (Ok(()), Err(VoidReason::Revoked(ending))));
+    assert_eq!((mesh.evaluate(&before), mesh.evaluate(&after)), (Ok(()), Err(VoidReason::Revoked(ending))));
 }
 
 #[test]
@@ -46,10 +46,10 @@ fn one_grant_may_end_and_another_hold() {
     let first = mesh.tag(3, scope(7));
     let old = mesh.grants[&3];
     mesh.say(1, &Revocation::new(Target::Grant(old), RevocationVerdict::Narrowed { last: Vec::new() }));
-    assert!(matches!(mesh.judge(&first), Err(VoidReason::Revoked(_))));
+    assert!(matches!(mesh.evaluate(&first), Err(VoidReason::Revoked(_))));
     mesh.admit(1, 3, site());
     let second = mesh.tag(3, scope(7));
-    assert_eq!(mesh.judge(&second), Ok(()));
+    assert_eq!(mesh.evaluate(&second), Ok(()));
     assert!(matches!(mesh.trust().handshake(&key(3), NOW, false), Handshake::Full(id) if id != old));
 }
 
@@ -61,13 +61,13 @@ fn compromised_voids_what_is_not_endorsed_once_the_lists_are_here() {
     let list = mesh.endorse(1, 3, scope(7), 1, &[&good]);
     let verdict = Mesh::compromise(1, &[(scope(7), 1, &[list])], &[]);
     let ending = mesh.revoke(1, 3, verdict);
-    assert_eq!((mesh.judge(&good), mesh.judge(&bad)), (Ok(()), Err(VoidReason::NotEndorsed(ending))));
-    assert_eq!(mesh.judge(&elsewhere), Ok(()), "a scope not named voids nothing");
-    assert!(mesh.trust().is_judged(&scope(7)) && !mesh.trust().is_judged(&scope(8)));
+    assert_eq!((mesh.evaluate(&good), mesh.evaluate(&bad)), (Ok(()), Err(VoidReason::NotEndorsed(ending))));
+    assert_eq!(mesh.evaluate(&elsewhere), Ok(()), "a scope not named voids nothing");
+    assert!(mesh.trust().is_evaluated(&scope(7)) && !mesh.trust().is_evaluated(&scope(8)));
     assert_eq!(mesh.trust().handshake(&key(3), NOW, false), Handshake::Refused, "at once");
     // Endorsing restores, also long after the verdict, and also by the other authority.
     mesh.endorse(2, 3, scope(7), 99, &[&bad]);
-    assert_eq!(mesh.judge(&bad), Ok(()));
+    assert_eq!(mesh.evaluate(&bad), Ok(()));
 }
 
 #[test]
@@ -78,11 +78,11 @@ fn nothing_is_lost_while_lists_are_on_their_way() {
     let late = mesh.held.pop().unwrap();
     let verdict = Mesh::compromise(1, &[(scope(7), 1, &lists)], &[]);
     mesh.revoke(1, 3, verdict);
-    assert_eq!((mesh.judge(&good), mesh.judge(&bad)), (Ok(()), Ok(())));
-    assert!(!mesh.trust().is_judged(&scope(7)));
+    assert_eq!((mesh.evaluate(&good), mesh.evaluate(&bad)), (Ok(()), Ok(())));
+    assert!(!mesh.trust().is_evaluated(&scope(7)));
     mesh.held.push(late);
-    assert_eq!(mesh.judge(&good), Ok(()));
-    assert!(mesh.judge(&bad).is_err());
+    assert_eq!(mesh.evaluate(&good), Ok(()));
+    assert!(mesh.evaluate(&bad).is_err());
 }
 
 #[test]
@@ -95,13 +95,13 @@ fn a_hidden_scope_is_endorsed_by_its_home_alone() {
     let scopes = BTreeMap::from([(scope(7), lists)]);
     mesh.revoke(1, 3, RevocationVerdict::Compromised(Compromise { since: NOW, scopes, endorsers: Vec::new() }));
     assert_ne!(list, unasked);
-    assert_eq!(mesh.judge(&good), Ok(()));
-    assert!(mesh.judge(&bad).is_err(), "only the list that was named counts of one who is no authority");
+    assert_eq!(mesh.evaluate(&good), Ok(()));
+    assert!(mesh.evaluate(&bad).is_err(), "only the list that was named counts of one who is no authority");
     // It cannot endorse itself once it is compromised too.
     let verdict = Mesh::compromise(1, &[], &[]);
     mesh.revoke(1, 4, verdict);
-    assert_eq!(mesh.judge(&bad), Ok(()), "its list no longer counts: the scope is unjudged again, nothing is void");
-    assert!(!mesh.trust().is_judged(&scope(7)));
+    assert_eq!(mesh.evaluate(&bad), Ok(()), "its list no longer counts: the scope is unjudged again, nothing is void");
+    assert!(!mesh.trust().is_evaluated(&scope(7)));
 }
 
 #[test]

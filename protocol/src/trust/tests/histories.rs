@@ -115,7 +115,7 @@ proptest! {
         let mut shuffled: Vec<(u64, &StoredRecord)> = mesh.held.iter().enumerate()
             .map(|(n, held)| (seed.wrapping_mul(n as u64 * 2 + 1).rotate_left(17), held)).collect();
         shuffled.sort_by_key(|(rank, _)| *rank);
-        let other = MeshTrust::evaluate(key(0), shuffled.into_iter().map(|(_, held)| held));
+        let other = MeshTrust::from_records(key(0), shuffled.into_iter().map(|(_, held)| held));
         prop_assert_eq!(other, mesh.trust());
     }
 
@@ -124,10 +124,10 @@ proptest! {
         let mut held: Vec<_> = history(deeds).held.into_iter().enumerate().collect();
         held.sort_by_key(|(n, _)| *n > 1 && late.get(*n) == Some(&true));
         let held: Vec<StoredRecord> = held.into_iter().map(|(_, held)| held).collect();
-        let (mut trust, mut taken) = (MeshTrust::evaluate(key(0), []), 0);
+        let (mut trust, mut taken) = (MeshTrust::from_records(key(0), []), 0);
         for records in held.chunks(batch) {
             taken += records.len();
-            let evaluated = MeshTrust::evaluate(key(0), &held[..taken]);
+            let evaluated = MeshTrust::from_records(key(0), &held[..taken]);
             if let Some(extended) = trust.extended(records) {
                 prop_assert_eq!(&extended, &evaluated);
             }

@@ -72,7 +72,7 @@ fn a_level_that_was_used_is_pinned_and_no_site_can_lower_it() {
     mesh.state(3, 0, 0);
     assert_eq!((mesh.levels(), mesh.due(2)), ((2, 2), vec![]));
     assert!(mesh.trust().changed_since(&before).is_empty());
-    assert_eq!(MeshTrust::evaluate(key(0), mesh.held.iter().rev()), mesh.trust());
+    assert_eq!(MeshTrust::from_records(key(0), mesh.held.iter().rev()), mesh.trust());
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn a_grant_with_an_unknown_critical_field_opens_no_handshake_and_voids_no_record
     mesh.admit(5, 6, site());
     for node in [5, 6] {
         let record = mesh.tag(node, scope(1));
-        assert_eq!(mesh.judge(&record), Ok(()));
+        assert_eq!(mesh.evaluate(&record), Ok(()));
         assert_eq!(mesh.trust().handshake(&key(node), NOW, false), Handshake::RenewOnly);
         assert!(mesh.trust().is_unreadable(&mesh.grants[&node]));
     }

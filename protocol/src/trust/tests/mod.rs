@@ -153,12 +153,12 @@ impl Mesh {
     }
 
     fn trust(&self) -> MeshTrust {
-        MeshTrust::evaluate(key(0), &self.held)
+        MeshTrust::from_records(key(0), &self.held)
     }
 
-    fn judge(&self, record: &Record) -> Result<(), VoidReason> {
+    fn evaluate(&self, record: &Record) -> Result<(), VoidReason> {
         let name = "app".parse().unwrap();
-        self.trust().judge(record, record.body().unwrap().kind.action(), Some(&name))
+        self.trust().evaluate(record, record.body().unwrap().kind.action(), Some(&name))
     }
 }
 

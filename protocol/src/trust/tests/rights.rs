@@ -6,35 +6,35 @@ use super::*;
 fn a_record_counts_by_the_grant_it_names_and_no_other() {
     let mut mesh = Mesh::new();
     let good = mesh.tag(3, scope(7));
-    assert_eq!(mesh.judge(&good), Ok(()));
+    assert_eq!(mesh.evaluate(&good), Ok(()));
     assert_eq!(
-        mesh.trust().judge(&good, Some(GrantAction::Tag), Some(&"other".parse().unwrap())),
+        mesh.trust().evaluate(&good, Some(GrantAction::Tag), Some(&"other".parse().unwrap())),
         Err(VoidReason::NoRight)
     );
     assert_eq!(
-        mesh.trust().judge(&good, Some(GrantAction::Administer), Some(&"app".parse().unwrap())),
+        mesh.trust().evaluate(&good, Some(GrantAction::Administer), Some(&"app".parse().unwrap())),
         Err(VoidReason::NoRight)
     );
     assert_eq!(
-        mesh.trust().judge(&good, Some(GrantAction::Tag), None),
+        mesh.trust().evaluate(&good, Some(GrantAction::Tag), None),
         Err(VoidReason::NoRight),
         "the name is not known yet"
     );
     mesh.grants.insert(3, mesh.grants[&4]);
     let others = mesh.tag(3, scope(7));
-    assert_eq!(mesh.judge(&others), Err(VoidReason::OthersGrant));
+    assert_eq!(mesh.evaluate(&others), Err(VoidReason::OthersGrant));
     mesh.grants.insert(3, RecordId([9; 32]));
     let unknown = mesh.tag(3, scope(7));
-    assert_eq!(mesh.judge(&unknown), Err(VoidReason::NoGrant));
+    assert_eq!(mesh.evaluate(&unknown), Err(VoidReason::NoGrant));
 }
 
 #[test]
 fn a_scope_may_be_granted_without_its_name() {
     let mut mesh = Mesh::new();
     mesh.admit(1, 5, vec![GrantRight { action: GrantAction::Tag, over: RightExtent::Scope(scope(7)) }]);
-    let (inside, outside) = (mesh.tag(5, scope(7)), mesh.tag(5, scope(8)));
-    assert_eq!(mesh.trust().judge(&inside, Some(GrantAction::Tag), None), Ok(()));
-    assert_eq!(mesh.judge(&outside), Err(VoidReason::NoRight));
+    let (inside, external) = (mesh.tag(5, scope(7)), mesh.tag(5, scope(8)));
+    assert_eq!(mesh.trust().evaluate(&inside, Some(GrantAction::Tag), None), Ok(()));
+    assert_eq!(mesh.evaluate(&external), Err(VoidReason::NoRight));
 }
 
 #[test]
@@ -43,15 +43,15 @@ fn rights_only_narrow_down_a_chain() {
     mesh.admit(1, 5, vec![over(GrantAction::Issue, "app*"), over(GrantAction::Tag, "app*")]);
     mesh.admit(5, 6, everything());
     let tag = mesh.tag(6, scope(7));
-    assert_eq!(mesh.judge(&tag), Ok(()), "what its issuer has itself");
+    assert_eq!(mesh.evaluate(&tag), Ok(()), "what its issuer has itself");
     let trust = mesh.trust();
-    assert_eq!(trust.judge(&tag, Some(GrantAction::Tag), Some(&"other".parse().unwrap())), Err(VoidReason::NoRight));
-    assert_eq!(trust.judge(&tag, Some(GrantAction::Push), Some(&"app".parse().unwrap())), Err(VoidReason::NoRight));
+    assert_eq!(trust.evaluate(&tag, Some(GrantAction::Tag), Some(&"other".parse().unwrap())), Err(VoidReason::NoRight));
+    assert_eq!(trust.evaluate(&tag, Some(GrantAction::Push), Some(&"app".parse().unwrap())), Err(VoidReason::NoRight));
     // Evaluated by its last grant alone, without the ancestors, it has rights that nobody could give it.
     let mut alone = trust;
     alone.grants.get_mut(&mesh.grants[&6]).unwrap().issuer = None;
-    assert_eq!(alone.judge(&tag, Some(GrantAction::Tag), Some(&"other".parse().unwrap())), Ok(()));
-    assert_eq!(alone.judge(&tag, Some(GrantAction::Push), Some(&"app".parse().unwrap())), Ok(()));
+    assert_eq!(alone.evaluate(&tag, Some(GrantAction::Tag), Some(&"other".parse().unwrap())), Ok(()));
+    assert_eq!(alone.evaluate(&tag, Some(GrantAction::Push), Some(&"app".parse().unwrap())), Ok(()));
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_grant_of_one_who_may_not_issue_is_none() {
     let mut mesh = Mesh::new();
     mesh.admit(3, 5, site());
     let tag = mesh.tag(5, scope(7));
-    assert_eq!(mesh.judge(&tag), Err(VoidReason::NoGrant));
+    assert_eq!(mesh.evaluate(&tag), Err(VoidReason::NoGrant));
     assert!(!mesh.trust().is_known(&key(5)), "or one site could write under any number of keys");
     assert!(!mesh.trust().is_known(&key(6)));
 }
@@ -83,7 +83,7 @@ fn lapsed_is_a_matter_of_handshakes_alone() {
     assert_eq!(mesh.trust().handshake(&key(3), NOW, true), Handshake::RenewOnly, "it said two things at one place");
     assert_eq!(mesh.trust().handshake(&key(3), NOW, false), Handshake::Full(mesh.grants[&3]), "and nobody saw it");
     assert_eq!(mesh.trust().handshake(&key(9), NOW, false), Handshake::Refused);
-    assert_eq!(mesh.judge(&tag), Ok(()));
+    assert_eq!(mesh.evaluate(&tag), Ok(()));
 }
 
 #[test]

@@ -55,7 +55,7 @@ impl Mesh {
 }
 
 fn valid(trust: &MeshTrust, records: &[Record]) -> usize {
-    records.iter().filter(|record| trust.judge(record, None, None).is_ok()).count()
+    records.iter().filter(|record| trust.evaluate(record, None, None).is_ok()).count()
 }
 
 /// A mesh in which site 3 wrote three tags, and the time of the first.
@@ -108,10 +108,10 @@ fn a_verdict_holds_until_the_lists_of_its_correction_arrive_and_no_other_list_ch
     let number = mesh.time();
     mesh.declare(1, 1, 3, Some(start + 2), NEW);
     let late = mesh.held.remove(number as usize);
-    assert_eq!((valid(&mesh.trust(), &tags), mesh.trust().is_judged(&scope(7))), (1, false));
+    assert_eq!((valid(&mesh.trust(), &tags), mesh.trust().is_evaluated(&scope(7))), (1, false));
     mesh.held.push(late);
     mesh.endorse(1, 3, scope(7), number, &[&tags[2]]);
-    assert_eq!((valid(&mesh.trust(), &tags), mesh.trust().is_judged(&scope(7))), (2, true));
+    assert_eq!((valid(&mesh.trust(), &tags), mesh.trust().is_evaluated(&scope(7))), (2, true));
 }
 
 #[test]
@@ -121,9 +121,9 @@ fn a_verdict_reaches_projects_that_the_site_had_not_written_to() {
         mesh.tag(4, scope(8));
         mesh.declare(1, 1, 3, None, level);
         let (known, unknown) = (mesh.tag(3, scope(8)), mesh.tag(3, scope(9)));
-        assert_eq!((mesh.judge(&known).is_ok(), mesh.judge(&unknown).is_ok()), (false, level == OLD));
+        assert_eq!((mesh.evaluate(&known).is_ok(), mesh.evaluate(&unknown).is_ok()), (false, level == OLD));
         mesh.declare(1, 1, 3, None, level);
-        assert!(mesh.judge(&unknown).is_err() && valid(&mesh.trust(), &tags) == 3);
+        assert!(mesh.evaluate(&unknown).is_err() && valid(&mesh.trust(), &tags) == 3);
     }
 }
 
@@ -158,7 +158,7 @@ fn the_root_ends_what_a_stolen_first_site_admitted_and_undoes_its_verdicts() {
         }
         assert_eq!([1, 3, 4, 5, 6].map(|node| mesh.is_in(node)), [false, true, false, true, false], "{by} {level}");
         for trust in [mesh.trust(), predicted] {
-            assert!(valid(&trust, &honest) == 2 && trust.judge(&evil, None, None).is_err());
+            assert!(valid(&trust, &honest) == 2 && trust.evaluate(&evil, None, None).is_err());
         }
     }
 }
@@ -212,7 +212,7 @@ fn the_suspensions_of_a_stolen_authority_end_with_it_even_if_endorsed() {
         let suspension = mesh.say(2, &Suspension { node: key(1), lifted: false, last: Vec::new() });
         assert_eq!(mesh.draft(&mesh.trust(), 0, 1, 2, None).suspensions(), [(key(1), vec![suspension])].into());
         mesh.declare(0, 1, 2, is_dated.then_some(theft), NEW);
-        assert_eq!((mesh.is_in(2), mesh.trust().is_suspended(&key(1)), mesh.judge(&tag)), (false, false, Ok(())));
+        assert_eq!((mesh.is_in(2), mesh.trust().is_suspended(&key(1)), mesh.evaluate(&tag)), (false, false, Ok(())));
     }
 }
 

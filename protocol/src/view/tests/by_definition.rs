@@ -60,7 +60,7 @@ fn reads(topic: &Topic, held: &StoredRecord) -> bool {
     }
 }
 
-fn void(set: &RecordSet, judge: &Fake, topic: &Topic, held: &StoredRecord) -> Option<VoidReason> {
+fn void(set: &RecordSet, evaluate: &Fake, topic: &Topic, held: &StoredRecord) -> Option<VoidReason> {
     let body = held.record.body().unwrap();
     let of_project = self::held(set, &Topic::project(topic.scope));
     if !reads(topic, held) {
@@ -76,14 +76,14 @@ fn void(set: &RecordSet, judge: &Fake, topic: &Topic, held: &StoredRecord) -> Op
     let shown = of_project.iter().filter_map(project).find(|project| opens(&topic.scope, project));
     let is_removal = matches!(topic.kind, RecordKind::TAG | RecordKind::MANIFEST) && deletes(topic, held);
     let action = if is_removal && !withdraws(topic, held) { Some(GrantAction::Delete) } else { topic.kind.action() };
-    if let Err(void) = judge.judge(&held.record, action, shown.as_ref().map(|project| &project.name)) {
+    if let Err(void) = evaluate.evaluate(&held.record, action, shown.as_ref().map(|project| &project.name)) {
         return Some(void);
     }
     if topic.kind != RecordKind::TAG {
         return None;
     }
     let said = tagged(held).unwrap();
-    let valid = of_project.iter().filter(|held| void(set, judge, &Topic::project(topic.scope), held).is_none());
+    let valid = of_project.iter().filter(|held| void(set, evaluate, &Topic::project(topic.scope), held).is_none());
     let mut modes = BTreeSet::new();
     for held in valid {
         modes.insert((0, TagMode::Converge));
@@ -95,7 +95,7 @@ fn void(set: &RecordSet, judge: &Fake, topic: &Topic, held: &StoredRecord) -> Op
     if !modes.iter().any(|mode| fits(&mode)) {
         return Some(VoidReason::Epoch);
     }
-    let own = TagMode::Home(judge.site(&body.grant).unwrap_or_default().to_owned());
+    let own = TagMode::Home(evaluate.site(&body.grant).unwrap_or_default().to_owned());
     (said.home && !modes.contains(&(said.epoch, own))).then_some(VoidReason::NotHome)
 }
 
@@ -130,12 +130,12 @@ fn closure(
 }
 
 /// Computes the state of a topic.
-pub(super) fn topic(set: &RecordSet, judge: &Fake, topic: &Topic) -> (Versions, TopicView) {
+pub(super) fn topic(set: &RecordSet, evaluate: &Fake, topic: &Topic) -> (Versions, TopicView) {
     let versions = held(set, topic);
     let reaches = closure(&versions, |held| follows(&versions, held));
     let saw = closure(&versions, |held| held.record.body().unwrap().prev.clone());
     let mut voids: BTreeMap<RecordId, Option<VoidReason>> =
-        versions.iter().map(|held| (held.record.id(), void(set, judge, topic, held))).collect();
+        versions.iter().map(|held| (held.record.id(), void(set, evaluate, topic, held))).collect();
     let (removals, mut undeleted): (Vec<&StoredRecord>, Vec<&StoredRecord>) =
         versions.iter().filter(|held| voids[&held.record.id()].is_none()).partition(|held| deletes(topic, held));
     undeleted

@@ -62,14 +62,14 @@ fn a_push_reads_a_few_records_and_a_verdict_a_few_for_each_push() {
             let id = record.id();
             world.set.insert(record, Some(value.into())).unwrap();
             let set = Counting(&world.set, Cell::new(0));
-            world.view.insert(&set, &world.judge, &id);
-            assert!(world.view.restate_hidden(&set, &node(2), &[id]).is_empty());
+            world.view.insert(&set, &world.evaluate, &id);
+            assert!(world.view.rewrite_hidden(&set, &node(2), &[id]).is_empty());
             assert!(set.1.get() <= 5, "{} reads for push {seq}", set.1.get());
         }
-        world.judge.compromised.insert(node(1).key(), BTreeSet::new());
+        world.evaluate.compromised.insert(node(1).key(), BTreeSet::new());
         let stale = StaleJudgements { authors: [node(1).key()].into(), ..StaleJudgements::default() };
         let set = Counting(&world.set, Cell::new(0));
-        assert_eq!(world.view.rejudge(&set, &world.judge, &stale).topics.len() as u64, tags);
+        assert_eq!(world.view.rejudge(&set, &world.evaluate, &stale).topics.len() as u64, tags);
         assert!(set.1.get() <= 2 * PUSHES, "{} reads", set.1.get());
     }
 }

@@ -29,7 +29,7 @@ fn trust(other: Option<u32>) -> (MeshTrust, RecordId) {
         };
         acts.extend([admit(2), StoredRecord { record: statement.sign(&node(2)).unwrap(), value: Some(value.into()) }]);
     }
-    (MeshTrust::evaluate(root.key(), &acts), acts[0].record.id())
+    (MeshTrust::from_records(root.key(), &acts), acts[0].record.id())
 }
 
 #[test]

@@ -86,7 +86,7 @@ impl Fake {
 }
 
 impl Judge for Fake {
-    fn judge(
+    fn evaluate(
         &self,
         record: &Record,
         action: Option<GrantAction>,
@@ -107,7 +107,7 @@ impl Judge for Fake {
         self.sites.get(grant).map(String::as_str)
     }
 
-    fn is_judged(&self, _: &ScopeId) -> bool {
+    fn is_evaluated(&self, _: &ScopeId) -> bool {
         true
     }
 }
@@ -149,7 +149,7 @@ fn withdrawn_manifest() -> Vec<u8> {
 /// A site, and authors that write to it.
 struct World {
     set: RecordSet,
-    judge: Fake,
+    evaluate: Fake,
     view: View<MemoryViewStore>,
     clock: u64,
     places: BTreeMap<usize, u64>,
@@ -157,8 +157,8 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let (set, judge, view) = (RecordSet::default(), Fake::new(), View::new(MESH, MemoryViewStore::default()));
-        Self { set, judge, view, clock: 1_000_000, places: BTreeMap::new() }
+        let (set, evaluate, view) = (RecordSet::default(), Fake::new(), View::new(MESH, MemoryViewStore::default()));
+        Self { set, evaluate, view, clock: 1_000_000, places: BTreeMap::new() }
     }
 
     /// With a project `library` of this tag mode, made by node 0.
@@ -183,20 +183,20 @@ impl World {
 
     fn take(&mut self, record: &Record, value: Option<&[u8]>) -> ViewChanges {
         self.set.insert(record.clone(), value.map(Arc::from)).unwrap();
-        let changed = self.view.insert(&self.set, &self.judge, &record.id());
+        let changed = self.view.insert(&self.set, &self.evaluate, &record.id());
         self.check();
         changed
     }
 
     fn compromise(&mut self, n: usize, endorsed: &[RecordId]) {
-        self.judge.compromised.insert(node(n).key(), endorsed.iter().copied().collect());
+        self.evaluate.compromised.insert(node(n).key(), endorsed.iter().copied().collect());
         let stale = StaleJudgements { authors: [node(n).key()].into(), ..StaleJudgements::default() };
-        self.view.rejudge(&self.set, &self.judge, &stale);
+        self.view.rejudge(&self.set, &self.evaluate, &stale);
         self.check();
     }
 
     fn check(&self) {
-        assert_eq!(self.view.kept(), View::from_scratch(MESH, &self.set, &self.judge).kept());
+        assert_eq!(self.view.kept(), View::from_scratch(MESH, &self.set, &self.evaluate).kept());
     }
 
     fn of(&self, topic: &Topic) -> TopicView {

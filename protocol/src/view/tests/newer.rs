@@ -23,7 +23,7 @@ fn a_project_is_private_and_can_be_closed_but_not_edited() {
 #[test]
 fn a_tag_names_nothing_until_the_next_push() {
     let (mut world, _) = World::with_project(TagMode::Converge);
-    world.judge.denied.insert((node(1).key(), GrantAction::Delete));
+    world.evaluate.denied.insert((node(1).key(), GrantAction::Delete));
     let before = world.write(0, &tag("v"), Some(&names(Some(1), 0, false)), &[]);
     let newer = world.write(1, &tag("v"), Some(&critical(names(Some(2), 0, false))), &[before]);
     assert_eq!((world.void(&newer), world.live(&tag("v"))), (None, None));

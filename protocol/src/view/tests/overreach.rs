@@ -60,7 +60,7 @@ fn a_site_withdraws_only_what_no_other_site_pushed() {
     ] {
         for (topic, push, delete, withdrawal) in &kinds {
             let (mut world, _) = World::with_project(TagMode::Converge);
-            world.judge.denied.extend([1, 2].map(|n| (node(n).key(), GrantAction::Delete)));
+            world.evaluate.denied.extend([1, 2].map(|n| (node(n).key(), GrantAction::Delete)));
             let mut prev = Vec::new();
             for (author, act) in steps.split(' ').map(|step| step.split_at(1)) {
                 let value = match act {
@@ -104,14 +104,14 @@ fn a_rolled_back_machine_uncovers_what_its_later_place_hid() {
         let first = world.write_at(1, 1, &tag("v1"), Some(&names(Some(1), 0, false)), &[]);
         let forgotten = world.write_at(1, forgotten_at, &tag("v1"), Some(&names(Some(2), 0, false)), &[first]);
         world.write_at(1, next_at, &tag("v1"), Some(&names(Some(3), 0, false)), &[first]);
-        assert!(world.view.restate_hidden(&world.set, &node(2), &[first, forgotten]).is_empty(), "only the author");
-        for copy in world.view.restate_hidden(&world.set, &node(1), &[forgotten]) {
+        assert!(world.view.rewrite_hidden(&world.set, &node(2), &[first, forgotten]).is_empty(), "only the author");
+        for copy in world.view.rewrite_hidden(&world.set, &node(1), &[forgotten]) {
             world.take(&copy.record, copy.value.as_deref());
         }
         let value = |id: &RecordId| crate::view::effective::value_of(&world.set, RecordKind::TAG, id);
         let heads: Vec<Value> = world.view.heads(&tag("v1")).iter().filter_map(value).collect();
         assert_eq!(heads, [3, 2].map(|n| Value::Tagged(TagValue::new(Some(digest(n)), 0, false))));
-        assert!(world.view.restate_hidden(&world.set, &node(1), &[forgotten]).is_empty(), "only once");
+        assert!(world.view.rewrite_hidden(&world.set, &node(1), &[forgotten]).is_empty(), "only once");
     }
 }
 
@@ -124,9 +124,9 @@ fn a_gap_in_a_history_is_not_taken_for_a_rollback() {
         let seen = if was_forgotten { Vec::new() } else { vec![first] };
         let late = sign(2, Position { incarnation: Incarnation(1), seq: 1 }, 5, &tag("v1"), Some(&value), &seen);
         let last = world.write(1, &tag("v1"), Some(&names(None, 0, false)), &[late.id()]);
-        assert!(world.view.restate_hidden(&world.set, &node(1), &[first, last]).is_empty());
+        assert!(world.view.rewrite_hidden(&world.set, &node(1), &[first, last]).is_empty());
         world.take(&late, Some(&value));
-        assert_eq!(world.view.restate_hidden(&world.set, &node(1), &[late.id()]).len(), usize::from(was_forgotten));
+        assert_eq!(world.view.rewrite_hidden(&world.set, &node(1), &[late.id()]).len(), usize::from(was_forgotten));
     }
 }
 
@@ -142,14 +142,14 @@ fn a_rolled_back_machine_settles_the_circle_that_its_reused_place_closed() {
         // Released versions compute the same heads, so the repair has to be a record and not another rule.
         assert!([forgotten, other, last].iter().all(|id| world.standing(id).head && world.standing(id).circular));
 
-        assert!(world.view.restate_hidden(&world.set, &node(2), &[other]).is_empty(), "{what}: only the author");
-        for copy in world.view.restate_hidden(&world.set, &node(1), &[forgotten]) {
+        assert!(world.view.rewrite_hidden(&world.set, &node(2), &[other]).is_empty(), "{what}: only the author");
+        for copy in world.view.rewrite_hidden(&world.set, &node(1), &[forgotten]) {
             world.take(&copy.record, copy.value.as_deref());
         }
         let found = world.of(&tag("v1"));
         assert_eq!((found.heads + found.deletes, found.is_deleted()), (1, latest.is_none()), "{what}");
         let live = found.live.and_then(|id| crate::view::effective::value_of(&world.set, RecordKind::TAG, &id));
         assert_eq!(live, latest.map(|n| Value::Tagged(TagValue::new(Some(digest(n)), 0, false))), "{what}");
-        assert!(world.view.restate_hidden(&world.set, &node(1), &[forgotten]).is_empty(), "{what}: only once");
+        assert!(world.view.rewrite_hidden(&world.set, &node(1), &[forgotten]).is_empty(), "{what}: only once");
     }
 }

@@ -186,7 +186,7 @@ fn said(lines: &[Line]) -> Vec<Said> {
     all.into_iter().map(|(_, said)| said).collect()
 }
 
-fn judge() -> Fake {
+fn evaluate() -> Fake {
     // Node 3 has rights by the project's name alone.
     Fake { by_name: [node(3).key()].into(), ..Fake::new() }
 }
@@ -195,11 +195,11 @@ fn topics(set: &RecordSet) -> BTreeSet<Topic> {
     set.iter().filter_map(|held| Topic::of(&held.record)).collect()
 }
 
-fn check(view: &View<MemoryViewStore>, set: &RecordSet, judge: &Fake) -> Result<(), TestCaseError> {
-    let scratch = View::from_scratch(MESH, set, judge);
+fn check(view: &View<MemoryViewStore>, set: &RecordSet, evaluate: &Fake) -> Result<(), TestCaseError> {
+    let scratch = View::from_scratch(MESH, set, evaluate);
     prop_assert_eq!(view.kept(), scratch.kept());
     for topic in topics(set) {
-        let (versions, expected) = by_definition::topic(set, judge, &topic);
+        let (versions, expected) = by_definition::topic(set, evaluate, &topic);
         prop_assert_eq!(view.topic(&topic), expected, "{:?}", topic);
         for (id, (void, is_head)) in &versions {
             let standing = view.kept().version(id).unwrap();
@@ -221,7 +221,7 @@ fn check(view: &View<MemoryViewStore>, set: &RecordSet, judge: &Fake) -> Result<
 /// Delivers the lines in the given order, checks after each step, and returns the final state.
 fn arrive(lines: &[Line], order: &[usize]) -> Result<(View<MemoryViewStore>, RecordSet, Fake), TestCaseError> {
     let said = said(lines);
-    let (mut set, mut judge) = (RecordSet::default(), judge());
+    let (mut set, mut evaluate) = (RecordSet::default(), evaluate());
     let mut view = View::new(MESH, MemoryViewStore::default());
     let mut group: Vec<RecordId> = Vec::new();
     for (step, &at) in order.iter().enumerate() {
@@ -232,39 +232,39 @@ fn arrive(lines: &[Line], order: &[usize]) -> Result<(View<MemoryViewStore>, Rec
             continue;
         }
         if line.at_once {
-            view.insert_all(&set, &judge, &group);
+            view.insert_all(&set, &evaluate, &group);
         } else {
-            group.iter().for_each(|id| drop(view.insert(&set, &judge, id)));
+            group.iter().for_each(|id| drop(view.insert(&set, &evaluate, id)));
         }
-        check(&view, &set, &judge)?;
+        check(&view, &set, &evaluate)?;
         // A duplicate changes nothing.
-        prop_assert!(view.insert(&set, &judge, &group[0]).topics.is_empty());
+        prop_assert!(view.insert(&set, &evaluate, &group[0]).topics.is_empty());
         group.clear();
         if let Some((author, worse)) = line.flip {
             let key = node(author).key();
             if worse {
                 let endorsed = said.iter().map(|said| said.0.id()).filter(|id| id.0[0] % 4 == 0);
-                judge.compromised.insert(key, endorsed.collect());
+                evaluate.compromised.insert(key, endorsed.collect());
             } else {
-                judge.compromised.remove(&key);
+                evaluate.compromised.remove(&key);
             }
-            view.rejudge(&set, &judge, &StaleJudgements { authors: [key].into(), ..StaleJudgements::default() });
-            check(&view, &set, &judge)?;
+            view.rejudge(&set, &evaluate, &StaleJudgements { authors: [key].into(), ..StaleJudgements::default() });
+            check(&view, &set, &evaluate)?;
         }
         let idle: Vec<Record> =
             set.iter().filter(|held| view.may_trim(&held.record)).map(|held| held.record.clone()).collect();
         for record in idle {
             set.drop_value(&record.id());
-            prop_assert!(view.insert(&set, &judge, &record.id()).topics.is_empty());
-            check(&view, &set, &judge)?;
+            prop_assert!(view.insert(&set, &evaluate, &record.id()).topics.is_empty());
+            check(&view, &set, &evaluate)?;
         }
     }
     for (_, (record, value)) in lines.iter().zip(&said).filter(|(line, _)| line.late) {
         set.insert(record.clone(), value.clone()).unwrap();
-        view.insert(&set, &judge, &record.id());
-        check(&view, &set, &judge)?;
+        view.insert(&set, &evaluate, &record.id());
+        check(&view, &set, &evaluate)?;
     }
-    Ok((view, set, judge))
+    Ok((view, set, evaluate))
 }
 
 proptest! {
@@ -291,7 +291,7 @@ proptest! {
         split in any::<u16>(),
     ) {
         let said = said(&lines);
-        let judge = judge();
+        let evaluate = evaluate();
         let site = |parts: &[bool]| {
             let mut set = RecordSet::default();
             let mut view = View::new(MESH, MemoryViewStore::default());
@@ -299,7 +299,7 @@ proptest! {
                 for (at, (record, value)) in said.iter().enumerate() {
                     if (split & (1 << at) != 0) == *part {
                         set.insert(record.clone(), value.clone()).unwrap();
-                        view.insert(&set, &judge, &record.id());
+                        view.insert(&set, &evaluate, &record.id());
                     }
                 }
             }
@@ -310,7 +310,7 @@ proptest! {
         let (_, all) = site(&[true, false, true]);
         prop_assert_eq!(one.kept(), other.kept());
         prop_assert_eq!(set.len(), all.len());
-        check(&one, &set, &judge)?;
+        check(&one, &set, &evaluate)?;
     }
 }
 
@@ -326,7 +326,7 @@ fn what_is_generated_has_what_it_is_for() {
         for (record, value) in said(&lines) {
             set.insert(record, value).unwrap();
         }
-        let view = View::from_scratch(MESH, &set, &judge());
+        let view = View::from_scratch(MESH, &set, &evaluate());
         for topic in topics(&set) {
             conflicts += u32::from(view.topic(&topic).is_conflict());
             for version in view.versions(&set, &topic) {

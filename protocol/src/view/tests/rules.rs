@@ -44,7 +44,7 @@ fn a_covered_value_may_go_and_changes_nothing() {
     world.set.drop_value(&covered);
     world.view.rejudge(
         &world.set,
-        &world.judge,
+        &world.evaluate,
         &StaleJudgements { scopes: [scope()].into(), ..StaleJudgements::default() },
     );
     world.check();
@@ -62,7 +62,7 @@ fn a_value_seen_to_be_unreadable_is_remembered() {
     world.set.drop_value(&id);
     world.view.rejudge(
         &world.set,
-        &world.judge,
+        &world.evaluate,
         &StaleJudgements { scopes: [scope()].into(), ..StaleJudgements::default() },
     );
     assert_eq!(world.void(&id), Some(VoidReason::Value));
@@ -95,7 +95,7 @@ fn a_follower_elsewhere_is_told_also_when_another_record_brought_its_predecessor
     let last = sign(1, place(3), 5, &manifest(1), Some(&value), &[]);
     world.set.insert(last.clone(), Some(value.as_slice().into())).unwrap();
     for record in [&last, &earlier, &named_by] {
-        world.view.insert(&world.set, &world.judge, &record.id());
+        world.view.insert(&world.set, &world.evaluate, &record.id());
     }
     world.check();
     assert_eq!(world.void(&stray), Some(VoidReason::Prev));

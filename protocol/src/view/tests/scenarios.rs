@@ -94,7 +94,7 @@ fn a_mode_switched_against_a_concurrent_push() {
 #[test]
 fn tags_wait_for_their_project() {
     let mut world = World::new();
-    world.judge.by_name.insert(node(2).key());
+    world.evaluate.by_name.insert(node(2).key());
     let tagged = world.write(1, &tag("v1"), Some(&names(Some(1), 0, false)), &[]);
     let by_name = world.write(2, &manifest(1), Some(&pushed(&[], 0)), &[]);
     assert_eq!((world.void(&tagged), world.void(&by_name)), (Some(VoidReason::Epoch), Some(VoidReason::NoRight)));
@@ -120,7 +120,7 @@ fn a_tag_deleted_against_a_concurrent_push() {
 #[test]
 fn a_delete_wants_its_own_right() {
     let (mut world, _) = World::with_project(TagMode::Converge);
-    world.judge.denied.insert((node(2).key(), GrantAction::Delete));
+    world.evaluate.denied.insert((node(2).key(), GrantAction::Delete));
     let push = world.write(2, &tag("v1"), Some(&names(Some(1), 0, false)), &[]);
     let delete = world.write(2, &tag("v1"), Some(&names(None, 0, false)), &[push]);
     let own = world.write(2, &manifest(1), Some(&pushed(&[], 0)), &[]);
@@ -270,7 +270,7 @@ fn a_compromised_administrators_modes_go_and_with_them_the_tags_under_them() {
     let mode = project(open(TagMode::Home(site(2)), 1));
     world.write(2, &Topic::project(scope()), Some(&mode), &[made]);
     let old = world.write(1, &tag("v1"), Some(&names(Some(1), 0, false)), &[]);
-    world.judge.sites.insert(grant(3), site(2));
+    world.evaluate.sites.insert(grant(3), site(2));
     let new = world.write(3, &tag("v1"), Some(&names(Some(2), 1, true)), &[old]);
     assert_eq!(world.live(&tag("v1")), Some(new));
     world.compromise(2, &[]);
@@ -282,7 +282,7 @@ fn two_things_said_at_one_place_are_taken_alike_whichever_comes_first() {
     let position = Position { incarnation: Incarnation(7), seq: 1 };
     let value = |n| names(Some(n), 0, false);
     let said = [1, 2].map(|n| (sign(1, position, 2_000_000, &tag("v1"), Some(&value(n)), &[]), value(n)));
-    let heard = |order: [usize; 2], one_a_place: bool| {
+    let received = |order: [usize; 2], one_a_place: bool| {
         let (mut world, _) = World::with_project(TagMode::Converge);
         for (record, value) in order.map(|n| &said[n]) {
             if !one_a_place || world.set.at(&record.author(), position).is_empty() {
@@ -291,10 +291,10 @@ fn two_things_said_at_one_place_are_taken_alike_whichever_comes_first() {
         }
         (world.live(&tag("v1")), world.of(&tag("v1")).heads)
     };
-    assert_eq!(heard([0, 1], false), heard([1, 0], false));
-    assert_eq!(heard([0, 1], false).1, 2, "and it shows");
+    assert_eq!(received([0, 1], false), received([1, 0], false));
+    assert_eq!(received([0, 1], false).1, 2, "and it shows");
     // With one record per position, each site would keep the first it received forever.
-    assert_ne!(heard([0, 1], true).0, heard([1, 0], true).0);
+    assert_ne!(received([0, 1], true).0, received([1, 0], true).0);
 }
 
 #[test]
@@ -303,7 +303,7 @@ fn what_a_captured_node_wrote_stands_until_it_is_judged_again() {
     let good = world.write(1, &tag("v1"), Some(&names(Some(1), 0, false)), &[]);
     let bad = world.write(2, &tag("v1"), Some(&names(Some(2), 0, false)), &[good]);
     // The revocation arrives after the record it voids. Evaluating each record only on arrival would miss it.
-    world.judge.compromised.insert(node(2).key(), BTreeSet::new());
+    world.evaluate.compromised.insert(node(2).key(), BTreeSet::new());
     assert_eq!(world.live(&tag("v1")), Some(bad));
     world.compromise(2, &[]);
     assert_eq!(world.live(&tag("v1")), Some(good));
@@ -327,9 +327,9 @@ fn a_grant_judged_anew_is_all_its_node_wrote() {
     });
     let topic = Topic { scope: ScopeId::trust(&MESH), kind: RecordKind::GRANT, key: RecordKey::hash(&node(2).key().0) };
     let granted = world.write(0, &topic, Some(&value), &[]);
-    world.judge.sites.insert(grant(2), site(1));
+    world.evaluate.sites.insert(grant(2), site(1));
     let stale = StaleJudgements { grants: [granted].into(), ..StaleJudgements::default() };
-    let changed = world.view.rejudge(&world.set, &world.judge, &stale);
+    let changed = world.view.rejudge(&world.set, &world.evaluate, &stale);
     world.check();
     assert_eq!((world.void(&tagged), changed.topics), (None, [tag("v1")].into()));
 }
@@ -376,7 +376,7 @@ fn ten_thousand_heads_of_a_captured_node() {
     let mut insert = |world: &mut World, record: Record, value: &[u8]| {
         world.set.insert(record.clone(), Some(Arc::from(value))).unwrap();
         let counted = Counted { set: &world.set, read: Cell::new(0) };
-        world.view.insert(&counted, &world.judge, &record.id());
+        world.view.insert(&counted, &world.evaluate, &record.id());
         most = most.max(counted.read.get());
     };
     let value = names(Some(1), 0, false);

@@ -242,7 +242,7 @@ impl Islands {
             let own = self.at(to).next().incarnation;
             let known = self.at(from).last_of(&self.at(to).key(), own);
             if let Some(place) = known {
-                self.site_mut(to).ledger.hear_of_self(place);
+                self.site_mut(to).ledger.receive_about_self(place);
             }
         }
         let mut refused = self.send(a, b);

@@ -69,7 +69,7 @@ impl Story {
         mut watch: impl FnMut(&Ledger),
         mut check: impl FnMut(&Ledger),
     ) {
-        let trust = MeshTrust::evaluate(self.root, &self.held);
+        let trust = MeshTrust::from_records(self.root, &self.held);
         let mut first: Option<Ledger> = None;
         let mut finish = |ledger: Ledger, how: &dyn std::fmt::Debug| {
             assert_eq!((ledger.set().len(), ledger.waiting().len()), (self.held.len(), 0), "all is in: {how:?}");

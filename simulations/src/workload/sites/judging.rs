@@ -24,13 +24,13 @@ impl Mesh {
     pub(super) fn verdict(&mut self) -> Effects {
         let judges: Vec<NodeId> = (0..=self.plan.authorities).map(NodeId).filter(|id| self.may_write(*id)).collect();
         let at = self.rng.index(judges.len());
-        let Some(&judge) = judges.get(at) else { return Vec::new() };
+        let Some(&evaluate) = judges.get(at) else { return Vec::new() };
         match self.rng.below(16) {
-            0..2 => self.suspend(judge, false),
+            0..2 => self.suspend(evaluate, false),
             2..4 => self.suspend(NodeId(0), true),
-            4..7 => self.vouch(judge),
-            7..9 => self.renew(judge),
-            _ => self.sentence(judge),
+            4..7 => self.vouch(evaluate),
+            7..9 => self.renew(evaluate),
+            _ => self.sentence(evaluate),
         }
     }
 
@@ -38,9 +38,9 @@ impl Mesh {
         self.sites.get(&id).is_some_and(|site| site.is_there() && !site.full)
     }
 
-    /// Whether `judge` has power over `id`: authorities over sites, and the root over authorities too.
-    fn is_below(&self, judge: NodeId, id: NodeId) -> bool {
-        id.0 > if judge.0 == 0 { 0 } else { self.plan.authorities }
+    /// Whether `evaluate` has power over `id`: authorities over sites, and the root over authorities too.
+    fn is_below(&self, evaluate: NodeId, id: NodeId) -> bool {
+        id.0 > if evaluate.0 == 0 { 0 } else { self.plan.authorities }
     }
 
     fn pick(&mut self, wanted: impl Fn(&Self, &Site) -> bool) -> Option<NodeId> {
@@ -51,20 +51,20 @@ impl Mesh {
     }
 
     /// Revokes a site, or for the root an authority, under all its grants or only its current one.
-    fn sentence(&mut self, judge: NodeId) -> Effects {
-        let target = self.pick(|mesh, site| mesh.is_below(judge, site.founding.id) && !site.ended && !site.gone);
+    fn sentence(&mut self, evaluate: NodeId) -> Effects {
+        let target = self.pick(|mesh, site| mesh.is_below(evaluate, site.founding.id) && !site.ended && !site.gone);
         let Some(target) = target.filter(|target| self.honest_others(*target) >= 2) else { return Vec::new() };
         let sentence = self.draw_sentence(target);
         let whom = match self.sites.get(&target) {
             Some(site) if self.rng.chance(0.3) => Target::Grant(site.founding.identity.grant),
             Some(_) | None => Target::Node(secret(target).key()),
         };
-        let Ok(how) = self.pronounce(judge, target, whom, sentence) else { return Vec::new() };
+        let Ok(how) = self.pronounce(evaluate, target, whom, sentence) else { return Vec::new() };
         if let Some(site) = self.sites.get_mut(&target) {
             site.ended = true;
         }
         self.forget_lost();
-        vec![(judge, vec![Effect::Log(Event::EndedSite { node: target, how })])]
+        vec![(evaluate, vec![Effect::Log(Event::EndedSite { node: target, how })])]
     }
 
     fn draw_sentence(&mut self, target: NodeId) -> Sentence {
@@ -77,25 +77,35 @@ impl Mesh {
     }
 
     /// Writes the verdict and returns its description.
-    fn pronounce(&mut self, judge: NodeId, node: NodeId, whom: Target, sentence: Sentence) -> Result<String, String> {
-        let others = (1..=self.plan.authorities).map(NodeId).filter(|id| *id != node && *id != judge);
+    fn pronounce(
+        &mut self,
+        evaluate: NodeId,
+        node: NodeId,
+        whom: Target,
+        sentence: Sentence,
+    ) -> Result<String, String> {
+        let others = (1..=self.plan.authorities).map(NodeId).filter(|id| *id != node && *id != evaluate);
         // The endorsers matter only in the root's verdict on an authority.
         let endorsers: Vec<NodeId> = others.filter(|_| self.rng.chance(0.5)).collect();
         let keys: Vec<NodeKey> = endorsers.iter().map(|id| secret(*id).key()).collect();
-        let lists = if sentence == Sentence::Compromise { self.ask_for_lists(judge, node) } else { None };
+        let lists = if sentence == Sentence::Compromise { self.ask_for_lists(evaluate, node) } else { None };
         let asked = lists.as_ref().map(|(by, _)| format!(", lists by {}", by.0)).unwrap_or_default();
-        let by = self.sites.get_mut(&judge).ok_or("no such judge")?;
+        let by = self.sites.get_mut(&evaluate).ok_or("no such judge")?;
         let from = by.ledger.next();
         let written = by.sentence(secret(node).key(), whom, sentence, lists.map(|(_, lists)| lists), keys);
         by.keep_since(from);
         written.map_err(|error| error.to_string())?;
         let whom = if matches!(whom, Target::Grant(_)) { " of one grant" } else { "" };
         let with: Vec<u32> = endorsers.iter().map(|id| id.0).collect();
-        Ok(format!("{sentence:?}{whom} by {}, with {with:?}{asked}", judge.0))
+        Ok(format!("{sentence:?}{whom} by {}, with {with:?}{asked}", evaluate.0))
     }
 
     /// Sometimes has a site write the lists, as for a scope that no authority may read. The judge need not hold them.
-    fn ask_for_lists(&mut self, judge: NodeId, node: NodeId) -> Option<(NodeId, BTreeMap<ScopeId, EndorsementLists>)> {
+    fn ask_for_lists(
+        &mut self,
+        evaluate: NodeId,
+        node: NodeId,
+    ) -> Option<(NodeId, BTreeMap<ScopeId, EndorsementLists>)> {
         let asks = self.rng.chance(0.4);
         let by = self.pick(|mesh, site| {
             mesh.is_below(NodeId(1), site.founding.id)
@@ -104,7 +114,7 @@ impl Mesh {
                 && !site.full
                 && site.founding.id != node
         });
-        let by = by.filter(|by| asks && *by != judge)?;
+        let by = by.filter(|by| asks && *by != evaluate)?;
         let site = self.sites.get_mut(&by)?;
         let from = site.ledger.next();
         let lists = site.endorse_most(secret(node).key(), true);
@@ -122,16 +132,16 @@ impl Mesh {
     }
 
     /// Suspends an authority, or has the root lift a suspension.
-    fn suspend(&mut self, judge: NodeId, lifted: bool) -> Effects {
-        let others: Vec<NodeId> = (1..=self.plan.authorities).map(NodeId).filter(|id| *id != judge).collect();
+    fn suspend(&mut self, evaluate: NodeId, lifted: bool) -> Effects {
+        let others: Vec<NodeId> = (1..=self.plan.authorities).map(NodeId).filter(|id| *id != evaluate).collect();
         let at = self.rng.index(others.len());
-        let Some(&other) = others.get(at).filter(|_| self.may_write(judge)) else { return Vec::new() };
-        let Some(by) = self.sites.get_mut(&judge) else { return Vec::new() };
+        let Some(&other) = others.get(at).filter(|_| self.may_write(evaluate)) else { return Vec::new() };
+        let Some(by) = self.sites.get_mut(&evaluate) else { return Vec::new() };
         let from = by.ledger.next();
         let written = by.suspend(secret(other).key(), lifted);
         by.keep_since(from);
         spoke(
-            judge,
+            evaluate,
             match written {
                 Ok(()) if lifted => format!("lifted the suspensions of {}", other.0),
                 Ok(()) => format!("suspended {}", other.0),
@@ -141,19 +151,19 @@ impl Mesh {
     }
 
     /// Endorses the judge's records of a node, mostly a revoked one. For others it takes effect once they are revoked.
-    fn vouch(&mut self, judge: NodeId) -> Effects {
+    fn vouch(&mut self, evaluate: NodeId) -> Effects {
         let ended = self.rng.chance(0.7);
         let Some(target) =
-            self.pick(|_, site| site.founding.id.0 > 0 && site.founding.id != judge && site.ended == ended)
+            self.pick(|_, site| site.founding.id.0 > 0 && site.founding.id != evaluate && site.ended == ended)
         else {
             return Vec::new();
         };
-        let Some(by) = self.sites.get_mut(&judge) else { return Vec::new() };
+        let Some(by) = self.sites.get_mut(&evaluate) else { return Vec::new() };
         let from = by.ledger.next();
         let written = by.endorse_most(secret(target).key(), false);
         by.keep_since(from);
         spoke(
-            judge,
+            evaluate,
             match written {
                 Ok(lists) => format!("endorsed {} in {} scopes", target.0, lists.len()),
                 Err(error) => format!("could not endorse {}: {error}", target.0),
@@ -162,33 +172,33 @@ impl Mesh {
     }
 
     /// Gives a site a new grant, and mostly revokes the old one. The site keeps working.
-    fn renew(&mut self, judge: NodeId) -> Effects {
+    fn renew(&mut self, evaluate: NodeId) -> Effects {
         let is_right = |site: &Site| site.clock_is_right && site.is_there() && !site.full;
-        let sound = self.sites.get(&judge).is_some_and(is_right);
+        let sound = self.sites.get(&evaluate).is_some_and(is_right);
         let target = self.pick(|mesh, site| {
-            mesh.is_below(judge, site.founding.id)
+            mesh.is_below(evaluate, site.founding.id)
                 && is_right(site)
                 && !site.ended
                 && site.founding.role == Role::Honest
         });
         let Some(target) = target.filter(|_| sound) else { return Vec::new() };
-        let Some(by) = self.sites.get_mut(&judge) else { return Vec::new() };
+        let Some(by) = self.sites.get_mut(&evaluate) else { return Vec::new() };
         let (now, from) = (by.now(), by.ledger.next());
         let granted = by.ledger.grant(&grant(target, target.0 <= self.plan.authorities), "admin", now);
         by.keep_since(from);
         let Ok(id) = granted else { return Vec::new() };
         let sheets = by.sheets_of_trust();
         let Some(old) = self.hand_over(target, &sheets, id) else { return Vec::new() };
-        let mut effects = spoke(judge, format!("gave {} another grant", target.0));
+        let mut effects = spoke(evaluate, format!("gave {} another grant", target.0));
         if self.rng.chance(0.8) {
             // No farewell: it would end the new grant's records with those of the old.
             let sentences = [Sentence::Retire(None), Sentence::Narrow, Sentence::Compromise];
             let sentence = sentences[self.rng.index(sentences.len())];
-            let what = match self.pronounce(judge, target, Target::Grant(old), sentence) {
+            let what = match self.pronounce(evaluate, target, Target::Grant(old), sentence) {
                 Ok(how) => format!("ended the old grant of {}: {how}", target.0),
                 Err(error) => format!("could not end the old grant of {}: {error}", target.0),
             };
-            effects.extend(spoke(judge, what));
+            effects.extend(spoke(evaluate, what));
         }
         effects
     }

@@ -135,9 +135,9 @@ impl Site {
             return Vec::new();
         }
         match Wire::decode(bytes) {
-            Some(Wire::Hello { exchange, card }) => self.hear_hello(now, (from, exchange), card, checked),
+            Some(Wire::Hello { exchange, card }) => self.receive_hello(now, (from, exchange), card, checked),
             Some(Wire::Welcome { exchange, card, yours }) => {
-                self.hear_welcome(now, (from, exchange), card, yours, checked)
+                self.receive_welcome(now, (from, exchange), card, yours, checked)
             }
             Some(Wire::Refused { exchange }) => {
                 self.meetings.remove(&(from, exchange));
@@ -149,13 +149,13 @@ impl Site {
                     meeting.early.insert(n, parts);
                 }
                 meeting.last = now;
-                self.hear_parts((from, exchange), checked)
+                self.receive_parts((from, exchange), checked)
             }
             None => vec![self.accuse(from, "its bytes are no message")],
         }
     }
 
-    fn hear_hello(&mut self, now: Duration, with: (NodeId, u64), card: Card, checked: &mut Checked) -> Vec<Effect> {
+    fn receive_hello(&mut self, now: Duration, with: (NodeId, u64), card: Card, checked: &mut Checked) -> Vec<Effect> {
         if self.meetings.contains_key(&with) || self.meetings.len() >= MOST {
             return Vec::new();
         }
@@ -168,7 +168,7 @@ impl Site {
         vec![send(with.0, &Wire::Welcome { exchange: with.1, card: own, yours })]
     }
 
-    fn hear_welcome(
+    fn receive_welcome(
         &mut self,
         now: Duration,
         with: (NodeId, u64),
@@ -183,7 +183,7 @@ impl Site {
         if !self.lets_in(with.0, &card, checked) {
             return self.refuse(with);
         }
-        let mut effects = self.hear_of_self(yours);
+        let mut effects = self.receive_about_self(yours);
         let theirs = self.last_of(with.0, &card);
         let mut seed = [0; 32];
         self.rng.fill(&mut seed);
@@ -205,22 +205,22 @@ impl Site {
         vec![send(with.0, &Wire::Refused { exchange: with.1 })]
     }
 
-    fn hear_parts(&mut self, with: (NodeId, u64), checked: &mut Checked) -> Vec<Effect> {
+    fn receive_parts(&mut self, with: (NodeId, u64), checked: &mut Checked) -> Vec<Effect> {
         let mut effects = Vec::new();
         while let Some(meeting) = self.meetings.get_mut(&with) {
             let Some(parts) = meeting.early.remove(&meeting.heard) else { break };
             meeting.heard += 1;
             for part in parts {
-                effects.extend(self.hear_part(with, part, checked));
+                effects.extend(self.receive_part(with, part, checked));
             }
         }
         effects
     }
 
-    fn hear_part(&mut self, with: (NodeId, u64), part: Part, checked: &mut Checked) -> Vec<Effect> {
+    fn receive_part(&mut self, with: (NodeId, u64), part: Part, checked: &mut Checked) -> Vec<Effect> {
         match part {
             Part::Yours(yours) => {
-                let effects = self.hear_of_self(yours);
+                let effects = self.receive_about_self(yours);
                 let mut seed = [0; 32];
                 self.rng.fill(&mut seed);
                 let snapshot = self.snapshot();
@@ -401,9 +401,9 @@ impl Site {
         self.ledger.last_of(self.founding.keys.get(peer.0 as usize)?, card.life)
     }
 
-    fn hear_of_self(&mut self, yours: Option<Position>) -> Vec<Effect> {
+    fn receive_about_self(&mut self, yours: Option<Position>) -> Vec<Effect> {
         if let Some(place) = yours {
-            self.ledger.hear_of_self(place);
+            self.ledger.receive_about_self(place);
         }
         self.begin_if_behind()
     }

@@ -72,7 +72,7 @@ pub(super) fn grant(node: NodeId, issues: bool) -> Grant {
 }
 
 /// Copies the trust records.
-fn tell_trust(from: &Ledger, to: &mut Ledger, now: Timestamp) {
+fn report_trust(from: &Ledger, to: &mut Ledger, now: Timestamp) {
     let scope = ScopeId::trust(from.mesh());
     for (_, id) in from.set().in_scope(&scope) {
         if let Some(held) = from.set().get(&id) {
@@ -132,7 +132,7 @@ impl Mesh {
             let identity = self.identity(node, id);
             let mut ledger = Ledger::open(identity.clone(), [], self.life());
             if let Some(by) = ledgers.get(issuer as usize) {
-                tell_trust(by, &mut ledger, now);
+                report_trust(by, &mut ledger, now);
             }
             ledgers.push(ledger);
             identities.push(identity);
@@ -346,7 +346,7 @@ impl Mesh {
         let now = protocol::io::Clock::now(clock);
         let identity = Identity { secret: secret(node), root: secret(NodeId(0)).key(), grant: id };
         let mut ledger = Ledger::open(identity.clone(), [], life);
-        tell_trust(&by.ledger, &mut ledger, now);
+        report_trust(&by.ledger, &mut ledger, now);
         if ledger.trust().grant(&id).is_none() {
             // Skip: the authority's clock is wrong, or it is suspended.
             return Vec::new();
@@ -384,7 +384,7 @@ impl Mesh {
         let honest = || self.sites.values().filter(|site| site.counts());
         // A site that nobody admits can't converge: its authority was suspended by one that had not seen its grant.
         let all: Vec<_> = honest().flat_map(|site| site.ledger.set().iter().cloned()).collect();
-        let known = MeshTrust::evaluate(secret(NodeId(0)).key(), &all);
+        let known = MeshTrust::from_records(secret(NodeId(0)).key(), &all);
         let is_let_in = |site: &&Site| {
             let full = matches!(known.handshake(&site.key(), site.now(), false), Handshake::Full(_));
             full || site.founding.id == NodeId(0)
@@ -394,7 +394,7 @@ impl Mesh {
             // The site that ingested it has validated it.
             let _ = union.insert(held.record.clone(), held.value.clone());
         }
-        let trust = MeshTrust::evaluate(secret(NodeId(0)).key(), union.iter());
+        let trust = MeshTrust::from_records(secret(NodeId(0)).key(), union.iter());
         let view = View::from_scratch(*trust.mesh(), &union, &trust);
         let Shown { records, view: shown, conflicts } = Shown::of(&union, &view, None);
         let mut events = vec![Event::Union { records: records.clone(), view: shown, conflicts }];

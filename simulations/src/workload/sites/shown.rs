@@ -67,7 +67,7 @@ pub(super) fn unaccounted(
     set: &RecordSet,
     view: &View<MemoryViewStore>,
     id: &RecordId,
-    judged: bool,
+    evaluated: bool,
 ) -> Option<&'static str> {
     let Some(held) = set.get(id) else { return Some("is not there") };
     // Nothing more can be checked for an unknown kind.
@@ -81,7 +81,7 @@ pub(super) fn unaccounted(
             | VoidReason::Suspended(_)
             | VoidReason::NoGrant
             | VoidReason::NoRight,
-        ) if judged => None,
+        ) if evaluated => None,
         Some(_) => Some("is void"),
         None if standing.head && standing.deletes => None,
         None if standing.head => {

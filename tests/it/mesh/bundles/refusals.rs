@@ -64,10 +64,10 @@ fn corrupted_truncated_forged_and_replayed_bundles_are_refused_and_change_nothin
     let read = |(file, _): (String, Value)| std::fs::read(file).unwrap();
     let good = read(export(&hq, folder, "good", &["--since", "shop", "--images", "library/app"]));
     let for_kiosk = read(export(&hq, folder, "kiosk", &["--since", "kiosk", "--images", "library/app"]));
-    let outside = TestNode::plain();
-    push::image(&outside.admin(), "library/app", "1", "outside");
-    let foreign = read(export(&outside, folder, "foreign", &["--images", "library/app"]));
-    let (own, other) = (secret_of(&hq), secret_of(&outside));
+    let external = TestNode::plain();
+    push::image(&external.admin(), "library/app", "1", "outside");
+    let foreign = read(export(&external, folder, "foreign", &["--images", "library/app"]));
+    let (own, other) = (secret_of(&hq), secret_of(&external));
 
     let state = |node: &TestNode| {
         wait::until("no staged files", SOON, || (files_in(&node.data().join("uploads")) == 0).then_some(()));

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::MutexGuard;
 use std::time::Duration;
 
-use model::{DirectoryLogin, ModelSnapshot, RobotEntry, UserEntry, may_name_a_person};
+use model::{DirectoryLogin, ModelSnapshot, RobotEntry, UserEntry, may_name_a_user};
 use protocol::Timestamp;
 use sha2::{Digest as _, Sha256};
 use storage::meta::Credential;
@@ -30,7 +30,7 @@ impl Authenticator {
         &self,
         name: &str,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Result<Principal, AuthError> {
         // An empty password is never valid (CVE-2017-14623), and a huge one only costs us work.
         if password.reveal().is_empty() || password.reveal().len() > password::MAX_LEN {
@@ -40,67 +40,68 @@ impl Authenticator {
             return Ok(robot);
         }
         // Under some prefixes a user and a robot may share a name; neither locks the other out.
-        let mut claims = self
-            .parts
-            .directory
-            .read(|book| [self.as_person(book, name, password, party), self.as_robot(book, name, password, party)]);
-        if let [Some(person), Some(robot)] = &claims
-            && self.may_skip_guessers(&person.name, &robot.marks, party)
+        let mut claims = self.parts.model.read(|snapshot| {
+            [self.as_user(snapshot, name, password, tenant), self.as_robot(snapshot, name, password, tenant)]
+        });
+        if let [Some(user), Some(robot)] = &claims
+            && self.may_skip_guessers(&user.name, &robot.marks, tenant)
         {
             claims.reverse();
         }
         let mut refusal = None;
         for claim in claims.iter().flatten() {
-            match self.check(claim, password, party).await {
+            match self.check(claim, password, tenant).await {
                 Ok(principal) => return Ok(principal),
                 Err(AuthError::Invalid) if refusal.is_some() => {}
                 Err(error) => refusal = Some(error),
             }
         }
-        Err(refusal.unwrap_or_else(|| self.wrong_again(name, party)))
+        Err(refusal.unwrap_or_else(|| self.wrong_again(name, tenant)))
     }
 
     /// Interprets the login as a user's; `None` if only a robot can have this name.
-    fn as_person(
+    fn as_user(
         &self,
-        book: &ModelSnapshot,
+        snapshot: &ModelSnapshot,
         name: &str,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Option<Claim> {
-        let user = book.person_called(name).cloned();
-        if user.is_none() && robot_name(book, name).is_some() && !may_name_a_person(name) {
+        let user = snapshot.user_called(name).cloned();
+        if user.is_none() && robot_name(snapshot, name).is_some() && !may_name_a_user(name) {
             return None;
         }
         // A robot never waits for a directory, and its secret is never sent there.
-        let may_be_robot = user.is_none() && robot_name(book, name).is_some();
-        if let Some(login) = book.directory_login(name).filter(|_| !may_be_robot && name.len() <= password::MAX_LEN) {
+        let may_be_robot = user.is_none() && robot_name(snapshot, name).is_some();
+        if let Some(login) = snapshot.directory_login(name).filter(|_| !may_be_robot && name.len() <= password::MAX_LEN)
+        {
             let name = login.login.to_lowercase();
             // Users of the same name in two directories share their count of guesses, and nothing else.
-            let whose = format!("{:?}/{name}", login.directory);
-            let marks = Marks::new(&self.checked_key, &whose, login.user.as_ref(), password, party);
+            let whose = format!("{:?}/{name}", login.model);
+            let marks = Marks::new(&self.checked_key, &whose, login.user.as_ref(), password, tenant);
             return Some(Claim { name, marks, account: Account::Directory(login) });
         }
         // All spellings count as one account. Use the same case folding as the lookup; otherwise two spellings would
         // share a count only when the account does not exist.
         let name = name.to_ascii_lowercase();
-        let marks = Marks::new(&self.checked_key, &name, user.as_ref(), password, party);
+        let marks = Marks::new(&self.checked_key, &name, user.as_ref(), password, tenant);
         Some(Claim { name, marks, account: Account::Person(user) })
     }
 
     /// Interprets the login as a robot's with a short secret; `None` if the form of the name or secret rules that out.
     fn as_robot(
         &self,
-        book: &ModelSnapshot,
+        snapshot: &ModelSnapshot,
         name: &str,
         secret: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Option<Claim> {
-        let name = robot_name(book, name).filter(|_| password::is_short_secret(secret))?;
-        let robot = book.robot_of(name).and_then(|robot| live_robot(book, robot.is.is.id, self.parts.clock.now()));
+        let name = robot_name(snapshot, name).filter(|_| password::is_short_secret(secret))?;
+        let robot =
+            snapshot.robot_of(name).and_then(|robot| live_robot(snapshot, robot.is.is.id, self.parts.clock.now()));
         // Users are counted under lower-case names, so this cannot collide with theirs.
         let name = format!("ROBOT {name}");
-        let marks = Marks::of_robot(&self.checked_key, &name, robot, secret, party);
+        let marks = Marks::of_robot(&self.checked_key, &name, robot, secret, tenant);
         Some(Claim { name, marks, account: Account::Robot(robot.cloned()) })
     }
 
@@ -109,7 +110,7 @@ impl Authenticator {
         &self,
         claim: &Claim,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Result<Principal, AuthError> {
         let name = &*claim.name;
         // The verifier may have come from another site since this password was refused.
@@ -120,25 +121,25 @@ impl Authenticator {
             self.checked().forget_wrong(&claim.marks);
         }
         if self.find(&claim.marks) == Known::Wrong {
-            return Err(self.wrong_again(name, party));
+            return Err(self.wrong_again(name, tenant));
         }
         if matches!(claim.account, Account::Person(Some(_)) | Account::Robot(Some(_)))
             || matches!(&claim.account, Account::Directory(login) if login.user.is_some())
         {
             self.failures().protect(name);
         }
-        let may_skip = self.may_skip_guessers(name, &claim.marks, party);
-        let begun = if may_skip { None } else { Some(self.begin_guess(name, party).await?) };
+        let may_skip = self.may_skip_guessers(name, &claim.marks, tenant);
+        let begun = if may_skip { None } else { Some(self.begin_guess(name, tenant).await?) };
         let outcome = match self.find(&claim.marks) {
             Known::Right => Ok(self.known_right(claim)),
             known @ (Known::WasRight | Known::Wrong | Known::Nothing) => {
-                self.hash(claim, password, party, known == Known::WasRight).await
+                self.hash(claim, password, tenant, known == Known::WasRight).await
             }
         };
         // An error counts too: a remembered password would have got no error, so the client learns that this one is wrong.
         let is_guess = matches!(outcome, Ok(Checking::Guessed) | Err(_));
         if let Some(begun) = begun.filter(|_| !is_guess) {
-            self.failures().take_back(name, party, begun);
+            self.failures().take_back(name, tenant, begun);
         }
         match outcome? {
             Checking::Right(principal) => Ok(principal),
@@ -147,8 +148,8 @@ impl Authenticator {
     }
 
     /// Whether a password need not wait among the guesses at the account `name`: see [`Backoff`].
-    fn may_skip_guessers(&self, name: &str, marks: &Marks, party: Option<IpAddr>) -> bool {
-        let is_flooded = self.failures().is_flooded(name, party, self.parts.clock.monotonic());
+    fn may_skip_guessers(&self, name: &str, marks: &Marks, tenant: Option<IpAddr>) -> bool {
+        let is_flooded = self.failures().is_flooded(name, tenant, self.parts.clock.monotonic());
         !is_flooded && self.checked().was_right_here(marks)
     }
 
@@ -162,17 +163,17 @@ impl Authenticator {
         &self,
         claim: &Claim,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
         was_right: bool,
     ) -> Result<Checking, AuthError> {
         let Claim { name, marks, account } = claim;
         if let Account::Directory(login) = account {
-            return Box::pin(self.ask_directory(login, marks, password, party)).await;
+            return Box::pin(self.ask_directory(login, marks, password, tenant)).await;
         }
         let turn = if was_right {
-            self.line.sure_turn(party).await
+            self.line.sure_turn(tenant).await
         } else {
-            self.line.turn((party, name.as_str().into())).await
+            self.line.turn((tenant, name.as_str().into())).await
         };
         let turn = Some(turn.map_err(|Full| AuthError::Busy)?);
         match self.find(marks) {
@@ -209,9 +210,9 @@ impl Authenticator {
         login: &DirectoryLogin,
         marks: &Marks,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Result<Checking, AuthError> {
-        let found = self.by_directory(login, password, party).await?;
+        let found = self.by_directory(login, password, tenant).await?;
         let now = self.parts.clock.monotonic();
         let Some((user, credential)) = found else {
             self.checked().was_wrong_for_now(marks, now);
@@ -220,7 +221,7 @@ impl Authenticator {
         let Some(principal) = self.if_unchanged(&user, credential) else { return Ok(Checking::Wrong) };
         // The marks are those of the account as it was before.
         if login.user.as_ref().is_some_and(|before| before.stamp() == user.stamp()) {
-            let left = self.parts.directory.read(|book| book.password_kept_until(&user));
+            let left = self.parts.model.read(|snapshot| snapshot.password_kept_until(&user));
             let left = left.filter(|_| credential == Credential::KeptPassword);
             let left = left.map_or(Duration::MAX, |until| until.since(self.parts.clock.now()));
             self.checked().was_right(marks, self.parts.rules.cache_ttl.min(left), now);
@@ -229,21 +230,21 @@ impl Authenticator {
     }
 
     fn if_unchanged(&self, user: &UserEntry, credential: Credential) -> Option<Principal> {
-        let is_same = self.parts.directory.read(|book| {
-            live_user(book, user.is.id)
-                .is_some_and(|now| now.stamp() == user.stamp() && self.stays_logged_in(book, now))
+        let is_same = self.parts.model.read(|snapshot| {
+            live_user(snapshot, user.is.id)
+                .is_some_and(|now| now.stamp() == user.stamp() && self.stays_logged_in(snapshot, now))
         });
-        is_same.then(|| self.person(user, credential))
+        is_same.then(|| self.user(user, credential))
     }
 
     /// The principal of an account, unless the account changed while its password was checked.
     fn unchanged(&self, account: &Account) -> Option<Principal> {
-        self.parts.directory.read(|book| match account {
+        self.parts.model.read(|snapshot| match account {
             Account::Person(user) => {
                 let user = user.as_ref()?;
-                let now = book.user(&user.name)?;
-                (now.stamp() == user.stamp() && self.stays_logged_in(book, now))
-                    .then(|| self.person(user, Credential::Password))
+                let now = snapshot.user(&user.name)?;
+                (now.stamp() == user.stamp() && self.stays_logged_in(snapshot, now))
+                    .then(|| self.user(user, Credential::Password))
             }
             Account::Directory(login) => {
                 let credential =
@@ -252,29 +253,29 @@ impl Authenticator {
             }
             Account::Robot(robot) => {
                 let before = &robot.as_ref()?.is.is;
-                let robot = live_robot(book, before.id, self.parts.clock.now())?;
-                (robot.is.is.secret == before.secret).then(|| self.robot(book, robot, Credential::RobotSecret))
+                let robot = live_robot(snapshot, before.id, self.parts.clock.now())?;
+                (robot.is.is.secret == before.secret).then(|| self.robot(snapshot, robot, Credential::RobotSecret))
             }
         })
     }
 
     /// Authenticates a robot by name and long secret. Does the same work if no robot has this name.
     fn by_robot_secret(&self, name: &str, secret: &ClientSecret, now: Timestamp) -> Option<Principal> {
-        self.parts.directory.read(|book| {
-            let robot = book.robot_of(robot_name(book, name)?);
+        self.parts.model.read(|snapshot| {
+            let robot = snapshot.robot_of(robot_name(snapshot, name)?);
             let shown: [u8; 32] = Sha256::digest(secret.reveal().as_bytes()).into();
             let is_right: bool = robot.map_or([0; 32], |robot| robot.is.is.secret).ct_eq(&shown).into();
-            let robot = live_robot(book, robot.filter(|_| is_right)?.is.is.id, now)?;
-            Some(self.robot(book, robot, Credential::RobotSecret))
+            let robot = live_robot(snapshot, robot.filter(|_| is_right)?.is.is.id, now)?;
+            Some(self.robot(snapshot, robot, Credential::RobotSecret))
         })
     }
 
     /// Waits until a new guess at this account is allowed, and returns that time.
-    async fn begin_guess(&self, name: &str, party: Option<IpAddr>) -> Result<Duration, AuthError> {
+    async fn begin_guess(&self, name: &str, tenant: Option<IpAddr>) -> Result<Duration, AuthError> {
         let mut held = Duration::ZERO;
         loop {
             let now = self.parts.clock.monotonic();
-            let begun = self.failures().begin(name, party, now);
+            let begun = self.failures().begin(name, tenant, now);
             let Err(wait) = begun else { return Ok(now) };
             held += wait;
             if held > HELD {
@@ -285,8 +286,8 @@ impl Authenticator {
     }
 
     /// Returns the error for credentials that are known to be wrong without hashing.
-    fn wrong_again(&self, name: &str, party: Option<IpAddr>) -> AuthError {
-        let wait = self.failures().answer(name, party, self.parts.clock.monotonic());
+    fn wrong_again(&self, name: &str, tenant: Option<IpAddr>) -> AuthError {
+        let wait = self.failures().answer(name, tenant, self.parts.clock.monotonic());
         wait.map_or(AuthError::Invalid, AuthError::Slow)
     }
 

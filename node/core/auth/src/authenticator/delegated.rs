@@ -64,31 +64,31 @@ impl Authenticator {
 
     fn by_key(&self, name: &str, secret: &ClientSecret) -> Option<Principal> {
         let (shown, now) = (robot_secret_kept(secret), self.parts.clock.now());
-        self.parts.directory.read(|book| {
-            let user = live_user(book, book.person_called(name)?.is.id)?;
-            let (id, key) = book.access_keys_of(user).find(|(_, key)| key.secret.ct_eq(&shown).into())?;
+        self.parts.model.read(|snapshot| {
+            let user = live_user(snapshot, snapshot.user_called(name)?.is.id)?;
+            let (id, key) = snapshot.access_keys_of(user).find(|(_, key)| key.secret.ct_eq(&shown).into())?;
             let delegation = Some(Delegation::Key(id.number, key.clone()));
-            let is_here = self.site().is_none_or(|site| site.takes_keys_of(book, user));
-            (key.expires > now && book.is_confirmed(user, now) && is_here)
-                .then(|| Principal { delegation, ..self.person(user, Credential::AccessKey) })
+            let is_here = self.site().is_none_or(|site| site.takes_keys_of(snapshot, user));
+            (key.expires > now && snapshot.is_confirmed(user, now) && is_here)
+                .then(|| Principal { delegation, ..self.user(user, Credential::AccessKey) })
         })
     }
 
     fn by_workload(&self, name: &str, token: &ClientSecret) -> Option<Principal> {
         let (token, now) = (Jwt::parse(token.reveal()).ok()?, self.parts.clock.now());
-        self.parts.directory.read(|book| {
-            let admitting = workload::admitting(book, &token, now, &self.unknown_keys);
-            let (trust, robot) = workload::preferred(book, admitting, name)?;
+        self.parts.model.read(|snapshot| {
+            let admitting = workload::admitting(snapshot, &token, now, &self.unknown_keys);
+            let (trust, robot) = workload::preferred(snapshot, admitting, name)?;
             let delegation = Some(Delegation::Workload(trust.id, trust.updated));
-            Some(Principal { delegation, ..self.robot(book, robot, Credential::Workload) })
+            Some(Principal { delegation, ..self.robot(snapshot, robot, Credential::Workload) })
         })
     }
 
     /// Returns the user that an authority admitted after a provider login, if the account is unchanged.
     pub fn by_provider(&self, user: u32, stamp: u64) -> Option<Principal> {
-        self.parts.directory.read(|book| {
-            let user = live_user(book, user).filter(|user| user.stamp() == stamp && user.is.outside.is_some())?;
-            Some(self.person(user, Credential::Provider))
+        self.parts.model.read(|snapshot| {
+            let user = live_user(snapshot, user).filter(|user| user.stamp() == stamp && user.is.outside.is_some())?;
+            Some(self.user(user, Credential::Provider))
         })
     }
 

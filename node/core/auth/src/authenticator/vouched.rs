@@ -26,17 +26,17 @@ impl Authenticator {
     /// Resolves a principal that another site vouches for. The caller must check that this site is trusted to do so.
     pub(super) fn by_word(&self, said: VouchedPrincipal) -> Result<Principal, AuthError> {
         let now = self.parts.clock.now();
-        let found = self.parts.directory.read(|book| match said {
+        let found = self.parts.model.read(|snapshot| match said {
             VouchedPrincipal::Operator => {
                 Some(self.principal(PrincipalKind::Operator, &self.operator, Credential::Site))
             }
             VouchedPrincipal::Person(id, stamp) => {
-                let user = live_user(book, id).filter(|user| user.stamp() == stamp)?;
-                Some(self.person(user, Credential::Site))
+                let user = live_user(snapshot, id).filter(|user| user.stamp() == stamp)?;
+                Some(self.user(user, Credential::Site))
             }
             VouchedPrincipal::Robot(id, stamp) => {
-                let robot = live_robot(book, id, now).filter(|robot| robot.stamp() == stamp)?;
-                Some(self.robot(book, robot, Credential::Site))
+                let robot = live_robot(snapshot, id, now).filter(|robot| robot.stamp() == stamp)?;
+                Some(self.robot(snapshot, robot, Credential::Site))
             }
         });
         found.ok_or(AuthError::Invalid)

@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use model::{DirectoryLogin, OutsidePerson, UserEntry};
+use model::{DirectoryLogin, ExternalUser, UserEntry};
 use protocol::record::governed::{LdapDirectory, SourceId, SourceRefusal};
 use protocol::roster::Roster as _;
 use storage::meta::Credential;
 
-use super::contact::party_of;
+use super::contact::tenant_of;
 use super::requests::CROWDED;
 use super::{DIRECTORY_LIMIT, DIRECTORY_PATIENCE, Evidence, LoginFailure, refusal_words};
 use crate::ldap::{GroupParents, LdapFailure, LdapSession, PasswordVerdict};
@@ -29,7 +29,7 @@ enum DirectoryAnswer {
     Unknown,
     /// Several entries have the name, or its entry lacks an id. Holds the reason.
     Unusable(String),
-    Accepted(OutsidePerson),
+    Accepted(ExternalUser),
     /// The password of the user with this id is wrong.
     Wrong(String, String),
     /// The user with this id may not log in.
@@ -37,18 +37,18 @@ enum DirectoryAnswer {
 }
 
 async fn ask(mut session: LdapSession, login: String, password: ClientSecret) -> Result<DirectoryAnswer, LdapFailure> {
-    let person = match session.answer_to_name(&login).await? {
-        Ok(Some(person)) => person,
+    let user = match session.answer_to_name(&login).await? {
+        Ok(Some(user)) => user,
         Ok(None) => return Ok(DirectoryAnswer::Unknown),
         Err(LdapFailure(why)) => return Ok(DirectoryAnswer::Unusable(why)),
     };
-    Ok(match session.check_password(&person, &password).await? {
+    Ok(match session.check_password(&user, &password).await? {
         PasswordVerdict::Right => {
-            let groups = session.groups_of(&person, &mut GroupParents::default()).await?;
-            DirectoryAnswer::Accepted(person.described(session.directory(), &groups))
+            let groups = session.groups_of(&user, &mut GroupParents::default()).await?;
+            DirectoryAnswer::Accepted(user.described(session.model(), &groups))
         }
-        PasswordVerdict::Wrong(why) => DirectoryAnswer::Wrong(person.subject, why),
-        PasswordVerdict::Refused(why) => DirectoryAnswer::Refused(person.subject, why),
+        PasswordVerdict::Wrong(why) => DirectoryAnswer::Wrong(user.subject, why),
+        PasswordVerdict::Refused(why) => DirectoryAnswer::Refused(user.subject, why),
     })
 }
 
@@ -58,28 +58,28 @@ impl Authenticator {
         &self,
         login: &DirectoryLogin,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Result<Option<(UserEntry, Credential)>, AuthError> {
         let is_kept = match login.user.as_ref().filter(|user| user.is.verifier.is_some()) {
-            Some(user) => Some(self.is_kept_password(Some(user), password, party).await?),
+            Some(user) => Some(self.is_kept_password(Some(user), password, tenant).await?),
             None => None,
         };
         let kept = async || match is_kept {
             Some(is_kept) => Ok(is_kept),
-            None => self.is_kept_password(None, password, party).await,
+            None => self.is_kept_password(None, password, tenant).await,
         };
         let begun = self.parts.clock.monotonic();
-        let directory = login.directory;
+        let model = login.model;
         let evidence =
-            || Evidence::Password { directory, login: login.login.clone(), password: password.reveal().into() };
+            || Evidence::Password { directory: model, login: login.login.clone(), password: password.reveal().into() };
         let by_verifier = || {
             let user = login.user.clone()?;
             if let Some(reach) = &self.outside {
-                reach.late_checks.add((user.name.clone(), evidence(), party));
+                reach.late_checks.add((user.name.clone(), evidence(), tenant));
             }
             Some((user, Credential::KeptPassword))
         };
-        let nearby = Box::pin(self.ask_own_directory(login, password, party)).await;
+        let nearby = Box::pin(self.ask_own_directory(login, password, tenant)).await;
         let by_nearby = match &nearby {
             Some((source, DirectoryAnswer::Accepted(person))) => self.welcome_account(*source, &person.subject),
             // A rejection of the stored password is passed on to an authority, which revokes it everywhere.
@@ -87,8 +87,7 @@ impl Authenticator {
             Some(_) | None => None,
         };
         let by_nearby = by_nearby.map(|user| (user, Credential::Directory));
-        let unanswered =
-            self.outside.as_ref().and_then(|reach| reach.contacts.unanswered().get(&login.directory).copied());
+        let unanswered = self.outside.as_ref().and_then(|reach| reach.contacts.unanswered().get(&login.model).copied());
         let is_silent = unanswered.is_some_and(|(at, waited)| waited && begun < at + QUIET);
         if is_silent {
             if by_nearby.is_some() {
@@ -100,12 +99,12 @@ impl Authenticator {
         }
         let patience = if nearby.is_some() || is_kept == Some(true) { DIRECTORY_PATIENCE } else { FIRST_PATIENCE };
         let outcome = self
-            .present(&evidence(), party, patience.saturating_sub(self.parts.clock.monotonic().saturating_sub(begun)))
+            .present(&evidence(), tenant, patience.saturating_sub(self.parts.clock.monotonic().saturating_sub(begun)))
             .await;
         // Made-up names that time out must not enable the fallback to stored passwords.
         if !matches!(&outcome, Err(LoginFailure::Unavailable(why)) if why == CROWDED) {
             let is_answered = !matches!(outcome, Err(LoginFailure::Unavailable(_)));
-            self.note_answer(directory.filter(|_| login.user.is_some()), begun, is_answered);
+            self.record_answer(model.filter(|_| login.user.is_some()), begun, is_answered);
         }
         match outcome {
             Ok(user) => Ok(Some((user, Credential::Directory))),
@@ -124,11 +123,11 @@ impl Authenticator {
     /// Whether a name of a directory has an account.
     pub(super) fn has_account(&self, directory: Option<u32>, login: &str) -> bool {
         directory.is_some_and(|id| {
-            self.parts.directory.read(|book| book.people_called(SourceId::Ldap(id), login).next().is_some())
+            self.parts.model.read(|snapshot| snapshot.users_called(SourceId::Ldap(id), login).next().is_some())
         })
     }
 
-    fn note_answer(&self, directory: Option<u32>, begun: Duration, is_answered: bool) {
+    fn record_answer(&self, directory: Option<u32>, begun: Duration, is_answered: bool) {
         let Some(reach) = &self.outside else { return };
         let (mut unanswered, now) = (reach.contacts.unanswered(), self.parts.clock.monotonic());
         unanswered.retain(|other, (at, _)| *other != directory && other.is_some() && now < *at + AWAY);
@@ -150,12 +149,12 @@ impl Authenticator {
         &self,
         login: &DirectoryLogin,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Option<(SourceId, DirectoryAnswer)> {
         // A first log-in needs an authority anyway.
-        let directory = login.directory.filter(|_| login.user.is_some() && !self.parts.directory.may_govern())?;
+        let directory = login.model.filter(|_| login.user.is_some() && !self.parts.model.may_govern())?;
         tokio::select! {
-            answer = self.ask_directories(Some(directory), &login.login, password, party, DIRECTORY_PATIENCE) => {
+            answer = self.ask_directories(Some(directory), &login.login, password, tenant, DIRECTORY_PATIENCE) => {
                 answer.ok().map(|(directory, answer)| (SourceId::Ldap(directory.id), answer))
             }
             () = self.parts.clock.sleep(DIRECTORY_PATIENCE / 2) => None,
@@ -165,7 +164,7 @@ impl Authenticator {
     /// Returns the account of a source's user, if they may log in at this site.
     fn welcome_account(&self, source: SourceId, subject: &str) -> Option<UserEntry> {
         let here = self.outside.as_ref()?.site.records().present().me();
-        let user = self.parts.directory.read(|book| book.person_of(source, subject).cloned())?;
+        let user = self.parts.model.read(|snapshot| snapshot.user_of(source, subject).cloned())?;
         self.check_place(&user, here).ok().map(|()| user)
     }
 
@@ -174,23 +173,23 @@ impl Authenticator {
         &self,
         user: Option<&UserEntry>,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Result<bool, AuthError> {
         let now = self.parts.clock.now();
         let counts = |user: &&UserEntry| {
-            self.parts.directory.read(|book| book.password_kept_until(user).is_some_and(|until| now < until))
+            self.parts.model.read(|snapshot| snapshot.password_kept_until(user).is_some_and(|until| now < until))
         };
-        self.matches_verifier(user.filter(counts), password, party).await
+        self.matches_verifier(user.filter(counts), password, tenant).await
     }
 
     async fn matches_verifier(
         &self,
         user: Option<&UserEntry>,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Result<bool, AuthError> {
         let verifier = self.verifier_of(user).await?.unwrap_or_else(Verifier::of_nobody);
-        let whose = (party, user.map_or_else(|| "".into(), |user| user.name.clone()));
+        let whose = (tenant, user.map_or_else(|| "".into(), |user| user.name.clone()));
         let turn = self.line.turn(whose).await.map_err(|Full| AuthError::Busy)?;
         self.verify(verifier, password, Some(turn)).await
     }
@@ -201,18 +200,18 @@ impl Authenticator {
         only: Option<u32>,
         login: &str,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
         limit: Duration,
     ) -> Result<(LdapDirectory, DirectoryAnswer), LoginFailure> {
         let is_meant = |directory: &&LdapDirectory| !directory.disabled && only.is_none_or(|id| id == directory.id);
         let mut all: Vec<_> =
-            self.parts.directory.read(|book| book.ldap_directories().filter(is_meant).cloned().collect());
+            self.parts.model.read(|snapshot| snapshot.ldap_directories().filter(is_meant).cloned().collect());
         // A directory that is down must not use up the time of the others.
         all.sort_by_key(|directory| self.directory_contact(directory.id).failure.is_some());
         let patience = limit.mul_f32(if all.len() > 1 { 0.45 } else { 0.95 });
         let contacts = &self.reach()?.contacts;
         let places = if self.has_account(only, login) { &contacts.known_names } else { &contacts.new_names };
-        let turn = places.take(party_of(party)).await;
+        let turn = places.take(tenant_of(tenant)).await;
         let _turn = turn.map_err(|full| LoginFailure::Unavailable(full.to_string()))?;
         let (mut unknown, mut failure) = (None, None);
         for directory in all {
@@ -240,11 +239,11 @@ impl Authenticator {
         only: Option<u32>,
         login: &str,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
         limit: Duration,
     ) -> Result<UserEntry, LoginFailure> {
         let (directory, answer) = tokio::select! {
-            answer = Box::pin(self.ask_directories(only, login, password, party, limit)) => answer?,
+            answer = Box::pin(self.ask_directories(only, login, password, tenant, limit)) => answer?,
             () = self.parts.clock.sleep(limit) => {
                 let why = format!("the directory did not answer within {:.0} s", limit.as_secs_f32());
                 if limit >= DIRECTORY_LIMIT {
@@ -255,18 +254,20 @@ impl Authenticator {
         };
         let source = SourceId::Ldap(directory.id);
         let (why, written) = match answer {
-            DirectoryAnswer::Accepted(person) => return self.confirm_password(&person, password, party).await,
-            DirectoryAnswer::Wrong(subject, why) => (why, self.forget_if_kept(source, &subject, password, party).await),
+            DirectoryAnswer::Accepted(user) => return self.confirm_password(&user, password, tenant).await,
+            DirectoryAnswer::Wrong(subject, why) => {
+                (why, self.forget_if_kept(source, &subject, password, tenant).await)
+            }
             DirectoryAnswer::Refused(subject, why) => {
-                (format!("the account {}", refusal_words(why)), self.refuse_person(source, &subject, why).await)
+                (format!("the account {}", refusal_words(why)), self.refuse_user(source, &subject, why).await)
             }
             DirectoryAnswer::Unusable(why) => (why, Ok(())),
             DirectoryAnswer::Unknown => {
                 // The previous holder of the name has left or was renamed; their id shows which.
                 let had: Vec<_> =
-                    self.parts.directory.read(|book| book.people_called(source, login).cloned().collect());
+                    self.parts.model.read(|snapshot| snapshot.users_called(source, login).cloned().collect());
                 let written = tokio::select! {
-                    written = Box::pin(self.refresh_people(&directory, had)) => written.map(drop),
+                    written = Box::pin(self.refresh_users(&directory, had)) => written.map(drop),
                     () = self.parts.clock.sleep(DIRECTORY_PATIENCE) => Ok(()),
                 };
                 ("nobody has this name".into(), written)
@@ -281,9 +282,9 @@ impl Authenticator {
 
     async fn confirm_password(
         &self,
-        person: &OutsidePerson,
+        person: &ExternalUser,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Result<UserEntry, LoginFailure> {
         let locks = &self.reach()?.contacts.writing;
         let place = person.subject.bytes().map(usize::from).sum::<usize>() % locks.len();
@@ -291,15 +292,15 @@ impl Authenticator {
             Some(lock) => Some(lock.lock().await),
             None => None,
         };
-        let directory = &self.parts.directory;
-        let user = directory.read(|book| book.person_of(person.source, &person.subject).cloned());
+        let model = &self.parts.model;
+        let user = model.read(|snapshot| snapshot.user_of(person.source, &person.subject).cloned());
         let kept = match &user {
-            Some(user) => directory.verifier(user).await.map_err(AuthError::from)?,
+            Some(user) => model.verifier(user).await.map_err(AuthError::from)?,
             None => None,
         };
         let verifier = match kept {
-            Some(kept) if self.matches_verifier(user.as_ref(), password, party).await? => kept,
-            Some(_) | None => self.new_verifier(password, party).await?,
+            Some(kept) if self.matches_verifier(user.as_ref(), password, tenant).await? => kept,
+            Some(_) | None => self.new_verifier(password, tenant).await?,
         };
         self.confirm_with(person, Some(&verifier)).await
     }
@@ -311,16 +312,16 @@ impl Authenticator {
         source: SourceId,
         subject: &str,
         password: &ClientSecret,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
     ) -> Result<(), LoginFailure> {
-        let directory = &self.parts.directory;
-        let user = directory.read(|book| book.person_of(source, subject).cloned());
-        if !self.matches_verifier(user.as_ref(), password, party).await? {
+        let model = &self.parts.model;
+        let user = model.read(|snapshot| snapshot.user_of(source, subject).cloned());
+        if !self.matches_verifier(user.as_ref(), password, tenant).await? {
             return Ok(());
         }
         let (stamp, act) = (user.map(|user| user.stamp()), self.source_act(source));
-        let forget = directory.change(&act, |draft| {
-            if let Some(user) = draft.book.person_of(source, subject).filter(|user| Some(user.stamp()) == stamp) {
+        let forget = model.change(&act, |draft| {
+            if let Some(user) = draft.snapshot.user_of(source, subject).filter(|user| Some(user.stamp()) == stamp) {
                 draft.forget_password(user);
             }
             Ok(())

@@ -16,13 +16,13 @@ use crate::ldap::{LdapAccess, LdapFailure, LdapServer, LdapSession, LdapTranspor
 use crate::{Authenticator, ClientSecret};
 
 /// The limits on concurrent directory log-ins of users with an account.
-const KNOWN_NAMES: WorkLimits = WorkLimits { places: 32, places_each: 16, waiting: 1024, waiting_each: 256 };
+const KNOWN_NAMES: WorkLimits = WorkLimits { slots: 32, slots_each: 16, waiting: 1024, waiting_each: 256 };
 /// The same for other names. Anybody can invent those without limit, so they have their own queue.
-const NEW_NAMES: WorkLimits = WorkLimits { places: 16, places_each: 8, waiting: 1024, waiting_each: 256 };
+const NEW_NAMES: WorkLimits = WorkLimits { slots: 16, slots_each: 8, waiting: 1024, waiting_each: 256 };
 /// The limits on concurrent log-ins that a site sends to authorities, with and without an account. They are low, so
 /// that the link stays free for blobs and changes.
-const KNOWN_ON_LINK: WorkLimits = WorkLimits { places: 4, places_each: 2, ..KNOWN_NAMES };
-const NEW_ON_LINK: WorkLimits = WorkLimits { places: 2, places_each: 1, ..NEW_NAMES };
+const KNOWN_ON_LINK: WorkLimits = WorkLimits { slots: 4, slots_each: 2, ..KNOWN_NAMES };
+const NEW_ON_LINK: WorkLimits = WorkLimits { slots: 2, slots_each: 1, ..NEW_NAMES };
 /// The number of lock stripes for writing accounts.
 const LOCKS: usize = 16;
 
@@ -66,7 +66,7 @@ impl Default for Contacts {
 }
 
 /// Returns the tenant whose share of the slots a log-in uses.
-pub(super) fn party_of(address: Option<std::net::IpAddr>) -> Tenant {
+pub(super) fn tenant_of(address: Option<std::net::IpAddr>) -> Tenant {
     Tenant::Address(address.unwrap_or(std::net::Ipv6Addr::UNSPECIFIED.into()))
 }
 
@@ -103,7 +103,7 @@ impl Authenticator {
     /// `None`: this site does not query the directory.
     pub async fn search_password(&self, directory: &LdapDirectory) -> Option<ClientSecret> {
         if directory.bind_dn.is_empty() {
-            return self.parts.directory.may_govern().then(|| ClientSecret::new(""));
+            return self.parts.model.may_govern().then(|| ClientSecret::new(""));
         }
         let sealed = self.parts.store.secrets().get(&Self::search_password_slot(directory)).await;
         let bytes = sealed.inspect_err(|error| tracing::error!(%error, "a search password can't be read")).ok()??;
@@ -148,7 +148,7 @@ impl Authenticator {
         let transport =
             LdapTransport { network: Arc::clone(&reach.network), clock: Arc::clone(clock), tasks: tasks.clone() };
         let access =
-            LdapAccess { directory: directory.clone(), password, tls, preferred: known.server, patience, transport };
+            LdapAccess { model: directory.clone(), password, tls, preferred: known.server, patience, transport };
         let session = async move {
             let opened = LdapSession::open(access).await;
             let failure = opened.as_ref().err().map(ToString::to_string);

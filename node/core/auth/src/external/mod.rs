@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::os::Network;
-use model::{ModelError, OutsidePerson, UserEntry};
+use model::{ExternalUser, ModelError, UserEntry};
 use protocol::record::governed::{SourceId, SourceRefusal};
 use serde::{Deserialize, Serialize};
 use site::Site;
@@ -85,7 +85,7 @@ impl From<crate::ldap::LdapFailure> for LoginFailure {
 
 /// An authenticator's access to authorities and sources.
 #[derive(Debug)]
-pub(super) struct OutsideReach {
+pub(super) struct ExternalReach {
     site: Arc<Site>,
     network: Arc<dyn Network>,
     contacts: contact::Contacts,
@@ -97,11 +97,11 @@ impl Authenticator {
     #[must_use]
     pub fn reaching(mut self, site: Arc<Site>, network: Arc<dyn Network>) -> Self {
         let (contacts, late_checks) = Default::default();
-        self.outside = Some(Arc::new(OutsideReach { site, network, contacts, late_checks }));
+        self.outside = Some(Arc::new(ExternalReach { site, network, contacts, late_checks }));
         self
     }
 
-    fn reach(&self) -> Result<&Arc<OutsideReach>, LoginFailure> {
+    fn reach(&self) -> Result<&Arc<ExternalReach>, LoginFailure> {
         self.outside.as_ref().ok_or_else(|| LoginFailure::Unavailable("this node reaches no identity source".into()))
     }
 
@@ -109,25 +109,25 @@ impl Authenticator {
     async fn check_evidence(
         &self,
         evidence: &Evidence,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
         limit: Duration,
     ) -> Result<UserEntry, LoginFailure> {
-        let Evidence::Password { directory, login, password } = evidence;
-        Box::pin(self.check_with_directory(*directory, login, &ClientSecret::new(password), party, limit)).await
+        let Evidence::Password { directory: model, login, password } = evidence;
+        Box::pin(self.check_with_directory(*model, login, &ClientSecret::new(password), tenant, limit)).await
     }
 
     /// Creates or updates the account of a user whom their source accepts now.
     ///
     /// # Errors
     /// [`LoginFailure::Unavailable`] at a site that is not an authority.
-    pub async fn confirm_person(&self, person: &OutsidePerson) -> Result<UserEntry, LoginFailure> {
-        self.confirm_with(person, None).await
+    pub async fn confirm_user(&self, user: &ExternalUser) -> Result<UserEntry, LoginFailure> {
+        self.confirm_with(user, None).await
     }
 
-    async fn confirm_with(&self, person: &OutsidePerson, verifier: Option<&[u8]>) -> Result<UserEntry, LoginFailure> {
-        let (directory, act) = (&self.parts.directory, self.source_act(person.source));
-        let name = directory.change(&act, |draft| draft.confirm_person(person, verifier)).await?;
-        let user = directory.read(|book| book.user(&name).cloned());
+    async fn confirm_with(&self, person: &ExternalUser, verifier: Option<&[u8]>) -> Result<UserEntry, LoginFailure> {
+        let (model, act) = (&self.parts.model, self.source_act(person.source));
+        let name = model.change(&act, |draft| draft.confirm_user(person, verifier)).await?;
+        let user = model.read(|snapshot| snapshot.user(&name).cloned());
         user.ok_or_else(|| LoginFailure::Refused(format!("the account {name} was deleted")))
     }
 
@@ -135,11 +135,11 @@ impl Authenticator {
     ///
     /// # Errors
     /// [`LoginFailure::Unavailable`] at a site that is not an authority.
-    pub async fn refuse_person(&self, source: SourceId, subject: &str, why: SourceRefusal) -> Result<(), LoginFailure> {
+    pub async fn refuse_user(&self, source: SourceId, subject: &str, why: SourceRefusal) -> Result<(), LoginFailure> {
         let act = self.source_act(source);
-        let refuse = self.parts.directory.change(&act, |draft| {
-            if let Some(user) = draft.book.person_of(source, subject) {
-                draft.refuse_person(user, why);
+        let refuse = self.parts.model.change(&act, |draft| {
+            if let Some(user) = draft.snapshot.user_of(source, subject) {
+                draft.refuse_user(user, why);
             }
             Ok(())
         });
@@ -152,7 +152,7 @@ impl Authenticator {
     }
 
     fn source_act(&self, source: SourceId) -> storage::meta::AuditContext {
-        self.parts.directory.source_act(source)
+        self.parts.model.source_act(source)
     }
 }
 

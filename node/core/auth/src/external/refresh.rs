@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::{ModelError, OutsidePerson, UserEntry};
+use model::{ExternalUser, ModelError, UserEntry};
 use protocol::record::governed::{ExternalAccount, LdapDirectory, SourceId, SourceRefusal};
 use tokio::sync::mpsc;
 
@@ -35,39 +35,39 @@ pub struct RefreshOutcome {
 }
 
 /// An account's current status in a directory.
-type AccountStatus = Result<OutsidePerson, SourceRefusal>;
+type AccountStatus = Result<ExternalUser, SourceRefusal>;
 
 async fn read(
     session: &mut LdapSession,
     of: &ExternalAccount,
     parents: &mut GroupParents,
 ) -> Result<AccountStatus, LdapFailure> {
-    let person = if of.subject.is_empty() {
-        session.person_called(&of.login).await?
+    let user = if of.subject.is_empty() {
+        session.user_called(&of.login).await?
     } else {
-        session.person_with_id(&of.subject, &of.login).await?
+        session.user_with_id(&of.subject, &of.login).await?
     };
-    let Some(person) = person else { return Ok(Err(SourceRefusal::Gone)) };
-    if let Some(why) = person.refused {
+    let Some(user) = user else { return Ok(Err(SourceRefusal::Gone)) };
+    if let Some(why) = user.refused {
         return Ok(Err(why));
     }
-    let groups = session.groups_of(&person, parents).await?;
-    Ok(Ok(person.described(session.directory(), &groups)))
+    let groups = session.groups_of(&user, parents).await?;
+    Ok(Ok(user.described(session.model(), &groups)))
 }
 
 /// Reads each user, and returns how many could not be read.
 async fn read_all(
     mut session: LdapSession,
-    people: Vec<UserEntry>,
+    users: Vec<UserEntry>,
     found: mpsc::Sender<(UserEntry, AccountStatus)>,
 ) -> Result<u64, LdapFailure> {
     // A search account that has lost its rights finds nobody, which must not look as if everybody had left.
-    let base = session.directory().base_dn.clone();
+    let base = session.model().base_dn.clone();
     session.check_base(&base).await?;
     let (mut parents, mut failed, mut in_a_row, mut lasting) = (GroupParents::default(), 0, 0, None);
-    for user in people {
-        let Some(outside) = &user.is.outside else { continue };
-        match read(&mut session, outside, &mut parents).await {
+    for user in users {
+        let Some(external) = &user.is.outside else { continue };
+        match read(&mut session, external, &mut parents).await {
             Ok(standing) => {
                 in_a_row = 0;
                 drop(found.send((user, standing)).await);
@@ -100,9 +100,9 @@ impl Authenticator {
         loop {
             clock.sleep(TICK).await;
             let now = clock.monotonic();
-            let next = self.parts.directory.read(|book| {
-                due.retain(|id, (seen, _)| book.ldap_directory(*id) == Some(seen));
-                let open = book.ldap_directories().filter(|directory| !directory.disabled);
+            let next = self.parts.model.read(|snapshot| {
+                due.retain(|id, (seen, _)| snapshot.ldap_directory(*id) == Some(seen));
+                let open = snapshot.ldap_directories().filter(|directory| !directory.disabled);
                 let times =
                     open.map(|directory| (due.get(&directory.id).map_or(Duration::ZERO, |(_, at)| *at), directory));
                 times.filter(|(at, _)| *at <= now).min_by_key(|(at, _)| *at).map(|(_, directory)| directory.clone())
@@ -125,11 +125,12 @@ impl Authenticator {
     /// # Errors
     /// [`LoginFailure::Unavailable`] if this site can't query the directory, or is not an authority.
     pub async fn refresh_directory(&self, directory: &LdapDirectory) -> Result<RefreshOutcome, LoginFailure> {
-        if !self.parts.directory.may_govern() {
+        if !self.parts.model.may_govern() {
             return Err(ModelError::NotHere.into());
         }
-        let people = self.parts.directory.read(|book| book.people_of(SourceId::Ldap(directory.id)).cloned().collect());
-        let outcome = self.refresh_people(directory, people).await;
+        let users =
+            self.parts.model.read(|snapshot| snapshot.users_of(SourceId::Ldap(directory.id)).cloned().collect());
+        let outcome = self.refresh_users(directory, users).await;
         let mut contacts = self.reach()?.contacts.directories();
         let contact = contacts.entry(directory.id).or_default();
         match &outcome {
@@ -142,20 +143,19 @@ impl Authenticator {
     }
 
     /// Reads the given users from a directory now.
-    pub async fn refresh_people(
+    pub async fn refresh_users(
         &self,
         directory: &LdapDirectory,
-        people: Vec<UserEntry>,
+        users: Vec<UserEntry>,
     ) -> Result<RefreshOutcome, LoginFailure> {
         let mut outcome = RefreshOutcome::default();
-        if people.is_empty() {
+        if users.is_empty() {
             return Ok(outcome);
         }
         let no_password = || LoginFailure::Unavailable("this site has no search password for the directory".into());
         let access = (directory, self.search_password(directory).await.ok_or_else(no_password)?);
         let (found, mut standings) = mpsc::channel(1);
-        let reading =
-            self.with_directory(access, Self::directory_patience(directory), |it| read_all(it, people, found));
+        let reading = self.with_directory(access, Self::directory_patience(directory), |it| read_all(it, users, found));
         let writing = async {
             while let Some((user, standing)) = standings.recv().await {
                 outcome.read += 1;
@@ -180,19 +180,19 @@ impl Authenticator {
         seen: &UserEntry,
         standing: &AccountStatus,
     ) -> Result<bool, ModelError> {
-        let (directory, act) = (&self.parts.directory, self.source_act(SourceId::Ldap(of.id)));
+        let (directory, act) = (&self.parts.model, self.source_act(SourceId::Ldap(of.id)));
         let write = directory.change(&act, |draft| {
             // After a concurrent log-in or change of settings, the data read may be stale.
-            if draft.book.user(&seen.name) != Some(seen) || draft.book.ldap_directory(of.id) != Some(of) {
+            if draft.snapshot.user(&seen.name) != Some(seen) || draft.snapshot.ldap_directory(of.id) != Some(of) {
                 return Ok(());
             }
             match standing {
-                Ok(person) => drop(draft.confirm_person(person, None)?),
-                Err(why) => draft.refuse_person(seen, *why),
+                Ok(user) => drop(draft.confirm_user(user, None)?),
+                Err(why) => draft.refuse_user(seen, *why),
             }
             Ok::<_, ModelError>(())
         });
         write.await?;
-        Ok(directory.read(|book| book.user(&seen.name) != Some(seen)))
+        Ok(directory.read(|snapshot| snapshot.user(&seen.name) != Some(seen)))
     }
 }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use site::accounts::At;
 use site::logins::{HEAD, LoginChecks, LoginTurn};
 
-use super::contact::party_of;
+use super::contact::tenant_of;
 use super::{DIRECTORY_LIMIT, Evidence, LoginFailure};
 use crate::Authenticator;
 use crate::password::MAX_LEN;
@@ -51,13 +51,13 @@ impl Authenticator {
     pub(super) async fn present(
         &self,
         evidence: &Evidence,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
         patience: Duration,
     ) -> Result<UserEntry, LoginFailure> {
         let (reach, clock) = (self.reach()?, &self.parts.clock);
         let until = clock.monotonic() + patience;
-        let here = if self.parts.directory.may_govern() {
-            Some(self.check_here(evidence, party, patience.min(DIRECTORY_LIMIT)).await)
+        let here = if self.parts.model.may_govern() {
+            Some(self.check_here(evidence, tenant, patience.min(DIRECTORY_LIMIT)).await)
         } else {
             None
         };
@@ -67,7 +67,7 @@ impl Authenticator {
             Some(Err(LoginFailure::Unavailable(_))) | None => {
                 let failure = here.and_then(Result::err);
                 let queued = clock.monotonic();
-                let place = Arc::new(self.place_on_link(evidence, party, patience).await?);
+                let place = Arc::new(self.place_on_link(evidence, tenant, patience).await?);
                 let turn = LoginTurn { place, tasks: self.parts.tasks.clone(), patience };
                 // Otherwise a flood would make the authorities seem unresponsive.
                 let until = until + clock.monotonic().saturating_sub(queued);
@@ -89,15 +89,15 @@ impl Authenticator {
     async fn place_on_link(
         &self,
         evidence: &Evidence,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
         patience: Duration,
     ) -> Result<WorkSlot, LoginFailure> {
-        let Evidence::Password { directory, login, .. } = evidence;
+        let Evidence::Password { directory: model, login, .. } = evidence;
         let contacts = &self.reach()?.contacts;
-        let places = if self.has_account(*directory, login) { &contacts.known_on_link } else { &contacts.new_on_link };
+        let places = if self.has_account(*model, login) { &contacts.known_on_link } else { &contacts.new_on_link };
         let place = tokio::select! {
             biased;
-            place = places.take(party_of(party)) => place.ok(),
+            place = places.take(tenant_of(tenant)) => place.ok(),
             () = self.parts.clock.sleep(patience) => None,
         };
         place.ok_or_else(|| LoginFailure::Unavailable(CROWDED.into()))
@@ -108,11 +108,11 @@ impl Authenticator {
     async fn check_here(
         &self,
         evidence: &Evidence,
-        party: Option<IpAddr>,
+        tenant: Option<IpAddr>,
         limit: Duration,
     ) -> Result<UserEntry, LoginFailure> {
         tokio::select! {
-            outcome = Box::pin(self.check_evidence(evidence, party, limit)) => outcome,
+            outcome = Box::pin(self.check_evidence(evidence, tenant, limit)) => outcome,
             () = self.parts.clock.sleep(limit + WRITING) => {
                 Err(LoginFailure::Unavailable("the check did not end in time".into()))
             }
@@ -144,7 +144,7 @@ impl Authenticator {
         let clock = &self.parts.clock;
         let until = clock.monotonic() + ARRIVAL.0;
         loop {
-            let user = self.parts.directory.read(|book| book.user(&confirmed.name).cloned());
+            let user = self.parts.model.read(|snapshot| snapshot.user(&confirmed.name).cloned());
             let is_late = clock.monotonic() >= until;
             match user.filter(|user| user.stamp() == confirmed.stamp && user.is.outside.is_some()) {
                 Some(user) if is_late || standing(&user) == confirmed.standing => {
@@ -161,11 +161,11 @@ impl Authenticator {
     /// Rejects a user who is locked out, or who may not log in at `site`.
     pub(super) fn check_place(&self, user: &UserEntry, site: NodeKey) -> Result<(), LoginFailure> {
         let roster = self.reach()?.site.records().present();
-        let why = self.parts.directory.read(|book| {
-            if book.is_shut_out(&user.is) {
+        let why = self.parts.model.read(|snapshot| {
+            if snapshot.is_shut_out(&user.is) {
                 return Some("is disabled");
             }
-            let is_welcome = roster.administers(&site) || book.may_log_in_at(&At(&roster, site), user);
+            let is_welcome = roster.administers(&site) || snapshot.may_log_in_at(&At(&roster, site), user);
             (!is_welcome).then_some("does not log in at this site: see `portolan user login-at`")
         });
         why.map_or(Ok(()), |why| Err(LoginFailure::Refused(format!("{} {why}", user.name))))
@@ -188,18 +188,18 @@ impl Authenticator {
 
     /// Checks evidence for another site. That site limits each address, so here only the account's total of guesses counts.
     async fn check_for_site(&self, peer: NodeKey, evidence: &Evidence) -> Result<Confirmed, LoginFailure> {
-        if !self.parts.directory.may_govern() {
+        if !self.parts.model.may_govern() {
             return Err(LoginFailure::Unavailable("the site that was asked is no authority".into()));
         }
         let [a, b, c, d, e, f, g, ..] = peer.0;
-        let party = Some(IpAddr::V6(Ipv6Addr::from([0xfd, a, b, c, d, e, f, g, 0, 0, 0, 0, 0, 0, 0, 0])));
+        let tenant = Some(IpAddr::V6(Ipv6Addr::from([0xfd, a, b, c, d, e, f, g, 0, 0, 0, 0, 0, 0, 0, 0])));
         let Evidence::Password { login, password, .. } = evidence;
         if login.len().max(password.len()) > MAX_LEN {
             return Err(LoginFailure::Refused("the name or the password is too long".into()));
         }
         let name = login.to_lowercase();
         let begun = self.turn_to_guess(&name).await?;
-        let outcome = self.check_here(evidence, party, DIRECTORY_LIMIT).await;
+        let outcome = self.check_here(evidence, tenant, DIRECTORY_LIMIT).await;
         if !matches!(outcome, Err(LoginFailure::Refused(_))) {
             self.failures().take_back(&name, None, begun);
         }

@@ -40,7 +40,7 @@ pub struct LdapTransport {
 #[derive(Clone, Debug)]
 pub struct LdapAccess {
     /// Its settings.
-    pub directory: LdapDirectory,
+    pub model: LdapDirectory,
     /// The password of its search account; empty for anonymous searches.
     pub password: ClientSecret,
     /// The TLS configuration, with the trusted CAs.
@@ -118,7 +118,7 @@ impl LdapAccess {
         let opening = Box::pin(async {
             let socket = self.dial(&server).await?.into_std()?;
             let settings = LdapConnSettings::new().set_std_stream(StdStream::Tcp(socket));
-            let settings = settings.set_config(Arc::clone(&self.tls)).set_starttls(!self.directory.plain);
+            let settings = settings.set_config(Arc::clone(&self.tls)).set_starttls(!self.model.plain);
             LdapConnAsync::with_settings(settings, &server.to_string()).await
         });
         let (driver, ldap) = self.within(&server, opening).await?;
@@ -131,7 +131,7 @@ impl LdapAccess {
         };
         self.transport.tasks.spawn("connection to a directory", Box::pin(serving));
         let mut connection = LdapConnection { server, ldap, must_rebind: false, _open: open };
-        if !self.directory.bind_dn.is_empty() {
+        if !self.model.bind_dn.is_empty() {
             connection.bind_searcher(self).await?;
         }
         Ok(connection)
@@ -174,7 +174,7 @@ impl LdapConnection {
 
     /// Binds as the search account, or anonymously if there is none.
     async fn bind_searcher(&mut self, access: &LdapAccess) -> Result<(), LdapFailure> {
-        let dn = &access.directory.bind_dn;
+        let dn = &access.model.bind_dn;
         let result = self.bind(access, dn, access.password.reveal()).await?;
         self.must_rebind = result.rc != SUCCESS;
         let (server, said) = (&self.server, in_words(&result));

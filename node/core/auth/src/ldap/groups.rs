@@ -42,30 +42,32 @@ pub struct GroupParents(BTreeMap<[u8; 32], FoundGroups>);
 
 impl LdapSession {
     pub(super) fn membership_attribute(&self) -> &str {
-        Some(self.directory().membership_attribute.as_str()).filter(|name| !name.is_empty()).unwrap_or("memberOf")
+        Some(self.model().membership_attribute.as_str()).filter(|name| !name.is_empty()).unwrap_or("memberOf")
     }
 
     fn group_name_attribute(&self) -> String {
-        Some(self.directory().group_name_attribute.as_str()).filter(|name| !name.is_empty()).unwrap_or("cn").to_owned()
+        Some(self.model().group_name_attribute.as_str()).filter(|name| !name.is_empty()).unwrap_or("cn").to_owned()
     }
 
     /// All groups of a person that count.
     pub async fn groups_of(
         &mut self,
-        person: &LdapPerson,
+        user: &LdapPerson,
         parents: &mut GroupParents,
     ) -> Result<Vec<LdapGroup>, LdapFailure> {
-        let mut level = self.direct_groups(person).await?;
+        let mut level = self.direct_groups(user).await?;
         let (mut seen, mut groups) = (BTreeSet::new(), Vec::new());
         for depth in 0.. {
             level.retain(|(group, _)| seen.insert(normal_dn(&group.dn)));
             let counted = level.iter().filter(|(_, counts)| *counts);
             groups.extend(counted.map(|(group, _)| LdapGroup { depth, ..group.clone() }));
-            if level.is_empty() || self.directory().direct_groups_only {
+            if level.is_empty() || self.model().direct_groups_only {
                 break;
             }
             if depth + 1 == MAX_DEPTH || seen.len() >= MAX_GROUPS.unsigned_abs() as usize {
-                self.note(format!("groups beyond {MAX_DEPTH} levels, or beyond the first {MAX_GROUPS}, are left out"));
+                self.record(format!(
+                    "groups beyond {MAX_DEPTH} levels, or beyond the first {MAX_GROUPS}, are left out"
+                ));
                 break;
             }
             let mut members: Vec<String> = level.drain(..).map(|(group, _)| self.has_member(&group.dn)).collect();
@@ -86,8 +88,8 @@ impl LdapSession {
         Ok(groups)
     }
 
-    async fn direct_groups(&mut self, person: &LdapPerson) -> Result<FoundGroups, LdapFailure> {
-        let entry = &person.entry;
+    async fn direct_groups(&mut self, user: &LdapPerson) -> Result<FoundGroups, LdapFailure> {
+        let entry = &user.entry;
         let other = if self.is_active_directory() {
             primary_group(entry).map(|sid| format!("(objectSid={})", escaped_bytes(&sid)))
         } else {
@@ -103,8 +105,8 @@ impl LdapSession {
         let attribute = self.membership_attribute().to_owned();
         let listed: Vec<&str> = entry.texts(&attribute).filter(|dn| !known.contains(&normal_dn(dn))).collect();
         for dn in listed {
-            if is_in_reach(self.directory(), dn) {
-                let counts = self.directory().group_filter.is_empty() || self.group_at(dn).await?.is_some();
+            if is_in_reach(self.model(), dn) {
+                let counts = self.model().group_filter.is_empty() || self.group_at(dn).await?.is_some();
                 groups.push((LdapGroup { dn: dn.to_owned(), name: first_value(dn), depth: 0 }, counts));
             }
         }
@@ -120,7 +122,7 @@ impl LdapSession {
     /// Groups that fail the group filter are found too, because they may be members of groups that pass it.
     async fn groups_where(&mut self, condition: &str) -> Result<FoundGroups, LdapFailure> {
         let all = self.search_groups(None, condition, MAX_GROUPS).await?;
-        let filter = enclosed(&self.directory().group_filter);
+        let filter = enclosed(&self.model().group_filter);
         if filter.is_empty() || all.is_empty() {
             return Ok(all.into_iter().map(|group| (group, true)).collect());
         }
@@ -131,14 +133,14 @@ impl LdapSession {
 
     /// The group with this distinguished name, if it counts.
     pub async fn group_at(&mut self, dn: &str) -> Result<Option<LdapGroup>, LdapFailure> {
-        if !is_in_reach(self.directory(), dn) {
+        if !is_in_reach(self.model(), dn) {
             return Ok(None);
         }
-        let filter = format!("(&(objectClass=*){})", enclosed(&self.directory().group_filter));
+        let filter = format!("(&(objectClass=*){})", enclosed(&self.model().group_filter));
         let Some(group) = self.search_groups(Some(dn), &filter, 1).await?.pop() else { return Ok(None) };
         // A server accepts more spellings of a DN than mappings do, and a mapping with such a spelling has no members.
         if normal_dn(&group.dn) != normal_dn(dn) {
-            self.note(format!("write {dn} as the directory does: {}", group.dn));
+            self.record(format!("write {dn} as the directory does: {}", group.dn));
             return Ok(None);
         }
         Ok(Some(group))
@@ -147,7 +149,7 @@ impl LdapSession {
     /// Returns at most `most` groups whose short names contain or equal a text.
     pub async fn groups_called(&mut self, name: &str, whole: bool, most: i32) -> Result<Vec<LdapGroup>, LdapFailure> {
         let classes = ["group", "groupOfNames", "groupOfUniqueNames", "posixGroup", "groupOfURLs"];
-        let filter = Some(enclosed(&self.directory().group_filter)).filter(|filter| !filter.is_empty());
+        let filter = Some(enclosed(&self.model().group_filter)).filter(|filter| !filter.is_empty());
         let kind = filter.unwrap_or_else(|| format!("(|(objectClass={}))", classes.join(")(objectClass=")));
         let name = ldap_escape(name);
         let pattern = if whole { name.into_owned() } else { format!("*{name}*").replace("**", "*") };
@@ -162,8 +164,8 @@ impl LdapSession {
         most: i32,
     ) -> Result<Vec<LdapGroup>, LdapFailure> {
         let (access, attribute) = (Arc::clone(&self.access), self.group_name_attribute());
-        let all = group_base(&access.directory);
-        let (base, scope) = at.map_or((all.as_str(), access.directory.group_scope), |dn| (dn, LdapScope::Base));
+        let all = group_base(&access.model);
+        let (base, scope) = at.map_or((all.as_str(), access.model.group_scope), |dn| (dn, LdapScope::Base));
         let found = self.search(LdapSearch { base, scope, filter, attributes: &[&attribute], most }).await?;
         let group = |entry: LdapEntry| {
             let name = entry.text(&attribute).map_or_else(|| first_value(&entry.dn), str::to_owned);

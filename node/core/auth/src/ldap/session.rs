@@ -55,7 +55,7 @@ impl LdapSession {
     /// # Errors
     /// [`LdapFailure`] with the reason of each server.
     pub async fn open(access: LdapAccess) -> Result<Self, LdapFailure> {
-        let mut servers: Vec<LdapServer> = access.directory.servers.iter().filter_map(|url| url.parse().ok()).collect();
+        let mut servers: Vec<LdapServer> = access.model.servers.iter().filter_map(|url| url.parse().ok()).collect();
         servers.sort_by_key(|server| Some(server) != access.preferred.as_ref());
         let access = Arc::new(access);
         let mut first = access.connect(&servers).await?;
@@ -75,8 +75,8 @@ impl LdapSession {
 
     /// The settings of the directory.
     #[must_use]
-    pub fn directory(&self) -> &LdapDirectory {
-        &self.access.directory
+    pub fn model(&self) -> &LdapDirectory {
+        &self.access.model
     }
 
     /// The server that answered.
@@ -97,7 +97,7 @@ impl LdapSession {
         &self.notes
     }
 
-    pub(super) fn note(&mut self, note: String) {
+    pub(super) fn record(&mut self, note: String) {
         if self.notes.len() < MAX_NOTES {
             self.notes.insert(note);
         }
@@ -134,7 +134,7 @@ impl LdapSession {
                 NO_SUCH_OBJECT if scope == LdapScope::Base => {}
                 SIZE_LIMIT_EXCEEDED if found.len() >= usize::try_from(most).unwrap_or_default() => {}
                 SIZE_LIMIT_EXCEEDED => {
-                    self.note(format!("{server} returned only {} entries: raise its size limit", found.len()));
+                    self.record(format!("{server} returned only {} entries: raise its size limit", found.len()));
                 }
                 _ => return Err(LdapFailure(format!("{server} can't search {base}: {}", in_words(&result)))),
             }
@@ -168,10 +168,10 @@ impl LdapSession {
 
     /// The connection for a referral. Passwords go only to servers that an administrator listed, and as they were listed.
     async fn follow(&mut self, named: &LdapServer) -> Result<Option<usize>, LdapFailure> {
-        let listed = self.access.directory.referral_servers.iter().filter_map(|url| url.parse::<LdapServer>().ok());
+        let listed = self.access.model.referral_servers.iter().filter_map(|url| url.parse::<LdapServer>().ok());
         let Some(server) = listed.filter(|server| server.host == named.host).max_by_key(|it| it.port == named.port)
         else {
-            self.note(format!("referrals to {} are not followed, because it is no --referral-server", named.host));
+            self.record(format!("referrals to {} are not followed, because it is no --referral-server", named.host));
             return Ok(None);
         };
         if let Some(place) = self.connections.iter().position(|connection| connection.server == server) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ldap3::ldap_escape;
-use model::{OutsidePerson, group_key};
+use model::{ExternalUser, group_key};
 use protocol::Timestamp;
 use protocol::record::governed::{LdapDirectory, SourceId, SourceRefusal};
 
@@ -69,11 +69,11 @@ impl LdapPerson {
 
     /// Returns the data that Portolan stores for this user, who is in these groups.
     #[must_use]
-    pub fn described(&self, directory: &LdapDirectory, groups: &[LdapGroup]) -> OutsidePerson {
+    pub fn described(&self, directory: &LdapDirectory, groups: &[LdapGroup]) -> ExternalUser {
         let first = |names: &[&str]| names.iter().find_map(|name| self.entry.text(name));
         let changed = first(&["pwdLastSet", "pwdChangedTime", "krbLastPwdChange"]);
         let mark = changed.and_then(|time| blake3::hash(time.as_bytes()).as_bytes().first_chunk().copied());
-        OutsidePerson {
+        ExternalUser {
             source: SourceId::Ldap(directory.id),
             subject: self.subject.clone(),
             login: self.login.clone(),
@@ -99,12 +99,12 @@ impl LdapGroup {
 #[must_use]
 pub fn name_attribute(session: &LdapSession) -> &str {
     let default = if session.is_active_directory() { "sAMAccountName" } else { "uid" };
-    Some(session.directory().name_attribute.as_str()).filter(|name| !name.is_empty()).unwrap_or(default)
+    Some(session.model().name_attribute.as_str()).filter(|name| !name.is_empty()).unwrap_or(default)
 }
 
 fn id_attribute(session: &LdapSession) -> &str {
     let default = if session.is_active_directory() { "objectGUID" } else { "entryUUID" };
-    Some(session.directory().id_attribute.as_str()).filter(|name| !name.is_empty()).unwrap_or(default)
+    Some(session.model().id_attribute.as_str()).filter(|name| !name.is_empty()).unwrap_or(default)
 }
 
 impl LdapSession {
@@ -112,11 +112,11 @@ impl LdapSession {
     ///
     /// # Errors
     /// [`LdapFailure`], also when several have the name.
-    pub async fn person_called(&mut self, login: &str) -> Result<Option<LdapPerson>, LdapFailure> {
+    pub async fn user_called(&mut self, login: &str) -> Result<Option<LdapPerson>, LdapFailure> {
         self.answer_to_name(login).await?
     }
 
-    /// As [`Self::person_called`]. The inner error is an answer that nobody can log in with, such as several people.
+    /// As [`Self::user_called`]. The inner error is an answer that nobody can log in with, such as several people.
     ///
     /// # Errors
     /// [`LdapFailure`] when there is no answer.
@@ -125,30 +125,30 @@ impl LdapSession {
         login: &str,
     ) -> Result<Result<Option<LdapPerson>, LdapFailure>, LdapFailure> {
         let attribute = name_attribute(self).to_owned();
-        let mut found = self.people(&format!("({attribute}={})", ldap_escape(login)), 2).await?;
+        let mut found = self.users(&format!("({attribute}={})", ldap_escape(login)), 2).await?;
         // A server also ignores spaces and some accents. Each such spelling would have a limit on guesses of its own.
         found.retain(|entry| entry.texts(&attribute).any(|name| name.to_lowercase() == login.to_lowercase()));
         Ok(self.only(found, login))
     }
 
     /// The person with this stable id, whose name was `login` so far.
-    pub async fn person_with_id(&mut self, subject: &str, login: &str) -> Result<Option<LdapPerson>, LdapFailure> {
+    pub async fn user_with_id(&mut self, subject: &str, login: &str) -> Result<Option<LdapPerson>, LdapFailure> {
         let bytes = subject.strip_prefix(BINARY_ID).and_then(|encoded| STANDARD.decode(encoded).ok());
         let value = bytes.map_or_else(|| ldap_escape(subject).into_owned(), |bytes| escaped_bytes(&bytes));
-        let found = self.people(&format!("({}={value})", id_attribute(self)), 2).await?;
-        Ok(self.only(found, login)?.filter(|person| person.subject == subject))
+        let found = self.users(&format!("({}={value})", id_attribute(self)), 2).await?;
+        Ok(self.only(found, login)?.filter(|user| user.subject == subject))
     }
 
     /// Returns at most `most` users whose login names contain a text.
-    pub async fn people_like(&mut self, part: &str, most: i32) -> Result<Vec<LdapPerson>, LdapFailure> {
+    pub async fn users_like(&mut self, part: &str, most: i32) -> Result<Vec<LdapPerson>, LdapFailure> {
         let pattern = if part.is_empty() { "*".to_owned() } else { format!("*{}*", ldap_escape(part)) };
-        let found = self.people(&format!("({}={pattern})", name_attribute(self)), most).await?;
-        found.into_iter().map(|entry| self.person(entry, part)).collect()
+        let found = self.users(&format!("({}={pattern})", name_attribute(self)), most).await?;
+        found.into_iter().map(|entry| self.user(entry, part)).collect()
     }
 
-    async fn people(&mut self, condition: &str, most: i32) -> Result<Vec<LdapEntry>, LdapFailure> {
+    async fn users(&mut self, condition: &str, most: i32) -> Result<Vec<LdapEntry>, LdapFailure> {
         let access = Arc::clone(&self.access);
-        let directory = &access.directory;
+        let directory = &access.model;
         // Groups and computers have a sAMAccountName too.
         let kind = if self.is_active_directory() { "(objectClass=user)(!(objectClass=computer))" } else { "" };
         let filter = format!("(&{condition}{kind}{})", enclosed(&directory.filter));
@@ -165,11 +165,11 @@ impl LdapSession {
                 one.dn, other.dn
             )));
         }
-        found.pop().map(|entry| self.person(entry, login)).transpose()
+        found.pop().map(|entry| self.user(entry, login)).transpose()
     }
 
     /// Builds a user from an entry. Of several names, `wanted` is preferred.
-    fn person(&self, entry: LdapEntry, wanted: &str) -> Result<LdapPerson, LdapFailure> {
+    fn user(&self, entry: LdapEntry, wanted: &str) -> Result<LdapPerson, LdapFailure> {
         let lacks = |attribute: &str, flag: &str| {
             LdapFailure(format!("{} has no {attribute} that the search account may read: check {flag}", entry.dn))
         };
@@ -189,22 +189,22 @@ impl LdapSession {
     /// [`LdapFailure`] if the server cannot check the password.
     pub async fn check_password(
         &mut self,
-        person: &LdapPerson,
+        user: &LdapPerson,
         password: &ClientSecret,
     ) -> Result<PasswordVerdict, LdapFailure> {
         // A lock may have run out, which only a bind shows.
-        if let Some(why) = person.refused.filter(|why| *why != SourceRefusal::Locked) {
+        if let Some(why) = user.refused.filter(|why| *why != SourceRefusal::Locked) {
             return Ok(PasswordVerdict::Refused(why));
         }
         // Some servers treat either as an anonymous bind, and report success.
-        if password.reveal().is_empty() || person.dn().is_empty() {
+        if password.reveal().is_empty() || user.dn().is_empty() {
             return Ok(PasswordVerdict::Wrong("an empty password is never sent".into()));
         }
         let access = Arc::clone(&self.access);
-        let connection = self.connection(person.entry.connection)?;
-        let result = connection.bind(&access, person.dn(), password.reveal()).await?;
+        let connection = self.connection(user.entry.connection)?;
+        let result = connection.bind(&access, user.dn(), password.reveal()).await?;
         // Send no further request: a server that stalls now must not turn a refusal into no answer.
-        Ok(match (result.rc, person.refused) {
+        Ok(match (result.rc, user.refused) {
             (SUCCESS, _) => PasswordVerdict::Right,
             (INVALID_CREDENTIALS, None) => verdict_of(&result.text),
             // A server that is busy, or wants more encryption, says nothing about the password.

@@ -7,7 +7,7 @@ use model::{ModelSnapshot, ProjectEntry, RobotEntry};
 
 use super::authorizer::{AccessDenial, Authorizer, denied};
 use super::rights::AccessTarget;
-use super::{CreateUser, PersonPermit, ProjectKey, RobotPermit, rights};
+use super::{CreateUser, ProjectKey, RobotPermit, UserPermit, rights};
 use crate::{Principal, PrincipalKind};
 
 const CREATE_USER: Permission = Permission::new(Resource::User, Verb::Create);
@@ -18,7 +18,8 @@ impl Authorizer {
     /// Issues a permit to create users: to holders of the permission, and to anonymous callers if self-registration is
     /// on.
     pub fn permit_create_user(&self, principal: &Principal) -> Result<CreateUser, AccessDenial> {
-        let registers = || self.directory.read(|book| book.configured_flag("self_registration").unwrap_or_default());
+        let registers =
+            || self.model.read(|snapshot| snapshot.configured_flag("self_registration").unwrap_or_default());
         let may = match principal.kind() {
             PrincipalKind::Anonymous => registers(),
             PrincipalKind::User(_) | PrincipalKind::Robot(_) | PrincipalKind::Operator => {
@@ -37,29 +38,30 @@ impl Authorizer {
     ///
     /// # Errors
     /// [`AccessDenial`], the same whether the account exists or not.
-    pub fn permit_person(
+    pub fn permit_user(
         &self,
         principal: &Principal,
         user: u32,
         permission: Option<Permission>,
-    ) -> Result<PersonPermit, AccessDenial> {
+    ) -> Result<UserPermit, AccessDenial> {
         if principal.is_anonymous() || !principal.scope_allows_administration() {
             return Err(AccessDenial::Challenge);
         }
         let own = principal.kind() == PrincipalKind::User(user);
         let holds = || permission.is_some_and(|permission| self.may(principal, permission, AccessTarget::System));
         // Otherwise a robot that manages accounts could take over an administrator's, or enable one again.
-        let account = self.directory.read(|book| book.user_by_id(user).cloned());
-        let outside = account.as_ref().and_then(|account| account.is.outside.as_ref());
+        let account = self.model.read(|snapshot| snapshot.user_by_id(user).cloned());
+        let external = account.as_ref().and_then(|account| account.is.outside.as_ref());
         let is_above =
-            account.as_ref().is_some_and(|it| it.is.administrator) || outside.is_some_and(|it| it.administrator);
+            account.as_ref().is_some_and(|it| it.is.administrator) || external.is_some_and(|it| it.administrator);
         // A source's user gets a new account at the next log-in, so deleting theirs lifts its restrictions.
-        let renewed = account.as_ref().filter(|_| permission == Some(DELETE_USER) && outside.is_some());
-        let is_above = is_above || renewed.is_some_and(|it| self.directory.read(|book| book.login_at(it).is_some()));
+        let renewed = account.as_ref().filter(|_| permission == Some(DELETE_USER) && external.is_some());
+        let is_above =
+            is_above || renewed.is_some_and(|it| self.model.read(|snapshot| snapshot.login_at(it).is_some()));
         let enables = renewed.is_some_and(|it| it.is.disabled);
         let may_enable = || self.may(principal, UPDATE_USER, AccessTarget::System);
         if own || self.is_administrator(principal) || (holds() && !is_above && (!enables || may_enable())) {
-            return Ok(PersonPermit { actor: principal.actor(), holder: principal.kind(), user, own });
+            return Ok(UserPermit { actor: principal.actor(), holder: principal.kind(), user, own });
         }
         Err(AccessDenial::Forbidden)
     }
@@ -74,7 +76,11 @@ impl Authorizer {
         action: Verb,
         project: Option<&ProjectKey>,
     ) -> Result<RobotPermit, AccessDenial> {
-        self.permit_robots_of(principal, action, project.map(|key| move |book: &ModelSnapshot| key.find(book).cloned()))
+        self.permit_robots_of(
+            principal,
+            action,
+            project.map(|key| move |snapshot: &ModelSnapshot| key.find(snapshot).cloned()),
+        )
     }
 
     /// Returns a robot, with a permit for an action on it.
@@ -88,8 +94,8 @@ impl Authorizer {
         action: Verb,
         id: u32,
     ) -> Result<(RobotPermit, RobotEntry), AccessDenial> {
-        let robot = self.directory.read(|book| book.robot_by_id(id).cloned()).ok_or(AccessDenial::Absent)?;
-        let find = robot.scope.map(|scope| move |book: &ModelSnapshot| book.project_of(&scope).cloned());
+        let robot = self.model.read(|snapshot| snapshot.robot_by_id(id).cloned()).ok_or(AccessDenial::Absent)?;
+        let find = robot.scope.map(|scope| move |snapshot: &ModelSnapshot| snapshot.project_of(&scope).cloned());
         match self.permit_robots_of(principal, action, find) {
             Err(AccessDenial::Forbidden) if self.permit_robots_of(principal, Verb::Read, find).is_err() => {
                 Err(AccessDenial::Absent)
@@ -123,10 +129,12 @@ impl Authorizer {
     pub fn makes_robots(&self, principal: &Principal) -> (bool, bool) {
         const CREATE: Permission = Permission::new(Resource::Robot, Verb::Create);
         let kind = principal.kind();
-        self.directory.read(|book| {
-            let of_system = rights::allows(book, kind, CREATE, AccessTarget::System);
+        self.model.read(|snapshot| {
+            let of_system = rights::allows(snapshot, kind, CREATE, AccessTarget::System);
             let of_any = || {
-                book.projects().any(|project| rights::allows(book, kind, CREATE, AccessTarget::Project(&project.name)))
+                snapshot
+                    .projects()
+                    .any(|project| rights::allows(snapshot, kind, CREATE, AccessTarget::Project(&project.name)))
             };
             (of_system, of_system || of_any())
         })

@@ -43,10 +43,10 @@ pub const fn permission_of(action: RepositoryAction) -> Permission {
 }
 
 /// Whether an account is marked as one whose pulls are no use of the image.
-fn ignores_pulls(book: &ModelSnapshot, account: PrincipalKind) -> bool {
+fn ignores_pulls(snapshot: &ModelSnapshot, account: PrincipalKind) -> bool {
     match account {
-        PrincipalKind::User(id) => book.user_by_id(id).is_some_and(|user| user.is.ignore_pulls),
-        PrincipalKind::Robot(id) => book.robot_by_id(id).is_some_and(|robot| robot.is.is.ignore_pulls),
+        PrincipalKind::User(id) => snapshot.user_by_id(id).is_some_and(|user| user.is.ignore_pulls),
+        PrincipalKind::Robot(id) => snapshot.robot_by_id(id).is_some_and(|robot| robot.is.is.ignore_pulls),
         PrincipalKind::Anonymous | PrincipalKind::Operator => false,
     }
 }
@@ -54,14 +54,14 @@ fn ignores_pulls(book: &ModelSnapshot, account: PrincipalKind) -> bool {
 /// The authorizer, which issues permits.
 #[derive(Clone, Debug)]
 pub struct Authorizer {
-    pub(super) directory: Arc<Model>,
+    pub(super) model: Arc<Model>,
 }
 
 impl Authorizer {
     /// Creates an authorizer over the snapshot of `model`.
     #[must_use]
-    pub const fn new(directory: Arc<Model>) -> Self {
-        Self { directory }
+    pub const fn new(model: Arc<Model>) -> Self {
+        Self { model }
     }
 
     /// A permit for `R` in `repository`.
@@ -73,19 +73,19 @@ impl Authorizer {
         principal: &Principal,
         repository: &RepositoryName,
     ) -> Result<Permit<R>, AccessDenial> {
-        let project = |book: &ModelSnapshot| book.project(&repository.project()).map(|project| project.scope);
+        let project = |snapshot: &ModelSnapshot| snapshot.project(&repository.project()).map(|project| project.scope);
         if self.allows(principal, R::ACTION, repository) && principal.scope_allows(R::ACTION, repository) {
             let (project, ignores_pulls) =
-                self.directory.read(|book| (project(book), ignores_pulls(book, principal.kind())));
+                self.model.read(|snapshot| (project(snapshot), ignores_pulls(snapshot, principal.kind())));
             return Ok(Permit { ignores_pulls, ..Permit::new(principal, repository, project) });
         }
         if R::ACTION == RepositoryAction::Pull
             && principal.is_scanner()
-            && let Some(project) = self.directory.read(project).filter(|project| principal.scans(*project, repository))
+            && let Some(project) = self.model.read(project).filter(|project| principal.scans(*project, repository))
         {
             // A scanner pulls for the node itself.
             let permit = Permit::new(principal, repository, Some(project));
-            let skips = self.directory.read(|book| book.configured_flag("scanner_skip_update_pulltime"));
+            let skips = self.model.read(|snapshot| snapshot.configured_flag("scanner_skip_update_pulltime"));
             return Ok(Permit { holder: PrincipalKind::Operator, ignores_pulls: skips == Some(true), ..permit });
         }
         Err(denied(principal))
@@ -99,8 +99,9 @@ impl Authorizer {
         repository: &RepositoryName,
         project: Option<protocol::record::ScopeId>,
     ) -> Permit<R> {
-        let project = project
-            .or_else(|| self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope)));
+        let project = project.or_else(|| {
+            self.model.read(|snapshot| snapshot.project(&repository.project()).map(|project| project.scope))
+        });
         let (holder, repository) = (PrincipalKind::Anonymous, repository.clone());
         let right = std::marker::PhantomData;
         Permit {
@@ -120,8 +121,9 @@ impl Authorizer {
     /// token presented. The token service checks this, so that a token never holds a right that its bearer lacked.
     #[must_use]
     pub fn allows(&self, principal: &Principal, action: RepositoryAction, repository: &RepositoryName) -> bool {
-        let is_others = || self.directory.read(|book| book.stands_for_others(&repository.project()));
-        let project = || self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope));
+        let is_others = || self.model.read(|snapshot| snapshot.is_proxy_project(&repository.project()));
+        let project =
+            || self.model.read(|snapshot| snapshot.project(&repository.project()).map(|project| project.scope));
         principal.key_allows(action, project)
             && (action != RepositoryAction::Push || !is_others())
             && self.may(principal, permission_of(action), AccessTarget::Repository(repository))
@@ -130,12 +132,12 @@ impl Authorizer {
     /// Whether the account behind `principal` has a permission, regardless of the credential presented.
     #[must_use]
     pub fn may(&self, principal: &Principal, permission: Permission, on: AccessTarget<'_>) -> bool {
-        self.directory.read(|book| rights::because_of_any_name(book, principal.kind(), permission, on).is_some())
+        self.model.read(|snapshot| rights::because_of_any_name(snapshot, principal.kind(), permission, on).is_some())
     }
 
     /// Returns the caller's visibility. A registry token sees only what an anonymous client does.
     #[must_use]
-    pub fn sight(&self, principal: &Principal) -> Visibility {
+    pub fn visibility(&self, principal: &Principal) -> Visibility {
         let all = principal.scope_allows_administration();
         Visibility::of(if all { principal.kind() } else { PrincipalKind::Anonymous })
     }
@@ -145,7 +147,7 @@ impl Authorizer {
     #[must_use]
     pub fn is_administrator(&self, principal: &Principal) -> bool {
         principal.scope_allows_administration()
-            && self.directory.read(|book| rights::is_administrator(book, principal.kind()))
+            && self.model.read(|snapshot| rights::is_administrator(snapshot, principal.kind()))
     }
 
     /// Returns the scopes for a token: the parts of `asked` that the account behind `principal` has a right to. Every
@@ -175,7 +177,7 @@ impl Authorizer {
             PrincipalKind::User(_) | PrincipalKind::Robot(_) | PrincipalKind::Operator
                 if principal.scope_allows_catalog() =>
             {
-                Ok(CatalogPermit { sight: Visibility::of(principal.kind()) })
+                Ok(CatalogPermit { visibility: Visibility::of(principal.kind()) })
             }
             PrincipalKind::User(_) | PrincipalKind::Robot(_) | PrincipalKind::Operator | PrincipalKind::Anonymous => {
                 Err(denied(principal))
@@ -199,7 +201,7 @@ impl Authorizer {
     pub fn permit_create_project(&self, principal: &Principal) -> Result<CreateProject, AccessDenial> {
         const CREATE: Permission = Permission::new(Resource::Project, Verb::Create);
         let everyone = || {
-            let set = self.directory.read(|book| book.configured_text("project_creation_restriction"));
+            let set = self.model.read(|snapshot| snapshot.configured_text("project_creation_restriction"));
             set.is_none_or(|set| set == "everyone")
         };
         let (may, owner) = match principal.kind() {
@@ -241,7 +243,7 @@ impl Authorizer {
         permission: Permission,
         key: &super::ProjectKey,
     ) -> Result<ProjectPermit, AccessDenial> {
-        self.permit_found_project(principal, permission, |book| key.find(book).cloned())
+        self.permit_found_project(principal, permission, |snapshot| key.find(snapshot).cloned())
     }
 
     pub(crate) fn permit_found_project(
@@ -253,17 +255,17 @@ impl Authorizer {
         if !principal.scope_allows_administration() {
             return Err(AccessDenial::Challenge);
         }
-        self.directory.read(|book| {
+        self.model.read(|snapshot| {
             let may = |permission, name: &ProjectName| {
-                rights::allows(book, principal.kind(), permission, AccessTarget::Project(name))
+                rights::allows(snapshot, principal.kind(), permission, AccessTarget::Project(name))
             };
-            match find(book) {
+            match find(snapshot) {
                 Some(project) if may(permission, &project.name) => {
                     let (actor, holder) = (principal.actor(), principal.kind());
                     Ok(ProjectPermit { actor, holder, permission, project, within: None })
                 }
                 _ if principal.is_anonymous() => Err(AccessDenial::Challenge),
-                Some(project) if rights::knows_of(book, principal.kind(), &project) => Err(AccessDenial::Forbidden),
+                Some(project) if rights::knows_of(snapshot, principal.kind(), &project) => Err(AccessDenial::Forbidden),
                 Some(_) | None => Err(AccessDenial::Absent),
             }
         })
@@ -283,13 +285,13 @@ impl Authorizer {
         if principal.scope_allows_administration()
             && self.may(principal, permission, AccessTarget::Repository(repository))
         {
-            let project = self.directory.read(|book| book.project(&repository.project()).cloned());
+            let project = self.model.read(|snapshot| snapshot.project(&repository.project()).cloned());
             let (actor, holder) = (principal.actor(), principal.kind());
             let within = Some(repository.clone());
             let permit = |project| ProjectPermit { actor, holder, permission, project, within };
             return project.map(permit).ok_or(AccessDenial::Absent);
         }
-        self.permit_found_project(principal, permission, |book| book.project(&repository.project()).cloned())
+        self.permit_found_project(principal, permission, |snapshot| snapshot.project(&repository.project()).cloned())
     }
 }
 
@@ -305,10 +307,10 @@ pub(super) fn denied(principal: &Principal) -> AccessDenial {
 }
 
 /// Checks the permit again before writing: rights may have changed while the client sent the body.
-pub fn still(book: &ModelSnapshot, permit: &ProjectPermit) -> Result<(), ModelError> {
-    if permit.holds_in(book) {
+pub fn recheck_permit(snapshot: &ModelSnapshot, permit: &ProjectPermit) -> Result<(), ModelError> {
+    if permit.holds_in(snapshot) {
         Ok(())
-    } else if permit.is_of_open(book) {
+    } else if permit.is_of_open(snapshot) {
         Err(not_any_more())
     } else {
         Err(ModelError::Absent("project"))
@@ -316,8 +318,8 @@ pub fn still(book: &ModelSnapshot, permit: &ProjectPermit) -> Result<(), ModelEr
 }
 
 /// Like [`still`], for a system administrator.
-pub fn still_administers(book: &ModelSnapshot, permit: &AdminPermit) -> Result<(), ModelError> {
-    if permit.holds_in(book) { Ok(()) } else { Err(not_any_more()) }
+pub fn recheck_admin_permit(snapshot: &ModelSnapshot, permit: &AdminPermit) -> Result<(), ModelError> {
+    if permit.holds_in(snapshot) { Ok(()) } else { Err(not_any_more()) }
 }
 
 fn not_any_more() -> ModelError {

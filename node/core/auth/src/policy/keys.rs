@@ -25,8 +25,8 @@ impl KeyPermit {
 
     /// The id of the account, unless its log-ins were ended since: a key must not outlive the password used to request
     /// it.
-    pub fn owner(&self, book: &ModelSnapshot) -> Result<u32, ModelError> {
-        let user = book.user_by_id(self.user).filter(|user| user.stamp() == self.stamp);
+    pub fn owner(&self, snapshot: &ModelSnapshot) -> Result<u32, ModelError> {
+        let user = snapshot.user_by_id(self.user).filter(|user| user.stamp() == self.stamp);
         user.map(|user| user.is.id).ok_or_else(|| ModelError::Refused("the account has changed: log in again".into()))
     }
 }
@@ -45,7 +45,7 @@ impl Authorizer {
         let stamp = match principal.kind() {
             PrincipalKind::User(id) if id == user => Some(principal.account_stamp()),
             PrincipalKind::Operator if user == USER_ADMIN => {
-                self.directory.read(|book| Some(book.user_by_id(user)?.stamp()))
+                self.model.read(|snapshot| Some(snapshot.user_by_id(user)?.stamp()))
             }
             PrincipalKind::User(_) | PrincipalKind::Operator | PrincipalKind::Robot(_) | PrincipalKind::Anonymous => {
                 None

@@ -20,7 +20,7 @@ use protocol::{ProjectName, RepositoryName};
 
 use crate::{Actor, Principal, PrincipalKind, RepositoryAction};
 
-pub use authorizer::{AccessDenial, Authorizer, MAX_SCOPES, permission_of, still, still_administers};
+pub use authorizer::{AccessDenial, Authorizer, MAX_SCOPES, permission_of, recheck_admin_permit, recheck_permit};
 pub use keys::KeyPermit;
 pub use model::permission::{LIST_ARTIFACTS, PULL, Permission, Resource, Verb};
 pub use model::roles;
@@ -160,19 +160,19 @@ macro_rules! held {
     };
 }
 
-held! { AdminPermit CreateProject SystemPermit ProjectPermit CreateUser PersonPermit RobotPermit }
+held! { AdminPermit CreateProject SystemPermit ProjectPermit CreateUser UserPermit RobotPermit }
 
 /// Proof that someone may read the catalog; it shows only what they may pull.
 #[derive(Debug)]
 pub struct CatalogPermit {
-    sight: Visibility,
+    visibility: Visibility,
 }
 
 impl CatalogPermit {
     /// The holder's visibility.
     #[must_use]
-    pub const fn sight(&self) -> &Visibility {
-        &self.sight
+    pub const fn visibility(&self) -> &Visibility {
+        &self.visibility
     }
 }
 
@@ -186,8 +186,8 @@ pub struct AdminPermit {
 impl AdminPermit {
     /// Whether the permit is still valid in another snapshot.
     #[must_use]
-    pub fn holds_in(&self, book: &ModelSnapshot) -> bool {
-        rights::is_administrator(book, self.holder)
+    pub fn holds_in(&self, snapshot: &ModelSnapshot) -> bool {
+        rights::is_administrator(snapshot, self.holder)
     }
 }
 
@@ -224,8 +224,8 @@ pub struct SystemPermit {
 impl SystemPermit {
     /// Whether its holder may also pull from every project there is or will be, and with `writes` push to it.
     #[must_use]
-    pub fn covers_all_projects(&self, book: &ModelSnapshot, writes: bool) -> bool {
-        let may = |action| rights::may_hand_on(book, self.holder, permission_of(action), rights::EVERYWHERE);
+    pub fn covers_all_projects(&self, snapshot: &ModelSnapshot, writes: bool) -> bool {
+        let may = |action| rights::may_hand_on(snapshot, self.holder, permission_of(action), rights::EVERYWHERE);
         may(RepositoryAction::Pull) && (!writes || may(RepositoryAction::Push))
     }
 
@@ -276,15 +276,15 @@ impl ProjectPermit {
     /// Whether the permit is still valid in another snapshot: the project still exists (a later one with its name does
     /// not count), and the holder still has the permission in it.
     #[must_use]
-    pub fn holds_in(&self, book: &ModelSnapshot) -> bool {
+    pub fn holds_in(&self, snapshot: &ModelSnapshot) -> bool {
         let on = self.within.as_ref().map_or(AccessTarget::Project(&self.project.name), AccessTarget::Repository);
-        self.is_of_open(book) && rights::allows(book, self.holder, self.permission, on)
+        self.is_of_open(snapshot) && rights::allows(snapshot, self.holder, self.permission, on)
     }
 
     /// Whether its project still exists.
     #[must_use]
-    pub fn is_of_open(&self, book: &ModelSnapshot) -> bool {
-        book.project_of(&self.project.scope).is_some()
+    pub fn is_of_open(&self, snapshot: &ModelSnapshot) -> bool {
+        snapshot.project_of(&self.project.scope).is_some()
     }
 
     /// The project, as it was when the permit was made.
@@ -308,14 +308,14 @@ pub struct CreateUser {
 
 /// Proof that someone may act on one user's account: it is their own, or theirs to administer.
 #[derive(Debug)]
-pub struct PersonPermit {
+pub struct UserPermit {
     actor: Actor,
     holder: PrincipalKind,
     user: u32,
     own: bool,
 }
 
-impl PersonPermit {
+impl UserPermit {
     /// The account that holds it.
     pub const fn holder(&self) -> PrincipalKind {
         self.holder

@@ -67,60 +67,68 @@ pub fn robot_permission(namespace: &str, permission: Permission) -> String {
 /// Returns the reason that `who` may do this; `None` if they may not.
 #[must_use]
 pub fn because(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     who: PrincipalKind,
     permission: Permission,
     on: AccessTarget<'_>,
 ) -> Option<Because> {
-    if is_shut_out(book, who) {
+    if is_shut_out(snapshot, who) {
         return None;
     }
-    if is_administrator(book, who) {
-        return own(book, who, permission, on);
+    if is_administrator(snapshot, who) {
+        return own(snapshot, who, permission, on);
     }
     let project = on.project();
-    let project = project.as_ref().and_then(|name| book.project(name));
+    let project = project.as_ref().and_then(|name| snapshot.project(name));
     let public = project.filter(|project| is_open_to_all(project, permission)).map(|_| Because::Public);
-    public.or_else(|| own(book, who, permission, on))
+    public.or_else(|| own(snapshot, who, permission, on))
 }
 
 /// As [`because`]. A cached image of Docker Hub has two names, and a right on either is one on the repository.
 #[must_use]
 pub fn because_of_any_name(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     who: PrincipalKind,
     permission: Permission,
     on: AccessTarget<'_>,
 ) -> Option<Because> {
-    because(book, who, permission, on).or_else(|| {
+    because(snapshot, who, permission, on).or_else(|| {
         let AccessTarget::Repository(name) = on else { return None };
-        book.both_names(name)?.iter().find_map(|name| because(book, who, permission, AccessTarget::Repository(name)))
+        snapshot
+            .both_names(name)?
+            .iter()
+            .find_map(|name| because(snapshot, who, permission, AccessTarget::Repository(name)))
     })
 }
 
 /// Returns the reason that `who` may do this by a right of their own, ignoring public access.
 #[must_use]
-pub fn own(book: &ModelSnapshot, who: PrincipalKind, permission: Permission, on: AccessTarget<'_>) -> Option<Because> {
-    if is_shut_out(book, who) {
+pub fn own(
+    snapshot: &ModelSnapshot,
+    who: PrincipalKind,
+    permission: Permission,
+    on: AccessTarget<'_>,
+) -> Option<Because> {
+    if is_shut_out(snapshot, who) {
         return None;
     }
     match who {
         PrincipalKind::Operator => Some(Because::Operator),
         PrincipalKind::Anonymous => None,
-        PrincipalKind::User(_) if is_administrator(book, who) => Some(Because::Administrator),
+        PrincipalKind::User(_) if is_administrator(snapshot, who) => Some(Because::Administrator),
         PrincipalKind::User(id) => {
             let project = on.project()?;
-            by_membership(book, id, book.project(&project)?, permission, on)
+            by_membership(snapshot, id, snapshot.project(&project)?, permission, on)
         }
-        PrincipalKind::Robot(id) => by_robot(book, book.robot_by_id(id)?, permission, on),
+        PrincipalKind::Robot(id) => by_robot(snapshot, snapshot.robot_by_id(id)?, permission, on),
     }
 }
 
 /// Whether the account is missing or locked out.
-fn is_shut_out(book: &ModelSnapshot, who: PrincipalKind) -> bool {
+fn is_shut_out(snapshot: &ModelSnapshot, who: PrincipalKind) -> bool {
     match who {
-        PrincipalKind::User(id) => book.user_by_id(id).is_none_or(|user| book.is_shut_out(&user.is)),
-        PrincipalKind::Robot(id) => book.robot_by_id(id).is_none_or(|robot| robot.is.is.disabled),
+        PrincipalKind::User(id) => snapshot.user_by_id(id).is_none_or(|user| snapshot.is_shut_out(&user.is)),
+        PrincipalKind::Robot(id) => snapshot.robot_by_id(id).is_none_or(|robot| robot.is.is.disabled),
         PrincipalKind::Anonymous | PrincipalKind::Operator => false,
     }
 }
@@ -128,41 +136,41 @@ fn is_shut_out(book: &ModelSnapshot, who: PrincipalKind) -> bool {
 /// Whether `who` may grant a robot a permission over a namespace of its record. Callers may grant only their own
 /// rights, which excludes public access.
 #[must_use]
-pub fn may_hand_on(book: &ModelSnapshot, who: PrincipalKind, permission: Permission, namespace: &str) -> bool {
+pub fn may_hand_on(snapshot: &ModelSnapshot, who: PrincipalKind, permission: Permission, namespace: &str) -> bool {
     const READ_METADATA: Permission = Permission::new(Resource::Metadata, super::Verb::Read);
     const LIST_METADATA: Permission = Permission::new(Resource::Metadata, super::Verb::List);
-    if is_administrator(book, who) {
+    if is_administrator(snapshot, who) {
         return true;
     }
     if namespace == SYSTEM {
-        return own(book, who, permission, AccessTarget::System).is_some();
+        return own(snapshot, who, permission, AccessTarget::System).is_some();
     }
     if let PrincipalKind::Robot(id) = who
         && namespace == EVERYWHERE
     {
         let everywhere = robot_permission(EVERYWHERE, permission);
-        let robot = book.robot_by_id(id).filter(|robot| robot.scope.is_none() && !is_shut_out(book, who));
+        let robot = snapshot.robot_by_id(id).filter(|robot| robot.scope.is_none() && !is_shut_out(snapshot, who));
         return robot.is_some_and(|robot| robot.is.is.permissions.binary_search(&everywhere).is_ok());
     }
     let Ok(project) = namespace.parse::<ProjectName>() else { return false };
-    let has = |permission| own(book, who, permission, AccessTarget::Project(&project)).is_some();
+    let has = |permission| own(snapshot, who, permission, AccessTarget::Project(&project)).is_some();
     // Roles have no list permission for metadata that they may read item by item.
     has(permission) || (permission == LIST_METADATA && matches!(who, PrincipalKind::User(_)) && has(READ_METADATA))
 }
 
 /// Whether `who` may do this.
 #[must_use]
-pub fn allows(book: &ModelSnapshot, who: PrincipalKind, permission: Permission, on: AccessTarget<'_>) -> bool {
-    because(book, who, permission, on).is_some()
+pub fn allows(snapshot: &ModelSnapshot, who: PrincipalKind, permission: Permission, on: AccessTarget<'_>) -> bool {
+    because(snapshot, who, permission, on).is_some()
 }
 
 /// Whether `who` administers the system.
 #[must_use]
-pub fn is_administrator(book: &ModelSnapshot, who: PrincipalKind) -> bool {
+pub fn is_administrator(snapshot: &ModelSnapshot, who: PrincipalKind) -> bool {
     match who {
         PrincipalKind::Operator => true,
         PrincipalKind::User(id) => {
-            book.user_by_id(id).is_some_and(|user| user.is.administrator && !book.is_shut_out(&user.is))
+            snapshot.user_by_id(id).is_some_and(|user| user.is.administrator && !snapshot.is_shut_out(&user.is))
         }
         PrincipalKind::Anonymous | PrincipalKind::Robot(_) => false,
     }
@@ -173,20 +181,21 @@ fn is_open_to_all(project: &ProjectEntry, permission: Permission) -> bool {
 }
 
 fn by_membership(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     user: u32,
     project: &Arc<ProjectEntry>,
     permission: Permission,
     on: AccessTarget<'_>,
 ) -> Option<Because> {
     const SEE: Permission = Permission::new(Resource::Project, super::Verb::Read);
-    let gives =
-        |(key, member): &(&MemberKey, &Arc<Member>)| covers(key, permission, on) && permits(book, member, permission);
+    let gives = |(key, member): &(&MemberKey, &Arc<Member>)| {
+        covers(key, permission, on) && permits(snapshot, member, permission)
+    };
     // One request may ask for every permission in a project, and a user may have thousands of grants there.
     let (key, _) = if matches!(on, AccessTarget::Project(_)) && permission != SEE {
-        book.whole_memberships(&project.scope, user).find(gives)?
+        snapshot.whole_memberships(&project.scope, user).find(gives)?
     } else {
-        book.memberships(&project.scope, user).find(gives)?
+        snapshot.memberships(&project.scope, user).find(gives)?
     };
     Some(Because::Member(key.clone()))
 }
@@ -218,26 +227,26 @@ pub(super) const fn is_of_content(permission: Permission) -> bool {
 }
 
 /// Whether each role of a membership allows it. One without a role, or whose role was deleted, allows nothing.
-pub(super) fn permits(book: &ModelSnapshot, member: &Member, permission: Permission) -> bool {
-    !member.roles.is_empty() && member.roles.iter().all(|role| role_allows(book, *role, permission))
+pub(super) fn permits(snapshot: &ModelSnapshot, member: &Member, permission: Permission) -> bool {
+    !member.roles.is_empty() && member.roles.iter().all(|role| role_allows(snapshot, *role, permission))
 }
 
 /// Whether a built-in or custom role allows it.
 #[must_use]
-pub fn role_allows(book: &ModelSnapshot, role: u32, permission: Permission) -> bool {
+pub fn role_allows(snapshot: &ModelSnapshot, role: u32, permission: Permission) -> bool {
     if role_name(role).is_some() {
         return role_permissions(role).contains(&permission);
     }
-    book.role_by_id(role).is_some_and(|custom| custom.is.permissions.contains(&permission.to_string()))
+    snapshot.role_by_id(role).is_some_and(|custom| custom.is.permissions.contains(&permission.to_string()))
 }
 
 /// Whether `who` may assign this role in a project. Its administrators may assign any role, others only rights that
 /// they hold. For permissions that no robot can hold, a robot needs the closest equivalent (`has_in_kind`).
 #[must_use]
-pub fn may_appoint(book: &ModelSnapshot, who: PrincipalKind, role: u32, project: &ProjectName) -> bool {
+pub fn may_appoint(snapshot: &ModelSnapshot, who: PrincipalKind, role: u32, project: &ProjectName) -> bool {
     // Public access does not count: the role stays when the project becomes private.
-    let holds = |permission| own(book, who, permission, AccessTarget::Project(project)).is_some();
-    has_all_of(book, role, |permission| {
+    let holds = |permission| own(snapshot, who, permission, AccessTarget::Project(project)).is_some();
+    has_all_of(snapshot, role, |permission| {
         holds(permission) || (matches!(who, PrincipalKind::Robot(_)) && has_in_kind(permission, &holds))
     })
 }
@@ -266,17 +275,17 @@ fn has_in_kind(permission: Permission, holds: &impl Fn(Permission) -> bool) -> b
 /// Whether `who` may add users to a group. They must be able to add them to every project in which the group has a
 /// role, with that role.
 #[must_use]
-pub fn may_fill(book: &ModelSnapshot, who: PrincipalKind, group: u32) -> bool {
+pub fn may_fill(snapshot: &ModelSnapshot, who: PrincipalKind, group: u32) -> bool {
     const ADD: Permission = Permission::new(Resource::Member, super::Verb::Create);
-    let everywhere = |permission| may_hand_on(book, who, permission, EVERYWHERE);
+    let everywhere = |permission| may_hand_on(snapshot, who, permission, EVERYWHERE);
     let appoints_everywhere = |role: &u32| {
-        has_all_of(book, *role, |permission| everywhere(permission) || has_in_kind(permission, &everywhere))
+        has_all_of(snapshot, *role, |permission| everywhere(permission) || has_in_kind(permission, &everywhere))
     };
-    is_administrator(book, who)
-        || book.memberships_of_group(group).all(|(scope, member)| match book.project_of(scope) {
+    is_administrator(snapshot, who)
+        || snapshot.memberships_of_group(group).all(|(scope, member)| match snapshot.project_of(scope) {
             Some(project) => {
-                allows(book, who, ADD, AccessTarget::Project(&project.name))
-                    && member.roles.iter().all(|role| may_appoint(book, who, *role, &project.name))
+                allows(snapshot, who, ADD, AccessTarget::Project(&project.name))
+                    && member.roles.iter().all(|role| may_appoint(snapshot, who, *role, &project.name))
             }
             // The role returns when the project is restored.
             None => everywhere(ADD) && member.roles.iter().all(appoints_everywhere),
@@ -285,21 +294,23 @@ pub fn may_fill(book: &ModelSnapshot, who: PrincipalKind, group: u32) -> bool {
 
 /// Whether `who` may know that a project exists: they may see it, or have any right in it.
 #[must_use]
-pub fn knows_of(book: &ModelSnapshot, who: PrincipalKind, project: &ProjectEntry) -> bool {
+pub fn knows_of(snapshot: &ModelSnapshot, who: PrincipalKind, project: &ProjectEntry) -> bool {
     let see = Permission::new(Resource::Project, super::Verb::Read);
     let has_any = || match who {
         PrincipalKind::Anonymous | PrincipalKind::Operator => false,
-        PrincipalKind::User(id) => book.memberships(&project.scope, id).any(|(_, member)| !member.roles.is_empty()),
-        PrincipalKind::Robot(id) => book.robot_by_id(id).is_some_and(|robot| is_given_in(book, robot, &project.name)),
+        PrincipalKind::User(id) => snapshot.memberships(&project.scope, id).any(|(_, member)| !member.roles.is_empty()),
+        PrincipalKind::Robot(id) => {
+            snapshot.robot_by_id(id).is_some_and(|robot| is_given_in(snapshot, robot, &project.name))
+        }
     };
-    allows(book, who, see, AccessTarget::Project(&project.name)) || (!is_shut_out(book, who) && has_any())
+    allows(snapshot, who, see, AccessTarget::Project(&project.name)) || (!is_shut_out(snapshot, who) && has_any())
 }
 
 /// Whether a robot belongs to a project, or has a permission there.
 #[must_use]
-pub fn is_given_in(book: &ModelSnapshot, robot: &RobotEntry, project: &ProjectName) -> bool {
+pub fn is_given_in(snapshot: &ModelSnapshot, robot: &RobotEntry, project: &ProjectName) -> bool {
     match robot.scope {
-        Some(scope) => book.project_of(&scope).is_some_and(|own| own.name == *project),
+        Some(scope) => snapshot.project_of(&scope).is_some_and(|own| own.name == *project),
         None => {
             let mut places = robot.is.is.permissions.iter().filter_map(|held| held.split_once(' '));
             places.any(|(place, _)| place == EVERYWHERE || place == project.as_str())
@@ -310,15 +321,15 @@ pub fn is_given_in(book: &ModelSnapshot, robot: &RobotEntry, project: &ProjectNa
 /// Whether `who` may change or remove this role of a member in a project. As [`may_appoint`], but a robot does not need
 /// the permissions that no robot can hold.
 #[must_use]
-pub fn may_unseat(book: &ModelSnapshot, who: PrincipalKind, role: u32, project: &ProjectName) -> bool {
+pub fn may_unseat(snapshot: &ModelSnapshot, who: PrincipalKind, role: u32, project: &ProjectName) -> bool {
     let is_beyond = |permission| matches!(who, PrincipalKind::Robot(_)) && !PROJECT_VOCABULARY.contains(&permission);
-    has_all_of(book, role, |permission| {
-        is_beyond(permission) || allows(book, who, permission, AccessTarget::Project(project))
+    has_all_of(snapshot, role, |permission| {
+        is_beyond(permission) || allows(snapshot, who, permission, AccessTarget::Project(project))
     })
 }
 
 /// Whether `may` accepts all permissions of a role, or all those of a project administrator.
-fn has_all_of(book: &ModelSnapshot, role: u32, may: impl Fn(Permission) -> bool) -> bool {
+fn has_all_of(snapshot: &ModelSnapshot, role: u32, may: impl Fn(Permission) -> bool) -> bool {
     if role_permissions(PROJECT_ADMIN).iter().all(|permission| may(*permission)) {
         return true;
     }
@@ -327,14 +338,19 @@ fn has_all_of(book: &ModelSnapshot, role: u32, may: impl Fn(Permission) -> bool)
     }
     let read = |text: &String| text.split_once(':').and_then(|(what, verb)| Permission::from_words(what, verb));
     let held = |text: &String| read(text).is_some_and(&may);
-    book.role_by_id(role).is_some_and(|custom| custom.is.permissions.iter().all(held))
+    snapshot.role_by_id(role).is_some_and(|custom| custom.is.permissions.iter().all(held))
 }
 
-fn by_robot(book: &ModelSnapshot, robot: &RobotEntry, permission: Permission, on: AccessTarget<'_>) -> Option<Because> {
+fn by_robot(
+    snapshot: &ModelSnapshot,
+    robot: &RobotEntry,
+    permission: Permission,
+    on: AccessTarget<'_>,
+) -> Option<Because> {
     let project = on.project();
     // A project's robot has no rights elsewhere, whatever its record says.
     if let Some(scope) = robot.scope {
-        let own = book.project_of(&scope)?;
+        let own = snapshot.project_of(&scope)?;
         if project.as_ref() != Some(&own.name) {
             return None;
         }
@@ -346,7 +362,7 @@ fn by_robot(book: &ModelSnapshot, robot: &RobotEntry, permission: Permission, on
     match &project {
         None => held(SYSTEM),
         Some(name) => {
-            book.project(name)?;
+            snapshot.project(name)?;
             held(name.as_str()).or_else(|| held(EVERYWHERE).filter(|_| robot.scope.is_none()))
         }
     }

@@ -38,31 +38,31 @@ impl Visibility {
 
     /// Whether everything is visible.
     #[must_use]
-    pub fn sees_all(&self, book: &ModelSnapshot) -> bool {
-        rights::is_administrator(book, self.holder)
+    pub fn sees_all(&self, snapshot: &ModelSnapshot) -> bool {
+        rights::is_administrator(snapshot, self.holder)
     }
 
     /// Whether a project is visible.
     #[must_use]
-    pub fn sees(&self, book: &ModelSnapshot, project: &ProjectName) -> bool {
-        self.has(book, SEE_PROJECT, project)
+    pub fn sees(&self, snapshot: &ModelSnapshot, project: &ProjectName) -> bool {
+        self.has(snapshot, SEE_PROJECT, project)
     }
 
     /// Whether the holder has this permission on a whole project.
     #[must_use]
-    pub fn has(&self, book: &ModelSnapshot, permission: Permission, project: &ProjectName) -> bool {
-        rights::allows(book, self.holder, permission, AccessTarget::Project(project))
+    pub fn has(&self, snapshot: &ModelSnapshot, permission: Permission, project: &ProjectName) -> bool {
+        rights::allows(snapshot, self.holder, permission, AccessTarget::Project(project))
     }
 
     /// Whether a project is visible as a whole, including its totals. A right over some of its repositories is not
     /// enough.
     #[must_use]
-    pub fn sees_whole(&self, book: &ModelSnapshot, project: &ProjectEntry) -> bool {
-        match (rights::because(book, self.holder, SEE_PROJECT, AccessTarget::Project(&project.name)), self.holder) {
+    pub fn sees_whole(&self, snapshot: &ModelSnapshot, project: &ProjectEntry) -> bool {
+        match (rights::because(snapshot, self.holder, SEE_PROJECT, AccessTarget::Project(&project.name)), self.holder) {
             (None, _) => false,
-            (Some(Because::Member(_)), PrincipalKind::User(id)) => book
+            (Some(Because::Member(_)), PrincipalKind::User(id)) => snapshot
                 .memberships(&project.scope, id)
-                .any(|(key, member)| key.repositories.is_none() && rights::permits(book, member, SEE_PROJECT)),
+                .any(|(key, member)| key.repositories.is_none() && rights::permits(snapshot, member, SEE_PROJECT)),
             (Some(_), _) => true,
         }
     }
@@ -71,29 +71,29 @@ impl Visibility {
     #[must_use]
     pub fn repositories(
         &self,
-        book: &ModelSnapshot,
+        snapshot: &ModelSnapshot,
         permission: Permission,
         project: Option<&ProjectName>,
     ) -> VisibleRepositories {
-        if project.is_none() && self.sees_all(book) {
+        if project.is_none() && self.sees_all(snapshot) {
             return VisibleRepositories::Everything;
         }
         let mut parts = HashMap::new();
         let mut look = |name: &ProjectName| {
-            let part = if self.has(book, permission, name) {
+            let part = if self.has(snapshot, permission, name) {
                 Part::Whole
             } else {
-                let patterns = patterns(book, self.holder, permission, name);
+                let patterns = patterns(snapshot, self.holder, permission, name);
                 if patterns.is_empty() {
                     return;
                 }
-                Part::Matching { patterns, has_two_names: book.is_only_hub(name) }
+                Part::Matching { patterns, has_two_names: snapshot.is_only_hub(name) }
             };
             parts.insert(name.clone(), part);
         };
         match project {
             Some(name) => look(name),
-            None => book.projects().for_each(|project| look(&project.name)),
+            None => snapshot.projects().for_each(|project| look(&project.name)),
         }
         if parts.is_empty() { VisibleRepositories::Nothing } else { VisibleRepositories::Parts(Parts(parts)) }
     }
@@ -179,12 +179,12 @@ impl RepositoryFilter for VisibleRepositories {
 }
 
 /// The parts of a project in which a user has a permission.
-fn patterns(book: &ModelSnapshot, who: PrincipalKind, permission: Permission, name: &ProjectName) -> Vec<String> {
-    let (PrincipalKind::User(id), Some(project)) = (who, book.project(name)) else { return Vec::new() };
-    if !rights::is_of_content(permission) || book.user_by_id(id).is_none_or(|user| book.is_shut_out(&user.is)) {
+fn patterns(snapshot: &ModelSnapshot, who: PrincipalKind, permission: Permission, name: &ProjectName) -> Vec<String> {
+    let (PrincipalKind::User(id), Some(project)) = (who, snapshot.project(name)) else { return Vec::new() };
+    if !rights::is_of_content(permission) || snapshot.user_by_id(id).is_none_or(|user| snapshot.is_shut_out(&user.is)) {
         return Vec::new();
     }
-    let memberships = book.memberships(&project.scope, id);
-    let held = memberships.filter(|(_, member)| rights::permits(book, member, permission));
+    let memberships = snapshot.memberships(&project.scope, id);
+    let held = memberships.filter(|(_, member)| rights::permits(snapshot, member, permission));
     held.filter_map(|(key, _)| key.repositories.clone()).collect()
 }

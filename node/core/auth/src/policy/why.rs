@@ -52,13 +52,13 @@ const MAX_TOLD: usize = 50;
 
 /// Looks up an account by name. `anonymous` is a client without credentials.
 #[must_use]
-pub fn account(book: &ModelSnapshot, name: &str) -> Option<PrincipalKind> {
+pub fn account(snapshot: &ModelSnapshot, name: &str) -> Option<PrincipalKind> {
     if name == "anonymous" {
         return Some(PrincipalKind::Anonymous);
     }
-    let robot = book.robot_called(name);
+    let robot = snapshot.robot_called(name);
     let robot = robot.map(|robot| PrincipalKind::Robot(robot.is.is.id));
-    robot.or_else(|| book.person_called(name).map(|user| PrincipalKind::User(user.is.id)))
+    robot.or_else(|| snapshot.user_called(name).map(|user| PrincipalKind::User(user.is.id)))
 }
 
 /// The audience of an explanation, which limits what it may reveal.
@@ -74,10 +74,10 @@ pub enum ExplanationAudience {
 
 /// As [`account`], for a manager of one project: unrelated robots are treated as absent.
 #[must_use]
-pub fn account_in(book: &ModelSnapshot, name: &str, project: &ProjectName) -> Option<PrincipalKind> {
-    account(book, name).filter(|who| match who {
+pub fn account_in(snapshot: &ModelSnapshot, name: &str, project: &ProjectName) -> Option<PrincipalKind> {
+    account(snapshot, name).filter(|who| match who {
         PrincipalKind::Robot(id) => {
-            book.robot_by_id(*id).is_some_and(|robot| rights::is_given_in(book, robot, project))
+            snapshot.robot_by_id(*id).is_some_and(|robot| rights::is_given_in(snapshot, robot, project))
         }
         PrincipalKind::Anonymous | PrincipalKind::User(_) | PrincipalKind::Operator => true,
     })
@@ -86,7 +86,7 @@ pub fn account_in(book: &ModelSnapshot, name: &str, project: &ProjectName) -> Op
 /// Explains whether an account, as [`account`] found it, may do something at `now`.
 #[must_use]
 pub fn explain(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     now: Timestamp,
     (name, who): (&str, Option<PrincipalKind>),
     asked: (Permission, AccessTarget<'_>),
@@ -104,39 +104,39 @@ pub fn explain(
         return Explanation { allowed: false, steps: told, account: None };
     };
     let (permission, on) = asked;
-    let is_in = tell_account(book, now, who, listener, &mut tell);
-    let because = rights::because_of_any_name(book, who, permission, on).filter(|_| is_in);
+    let is_in = report_account(snapshot, now, who, listener, &mut tell);
+    let because = rights::because_of_any_name(snapshot, who, permission, on).filter(|_| is_in);
     let allowed = because.is_some();
     let project = on.project();
-    let entry = project.as_ref().and_then(|name| book.project(name));
+    let entry = project.as_ref().and_then(|name| snapshot.project(name));
     let sees = |entry: &ProjectEntry| {
         let see = Permission::new(Resource::Project, Verb::Read);
         listener != ExplanationAudience::Oneself
             || allowed
-            || rights::allows(book, who, see, AccessTarget::Project(&entry.name))
+            || rights::allows(snapshot, who, see, AccessTarget::Project(&entry.name))
     };
     match (&project, entry.filter(|entry| sees(entry))) {
         (Some(name), None) => {
             tell("project", format!("there is no project {name}, or this account may not see it"));
         }
         (Some(name), Some(entry)) => {
-            tell_project(book, who, name, entry, asked, &mut tell);
+            report_project(snapshot, who, name, entry, asked, &mut tell);
             if !allowed && listener != ExplanationAudience::Oneself {
-                tell_missed_groups(book, who, entry, asked, &mut tell);
+                report_missed_groups(snapshot, who, entry, asked, &mut tell);
             }
         }
         (None, _) => {}
     }
     if is_in && matches!(who, PrincipalKind::Robot(_)) {
-        tell_robot(book, who, asked, listener, &mut tell);
+        report_robot(snapshot, who, asked, listener, &mut tell);
     }
     let outcome = match because {
-        Some(because) => reason(book, entry, &because),
+        Some(because) => reason(snapshot, entry, &because),
         None => format!("nothing allows {permission}"),
     };
     tell(if allowed { "allowed" } else { "denied" }, outcome);
     if !allowed {
-        let user = if let PrincipalKind::User(id) = who { book.user_by_id(id) } else { None };
+        let user = if let PrincipalKind::User(id) = who { snapshot.user_by_id(id) } else { None };
         let by_source = user.filter(|user| !is_in && !user.is.disabled);
         let test =
             by_source.map(|user| format!("an administrator sees more with `portolan identity test {}`", user.name));
@@ -146,8 +146,8 @@ pub fn explain(
 }
 
 /// Whether the account can log in at all.
-fn tell_account(
-    book: &ModelSnapshot,
+fn report_account(
+    snapshot: &ModelSnapshot,
     now: Timestamp,
     who: PrincipalKind,
     listener: ExplanationAudience,
@@ -163,8 +163,8 @@ fn tell_account(
             true
         }
         PrincipalKind::User(id) => {
-            let Some(user) = book.user_by_id(id) else { return false };
-            let is_in = !book.is_shut_out(&user.is);
+            let Some(user) = snapshot.user_by_id(id) else { return false };
+            let is_in = !snapshot.is_shut_out(&user.is);
             let state = match (user.is.disabled, is_in) {
                 (true, _) => "is disabled",
                 (false, false) => "can't log in",
@@ -172,12 +172,12 @@ fn tell_account(
             };
             let power = if user.is.administrator { ", and administers the system" } else { "" };
             tell("account", format!("{} {state}{power}", user.name));
-            if let Some(outside) = &user.is.outside {
+            if let Some(external) = &user.is.outside {
                 // Anybody can own a project, and the login and state at a source need `user:read`.
                 let state = match listener {
-                    ExplanationAudience::OfProject => format!("a person of {}", book.source_label(outside.source)),
+                    ExplanationAudience::OfProject => format!("a person of {}", snapshot.source_label(external.source)),
                     ExplanationAudience::Oneself | ExplanationAudience::OfSystem => {
-                        source_state(book, now, user, outside)
+                        source_state(snapshot, now, user, external)
                     }
                 };
                 tell("source", state);
@@ -185,44 +185,44 @@ fn tell_account(
             is_in
         }
         PrincipalKind::Robot(id) => {
-            let Some(robot) = book.robot_by_id(id) else { return false };
+            let Some(robot) = snapshot.robot_by_id(id) else { return false };
             let is_over = robot.is.is.expires.is_some_and(|until| until <= now);
             let state = match (robot.is.is.disabled, is_over) {
                 (true, _) => "is disabled",
                 (false, true) => "has expired",
                 (false, false) => "can log in",
             };
-            tell("account", format!("{} {state}", full_name(book, robot)));
+            tell("account", format!("{} {state}", full_name(snapshot, robot)));
             !robot.is.is.disabled && !is_over
         }
     }
 }
 
 /// Describes a user's status at their source.
-fn source_state(book: &ModelSnapshot, now: Timestamp, user: &UserEntry, outside: &ExternalAccount) -> String {
-    let state = match outside.refused {
-        _ if !book.is_source_open(outside.source) => "the source is disabled or deleted".to_owned(),
+fn source_state(snapshot: &ModelSnapshot, now: Timestamp, user: &UserEntry, external: &ExternalAccount) -> String {
+    let state = match external.refused {
+        _ if !snapshot.is_source_open(external.source) => "the source is disabled or deleted".to_owned(),
         Some(why) => format!("the person {} there", refusal_words(why)),
-        None if !book.is_confirmed(user, now) => {
+        None if !snapshot.is_confirmed(user, now) => {
             "not confirmed within the offline period, so a log-in needs the source".into()
         }
-        None if outside.administrator => "confirmed, and in a group of administrators there".into(),
+        None if external.administrator => "confirmed, and in a group of administrators there".into(),
         None => "confirmed".into(),
     };
-    format!("{} of {}: {state}", outside.login, book.source_label(outside.source))
+    format!("{} of {}: {state}", external.login, snapshot.source_label(external.source))
 }
 
 /// A group, with its source if it has one.
-fn group_words(book: &ModelSnapshot, id: u32) -> String {
-    let Some(group) = book.group_by_id(id) else { return "(deleted)".into() };
+fn group_words(snapshot: &ModelSnapshot, id: u32) -> String {
+    let Some(group) = snapshot.group_by_id(id) else { return "(deleted)".into() };
     match group.is.outside {
-        Some(outside) => format!("{} ({})", group.name, book.source_label(outside.source)),
+        Some(external) => format!("{} ({})", group.name, snapshot.source_label(external.source)),
         None => group.name.to_string(),
     }
 }
 
-fn tell_project(
-    book: &ModelSnapshot,
+fn report_project(
+    snapshot: &ModelSnapshot,
     who: PrincipalKind,
     name: &ProjectName,
     entry: &ProjectEntry,
@@ -232,58 +232,58 @@ fn tell_project(
     let public = if entry.settings.public { "public: everyone may read it" } else { "private" };
     tell("project", format!("{name} is {public}"));
     let PrincipalKind::User(id) = who else { return };
-    let mut memberships = book.memberships(&entry.scope, id).peekable();
+    let mut memberships = snapshot.memberships(&entry.scope, id).peekable();
     if memberships.peek().is_none() {
         tell("membership", format!("neither the account nor any of its groups is a member of {name}"));
     }
     for (key, member) in memberships.take(MAX_TOLD) {
-        let gives = match (rights::covers(key, permission, on), rights::permits(book, member, permission)) {
+        let gives = match (rights::covers(key, permission, on), rights::permits(snapshot, member, permission)) {
             (true, true) => "allows it",
             (true, false) => "does not allow it",
             (false, _) => "does not apply to this repository or action",
         };
-        tell("membership", format!("{}: {} {gives}", membership(book, key), roles(book, member)));
+        tell("membership", format!("{}: {} {gives}", membership(snapshot, key), roles(snapshot, member)));
     }
 }
 
 /// Lists the groups of a user's source that would allow it.
-fn tell_missed_groups(
-    book: &ModelSnapshot,
+fn report_missed_groups(
+    snapshot: &ModelSnapshot,
     who: PrincipalKind,
     entry: &ProjectEntry,
     (permission, on): (Permission, AccessTarget<'_>),
     tell: &mut impl FnMut(&'static str, String),
 ) {
     let PrincipalKind::User(id) = who else { return };
-    let Some(outside) = book.user_by_id(id).and_then(|user| user.is.outside.as_ref()) else { return };
-    let missed = book.members(&entry.scope).filter_map(|(key, member)| {
+    let Some(external) = snapshot.user_by_id(id).and_then(|user| user.is.outside.as_ref()) else { return };
+    let missed = snapshot.members(&entry.scope).filter_map(|(key, member)| {
         let Entity::Group(group) = key.entity else { return None };
-        let mapped = book.group_by_id(group)?.is.outside?;
-        let would_allow = rights::covers(key, permission, on) && rights::permits(book, member, permission);
-        (would_allow && mapped.source == outside.source && !outside.groups.contains(&mapped.key)).then_some(group)
+        let mapped = snapshot.group_by_id(group)?.is.outside?;
+        let would_allow = rights::covers(key, permission, on) && rights::permits(snapshot, member, permission);
+        (would_allow && mapped.source == external.source && !external.groups.contains(&mapped.key)).then_some(group)
     });
     for group in missed.take(MAX_TOLD) {
         tell(
             "group",
-            format!("{} would allow it, but the source does not list the person in it", group_words(book, group)),
+            format!("{} would allow it, but the source does not list the person in it", group_words(snapshot, group)),
         );
     }
 }
 
-fn tell_robot(
-    book: &ModelSnapshot,
+fn report_robot(
+    snapshot: &ModelSnapshot,
     who: PrincipalKind,
     (permission, on): (Permission, AccessTarget<'_>),
     listener: ExplanationAudience,
     tell: &mut impl FnMut(&'static str, String),
 ) {
     let PrincipalKind::Robot(id) = who else { return };
-    let Some(robot) = book.robot_by_id(id) else { return };
+    let Some(robot) = snapshot.robot_by_id(id) else { return };
     let wanted = permission.to_string();
     let mut of_it = robot.is.is.permissions.iter().filter_map(|held| held.split_once(' '));
     let is_given = of_it.any(|(_, held)| held == wanted);
     // A project robot's permissions for other projects have no effect.
-    let outcome = match (is_given, rights::own(book, who, permission, on).is_some()) {
+    let outcome = match (is_given, rights::own(snapshot, who, permission, on).is_some()) {
         (_, true) => format!("the robot has {permission} here"),
         (_, false) if listener == ExplanationAudience::OfProject => {
             format!("the robot does not have {permission} here")
@@ -294,11 +294,11 @@ fn tell_robot(
     tell("robot", outcome);
 }
 
-fn membership(book: &ModelSnapshot, key: &MemberKey) -> String {
+fn membership(snapshot: &ModelSnapshot, key: &MemberKey) -> String {
     let who = match key.entity {
         Entity::User(_) => "own membership".to_owned(),
         Entity::Group(id) => {
-            format!("membership of group {}", group_words(book, id))
+            format!("membership of group {}", group_words(snapshot, id))
         }
     };
     match &key.repositories {
@@ -307,8 +307,8 @@ fn membership(book: &ModelSnapshot, key: &MemberKey) -> String {
     }
 }
 
-fn roles(book: &ModelSnapshot, member: &Member) -> String {
-    let name = |role: &u32| match (role_name(*role), book.role_by_id(*role)) {
+fn roles(snapshot: &ModelSnapshot, member: &Member) -> String {
+    let name = |role: &u32| match (role_name(*role), snapshot.role_by_id(*role)) {
         (Some(name), _) => name.to_owned(),
         (None, Some(role)) => role.name.to_string(),
         (None, None) => "(deleted)".to_owned(),
@@ -317,16 +317,16 @@ fn roles(book: &ModelSnapshot, member: &Member) -> String {
     format!("role {}", names.join(" and "))
 }
 
-fn reason(book: &ModelSnapshot, entry: Option<&std::sync::Arc<ProjectEntry>>, because: &Because) -> String {
+fn reason(snapshot: &ModelSnapshot, entry: Option<&std::sync::Arc<ProjectEntry>>, because: &Because) -> String {
     match because {
         Because::Operator => "the operator of this machine may do everything".into(),
         Because::Administrator => "an administrator of the system may do everything".into(),
         Because::Public => "the project is public".into(),
         Because::Robot(permission) => format!("the robot was given {permission}"),
         Because::Member(key) => {
-            let member = entry.and_then(|entry| book.member(&entry.scope, key));
-            let by = member.map_or_else(String::new, |member| format!(", {}", roles(book, member)));
-            format!("by the {}{by}", membership(book, key))
+            let member = entry.and_then(|entry| snapshot.member(&entry.scope, key));
+            let by = member.map_or_else(String::new, |member| format!(", {}", roles(snapshot, member)));
+            format!("by the {}{by}", membership(snapshot, key))
         }
     }
 }

@@ -62,7 +62,7 @@ fn project() -> impl Strategy<Value = (Topic, Value)> {
     })
 }
 
-fn person() -> impl Strategy<Value = (Topic, Value)> {
+fn user() -> impl Strategy<Value = (Topic, Value)> {
     (1..5_u32, prop::bool::weighted(0.15), prop::bool::weighted(0.2)).prop_map(|(id, administrator, disabled)| {
         let user = User { id, administrator, disabled, ..User::default() };
         (mesh_wide(RecordKind::USER, &format!("p{id}")), Value::User(user))
@@ -117,38 +117,35 @@ fn some<T: Strategy<Value = (Topic, Value)>>(of: T, most: usize) -> impl Strateg
     prop::collection::vec(of, 0..most)
 }
 
-fn book() -> impl Strategy<Value = ModelSnapshot> {
-    (some(project(), 5), some(person(), 6), some(group(), 4), some(role(), 4), some(member(), 12), some(robot(), 6))
+fn snapshot() -> impl Strategy<Value = ModelSnapshot> {
+    (some(project(), 5), some(user(), 6), some(group(), 4), some(role(), 4), some(member(), 12), some(robot(), 6))
         .prop_map(|(a, b, c, d, e, f)| ModelSnapshot::of(mesh(), [a, b, c, d, e, f].concat()))
 }
 
 fn everyone() -> impl Iterator<Item = PrincipalKind> {
-    let people = (0..6).map(PrincipalKind::User);
-    [PrincipalKind::Anonymous, PrincipalKind::Operator]
-        .into_iter()
-        .chain(people)
-        .chain((0..7).map(PrincipalKind::Robot))
+    let users = (0..6).map(PrincipalKind::User);
+    [PrincipalKind::Anonymous, PrincipalKind::Operator].into_iter().chain(users).chain((0..7).map(PrincipalKind::Robot))
 }
 
 /// Whether the account can log in, as [`crate`] has it.
-fn logs_in(book: &ModelSnapshot, who: PrincipalKind) -> bool {
+fn logs_in(snapshot: &ModelSnapshot, who: PrincipalKind) -> bool {
     match who {
         PrincipalKind::Anonymous | PrincipalKind::Operator => true,
-        PrincipalKind::User(id) => book.user_by_id(id).is_some_and(|user| !user.is.disabled),
-        PrincipalKind::Robot(id) => book
+        PrincipalKind::User(id) => snapshot.user_by_id(id).is_some_and(|user| !user.is.disabled),
+        PrincipalKind::Robot(id) => snapshot
             .robot_by_id(id)
             .is_some_and(|robot| !robot.is.is.disabled && robot.is.is.expires.is_none_or(|until| until > NOW)),
     }
 }
 
 fn told(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     who: PrincipalKind,
     asked: (Permission, AccessTarget<'_>),
     sees_all: bool,
 ) -> Explanation {
     explain(
-        book,
+        snapshot,
         NOW,
         ("someone", Some(who)),
         asked,
@@ -162,20 +159,20 @@ fn facts<'e>(explanation: &'e Explanation, rule: &'e str) -> impl Iterator<Item 
 
 /// Checks that an explanation matches the decision and is consistent.
 fn agrees(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     who: PrincipalKind,
     permission: Permission,
     on: AccessTarget<'_>,
 ) -> Result<(), TestCaseError> {
-    let (full, narrow) = (told(book, who, (permission, on), true), told(book, who, (permission, on), false));
-    let is_in = logs_in(book, who);
-    let may = is_in && rights::allows(book, who, permission, on);
+    let (full, narrow) = (told(snapshot, who, (permission, on), true), told(snapshot, who, (permission, on), false));
+    let is_in = logs_in(snapshot, who);
+    let may = is_in && rights::allows(snapshot, who, permission, on);
     prop_assert_eq!((full.allowed, narrow.allowed), (may, may), "{:?} {} {:?}: {:?}", who, permission, on, full);
     let rules: Vec<_> = full.steps.iter().map(|step| step.rule).collect();
     let end: &[&str] = if may { &["allowed"] } else { &["denied", "advice"] };
     prop_assert!(rules.ends_with(end), "{:?}", full);
     // The facts support the decision: access is allowed exactly if one of them allows it.
-    let because = if is_in { rights::because(book, who, permission, on) } else { None };
+    let because = if is_in { rights::because(snapshot, who, permission, on) } else { None };
     let by_membership = facts(&full, "membership").any(|fact| fact.ends_with(" allows it"));
     let by_robot = facts(&full, "robot").any(|fact| fact.ends_with(" here") && !fact.ends_with(", not here"));
     match because {
@@ -195,7 +192,7 @@ proptest! {
 
     #[test]
     fn what_is_told_is_what_is_decided(
-        book in book(),
+        snapshot in snapshot(),
         resource in select(Resource::ALL),
         verb in select(Verb::ALL),
     ) {
@@ -211,14 +208,14 @@ proptest! {
         for who in everyone() {
             for permission in ASKED.into_iter().chain([Permission::new(resource, verb)]) {
                 for on in &on {
-                    agrees(&book, who, permission, *on)?;
+                    agrees(&snapshot, who, permission, *on)?;
                 }
             }
         }
     }
 
     #[test]
-    fn a_project_one_may_not_see_is_told_of_as_one_that_is_not_there(book in book(), permission in select(&ASKED[..])) {
+    fn a_project_one_may_not_see_is_told_of_as_one_that_is_not_there(snapshot in snapshot(), permission in select(&ASKED[..])) {
         let see = Permission::new(Resource::Project, Verb::Read);
         let said = |explanation: Explanation, project: &str| {
             let steps = explanation.steps.into_iter();
@@ -226,28 +223,28 @@ proptest! {
         };
         for (who, project) in everyone().flat_map(|who| PROJECTS.map(|project| (who, project))) {
             let (there, gone) = (name(project), name(GHOST));
-            let may = |permission| rights::allows(&book, who, permission, AccessTarget::Project(&there));
+            let may = |permission| rights::allows(&snapshot, who, permission, AccessTarget::Project(&there));
             // A robot knows its own record anyway.
             if may(see) || may(permission) || matches!(who, PrincipalKind::Robot(_)) {
                 continue;
             }
-            let of = |name: &ProjectName| told(&book, who, (permission, AccessTarget::Project(name)), false);
+            let of = |name: &ProjectName| told(&snapshot, who, (permission, AccessTarget::Project(name)), false);
             prop_assert_eq!(said(of(&there), project), said(of(&gone), GHOST), "{:?} {}", who, project);
         }
     }
 
     #[test]
-    fn names_lead_to_the_accounts_they_are_of(book in book()) {
-        for user in book.users() {
-            prop_assert_eq!(account(&book, &user.name), Some(PrincipalKind::User(user.is.id)));
+    fn names_lead_to_the_accounts_they_are_of(snapshot in snapshot()) {
+        for user in snapshot.users() {
+            prop_assert_eq!(account(&snapshot, &user.name), Some(PrincipalKind::User(user.is.id)));
         }
-        for robot in book.robots() {
-            prop_assert_eq!(account(&book, &full_name(&book, robot)), Some(PrincipalKind::Robot(robot.is.is.id)));
+        for robot in snapshot.robots() {
+            prop_assert_eq!(account(&snapshot, &full_name(&snapshot, robot)), Some(PrincipalKind::Robot(robot.is.is.id)));
         }
         for nobody in ["", "nobody", "robot$", "robot$nobody", "robot$shop+nobody", "robot$+", "p1 "] {
-            prop_assert_eq!(account(&book, nobody), None);
+            prop_assert_eq!(account(&snapshot, nobody), None);
         }
-        let nobody = explain(&book, NOW, ("nobody", None), (ASKED[0], AccessTarget::System), ExplanationAudience::OfSystem);
+        let nobody = explain(&snapshot, NOW, ("nobody", None), (ASKED[0], AccessTarget::System), ExplanationAudience::OfSystem);
         prop_assert!(!nobody.allowed && nobody.steps[0].outcome.contains("no account nobody"));
     }
 }

@@ -151,26 +151,26 @@ mod tests {
     fn an_earlier_version_is_evicted_last_until_it_is_forgotten_or_its_tag_deleted() {
         let (app, tag): (RepositoryName, Tag) = ("hub/app".parse().unwrap(), "latest".parse().unwrap());
         let ([old, new, layer, other], whose) = ([1, 2, 3, 4].map(|n| Digest::sha256(&[n])), (HUB, &app));
-        let mut shelf = CacheIndex::default();
-        shelf.blob(whose, layer, 100, Timestamp(0));
-        shelf.manifest(whose, (old, 1), &[(layer, 100)], None, Timestamp(1)).unwrap();
-        shelf.tag(whose, &tag, old);
-        assert!(shelf.move_tag(whose, &tag, None, new) && !shelf.move_tag(whose, &tag, Some(old), new));
-        shelf.tag(whose, &tag, new);
-        shelf.blob(whose, other, 100, Timestamp(30 * FOR_USE));
-        let mut shelf = CacheIndex::from_bytes(&shelf.to_bytes(), |_| None, |_, _, _| false);
-        let evicted = |shelf: &CacheIndex| shelf.over(&HUB, 150, |_, _| false)[0].digest;
-        assert_eq!((shelf.versions(whose, &tag), evicted(&shelf)), (vec![new, old], other));
-        assert_eq!(shelf.over(&HUB, 0, |_, _| true).len(), 1, "a pin covers it");
+        let mut index = CacheIndex::default();
+        index.blob(whose, layer, 100, Timestamp(0));
+        index.manifest(whose, (old, 1), &[(layer, 100)], None, Timestamp(1)).unwrap();
+        index.tag(whose, &tag, old);
+        assert!(index.move_tag(whose, &tag, None, new) && !index.move_tag(whose, &tag, Some(old), new));
+        index.tag(whose, &tag, new);
+        index.blob(whose, other, 100, Timestamp(30 * FOR_USE));
+        let mut index = CacheIndex::from_bytes(&index.to_bytes(), |_| None, |_, _, _| false);
+        let evicted = |index: &CacheIndex| index.over(&HUB, 150, |_, _| false)[0].digest;
+        assert_eq!((index.versions(whose, &tag), evicted(&index)), (vec![new, old], other));
+        assert_eq!(index.over(&HUB, 0, |_, _| true).len(), 1, "a pin covers it");
 
-        let mut deleted = shelf.clone();
+        let mut deleted = index.clone();
         deleted.tag_deleted(whose, &tag);
         assert_eq!((deleted.versions(whose, &tag), evicted(&deleted)), (vec![], layer));
         assert!(!deleted.move_tag(whose, &tag, Some(old), other));
         deleted.tag(whose, &tag, other);
         assert_eq!(deleted.versions(whose, &tag), [other]);
 
-        assert!(!shelf.forget_versions(whose, &tag, Some(old)) && shelf.forget_versions(whose, &tag, None));
-        assert_eq!((shelf.versions(whose, &tag), evicted(&shelf)), (vec![new], layer));
+        assert!(!index.forget_versions(whose, &tag, Some(old)) && index.forget_versions(whose, &tag, None));
+        assert_eq!((index.versions(whose, &tag), evicted(&index)), (vec![new], layer));
     }
 }

@@ -188,41 +188,41 @@ mod tests {
     }
 
     /// Two images with a layer in common, an index of the second, and a signature of the first.
-    fn shelf() -> CacheIndex {
-        let (mut shelf, at) = (CacheIndex::default(), Timestamp);
+    fn index() -> CacheIndex {
+        let (mut index, at) = (CacheIndex::default(), Timestamp);
         for part in [1, 2, 3, 4] {
-            shelf.blob((HUB, &app()), blob(part), 100, at(1));
+            index.blob((HUB, &app()), blob(part), 100, at(1));
         }
-        shelf.manifest((HUB, &app()), (blob(11), 10), &[(blob(1), 100), (blob(2), 100)], None, at(2)).unwrap();
-        shelf.manifest((HUB, &app()), (blob(12), 10), &[(blob(2), 100), (blob(3), 100)], None, at(3)).unwrap();
-        shelf.manifest((HUB, &app()), (blob(13), 10), &[(blob(12), 10)], None, at(4)).unwrap();
-        shelf.manifest((HUB, &app()), (blob(14), 10), &[(blob(4), 100)], Some(blob(11)), at(5)).unwrap();
-        shelf.manifest((HUB, &app()), (blob(15), 10), &[(blob(14), 10)], None, at(6)).unwrap();
-        shelf.tag((HUB, &app()), &"v1".parse().unwrap(), blob(11));
-        shelf.tag((HUB, &app()), &"latest".parse().unwrap(), blob(13));
-        shelf.tag((HUB, &app()), &format!("sha256-{}", blob(11).hex()).parse().unwrap(), blob(15));
-        shelf
+        index.manifest((HUB, &app()), (blob(11), 10), &[(blob(1), 100), (blob(2), 100)], None, at(2)).unwrap();
+        index.manifest((HUB, &app()), (blob(12), 10), &[(blob(2), 100), (blob(3), 100)], None, at(3)).unwrap();
+        index.manifest((HUB, &app()), (blob(13), 10), &[(blob(12), 10)], None, at(4)).unwrap();
+        index.manifest((HUB, &app()), (blob(14), 10), &[(blob(4), 100)], Some(blob(11)), at(5)).unwrap();
+        index.manifest((HUB, &app()), (blob(15), 10), &[(blob(14), 10)], None, at(6)).unwrap();
+        index.tag((HUB, &app()), &"v1".parse().unwrap(), blob(11));
+        index.tag((HUB, &app()), &"latest".parse().unwrap(), blob(13));
+        index.tag((HUB, &app()), &format!("sha256-{}", blob(11).hex()).parse().unwrap(), blob(15));
+        index
     }
 
     #[test]
     fn images_are_listed_as_those_that_were_pushed() {
-        let (mut images, _) = shelf().images((HUB, &app()), None);
+        let (mut images, _) = index().images((HUB, &app()), None);
         images.sort_by_key(|image| std::cmp::Reverse(image.since));
         let listed: Vec<_> = images.iter().filter(|image| image.is_listed).collect();
         let told: Vec<_> = listed
             .iter()
-            .map(|image| (image.digest, shelf().total(&HUB, &image.digest), image.tags[0].as_str()))
+            .map(|image| (image.digest, index().total(&HUB, &image.digest), image.tags[0].as_str()))
             .collect();
         assert_eq!(told, [(blob(13), 220, "latest"), (blob(11), 210, "v1")]);
         assert_eq!(images.len(), 4, "the child and the signature are there, the list of signatures is none");
-        assert_eq!(shelf().repositories(&HUB), [app()].into());
+        assert_eq!(index().repositories(&HUB), [app()].into());
     }
 
     #[test]
     fn one_image_is_found_as_the_list_has_it() {
-        let (shelf, list) = (shelf(), format!("sha256-{}", blob(11).hex()));
-        let find = |reference: &str| shelf.image((HUB, &app()), &reference.parse().unwrap());
-        for image in shelf.images((HUB, &app()), None).0 {
+        let (index, list) = (index(), format!("sha256-{}", blob(11).hex()));
+        let find = |reference: &str| index.image((HUB, &app()), &reference.parse().unwrap());
+        for image in index.images((HUB, &app()), None).0 {
             assert!(image.tags.iter().all(|tag| find(tag.as_str()).as_ref() == Some(&image)));
             assert_eq!(find(&image.digest.to_string()), Some(image));
         }
@@ -260,22 +260,22 @@ mod tests {
 
     #[test]
     fn with_an_image_goes_what_no_other_needs() {
-        let mut shelf = shelf();
-        assert_eq!(shelf.take_out(&app(), Some(&blob(11))), [blob(11), blob(1), blob(14), blob(4)].into());
-        assert_eq!(shelf.bytes(&HUB), 230);
-        assert_eq!(shelf.tag_of((HUB, &app()), &blob(11)), None);
-        assert_eq!(shelf.take_out(&app(), Some(&blob(13))), [blob(13), blob(12), blob(2), blob(3)].into());
-        assert_eq!(shelf.take_out(&app(), Some(&blob(13))), BTreeSet::new());
-        assert_eq!(shelf.take_out(&app(), None), [blob(15)].into());
-        assert_eq!(shelf, CacheIndex::default());
+        let mut index = index();
+        assert_eq!(index.take_out(&app(), Some(&blob(11))), [blob(11), blob(1), blob(14), blob(4)].into());
+        assert_eq!(index.bytes(&HUB), 230);
+        assert_eq!(index.tag_of((HUB, &app()), &blob(11)), None);
+        assert_eq!(index.take_out(&app(), Some(&blob(13))), [blob(13), blob(12), blob(2), blob(3)].into());
+        assert_eq!(index.take_out(&app(), Some(&blob(13))), BTreeSet::new());
+        assert_eq!(index.take_out(&app(), None), [blob(15)].into());
+        assert_eq!(index, CacheIndex::default());
     }
 
     #[test]
     fn what_another_repository_has_too_stays_there() {
-        let (mut shelf, other) = (shelf(), "hub/library/other".parse().unwrap());
-        shelf.blob((HUB, &other), blob(1), 100, Timestamp(9));
-        shelf.take_out(&app(), Some(&blob(11)));
-        assert_eq!(shelf.repositories(&HUB).len(), 2);
-        assert_eq!(shelf.take_out(&other, None), [blob(1)].into());
+        let (mut index, other) = (index(), "hub/library/other".parse().unwrap());
+        index.blob((HUB, &other), blob(1), 100, Timestamp(9));
+        index.take_out(&app(), Some(&blob(11)));
+        assert_eq!(index.repositories(&HUB).len(), 2);
+        assert_eq!(index.take_out(&other, None), [blob(1)].into());
     }
 }

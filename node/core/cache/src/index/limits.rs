@@ -153,19 +153,19 @@ mod tests {
     }
 
     /// Offers manifests that each name one layer `parts` times. Returns the number accepted.
-    fn offer(shelf: &mut CacheIndex, project: ScopeId, manifests: std::ops::Range<u32>, parts: usize) -> usize {
+    fn offer(index: &mut CacheIndex, project: ScopeId, manifests: std::ops::Range<u32>, parts: usize) -> usize {
         let parts = vec![(blob(0), 1); parts];
-        let mut note = |n: &u32| shelf.manifest((project, &app()), (blob(*n), 9), &parts, None, Timestamp((*n).into()));
+        let mut note = |n: &u32| index.manifest((project, &app()), (blob(*n), 9), &parts, None, Timestamp((*n).into()));
         manifests.filter(|n| note(n).is_ok()).count()
     }
 
     /// Evicts as the keeper does.
-    fn evict(shelf: &mut CacheIndex) {
-        let share = shelf.share();
-        for project in shelf.projects() {
-            if shelf.is_crowded(&project, share) {
-                for victim in shelf.crowding(&project, share, |_, tag| tag.as_str() == "pinned") {
-                    shelf.gone(&project, &victim.digest);
+    fn evict(index: &mut CacheIndex) {
+        let share = index.share();
+        for project in index.projects() {
+            if index.is_crowded(&project, share) {
+                for victim in index.crowding(&project, share, |_, tag| tag.as_str() == "pinned") {
+                    index.gone(&project, &victim.digest);
                 }
             }
         }
@@ -173,40 +173,40 @@ mod tests {
 
     #[test]
     fn large_manifests_wait_for_room_and_go_before_older_images() {
-        let mut shelf = CacheIndex::default();
-        assert_eq!(offer(&mut shelf, HUB, 1..2, 10), 1);
-        assert_eq!(offer(&mut shelf, HUB, 100..200, 19_000), 22);
-        assert_eq!(shelf.naming((HUB, &app()), &blob(0), 999).len(), 23, "all that were taken, and no others");
-        assert_eq!(offer(&mut shelf, HUB, 100..101, 19_000), 1, "it is there already");
-        assert_eq!(offer(&mut shelf, HUB, 2..3, 10), 1, "ordinary images still come");
-        shelf.tag((HUB, &app()), &"pinned".parse().unwrap(), blob(101));
-        evict(&mut shelf);
-        assert!(shelf.0[&HUB].entries() <= PROJECT_ENTRIES);
-        assert!([1, 2, 101].iter().all(|n| shelf.has(&HUB, &blob(*n))) && !shelf.has(&HUB, &blob(102)));
-        assert_eq!(offer(&mut shelf, HUB, 200..201, 19_000), 1);
+        let mut index = CacheIndex::default();
+        assert_eq!(offer(&mut index, HUB, 1..2, 10), 1);
+        assert_eq!(offer(&mut index, HUB, 100..200, 19_000), 22);
+        assert_eq!(index.naming((HUB, &app()), &blob(0), 999).len(), 23, "all that were taken, and no others");
+        assert_eq!(offer(&mut index, HUB, 100..101, 19_000), 1, "it is there already");
+        assert_eq!(offer(&mut index, HUB, 2..3, 10), 1, "ordinary images still come");
+        index.tag((HUB, &app()), &"pinned".parse().unwrap(), blob(101));
+        evict(&mut index);
+        assert!(index.0[&HUB].entries() <= PROJECT_ENTRIES);
+        assert!([1, 2, 101].iter().all(|n| index.has(&HUB, &blob(*n))) && !index.has(&HUB, &blob(102)));
+        assert_eq!(offer(&mut index, HUB, 200..201, 19_000), 1);
     }
 
     #[test]
     fn small_manifests_and_tags_have_a_bound_too() {
-        let mut shelf = CacheIndex::default();
-        shelf.tag((HUB, &app()), &"loose".parse().unwrap(), blob(0));
-        assert!(offer(&mut shelf, HUB, 1..2500, MANY_PARTS) < 2000);
-        shelf.tag((HUB, &app()), &"late".parse().unwrap(), blob(1));
-        assert_eq!(shelf.0[&HUB].tags.len(), 1);
-        shelf.forget_loose_tags(&HUB);
-        assert_eq!((shelf.0[&HUB].tags.len(), shelf.tag_of((HUB, &app()), &blob(0))), (0, None));
+        let mut index = CacheIndex::default();
+        index.tag((HUB, &app()), &"loose".parse().unwrap(), blob(0));
+        assert!(offer(&mut index, HUB, 1..2500, MANY_PARTS) < 2000);
+        index.tag((HUB, &app()), &"late".parse().unwrap(), blob(1));
+        assert_eq!(index.0[&HUB].tags.len(), 1);
+        index.forget_loose_tags(&HUB);
+        assert_eq!((index.0[&HUB].tags.len(), index.tag_of((HUB, &app()), &blob(0))), (0, None));
     }
 
     #[test]
     fn projects_that_fill_the_node_stop_no_other_and_evict_nothing_of_it() {
-        let (mut shelf, modest) = (CacheIndex::default(), ScopeId([9; 32]));
+        let (mut index, modest) = (CacheIndex::default(), ScopeId([9; 32]));
         for project in 1..4 {
-            offer(&mut shelf, ScopeId([project; 32]), 1..40, 19_000);
+            offer(&mut index, ScopeId([project; 32]), 1..40, 19_000);
         }
-        assert_eq!(offer(&mut shelf, modest, 1..4, 19_000), 3);
-        evict(&mut shelf);
-        assert!(shelf.0.values().map(Rack::entries).sum::<usize>() <= NODE_ENTRIES);
-        assert_eq!(shelf.0[&modest].items.len(), 3);
+        assert_eq!(offer(&mut index, modest, 1..4, 19_000), 3);
+        evict(&mut index);
+        assert!(index.0.values().map(Rack::entries).sum::<usize>() <= NODE_ENTRIES);
+        assert_eq!(index.0[&modest].items.len(), 3);
     }
 
     #[test]
@@ -218,9 +218,9 @@ mod tests {
         let first = *items.keys().next().unwrap();
         let tags = BTreeMap::from([((app(), "pinned".parse::<Tag>().unwrap()), first)]);
         let file = (BTreeMap::<ProjectName, ()>::new(), BTreeMap::from([(HUB, (items, tags))]));
-        let shelf = CacheIndex::from_bytes(&postcard::to_stdvec(&file).unwrap(), |_| None, |_, _, _| true);
-        let naming = shelf.naming((HUB, &app()), &blob(0), 999);
-        assert_eq!((naming.len(), shelf.0[&HUB].parts, shelf.bytes(&HUB)), (21, 21 * 19_000, 30 * 9));
+        let index = CacheIndex::from_bytes(&postcard::to_stdvec(&file).unwrap(), |_| None, |_, _, _| true);
+        let naming = index.naming((HUB, &app()), &blob(0), 999);
+        assert_eq!((naming.len(), index.0[&HUB].parts, index.bytes(&HUB)), (21, 21 * 19_000, 30 * 9));
         assert!(naming.contains(&first));
     }
 }

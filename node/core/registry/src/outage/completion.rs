@@ -242,11 +242,11 @@ impl Registry {
             let row = (image.stored_name(), serde_json::to_vec(image).ok());
             self.store.meta().put_locals(vec![row]).await.map_err(InternalError::from)?;
         }
-        let Some(cache) = self.cache.place(name) else {
-            let brought = fetcher(name.clone(), *digest, platforms.clone()).await;
-            return Ok(brought.map_or_else(Attempt::Failed, |()| Attempt::Done));
+        let Some(cache) = self.cache.proxied(name) else {
+            let fetched = fetcher(name.clone(), *digest, platforms.clone()).await;
+            return Ok(fetched.map_or_else(Attempt::Failed, |()| Attempt::Done));
         };
-        let cache = cache.for_look();
+        let cache = cache.uncounted();
         let parts = self.fetch_manifests(name, Some(&cache), *digest, platforms).await?;
         if parts.parts.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.cache.capacity(&cache) {
             tracing::warn!(repository = %name, %digest, "an image is larger than its cache, and stays incomplete");

@@ -191,7 +191,7 @@ impl Registry {
 
     async fn patience(&self, name: &RepositoryName, tag: &Tag) -> Duration {
         let was_stale = self.outage.stale.lock().contains_key(&(self.canonical_name(name), tag.clone()));
-        let is_alone = match self.site.member().filter(|_| self.cache.place(name).is_none()) {
+        let is_alone = match self.site.member().filter(|_| self.cache.proxied(name).is_none()) {
             Some(member) => member.picture().await.is_none_or(|picture| picture.alone.is_some()),
             None => false,
         };
@@ -206,7 +206,7 @@ impl Registry {
         let name = request.permit.repository();
         let probe = || {
             let (this, name, platforms) = (self.clone(), name.clone(), fallback.platforms.clone());
-            let cache = self.content.proxied_for(request.permit).map(ProxiedRepository::for_look);
+            let cache = self.content.proxied_for(request.permit).map(ProxiedRepository::uncounted);
             async move {
                 tokio::select! {
                     found = Box::pin(this.probe(&name, cache.as_ref(), newest, &platforms)) => found,
@@ -255,7 +255,7 @@ impl Registry {
     ) -> Result<Option<Fallback>, ArtifactError> {
         let (meta, reference) = (self.store.meta(), Reference::Tag(tag.clone()));
         let is_pushed = meta.artifact(name, &reference).await.map_err(InternalError::from)?.is_some();
-        let cached = self.cache.place(name).filter(|_| !is_pushed).map(|cache| self.cache.versions(&cache, tag));
+        let cached = self.cache.proxied(name).filter(|_| !is_pushed).map(|cache| self.cache.versions(&cache, tag));
         let has_moved = match &cached {
             Some(versions) => versions.iter().any(|digest| *digest != newest),
             None => meta.tag_history(name, tag, 2).await.map_err(InternalError::from)?.len() > 1,
@@ -327,7 +327,7 @@ impl Registry {
     ) -> Result<Option<Digest>, ArtifactError> {
         let pushed =
             self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await.map_err(InternalError::from)?;
-        match self.cache.place(name).filter(|_| pushed.is_none()) {
+        match self.cache.proxied(name).filter(|_| pushed.is_none()) {
             Some(cache) => Ok(self.cache.newest(&cache, tag).await.map_err(ManifestError::from)?),
             None => Ok(pushed.map(|view| view.digest)),
         }
@@ -357,7 +357,7 @@ impl Registry {
         }
         for moved in self.cache.moved_tags().into_iter().filter(|(_, name, _)| is_meant(name)) {
             let (scope, name, tag) = &moved;
-            let versions = || self.cache.place(name).map(|it| self.cache.versions(&it, tag)).unwrap_or_default();
+            let versions = || self.cache.proxied(name).map(|it| self.cache.versions(&it, tag)).unwrap_or_default();
             let before = versions();
             // A version that is being completed may yet become the fallback.
             let is_queued = before.iter().skip(1).any(|it| self.outage.queue.lock().contains(*scope, name, *it));

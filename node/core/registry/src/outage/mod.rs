@@ -100,14 +100,14 @@ impl Registry {
 
     /// Whether a switch of the repository's project is on, as it is by default.
     fn is_switched_on(&self, name: &RepositoryName, switch: &str) -> bool {
-        self.model.read(|book| {
-            let project = book.project(&name.project());
+        self.model.read(|snapshot| {
+            let project = snapshot.project(&name.project());
             project.is_some_and(|project| project.settings.metadata.get(switch).is_none_or(|value| value != "false"))
         })
     }
 
     /// The name under which a repository is remembered. An image of Docker Hub has two.
     fn canonical_name(&self, name: &RepositoryName) -> RepositoryName {
-        self.cache.place(name).map_or_else(|| name.clone(), |cache| cache.repository)
+        self.cache.proxied(name).map_or_else(|| name.clone(), |cache| cache.repository)
     }
 }

@@ -33,10 +33,10 @@ impl Registry {
     /// The platforms that clients pull here, and those that policies or the cache's settings name. None: not known.
     pub(super) async fn platforms_here(&self, name: &RepositoryName) -> Result<BTreeSet<String>, ArtifactError> {
         let mut platforms = BTreeSet::new();
-        if let Some(cache) = self.cache.place(name) {
-            platforms.extend(cache.proxied.platforms.iter().cloned());
+        if let Some(cache) = self.cache.proxied(name) {
+            platforms.extend(cache.settings.platforms.iter().cloned());
         } else if !self.model.placement_rules().is_empty()
-            && let Some(project) = self.model.read(|book| book.project(&name.project()).cloned())
+            && let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned())
         {
             let view = self.content.placement_view().await;
             let rules = view.rules_at(view.me(), &project, name.path());
@@ -59,7 +59,7 @@ impl Registry {
         name: &RepositoryName,
         child: &Digest,
     ) -> Result<Option<(Digest, String)>, ArtifactError> {
-        let parents = match self.cache.place(name) {
+        let parents = match self.cache.proxied(name) {
             Some(cache) => self.cache.naming(&cache, child, MAX_PARENTS),
             None => self.store.meta().parents_of(name, child, MAX_PARENTS).await.map_err(InternalError::from)?,
         };
@@ -74,7 +74,7 @@ impl Registry {
     }
 
     /// Records that a client pulled an image of this platform. It writes at most once a day.
-    pub(super) async fn note_platform(&self, name: &RepositoryName, platform: &str) -> Result<(), MetaError> {
+    pub(super) async fn record_platform(&self, name: &RepositoryName, platform: &str) -> Result<(), MetaError> {
         let Some(prefix) = self.platform_prefix(name) else { return Ok(()) };
         let (mut pulled, now) = (self.pulled_platforms(name).await?, self.clock.now());
         if pulled.iter().any(|(known, at)| known == platform && now.since(*at) < DAY) {
@@ -106,7 +106,7 @@ impl Registry {
     }
 
     fn platform_prefix(&self, name: &RepositoryName) -> Option<String> {
-        let scope = self.model.read(|book| Some(book.project(&name.project())?.scope))?;
+        let scope = self.model.read(|snapshot| Some(snapshot.project(&name.project())?.scope))?;
         Some(format!("{PREFIX}{scope} {} ", self.canonical_name(name)))
     }
 }

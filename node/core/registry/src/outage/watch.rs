@@ -97,7 +97,7 @@ impl Registry {
         let image = self.content.pull_parts(name, digest, &BTreeSet::new()).await?;
         if image.is_whole() {
             if let Some((_, platform)) = self.index_of(name, &digest).await? {
-                self.note_platform(name, &platform).await.map_err(InternalError::from)?;
+                self.record_platform(name, &platform).await.map_err(InternalError::from)?;
             }
             self.outage.settled.insert(for_all);
             return Ok(());
@@ -149,7 +149,7 @@ impl Registry {
                 return Ok(false);
             }
         }
-        self.note_platform(name, &platform).await.map_err(InternalError::from)?;
+        self.record_platform(name, &platform).await.map_err(InternalError::from)?;
         if !platforms.is_empty() && self.content.pull_parts(name, index, &platforms).await?.missing().next().is_some() {
             self.request_completion(Completion { digest: index, platforms, request: None, ..image.clone() });
         }

@@ -22,7 +22,7 @@ pub(super) fn is_out_of_range(there: &SitePlacement, here: &SitePlacement) -> bo
 
 /// Returns other sites' report about a running site, if this site depends on such reports.
 pub(super) fn hearsay(seen: &SitePresence, is_out_of_range: bool) -> Option<SiteHearsay> {
-    let told = seen.seen?.hearsay.filter(|told| told.ago <= HEARSAY_COUNTS)?;
+    let told = seen.seen?.reported.filter(|told| told.ago <= HEARSAY_COUNTS)?;
     (is_out_of_range && !seen.is_lost && !seen.fresh && seen.link.is_none()).then(|| SiteHearsay {
         ailing: told.ills.has(Ills::ERROR),
         disk_nearly_full: told.ills.has(Ills::DISK),
@@ -70,7 +70,7 @@ mod tests {
         let hearsay = Some(ReportedStatus { ago, by: NodeKey([2; 32]), ills: Ills::DISK });
         SitePresence {
             key: NodeKey([1; 32]),
-            seen: Some(SiteSightings { hearsay, ..SiteSightings::default() }),
+            seen: Some(SiteSightings { reported: hearsay, ..SiteSightings::default() }),
             status: None,
             fresh: false,
             neighbour: false,

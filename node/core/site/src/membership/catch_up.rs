@@ -66,26 +66,25 @@ impl Site {
     }
 
     /// Ends the catch-up after the first reconciliation with a site that already has the mesh's records.
-    pub async fn follow_catch_up(&self, directory: &Arc<Model>) {
+    pub async fn follow_catch_up(&self, model: &Arc<Model>) {
         let (mut pause, mut counts_from, mut deadline) = (CHECK.0, Duration::ZERO, None);
         while self.is_catching_up() {
             self.clock.sleep(pause).await;
             pause = (pause * 2).min(CHECK.1);
             let Some(member) = self.member() else { continue };
             let (Some(picture), now) = (member.picture().await, self.clock.monotonic()) else { continue };
-            if picture.agreed.is_none_or(|ago| now.saturating_sub(ago) < counts_from)
-                || directory.refresh().await.is_err()
+            if picture.agreed.is_none_or(|ago| now.saturating_sub(ago) < counts_from) || model.refresh().await.is_err()
             {
                 continue;
             }
             // Two newcomers on one network agree with each other while both know nothing.
             let roster = self.records.present();
             let has_authority = picture.sites.iter().any(|site| site.link.is_some() && roster.administers(&site.key));
-            if !has_authority && directory.read(|book| book.projects().next().is_none()) {
+            if !has_authority && model.read(|snapshot| snapshot.projects().next().is_none()) {
                 counts_from = now;
                 continue;
             }
-            let has_verifiers = directory.lacking(&At(&roster, roster.me())).await.is_ok_and(|it| it.is_empty());
+            let has_verifiers = model.lacking(&At(&roster, roster.me())).await.is_ok_and(|it| it.is_empty());
             if (has_verifiers || now >= *deadline.get_or_insert(now + VERIFIERS))
                 && let Err(error) = self.end_catch_up().await
             {

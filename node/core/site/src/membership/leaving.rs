@@ -143,12 +143,12 @@ impl Site {
                 check().await?;
                 (end, is_checked) = (end + self.clock.monotonic().saturating_sub(began), true);
             }
-            let (mut refused, mut heard) = (None, false);
+            let (mut refused, mut received) = (None, false);
             for authority in &authorities {
                 let asked = async {
                     match member.link(*authority).await {
                         Ok(link) => {
-                            heard = true;
+                            received = true;
                             let (send, recv) = link.open(HEAD).await.ok()?;
                             heard_out.insert(*authority);
                             ask(send, recv, question).await
@@ -161,7 +161,7 @@ impl Site {
                             // A site whose grant has lapsed may still connect to renew it.
                             match member.link_to_renew(*authority).await {
                                 Ok(link) => {
-                                    heard = true;
+                                    received = true;
                                     link.close(CloseCode::DONE);
                                 }
                                 Err(HelloError::RefusedByPeer(CloseCode::NOT_ADMITTED)) => refused = Some(*authority),
@@ -182,7 +182,7 @@ impl Site {
                     return Ok(name_of(authority).unwrap_or_default());
                 }
             }
-            if heard {
+            if received {
                 shut = 0;
             } else if let Some(authority) = refused {
                 shut += 1;
@@ -208,7 +208,7 @@ impl Site {
         }
         let value = Departure { last: last.clone() }.to_bytes();
         let topic = self.topic(RecordKind::FAREWELL, &me);
-        let farewell = meta.testify(topic, Some(value), self.store.due(), act.clone(), None).await?;
+        let farewell = meta.write_trust_record(topic, Some(value), self.store.due(), act.clone(), None).await?;
         let held = meta.held_records(vec![farewell]).await?;
         let at = held.first().and_then(|held| Some(held.record.body()?.position));
         let at = at.ok_or_else(|| MetaError::Damaged("the record of this site's departure is missing".into()))?;
@@ -259,13 +259,13 @@ impl Site {
         }
         let _turn = self.turn.lock().await;
         let (id, meta) = (held.record.id(), self.store.meta());
-        meta.take_in(vec![held], self.store.due()).await?;
+        meta.ingest(vec![held], self.store.due()).await?;
         let site = newest(&trust, &peer).map(|grant| grant.site.clone()).unwrap_or_default();
         let verdict = RevocationVerdict::Retired { farewell: Some(id) };
         let value = Revocation::new(Target::Node(peer), verdict).to_bytes();
         let told = told(Operation::Delete, &site, Some(json!({ "ended": "left" })));
-        let (topic, act) = (self.topic(RecordKind::REVOCATION, &peer), self.own_act("leave"));
-        meta.testify(topic, Some(value), self.store.due(), act, Some(told)).await?;
+        let (topic, act) = (self.topic(RecordKind::REVOCATION, &peer), self.own_context("leave"));
+        meta.write_trust_record(topic, Some(value), self.store.due(), act, Some(told)).await?;
         tracing::info!(site, "a site has left the mesh");
         Ok(Answer::Out)
     }

@@ -40,8 +40,14 @@ impl Site {
             return Ok(());
         }
         for (kind, value) in due {
-            meta.testify(self.topic(kind, &meta.author()), Some(value), self.store.due(), self.own_act("level"), None)
-                .await?;
+            meta.write_trust_record(
+                self.topic(kind, &meta.author()),
+                Some(value),
+                self.store.due(),
+                self.own_context("level"),
+                None,
+            )
+            .await?;
             *has_stated |= kind == RecordKind::LEVEL;
         }
         Ok(())

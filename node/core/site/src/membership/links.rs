@@ -155,7 +155,7 @@ impl Site {
 
     async fn own_report(&self) -> LinkReport {
         let figures = match self.member() {
-            Some(member) => member.link_figures().await,
+            Some(member) => member.link_metrics().await,
             None => Arc::default(),
         };
         LinkReport::of(&figures, self.clock.now())
@@ -201,7 +201,7 @@ impl Site {
     ///
     /// # Errors
     /// A failure of the link.
-    pub(crate) async fn tell_links(&self, exchange: Exchange) -> Result<(), StreamError> {
+    pub(crate) async fn report_links(&self, exchange: Exchange) -> Result<(), StreamError> {
         let mut send = exchange.send;
         send.send(self.own_report().await.encode().into()).await?;
         send.finish().await

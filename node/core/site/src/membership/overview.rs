@@ -123,7 +123,7 @@ impl Site {
         sites.sort_by(|a, b| a.site.cmp(&b.site).then_with(|| a.node.cmp(&b.node)));
         if let Some(member) = self.member.get() {
             // A relayed link carries no records, so only the figures have it, and only while blobs move.
-            let figures = member.link_figures().await;
+            let figures = member.link_metrics().await;
             for link in figures.iter().filter(|link| link.path == LinkTransport::Relay) {
                 let node = link.peer.to_string();
                 if let Some(site) = sites.iter_mut().find(|site| site.node == node) {
@@ -144,7 +144,10 @@ impl Site {
             refused_by: picture.iter().flat_map(|picture| &picture.refused_by).filter_map(named).collect(),
             notes: Vec::new(),
             root: trust.root().to_string(),
-            root_is_here: self.papers.root().is_ok_and(|root| root.is_some_and(|root| root.key() == *trust.root())),
+            root_is_here: self
+                .identity_files
+                .root()
+                .is_ok_and(|root| root.is_some_and(|root| root.key() == *trust.root())),
             site: self.name(),
             grant_ends: trust.grant(&self.store.meta().membership().grant).map_or(0, |grant| grant.not_after.0),
             takes_part: self.member.get().is_some(),
@@ -216,7 +219,7 @@ impl Site {
         let roster = self.records.present();
         let (place, own_place) = (roster.place(&node), roster.place(&roster.me()));
         let places = place.as_ref().zip(own_place.as_ref());
-        let by_hearsay = has_links && places.is_some_and(|(there, here)| absence::is_out_of_range(there, here));
+        let by_report = has_links && places.is_some_and(|(there, here)| absence::is_out_of_range(there, here));
         let mut shown = SiteOverview {
             site: grant.site.clone(),
             node: node.to_string(),
@@ -235,11 +238,11 @@ impl Site {
             blamed: seen.and_then(|seen| seen.blamed).map(|(times, why)| (times, why.into())),
             record_limit: limited.and_then(|state| limits::warning(trust, &node, &grant.site, state)),
             metered: place.as_ref().is_some_and(|place| place.is_metered),
-            hearsay: seen.and_then(|seen| absence::hearsay(seen, by_hearsay)),
+            hearsay: seen.and_then(|seen| absence::hearsay(seen, by_report)),
             absence: None,
         };
         if shown.is_offline() {
-            shown.absence = Some(seen.map(|seen| absence::explained(seen, by_hearsay, now)).unwrap_or_default());
+            shown.absence = Some(seen.map(|seen| absence::explained(seen, by_report, now)).unwrap_or_default());
         }
         let last_seen = if here || link.is_some() { Some(0) } else { shown.last_seen };
         let lost = shown.absence.as_ref().and_then(|absence| absence.since);

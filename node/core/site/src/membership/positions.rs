@@ -87,7 +87,7 @@ impl Site {
     }
 
     /// Answers an authority.
-    pub(crate) async fn tell_positions(&self, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
+    pub(crate) async fn report_positions(&self, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
         let (Exchange { mut send, recv: _open, .. }, me) = (exchange, self.store.meta().author());
         if !self.is_authority_over(&peer, &me) {
             return Err(io::ErrorKind::PermissionDenied.into());

@@ -162,7 +162,7 @@ impl Site {
             asked = renew::ask(link, root, meta.author(), meta.membership().grant) => asked.map_err(|why| MeshError::Unreached(why.to_string())),
             () = self.clock.sleep(ANSWER) => Err(MeshError::Unreached("it did not answer in time".into())),
         };
-        meta.take_in(asked?, self.store.due()).await?;
+        meta.ingest(asked?, self.store.due()).await?;
         if self.take_up_best().await? {
             tracing::info!(authority = ?link.peer(), "the grant of this site was renewed");
             Ok(())
@@ -186,7 +186,7 @@ impl Site {
         }
         let Some(membership) = MeshMembership::by(*trust.root(), chain) else { return Ok(false) };
         // Write the file first, so that a node presents the same grant after a crash.
-        self.papers.replace(&membership)?;
+        self.identity_files.replace(&membership)?;
         meta.adopt(membership);
         Ok(true)
     }
@@ -196,11 +196,13 @@ impl Site {
         let Some(grant) = trust.grant(own).filter(|_| trust.path(own).len() == 1 && !trust.is_unreadable(own)) else {
             return Ok(false);
         };
-        let Some(root) = self.papers.root()?.filter(|root| root.key() == *trust.root()) else { return Ok(false) };
+        let Some(root) = self.identity_files.root()?.filter(|root| root.key() == *trust.root()) else {
+            return Ok(false);
+        };
         let heads = self.heads(RecordKind::GRANT, &grant.node).await?;
         let fresh = grant.renewed(grant.ids, now).by_root(&root, Incarnation(self.random()), now, heads);
         let fresh = fresh.map_err(|error| MeshError::Invalid(error.to_string()))?;
-        self.store.meta().take_in(vec![fresh], self.store.due()).await?;
+        self.store.meta().ingest(vec![fresh], self.store.due()).await?;
         let renewed = self.take_up_best().await?;
         if renewed {
             tracing::info!("the grant of this site was renewed by the root key, which is still on this machine");

@@ -120,7 +120,10 @@ impl Site {
     ) -> Result<(), MeshError> {
         for revocation in revocations {
             let (topic, value) = (self.topic(RecordKind::REVOCATION, &node), revocation.to_bytes());
-            self.store.meta().testify(topic, Some(value), self.store.due(), act.clone(), told.take()).await?;
+            self.store
+                .meta()
+                .write_trust_record(topic, Some(value), self.store.due(), act.clone(), told.take())
+                .await?;
         }
         Ok(())
     }
@@ -152,7 +155,7 @@ impl Site {
             ));
         }
         // A late correction must not hit the machine that replaced the stolen one.
-        let others = namesakes(trust, &node, site);
+        let others = same_name(trust, &node, site);
         if !others.is_empty()
             && (trust.lasting(&node).is_none() || since.is_some_and(|since| since < joined(trust, &node)))
         {
@@ -172,16 +175,16 @@ impl Site {
             return MeshError::NotBelow("a site can't do this to itself; to leave, run `portolan mesh leave`".into());
         }
         let (now, scope) = (self.clock.now(), ScopeId::trust(trust.mesh()));
-        let may = |judge: &NodeKey| match trust.handshake(judge, now, false) {
+        let may = |evaluate: &NodeKey| match trust.handshake(evaluate, now, false) {
             Handshake::Full(grant) => {
                 trust.is_above(&grant, node)
                     && trust.allows(&grant, GrantAction::Issue, &scope, None)
-                    && !trust.is_suspended(judge)
+                    && !trust.is_suspended(evaluate)
             }
             Handshake::RenewOnly | Handshake::Refused => false,
         };
-        let judge = trust.nodes().filter(may).find_map(|judge| Some(newest(trust, &judge)?.site.clone()));
-        MeshError::NotBelow(match judge {
+        let evaluate = trust.nodes().filter(may).find_map(|evaluate| Some(newest(trust, &evaluate)?.site.clone()));
+        MeshError::NotBelow(match evaluate {
             Some(site) => format!("use {site} (`portolan --site {site} mesh …`) or the root key"),
             None => "use the root key (`portolan mesh root request`)".into(),
         })
@@ -215,7 +218,7 @@ impl Site {
             }
             let had_arrived = seen.had_arrived(last);
             some.iter().for_each(|held| look(held, had_arrived));
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
             (place, page) = (last, PAGE);
         }
     }
@@ -279,7 +282,8 @@ impl Site {
             let value = list.to_bytes();
             let topic =
                 Topic { scope, kind: RecordKind::ENDORSEMENT, key: RecordKey::hash(blake3::hash(&value).as_bytes()) };
-            let id = self.store.meta().testify(topic, Some(value), self.store.due(), act.clone(), None).await?;
+            let id =
+                self.store.meta().write_trust_record(topic, Some(value), self.store.due(), act.clone(), None).await?;
             plan.wrote_list(scope, id);
         }
         Ok(plan.revocations())
@@ -300,7 +304,7 @@ impl Site {
         let suspension = Suspension { node, lifted: false, last: self.places_of(node).await? };
         let told = told(Operation::Update, site, Some(json!({ "suspended": true })));
         let (topic, value) = (self.topic(RecordKind::SUSPENSION, &node), suspension.to_bytes());
-        self.store.meta().testify(topic, Some(value), self.store.due(), act, Some(told)).await?;
+        self.store.meta().write_trust_record(topic, Some(value), self.store.due(), act, Some(told)).await?;
         let is_suspended = self.records.trust().is_suspended(&node);
         if is_suspended { Ok(()) } else { Err(MeshError::NotSuspended(site.into())) }
     }
@@ -312,7 +316,7 @@ pub(super) fn joined(trust: &MeshTrust, node: &NodeKey) -> Timestamp {
 }
 
 /// The other nodes that had this site name.
-pub(super) fn namesakes(trust: &MeshTrust, node: &NodeKey, site: &str) -> Vec<NodeKey> {
+pub(super) fn same_name(trust: &MeshTrust, node: &NodeKey, site: &str) -> Vec<NodeKey> {
     names(trust).into_iter().filter(|(other, name)| other != node && name == site).map(|(other, _)| other).collect()
 }
 

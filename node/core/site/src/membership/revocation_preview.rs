@@ -13,7 +13,7 @@ use protocol::trust::{Judge as _, MeshTrust, VerdictDraft, VerdictTerms, VoidRea
 use protocol::view::{MemoryViewStore, Topic, View, ViewStore as _};
 
 use super::arrivals::Seen;
-use super::revocation::{VerdictSigner, joined, namesakes, under};
+use super::revocation::{VerdictSigner, joined, same_name, under};
 use super::{MeshError, Site, names};
 
 /// Most items named in each list.
@@ -66,7 +66,7 @@ impl Site {
     ///
     /// # Errors
     /// [`MeshError`], as for the revocation itself.
-    pub async fn outlook(
+    pub async fn revocation_preview(
         &self,
         site: &str,
         since: Option<protocol::Timestamp>,
@@ -92,7 +92,7 @@ impl Site {
         if draft.since() < joined(&before, &node) {
             warnings.push(format!("that time is before {site} joined the mesh, so all its records are discarded"));
         }
-        if let Some(other) = namesakes(&before, &node, site).first() {
+        if let Some(other) = same_name(&before, &node, site).first() {
             warnings.push(format!("an earlier site had this name; to revoke that one, give its key: {other}"));
         }
         if level < VerdictTerms::LEVEL {
@@ -154,16 +154,16 @@ impl Site {
             if !site.includes(record) && !authors.contains(&record.author()) {
                 return;
             }
-            let judged = after.judge(record, None, None);
+            let evaluated = after.evaluate(record, None, None);
             if is_own {
                 let project = projects.get(&record.scope()).map(ToString::to_string);
                 let count = survey.written.entry(project.clone()).or_default();
                 count.project = project;
-                *(if judged.is_ok() { &mut count.stands } else { &mut count.void }) += 1;
-                let by_verdict = matches!(judged, Err(VoidReason::Revoked(_) | VoidReason::NotEndorsed(_)));
+                *(if evaluated.is_ok() { &mut count.stands } else { &mut count.void }) += 1;
+                let by_verdict = matches!(evaluated, Err(VoidReason::Revoked(_) | VoidReason::NotEndorsed(_)));
                 survey.overruled += u64::from(by_verdict && wanted.contains(&record.id()));
             }
-            let topics = match (before.judge(record, None, None).is_ok(), judged.is_ok()) {
+            let topics = match (before.evaluate(record, None, None).is_ok(), evaluated.is_ok()) {
                 (true, false) | (false, true) => &mut survey.changed,
                 (true, true) if site.includes(record) => &mut survey.kept,
                 _ => return,

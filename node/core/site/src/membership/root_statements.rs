@@ -98,7 +98,7 @@ impl Site {
     pub(super) async fn label_by_root(&self, site: &str, node: NodeKey, changes: Labels) -> Result<Labels, MeshError> {
         let turn = self.turn.lock().await;
         let (trust, is_own) = (self.records.trust(), node == self.store.meta().author());
-        let Some(root) = self.papers.root()?.filter(|root| is_own && root.key() == *trust.root()) else {
+        let Some(root) = self.identity_files.root()?.filter(|root| is_own && root.key() == *trust.root()) else {
             return Err(MeshError::NotBelow(format!(
                 "its grant is signed by the root key: use the root key (`portolan mesh root request renew {site} \
                  --label NAME=VALUE`)"
@@ -107,7 +107,7 @@ impl Site {
         let (statement, labels) = self.labelled_grant(&trust, site, node, changes).await?;
         let signed = statement.by_root(&root, Incarnation(self.random()), self.clock.now());
         let signed = signed.map_err(|error| MeshError::Invalid(error.to_string()))?;
-        self.store.meta().take_in(vec![signed], self.store.due()).await?;
+        self.store.meta().ingest(vec![signed], self.store.due()).await?;
         drop(turn);
         self.see_to_grant().await?;
         Ok(labels)
@@ -158,11 +158,11 @@ impl Site {
     }
 
     /// Ingests signed root statements, and describes them, one per line. They replicate to other sites from here.
-    pub async fn hear_root(&self, signed: SignedRootStatements) -> Result<Vec<String>, MeshError> {
+    pub async fn receive_root(&self, signed: SignedRootStatements) -> Result<Vec<String>, MeshError> {
         let root = *self.records.trust().root();
         let said = signed.open(&root).map_err(|why| MeshError::Invalid(why.to_string()))?;
         let lines = root::lines(&said);
-        self.store.meta().take_in(said, self.store.due()).await?;
+        self.store.meta().ingest(said, self.store.due()).await?;
         // The statements may concern this site.
         self.see_to_grant().await?;
         Ok(lines)

@@ -64,7 +64,7 @@ pub(super) struct Ahead {
 
 impl Ahead {
     /// Records a reported lead in seconds, and returns the confirmed lead.
-    fn note(&self, seconds: u64) -> u64 {
+    fn record(&self, seconds: u64) -> u64 {
         let certain = if self.suspected.swap(seconds > 0, Ordering::Relaxed) { seconds } else { 0 };
         self.seconds.store(certain, Ordering::Relaxed);
         certain
@@ -100,7 +100,7 @@ impl Site {
     pub async fn compare_clocks(&self) -> OwnClock {
         let said = self.ask_the_time().await;
         let Some(told) = said.as_deref().and_then(agreed) else {
-            self.ahead.note(0);
+            self.ahead.record(0);
             return match said {
                 None => OwnClock::Alone,
                 Some(said) if confirm(&said, self.time.system(), self.time.behind()) => OwnClock::Right,
@@ -110,7 +110,7 @@ impl Site {
         let system = self.time.system();
         let (behind, ahead) = (told.since(system), system.since(told));
         let was_behind = self.time.behind() > SLACK;
-        let certain = self.ahead.note(if ahead > SLACK { ahead.as_secs() } else { 0 });
+        let certain = self.ahead.record(if ahead > SLACK { ahead.as_secs() } else { 0 });
         // Peers can advance the clock only to the end of this site's grant; the next grant has to prove any later time.
         let end = self.records.trust().grant(&self.store.meta().membership().grant).map(|grant| grant.not_after);
         let right = (behind > SLACK).then(|| end.map_or(told, |end| told.min(end)));
@@ -161,28 +161,28 @@ impl Site {
             return None;
         }
         sites.sort_unstable_by_key(|(authority, key)| (!authority, *key));
-        let mut heard = Vec::new();
+        let mut received = Vec::new();
         for (authority, site) in sites.into_iter().take(ASKED) {
             let Some(link) = member.connected(site).await else { continue };
             let said = tokio::select! {
                 said = ask(&link) => said,
                 () = self.clock.sleep(WITHIN) => None,
             };
-            heard.extend(said.map(|moment| (moment, self.clock.monotonic(), authority)));
+            received.extend(said.map(|moment| (moment, self.clock.monotonic(), authority)));
         }
         let now = self.clock.monotonic();
         let as_of_now = |(moment, at, authority): (Timestamp, Duration, bool)| TimeClaim {
             moment: moment.plus(now.saturating_sub(at)),
             authority,
         };
-        Some(heard.into_iter().map(as_of_now).collect())
+        Some(received.into_iter().map(as_of_now).collect())
     }
 
     /// Sends a peer this machine's time, unless its clock is behind.
     ///
     /// # Errors
     /// A failure of the link.
-    pub(crate) async fn tell_the_time(&self, exchange: Exchange) -> Result<(), StreamError> {
+    pub(crate) async fn report_time(&self, exchange: Exchange) -> Result<(), StreamError> {
         let moment = Some(self.time.system()).filter(|_| self.time.behind().is_zero());
         let mut send = exchange.send;
         send.send(canonical::encode(&moment).into()).await?;

@@ -27,7 +27,7 @@ impl Site {
     pub async fn welcome(&self, link: Link) -> Result<(), join::MeshJoinError> {
         let newcomer = link.peer();
         let (secret, reply) = match join::hear(&link).await {
-            Ok(heard) => heard,
+            Ok(received) => received,
             Err(why) => {
                 link.close(CloseCode::MALFORMED);
                 return Err(why);
@@ -129,7 +129,10 @@ impl Site {
         if !is_old {
             let key = LevelStatement::join_key(&grant.node, &self.store.meta().author());
             let (topic, value) = (self.topic(RecordKind::LEVEL, &key), LevelStatement::at_join(reads).to_bytes());
-            self.store.meta().testify(topic, Some(value), self.store.due(), self.own_act("join"), None).await?;
+            self.store
+                .meta()
+                .write_trust_record(topic, Some(value), self.store.due(), self.own_context("join"), None)
+                .await?;
         }
         self.write_grant(&limited(grant, may_delete, is_old), Operation::Create).await
     }

@@ -25,13 +25,13 @@ const LDAP_MODE: &str = "ldap_auth";
 const SCOPES: [(LdapScope, &str); 3] =
     [(LdapScope::Base, "base"), (LdapScope::One, "one"), (LdapScope::Subtree, "subtree")];
 
-fn harbor_directory(book: &ModelSnapshot) -> Option<&LdapDirectory> {
-    book.ldap_directories().find(|directory| directory.name.eq_ignore_ascii_case(NAME))
+fn harbor_directory(snapshot: &ModelSnapshot) -> Option<&LdapDirectory> {
+    snapshot.ldap_directories().find(|directory| directory.name.eq_ignore_ascii_case(NAME))
 }
 
 /// The value of one of the settings; `None` while there is no such directory.
-pub fn shown(book: &ModelSnapshot, name: &str) -> Option<Value> {
-    let it = harbor_directory(book)?;
+pub fn shown(snapshot: &ModelSnapshot, name: &str) -> Option<Value> {
+    let it = harbor_directory(snapshot)?;
     let scope = |scope| json!(SCOPES.iter().position(|(known, _)| *known == scope));
     Some(match name {
         "ldap_url" => json!(it.servers.iter().cloned().collect::<Vec<_>>().join(" ")),
@@ -99,12 +99,12 @@ impl Accounts {
         draft: &mut ModelTransaction<'_>,
         wanted: &BTreeMap<String, Value>,
     ) -> Result<(), ModelError> {
-        let (book, mut request, mut is_asked) = (draft.book, LdapDirectoryReq::default(), false);
-        let old = harbor_directory(book);
+        let (snapshot, mut request, mut is_asked) = (draft.snapshot, LdapDirectoryReq::default(), false);
+        let old = harbor_directory(snapshot);
         // Skip values that are sent back unchanged, to preserve options that the settings can't express, such as
         // StartTLS.
         for (name, value) in
-            wanted.iter().filter(|(name, value)| !value.is_null() && shown(book, name).as_ref() != Some(value))
+            wanted.iter().filter(|(name, value)| !value.is_null() && shown(snapshot, name).as_ref() != Some(value))
         {
             is_asked |= translate(name, value, &mut request)? && (old.is_some() || !is_unset(value));
         }
@@ -113,7 +113,7 @@ impl Accounts {
             password.map(|it| it.as_str().ok_or_else(|| invalid(format!("{SEARCH_PASSWORD}: it must be text"))));
         let password = password.transpose()?;
         let (was_on, mode) =
-            (book.configured_text(MODE).as_deref() == Some(LDAP_MODE), wanted.get(MODE).and_then(Value::as_str));
+            (snapshot.configured_text(MODE).as_deref() == Some(LDAP_MODE), wanted.get(MODE).and_then(Value::as_str));
         let is_on = mode.map_or(was_on, |mode| mode == LDAP_MODE);
         if !is_asked && password.is_none() && (is_on == was_on || (old.is_none() && !is_on)) {
             return Ok(());
@@ -149,18 +149,20 @@ impl Accounts {
         settings: &LdapConf,
     ) -> Result<LdapPingResult, ModelError> {
         let mut request = LdapDirectoryReq { disabled: Some(false), ..LdapDirectoryReq::default() };
-        let saved = self.model.read(|book| {
+        let saved = self.model.read(|snapshot| {
             let given = json!(LdapConf { ldap_search_password: None, ..settings.clone() });
             let has_url = settings.ldap_url.as_ref().is_some_and(|url| !url.is_empty());
             for (name, value) in
                 given.as_object().into_iter().flatten().filter(|(_, value)| has_url && !value.is_null())
             {
                 let name = if name == "ldap_connection_timeout" { "ldap_timeout" } else { name };
-                if shown(book, name).as_ref() != Some(value) {
+                if shown(snapshot, name).as_ref() != Some(value) {
                     translate(name, value, &mut request)?;
                 }
             }
-            Ok::<_, ModelError>(harbor_directory(book).or(book.ldap_directories().next().filter(|_| !has_url)).cloned())
+            Ok::<_, ModelError>(
+                harbor_directory(snapshot).or(snapshot.ldap_directories().next().filter(|_| !has_url)).cloned(),
+            )
         })?;
         let mut trial = saved.unwrap_or_else(|| LdapDirectory { name: NAME.into(), ..LdapDirectory::default() });
         LdapDirectoryKind::apply(&request, &mut trial)?;

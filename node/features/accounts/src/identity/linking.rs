@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api_types::identity::{GroupLinkReq, UserLinkReq};
 use api_types::users::UserGroupReq;
-use auth::policy::{AdminPermit, SystemPermit, still_administers};
+use auth::policy::{AdminPermit, SystemPermit, recheck_admin_permit};
 use auth::{Authenticator, ClientSecret, check_rules};
 use model::{AccountLink, LDAP_GROUP, ModelError};
 use protocol::record::governed::SourceId;
@@ -31,15 +31,15 @@ impl Accounts {
         if !self.model.may_govern() {
             return Err(ModelError::NotHere.into());
         }
-        let user = self.model.read(|book| book.user_by_id(id).cloned()).ok_or(ModelError::Absent("user"))?;
+        let user = self.model.read(|snapshot| snapshot.user_by_id(id).cloned()).ok_or(ModelError::Absent("user"))?;
         let act = self.audit.act(permit.actor(), asker.request);
-        let Some(source) = self.model.read(|book| book.source_or_local(&wanted.source))? else {
+        let Some(source) = self.model.read(|snapshot| snapshot.source_or_local(&wanted.source))? else {
             let password = wanted.password.as_ref().ok_or_else(|| invalid("a local account needs a password"))?;
             let password = ClientSecret::new(password.reveal());
             check_rules(&password)?;
-            let verifier = asker.auth.new_verifier(&password, asker.party).await?;
+            let verifier = asker.auth.new_verifier(&password, asker.tenant).await?;
             let unlink = self.model.change(&act, |draft| {
-                still_administers(draft.book, permit)?;
+                recheck_admin_permit(draft.snapshot, permit)?;
                 draft.unlink_user(id, verifier.clone())
             });
             return Ok(unlink.await?);
@@ -47,18 +47,17 @@ impl Accounts {
         if wanted.password.is_some() {
             return Err(invalid("only a local account takes a password").into());
         }
-        let present = user.is.outside.as_ref().map_or(&*user.name, |outside| &outside.login);
+        let present = user.is.outside.as_ref().map_or(&*user.name, |external| &external.login);
         let login = filled(wanted.name.as_ref()).unwrap_or(present).to_owned();
         let mut link =
             AccountLink { source, subject: filled(wanted.id.as_ref()).unwrap_or_default().to_owned(), login };
-        let directory = self.directory_of(source).filter(|directory| !directory.disabled);
-        if let Some(directory) = directory.as_ref().filter(|_| link.subject.is_empty()) {
+        let model = self.directory_of(source).filter(|model| !model.disabled);
+        if let Some(model) = model.as_ref().filter(|_| link.subject.is_empty()) {
             let login = link.login.clone();
-            match ask(asker.auth, directory, |mut session| async move { session.person_called(&login).await }).await {
+            match ask(asker.auth, model, |mut session| async move { session.user_called(&login).await }).await {
                 Ok(Some(person)) => (link.subject, link.login) = (person.subject, person.login),
                 Ok(None) => {
-                    let why =
-                        format!("ldap/{} has nobody called {}: give their name there", directory.name, link.login);
+                    let why = format!("ldap/{} has nobody called {}: give their name there", model.name, link.login);
                     return Err(invalid(why).into());
                 }
                 // The next refresh or log-in finds the id.
@@ -66,14 +65,14 @@ impl Accounts {
             }
         }
         let change = self.model.change(&act, |draft| {
-            still_administers(draft.book, permit)?;
+            recheck_admin_permit(draft.snapshot, permit)?;
             draft.link_user(id, &link)
         });
         change.await?;
-        if let Some(directory) = directory.filter(|_| !link.subject.is_empty()) {
-            let linked = self.model.read(|book| book.user_by_id(id).cloned()).into_iter().collect();
+        if let Some(model) = model.filter(|_| !link.subject.is_empty()) {
+            let linked = self.model.read(|snapshot| snapshot.user_by_id(id).cloned()).into_iter().collect();
             // Fetch the groups. If this fails, the next refresh or log-in fetches them.
-            drop(Box::pin(asker.auth.refresh_people(&directory, linked)).await);
+            drop(Box::pin(asker.auth.refresh_users(&model, linked)).await);
         }
         Ok(())
     }
@@ -89,8 +88,8 @@ impl Accounts {
         if !self.model.may_govern() {
             return Err(ModelError::NotHere.into());
         }
-        let group = self.model.read(|book| book.group_by_id(id).cloned()).ok_or(ModelError::Absent("group"))?;
-        let to = match self.model.read(|book| book.source_or_local(&wanted.source))? {
+        let group = self.model.read(|snapshot| snapshot.group_by_id(id).cloned()).ok_or(ModelError::Absent("group"))?;
+        let to = match self.model.read(|snapshot| snapshot.source_or_local(&wanted.source))? {
             Some(source) => {
                 let has_dn = matches!(source, SourceId::Ldap(_)) && group.is.origin == LDAP_GROUP;
                 let own = if has_dn { group.is.dn.as_str() } else { &*group.name };
@@ -103,7 +102,7 @@ impl Accounts {
         };
         let act = self.audit.act(permit.actor(), request);
         let change = self.model.change(&act, |draft| {
-            still_administers(draft.book, permit)?;
+            recheck_admin_permit(draft.snapshot, permit)?;
             draft.link_group(id, to.as_ref().map(|(source, name)| (*source, name.as_str())))
         });
         Ok(change.await?)
@@ -124,9 +123,9 @@ impl Accounts {
         // An invalid group type is rejected as such.
         let origin = wanted.group_type.and_then(|kind| u8::try_from(kind).ok()).unwrap_or_default();
         let theirs = filled(wanted.source_group.as_ref()).or(dn).unwrap_or(name);
-        let source = self.model.read(|book| match filled(wanted.source.as_ref()) {
-            Some(source) => book.source_or_local(source),
-            None => book.implied_source(origin, theirs),
+        let source = self.model.read(|snapshot| match filled(wanted.source.as_ref()) {
+            Some(source) => snapshot.source_or_local(source),
+            None => snapshot.implied_source(origin, theirs),
         })?;
         let Some(source) = source else {
             if filled(wanted.source_group.as_ref()).is_some() {
@@ -138,7 +137,7 @@ impl Accounts {
         // Harbor's clients may give only the distinguished name.
         let name = if name.is_empty() { &theirs } else { name };
         let act = self.audit.act(permit.actor(), request);
-        Ok(self.model.change(&act, |draft| draft.create_outside_group(name, source, &theirs)).await?)
+        Ok(self.model.change(&act, |draft| draft.create_external_group(name, source, &theirs)).await?)
     }
 
     /// Returns a group's full name at its source. A short name is resolved to a distinguished name in the directory.
@@ -149,10 +148,9 @@ impl Accounts {
         name: &str,
     ) -> Result<String, SourceRequestError> {
         let is_short = !name.is_empty() && !name.contains('=');
-        let Some(directory) = self.directory_of(source).filter(|_| is_short) else { return Ok(name.to_owned()) };
+        let Some(model) = self.directory_of(source).filter(|_| is_short) else { return Ok(name.to_owned()) };
         let short = name.to_owned();
-        let found =
-            ask(auth, &directory, |mut session| async move { session.groups_called(&short, true, 2).await }).await;
+        let found = ask(auth, &model, |mut session| async move { session.groups_called(&short, true, 2).await }).await;
         let found = found.map_err(|why| {
             SourceRequestError::Unavailable(format!(
                 "the group {name} can't be looked up, so give its distinguished name: {why}"
@@ -160,7 +158,7 @@ impl Accounts {
         })?;
         match &found[..] {
             [group] => Ok(group.dn.clone()),
-            [] => Err(invalid(format!("ldap/{} has no group called {name}", directory.name)).into()),
+            [] => Err(invalid(format!("ldap/{} has no group called {name}", model.name)).into()),
             [one, other, ..] => {
                 Err(invalid(format!("{name} means both {} and {}: give the distinguished name", one.dn, other.dn))
                     .into())

@@ -37,7 +37,8 @@ where
 
 impl Accounts {
     pub(super) fn open_directories(&self) -> Vec<LdapDirectory> {
-        self.model.read(|book| book.ldap_directories().filter(|directory| !directory.disabled).cloned().collect())
+        self.model
+            .read(|snapshot| snapshot.ldap_directories().filter(|directory| !directory.disabled).cloned().collect())
     }
 
     fn some_directories(&self) -> Result<Vec<LdapDirectory>, ModelError> {
@@ -46,7 +47,7 @@ impl Accounts {
     }
 
     /// Searches all directories for users whose log-in names contain a text.
-    pub async fn search_directory_people(
+    pub async fn search_directory_users(
         &self,
         _permit: &SystemPermit,
         auth: &Authenticator,
@@ -55,12 +56,12 @@ impl Accounts {
         let (directories, mut users) = (self.some_directories()?, Vec::new());
         for directory in &directories {
             let part = part.to_owned();
-            let found = ask(auth, directory, |mut session| async move { session.people_like(&part, MAX_FOUND).await });
-            for person in found.await? {
-                let person = person.described(directory, &[]);
+            let found = ask(auth, directory, |mut session| async move { session.users_like(&part, MAX_FOUND).await });
+            for user in found.await? {
+                let user = user.described(directory, &[]);
                 let username =
-                    if directories.len() > 1 { format!("{}@{}", person.login, directory.name) } else { person.login };
-                users.push(LdapUser { username, realname: person.real_name, email: person.email });
+                    if directories.len() > 1 { format!("{}@{}", user.login, directory.name) } else { user.login };
+                users.push(LdapUser { username, realname: user.real_name, email: user.email });
             }
         }
         Ok(users)
@@ -86,7 +87,8 @@ impl Accounts {
                 Ok(session.group_at(&dn).await?.into_iter().collect())
             });
             for LdapGroup { dn, name, .. } in found.await? {
-                let mapped = self.model.read(|book| book.groups_mapped_to(group_key(source, &dn)).next().cloned());
+                let mapped =
+                    self.model.read(|snapshot| snapshot.groups_mapped_to(group_key(source, &dn)).next().cloned());
                 groups.push(UserGroup {
                     id: mapped.map_or(0, |group| group.is.id.into()),
                     group_name: name,
@@ -104,7 +106,7 @@ impl Accounts {
     ///
     /// # Errors
     /// [`ModelError`] when no user can be imported here.
-    pub async fn import_people(
+    pub async fn import_users(
         &self,
         permit: &SystemPermit,
         auth: &Authenticator,
@@ -122,7 +124,7 @@ impl Accounts {
         for name in names {
             let outcome = match away.clone() {
                 Some(why) => Err(SourceRequestError::Unavailable(why)),
-                None => self.import_person(permit.actor(), auth, name, request).await,
+                None => self.import_user(permit.actor(), auth, name, request).await,
             };
             let error = match outcome {
                 Ok(Some(_)) => continue,
@@ -145,7 +147,7 @@ impl Accounts {
     }
 
     /// Imports a user and returns the account's name; `None` if no directory has them.
-    async fn import_person(
+    async fn import_user(
         &self,
         actor: &Actor,
         auth: &Authenticator,
@@ -153,19 +155,19 @@ impl Accounts {
         request: &Arc<str>,
     ) -> Result<Option<String>, SourceRequestError> {
         let (directories, login) = self.directories_for(typed);
-        for directory in directories {
+        for model in directories {
             let login = login.to_owned();
-            let found = ask(auth, &directory, |mut session| async move {
-                let Some(person) = session.person_called(&login).await? else { return Ok(None) };
-                let groups = session.groups_of(&person, &mut GroupParents::default()).await?;
-                Ok(Some((person.described(session.directory(), &groups), person.refused)))
+            let found = ask(auth, &model, |mut session| async move {
+                let Some(user) = session.user_called(&login).await? else { return Ok(None) };
+                let groups = session.groups_of(&user, &mut GroupParents::default()).await?;
+                Ok(Some((user.described(session.model(), &groups), user.refused)))
             });
-            let Some((person, refused)) = found.await? else { continue };
+            let Some((user, refused)) = found.await? else { continue };
             if let Some(why) = refused {
                 return Err(ModelError::Invalid(format!("{typed} {} in the directory", refusal_words(why))).into());
             }
             let act = self.audit.act(actor, request);
-            return Ok(Some(self.model.change(&act, |draft| draft.confirm_person(&person, None)).await?));
+            return Ok(Some(self.model.change(&act, |draft| draft.confirm_user(&user, None)).await?));
         }
         Ok(None)
     }
@@ -178,15 +180,15 @@ impl Accounts {
         (who, role): (MemberSelector, u32),
         request: &Arc<str>,
     ) -> Result<MemberSelector, SourceRequestError> {
-        let is_unknown = |book: &ModelSnapshot| {
-            matches!(who.find(book), Err(ModelError::Absent(_))) && book.ldap_directories().next().is_some()
+        let is_unknown = |snapshot: &ModelSnapshot| {
+            matches!(who.find(snapshot), Err(ModelError::Absent(_))) && snapshot.ldap_directories().next().is_some()
         };
         if !self.model.may_govern() || !self.model.read(is_unknown) {
             return Ok(who);
         }
         // A request that will be refused leaves no account or group behind.
-        self.model.read(|book| check_role(book, permit, role))?;
-        let is_administrator = self.model.read(|book| rights::is_administrator(book, permit.holder()));
+        self.model.read(|snapshot| check_role(snapshot, permit, role))?;
+        let is_administrator = self.model.read(|snapshot| rights::is_administrator(snapshot, permit.holder()));
         match Box::pin(self.import_member(permit, auth, who, request)).await {
             // The reason names the directory's servers and accounts, and anybody can have a project.
             Err(SourceRequestError::Unavailable(why)) if !is_administrator => {
@@ -206,15 +208,15 @@ impl Accounts {
         request: &Arc<str>,
     ) -> Result<MemberSelector, SourceRequestError> {
         if let MemberSelector::UserNamed(name) = &who {
-            let name = self.import_person(permit.actor(), auth, name, request).await?;
-            let id = name.and_then(|name| self.model.read(|book| Some(book.user(&name)?.is.id)));
+            let name = self.import_user(permit.actor(), auth, name, request).await?;
+            let id = name.and_then(|name| self.model.read(|snapshot| Some(snapshot.user(&name)?.is.id)));
             return Ok(id.map_or(who, MemberSelector::User));
         }
         let MemberSelector::GroupOf(dn) = &who else { return Ok(who) };
-        let Some(source) = self.model.read(|book| book.implied_source(LDAP_GROUP, dn))? else { return Ok(who) };
-        let Some(directory) = self.directory_of(source).filter(|directory| !directory.disabled) else { return Ok(who) };
+        let Some(source) = self.model.read(|snapshot| snapshot.implied_source(LDAP_GROUP, dn))? else { return Ok(who) };
+        let Some(model) = self.directory_of(source).filter(|model| !model.disabled) else { return Ok(who) };
         let wanted = dn.clone();
-        let found = ask(auth, &directory, |mut session| async move {
+        let found = ask(auth, &model, |mut session| async move {
             let Some(entry) = session.group_at(&wanted).await? else { return Ok(None) };
             // Any entry has a distinguished name. An entry that is not a group must not reveal its name to the
             // project's members.
@@ -224,8 +226,8 @@ impl Accounts {
         let Some(group) = found.await? else { return Ok(who) };
         let act = self.audit.act(permit.actor(), request);
         let create = self.model.change(&act, |draft| {
-            let name = onboarded_group_name(draft.book, permit, &group.name, source);
-            draft.create_outside_group(if draft.book.group(&name).is_none() { &name } else { dn }, source, dn)
+            let name = onboarded_group_name(draft.snapshot, permit, &group.name, source);
+            draft.create_external_group(if draft.snapshot.group(&name).is_none() { &name } else { dn }, source, dn)
         });
         Ok(MemberSelector::Group(create.await?))
     }

@@ -50,24 +50,25 @@ fn lacks_password(directory: &LdapDirectory) -> String {
 impl Accounts {
     /// Lists all sources, with their reachability from this site.
     pub async fn identity_sources(&self, _permit: &AdminPermit, auth: &Authenticator) -> Vec<IdentitySourceResp> {
-        let listed = |book: &ModelSnapshot, source: SourceId| {
-            let (name, disabled) = book.source_state(source).unwrap_or_default();
+        let listed = |snapshot: &ModelSnapshot, source: SourceId| {
+            let (name, disabled) = snapshot.source_state(source).unwrap_or_default();
             let (SourceId::Ldap(id) | SourceId::Oidc(id)) = source;
             IdentitySourceResp {
-                source: book.source_label(source),
+                source: snapshot.source_label(source),
                 kind: source_kind(source).into(),
                 id: id.into(),
                 name: name.into(),
                 disabled,
-                people: book.people_of(source).count() as u64,
-                groups: book.groups().filter(|group| group.is.outside.is_some_and(|it| it.source == source)).count()
+                people: snapshot.users_of(source).count() as u64,
+                groups: snapshot.groups().filter(|group| group.is.outside.is_some_and(|it| it.source == source)).count()
                     as u64,
                 state: if disabled { "disabled" } else { "enabled" }.into(),
                 has_problem: false,
                 refresh_time: None,
             }
         };
-        let all: Vec<_> = self.model.read(|book| book.source_ids().map(|it| (it, listed(book, it))).collect());
+        let all: Vec<_> =
+            self.model.read(|snapshot| snapshot.source_ids().map(|it| (it, listed(snapshot, it))).collect());
         let mut sources = Vec::new();
         for (source, mut shown) in all {
             if let Some(directory) = self.directory_of(source).filter(|directory| !directory.disabled) {
@@ -92,7 +93,7 @@ impl Accounts {
 
     fn directory_of(&self, source: SourceId) -> Option<LdapDirectory> {
         let SourceId::Ldap(id) = source else { return None };
-        self.model.read(|book| book.ldap_directory(id).cloned())
+        self.model.read(|snapshot| snapshot.ldap_directory(id).cloned())
     }
 
     /// Reads all users of a directory now.

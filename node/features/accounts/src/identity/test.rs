@@ -12,7 +12,7 @@ use auth::policy::roles::role_name;
 use auth::{Authenticator, ClientSecret};
 use base::cost::Mutex;
 use model::dn::group_base;
-use model::{ModelError, ModelSnapshot, OutsidePerson, group_key};
+use model::{ExternalUser, ModelError, ModelSnapshot, group_key};
 use protocol::io::Clock;
 use protocol::record::governed::{Entity, LdapDirectory, SourceId};
 use resources::invalid;
@@ -51,7 +51,7 @@ struct TestPlan {
 }
 
 /// Compares the duration of a log-in with its limits. Returns whether it is fast enough, and a description.
-fn judge_time(time: Duration) -> (bool, String) {
+fn evaluate_time(time: Duration) -> (bool, String) {
     let (limit, patience) = (DIRECTORY_LIMIT.as_secs(), DIRECTORY_PATIENCE.as_secs());
     let effect = if time >= DIRECTORY_LIMIT {
         ": only kept passwords count. Use a nearer server, give it indexes, or switch --nested-groups off".into()
@@ -66,21 +66,21 @@ fn judge_time(time: Duration) -> (bool, String) {
     )
 }
 
-type FoundPerson = Option<(OutsidePerson, Vec<LdapGroup>)>;
+type FoundUser = Option<(ExternalUser, Vec<LdapGroup>)>;
 
 impl TestPlan {
-    async fn run(self, mut session: LdapSession) -> Result<FoundPerson, LdapFailure> {
+    async fn run(self, mut session: LdapSession) -> Result<FoundUser, LdapFailure> {
         self.connection(&session);
         let since = |earlier| self.clock.monotonic().saturating_sub(earlier);
         let connecting = since(self.begun);
         let found = async {
             let one_request = self.bases(&mut session).await?;
             let asked = self.clock.monotonic();
-            let found = self.person(&mut session).await?;
+            let found = self.user(&mut session).await?;
             // A log-in finds the user, binds as them, binds as the search account again, and reads groups at least
             // twice.
             let left_out = if self.login.is_none() { 5 } else { 2 * u32::from(self.password.is_none()) };
-            let (passed, outcome) = judge_time(connecting + since(asked) + one_request * left_out);
+            let (passed, outcome) = evaluate_time(connecting + since(asked) + one_request * left_out);
             self.steps.add("time", passed, outcome);
             Ok(found)
         };
@@ -93,7 +93,7 @@ impl TestPlan {
     }
 
     fn connection(&self, session: &LdapSession) {
-        let (directory, server) = (session.directory(), session.server());
+        let (directory, server) = (session.model(), session.server());
         let protection = match (server.ldaps, directory.plain, directory.insecure) {
             (false, true, _) => "WITHOUT encryption",
             (_, _, true) => "with TLS, but the certificate is NOT checked",
@@ -108,10 +108,10 @@ impl TestPlan {
 
     /// Checks the bases and the mapped groups. Returns the time of one simple request.
     async fn bases(&self, session: &mut LdapSession) -> Result<Duration, (&'static str, LdapFailure)> {
-        let (directory, asked) = (session.directory().clone(), self.clock.monotonic());
+        let (directory, asked) = (session.model().clone(), self.clock.monotonic());
         session.check_base(&directory.base_dn).await.map_err(|why| ("people", why))?;
         let one_request = self.clock.monotonic().saturating_sub(asked);
-        if session.people_like("", 1).await.map_err(|why| ("people", why))?.is_empty() {
+        if session.users_like("", 1).await.map_err(|why| ("people", why))?.is_empty() {
             let why = format!(
                 "nobody below {} has {} and passes the filter: check --base-dn, --scope, --filter and --name-attribute",
                 directory.base_dn,
@@ -135,16 +135,16 @@ impl TestPlan {
         Ok(one_request)
     }
 
-    async fn person(&self, session: &mut LdapSession) -> Result<FoundPerson, (&'static str, LdapFailure)> {
+    async fn user(&self, session: &mut LdapSession) -> Result<FoundUser, (&'static str, LdapFailure)> {
         let Some(login) = &self.login else { return Ok(None) };
-        let Some(person) = session.person_called(login).await.map_err(|why| ("find", why))? else {
+        let Some(user) = session.user_called(login).await.map_err(|why| ("find", why))? else {
             let why = format!("nobody has {}={login} and passes the filter", name_attribute(session));
             return Err(("find", LdapFailure(why)));
         };
-        self.steps.add("find", true, format!("{}, with the id {}", person.dn(), person.subject));
+        self.steps.add("find", true, format!("{}, with the id {}", user.dn(), user.subject));
         let verdict = match &self.password {
-            Some(password) => Some(session.check_password(&person, password).await.map_err(|why| ("password", why))?),
-            None => person.refused.map(PasswordVerdict::Refused),
+            Some(password) => Some(session.check_password(&user, password).await.map_err(|why| ("password", why))?),
+            None => user.refused.map(PasswordVerdict::Refused),
         };
         match verdict {
             None => self.steps.add("state", true, "active; no password was checked"),
@@ -154,29 +154,29 @@ impl TestPlan {
                 self.steps.add("state", false, format!("the account {} in the directory", refusal_words(why)));
             }
         }
-        let groups =
-            session.groups_of(&person, &mut GroupParents::default()).await.map_err(|why| ("member of", why))?;
+        let groups = session.groups_of(&user, &mut GroupParents::default()).await.map_err(|why| ("member of", why))?;
         let nested = groups.iter().filter(|group| group.depth > 0).count();
         self.steps.add("member of", true, format!("groups: {}, through other groups: {nested}", groups.len()));
-        Ok(Some((person.described(session.directory(), &groups), groups)))
+        Ok(Some((user.described(session.model(), &groups), groups)))
     }
 }
 
 /// A group of a source, with the group that is mapped to it and the roles of that one.
 pub(crate) fn mapping(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     source: SourceId,
     name: &str,
     makes_administrators: bool,
 ) -> IdentityTestGroup {
-    let group = book.groups_mapped_to(group_key(source, name)).next();
+    let group = snapshot.groups_mapped_to(group_key(source, name)).next();
     let mut gives: Vec<String> =
         makes_administrators.then(|| "administrator of the system".into()).into_iter().collect();
-    for project in group.iter().flat_map(|_| book.projects()) {
+    for project in group.iter().flat_map(|_| snapshot.projects()) {
         let is_its = |entity| group.is_some_and(|group| entity == Entity::Group(group.is.id));
-        for (key, member) in book.members(&project.scope).filter(|(key, _)| is_its(key.entity)) {
+        for (key, member) in snapshot.members(&project.scope).filter(|(key, _)| is_its(key.entity)) {
             let role = auth::policy::roles::weakest(member).unwrap_or_default();
-            let role = role_name(role).or_else(|| book.role_by_id(role).map(|role| &*role.name)).unwrap_or("(deleted)");
+            let role =
+                role_name(role).or_else(|| snapshot.role_by_id(role).map(|role| &*role.name)).unwrap_or("(deleted)");
             let part = key.repositories.as_ref().map(|pattern| format!("/{pattern}")).unwrap_or_default();
             gives.push(format!("{role} in {}{part}", project.name));
         }
@@ -199,7 +199,7 @@ impl Accounts {
     ) -> Result<IdentityTest, ModelError> {
         let typed = wanted.username.as_deref().filter(|name| !name.is_empty());
         let password = wanted.password.as_ref().map(|password| ClientSecret::new(password.reveal()));
-        let (sources, login) = self.model.read(|book| tested(book, wanted.source.as_deref(), typed))?;
+        let (sources, login) = self.model.read(|snapshot| tested(snapshot, wanted.source.as_deref(), typed))?;
         let mut last = IdentityTest::default();
         for source in sources {
             last = match source {
@@ -229,8 +229,8 @@ impl Accounts {
             steps.add("source", false, "the directory is disabled, so nobody logs in through it");
         }
         let mut mapped = directory.admin_groups.clone();
-        self.model.read(|book| {
-            let own = book.groups().filter(|group| group.is.outside.is_some_and(|it| it.source == source));
+        self.model.read(|snapshot| {
+            let own = snapshot.groups().filter(|group| group.is.outside.is_some_and(|it| it.source == source));
             mapped.extend(own.map(|group| group.is.dn.clone()));
         });
         let (clock, begun) = (Arc::clone(&self.clock), self.clock.monotonic());
@@ -240,24 +240,25 @@ impl Accounts {
             None
         });
         let mut groups = Vec::new();
-        if let Some((person, theirs)) = found {
-            self.test_account(&steps, &person);
+        if let Some((user, theirs)) = found {
+            self.test_account(&steps, &user);
             for group in theirs {
                 let makes_administrators = group.makes_administrators(directory);
-                let shown = self.model.read(|book| mapping(book, source, &group.dn, makes_administrators));
+                let shown = self.model.read(|snapshot| mapping(snapshot, source, &group.dn, makes_administrators));
                 groups.push(IdentityTestGroup { nested: group.depth > 0, ..shown });
             }
             groups.sort_by_key(|group| (group.gives.is_empty(), group.group.is_empty(), group.source_group.clone()));
         }
         let steps = steps.all();
-        let source = self.model.read(|book| book.source_label(source));
+        let source = self.model.read(|snapshot| snapshot.source_label(source));
         IdentityTest { source, passed: steps.iter().all(|step| step.passed), steps, groups }
     }
 
     /// The account that a log-in would use or create.
-    fn test_account(&self, steps: &TestSteps, person: &OutsidePerson) {
-        let known = self.model.read(|book| book.account_for(person.source, &person.subject, &person.login).cloned());
-        match (known, self.model.consider(|draft| draft.confirm_person(person, None))) {
+    fn test_account(&self, steps: &TestSteps, person: &ExternalUser) {
+        let known =
+            self.model.read(|snapshot| snapshot.account_for(person.source, &person.subject, &person.login).cloned());
+        match (known, self.model.consider(|draft| draft.confirm_user(person, None))) {
             (Some(user), _) if user.is.disabled => {
                 steps.add("account", false, format!("{0} is disabled here: `portolan user enable {0}`", user.name));
             }
@@ -280,21 +281,21 @@ impl Accounts {
 
 /// Returns the sources to try, and the name to look up. Without a source, the name is a source's, or else a user's.
 fn tested(
-    book: &ModelSnapshot,
+    snapshot: &ModelSnapshot,
     source: Option<&str>,
     typed: Option<&str>,
 ) -> Result<(Vec<SourceId>, Option<String>), ModelError> {
     let typed = match (source.filter(|source| !source.is_empty()), typed) {
-        (Some(source), _) => return Ok((vec![book.source_named(source)?], typed.map(str::to_owned))),
+        (Some(source), _) => return Ok((vec![snapshot.source_named(source)?], typed.map(str::to_owned))),
         (None, None) => return Err(invalid("name a source or a person to test")),
         (None, Some(typed)) => typed,
     };
-    if let Some(login) = book.directory_login(typed) {
-        let open = book.ldap_directories().filter(|it| !it.disabled && login.directory.is_none_or(|id| id == it.id));
+    if let Some(login) = snapshot.directory_login(typed) {
+        let open = snapshot.ldap_directories().filter(|it| !it.disabled && login.model.is_none_or(|id| id == it.id));
         return Ok((open.map(|directory| SourceId::Ldap(directory.id)).collect(), Some(login.login)));
     }
-    match book.person_called(typed).map(|user| &user.is.outside) {
-        Some(Some(outside)) => Ok((vec![outside.source], Some(outside.login.clone()))),
+    match snapshot.user_called(typed).map(|user| &user.is.outside) {
+        Some(Some(external)) => Ok((vec![external.source], Some(external.login.clone()))),
         Some(None) => Err(invalid(format!(
             "{typed} is a local account, so no source is asked about it: to look the name up in one, name the source too"
         ))),
@@ -312,7 +313,7 @@ mod tests {
         for (millis, passes, end) in
             [(300, true, "may take 10 s"), (4200, true, "directory's answer"), (10_000, false, "--nested-groups off")]
         {
-            let (passed, outcome) = judge_time(Duration::from_millis(millis));
+            let (passed, outcome) = evaluate_time(Duration::from_millis(millis));
             assert!(passed == passes && outcome.ends_with(end), "{outcome}");
         }
     }

@@ -25,7 +25,7 @@ struct ProviderTest {
 
 impl ProviderTest {
     /// Adds a step. `None`: it failed, so the test ends.
-    fn note<T>(&mut self, step: &str, outcome: Result<(T, String), impl ToString>) -> Option<T> {
+    fn record<T>(&mut self, step: &str, outcome: Result<(T, String), impl ToString>) -> Option<T> {
         let (value, outcome) = outcome.map_or_else(|why| (None, why.to_string()), |(value, text)| (Some(value), text));
         self.steps.push(IdentityTestStep { step: step.to_owned(), passed: value.is_some(), outcome });
         value
@@ -45,28 +45,29 @@ impl Accounts {
 
     /// Runs the tests that need no browser, and reports the known data of the user `name`.
     pub(crate) async fn test_provider(&self, id: u32, name: Option<&str>) -> Result<IdentityTest, ModelError> {
-        let provider = self.model.read(|book| book.oidc_provider(id).cloned()).ok_or(ModelError::Absent("provider"))?;
+        let provider =
+            self.model.read(|snapshot| snapshot.oidc_provider(id).cloned()).ok_or(ModelError::Absent("provider"))?;
         let (source, mut test) = (SourceId::Oidc(id), ProviderTest::default());
         if provider.disabled {
-            test.note::<()>("source", Err("the provider is disabled, so nobody logs in through it"));
+            test.record::<()>("source", Err("the provider is disabled, so nobody logs in through it"));
         }
         if Box::pin(self.test_client(&provider, &mut test)).await.is_some()
             && let Some(name) = name
         {
-            self.test_person(&provider, name, &mut test).await;
+            self.test_user(&provider, name, &mut test).await;
         }
-        self.model.read(|book| {
-            let shown = |group: &String| mapping(book, source, group, provider.admin_groups.contains(group));
+        self.model.read(|snapshot| {
+            let shown = |group: &String| mapping(snapshot, source, group, provider.admin_groups.contains(group));
             let mut groups: Vec<_> = test.groups.iter().map(shown).collect();
             groups.sort_by_key(|group| (group.gives.is_empty(), group.group.is_empty(), group.source_group.clone()));
             let passed = test.steps.iter().all(|step| step.passed);
-            Ok(IdentityTest { source: book.source_label(source), passed, steps: test.steps, groups })
+            Ok(IdentityTest { source: snapshot.source_label(source), passed, steps: test.steps, groups })
         })
     }
 
     /// Returns whether this site has a problem with a provider, and a description of its state. Sends no request.
     pub(crate) async fn provider_state(&self, id: u32) -> (bool, String) {
-        let provider = self.model.read(|book| book.oidc_provider(id).cloned()).unwrap_or_default();
+        let provider = self.model.read(|snapshot| snapshot.oidc_provider(id).cloned()).unwrap_or_default();
         let has_secret =
             provider.public_client || self.client_secret(&provider).await.is_ok_and(|secret| secret.is_some());
         let last = self.oidc.last_failures.lock().get(&id).cloned();
@@ -88,12 +89,12 @@ impl Accounts {
             );
             ((), text)
         });
-        test.note("discovery", described)?;
+        test.record("discovery", described)?;
         let client = self.provider_client(provider.clone()).await.map_err(|_| NO_SECRET);
         let kind =
             if provider.public_client { "the client needs no secret" } else { "this site has the client secret" };
-        let client = test.note("secret", client.map(|client| (client, kind.to_owned())))?;
-        test.note("client", client.try_secret().await.map(|text| ((), text)))?;
+        let client = test.record("secret", client.map(|client| (client, kind.to_owned())))?;
+        test.record("client", client.try_secret().await.map(|text| ((), text)))?;
         let discovery = &client.described.discovery;
         let path = callback_path(provider);
         let browser = endpoint(&discovery.authorization_endpoint, "log-ins of people").map(|_| {
@@ -106,9 +107,9 @@ impl Accounts {
             );
             ((), text)
         });
-        test.note("log-in", browser)?;
+        test.record("log-in", browser)?;
         let shares = |other: &&OidcProvider| other.id != provider.id && !other.disabled && callback_path(other) == path;
-        let other = self.model.read(|book| book.oidc_providers().find(shares).map(|other| other.name.clone()));
+        let other = self.model.read(|snapshot| snapshot.oidc_providers().find(shares).map(|other| other.name.clone()));
         if let Some(other) = other.filter(|_| discovery.authorization_response_iss_parameter_supported != Some(true)) {
             let why = format!(
                 "{other} has the same redirect URI, and this provider does not name itself in its answers, so {other} could \
@@ -116,25 +117,26 @@ impl Accounts {
                  provider edit {0} --own-redirect-uri true`",
                 provider.name
             );
-            test.note::<()>("redirect URI", Err(why));
+            test.record::<()>("redirect URI", Err(why));
         }
         Some(())
     }
 
-    async fn test_person(&self, provider: &OidcProvider, name: &str, test: &mut ProviderTest) -> Option<()> {
+    async fn test_user(&self, provider: &OidcProvider, name: &str, test: &mut ProviderTest) -> Option<()> {
         let source = SourceId::Oidc(provider.id);
-        let user = self.model.read(|book| {
-            let own =
-                book.person_called(name).filter(|user| user.is.outside.as_ref().is_some_and(|it| it.source == source));
-            own.or_else(|| book.people_called(source, name).next()).cloned()
+        let user = self.model.read(|snapshot| {
+            let own = snapshot
+                .user_called(name)
+                .filter(|user| user.is.outside.as_ref().is_some_and(|it| it.source == source));
+            own.or_else(|| snapshot.users_called(source, name).next()).cloned()
         });
         let user =
             user.ok_or(format!("{name} has not logged in yet: a provider tells about people only at their log-in"));
-        let user = test.note("account", user.map(|user| (user.clone(), format!("the account is {}", user.name))))?;
+        let user = test.record("account", user.map(|user| (user.clone(), format!("the account is {}", user.name))))?;
         let (groups, can_ask) = self.last_groups(provider, user.is.id).await.unwrap_or_default();
         test.groups = groups;
-        let standing =
-            self.model.read(|book| match (book.is_shut_out(&user.is), book.is_confirmed(&user, self.clock.now())) {
+        let standing = self.model.read(|snapshot| {
+            match (snapshot.is_shut_out(&user.is), snapshot.is_confirmed(&user, self.clock.now())) {
                 (true, _) if user.is.disabled || provider.disabled => {
                     Err("the account or the provider is disabled here")
                 }
@@ -146,8 +148,9 @@ impl Accounts {
                     Ok(((), format!("this site asks the provider every {}", show_period(period(provider).as_secs()))))
                 }
                 (false, true) => Ok(((), NO_TOKEN.to_owned())),
-            });
-        test.note("confirmation", standing)
+            }
+        });
+        test.record("confirmation", standing)
     }
 }
 

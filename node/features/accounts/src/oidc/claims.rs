@@ -1,7 +1,7 @@
 //! Maps a provider's claims to a user: name, mail address, groups and administrator status.
 
 use auth::jwt::{JwtClaims, quoted};
-use model::{Expression, OutsidePerson};
+use model::{Expression, ExternalUser};
 use protocol::record::governed::{OidcProvider, SourceId};
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ const NAME_CLAIMS: [&str; 3] = ["preferred_username", "email", "name"];
 /// A user as a provider describes them.
 #[derive(Debug)]
 pub(super) struct DescribedPerson {
-    pub(super) person: OutsidePerson,
+    pub(super) person: ExternalUser,
     /// A warning for the user.
     pub(super) warning: Option<String>,
 }
@@ -50,7 +50,7 @@ fn overflows(provider: &OidcProvider, claims: &JwtClaims) -> bool {
     claims.get(name).is_none() && (is_elsewhere || (name == "groups" && claims.values("hasgroups") == ["true"]))
 }
 
-fn read_person(provider: &OidcProvider, claims: &JwtClaims) -> Result<DescribedPerson, OidcError> {
+fn read_user(provider: &OidcProvider, claims: &JwtClaims) -> Result<DescribedPerson, OidcError> {
     let missing = |what: &str| {
         let names = quoted(&claims.0.keys().map(String::as_str).collect::<Vec<_>>().join(", "));
         OidcError::Refused(format!(
@@ -76,7 +76,7 @@ fn read_person(provider: &OidcProvider, claims: &JwtClaims) -> Result<DescribedP
             provider.name
         )
     });
-    let person = OutsidePerson {
+    let user = ExternalUser {
         source: SourceId::Oidc(provider.id),
         subject: subject.to_owned(),
         login: login.to_owned(),
@@ -86,12 +86,12 @@ fn read_person(provider: &OidcProvider, claims: &JwtClaims) -> Result<DescribedP
         administrator,
         password_mark: 0,
     };
-    Ok(DescribedPerson { person, warning })
+    Ok(DescribedPerson { person: user, warning })
 }
 
 impl ProviderClient<'_> {
     /// Builds the user from a grant. Claims missing from the verified ones are fetched from the user info endpoint.
-    pub(super) async fn person(&self, mut claims: JwtClaims, granted: &Value) -> Result<DescribedPerson, OidcError> {
+    pub(super) async fn user(&self, mut claims: JwtClaims, granted: &Value) -> Result<DescribedPerson, OidcError> {
         let provider = &self.provider;
         let is_complete = user_name(provider, &claims).is_some() && claims.get(groups_claim(provider)).is_some();
         if !is_complete && let Some(more) = self.user_info(granted).await? {
@@ -104,7 +104,7 @@ impl ProviderClient<'_> {
                 claims.0.entry(name).or_insert(value);
             }
         }
-        read_person(provider, &claims)
+        read_user(provider, &claims)
     }
 }
 
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     fn read(provider: &OidcProvider, claims: Value) -> Result<DescribedPerson, OidcError> {
-        read_person(provider, &JwtClaims(claims.as_object().cloned().unwrap()))
+        read_user(provider, &JwtClaims(claims.as_object().cloned().unwrap()))
     }
 
     #[test]
@@ -128,8 +128,8 @@ mod tests {
             ..OidcProvider::default()
         };
         let claims = json!({ "sub": "1", "name": "Ada", "realm_access": { "roles": ["reg-dev", "no-reg-x", "root"] } });
-        let person = read(&provider, claims).unwrap().person;
-        assert_eq!((person.groups, person.administrator), (vec!["reg-dev".to_owned()], true));
+        let user = read(&provider, claims).unwrap().person;
+        assert_eq!((user.groups, user.administrator), (vec!["reg-dev".to_owned()], true));
     }
 
     #[test]
@@ -145,8 +145,8 @@ mod tests {
     #[test]
     fn an_unverified_mail_address_is_neither_a_name_nor_kept() {
         let claims = json!({ "sub": "1", "email": "boss@example.org", "email_verified": false, "name": "Eve" });
-        let person = read(&OidcProvider::default(), claims.clone()).unwrap().person;
-        assert_eq!((person.login.as_str(), person.email.as_str()), ("Eve", ""));
+        let user = read(&OidcProvider::default(), claims.clone()).unwrap().person;
+        assert_eq!((user.login.as_str(), user.email.as_str()), ("Eve", ""));
         assert!(read(&OidcProvider { user_claim: "email".into(), ..OidcProvider::default() }, claims).is_err());
     }
 }

@@ -175,8 +175,8 @@ impl ProviderClient<'_> {
         }
         .map_err(refused)?;
         match token.claims.text("azp") {
-            Some(party) if party != client => {
-                Err(refused(JwtError::Audience { found: quoted(party), wanted: client.clone() }))
+            Some(tenant) if tenant != client => {
+                Err(refused(JwtError::Audience { found: quoted(tenant), wanted: client.clone() }))
             }
             Some(_) | None => Ok(token.claims),
         }

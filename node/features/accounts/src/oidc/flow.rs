@@ -73,33 +73,35 @@ pub(super) fn callback_path(provider: &OidcProvider) -> String {
     if provider.own_redirect_uri { format!("{CALLBACK_PATH}/{}", provider.name) } else { CALLBACK_PATH.to_owned() }
 }
 
-fn open_providers(book: &ModelSnapshot) -> impl Iterator<Item = &OidcProvider> {
-    book.oidc_providers().filter(|provider| !provider.disabled)
+fn open_providers(snapshot: &ModelSnapshot) -> impl Iterator<Item = &OidcProvider> {
+    snapshot.oidc_providers().filter(|provider| !provider.disabled)
 }
 
 impl Accounts {
     /// The providers that the log-in page offers to anybody.
     #[must_use]
     pub fn login_providers(&self) -> Vec<LoginProvider> {
-        let offered = |book: &ModelSnapshot, provider: &OidcProvider| LoginProvider {
+        let offered = |snapshot: &ModelSnapshot, provider: &OidcProvider| LoginProvider {
             name: provider.name.clone(),
-            label: super::harbor::label_of(book, provider).to_owned(),
+            label: super::harbor::label_of(snapshot, provider).to_owned(),
             login_url: format!("/c/oidc/login?provider={}", provider.name),
         };
-        self.model.read(|book| open_providers(book).map(|provider| offered(book, provider)).collect())
+        self.model.read(|snapshot| open_providers(snapshot).map(|provider| offered(snapshot, provider)).collect())
     }
 
     /// The id of the provider with this name; without a name, of the only one.
     fn provider_called(&self, name: &str) -> Result<u32, OidcError> {
         let is_meant = |provider: &&OidcProvider| name.is_empty() || provider.name.eq_ignore_ascii_case(name);
-        match self.model.read(|book| open_providers(book).filter(is_meant).map(|it| it.id).collect::<Vec<_>>())[..] {
+        match self.model.read(|snapshot| open_providers(snapshot).filter(is_meant).map(|it| it.id).collect::<Vec<_>>())
+            [..]
+        {
             [id] => Ok(id),
             _ => Err(OidcError::Absent(auth::jwt::quoted(name))),
         }
     }
 
     fn callback_path_of(&self, provider: u32) -> Result<String, OidcError> {
-        let path = self.model.read(|book| book.oidc_provider(provider).map(callback_path));
+        let path = self.model.read(|snapshot| snapshot.oidc_provider(provider).map(callback_path));
         path.ok_or_else(|| OidcError::Absent(provider.to_string()))
     }
 
@@ -108,14 +110,14 @@ impl Accounts {
         &self,
         provider: &str,
         base: &str,
-        party: Tenant,
+        tenant: Tenant,
     ) -> Result<(BrowserLogin, String), OidcError> {
         let (provider, mut random) = (self.provider_called(provider)?, [0; 32]);
         self.entropy.fill(&mut random);
         let seed = URL_SAFE_NO_PAD.encode(random);
         let redirect_uri = format!("{base}{}", self.callback_path_of(provider)?);
         let step = LoginStep::Begin { seed: seed.as_str().into(), redirect_uri };
-        let StepOutcome::Redirect(url) = self.login_step(provider, &step, party).await? else {
+        let StepOutcome::Redirect(url) = self.login_step(provider, &step, tenant).await? else {
             return Err(unexpected());
         };
         Ok((BrowserLogin { provider, seed: ClientSecret::new(seed) }, url))
@@ -127,7 +129,7 @@ impl Accounts {
         auth: &Authenticator,
         (login, answer): (&BrowserLogin, ProviderAnswer<'_>),
         base: &str,
-        party: Tenant,
+        tenant: Tenant,
     ) -> Result<ProviderLogin, OidcError> {
         if !bool::from(login.state().as_bytes().ct_eq(answer.state.as_bytes())) {
             return Err(OidcError::Refused("this log-in began in another browser: log in again".into()));
@@ -143,7 +145,7 @@ impl Accounts {
             issuer: answer.issuer.map(str::to_owned),
             needs_key: !self.site.administers() || self.site.deletes_only_its_own(),
         };
-        let StepOutcome::Admitted(admission) = self.login_step(login.provider, &step, party).await? else {
+        let StepOutcome::Admitted(admission) = self.login_step(login.provider, &step, tenant).await? else {
             return Err(unexpected());
         };
         let principal = self.await_admission(auth, &admission).await?;
@@ -155,8 +157,8 @@ impl Accounts {
     }
 
     /// Begins a log-in of the command line.
-    pub async fn begin_device_login(&self, provider: &str, party: Tenant) -> Result<DeviceLogin, OidcError> {
-        let outcome = self.login_step(self.provider_called(provider)?, &LoginStep::BeginDevice, party).await?;
+    pub async fn begin_device_login(&self, provider: &str, tenant: Tenant) -> Result<DeviceLogin, OidcError> {
+        let outcome = self.login_step(self.provider_called(provider)?, &LoginStep::BeginDevice, tenant).await?;
         if let StepOutcome::Device(login) = outcome { Ok(login) } else { Err(unexpected()) }
     }
 
@@ -166,10 +168,10 @@ impl Accounts {
         &self,
         auth: &Authenticator,
         asked: DevicePollReq,
-        party: Tenant,
+        tenant: Tenant,
     ) -> Result<(DevicePoll, Option<Principal>), OidcError> {
         let step = LoginStep::PollDevice { ticket: asked.ticket };
-        match self.login_step(self.provider_called(&asked.provider)?, &step, party).await? {
+        match self.login_step(self.provider_called(&asked.provider)?, &step, tenant).await? {
             StepOutcome::Pending { slow_down } => Ok((DevicePoll { slow_down, ..DevicePoll::default() }, None)),
             StepOutcome::Admitted(admission) => {
                 let principal = self.await_admission(auth, &admission).await?;
@@ -181,11 +183,11 @@ impl Accounts {
 
     /// The principal of an admission, once its records are at this site.
     async fn await_admission(&self, auth: &Authenticator, admission: &Admission) -> Result<Principal, OidcError> {
-        let is_here = |book: &ModelSnapshot| {
-            book.user_by_id(admission.user).is_some_and(|user| {
+        let is_here = |snapshot: &ModelSnapshot| {
+            snapshot.user_by_id(admission.user).is_some_and(|user| {
                 standing_of(user) == admission.standing
-                    && book.is_confirmed(user, self.clock.now())
-                    && admission.key.as_ref().is_none_or(|key| book.access_key(user, key.id).is_some())
+                    && snapshot.is_confirmed(user, self.clock.now())
+                    && admission.key.as_ref().is_none_or(|key| snapshot.access_key(user, key.id).is_some())
             })
         };
         let until = self.clock.monotonic() + ARRIVAL;
@@ -202,13 +204,13 @@ impl Accounts {
 
     /// Returns the URL that also logs a user out at their provider, if the provider is configured for that and
     /// reachable.
-    pub async fn provider_logout_url(&self, principal: &Principal, back_to: &str, party: Tenant) -> Option<String> {
+    pub async fn provider_logout_url(&self, principal: &Principal, back_to: &str, tenant: Tenant) -> Option<String> {
         let PrincipalKind::User(user) = principal.kind() else { return None };
-        let provider = self.model.read(|book| match book.user_by_id(user)?.is.outside.as_ref()?.source {
-            SourceId::Oidc(id) => book.oidc_provider(id).filter(|provider| provider.logout).cloned(),
+        let provider = self.model.read(|snapshot| match snapshot.user_by_id(user)?.is.outside.as_ref()?.source {
+            SourceId::Oidc(id) => snapshot.oidc_provider(id).filter(|provider| provider.logout).cloned(),
             SourceId::Ldap(_) => None,
         })?;
-        let outcome = self.login_step(provider.id, &LoginStep::LogOut { back_to: back_to.to_owned() }, party).await;
+        let outcome = self.login_step(provider.id, &LoginStep::LogOut { back_to: back_to.to_owned() }, tenant).await;
         let outcome = outcome.inspect_err(|error| tracing::warn!(%error, "a session was not ended at its provider"));
         let StepOutcome::Redirect(url) = outcome.ok()? else { return None };
         // The ID token has the user's groups and address, so it is never sent to another site.

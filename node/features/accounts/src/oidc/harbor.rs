@@ -21,14 +21,15 @@ const OIDC_MODE: &str = "oidc_auth";
 
 /// Returns a provider's label on the log-in page. Harbor's `oidc_name` is free text, so it is stored as the
 /// description.
-pub(super) fn label_of<'p>(book: &ModelSnapshot, provider: &'p OidcProvider) -> &'p str {
-    let has_label = book.harbor_provider().is_some_and(|it| it.id == provider.id) && !provider.description.is_empty();
+pub(super) fn label_of<'p>(snapshot: &ModelSnapshot, provider: &'p OidcProvider) -> &'p str {
+    let has_label =
+        snapshot.harbor_provider().is_some_and(|it| it.id == provider.id) && !provider.description.is_empty();
     if has_label { &provider.description } else { &provider.name }
 }
 
 /// The value of one of the settings; `None` while there is no such provider.
-pub fn shown(book: &ModelSnapshot, name: &str) -> Option<Value> {
-    let it = book.harbor_provider()?;
+pub fn shown(snapshot: &ModelSnapshot, name: &str) -> Option<Value> {
+    let it = snapshot.harbor_provider()?;
     Some(match name {
         "oidc_admin_group" => json!(it.admin_groups.first().cloned().unwrap_or_default()),
         "oidc_client_id" => json!(it.client_id),
@@ -87,19 +88,19 @@ impl Accounts {
         (name, role): (String, u32),
         request: &Arc<str>,
     ) -> Result<MemberSelector, ModelError> {
-        let Some(source) = self.model.read(|book| book.implied_source(OIDC_GROUP, &name))? else {
+        let Some(source) = self.model.read(|snapshot| snapshot.implied_source(OIDC_GROUP, &name))? else {
             return Ok(MemberSelector::GroupNamed(name));
         };
         let find_or_create = |draft: &mut ModelTransaction<'_>| {
-            if let Some(group) = draft.book.groups_mapped_to(group_key(source, &name)).next() {
+            if let Some(group) = draft.snapshot.groups_mapped_to(group_key(source, &name)).next() {
                 return Ok(group.is.id);
             }
-            if draft.book.groups().len() >= MAX_ONBOARDED {
+            if draft.snapshot.groups().len() >= MAX_ONBOARDED {
                 let why = format!("this mesh has {MAX_ONBOARDED} groups: an administrator has to create further ones");
                 return Err(ModelError::Refused(why));
             }
-            check_role(draft.book, permit, role)?;
-            draft.create_outside_group(&onboarded_group_name(draft.book, permit, &name, source), source, &name)
+            check_role(draft.snapshot, permit, role)?;
+            draft.create_external_group(&onboarded_group_name(draft.snapshot, permit, &name, source), source, &name)
         };
         self.model.change(&self.audit.act(permit.actor(), request), find_or_create).await.map(MemberSelector::Group)
     }
@@ -110,12 +111,12 @@ impl Accounts {
         draft: &mut ModelTransaction<'_>,
         wanted: &BTreeMap<String, Value>,
     ) -> Result<(), ModelError> {
-        let (book, mut request, mut is_asked) = (draft.book, OidcProviderReq::default(), false);
-        let (old, unset) = (book.harbor_provider(), [json!(""), json!("{}"), json!(false)]);
+        let (snapshot, mut request, mut is_asked) = (draft.snapshot, OidcProviderReq::default(), false);
+        let (old, unset) = (snapshot.harbor_provider(), [json!(""), json!("{}"), json!(false)]);
         // Skip values that are sent back unchanged, to preserve options that the settings can't express, such as a
         // second admin group.
         for (name, value) in
-            wanted.iter().filter(|(name, value)| !value.is_null() && shown(book, name).as_ref() != Some(value))
+            wanted.iter().filter(|(name, value)| !value.is_null() && shown(snapshot, name).as_ref() != Some(value))
         {
             is_asked |= translate(name, value, &mut request)? && (old.is_some() || !unset.contains(value));
         }
@@ -123,7 +124,7 @@ impl Accounts {
         let secret = secret
             .map(|it| it.as_str().ok_or_else(|| invalid(format!("{CLIENT_SECRET}: it must be text"))))
             .transpose()?;
-        let was_on = book.configured_text(MODE).as_deref() == Some(OIDC_MODE);
+        let was_on = snapshot.configured_text(MODE).as_deref() == Some(OIDC_MODE);
         let is_on = wanted.get(MODE).and_then(Value::as_str).map_or(was_on, |mode| mode == OIDC_MODE);
         if !is_asked && secret.is_none() && (is_on == was_on || (old.is_none() && !is_on)) {
             return Ok(());

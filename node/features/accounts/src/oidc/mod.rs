@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use issuer::IssuerError;
 
 /// Anybody can begin a log-in, and each step may wait for a provider.
-const STEPS: WorkLimits = WorkLimits { places: 32, places_each: 8, waiting: 1024, waiting_each: 128 };
+const STEPS: WorkLimits = WorkLimits { slots: 32, slots_each: 8, waiting: 1024, waiting_each: 128 };
 
 /// The registry's state for providers.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use auth::jwt::JwtClaims;
 use base::workers::TaskScope;
-use model::{ModelError, ModelTransaction, OutsidePerson, UserEntry};
+use model::{ExternalUser, ModelError, ModelTransaction, UserEntry};
 use protocol::Timestamp;
 use protocol::record::governed::{OidcProvider, SourceId, SourceRefusal};
 use serde::{Deserialize, Serialize};
@@ -62,13 +62,13 @@ impl KeptGrant {
         Self { subject: subject.to_owned(), refresh_token, runs_out, id_token, groups, received: now }
     }
 
-    fn with_groups(self, person: &OutsidePerson) -> Self {
+    fn with_groups(self, user: &ExternalUser) -> Self {
         let mut bytes = 0;
         let fits = |group: &&String| {
             bytes += group.len() + 3;
             bytes <= MAX_GROUP_BYTES
         };
-        Self { groups: person.groups.iter().take_while(fits).cloned().collect(), ..self }
+        Self { groups: user.groups.iter().take_while(fits).cloned().collect(), ..self }
     }
 }
 
@@ -142,26 +142,26 @@ impl Accounts {
         Some((kept.groups, kept.refresh_token.is_some() && kept.runs_out.is_none_or(|end| end > self.clock.now())))
     }
 
-    async fn confirm_at_provider(&self, person: &OutsidePerson) -> Result<UserEntry, ModelError> {
-        let act = self.model.source_act(person.source);
-        let name = self.model.change(&act, |draft| draft.confirm_person(person, None)).await?;
-        self.model.read(|book| book.user(&name).cloned()).ok_or(ModelError::Absent("user"))
+    async fn confirm_at_provider(&self, user: &ExternalUser) -> Result<UserEntry, ModelError> {
+        let act = self.model.source_act(user.source);
+        let name = self.model.change(&act, |draft| draft.confirm_user(user, None)).await?;
+        self.model.read(|snapshot| snapshot.user(&name).cloned()).ok_or(ModelError::Absent("user"))
     }
 
     /// Refreshes the users who are due. Without refresh tokens it does nothing. A stop of `scope` waits for the request
     /// in flight, because a provider that rotates tokens responds only once.
-    pub async fn refresh_provider_people(&self, scope: &TaskScope) {
+    pub async fn refresh_provider_users(&self, scope: &TaskScope) {
         let mut failures: HashMap<u32, u32> = HashMap::new();
         let due = self.due_holders().await.unwrap_or_else(|error| {
             tracing::warn!(%error, "the refresh tokens of providers could not be read");
             Vec::new()
         });
         for (id, user) in due.into_iter().take_while(|_| !scope.is_stopping()) {
-            let provider = self.model.read(|book| book.oidc_provider(id).cloned());
+            let provider = self.model.read(|snapshot| snapshot.oidc_provider(id).cloned());
             let Some(provider) = provider.filter(|_| failures.get(&id).is_none_or(|count| *count < FAILURES)) else {
                 continue;
             };
-            let Err(error) = Box::pin(self.refresh_person(&provider, user)).await else {
+            let Err(error) = Box::pin(self.refresh_user(&provider, user)).await else {
                 failures.remove(&id);
                 continue;
             };
@@ -191,10 +191,10 @@ impl Accounts {
         }
         renewals.paused.retain(|_, until| *until > now);
         let (mut due, mut gone) = (Vec::new(), Vec::new());
-        self.model.read(|book| {
+        self.model.read(|snapshot| {
             for (&(id, user), last) in &renewals.holders {
-                let source = book.user_by_id(user).and_then(|user| Some(user.is.outside.as_ref()?.source));
-                let Some(provider) = book.oidc_provider(id).filter(|_| source == Some(SourceId::Oidc(id))) else {
+                let source = snapshot.user_by_id(user).and_then(|user| Some(user.is.outside.as_ref()?.source));
+                let Some(provider) = snapshot.oidc_provider(id).filter(|_| source == Some(SourceId::Oidc(id))) else {
                     gone.push((id, user));
                     continue;
                 };
@@ -214,10 +214,11 @@ impl Accounts {
         Ok(due.into_iter().map(|(_, holder)| holder).collect())
     }
 
-    async fn refresh_person(&self, provider: &OidcProvider, user: u32) -> Result<(), OidcError> {
+    async fn refresh_user(&self, provider: &OidcProvider, user: u32) -> Result<(), OidcError> {
         let (holder, now, mut renewals) = ((provider.id, user), self.clock.now(), self.oidc.renewals.lock().await);
-        let owner =
-            |subject: &str| self.model.read(|book| Some(book.person_of(SourceId::Oidc(provider.id), subject)?.is.id));
+        let owner = |subject: &str| {
+            self.model.read(|snapshot| Some(snapshot.user_of(SourceId::Oidc(provider.id), subject)?.is.id))
+        };
         let Some(kept) = self.kept_grant(provider, user).await?.filter(|kept| owner(&kept.subject) == Some(user))
         else {
             return Ok(self.forget_grant(&mut renewals, holder).await?);
@@ -238,7 +239,7 @@ impl Accounts {
 
 impl ProviderClient<'_> {
     /// Writes the account of a user who has logged in, and stores their tokens.
-    pub(super) async fn take_login(&self, person: &OutsidePerson, granted: &Value) -> Result<UserEntry, OidcError> {
+    pub(super) async fn take_login(&self, person: &ExternalUser, granted: &Value) -> Result<UserEntry, OidcError> {
         let Self { accounts, provider, .. } = self;
         let mut renewals = accounts.oidc.renewals.lock().await;
         let user = accounts.confirm_at_provider(person).await?;
@@ -275,8 +276,8 @@ impl ProviderClient<'_> {
                     "a provider refuses a person"
                 );
                 let refuse = |draft: &mut ModelTransaction<'_>| {
-                    if let Some(person) = draft.book.person_of(source, &kept.subject) {
-                        draft.refuse_person(person, SourceRefusal::SessionEnded);
+                    if let Some(person) = draft.snapshot.user_of(source, &kept.subject) {
+                        draft.refuse_user(person, SourceRefusal::SessionEnded);
                     }
                     Ok::<_, ModelError>(())
                 };
@@ -289,10 +290,10 @@ impl ProviderClient<'_> {
         let renewed = KeptGrant::after(Some(kept.clone()), &kept.subject, &granted, accounts.clock.now());
         accounts.keep_grant(provider, user, &renewed).await?;
         drop(renewals);
-        let person = Box::pin(self.renewed_person(kept, &granted)).await?;
+        let person = Box::pin(self.renewed_user(kept, &granted)).await?;
         let _renewals = accounts.oidc.renewals.lock().await;
         let is_same_account =
-            accounts.model.read(|book| book.person_of(source, &kept.subject).is_some_and(|it| it.is.id == user));
+            accounts.model.read(|snapshot| snapshot.user_of(source, &kept.subject).is_some_and(|it| it.is.id == user));
         if is_same_account && accounts.kept_grant(provider, user).await?.as_ref() == Some(&renewed) {
             accounts.confirm_at_provider(&person).await?;
             let named = renewed.clone().with_groups(&person);
@@ -304,14 +305,14 @@ impl ProviderClient<'_> {
     }
 
     /// A refresh need not return an ID token. The user info endpoint then has the claims.
-    async fn renewed_person(&self, kept: &KeptGrant, granted: &Value) -> Result<OutsidePerson, OidcError> {
+    async fn renewed_user(&self, kept: &KeptGrant, granted: &Value) -> Result<ExternalUser, OidcError> {
         let claims = match granted["id_token"].as_str() {
             Some(token) => self.verified(token).await?,
             None => JwtClaims([("sub".to_owned(), Value::from(kept.subject.as_str()))].into_iter().collect()),
         };
-        let person = self.person(claims, granted).await?.person;
-        if person.subject == kept.subject {
-            return Ok(person);
+        let user = self.user(claims, granted).await?.person;
+        if user.subject == kept.subject {
+            return Ok(user);
         }
         Err(OidcError::Refused("the provider answered a refresh with another person".into()))
     }

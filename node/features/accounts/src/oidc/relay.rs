@@ -24,9 +24,9 @@ type Outcome = Result<StepOutcome, OidcError>;
 
 impl Accounts {
     /// Carries out a step here if this site can, else at another authority.
-    pub(super) async fn login_step(&self, provider: u32, step: &LoginStep, party: Tenant) -> Outcome {
-        let place = self.oidc.steps.take(party).await.map_err(|full| OidcError::Unavailable(full.to_string()))?;
-        let turn = LoginTurn { place: Arc::new(place), tasks: self.scope.clone(), patience: PATIENCE };
+    pub(super) async fn login_step(&self, provider: u32, step: &LoginStep, tenant: Tenant) -> Outcome {
+        let slot = self.oidc.steps.take(tenant).await.map_err(|full| OidcError::Unavailable(full.to_string()))?;
+        let turn = LoginTurn { place: Arc::new(slot), tasks: self.scope.clone(), patience: PATIENCE };
         let here = self.site.records().present().me();
         let mut lacking = match Box::pin(self.step_here(provider, step, here)).await {
             Err(error @ OidcError::NoSecret(_)) => self.model.may_govern().then_some(error),
@@ -45,7 +45,7 @@ impl Accounts {
     }
 
     async fn step_here(&self, provider: u32, step: &LoginStep, asker: NodeKey) -> Outcome {
-        let found = self.model.read(|book| book.oidc_provider(provider).filter(|it| !it.disabled).cloned());
+        let found = self.model.read(|snapshot| snapshot.oidc_provider(provider).filter(|it| !it.disabled).cloned());
         let found = found.ok_or_else(|| OidcError::Absent(provider.to_string()))?;
         self.provider_client(found).await?.step(step, asker).await
     }
@@ -67,9 +67,9 @@ impl LoginChecks for Accounts {
         Box::pin(async move {
             let (provider, step): (u32, LoginStep) = serde_json::from_slice(&question)?;
             // A site is limited like one client address.
-            let party = Tenant::Address(IpAddr::from(peer.0.first_chunk::<16>().copied().unwrap_or_default()));
-            let outcome = match self.oidc.steps.take(party).await {
-                Ok(_place) => Box::pin(self.step_here(provider, &step, peer)).await,
+            let tenant = Tenant::Address(IpAddr::from(peer.0.first_chunk::<16>().copied().unwrap_or_default()));
+            let outcome = match self.oidc.steps.take(tenant).await {
+                Ok(_slot) => Box::pin(self.step_here(provider, &step, peer)).await,
                 Err(full) => Err(OidcError::Unavailable(full.to_string())),
             };
             Ok(serde_json::to_vec(&outcome)?)

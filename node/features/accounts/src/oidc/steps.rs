@@ -179,7 +179,7 @@ impl ProviderClient<'_> {
         if nonce.is_some_and(|nonce| claims.text("nonce") != Some(nonce)) {
             return Err(refused("the provider's ID token belongs to another log-in: try again"));
         }
-        let described = self.person(claims, granted).await?;
+        let described = self.user(claims, granted).await?;
         if described.warning.is_some() {
             tracing::warn!(
                 provider = self.provider.name,
@@ -192,7 +192,7 @@ impl ProviderClient<'_> {
         if user.is.disabled {
             return Err(refused("this account is disabled here: ask an administrator"));
         }
-        if !accounts.model.read(|book| book.may_log_in_at(&At(&roster, asker), &user)) {
+        if !accounts.model.read(|snapshot| snapshot.may_log_in_at(&At(&roster, asker), &user)) {
             return Err(OidcError::Refused(format!(
                 "{0} may not log in at this site: that takes a role in one of its projects, or `portolan user login-at \
                  {0} SITE` at an authority",

@@ -55,9 +55,9 @@ struct SiteSeen {
 
 impl Admin {
     /// Polls for changes, unless another listener just did. It may be cancelled at any point.
-    pub async fn look_for_changes(&self, sight: &Visibility) -> Result<(), InternalError> {
+    pub async fn poll_changes(&self, visibility: &Visibility) -> Result<(), InternalError> {
         self.look_at_records().await?;
-        if sight.holder() != PrincipalKind::Anonymous {
+        if visibility.holder() != PrincipalKind::Anonymous {
             self.look_at_site().await;
         }
         Ok(())
@@ -82,8 +82,9 @@ impl Admin {
             // A listener reloads at once, and must find the change in the model.
             self.model.refresh().await?;
             let trust = ScopeId::trust(meta.trust().mesh());
-            let mut hints: BTreeSet<_> =
-                self.model.read(|book| held.iter().filter_map(|held| hint_of(&held.record, book, trust)).collect());
+            let mut hints: BTreeSet<_> = self
+                .model
+                .read(|snapshot| held.iter().filter_map(|held| hint_of(&held.record, snapshot, trust)).collect());
             for held in &held {
                 if self.touches_conflict(&held.record).await? {
                     hints.insert(Hint::Administrators(ChangeTopic::Mesh));
@@ -92,7 +93,7 @@ impl Admin {
             }
             self.audit.hint(hints);
             seen.place = place;
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
         Ok(())
     }
@@ -144,7 +145,7 @@ impl Admin {
 }
 
 /// Classifies a record by its audience. A kind that is not listed here is for administrators only.
-fn hint_of(record: &Record, book: &ModelSnapshot, trust: ScopeId) -> Option<Hint> {
+fn hint_of(record: &Record, snapshot: &ModelSnapshot, trust: ScopeId) -> Option<Hint> {
     let (body, scope) = (record.body()?, record.scope());
     if matches!(body.kind, RecordKind::REVOCATION | RecordKind::ENDORSEMENT) {
         // Records of any project may have become void or valid.
@@ -153,7 +154,7 @@ fn hint_of(record: &Record, book: &ModelSnapshot, trust: ScopeId) -> Option<Hint
     if scope == trust || body.kind == RecordKind::SITE {
         return Some(Hint::Administrators(ChangeTopic::Mesh));
     }
-    if scope == book.mesh_wide() || scope == book.personal() {
+    if scope == snapshot.mesh_wide() || scope == snapshot.personal() {
         return Some(Hint::Administrators(ChangeTopic::Access));
     }
     let access = |resource, verb| Hint::Project(scope, Some(Permission::new(resource, verb)), ChangeTopic::Access);

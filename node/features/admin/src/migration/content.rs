@@ -29,7 +29,7 @@ type Item = (RepositoryName, Digest, Timestamp);
 
 impl Migration {
     /// Migrates a whole project, resuming from its saved progress.
-    pub(super) async fn bring(
+    pub(super) async fn fetch(
         self: &Arc<Self>,
         earlier: &MetaStore,
         old: &ProjectEntry,
@@ -47,7 +47,7 @@ impl Migration {
             let is_last = !page.more || ours.len() < page.items.len();
             if let Some(last) = ours.last() {
                 after = RecordAt::of(last);
-                count += self.bring_page(earlier, new, &ours).await?;
+                count += self.fetch_page(earlier, new, &ours).await?;
                 progress.at = Some((old.name.clone(), count, after.time, after.id));
                 self.keep(progress).await?;
                 self.show(|shown| {
@@ -59,7 +59,7 @@ impl Migration {
                 break;
             }
         }
-        count += self.bring_children(old).await?;
+        count += self.fetch_children(old).await?;
         self.describe(earlier, old).await?;
         progress.at = None;
         progress.done.insert(old.name.clone(), count);
@@ -68,18 +68,18 @@ impl Migration {
         Ok(())
     }
 
-    async fn bring_page(
+    async fn fetch_page(
         self: &Arc<Self>,
         earlier: &MetaStore,
         new: &Arc<ProjectEntry>,
         page: &[&StoredRecord],
     ) -> Result<u64, MigrationError> {
         let (store, now) = (&self.parts.store, self.parts.clock.now());
-        let immutable = self.parts.directory.read(|book| immutable_in(book, &new.name));
-        let voice = ReplaySource { from: earlier, into: store.meta(), secret: &self.parts.secret, now, immutable };
-        let said = voice.repeat(new, page, before).await?;
+        let immutable = self.parts.model.read(|snapshot| immutable_in(snapshot, &new.name));
+        let source = ReplaySource { from: earlier, into: store.meta(), secret: &self.parts.secret, now, immutable };
+        let said = source.repeat(new, page, before).await?;
         if !said.is_empty() {
-            store.meta().take_in(said, store.due()).await?;
+            store.meta().ingest(said, store.due()).await?;
         }
         let manifest = |held: &&StoredRecord| {
             let body = held.record.body().filter(|body| body.kind == RecordKind::MANIFEST)?;
@@ -147,7 +147,7 @@ impl Migration {
     }
 
     /// Migrates manifests that are alive only because others reference them, and so have no valid record.
-    async fn bring_children(self: &Arc<Self>, old: &ProjectEntry) -> Result<u64, MigrationError> {
+    async fn fetch_children(self: &Arc<Self>, old: &ProjectEntry) -> Result<u64, MigrationError> {
         let (mut after, mut count) = (None, 0);
         loop {
             let page = self.parts.store.meta().absent_manifests(after.take(), PAGE).await?;

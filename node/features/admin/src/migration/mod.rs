@@ -18,7 +18,7 @@ use api_types::sites::{MigrationStatus, ProjectMigration};
 use auth::policy::AdminPermit;
 use base::cost::Mutex;
 use base::workers::TaskScope;
-use model::{DirectoryBeforeJoin, Model, ModelError, ProjectEntry, TakeoverReport};
+use model::{Model, ModelBeforeJoin, ModelError, ProjectEntry, TakeoverReport};
 use protocol::ProjectName;
 use protocol::identity::NodeSecret;
 use protocol::io::{Clock, Entropy};
@@ -50,7 +50,7 @@ pub struct OpenMigration {
     /// The current store, with the blobs.
     pub store: Arc<Store>,
     /// The model of accounts, projects and rules.
-    pub directory: Arc<Model>,
+    pub model: Arc<Model>,
     /// This site's mesh handle.
     pub site: Arc<Site>,
     /// The node's signing key.
@@ -83,7 +83,7 @@ struct Progress {
 pub struct Migration {
     parts: OpenMigration,
     /// The pre-join model, read once. It never changes.
-    before: tokio::sync::OnceCell<DirectoryBeforeJoin>,
+    before: tokio::sync::OnceCell<ModelBeforeJoin>,
     shown: Mutex<MigrationStatus>,
     /// Serializes the passes. The migration can only end between two of them.
     turn: tokio::sync::Mutex<()>,
@@ -148,7 +148,7 @@ impl Migration {
         let mut progress = self.progress().await?;
         let read = || Model::before(&**earlier, &*self.parts.entropy);
         let before = self.before.get_or_try_init(read).await?;
-        let TakeoverReport { left, made } = match self.parts.directory.taken_over().await? {
+        let TakeoverReport { left, made } = match self.parts.model.taken_over().await? {
             Some(taken) => taken,
             None => match self.govern(before).await {
                 Err(MigrationError::Directory(ModelError::NotHere)) => {
@@ -158,14 +158,14 @@ impl Migration {
             },
         };
         let mut waits = BTreeMap::new();
-        for project in before.book.projects().filter(|project| project.proxied.is_none()) {
+        for project in before.snapshot.projects().filter(|project| project.proxied.is_none()) {
             if progress.done.contains_key(&project.name) {
                 continue;
             }
             match self.way(project, &made) {
                 Way::Into(to) => {
                     self.show(|shown| *shown = progress.shown(before, &waits, &left));
-                    self.bring(&**earlier, project, &to, &mut progress).await?;
+                    self.fetch(&**earlier, project, &to, &mut progress).await?;
                 }
                 Way::Waits(why) => drop(waits.insert(project.name.clone(), why)),
             }
@@ -191,8 +191,8 @@ impl Migration {
         if self.parts.site.is_leaving() {
             return Some("this site is about to leave its mesh".into());
         }
-        let has_heard = member.picture().await.is_some_and(|picture| picture.agreed.is_some());
-        (!has_heard).then(|| "this site has not caught up with its mesh yet (`portolan mesh status`)".into())
+        let has_received = member.picture().await.is_some_and(|picture| picture.agreed.is_some());
+        (!has_received).then(|| "this site has not caught up with its mesh yet (`portolan mesh status`)".into())
     }
 
     async fn progress(&self) -> Result<Progress, MigrationError> {
@@ -217,15 +217,15 @@ impl Migration {
     }
 
     /// Imports the accounts and their rights.
-    async fn govern(&self, before: &DirectoryBeforeJoin) -> Result<TakeoverReport, MigrationError> {
-        let left = self.parts.directory.change(&self.act(), |draft| draft.take_over(before)).await;
+    async fn govern(&self, before: &ModelBeforeJoin) -> Result<TakeoverReport, MigrationError> {
+        let left = self.parts.model.change(&self.act(), |draft| draft.take_over(before)).await;
         left.map_err(MigrationError::Directory)
     }
 
     /// Returns the destination of a project. `made`: the projects that were created for pre-join data.
     fn way(&self, old: &ProjectEntry, made: &BTreeSet<ScopeId>) -> Way {
         let name = &old.name;
-        let Some(new) = self.parts.directory.read(|book| book.project(name).cloned()) else {
+        let Some(new) = self.parts.model.read(|snapshot| snapshot.project(name).cloned()) else {
             return Way::Waits(format!(
                 "the mesh has no such project, and this site may not create projects: `portolan --user WHO project \
                  create {name}`"
@@ -238,7 +238,7 @@ impl Migration {
             let is_seen = if new.settings.public {
                 Some("is public in the mesh")
             } else {
-                let has_others = self.parts.directory.read(|book| has_others(book, &new.scope, |_| false));
+                let has_others = self.parts.model.read(|snapshot| has_others(snapshot, &new.scope, |_| false));
                 has_others.then_some("has members or robots in the mesh")
             };
             if let Some(how) = is_seen {
@@ -276,7 +276,7 @@ impl Migration {
 impl Progress {
     fn shown(
         &self,
-        before: &DirectoryBeforeJoin,
+        before: &ModelBeforeJoin,
         waits: &BTreeMap<ProjectName, String>,
         left: &[String],
     ) -> MigrationStatus {
@@ -290,20 +290,21 @@ impl Progress {
                 waits: waits.get(&project.name).cloned(),
             }
         };
-        let projects = before.book.projects().filter(|project| project.proxied.is_none()).map(project).collect();
+        let projects = before.snapshot.projects().filter(|project| project.proxied.is_none()).map(project).collect();
         MigrationStatus { pending: true, waits: None, projects, left: left.to_vec() }
     }
 }
 
 /// Lists the items that a site without administration rights can't migrate.
-fn ungoverned(before: &DirectoryBeforeJoin) -> Vec<String> {
-    let book = &before.book;
-    let people = book.users().filter(|user| user.is.id != model::USER_ADMIN).map(|user| user.name.to_string());
-    let groups = book.groups().map(|group| group.name.to_string());
-    let robots = book.robots().map(|robot| auth::full_name(book, robot));
-    let caches = book.projects().filter(|project| project.proxied.is_some()).map(|project| project.name.to_string());
+fn ungoverned(before: &ModelBeforeJoin) -> Vec<String> {
+    let snapshot = &before.snapshot;
+    let users = snapshot.users().filter(|user| user.is.id != model::USER_ADMIN).map(|user| user.name.to_string());
+    let groups = snapshot.groups().map(|group| group.name.to_string());
+    let robots = snapshot.robots().map(|robot| auth::full_name(snapshot, robot));
+    let caches =
+        snapshot.projects().filter(|project| project.proxied.is_some()).map(|project| project.name.to_string());
     let kinds: [(&str, BTreeSet<String>); 4] = [
-        ("users", people.collect()),
+        ("users", users.collect()),
         ("groups", groups.collect()),
         ("robots", robots.collect()),
         ("caches", caches.collect()),
@@ -366,7 +367,7 @@ impl Admin {
             before: serde_json::to_value(&left).ok(),
             ..AuditEvent::done(Operation::Delete, AuditResource::Site, "what was before it joined")
         };
-        self.audit.sink().note(AuditDraft { act: self.audit.act(permit.actor(), request), told });
+        self.audit.sink().record(AuditDraft { act: self.audit.act(permit.actor(), request), told });
         Ok(())
     }
 }

@@ -32,7 +32,7 @@ impl Admin {
         let status = Status {
             out_of_mesh: self.site.kept_out().or_else(|| taken_out(&mesh)),
             contested_ids: self.model.read(ModelSnapshot::contested).iter().map(ToString::to_string).collect(),
-            made_twice: self.twins.waiting(),
+            made_twice: self.duplicates.waiting(),
             catching_up: self.site.is_catching_up(),
             outage: self.registry.outage_status(),
             deleted_unseen: self.lifecycle.deleted_unseen().await?,
@@ -48,7 +48,7 @@ impl Admin {
         found.extend(sites::problems(&sites::SiteFacts { mesh: &mesh, status: &status, links: &links, now }));
         let mut local = work::failed_jobs(&self.jobs.list(None).unwrap_or_default(), &status, now);
         for (upstream, statistics) in self.cache.standings() {
-            if self.model.read(|book| book.upstreams().get(upstream.id) == Some(&upstream)) {
+            if self.model.read(|snapshot| snapshot.upstreams().get(upstream.id) == Some(&upstream)) {
                 local.extend(work::upstream(&upstream.name, &statistics, self.cache.last_error(&upstream).as_ref()));
             }
         }
@@ -66,8 +66,8 @@ impl Admin {
         if roster.holds_all(node) {
             return SiteProjects { all: true, projects: Vec::new() };
         }
-        let projects = self.model.read(|book| {
-            let held = book.projects().filter(|project| roster.may_hold(node, &project.scope));
+        let projects = self.model.read(|snapshot| {
+            let held = snapshot.projects().filter(|project| roster.may_hold(node, &project.scope));
             held.map(|project| project.name.to_string()).collect()
         });
         SiteProjects { all: false, projects }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use auth::policy::AdminPermit;
-use base::workers::breathe;
+use base::workers::yield_now;
 use content::{ArtifactError, PlatformParts};
 use protocol::record::ScopeId;
 use protocol::{RepositoryName, Timestamp};
@@ -76,7 +76,7 @@ impl Admin {
             meta.find_repositories(FindRepositories { by: RepositoryKey::Updated, descending: true, ..all }).await?;
         let mut newest = NewestImages { images: Vec::new(), more: repositories.total > MAX_IMAGES as u64 };
         for repository in repositories.items.into_iter().map(|repository| repository.name) {
-            let project = self.model.read(|book| book.project(&repository.project()).cloned());
+            let project = self.model.read(|snapshot| snapshot.project(&repository.project()).cloned());
             let Some(scope) = project.filter(|project| project.proxied.is_none()).map(|project| project.scope) else {
                 continue;
             };
@@ -101,7 +101,7 @@ impl Admin {
             newest.images.sort_by_key(|image| Reverse(image.artifact.pushed));
             newest.more |= newest.images.len() > MAX_IMAGES;
             newest.images.truncate(MAX_IMAGES);
-            breathe().await;
+            yield_now().await;
         }
         Ok(newest)
     }

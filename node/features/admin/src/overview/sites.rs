@@ -190,7 +190,7 @@ fn by_records(site: &SiteOverview, facts: &SiteFacts<'_>) -> Vec<Problem> {
 /// Returns the problems that a running site reports about itself, or that others report about it.
 fn reported(site: &SiteOverview) -> Vec<Problem> {
     let name = &site.site;
-    let ailment = |cause: &str| {
+    let problem = |cause: &str| {
         Problem::new(Kind::Ailment, Warning, format!("{name} reports a problem."), "Open that site for the details.")
             .because([cause])
             .command_for("portolan status --site", name)
@@ -199,21 +199,21 @@ fn reported(site: &SiteOverview) -> Vec<Problem> {
         let causes = [(hearsay.ailing, "it has an error"), (hearsay.disk_nearly_full, "its disk is nearly full")];
         let causes: Vec<_> = causes.into_iter().filter_map(|(is, cause)| is.then_some(cause)).collect();
         return Vec::from_iter(
-            (!causes.is_empty()).then(|| ailment(&format!("Other sites report that {}", causes.join(" and ")))),
+            (!causes.is_empty()).then(|| problem(&format!("Other sites report that {}", causes.join(" and ")))),
         );
     }
     let Some(status) = &site.status else { return Vec::new() };
     let error = Some(status.last_error.as_str()).filter(|error| !error.is_empty());
     if site.here {
         // The node's own status is newer, and has everything else.
-        return Vec::from_iter(error.filter(|_| !status.repeats_node_status()).map(ailment));
+        return Vec::from_iter(error.filter(|_| !status.repeats_node_status()).map(problem));
     }
     let used = rules::percent_used(status.disk_total.saturating_sub(status.disk_used), status.disk_total);
     let found = [
         status.read_only().map(|cause| here::read_only(name, cause)),
         here::disk(name, used, status.refusing_uploads()),
         here::clock(name, -i64::try_from(status.clock_ahead).unwrap_or(i64::MAX)),
-        error.filter(|_| status.read_only().or(status.refusing_uploads()).is_none()).map(ailment),
+        error.filter(|_| status.read_only().or(status.refusing_uploads()).is_none()).map(problem),
     ];
     found.into_iter().flatten().collect()
 }

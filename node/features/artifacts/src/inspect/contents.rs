@@ -12,7 +12,7 @@ use api_types::inspect::{
 };
 use auth::PrincipalKind;
 use auth::policy::{PULL, Permit, PullRight, Visibility, VisibleRepositories};
-use base::workers::breathe;
+use base::workers::yield_now;
 use bytes::Bytes;
 use content::{BlobError, ManifestError, ReadableBlob};
 use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName};
@@ -91,7 +91,7 @@ impl Artifacts {
             return Ok(false);
         }
         if let ReadableBlob::Coming(download) =
-            self.content.read_blob_in(permit, self.content.place_for_look(permit), &blob.digest).await?
+            self.content.read_blob_in(permit, self.content.proxied_uncounted(permit), &blob.digest).await?
         {
             download.whole().await?;
         }
@@ -125,14 +125,14 @@ impl Artifacts {
     pub async fn contents(
         &self,
         permit: &Permit<PullRight>,
-        (sight, alone): (&Visibility, bool),
+        (visibility, alone): (&Visibility, bool),
         image: &InspectedImage,
     ) -> Result<ImageContents, InternalError> {
         let (name, digest) = (permit.repository(), image.stored.digest);
         let (names, project) = (self.content.names_of(name), alone.then(|| name.project()));
-        let seen = self.model.read(|book| sight.repositories(book, PULL, project.as_ref()));
+        let seen = self.model.read(|snapshot| visibility.repositories(snapshot, PULL, project.as_ref()));
         let mut downloads = self.downloaded_blobs(permit, &names);
-        if sight.holder() == PrincipalKind::Anonymous {
+        if visibility.holder() == PrincipalKind::Anonymous {
             let of_sites = downloads.values_mut().filter(|(origin, _)| origin.kind == OriginKind::Site);
             of_sites.for_each(|(origin, _)| origin.name = None);
         }
@@ -159,7 +159,7 @@ impl Artifacts {
                 shared,
                 origin: download.map(|(origin, _)| origin).or(pushed.as_ref().filter(|_| here)).cloned(),
             });
-            breathe().await;
+            yield_now().await;
         }
         let mut config = None;
         if let Some(blob) = image.config() {
@@ -218,7 +218,7 @@ impl Artifacts {
             if !self.manifests_naming(other, blob).await?.is_empty() {
                 return Ok(true);
             }
-            breathe().await;
+            yield_now().await;
         }
         Ok(false)
     }
@@ -228,8 +228,8 @@ impl Artifacts {
         let meta = self.store.meta();
         let mut found = meta.pins_of(name, blob, 2).await?;
         found.extend(meta.recorded_blob(name, blob).await?.and_then(|recorded| recorded.manifest));
-        if let Some(place) = self.cache.place(name).filter(|place| place.taken().is_ok()) {
-            found.extend(self.cache.naming(&place, blob, 2));
+        if let Some(proxied) = self.cache.proxied(name).filter(|proxied| proxied.taken().is_ok()) {
+            found.extend(self.cache.naming(&proxied, blob, 2));
         }
         Ok(found)
     }
@@ -242,6 +242,6 @@ impl Artifacts {
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<StoredManifest, ManifestError> {
-        self.content.manifest_for_look(permit, reference).await
+        self.content.manifest_uncounted(permit, reference).await
     }
 }

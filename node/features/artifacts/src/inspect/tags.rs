@@ -7,7 +7,7 @@ use api_types::history::HistoryEntry;
 use api_types::inspect::RepositoryTag;
 use auth::PrincipalKind;
 use auth::policy::{Permission, ProjectPermit, Resource, Verb, Visibility};
-use base::workers::breathe;
+use base::workers::yield_now;
 use content::{ArtifactError, proven};
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use storage::error::InternalError;
@@ -62,7 +62,7 @@ impl Artifacts {
                 let Some(view) = view else { continue };
                 let (_, kind) = self.types(name, &view).await?;
                 entry.insert((view, kind));
-                breathe().await;
+                yield_now().await;
             }
             shown.extend(artifacts.get(&digest).map(|(view, kind)| RepositoryTag {
                 name: tag.to_string(),
@@ -84,13 +84,13 @@ impl Artifacts {
     /// `ArtifactError::UnknownArtifact`.
     pub async fn visible_tag_history(
         &self,
-        (permit, sight): (&ProjectPermit, &Visibility),
+        (permit, visibility): (&ProjectPermit, &Visibility),
         name: &RepositoryName,
         tag: &Tag,
         limit: usize,
     ) -> Result<Vec<HistoryEntry>, ArtifactError> {
         proven(permit, LIST_TAGS, name)?;
-        let knows_members = self.model.read(|book| sight.has(book, LIST_MEMBERS, permit.name()));
+        let knows_members = self.model.read(|snapshot| visibility.has(snapshot, LIST_MEMBERS, permit.name()));
         let mut versions = self.tag_versions(name, tag, limit).await.map_err(InternalError::from)?;
         if versions.is_empty() || !knows_members {
             self.look_up(name, &Reference::Tag(tag.clone())).await?;
@@ -99,7 +99,7 @@ impl Artifacts {
             if !knows_members {
                 version.actor.clear();
             }
-            if sight.holder() == PrincipalKind::Anonymous {
+            if visibility.holder() == PrincipalKind::Anonymous {
                 (version.site, version.record, version.via) = Default::default();
             }
         }

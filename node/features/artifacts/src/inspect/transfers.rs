@@ -7,7 +7,7 @@ use std::collections::btree_map::Entry;
 use api_types::inspect::{TransferList, TriedSource};
 use api_types::traffic::{DownloadSource, ImageDownloads, SiteTraffic, TrafficLink};
 use auth::policy::AdminPermit;
-use base::workers::breathe;
+use base::workers::yield_now;
 use content::ArtifactError;
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use storage::error::InternalError;
@@ -45,7 +45,7 @@ impl Artifacts {
         _permit: &AdminPermit,
         filter: &TransferFilter,
     ) -> Result<TransferList, ArtifactError> {
-        let scope = |name: &RepositoryName| self.model.read(|book| Some(book.project(&name.project())?.scope));
+        let scope = |name: &RepositoryName| self.model.read(|snapshot| Some(snapshot.project(&name.project())?.scope));
         if filter.repository.as_ref().is_some_and(|name| scope(name).is_none()) {
             return Err(ArtifactError::UnknownRepository);
         }
@@ -110,13 +110,13 @@ impl Artifacts {
     }
 
     async fn label(&self, name: &RepositoryName, manifest: &Digest) -> Result<Label, InternalError> {
-        breathe().await;
-        let (meta, place) = (self.store.meta(), self.cache.place(name));
-        let cached_index = || self.cache.naming(place.as_ref()?, manifest, 1).pop();
+        yield_now().await;
+        let (meta, proxied) = (self.store.meta(), self.cache.proxied(name));
+        let cached_index = || self.cache.naming(proxied.as_ref()?, manifest, 1).pop();
         let index = meta.named_by(name, manifest).await?.or_else(cached_index);
         for digest in [Some(*manifest), index].into_iter().flatten() {
             let pushed = meta.tags_of(name, &digest, 1).await?.pop().map(|tag| tag.name);
-            if let Some(tag) = pushed.or_else(|| self.cache.tag_of(place.as_ref()?, &digest)) {
+            if let Some(tag) = pushed.or_else(|| self.cache.tag_of(proxied.as_ref()?, &digest)) {
                 return Ok(Label { tag: Some(tag), index });
             }
         }

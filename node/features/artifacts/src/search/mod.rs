@@ -11,7 +11,7 @@ use std::time::Duration;
 use api_types::search::{FoundArtifact, FoundRepository, SearchMatches};
 use auth::policy::{LIST_ARTIFACTS, Visibility};
 use base::cost::Mutex;
-use base::workers::breathe;
+use base::workers::yield_now;
 use content::{ArtifactError, MAX_LOOKED};
 use protocol::identity::NodeKey;
 use protocol::{Reference, RepositoryName, Tag};
@@ -99,10 +99,13 @@ fn built_in_labels(config: &[u8]) -> BTreeMap<String, String> {
 impl Artifacts {
     /// Whether a search may quote manifests that residency keeps out of a site's region.
     #[must_use]
-    pub fn search_is_confined(&self, sight: &Visibility, search: &SearchTerms, site: &NodeKey) -> bool {
-        let searched: Vec<_> = self.model.read(|book| {
-            let named = book.projects().filter(|it| search.project.as_ref().is_none_or(|only| *only == it.name));
-            named.filter(|it| !sight.repositories(book, LIST_ARTIFACTS, Some(&it.name)).is_nothing()).cloned().collect()
+    pub fn search_is_confined(&self, visibility: &Visibility, search: &SearchTerms, site: &NodeKey) -> bool {
+        let searched: Vec<_> = self.model.read(|snapshot| {
+            let named = snapshot.projects().filter(|it| search.project.as_ref().is_none_or(|only| *only == it.name));
+            named
+                .filter(|it| !visibility.repositories(snapshot, LIST_ARTIFACTS, Some(&it.name)).is_nothing())
+                .cloned()
+                .collect()
         });
         searched.iter().any(|project| self.projects.confines_any(site, project))
     }
@@ -110,7 +113,7 @@ impl Artifacts {
     /// Whether residency keeps content of any project from a site.
     #[must_use]
     pub fn confines_anything(&self, site: &NodeKey) -> bool {
-        let all: Vec<_> = self.model.read(|book| book.projects().cloned().collect());
+        let all: Vec<_> = self.model.read(|snapshot| snapshot.projects().cloned().collect());
         all.iter().any(|project| self.projects.confines_any(site, project))
     }
 
@@ -118,7 +121,7 @@ impl Artifacts {
     ///
     /// # Errors
     /// `ArtifactError::TooMany` if the caller sees too many repositories.
-    pub async fn search(&self, sight: &Visibility, search: &SearchTerms) -> Result<SearchMatches, ArtifactError> {
+    pub async fn search(&self, visibility: &Visibility, search: &SearchTerms) -> Result<SearchMatches, ArtifactError> {
         let (end, project) = (self.clock.monotonic() + LONGEST, search.project.as_ref());
         let (by, descending) = (RepositoryKey::Name, false);
         let all =
@@ -130,9 +133,9 @@ impl Artifacts {
             open.lock().insert(view.name.clone(), terms);
             true
         };
-        let repositories = self.survey_repositories(sight, project, all, note).await?;
+        let repositories = self.survey_repositories(visibility, project, all, note).await?;
         let mut open = open.into_inner();
-        let seen = self.model.read(|book| sight.repositories(book, LIST_ARTIFACTS, project));
+        let seen = self.model.read(|snapshot| visibility.repositories(snapshot, LIST_ARTIFACTS, project));
         let (mut found, mut left) = (SearchMatches::default(), MAX_LOOKED);
         for RepositoryView { name, description, artifacts: artifact_count, .. } in repositories {
             let terms = open.remove(&name).unwrap_or_default();
@@ -181,11 +184,12 @@ impl Artifacts {
                 found.partial = true;
                 break;
             }
-            let labels =
-                self.model.read(|book| book.labels_on(name, &view.digest).map(|it| it.is.name.clone()).collect());
+            let labels = self
+                .model
+                .read(|snapshot| snapshot.labels_on(name, &view.digest).map(|it| it.is.name.clone()).collect());
             let facts = Facts { tags: tags.remove(&view.digest).unwrap_or_default(), labels, ..Facts::default() };
             self.match_artifact(name, &view, facts, terms, found).await?;
-            breathe().await;
+            yield_now().await;
         }
         Ok(())
     }

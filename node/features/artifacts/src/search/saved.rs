@@ -25,9 +25,9 @@ fn owner_key(user: &UserEntry) -> String {
 
 impl Artifacts {
     /// The prefix of the caller's row names; `None` for a robot.
-    fn saved_search_prefix(&self, sight: &Visibility) -> Option<String> {
-        self.model.read(|book| {
-            let user = VisibleModel::new(book, *sight).own_account()?;
+    fn saved_search_prefix(&self, visibility: &Visibility) -> Option<String> {
+        self.model.read(|snapshot| {
+            let user = VisibleModel::new(snapshot, *visibility).own_account()?;
             Some(format!("{ROWS}{}", owner_key(user)))
         })
     }
@@ -39,7 +39,7 @@ impl Artifacts {
         if rows.is_empty() {
             return Ok(());
         }
-        let owners: BTreeSet<_> = self.model.read(|book| book.users().map(owner_key).collect());
+        let owners: BTreeSet<_> = self.model.read(|snapshot| snapshot.users().map(owner_key).collect());
         let has_owner = |row: &str| row.match_indices('/').any(|(end, _)| owners.contains(&row[..=end]));
         let ownerless = rows.iter().filter(|(row, _)| !has_owner(row));
         let removals: Vec<_> = ownerless.map(|(row, _)| (format!("{ROWS}{row}"), None)).collect();
@@ -50,8 +50,8 @@ impl Artifacts {
     }
 
     /// The caller's saved searches, by name.
-    pub async fn saved_searches(&self, sight: &Visibility) -> Result<Vec<SavedSearch>, ModelError> {
-        let Some(prefix) = self.saved_search_prefix(sight) else { return Ok(Vec::new()) };
+    pub async fn saved_searches(&self, visibility: &Visibility) -> Result<Vec<SavedSearch>, ModelError> {
+        let Some(prefix) = self.saved_search_prefix(visibility) else { return Ok(Vec::new()) };
         let rows = self.store.meta().locals(prefix).await?;
         Ok(rows
             .into_iter()
@@ -60,9 +60,9 @@ impl Artifacts {
     }
 
     /// Saves a search under a name, replacing any with that name. `None` deletes it.
-    pub async fn save_search(&self, sight: &Visibility, name: &str, q: Option<String>) -> Result<(), ModelError> {
+    pub async fn save_search(&self, visibility: &Visibility, name: &str, q: Option<String>) -> Result<(), ModelError> {
         let _turn = self.saving_search.lock().await;
-        let saved = self.saved_searches(sight).await?;
+        let saved = self.saved_searches(visibility).await?;
         let is_new = saved.iter().all(|search| search.name != name);
         match &q {
             None if is_new => return Err(ModelError::Absent("saved search")),
@@ -77,7 +77,7 @@ impl Artifacts {
             }
         }
         let prefix =
-            self.saved_search_prefix(sight).ok_or_else(|| invalid("only people can save searches, not robots"))?;
+            self.saved_search_prefix(visibility).ok_or_else(|| invalid("only people can save searches, not robots"))?;
         Ok(self.store.meta().put_locals(vec![(format!("{prefix}{name}"), q.map(String::into_bytes))]).await?)
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api_types::retention::{RetentionPreview, RetentionTotals, RetentionVerdict};
 use auth::policy::{ProjectPermit, Resource, Verb};
-use base::workers::breathe;
+use base::workers::yield_now;
 use content::{ArtifactError, PlacementView};
 use model::{ModelSnapshot, ProjectEntry, StoredItem as _};
 use placement::MANUAL;
@@ -103,10 +103,10 @@ fn is_idle_preheat(policy: &PlacementPolicy) -> bool {
 }
 
 /// Names an enabled rule that asks for a label which does not exist. It would keep nothing.
-fn missing_label(book: &ModelSnapshot, project: &ProjectEntry) -> Option<String> {
-    let labels = [None, Some(project.scope)].into_iter().flat_map(|scope| Label::all(book, scope));
+fn missing_label(snapshot: &ModelSnapshot, project: &ProjectEntry) -> Option<String> {
+    let labels = [None, Some(project.scope)].into_iter().flat_map(|scope| Label::all(snapshot, scope));
     let known: BTreeSet<String> = labels.map(|label| label.name).collect();
-    rules_of(book, project).iter().filter(|rule| !rule.disabled).find_map(|rule| {
+    rules_of(snapshot, project).iter().filter(|rule| !rule.disabled).find_map(|rule| {
         let label = rule.labels.difference(&known).next()?;
         Some(format!("the rule {} names the label {label}, which does not exist", rule.name))
     })
@@ -115,7 +115,7 @@ fn missing_label(book: &ModelSnapshot, project: &ProjectEntry) -> Option<String>
 impl RetentionSurvey {
     pub(super) fn new(lifecycle: &Lifecycle, project: Arc<ProjectEntry>, began: Timestamp) -> Self {
         let fingerprint = lifecycle.retention_fingerprint(&project);
-        let rules = Arc::new(RetentionRules::new(lifecycle.model.read(|book| rules_of(book, &project))));
+        let rules = Arc::new(RetentionRules::new(lifecycle.model.read(|snapshot| rules_of(snapshot, &project))));
         let mut survey = Self {
             lifecycle: lifecycle.clone(),
             project,
@@ -173,7 +173,7 @@ impl RetentionSurvey {
     }
 
     /// Whether all sites answered. If not, an image may come back by a tag that is not known here yet.
-    pub(super) const fn heard_all(&self) -> bool {
+    pub(super) const fn received_all(&self) -> bool {
         self.pulls.passed_over.is_empty()
     }
 
@@ -201,7 +201,7 @@ impl RetentionSurvey {
             if offset + limit as u64 >= page.total {
                 break;
             }
-            breathe().await;
+            yield_now().await;
         }
         Ok(found.into_iter().collect())
     }
@@ -246,13 +246,13 @@ impl RetentionSurvey {
     }
 
     /// The verdicts on the images of a repository, newest first.
-    pub(super) async fn judge(&mut self, name: &RepositoryName) -> Result<Vec<RetentionVerdict>, RetentionError> {
+    pub(super) async fn evaluate(&mut self, name: &RepositoryName) -> Result<Vec<RetentionVerdict>, RetentionError> {
         self.refresh_pulls().await?;
         let view = self.lifecycle.content.placement_view().await;
         let images = Box::pin(self.images(&view, name)).await?;
         let children = images.iter().filter(|image| !image.indexes.is_empty());
         self.index_counts = children.map(|image| (image.digest, image.indexes.len())).collect();
-        let missing = self.lifecycle.model.read(|book| missing_label(book, &self.project));
+        let missing = self.lifecycle.model.read(|snapshot| missing_label(snapshot, &self.project));
         if let Some(why) = &missing {
             self.warn(format!(
                 "{why}: nothing is deleted until you edit the rule, or create the label and put it on the images"
@@ -274,8 +274,9 @@ impl RetentionSurvey {
             view,
             doubt,
         };
-        let judged = self.lifecycle.scope.drive("judge the images of a repository", move || judging.judge(images));
-        let RepositoryVerdicts { verdicts, guarded, overlooked } = judged.await.map_err(InternalError::from)??;
+        let evaluated =
+            self.lifecycle.scope.drive("judge the images of a repository", move || judging.evaluate(images));
+        let RepositoryVerdicts { verdicts, guarded, overlooked } = evaluated.await.map_err(InternalError::from)??;
         for (guard, images) in guarded {
             self.count_guarded(guard, images);
         }
@@ -347,7 +348,7 @@ impl RepositoryJudging {
     /// For each image, the rule or guard that keeps it, apart from its indexes. Counts the guards.
     async fn reasons(&self, images: &[PlacedImage], guarded: &mut BTreeMap<String, u64>) -> Vec<Option<String>> {
         let (lifecycle, name) = (&self.lifecycle, &self.name);
-        let by_rules = self.rules.judge(name.path(), images, &self.pulls, self.began);
+        let by_rules = self.rules.evaluate(name.path(), images, &self.pulls, self.began);
         let (wanting, immutable) = (self.wanting_policies(images), lifecycle.projects.immutable_tags(name));
         let mut reasons = Vec::with_capacity(images.len());
         for ((image, by_rule), policy) in images.iter().zip(by_rules).zip(wanting) {
@@ -372,13 +373,13 @@ impl RepositoryJudging {
                 (reason, _) => reason,
             });
             if reasons.len().is_multiple_of(1024) {
-                breathe().await;
+                yield_now().await;
             }
         }
         reasons
     }
 
-    async fn judge(mut self, mut images: Vec<PlacedImage>) -> Result<RepositoryVerdicts, InternalError> {
+    async fn evaluate(mut self, mut images: Vec<PlacedImage>) -> Result<RepositoryVerdicts, InternalError> {
         self.count_pulls_for_indexes().await?;
         images.sort_unstable_by(|a, b| b.cmp_age(a));
         let (mut found, path) = (RepositoryVerdicts::default(), self.name.path());
@@ -426,7 +427,7 @@ impl Lifecycle {
             if query.repository.is_some_and(|only| only != name.as_str()) {
                 continue;
             }
-            let verdicts = survey.judge(&name).await?;
+            let verdicts = survey.evaluate(&name).await?;
             survey.count(&verdicts);
             for verdict in verdicts.into_iter().filter(|verdict| !(query.only_deleted && verdict.kept)) {
                 if skip > 0 {

@@ -174,7 +174,7 @@ impl Lifecycle {
             (RetentionJob::RULES.name.to_owned(), parameters_of(&RetentionJob::of(project, dry_run)));
         let (wanted, act) = (JobRequest { kind, parameters, external: false }, self.audit.act(permit.actor(), request));
         let job = self.jobs.start(wanted, act).await?;
-        self.note_retention(permit, request, &job, "run");
+        self.record_retention(permit, request, &job, "run");
         Ok(job.number)
     }
 
@@ -190,15 +190,15 @@ impl Lifecycle {
     ) -> Result<(), RetentionError> {
         let job = self.retention_job(permitted(permit, Resource::TagRetention, Verb::Update)?, run)?;
         if !job.state.has_ended() {
-            self.note_retention(permit, request, &job, "stop");
+            self.record_retention(permit, request, &job, "stop");
         }
         Ok(self.jobs.stop(&job.id, &permit.actor().name).await.map(drop)?)
     }
 
-    fn note_retention(&self, permit: &ProjectPermit, request: &Arc<str>, job: &JobInfo, action: &str) {
+    fn record_retention(&self, permit: &ProjectPermit, request: &Arc<str>, job: &JobInfo, action: &str) {
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job/{}", job.id));
         let after = Some(json!({ "action": action, "parameters": job.parameters }));
-        self.audit.note(permit.actor(), request, AuditEvent { after, ..event });
+        self.audit.record(permit.actor(), request, AuditEvent { after, ..event });
     }
 
     /// The runs of a project at this site, the newest first.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api_types::retention::{HarborTagRule, RetentionPolicy, RetentionScope, RetentionTrigger};
-use auth::policy::{ProjectPermit, Resource, Verb, still};
+use auth::policy::{ProjectPermit, Resource, Verb, recheck_permit};
 use jobs::JobTiming;
 use model::{ModelError, ModelTransaction, ProjectChange, ProjectEntry, StoredItem as _};
 use projects::metadata::add_change;
@@ -61,7 +61,7 @@ fn replace_rules(
     project: &ProjectEntry,
     wanted: &[(Option<i64>, RetentionRule)],
 ) -> Result<(), ModelError> {
-    let (scope, mut unused) = (Some(project.scope), rules_of(draft.book, project));
+    let (scope, mut unused) = (Some(project.scope), rules_of(draft.snapshot, project));
     let mut names = unused.iter().map(|rule| rule.name.clone()).collect();
     let mut take = |is_it: &dyn Fn(&RetentionRule) -> bool| unused.iter().position(is_it).map(|at| unused.remove(at));
     let is_shown_as =
@@ -80,7 +80,7 @@ fn replace_rules(
         };
         let rule = RetentionRule { position, unclear: false, ..rule };
         let before = old.as_ref().map(|old| &old.selection);
-        check_below_project((draft.book, scope), before, &rule.selection)?;
+        check_below_project((draft.snapshot, scope), before, &rule.selection)?;
         is_changed |= before != Some(&rule.selection);
         selections.push(rule.selection.clone());
         if old.as_ref() != Some(&rule) {
@@ -95,7 +95,7 @@ impl Lifecycle {
     /// Whether the project of a permit has a retention policy.
     #[must_use]
     pub fn has_retention_policy(&self, permit: &ProjectPermit) -> bool {
-        self.model.read(|book| has_policy(book, permit.project()))
+        self.model.read(|snapshot| has_policy(snapshot, permit.project()))
     }
 
     /// The policy of a project.
@@ -104,7 +104,7 @@ impl Lifecycle {
     /// `ModelError::Absent`.
     pub fn retention_policy(&self, permit: &ProjectPermit) -> Result<RetentionPolicy, ModelError> {
         let project = permitted(permit, Resource::TagRetention, Verb::Read)?;
-        let rules = self.model.read(|book| has_policy(book, project).then(|| rules_of(book, project)));
+        let rules = self.model.read(|snapshot| has_policy(snapshot, project).then(|| rules_of(snapshot, project)));
         let (id, cron) = (Some(project.settings.id.into()), cron_in(project));
         let next = JobTiming::cron(&cron).ok().and_then(|timing| timing.cron_after(self.clock.now()));
         let next = next.map(|at| ("next_scheduled_time".to_owned(), json!(api_types::time(at))));
@@ -133,9 +133,9 @@ impl Lifecycle {
         let mut change = ProjectChange::default();
         add_change(&mut change, RETENTION_SCHEDULE, cron.as_deref())?;
         let decide = |draft: &mut ModelTransaction<'_>| {
-            still(draft.book, permit)?;
-            let project = Arc::clone(draft.book.project_of(&project.scope).ok_or(ModelError::Absent("project"))?);
-            match (has_policy(draft.book, &project), verb == Verb::Create) {
+            recheck_permit(draft.snapshot, permit)?;
+            let project = Arc::clone(draft.snapshot.project_of(&project.scope).ok_or(ModelError::Absent("project"))?);
+            match (has_policy(draft.snapshot, &project), verb == Verb::Create) {
                 (true, true) => {
                     let id = project.settings.id;
                     return Err(ModelError::Invalid(format!(
@@ -159,7 +159,7 @@ impl Lifecycle {
     /// [`ModelError`] for another permit.
     pub fn harbor_immutable_rules(&self, permit: &ProjectPermit) -> Result<Vec<HarborTagRule>, ModelError> {
         let scope = Some(permitted(permit, Resource::ImmutableTag, Verb::List)?.scope);
-        Ok(self.model.read(|book| ImmutableRule::all(book, scope)).iter().map(show_immutable).collect())
+        Ok(self.model.read(|snapshot| ImmutableRule::all(snapshot, scope)).iter().map(show_immutable).collect())
     }
 
     /// Updates the immutability rule with this id, or creates one. Returns its id.
@@ -174,8 +174,8 @@ impl Lifecycle {
         let scope = Some(permitted(permit, Resource::ImmutableTag, verb)?.scope);
         let (noun, limit) = (ImmutableRuleKind::SPEC.noun, ImmutableRuleKind::SPEC.limit);
         let decide = |draft: &mut ModelTransaction<'_>| {
-            still(draft.book, permit)?;
-            let all = ImmutableRule::all(draft.book, scope);
+            recheck_permit(draft.snapshot, permit)?;
+            let all = ImmutableRule::all(draft.snapshot, scope);
             let old = id.map(|id| all.iter().find(|rule| rule.id == id).ok_or(ModelError::Absent(noun))).transpose()?;
             let only_switches = sent.tag_selectors.is_none() && sent.scope_selectors.is_none();
             let rule = match old {

@@ -57,12 +57,12 @@ impl RetentionJob {
             }
             job.progress(done as u64, Some(repositories.len() as u64), "repositories");
             let began = lifecycle.clock.now();
-            let mut verdicts = survey.judge(name).await?;
+            let mut verdicts = survey.evaluate(name).await?;
             let outcome = if self.dry_run { Ok(()) } else { delete(lifecycle, job, survey, name, &mut verdicts).await };
             survey.count(&verdicts);
             report.add(name, (began, lifecycle.clock.now()), &verdicts, outcome.is_ok());
             if !self.dry_run {
-                note_deleted(lifecycle, job, (&survey.project, name), &verdicts, outcome.is_ok());
+                record_deleted(lifecycle, job, (&survey.project, name), &verdicts, outcome.is_ok());
             }
             outcome?;
             job.progress(done as u64 + 1, Some(repositories.len() as u64), "repositories");
@@ -103,7 +103,7 @@ impl JobKind for RetentionJob {
     }
 
     fn check_names(&self, lifecycle: &Lifecycle) -> Result<(), String> {
-        let exists = lifecycle.model.read(|book| book.project(&self.project).is_some());
+        let exists = lifecycle.model.read(|snapshot| snapshot.project(&self.project).is_some());
         if exists { Ok(()) } else { Err(format!("there is no project {}", self.project)) }
     }
 
@@ -121,7 +121,7 @@ impl JobKind for RetentionJob {
 }
 
 /// Sends the webhook event, with Harbor's fields, for a repository in which images were deleted.
-fn note_deleted(
+fn record_deleted(
     lifecycle: &Lifecycle,
     job: &JobHandle,
     (project, name): (&ProjectEntry, &RepositoryName),
@@ -147,7 +147,7 @@ fn note_deleted(
     });
     let kind = RegistryEventType::TagRetention;
     let event = SiteEvent { kind, project: project.name.clone(), image: None, tags: Vec::new(), details };
-    lifecycle.audit.note_event(event, Some(&job.act().actor));
+    lifecycle.audit.log_event(event, Some(&job.act().actor));
 }
 
 /// Deletes the images that are not kept, oldest first. Afterwards, even after an error, `verdicts` reflect the outcome.
@@ -182,7 +182,7 @@ async fn delete(
             project: survey.project.scope,
             images,
             began: survey.began,
-            with_attachments: survey.heard_all(),
+            with_attachments: survey.received_all(),
             due: lifecycle.store.due(),
             act: job.act(),
         };
@@ -212,7 +212,7 @@ async fn delete_batch(
 ) -> Result<BTreeSet<protocol::Digest>, RetentionError> {
     let (name, act) = (expire.repository.clone(), expire.act.clone());
     // The store spares images pulled since the run began.
-    lifecycle.placement.note_pulls().await?;
+    lifecycle.placement.record_pulls().await?;
     lifecycle.store.make_room();
     let deleted = lifecycle.store.meta().expire_images(expire).await?;
     for digest in &deleted {

@@ -46,14 +46,14 @@ impl From<MetaError> for RetentionError {
 }
 
 /// Whether a project has what Harbor calls a retention policy.
-pub fn has_policy(book: &ModelSnapshot, project: &ProjectEntry) -> bool {
+pub fn has_policy(snapshot: &ModelSnapshot, project: &ProjectEntry) -> bool {
     project.settings.metadata.contains_key(RETENTION_SCHEDULE)
-        || book.items().ids(RecordKind::RETENTION_RULE, Some(project.scope)).next().is_some()
+        || snapshot.items().ids(RecordKind::RETENTION_RULE, Some(project.scope)).next().is_some()
 }
 
 /// The rules of a project in their order.
-fn rules_of(book: &ModelSnapshot, project: &ProjectEntry) -> Vec<RetentionRule> {
-    let mut rules = RetentionRule::all(book, Some(project.scope));
+fn rules_of(snapshot: &ModelSnapshot, project: &ProjectEntry) -> Vec<RetentionRule> {
+    let mut rules = RetentionRule::all(snapshot, Some(project.scope));
     rules.sort_by_key(|rule| (rule.position == 0, rule.position, rule.id));
     rules
 }

@@ -57,9 +57,9 @@ impl Lifecycle {
 
     /// Starts the runs that are due. Runs that were missed while the node was down become one.
     pub(super) async fn start_due_retention(&self) -> Result<(), MetaError> {
-        let projects: Vec<_> = self.model.read(|book| {
-            let scopes = book.items().projects_with(RecordKind::RETENTION_RULE);
-            scopes.filter_map(|scope| book.project_of(&scope).cloned()).collect()
+        let projects: Vec<_> = self.model.read(|snapshot| {
+            let scopes = snapshot.items().projects_with(RecordKind::RETENTION_RULE);
+            scopes.filter_map(|scope| snapshot.project_of(&scope).cloned()).collect()
         });
         let (meta, now) = (self.store.meta(), self.clock.now());
         for project in projects {
@@ -75,7 +75,7 @@ impl Lifecycle {
             }
             meta.put_locals(vec![(name, serde_json::to_vec(&(cron, now)).ok())]).await?;
             // A due time from before the schedule or a rule was set is skipped: more rules may be about to follow.
-            let rules = self.model.read(|book| rules_of(book, &project));
+            let rules = self.model.read(|snapshot| rules_of(snapshot, &project));
             let is_due =
                 (followed.is_some() || due > project.settings.updated) && rules.iter().all(|it| due > it.updated);
             if is_due && !self.is_retention_busy(&project) && self.runs_schedule_of(&project).await {

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::cost::Mutex;
-use base::workers::breathe;
-use base::workers::slot_pools::wait_aside;
+use base::workers::slot_pools::without_slot;
+use base::workers::yield_now;
 use mesh::link::Exchange;
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
@@ -94,14 +94,14 @@ async fn read_ages(store: &Store, project: &ProjectName, within: u64, now: Times
         let views = page.into_iter().flat_map(|page| page.items);
         let ages: Vec<_> = views.filter_map(|view| Some((view.digest, age(view.pulled)?))).collect();
         found.extend(ages.chunks(IN_FRAME).map(|part| (repository.name.clone(), part.to_vec())));
-        breathe().await;
+        yield_now().await;
     }
     Ok(found)
 }
 
 impl Lifecycle {
     async fn pulls_here(&self, project: &ProjectName, within: u64) -> Result<Vec<Ages>, InternalError> {
-        self.placement.note_pulls().await?;
+        self.placement.record_pulls().await?;
         let (store, project, now) = (Arc::clone(&self.store), project.clone(), self.clock.now());
         let read = move || async move { read_ages(&store, &project, within, now).await };
         Ok(self.scope.drive("read the pulls of a project", read).await??)
@@ -109,7 +109,7 @@ impl Lifecycle {
 
     /// A hash that is equal at sites with the same retention rules for a project.
     pub(super) fn retention_fingerprint(&self, project: &ProjectEntry) -> [u8; 32] {
-        let rules = self.model.read(|book| rules_of(book, project));
+        let rules = self.model.read(|snapshot| rules_of(snapshot, project));
         let versions: Vec<_> = rules.iter().map(|rule| (rule.id, rule.updated, rule.unclear)).collect();
         blake3::derive_key("portolan retention rules 1", &canonical::encode(&versions))
     }
@@ -132,7 +132,7 @@ impl Lifecycle {
         let (mut pulls, rules) = (SitePulls::default(), self.retention_fingerprint(project));
         // A dry run releases its list slot meanwhile. If too many are waiting, the remaining sites count as
         // unresponsive.
-        while let Ok(Some((site, answer, theirs))) = wait_aside(answers.recv()).await {
+        while let Ok(Some((site, answer, theirs))) = without_slot(answers.recv()).await {
             pulls.add(answer, self.clock.now());
             pulls.disagreeing.extend(silent.remove(&site).filter(|_| theirs != rules && roster.administers(&site)));
         }
@@ -206,7 +206,7 @@ impl Lifecycle {
         };
         let question = frame.and_then(|frame| canonical::decode::<Question>(&frame).ok());
         let Question { project, within } = question.ok_or(io::ErrorKind::InvalidData)?;
-        let project = self.model.read(|book| book.project_of(&project).cloned());
+        let project = self.model.read(|snapshot| snapshot.project_of(&project).cloned());
         let Some(project) = project.filter(|it| self.site.records().present().may_hold(&peer, &it.scope)) else {
             return Ok(());
         };

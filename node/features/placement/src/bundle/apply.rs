@@ -66,11 +66,11 @@ impl Placement {
             if statement.incremental && statement.sequence > ledger.heard.0.saturating_add(1) {
                 notes.push(format!("bundle {} has not been imported here: import it too", statement.sequence - 1));
             }
-            ledger.note_stated(&statement, received.stock);
+            ledger.record_stated(&statement, received.inventory);
         }
         // A bundle with skipped items may be imported again.
         if problems.is_empty() {
-            ledger.note_imported(mark);
+            ledger.record_imported(mark);
             self.site.end_catch_up().await?;
         }
         ledger.save(meta, &statement.exporter.key).await?;
@@ -102,7 +102,7 @@ impl Placement {
             for batch in taken.chunks(if round == 0 { usize::MAX } else { BATCH }) {
                 let outcome = match self.site.member() {
                     Some(member) => member.take_carried(&**store, batch.to_vec()).await?,
-                    None => store.take_in(batch.to_vec()).await?,
+                    None => store.ingest(batch.to_vec()).await?,
                 };
                 new += outcome.taken.len() as u64;
                 left.unadmitted += outcome.strangers.len() as u64;

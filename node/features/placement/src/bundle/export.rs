@@ -131,7 +131,7 @@ impl Placement {
         id: &Arc<str>,
     ) -> Result<BundleStream, BundleError> {
         let (stream, export) = self.prepare_aside(request, false).await?;
-        self.note_bundle((permit.actor(), id), Operation::Create, &export.report);
+        self.record_bundle((permit.actor(), id), Operation::Create, &export.report);
         let mut unconfirmed = self.bundles.unconfirmed.lock().await;
         // An earlier export for this receiver was interrupted.
         unconfirmed.retain(|earlier| earlier.site != export.site || export.report.receiver.is_none());
@@ -159,7 +159,7 @@ impl Placement {
         if starts_over {
             ledger.start_over();
         }
-        ledger.note_sent(sent, &alive);
+        ledger.record_sent(sent, &alive);
         ledger.save(self.store.meta(), &site).await?;
         Ok(report)
     }
@@ -215,9 +215,9 @@ impl Placement {
         let mut content = self.choose_content(order).await?;
         let mut chosen = self.choose_records(order, &content).await?;
         let (records, staged) = self.pack_records(&chosen.ids, order.is_dry_run).await?;
-        chosen.stock.imported = order.receiver.as_ref().map_or(0, |_| order.ledger.heard.0);
-        chosen.stock.manifests = std::mem::take(&mut content.whole);
-        let (inventory, index) = (canonical::encode(&chosen.stock), content.index());
+        chosen.inventory.imported = order.receiver.as_ref().map_or(0, |_| order.ledger.heard.0);
+        chosen.inventory.manifests = std::mem::take(&mut content.whole);
+        let (inventory, index) = (canonical::encode(&chosen.inventory), content.index());
         let blobs = content.blobs.iter().filter(|(digest, _)| !content.manifests.contains_key(*digest));
         let statement = Statement {
             format: format::FORMAT,

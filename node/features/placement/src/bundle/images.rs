@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::workers::breathe;
+use base::workers::yield_now;
 use content::{ImagePart, ImageParts, PlacementView};
 use model::ProjectEntry;
 use protocol::pattern::matches;
@@ -113,11 +113,11 @@ impl Placement {
         loop {
             let page = self.store.meta().repositories(Page { after, limit: PAGE }).await?;
             for name in &page.items {
-                breathe().await;
-                let project = self.model.read(|book| book.project(&name.project()).cloned());
+                yield_now().await;
+                let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
                 let Some(project) = project.filter(|project| project.proxied.is_none()) else { continue };
                 let wanted = self.wanted_images(order, &view, (&project, name), &mut unmatched).await?;
-                let has_there = self.take_stock(order, (&project, name), !wanted.is_empty(), &mut content).await?;
+                let has_there = self.take_inventory(order, (&project, name), !wanted.is_empty(), &mut content).await?;
                 if wanted.is_empty() || !self.may_leave(order, (&project, name), &mut content) {
                     continue;
                 }
@@ -143,9 +143,9 @@ impl Placement {
 
     fn check_policies(&self, order: &Order, view: &PlacementView) -> Result<(), BundleError> {
         for name in &order.request.policies {
-            let active: Vec<bool> = self.model.read(|book| {
+            let active: Vec<bool> = self.model.read(|snapshot| {
                 let rules =
-                    book.projects().flat_map(|it| view.rules().of_project(it).into_iter().map(move |r| (r, it)));
+                    snapshot.projects().flat_map(|it| view.rules().of_project(it).into_iter().map(move |r| (r, it)));
                 rules.filter(|(rule, it)| is_called(rule, it, name)).map(|(rule, _)| rule.is_active()).collect()
             });
             if active.is_empty() {
@@ -237,7 +237,7 @@ impl Placement {
 
     /// Records a repository's manifests that the receiver may hold. If `with_blobs`, returns the blobs that the
     /// receiver has there.
-    async fn take_stock(
+    async fn take_inventory(
         &self,
         order: &Order,
         (project, name): (&ProjectEntry, &RepositoryName),
@@ -262,7 +262,7 @@ impl Placement {
                         into.whole.insert(mark);
                     }
                 }
-                breathe().await;
+                yield_now().await;
                 after = page.items.last().copied().filter(|_| page.more);
                 if after.is_none() {
                     break;

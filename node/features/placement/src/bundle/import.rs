@@ -42,7 +42,7 @@ pub(super) struct Received {
     pub(super) report: BundleReport,
     pub(super) records: Vec<StagedBlob>,
     pub(super) content: BTreeMap<Digest, StagedBlob>,
-    pub(super) stock: Inventory,
+    pub(super) inventory: Inventory,
     pub(super) new: BundleCounts,
     trust: Vec<StoredRecord>,
     trust_bytes: usize,
@@ -129,7 +129,8 @@ impl Placement {
         };
         self.each_record(Some(ScopeId::trust(known.mesh())), add).await?;
         let root = *known.root();
-        let trust = self.scope.run_blocking("evaluate trust", move || MeshTrust::evaluate(root, acts.values())).await?;
+        let trust =
+            self.scope.run_blocking("evaluate trust", move || MeshTrust::from_records(root, acts.values())).await?;
         let exporter = received.statement.exporter.key;
         let Some(grant) = trust.grants_of(&exporter).find_map(|id| trust.grant(&id)) else {
             return Err(BundleRefusal::Stranger.into());
@@ -186,7 +187,7 @@ impl BundleImport {
         if let (Err(BundleError::Refused(why)), false) = (&outcome, self.is_dry_run) {
             let told = AuditEvent::done(Operation::Update, AuditResource::Site, "bundle").refused("BUNDLE_REFUSED");
             let after = Some(json!({ "reason": why.to_string() }));
-            self.placement.audit.note(&self.by.0, &self.by.1, AuditEvent { after, ..told });
+            self.placement.audit.record(&self.by.0, &self.by.1, AuditEvent { after, ..told });
         }
         outcome
     }
@@ -207,7 +208,7 @@ impl BundleImport {
             placement.refuse_replay(&received).await?;
             placement.check_sites(&mut received).await?;
             let report = Box::pin(placement.apply_bundle(*received, placement.audit.act(&by.0, &by.1))).await?;
-            placement.note_bundle((&by.0, &by.1), Operation::Update, &report);
+            placement.record_bundle((&by.0, &by.1), Operation::Update, &report);
             Ok(report)
         };
         let scope = self.placement.scope.clone();
@@ -223,7 +224,7 @@ impl BundleImport {
                     Some(Sink::Staged(writer)) => writer.append(bytes).await?,
                     Some(Sink::Hashed(hasher)) => {
                         hasher.update(&bytes);
-                        base::workers::breathe().await;
+                        base::workers::yield_now().await;
                     }
                     None => {}
                 },
@@ -246,7 +247,7 @@ impl BundleImport {
             report,
             records: Vec::new(),
             content: BTreeMap::new(),
-            stock: Inventory::default(),
+            inventory: Inventory::default(),
             new: BundleCounts::default(),
             trust: Vec::new(),
             trust_bytes: 0,
@@ -304,8 +305,9 @@ impl BundleImport {
             }
             (EntryKind::Inventory, Some(staged)) => {
                 let file = placement.read_piece(open_staged(&staged)?, 0, MAX_LIST).await?;
-                let stock = placement.scope.run_blocking("read an inventory", move || canonical::decode(&file)).await?;
-                received.stock = stock.map_err(|_| malformed("its inventory can't be read"))?;
+                let inventory =
+                    placement.scope.run_blocking("read an inventory", move || canonical::decode(&file)).await?;
+                received.inventory = inventory.map_err(|_| malformed("its inventory can't be read"))?;
             }
             (EntryKind::Manifest | EntryKind::Blob, staged) => {
                 let new = &mut received.new;

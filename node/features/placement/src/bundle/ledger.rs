@@ -70,7 +70,7 @@ impl Ledger {
 
     /// Records a bundle sent to the site. Manifests that are not `alive` are removed: the site will drop them too, and
     /// needs them again if they are pushed again.
-    pub(super) fn note_sent(&mut self, sent: Sent, alive: &BTreeSet<u64>) {
+    pub(super) fn record_sent(&mut self, sent: Sent, alive: &BTreeSet<u64>) {
         let known = self.sent.iter_mut().map(|sent| &mut sent.manifests).chain([&mut self.stated.manifests]);
         known.for_each(|marks| marks.retain(|mark| alive.contains(mark)));
         self.exported = self.exported.max(sent.sequence);
@@ -86,17 +86,17 @@ impl Ledger {
 
     /// Records the site's inventory, unless a newer statement is known. It replaces the estimate for all bundles up to
     /// the last that the site imported, so the content of a lost bundle is sent again.
-    pub(super) fn note_stated(&mut self, statement: &Statement, stock: Inventory) {
+    pub(super) fn record_stated(&mut self, statement: &Statement, inventory: Inventory) {
         // A site restored from a backup reuses numbers, and a clock can go back; both at once is rare.
         if statement.sequence > self.heard.0 || statement.created > self.heard.1 {
-            self.sent.retain(|sent| sent.sequence > stock.imported);
-            self.exported = self.exported.max(stock.imported);
-            self.stated = stock;
+            self.sent.retain(|sent| sent.sequence > inventory.imported);
+            self.exported = self.exported.max(inventory.imported);
+            self.stated = inventory;
         }
         self.heard = (self.heard.0.max(statement.sequence), self.heard.1.max(statement.created));
     }
 
-    pub(super) fn note_imported(&mut self, bundle: u64) {
+    pub(super) fn record_imported(&mut self, bundle: u64) {
         if self.imported.len() >= MAX_IMPORTED {
             self.imported.pop_front();
         }

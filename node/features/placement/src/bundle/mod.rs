@@ -117,11 +117,11 @@ impl Placement {
     }
 
     /// Writes an export (`Create`) or an import (`Update`) to the audit log.
-    fn note_bundle(&self, (actor, request): (&Actor, &Arc<str>), operation: Operation, report: &BundleReport) {
+    fn record_bundle(&self, (actor, request): (&Actor, &Arc<str>), operation: Operation, report: &BundleReport) {
         let BundleReport { id, exporter, receiver, sequence, bytes, images, contents, new, .. } = report;
         let name = format!("bundle {sequence} from {exporter} for {}", receiver.as_deref().unwrap_or("any site"));
         let after = json!({ "id": id, "bytes": bytes, "images": images, "contents": contents, "new": new });
         let told = AuditEvent { after: Some(after), ..AuditEvent::done(operation, AuditResource::Site, name) };
-        self.audit.note(actor, request, told);
+        self.audit.record(actor, request, told);
     }
 }

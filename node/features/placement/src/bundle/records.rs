@@ -3,7 +3,7 @@
 //! Bundles may be imported in any order, so each repeats the records needed to evaluate its content until the receiver
 //! has stated that it has them: trust, projects, and the rules and descriptions of the bundle's images.
 
-use base::workers::breathe;
+use base::workers::yield_now;
 use protocol::record::{HybridTime, Record, RecordId, RecordKind, ScopeId, StoredRecord};
 use storage::meta::RecordAt;
 
@@ -44,7 +44,7 @@ pub(super) struct ChosenRecords {
     /// Whether the receiver lacks more records than fit into a bundle.
     pub(super) has_more: bool,
     /// This site's records of the scopes that the receiver may hold.
-    pub(super) stock: Inventory,
+    pub(super) inventory: Inventory,
 }
 
 /// A record's role, and whether the bundle's content depends on it.
@@ -90,7 +90,7 @@ impl Placement {
             if !page.more {
                 return Ok(());
             }
-            breathe().await;
+            yield_now().await;
         }
     }
 
@@ -98,19 +98,19 @@ impl Placement {
         let (mut chosen, mut stated, mut listed) =
             (ChosenRecords::default(), order.ledger.stated.clone(), Inventory::default());
         if order.receiver.is_some() {
-            let take_stock = |StoredRecord { record, value }| {
+            let take_inventory = |StoredRecord { record, value }| {
                 if !order.may_hold(&record.scope()) {
                     return;
                 }
                 // A record whose value is missing is not listed, so that a site with the value sends it.
                 if record.value().is_some() == value.is_some() {
-                    chosen.stock.add(&record);
+                    chosen.inventory.add(&record);
                 }
                 if stated.lists(&record) {
                     listed.add(&record);
                 }
             };
-            self.each_record(None, take_stock).await?;
+            self.each_record(None, take_inventory).await?;
             stated.forget_forks(&listed);
         }
         let mut found = Vec::new();

@@ -87,7 +87,7 @@ impl Placement {
         let (act, me) = (self.audit.act(permit.actor(), request), self.store.meta().author());
         let by = Box::pin(self.site.leave(act, || self.allow_departure(me, force))).await?;
         if force {
-            self.audit.note_site(permit, &self.site.name(), json!({ "forced": true }), request);
+            self.audit.log_site_change(permit, &self.site.name(), json!({ "forced": true }), request);
         }
         Ok(by)
     }

@@ -79,7 +79,7 @@ impl Placement {
         let name = &request.repository;
         if self.site.is_leaving() {
             return Err("it is leaving the mesh".into());
-        } else if self.model.read(|book| Some(book.project(&name.project())?.scope)) != Some(request.scope) {
+        } else if self.model.read(|snapshot| Some(snapshot.project(&name.project())?.scope)) != Some(request.scope) {
             return Ok(ImageParts::default());
         }
         self.projects.check_region(name).map_err(|refusal| refusal.to_string())?;

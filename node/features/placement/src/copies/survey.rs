@@ -99,7 +99,7 @@ impl ImageWalk {
 
     /// Lists the images of the next repository. Returns whether there was one.
     async fn next_repository(&mut self, placement: &Placement) -> Result<bool, ArtifactError> {
-        base::workers::breathe().await;
+        base::workers::yield_now().await;
         if self.repositories.is_empty() && !self.is_on_last_page {
             let page = placement.store.meta().repositories(Page { after: self.after.take(), limit: PAGE }).await;
             let page = page.map_err(InternalError::from)?;
@@ -107,7 +107,7 @@ impl ImageWalk {
             self.repositories = page.items.into();
         }
         let Some(name) = self.repositories.pop_front() else { return Ok(false) };
-        let project = placement.model.read(|book| book.project(&name.project()).cloned());
+        let project = placement.model.read(|snapshot| snapshot.project(&name.project()).cloned());
         if let Some(project) = project {
             let all = ListingRange { offset: 0, limit: MAX_MANIFESTS };
             let all = placement.store.meta().artifacts(&name, ArtifactOrder::Digest, all).await;

@@ -170,7 +170,7 @@ pub(super) fn check_place(
              `portolan prefetch`"
         ))
     };
-    if let Some(project) = context.scope.and_then(|scope| context.book.project_of(&scope)) {
+    if let Some(project) = context.scope.and_then(|scope| context.snapshot.project_of(&scope)) {
         if project.proxied.is_some() {
             return Err(is_a_cache(project.name.as_str()));
         }
@@ -179,7 +179,7 @@ pub(super) fn check_place(
         }
     }
     let added = new.projects.iter().filter(|name| old.is_none_or(|old| !old.projects.contains(*name)));
-    for project in added.filter_map(|name| context.book.project(&name.parse().ok()?)) {
+    for project in added.filter_map(|name| context.snapshot.project(&name.parse().ok()?)) {
         let name = &project.name;
         if project.proxied.is_some() {
             return Err(is_a_cache(name.as_str()));

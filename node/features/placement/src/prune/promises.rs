@@ -136,7 +136,7 @@ impl Placement {
         blobs: &[Digest],
     ) -> Result<bool, InternalError> {
         let (meta, name) = (self.store.meta(), &request.repository);
-        base::workers::breathe().await;
+        base::workers::yield_now().await;
         let pinned = meta.pinned_blobs(name, manifest).await?;
         for blob in blobs {
             let size = self.content.blob_size(name, blob).await?.filter(|_| pinned.binary_search(blob).is_ok());

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use base::workers::breathe;
+use base::workers::yield_now;
 use content::{ArtifactError, ImagePart, PlacementView, SMALL_BLOB};
 use model::ProjectEntry;
 use protocol::placement::{PlacementRule, ProjectPlacement};
@@ -90,7 +90,7 @@ impl Placement {
         loop {
             let page = meta.manifests_in(name, ManifestLocation::Stored, after, PAGE).await?;
             for manifest in &page.items {
-                breathe().await;
+                yield_now().await;
                 for blob in meta.pinned_blobs(name, manifest).await? {
                     if self.content.blob_size(name, &blob).await? > larger_than {
                         found.entry(*manifest).or_default().push(blob);
@@ -114,7 +114,7 @@ impl Placement {
         name: &RepositoryName,
         unused_for: Duration,
     ) -> Result<BTreeSet<Digest>, ArtifactError> {
-        self.note_pulls().await?;
+        self.record_pulls().await?;
         let inventory = self.inventory(view.rules(), name).await?;
         let wanted = self.rules_wanting_here(view, placement, name, &inventory).await?;
         let forerunners = Box::pin(self.forerunners(name, &inventory, &wanted)).await?;
@@ -199,14 +199,14 @@ impl Placement {
     /// The untagged images of a repository that an enabled policy selects; `None` if that can't be determined now.
     pub async fn untagged_placed(&self, name: &RepositoryName) -> Option<BTreeSet<Digest>> {
         let rules = self.model.placement_rules();
-        let project = self.model.read(|book| book.project(&name.project()).cloned());
+        let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
         let mut selecting = project.map(|project| rules.of_project(&project)).unwrap_or_default();
         selecting.retain(|rule| rule.is_active() && rule.policy().untagged && rule.covers_repository(name.path()));
         if selecting.is_empty() {
             return Some(BTreeSet::new());
         }
         let images = self.inventory(&rules, name).await.ok()?.images;
-        let judged = selecting.iter().flat_map(|rule| images.iter().zip(rule.mismatches(&images, self.clock.now())));
-        Some(judged.filter(|(_, mismatch)| mismatch.is_none()).map(|(image, _)| image.digest).collect())
+        let evaluated = selecting.iter().flat_map(|rule| images.iter().zip(rule.mismatches(&images, self.clock.now())));
+        Some(evaluated.filter(|(_, mismatch)| mismatch.is_none()).map(|(image, _)| image.digest).collect())
     }
 }

@@ -65,7 +65,7 @@ fn attached_to(tag: &Tag) -> Option<Digest> {
 }
 
 impl Changes {
-    fn note(&mut self, held: &StoredRecord) {
+    fn record(&mut self, held: &StoredRecord) {
         let Some(body) = held.record.body() else { return };
         let about = match body.kind {
             RecordKind::TAG => body.key.as_tag().map(|(repository, tag)| (repository, attached_to(&tag))),
@@ -91,17 +91,17 @@ impl Placement {
         if !changes.late.is_empty() {
             for held in meta.held_records(changes.late.clone()).await?.iter().filter(|held| held.value.is_some()) {
                 changes.late.retain(|id| *id != held.record.id());
-                changes.note(held);
+                changes.record(held);
             }
         }
         loop {
             let (records, place) = meta.kept(changes.place, PAGE).await?;
-            records.iter().for_each(|held| changes.note(held));
+            records.iter().for_each(|held| changes.record(held));
             changes.place = place;
             if records.is_empty() {
                 return Ok(());
             }
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
     }
 
@@ -120,7 +120,7 @@ impl Placement {
                     next.push(owner);
                 }
             }
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
         Ok(recheck)
     }

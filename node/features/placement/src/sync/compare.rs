@@ -46,7 +46,7 @@ impl Placement {
     /// Compares a repository and puts the result in the work queue. Errors appear in the status of its policies.
     pub(super) async fn compare(&self, view: &PlacementView, name: &RepositoryName, recheck: Recheck) {
         let mut shares = Shares::new();
-        if let Some(project) = self.model.read(|book| book.project(&name.project()).cloned()) {
+        if let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned()) {
             let scope = project.scope;
             for rule in view.rules().of_project(&project).into_iter().filter(|it| it.covers_repository(name.path())) {
                 let is_own = view.rules().in_scope(Some(scope)).any(|own| std::ptr::eq(own, rule));
@@ -61,7 +61,7 @@ impl Placement {
                 shares.iter_mut().for_each(|(_, _, share)| share.error = Some(format!("{name}: {error}")));
             }
         }
-        self.board().replace(name, shares.into_iter().map(|(key, _, share)| (key, share)).collect());
+        self.work_queue().replace(name, shares.into_iter().map(|(key, _, share)| (key, share)).collect());
     }
 
     async fn fill_shares(
@@ -96,8 +96,8 @@ impl Placement {
         for (key, rule, share) in shares {
             share.fingerprint = hash;
             let known = {
-                let board = self.board();
-                let before = board.policies.get(key).and_then(|work| work.shares.get(name));
+                let work_queue = self.work_queue();
+                let before = work_queue.policies.get(key).and_then(|work| work.shares.get(name));
                 before.filter(|before| before.scope == share.scope).map(|it| it.held.clone()).unwrap_or_default()
             };
             let mut counted = BTreeSet::new();

@@ -71,7 +71,7 @@ impl Placement {
     /// Keeps the present images in sync with the wanted ones, for as long as the node runs.
     pub async fn follow_placement(&self) {
         let (mut commits, mut follower) = (self.store.meta().commits(), Follower::default());
-        let mut directory = self.model.changes();
+        let mut model = self.model.changes();
         loop {
             commits.mark_unchanged();
             let ticket = self.sync.asked.load(Ordering::Acquire);
@@ -89,11 +89,11 @@ impl Placement {
                 self.start_jobs().await;
                 self.clock.sleep(PAUSE).await;
             }
-            self.publish_figures(&mut follower.published);
+            self.publish_metrics(&mut follower.published);
             if follower.pass.is_none() && follower.changes.repositories.is_empty() {
                 tokio::select! {
                     Ok(()) = commits.changed(), if has_policies => {}
-                    Ok(()) = directory.changed(), if !has_policies => {}
+                    Ok(()) = model.changed(), if !has_policies => {}
                     () = self.sync.wake.notified() => {}
                     () = self.clock.sleep(TICK) => {}
                 }
@@ -110,7 +110,7 @@ impl Placement {
         if rules.is_empty() {
             if follower.inputs.is_some() {
                 *follower = Follower { published: std::mem::take(&mut follower.published), ..Follower::default() };
-                self.board().policies.clear();
+                self.work_queue().policies.clear();
             }
             return Ok(true);
         }
@@ -118,7 +118,7 @@ impl Placement {
             follower.changes.place = self.store.meta().last_cursor().await?;
         }
         if is_asked && rules.all().any(|(_, rule)| rule.depends_on_pulls()) {
-            self.note_pulls().await?;
+            self.record_pulls().await?;
         }
         self.read_changes(&mut follower.changes).await?;
         self.model.refresh().await?;
@@ -133,7 +133,7 @@ impl Placement {
         self.plan_routine_pass(follower, is_asked);
         self.work_on_pass(follower, &view).await?;
         self.notice_links(follower).await;
-        Ok(!self.board().is_stale)
+        Ok(!self.work_queue().is_stale)
     }
 
     /// Starts over if policies, projects or sites have changed, or a scrub has ended.
@@ -151,10 +151,10 @@ impl Placement {
         let is_thorough =
             has_edits || scrub != follower.last_scrub || follower.pass.as_ref().is_some_and(|pass| pass.is_thorough);
         let sites: Vec<_> = view.sites().iter().map(|site| (&site.name, &site.labels)).collect();
-        let mut board = self.board();
-        (board.valid_from, board.is_stale) = (board.serial + 1, true);
-        board.roster_fingerprint = fingerprint(&json!(sites));
-        let (first_serial, began) = (Some(board.valid_from), self.clock.monotonic());
+        let mut work_queue = self.work_queue();
+        (work_queue.valid_from, work_queue.is_stale) = (work_queue.serial + 1, true);
+        work_queue.roster_fingerprint = fingerprint(&json!(sites));
+        let (first_serial, began) = (Some(work_queue.valid_from), self.clock.monotonic());
         follower.pass = Some(Pass { cursor: Some(None), first_serial, is_thorough, began, ..Pass::default() });
         (follower.inputs, follower.last_scrub) = (Some((view.clone(), roster)), scrub);
         follower.changes.everywhere = false;
@@ -165,30 +165,30 @@ impl Placement {
     async fn take_policies(&self, view: &PlacementView) -> Result<bool, InternalError> {
         let (mut alive, mut has_edits) = (BTreeSet::new(), false);
         for (scope, rule) in view.rules().all() {
-            let name = |scope| self.model.read(|book| Some(book.project_of(&scope)?.name.clone()));
+            let name = |scope| self.model.read(|snapshot| Some(snapshot.project_of(&scope)?.name.clone()));
             let (key, project) = ((scope, rule.policy().id), scope.and_then(name));
             if scope.is_some() && project.is_none() {
                 continue;
             }
             alive.insert(key);
-            if !self.board().policies.contains_key(&key) {
+            if !self.work_queue().policies.contains_key(&key) {
                 let meter = PolicyMeter::open(&self.store, key, rule.policy(), Arc::clone(&self.clock)).await?;
-                let mut board = self.board();
-                board.policies.insert(key, PolicyWork::new(Arc::new(meter)));
-                (board.is_stale, has_edits) = (true, true);
+                let mut work_queue = self.work_queue();
+                work_queue.policies.insert(key, PolicyWork::new(Arc::new(meter)));
+                (work_queue.is_stale, has_edits) = (true, true);
             }
-            let mut board = self.board();
-            let Some(work) = board.policies.get_mut(&key) else { continue };
+            let mut work_queue = self.work_queue();
+            let Some(work) = work_queue.policies.get_mut(&key) else { continue };
             work.project = project;
             let is_edited = work.meter.set_policy(rule.policy());
             work.refresh(self.clock.now());
             if is_edited {
                 work.stopped_until = Timestamp(0);
                 work.retry_now();
-                (board.valid_from, board.is_stale, has_edits) = (board.serial + 1, true, true);
+                (work_queue.valid_from, work_queue.is_stale, has_edits) = (work_queue.serial + 1, true, true);
             }
         }
-        self.board().policies.retain(|key, _| alive.contains(key));
+        self.work_queue().policies.retain(|key, _| alive.contains(key));
         Ok(has_edits)
     }
 
@@ -197,14 +197,14 @@ impl Placement {
         if follower.pass.is_some() {
             return;
         }
-        let board = self.board();
+        let work_queue = self.work_queue();
         if now >= follower.next_full_pass {
-            let first_serial = Some(board.serial + 1);
+            let first_serial = Some(work_queue.serial + 1);
             follower.changes.late.clear();
             follower.pass =
                 Some(Pass { cursor: Some(None), first_serial, is_thorough: true, began: now, ..Pass::default() });
         } else if now >= ended + took * REST && (is_asked || now >= ended + MISSING_PASS) {
-            let shares = board.policies.values().flat_map(|work| &work.shares);
+            let shares = work_queue.policies.values().flat_map(|work| &work.shares);
             let open = shares.filter(|(_, share)| !share.missing.is_empty() || share.error.is_some());
             let queue = open.map(|(name, _)| name).collect::<BTreeSet<_>>().into_iter().cloned().collect();
             follower.pass = Some(Pass { queue, began: now, ..Pass::default() });
@@ -241,12 +241,12 @@ impl Placement {
             follower.next_full_pass = now + FULL_PASS.max(took * REST);
         }
         // Every covered repository has now been compared with the present policies and sites.
-        let mut board = self.board();
-        board.is_stale = false;
-        for work in board.policies.values_mut() {
+        let mut work_queue = self.work_queue();
+        work_queue.is_stale = false;
+        for work in work_queue.policies.values_mut() {
             work.shares.retain(|_, share| share.serial >= first_serial);
         }
-        if board.policies.values().flat_map(|work| work.shares.values()).all(|share| share.missing.is_empty()) {
+        if work_queue.policies.values().flat_map(|work| work.shares.values()).all(|share| share.missing.is_empty()) {
             self.sync.partial.lock().clear();
         }
     }
@@ -260,7 +260,7 @@ impl Placement {
             sites.flat_map(|site| [site.fresh.then_some((site.key, false)), site.link.map(|_| (site.key, true))]);
         let there: BTreeSet<_> = there.flatten().collect();
         if !there.is_subset(&follower.reachable.0) {
-            self.board().policies.values_mut().for_each(PolicyWork::retry_now);
+            self.work_queue().policies.values_mut().for_each(PolicyWork::retry_now);
         }
         follower.reachable = (there, now);
     }
@@ -269,12 +269,12 @@ impl Placement {
     async fn start_jobs(&self) {
         let (now, mut jobs) = (self.clock.monotonic(), Vec::new());
         {
-            let mut board = self.board();
-            board.policies.values_mut().for_each(|work| work.refresh(self.clock.now()));
+            let mut work_queue = self.work_queue();
+            work_queue.policies.values_mut().for_each(|work| work.refresh(self.clock.now()));
             let is_idle = |work: &PolicyWork| work.jobs == 0 && work.ordered.is_none_or(|at| now >= at + AGAIN);
-            let ready = board.policies.iter().filter(|(_, work)| is_idle(work) && board.has_work(work, now));
+            let ready = work_queue.policies.iter().filter(|(_, work)| is_idle(work) && work_queue.has_work(work, now));
             for key in ready.map(|(key, _)| *key).collect::<Vec<_>>() {
-                if let Some(work) = board.policies.get_mut(&key) {
+                if let Some(work) = work_queue.policies.get_mut(&key) {
                     work.ordered = Some(now);
                     jobs.push(ReplicateJob::of(work));
                 }

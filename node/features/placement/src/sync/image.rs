@@ -137,7 +137,7 @@ fn failed(error: &FetchError) -> Outcome {
 
 impl Placement {
     /// Makes one attempt to complete an image. An unavailable part does not block the other parts.
-    pub(super) async fn bring_image(&self, claim: &Claim, pace: &Arc<ImagePace>) -> Outcome {
+    pub(super) async fn fetch_image(&self, claim: &Claim, pace: &Arc<ImagePace>) -> Outcome {
         let (policy, mut error) = (pace.meter.policy(), None);
         for round in 0..ROUNDS {
             let parts = match &claim.pulled_for {

@@ -132,13 +132,13 @@ struct Run<'a> {
 
 impl Drop for Run<'_> {
     fn drop(&mut self) {
-        let (now, at, mut board) =
-            (self.placement.clock.monotonic(), self.placement.clock.now(), self.placement.board());
+        let (now, at, mut work_queue) =
+            (self.placement.clock.monotonic(), self.placement.clock.now(), self.placement.work_queue());
         for (claim, pace) in &self.running {
             pace.halt("its job has ended");
-            board.settle(&self.key, claim, Outcome::Paused, now, at);
+            work_queue.settle(&self.key, claim, Outcome::Paused, now, at);
         }
-        if let Some(work) = board.policies.get_mut(&self.key) {
+        if let Some(work) = work_queue.policies.get_mut(&self.key) {
             work.jobs = work.jobs.saturating_sub(1);
         }
         self.placement.sync.wake.notify_one();
@@ -147,8 +147,8 @@ impl Drop for Run<'_> {
 
 impl<'a> Run<'a> {
     fn begin(placement: &'a Placement, key: PolicyKey, job: &'a JobHandle) -> Option<Self> {
-        let mut board = placement.board();
-        let work = board.policies.get_mut(&key)?;
+        let mut work_queue = placement.work_queue();
+        let work = work_queue.policies.get_mut(&key)?;
         (work.jobs, work.ordered) = (work.jobs + 1, None);
         let (running, done, failures, shown) = Default::default();
         Some(Self { placement, key, job, meter: Arc::clone(&work.meter), running, done, failures, shown })
@@ -168,8 +168,8 @@ impl<'a> Run<'a> {
     /// Starts, pauses and halts images. Returns whether the job continues.
     fn steer(&mut self, tell: &mpsc::Sender<(Arc<ImagePace>, Outcome)>) -> bool {
         let Self { placement, key, job, .. } = *self;
-        let (now, must_stop, mut board) = (placement.clock.monotonic(), job.should_stop(), placement.board());
-        let Some(work) = board.policies.get_mut(&key) else {
+        let (now, must_stop, mut work_queue) = (placement.clock.monotonic(), job.should_stop(), placement.work_queue());
+        let Some(work) = work_queue.policies.get_mut(&key) else {
             job.log("the policy was deleted");
             return false;
         };
@@ -180,19 +180,19 @@ impl<'a> Run<'a> {
         work.refresh(placement.clock.now());
         let barrier = work.barrier.map(|(state, _)| state);
         let left = work.due(0).count() as u64;
-        let is_outranked = board.policies.get(&key).is_some_and(|work| board.is_outranked(work));
+        let is_outranked = work_queue.policies.get(&key).is_some_and(|work| work_queue.is_outranked(work));
         for (claim, pace) in &self.running {
             pace.rests.store(is_outranked && barrier.is_none(), Ordering::Relaxed);
             // Ranges already charged to the budget are not interrupted.
             if let Some(barrier) = barrier.filter(|barrier| *barrier != State::BudgetUsed) {
                 pace.halt(barrier.words());
-            } else if !board.still_wants(&key, claim) {
+            } else if !work_queue.still_wants(&key, claim) {
                 pace.halt("the image is no longer wanted here");
             }
         }
         // Images that failed before take at most one slot.
         while !is_outranked
-            && let Some(claim) = board.claim(&key, self.running.iter().all(|(claim, _)| !claim.is_retry), now)
+            && let Some(claim) = work_queue.claim(&key, self.running.iter().all(|(claim, _)| !claim.is_retry), now)
         {
             let pace = ImagePace::new(placement.clone(), Arc::clone(&self.meter));
             self.running.push((claim.clone(), Arc::clone(&pace)));
@@ -202,8 +202,9 @@ impl<'a> Run<'a> {
         if std::mem::replace(&mut self.shown, progress) != progress {
             job.progress(progress.0, Some(progress.1), "images");
         }
-        let awaits_turn = is_outranked && board.policies.get(&key).is_some_and(|work| board.has_work(work, now));
-        let goes_on = !self.running.is_empty() || awaits_turn || board.has_prospects(&key);
+        let awaits_turn =
+            is_outranked && work_queue.policies.get(&key).is_some_and(|work| work_queue.has_work(work, now));
+        let goes_on = !self.running.is_empty() || awaits_turn || work_queue.has_prospects(&key);
         if let Some(barrier) = barrier.filter(|_| !goes_on && left > 0) {
             job.log(format!("paused with {left} to go: {}", barrier.words()));
         }
@@ -211,10 +212,10 @@ impl<'a> Run<'a> {
     }
 
     /// Notifies webhooks of the result of an image's replication.
-    fn note(&self, claim: &Claim, status: &str, message: &str) {
+    fn record(&self, claim: &Claim, status: &str, message: &str) {
         let details = serde_json::json!({ "status": status, "message": message });
         let event = SiteEvent::of_image(RegistryEventType::Replication, (&claim.repository, claim.digest), details);
-        self.placement.audit.note_event(SiteEvent { tags: claim.tag.iter().cloned().collect(), ..event }, None);
+        self.placement.audit.log_event(SiteEvent { tags: claim.tag.iter().cloned().collect(), ..event }, None);
     }
 
     fn settle(&mut self, pace: &Arc<ImagePace>, outcome: Outcome) {
@@ -230,7 +231,7 @@ impl<'a> Run<'a> {
                 if bytes > 0 {
                     self.done.images += 1;
                     self.job.log(format!("{image}: complete, {bytes} bytes fetched"));
-                    self.note(&claim, "Success", &format!("{bytes} bytes fetched"));
+                    self.record(&claim, "Success", &format!("{bytes} bytes fetched"));
                 }
             }
             Outcome::Failed(State::NoPlatform, warning) if !claim.is_retry => {
@@ -239,7 +240,7 @@ impl<'a> Run<'a> {
             Outcome::Failed(_, error) if !claim.is_retry || bytes > 0 => {
                 self.job.log(format!("{image}: {error}"));
                 // The error may name other sites and policies, which project members must not see.
-                self.note(&claim, "Error", "the image could not be fetched, and is tried again later");
+                self.record(&claim, "Error", "the image could not be fetched, and is tried again later");
                 self.failures.insert(item, format!("{image}: {error}"));
             }
             Outcome::Paused | Outcome::DiskFull if bytes > 0 => {
@@ -247,7 +248,7 @@ impl<'a> Run<'a> {
             }
             Outcome::Failed(..) | Outcome::Paused | Outcome::DiskFull => {}
         }
-        self.placement.board().settle(
+        self.placement.work_queue().settle(
             &self.key,
             &claim,
             outcome,
@@ -267,7 +268,7 @@ async fn attempt(
     let (scope, own) = (placement.scope.clone(), Arc::clone(&pace));
     let work = async move {
         tokio::select! {
-            outcome = Box::pin(placement.bring_image(&claim, &own)) => outcome,
+            outcome = Box::pin(placement.fetch_image(&claim, &own)) => outcome,
             () = placement.scope.stopping() => Outcome::Paused,
         }
     };
@@ -279,8 +280,8 @@ impl Placement {
     /// Makes the images pushed up to `at` due, and cancels the pauses after failures and after a stop.
     pub(super) async fn start_policy(&self, key: &PolicyKey, at: Timestamp) {
         let meter = {
-            let mut board = self.board();
-            let Some(work) = board.policies.get_mut(key) else { return };
+            let mut work_queue = self.work_queue();
+            let Some(work) = work_queue.policies.get_mut(key) else { return };
             work.meter.start(at);
             work.stopped_until = Timestamp(0);
             work.retry_now();

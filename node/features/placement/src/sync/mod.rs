@@ -47,7 +47,7 @@ const CATCH_UP: Duration = Duration::from_secs(2);
 /// The state of this module in one registry.
 #[derive(Debug, Default)]
 pub(super) struct SyncState {
-    board: Mutex<work_queue::WorkQueue>,
+    work_queue: Mutex<work_queue::WorkQueue>,
     /// The bytes received so far of each unfinished blob.
     partial: Mutex<BTreeMap<Digest, u64>>,
     /// Repositories that were pulled since the last comparison.
@@ -61,8 +61,8 @@ pub(super) struct SyncState {
 }
 
 impl Placement {
-    fn board(&self) -> MutexGuard<'_, work_queue::WorkQueue> {
-        self.sync.board.lock()
+    fn work_queue(&self) -> MutexGuard<'_, work_queue::WorkQueue> {
+        self.sync.work_queue.lock()
     }
 
     /// Waits until the work queue reflects everything committed before this call. Returns `false` on timeout.
@@ -78,13 +78,13 @@ impl Placement {
 
     /// Stores the pull counts. Call it periodically, and before the store closes.
     pub async fn save_pull_counts(&self) {
-        if let Err(error) = self.note_pulls().await {
+        if let Err(error) = self.record_pulls().await {
             tracing::warn!(%error, "pull counts could not be stored yet");
         }
     }
 
     /// Stores the pull counts, and schedules a new comparison of the pulled repositories.
-    pub async fn note_pulls(&self) -> Result<(), InternalError> {
+    pub async fn record_pulls(&self) -> Result<(), InternalError> {
         let repositories = self.registry.flush_pull_counts().await?;
         if !repositories.is_empty() && self.model.placement_rules().all().any(|(_, rule)| rule.depends_on_pulls()) {
             self.sync.pulled.lock().extend(repositories);

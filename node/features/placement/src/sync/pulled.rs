@@ -30,13 +30,13 @@ impl Placement {
         let registry = Arc::clone(&self.registry);
         let fetch = move |name, digest, platforms| -> BoxFuture<'static, _> {
             let this = Arc::clone(&self);
-            Box::pin(async move { this.bring_pulled_image(&name, digest, &platforms).await })
+            Box::pin(async move { this.fetch_pulled_image(&name, digest, &platforms).await })
         };
         registry.keep_images_whole(Arc::new(fetch)).await;
     }
 
     /// Makes one attempt, and returns the obstacle if the image is still incomplete.
-    pub(crate) async fn bring_pulled_image(
+    pub(crate) async fn fetch_pulled_image(
         &self,
         name: &RepositoryName,
         digest: Digest,
@@ -45,8 +45,8 @@ impl Placement {
         let (key, meter) = self.meter_for(name).await.map_err(State::words)?;
         let pace = ImagePace::new(self.clone(), Arc::clone(&meter));
         let claim = Claim::of_pull(name.clone(), digest, platforms.clone());
-        let barrier = || self.board().policies.get(&key).and_then(|work| work.barrier).map(|(state, _)| state);
-        let mut attempt = Box::pin(self.bring_image(&claim, &pace));
+        let barrier = || self.work_queue().policies.get(&key).and_then(|work| work.barrier).map(|(state, _)| state);
+        let mut attempt = Box::pin(self.fetch_image(&claim, &pace));
         let outcome = loop {
             tokio::select! {
                 outcome = &mut attempt => break outcome,
@@ -76,15 +76,15 @@ impl Placement {
 
     /// Returns the meter of the highest-priority covering policy that may transfer now, or else the reason to wait.
     async fn meter_for(&self, name: &RepositoryName) -> Result<(PolicyKey, Arc<PolicyMeter>), State> {
-        let project = self.model.read(|book| book.project(&name.project()).cloned()).ok_or(State::Failing)?;
+        let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned()).ok_or(State::Failing)?;
         let view = self.content.placement_view().await;
         let mut rules = view.rules_at(view.me(), &project, name.path());
         rules.sort_by_key(|rule| Reverse(rule.policy().priority));
-        let (mut board, mut obstacle) = (self.board(), None);
+        let (mut work_queue, mut obstacle) = (self.work_queue(), None);
         for rule in rules {
             let is_own = view.rules().in_scope(Some(project.scope)).any(|own| std::ptr::eq(own, rule));
             let key = (is_own.then_some(project.scope), rule.policy().id);
-            let Some(work) = board.policies.get_mut(&key).filter(|work| *work.policy() == *rule.policy()) else {
+            let Some(work) = work_queue.policies.get_mut(&key).filter(|work| *work.policy() == *rule.policy()) else {
                 return Err(State::CatchingUp);
             };
             work.refresh(self.clock.now());

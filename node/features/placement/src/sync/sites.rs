@@ -97,10 +97,11 @@ impl Placement {
         name: Option<&str>,
         project: Option<&str>,
     ) -> Vec<(PolicyKey, Option<String>, PlacementRule)> {
-        self.model.read(|book| {
-            let all = book.placement_rules().all().filter(|(_, rule)| name.is_none_or(|it| it == rule.policy().name));
+        self.model.read(|snapshot| {
+            let all =
+                snapshot.placement_rules().all().filter(|(_, rule)| name.is_none_or(|it| it == rule.policy().name));
             let found = all.filter_map(|(scope, rule)| {
-                let of = scope.and_then(|scope| book.project_of(&scope)).map(|project| project.name.to_string());
+                let of = scope.and_then(|scope| snapshot.project_of(&scope)).map(|project| project.name.to_string());
                 let is_meant = scope.is_some() == of.is_some() && (project.is_none() || project == of.as_deref());
                 is_meant.then(|| ((scope, rule.policy().id), of, rule.clone()))
             });
@@ -152,7 +153,7 @@ impl Placement {
         policies.first()?;
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, "job/replicate".to_owned());
         let details = json!({ "action": "run", "parameters": { "policy": name, "project": project } });
-        self.audit.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
+        self.audit.record(permit.actor(), request, AuditEvent { after: Some(details), ..event });
         Some(Box::pin(self.ask_sites(policies, Some(self.clock.now()), Asked::All, Some(turn))).await)
     }
 
@@ -259,13 +260,13 @@ impl Placement {
         questions: &VecDeque<(NodeKey, Question)>,
         may_hold: &dyn Fn(&NodeKey, &ScopeId) -> bool,
     ) -> BTreeMap<(NodeKey, PolicyKey), u64> {
-        let (board, mut bases) = (self.board(), BTreeMap::new());
-        for (key, work) in policies.iter().filter_map(|(key, ..)| board.policies.get_key_value(key)) {
+        let (work_queue, mut bases) = (self.work_queue(), BTreeMap::new());
+        for (key, work) in policies.iter().filter_map(|(key, ..)| work_queue.policies.get_key_value(key)) {
             let scopes: BTreeSet<ScopeId> = work.shares.values().map(|share| share.scope).collect();
             let mut known = BTreeMap::<BTreeSet<ScopeId>, u64>::new();
             for (site, _) in questions {
                 let shared = known.entry(scopes.iter().copied().filter(|scope| may_hold(site, scope)).collect());
-                let basis = shared.or_insert_with_key(|shared| board.basis(work, &|scope| shared.contains(scope)));
+                let basis = shared.or_insert_with_key(|shared| work_queue.basis(work, &|scope| shared.contains(scope)));
                 bases.insert((*site, *key), *basis);
             }
         }
@@ -327,7 +328,7 @@ impl Placement {
     async fn start_as_asked(&self, question: &Question) {
         let Some(at) = question.start else { return };
         let knows = |(key, version): &(PolicyKey, Timestamp)| {
-            self.board().policies.get(key).is_some_and(|work| work.policy().updated >= *version)
+            self.work_queue().policies.get(key).is_some_and(|work| work.policy().updated >= *version)
         };
         for _ in 0..LOOKS {
             if question.policies.iter().all(knows) {
@@ -343,15 +344,15 @@ impl Placement {
 
     /// A policy in a scope hidden from the requester is reported like an unknown one.
     fn reports(&self, question: &Question, is_caught_up: bool, is_shown: &dyn Fn(&ScopeId) -> bool) -> Vec<Report> {
-        let (board, times) = (self.board(), (self.clock.monotonic(), self.clock.now()));
-        let report = |(key, _): &(PolicyKey, Timestamp)| match board
+        let (work_queue, times) = (self.work_queue(), (self.clock.monotonic(), self.clock.now()));
+        let report = |(key, _): &(PolicyKey, Timestamp)| match work_queue
             .policies
             .get(key)
             .filter(|_| key.0.as_ref().is_none_or(is_shown))
         {
             Some(work) => Report {
-                basis: (is_caught_up && !board.is_stale).then(|| board.basis(work, is_shown)),
-                figures: board.figures(work, is_shown, times),
+                basis: (is_caught_up && !work_queue.is_stale).then(|| work_queue.basis(work, is_shown)),
+                figures: work_queue.figures(work, is_shown, times),
             },
             None => Report { basis: None, figures: PolicyAtSite { state: State::CatchingUp, ..Default::default() } },
         };

@@ -143,14 +143,15 @@ fn trouble(work: &PolicyWork, figures: &PolicyAtSite, at: Timestamp) -> Option<R
 
 impl Placement {
     /// Updates the metrics and the problems, and notifies listeners of changes.
-    pub(super) fn publish_figures(&self, published: &mut Published) {
-        let (now, at, board) = (self.clock.monotonic(), self.clock.now(), self.board());
-        let has_jobs = board.policies.values().any(|work| work.jobs > 0);
+    pub(super) fn publish_metrics(&self, published: &mut Published) {
+        let (now, at, work_queue) = (self.clock.monotonic(), self.clock.now(), self.work_queue());
+        let has_jobs = work_queue.policies.values().any(|work| work.jobs > 0);
         let has_finished = published.has_jobs && !has_jobs;
-        if now < published.at + PERIOD && !has_finished || board.is_stale && !board.policies.is_empty() {
+        if now < published.at + PERIOD && !has_finished || work_queue.is_stale && !work_queue.policies.is_empty() {
             return;
         }
-        let all: Vec<_> = board.policies.values().map(|it| (it, board.figures(it, &|_| true, (now, at)))).collect();
+        let all: Vec<_> =
+            work_queue.policies.values().map(|it| (it, work_queue.figures(it, &|_| true, (now, at)))).collect();
         let troubles: Vec<_> = all.iter().filter_map(|(work, figures)| trouble(work, figures, at)).collect();
         let metrics = &self.metrics;
         let (levels, sites) = (&metrics.replication, || all.iter().map(|(_, figures)| figures));
@@ -165,7 +166,7 @@ impl Placement {
         levels.troubled.set(troubles.len() as u64);
         levels.budget_used.set(all.iter().filter_map(percent).max().unwrap_or(0));
         let figures: Vec<_> = all.iter().map(|(_, it)| (it.state, it.wanted, it.held, it.pending_bytes)).collect();
-        drop(board);
+        drop(work_queue);
         let count = troubles.len().min(MAX_TROUBLES);
         if self.troubles.send_replace(troubles.into_iter().take(count).collect()).len() != count {
             self.audit.announce(ChangeTopic::Node);

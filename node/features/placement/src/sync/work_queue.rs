@@ -311,14 +311,14 @@ mod tests {
     const HIGH: PolicyKey = (None, 2);
 
     /// Builds two policies whose keys are their priorities. Each lacks images pushed at these times.
-    fn board(pushed: &[u8]) -> WorkQueue {
-        let (mut board, mut shares) = (WorkQueue::default(), BTreeMap::new());
+    fn work_queue(pushed: &[u8]) -> WorkQueue {
+        let (mut work_queue, mut shares) = (WorkQueue::default(), BTreeMap::new());
         for (key, priority) in [(LOW, 1), (HIGH, 2)] {
             let policy = PlacementPolicy { priority, ..PlacementPolicy::default() };
             let mut work =
                 PolicyWork::new(Arc::new(PolicyMeter::new(key, &policy, None, Arc::new(Stepped::default()))));
             work.refresh(Timestamp(0));
-            board.policies.insert(key, work);
+            work_queue.policies.insert(key, work);
             let image = |at: &u8| {
                 let (pushed, attempts) = (Timestamp((*at).into()), Attempts::default());
                 let tag = Some(at.to_string());
@@ -331,31 +331,34 @@ mod tests {
             shares
                 .insert(key, Share { scope: ScopeId([1; 32]), fingerprint: 0, serial: 0, held, missing, error: None });
         }
-        board.replace(&"p/app".parse().unwrap(), shares);
-        board
+        work_queue.replace(&"p/app".parse().unwrap(), shares);
+        work_queue
     }
 
     #[test]
     fn the_newest_go_first_and_a_failure_blocks_nothing() {
-        let (mut board, now) = (board(&[1, 5, 3, 4]), Duration::ZERO);
-        assert!(board.is_outranked(&board.policies[&LOW]) && !board.is_outranked(&board.policies[&HIGH]));
-        let claims: Vec<_> = std::iter::from_fn(|| board.claim(&HIGH, true, now)).collect();
+        let (mut work_queue, now) = (work_queue(&[1, 5, 3, 4]), Duration::ZERO);
+        assert!(
+            work_queue.is_outranked(&work_queue.policies[&LOW])
+                && !work_queue.is_outranked(&work_queue.policies[&HIGH])
+        );
+        let claims: Vec<_> = std::iter::from_fn(|| work_queue.claim(&HIGH, true, now)).collect();
         assert_eq!(claims.iter().map(|claim| claim.tag.clone().unwrap()).collect::<Vec<_>>(), ["5", "4", "3"]);
-        board.settle(&HIGH, &claims[0], Outcome::Failed(State::NoSource, "away".into()), now, Timestamp(0));
-        assert!(!board.is_outranked(&board.policies[&LOW]));
-        assert_eq!(board.claim(&HIGH, true, LONGEST_PAUSE).unwrap().tag.unwrap(), "1");
-        board.settle(&HIGH, &claims[1], Outcome::Whole, now, Timestamp(0));
-        assert!(board.claim(&HIGH, true, now).is_none(), "the pause after a failure");
-        assert!(board.claim(&HIGH, true, FIRST_PAUSE).unwrap().is_retry);
+        work_queue.settle(&HIGH, &claims[0], Outcome::Failed(State::NoSource, "away".into()), now, Timestamp(0));
+        assert!(!work_queue.is_outranked(&work_queue.policies[&LOW]));
+        assert_eq!(work_queue.claim(&HIGH, true, LONGEST_PAUSE).unwrap().tag.unwrap(), "1");
+        work_queue.settle(&HIGH, &claims[1], Outcome::Whole, now, Timestamp(0));
+        assert!(work_queue.claim(&HIGH, true, now).is_none(), "the pause after a failure");
+        assert!(work_queue.claim(&HIGH, true, FIRST_PAUSE).unwrap().is_retry);
     }
 
     #[test]
     fn an_attempt_that_began_before_a_comparison_does_not_make_an_image_held() {
-        let mut board = board(&[1]);
-        let claim = board.claim(&HIGH, true, Duration::ZERO).unwrap();
-        let again = board.policies[&HIGH].shares[&claim.repository].clone();
-        board.replace(&claim.repository, BTreeMap::from([(HIGH, again)]));
-        board.settle(&HIGH, &claim, Outcome::Whole, Duration::ZERO, Timestamp(0));
-        assert!(board.claim(&HIGH, true, Duration::ZERO).is_some());
+        let mut work_queue = work_queue(&[1]);
+        let claim = work_queue.claim(&HIGH, true, Duration::ZERO).unwrap();
+        let again = work_queue.policies[&HIGH].shares[&claim.repository].clone();
+        work_queue.replace(&claim.repository, BTreeMap::from([(HIGH, again)]));
+        work_queue.settle(&HIGH, &claim, Outcome::Whole, Duration::ZERO, Timestamp(0));
+        assert!(work_queue.claim(&HIGH, true, Duration::ZERO).is_some());
     }
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 use api_types::findings::{ScanDataExportExecution, ScanDataExportRequest};
 use auth::PrincipalKind;
 use auth::policy::{Permission, ProjectPermit, Resource, Verb, Visibility, rights};
-use base::workers::breathe;
 use base::workers::slots::Tenant;
+use base::workers::yield_now;
 use content::ArtifactError;
 use model::USER_ADMIN;
 use protocol::Timestamp;
@@ -74,7 +74,7 @@ pub enum ExportError {
 #[derive(Clone, Debug)]
 pub(super) struct Export {
     owner: PrincipalKind,
-    party: Tenant,
+    tenant: Tenant,
     project: u32,
     criteria: ScanDataExportRequest,
     made: Timestamp,
@@ -157,9 +157,9 @@ impl Scanning {
             end_time: api_types::time(made),
             file_present: true,
         };
-        let party = self.projects.party_of(owner, None);
+        let tenant = self.projects.tenant_of(owner, None);
         let mut exports = self.exports();
-        exports.insert(0, Export { owner, party, project: permit.project().settings.id, criteria, made, shown });
+        exports.insert(0, Export { owner, tenant, project: permit.project().settings.id, criteria, made, shown });
         let mut own = 0;
         exports.retain(|export| {
             own += usize::from(export.owner == owner);
@@ -168,8 +168,8 @@ impl Scanning {
         if exports.len() > MAX_ALL {
             // Evict from the tenant with the most exports, since one account can have many robots.
             let mut counts = HashMap::<Tenant, usize>::new();
-            exports.iter().for_each(|export| *counts.entry(export.party).or_default() += 1);
-            let oldest_of_most = (0..exports.len()).max_by_key(|at| counts.get(&exports[*at].party));
+            exports.iter().for_each(|export| *counts.entry(export.tenant).or_default() += 1);
+            let oldest_of_most = (0..exports.len()).max_by_key(|at| counts.get(&exports[*at].tenant));
             exports.remove(oldest_of_most.unwrap_or(MAX_ALL));
         }
         Ok(id)
@@ -177,11 +177,12 @@ impl Scanning {
 
     /// The caller's exports of projects in which they may still read exports, the newest first, each with its project's id.
     #[must_use]
-    pub fn own_exports(&self, sight: &Visibility) -> Vec<(u32, ScanDataExportExecution)> {
-        let own: Vec<_> = self.exports().iter().filter(|export| export.owner == sight.holder()).cloned().collect();
-        self.model.read(|book| {
-            let may_read =
-                |id| book.project_by_id(id).is_some_and(|project| sight.has(book, READ_EXPORT, &project.name));
+    pub fn own_exports(&self, visibility: &Visibility) -> Vec<(u32, ScanDataExportExecution)> {
+        let own: Vec<_> = self.exports().iter().filter(|export| export.owner == visibility.holder()).cloned().collect();
+        self.model.read(|snapshot| {
+            let may_read = |id| {
+                snapshot.project_by_id(id).is_some_and(|project| visibility.has(snapshot, READ_EXPORT, &project.name))
+            };
             own.into_iter()
                 .filter(|export| may_read(export.project))
                 .map(|export| (export.project, export.shown))
@@ -204,7 +205,7 @@ impl Scanning {
 
         let index = self.finding_index().await.map_err(|error| ArtifactError::from(InternalError::from(error)))?;
         let images =
-            self.judged_images(&index, (&Self::exported_findings(permit), &ImageChoice::default()), None).await;
+            self.evaluated_images(&index, (&Self::exported_findings(permit), &ImageChoice::default()), None).await;
         let (mut incomplete, text) = (Vec::new(), |id| index.texts.get(id));
         for image in &images {
             if !self.meets(image, &criteria).await? {
@@ -226,7 +227,7 @@ impl Scanning {
             if image.verdict.unlisted() > 0 {
                 incomplete.push((image, scanner.to_owned(), written));
             }
-            breathe().await;
+            yield_now().await;
         }
         drop(index);
 
@@ -255,10 +256,10 @@ impl Scanning {
         let (repositories, tags) = (listed(criteria.repositories.as_ref()), listed(criteria.tags.as_ref()));
         let is_met = |patterns: &[&str], text: &str| patterns.iter().any(|pattern| rights::matches(pattern, text));
         let labels = criteria.labels.as_deref().unwrap_or_default();
-        let is_labelled = self.model.read(|book| {
+        let is_labelled = self.model.read(|snapshot| {
             image.place.parents.iter().chain([&image.digest]).any(|digest| {
                 let has =
-                    |id: &i64| book.labels_on(&image.repository, digest).any(|label| i64::from(label.is.id) == *id);
+                    |id: &i64| snapshot.labels_on(&image.repository, digest).any(|label| i64::from(label.is.id) == *id);
                 labels.iter().all(has)
             })
         });

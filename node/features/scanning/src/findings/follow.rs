@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use base::workers::breathe;
+use base::workers::yield_now;
 use gates::verdict_topic;
 use protocol::record::{Record, RecordKind, ScopeId};
 use protocol::trust::MeshTrust;
@@ -39,7 +39,7 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    fn note(&mut self, record: &Record) {
+    fn record(&mut self, record: &Record) {
         let (Some(body), scope) = (record.body(), record.scope()) else { return };
         let known = self.index.projects.get(&scope);
         let repository = match body.kind {
@@ -88,13 +88,13 @@ impl Scanning {
             *follower = Follower::default();
         }
         loop {
-            let (held, place) = meta.kept(follower.place, PAGE).await?;
-            held.iter().for_each(|held| follower.note(&held.record));
-            follower.place = place;
+            let (held, proxied) = meta.kept(follower.place, PAGE).await?;
+            held.iter().for_each(|held| follower.record(&held.record));
+            follower.place = proxied;
             if held.is_empty() {
                 break;
             }
-            breathe().await;
+            yield_now().await;
         }
         let trust = meta.trust();
         if !follower.trust.as_ref().is_some_and(|known| Arc::ptr_eq(known, &trust)) {
@@ -105,30 +105,30 @@ impl Scanning {
         while let Some((scope, repository)) = follower.touched.first().cloned() {
             let images = follower.index.projects.get_mut(&scope).and_then(|all| all.get_mut(&repository));
             for (digest, image) in images.into_iter().flatten() {
-                let place = self.place_of_image(&repository, digest).await?;
-                if place.is_some() != image.place.is_some() {
+                let proxied = self.place_of_image(&repository, digest).await?;
+                if proxied.is_some() != image.place.is_some() {
                     follower.changed.insert((scope, repository.clone(), *digest));
                 }
-                image.place = place;
-                breathe().await;
+                image.place = proxied;
+                yield_now().await;
             }
             follower.touched.pop_first();
         }
         while let Some(key) = follower.changed.first().cloned() {
             let (scope, repository, digest) = &key;
-            let place = self.place_of_image(repository, digest).await?;
+            let proxied = self.place_of_image(repository, digest).await?;
             // The verdicts of deleted images are dropped. Caches change without records, so theirs are all kept.
-            let is_wanted = place.is_some() || self.cache.place(repository).is_some();
+            let is_wanted = proxied.is_some() || self.cache.proxied(repository).is_some();
             let verdicts =
                 if is_wanted { self.gates.verdicts_of(*scope, repository, digest).await? } else { Vec::new() };
             let heads =
                 if is_wanted { meta.heads(&verdict_topic(*scope, repository, digest)).await? } else { Vec::new() };
-            follower.index.set((*scope, repository, *digest), verdicts.first().map(|one| &*one.verdict), place);
+            follower.index.set((*scope, repository, *digest), verdicts.first().map(|one| &*one.verdict), proxied);
             follower.changed.pop_first();
             if heads.iter().any(|head| head.record.value().is_some() && head.value.is_none()) {
                 follower.awaited.insert(key);
             }
-            breathe().await;
+            yield_now().await;
         }
         Ok(MutexGuard::map(guard, |follower| &mut follower.index))
     }

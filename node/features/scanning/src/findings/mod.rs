@@ -51,7 +51,7 @@ impl Scanning {
             () = self.clock.sleep(left) => {}
         }
         // The interrupted wait had released the list query's slot.
-        let _ = base::workers::slot_pools::wait_aside(std::future::ready(())).await;
+        let _ = base::workers::slot_pools::without_slot(std::future::ready(())).await;
         None
     }
 
@@ -71,7 +71,7 @@ impl Scanning {
                 leaves.push(digest);
             }
             open.extend(children.into_iter().rev().filter(|child| seen.len() < MAX_BELOW && seen.insert(*child)));
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
         Ok(leaves)
     }

@@ -151,11 +151,11 @@ fn scan_overview(artifact: &Digest, images: &[ImageScan], names_site: bool) -> O
     let progress = Progress::of_all(images, &each)?;
     let complete = each.iter().flatten().filter(|one| one.phase == ScanPhase::Success).count();
     let not_judged: Vec<_> = merged_gaps(images).into_iter().map(|gap| gap.reason).collect();
-    let judged: Vec<&SiteVerdict> = images.iter().filter_map(|image| image.verdict.as_ref()).collect();
-    let counts = merged_counts(&judged.iter().map(|one| &*one.verdict).collect::<Vec<_>>());
+    let evaluated: Vec<&SiteVerdict> = images.iter().filter_map(|image| image.verdict.as_ref()).collect();
+    let counts = merged_counts(&evaluated.iter().map(|one| &*one.verdict).collect::<Vec<_>>());
     let word = |severity| ScanReport::harbor_severity(severity).to_owned();
     let worst = counts.keys().next_back().copied().or(not_judged.first().map(|_| Severity::Unknown));
-    let oldest = judged.iter().min_by_key(|one| one.database);
+    let oldest = evaluated.iter().min_by_key(|one| one.database);
     let (start_time, end_time, duration) = progress.times();
     Some(NativeReportSummary {
         report_id: report_id(artifact),
@@ -216,9 +216,9 @@ impl Scanning {
         let children = index.iter().flat_map(|index| index.children());
         let attestations: HashSet<_> =
             children.filter(|child| child.annotations.contains_key(REFERENCE_TYPE)).map(|child| child.digest).collect();
-        let is_cache = self.cache.place(repository).is_some();
+        let is_cache = self.cache.proxied(repository).is_some();
         for digest in leaves.iter().copied() {
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
             // The state is read first: a scan that has succeeded has written its verdict.
             let state = self.scan_state(scope, repository, &digest);
             let verdicts = self.gates.verdicts_of(scope, repository, &digest).await.map_err(InternalError::from)?;

@@ -43,9 +43,9 @@ impl Scanning {
         proven(permit, READ_FINDINGS, name)?;
         let (scope, artifact) = (permit.project().scope, self.artifacts.look_up(name, reference).await?.digest);
         let (images, _) = self.image_scans(scope, name, &artifact).await?;
-        let judged: Vec<_> =
+        let evaluated: Vec<_> =
             images.iter().filter_map(|image| Some((image.digest, &*image.verdict.as_ref()?.verdict))).collect();
-        let Some((_, first)) = judged.first() else { return Ok(None) };
+        let Some((_, first)) = evaluated.first() else { return Ok(None) };
         let api_types::content::Scanner { name: scanner, vendor, version } = scanner_of(first);
         let mut merged = ScanReport {
             scanner: ScannerName { name: scanner, vendor, version },
@@ -55,7 +55,7 @@ impl Scanning {
         };
         let (mut places, mut found_in) = (HashMap::new(), Vec::<Vec<String>>::new());
         let deadline = self.clock.monotonic() + super::REPORT_WAIT;
-        for (at, (digest, verdict)) in judged.iter().enumerate() {
+        for (at, (digest, verdict)) in evaluated.iter().enumerate() {
             let full = if at < MAX_REPORTS { self.report_until((scope, name), verdict, deadline).await } else { None };
             let mut findings = match full {
                 Some(full) => {
@@ -79,13 +79,13 @@ impl Scanning {
                     None => {}
                 }
             }
-            base::workers::breathe().await;
+            base::workers::yield_now().await;
         }
         let mut report = merged.to_harbor(&artifact);
         for (item, images) in report["vulnerabilities"].as_array_mut().into_iter().flatten().zip(found_in) {
             item["artifact_digests"] = json!(images);
         }
-        let counts = merged_counts(&judged.iter().map(|(_, verdict)| *verdict).collect::<Vec<_>>());
+        let counts = merged_counts(&evaluated.iter().map(|(_, verdict)| *verdict).collect::<Vec<_>>());
         let unlisted =
             counts.values().map(|(all, _)| all).sum::<i64>() - api_types::number(merged.findings.len() as u64);
         if unlisted > 0 {

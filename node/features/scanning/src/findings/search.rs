@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api_types::findings::VulnerabilityItem;
 use artifacts::LIST_TAGS;
 use auth::policy::{Permission, ProjectPermit, Resource, SystemPermit, Verb, Visibility, VisibleRepositories};
-use base::workers::breathe;
+use base::workers::yield_now;
 use content::ArtifactError;
 use model::ProjectEntry;
 use protocol::record::governed::Severity;
@@ -121,8 +121,8 @@ pub(super) fn matches<'a>(images: &'a [JudgedImage], texts: &Texts, query: &Find
     let severities = Severity::ALL.map(|one| query.severities.as_ref().is_none_or(|wanted| wanted.contains(&one)));
     let (lowest, highest) = query.score.unwrap_or((0, u8::MAX));
     let mut found = Vec::new();
-    for (image, judged) in (0..).zip(images) {
-        for row in &judged.verdict.rows {
+    for (image, evaluated) in (0..).zip(images) {
+        for row in &evaluated.verdict.rows {
             if severities[row.severity as usize]
                 && (lowest..=highest).contains(&row.score)
                 && query.fixable.is_none_or(|wanted| wanted == row.is_fixable)
@@ -216,15 +216,16 @@ impl Scanning {
     pub fn all_findings(&self, permit: &SystemPermit) -> FindingScope {
         let is_hub = permit.permission().resource == Resource::SecurityHub;
         let repositories = if is_hub { VisibleRepositories::Everything } else { VisibleRepositories::Nothing };
-        let projects = self.model.read(|book| book.projects().cloned().collect());
+        let projects = self.model.read(|snapshot| snapshot.projects().cloned().collect());
         FindingScope { projects, tags: repositories.clone(), repositories }
     }
 
     /// The images of a project in whose repositories the caller has [`READ_FINDINGS`].
     #[must_use]
-    pub fn project_findings(&self, permit: &ProjectPermit, sight: &Visibility) -> FindingScope {
-        let [repositories, tags] = self.model.read(|book| {
-            [READ_FINDINGS, LIST_TAGS].map(|permission| sight.repositories(book, permission, Some(permit.name())))
+    pub fn project_findings(&self, permit: &ProjectPermit, visibility: &Visibility) -> FindingScope {
+        let [repositories, tags] = self.model.read(|snapshot| {
+            [READ_FINDINGS, LIST_TAGS]
+                .map(|permission| visibility.repositories(snapshot, permission, Some(permit.name())))
         });
         FindingScope { projects: vec![Arc::clone(permit.project())], repositories, tags }
     }
@@ -245,7 +246,7 @@ impl Scanning {
     ) -> Result<CountedPage<VulnerabilityItem>, ArtifactError> {
         let named = self.images_named_by(scope, &query.images).await?;
         let index = self.finding_index().await.map_err(InternalError::from)?;
-        let images = self.judged_images(&index, (scope, &query.images), named.as_ref()).await;
+        let images = self.evaluated_images(&index, (scope, &query.images), named.as_ref()).await;
         let mut found = matches(&images, &index.texts, query);
         let total = found.len() as u64;
         let shown = ordered(&mut found, (&images, &index.texts), &query.order, part).iter().map(|found| {
@@ -279,7 +280,7 @@ impl Scanning {
         drop(index);
         let mut named = NamedImages::new();
         for name in names {
-            breathe().await;
+            yield_now().await;
             if let Some(images) = self.named_images(&name, scope, &choice.references).await? {
                 named.insert(name, images);
             }
@@ -288,17 +289,17 @@ impl Scanning {
     }
 
     /// Returns the live images with a verdict that are visible to the caller and match the filter.
-    pub(super) async fn judged_images(
+    pub(super) async fn evaluated_images(
         &self,
         index: &FindingIndex,
         (scope, choice): (&FindingScope, &ImageChoice<'_>),
         named: Option<&NamedImages>,
     ) -> Vec<JudgedImage> {
-        let mut judged = Vec::new();
+        let mut evaluated = Vec::new();
         for (project, name, images) in chosen_repositories(index, scope, choice) {
             let Some(named) = named.map_or(Some(&[][..]), |named| named.get(name).map(Vec::as_slice)) else { continue };
             let (repository, proxied, cached) =
-                (Arc::new(name.clone()), self.cache.place(name), self.artifacts.images(name));
+                (Arc::new(name.clone()), self.cache.proxied(name), self.artifacts.images(name));
             let cached: HashMap<_, _> = cached.iter().map(|one| (one.digest, one.is_listed)).collect();
             for (digest, image) in images.iter().filter(|(digest, _)| named.iter().all(|all| all.contains(*digest))) {
                 let in_cache = || {
@@ -312,12 +313,12 @@ impl Scanning {
                     && let Some(place) = image.place.clone().or_else(in_cache)
                 {
                     let (project, repository) = (Arc::clone(project), Arc::clone(&repository));
-                    judged.push(JudgedImage { project, repository, digest: *digest, place, verdict });
+                    evaluated.push(JudgedImage { project, repository, digest: *digest, place, verdict });
                 }
             }
-            breathe().await;
+            yield_now().await;
         }
-        judged
+        evaluated
     }
 
     /// Resolves each reference to its images in a repository; `None` if one of them names nothing.

@@ -72,7 +72,7 @@ impl Scanning {
     ) -> Result<SecuritySummary, ArtifactError> {
         let named = self.images_named_by(scope, choice).await?;
         let index = self.finding_index().await.map_err(InternalError::from)?;
-        let images = self.judged_images(&index, (scope, choice), named.as_ref()).await;
+        let images = self.evaluated_images(&index, (scope, choice), named.as_ref()).await;
         let mut cves = if parts.cves { worst_cves(&images, &index.texts) } else { Vec::new() };
         drop(index);
         self.describe_findings(&mut cves).await;
@@ -129,7 +129,7 @@ impl Scanning {
                 if scope.repositories.has(&name) && is_chosen(&name) {
                     total += self.artifacts.images(&name).iter().filter(|image| image.is_listed).count() as u64;
                 }
-                base::workers::breathe().await;
+                base::workers::yield_now().await;
             }
         }
         Ok(total)

@@ -17,7 +17,7 @@ use prometheus_client::registry::Registry;
 
 use super::ClientTotals;
 use super::mesh_levels::{MeshGauges, MeshLevels};
-use super::traffic::{TrafficCounters, TrafficNumbers};
+use super::traffic::{TrafficCounters, TrafficMetrics};
 
 /// A static string as a label value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -82,7 +82,7 @@ pub struct Gauges {
 
 /// The metrics of proxy projects, read at each scrape.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct ProxyNumbers {
+pub struct ProxyMetrics {
     /// Requests served from the cache.
     pub hits: u64,
     /// Requests for which an upstream was needed.
@@ -100,12 +100,12 @@ pub struct ProxyNumbers {
     /// Bytes in the caches.
     pub held: u64,
     /// Each upstream, by name.
-    pub upstreams: Vec<(String, UpstreamNumbers)>,
+    pub upstreams: Vec<(String, UpstreamMetrics)>,
 }
 
 /// The usage of one upstream.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct UpstreamNumbers {
+pub struct UpstreamMetrics {
     /// The remaining rate limit that it reports.
     pub remaining: Option<u64>,
     /// Connections in use.
@@ -194,9 +194,9 @@ pub struct Metrics {
     mesh: MeshGauges,
     callback: OnceLock<Callback>,
     proxy: ProxyLevels,
-    proxy_callback: OnceLock<Box<dyn Fn() -> ProxyNumbers + Send + Sync>>,
+    proxy_callback: OnceLock<Box<dyn Fn() -> ProxyMetrics + Send + Sync>>,
     traffic: TrafficCounters,
-    traffic_callback: OnceLock<Box<dyn Fn() -> TrafficNumbers + Send + Sync>>,
+    traffic_callback: OnceLock<Box<dyn Fn() -> TrafficMetrics + Send + Sync>>,
 }
 
 #[derive(Default)]
@@ -358,12 +358,12 @@ impl Metrics {
     }
 
     /// Sets the source of the cache metrics. The first callback stays.
-    pub fn watch_proxy(&self, callback: impl Fn() -> ProxyNumbers + Send + Sync + 'static) {
+    pub fn watch_proxy(&self, callback: impl Fn() -> ProxyMetrics + Send + Sync + 'static) {
         let _ = self.proxy_callback.set(Box::new(callback));
     }
 
     /// Sets the source of the traffic counters. The first callback stays.
-    pub fn watch_traffic(&self, callback: impl Fn() -> TrafficNumbers + Send + Sync + 'static) {
+    pub fn watch_traffic(&self, callback: impl Fn() -> TrafficMetrics + Send + Sync + 'static) {
         let _ = self.traffic_callback.set(Box::new(callback));
     }
 
@@ -456,7 +456,7 @@ impl Metrics {
 }
 
 impl ProxyLevels {
-    fn set(&self, now: &ProxyNumbers) {
+    fn set(&self, now: &ProxyMetrics) {
         for (counter, count) in [
             (&self.hits, now.hits),
             (&self.misses, now.misses),

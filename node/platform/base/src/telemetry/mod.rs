@@ -14,8 +14,8 @@ mod traffic;
 
 pub use client_totals::ClientTotals;
 pub use mesh_levels::{MeshLevels, SiteLevels};
-pub use metrics::{Gauges, Metrics, ProxyNumbers, UpstreamNumbers};
+pub use metrics::{Gauges, Metrics, ProxyMetrics, UpstreamMetrics};
 pub use outage_levels::OutageLevels;
 pub use replication_levels::ReplicationLevels;
 pub use request_id::RequestIds;
-pub use traffic::{TrafficLabels, TrafficNumbers};
+pub use traffic::{TrafficLabels, TrafficMetrics};

@@ -29,8 +29,8 @@ impl RequestIds {
 
     /// Returns the client's ID if it is safe to echo, or else a new one.
     #[must_use]
-    pub fn take(&self, brought: Option<&str>) -> Arc<str> {
-        match brought {
+    pub fn take(&self, fetched: Option<&str>) -> Arc<str> {
+        match fetched {
             Some(id) if is_sane(id) => id.into(),
             Some(_) | None => format!("{:08x}-{:x}", self.prefix, self.next.fetch_add(1, Ordering::Relaxed)).into(),
         }

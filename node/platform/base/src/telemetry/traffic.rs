@@ -28,7 +28,7 @@ impl TrafficLabels {
 
 /// The totals since the node started, in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TrafficNumbers {
+pub struct TrafficMetrics {
     /// Content by peer, direction, link and class.
     pub counts: Vec<(TrafficLabels, u64)>,
     /// Content from sites behind the same uplink.
@@ -52,7 +52,7 @@ impl TrafficCounters {
     }
 
     /// Scrapes may overtake each other, so a counter only takes a higher value.
-    pub(super) fn set(&self, now: &TrafficNumbers) {
+    pub(super) fn set(&self, now: &TrafficMetrics) {
         for (labels, bytes) in &now.counts {
             self.counts.get_or_create(labels).inner().fetch_max(*bytes, Ordering::Relaxed);
         }
@@ -70,7 +70,7 @@ mod tests {
     fn a_scrape_has_the_totals_and_escapes_names() {
         let metrics = Metrics::new();
         let counts = vec![(TrafficLabels::new("a\"b\n", "received", "lan", "pull"), 7)];
-        metrics.watch_traffic(move || TrafficNumbers { counts: counts.clone(), saved_on_uplink: 7, relayed: 3 });
+        metrics.watch_traffic(move || TrafficMetrics { counts: counts.clone(), saved_on_uplink: 7, relayed: 3 });
         for text in [metrics.render(), metrics.render()] {
             for line in [
                 r#"portolan_transfer_bytes_total{peer="a\"b\n",direction="received",link="lan",class="pull"} 7"#,

@@ -124,7 +124,7 @@ impl TaskScope {
     }
 
     /// Runs a long, rarely waiting future on the blocking pool, where it has a thread to itself between waits. `work`
-    /// creates the future there. If the caller is dropped, the future ends at its next wait ([`breathe`]).
+    /// creates the future there. If the caller is dropped, the future ends at its next wait ([`yield_now`]).
     ///
     /// # Errors
     /// [`LostTask`] if it panicked.
@@ -170,7 +170,7 @@ impl TaskScope {
 }
 
 /// Yields, so that long work can be cancelled and other tasks on its thread can run.
-pub async fn breathe() {
+pub async fn yield_now() {
     tokio::task::yield_now().await;
 }
 
@@ -224,7 +224,7 @@ mod tests {
         let endless = scope.drive("endless", move || async move {
             loop {
                 counting.fetch_add(1, Ordering::Relaxed);
-                breathe().await;
+                yield_now().await;
             }
         });
         // This runtime's only thread stays free throughout.

@@ -20,9 +20,9 @@ tokio::task_local! {
 }
 
 impl SlotPools {
-    /// Runs `work` with a working slot, which [`wait_aside`] can release.
-    pub async fn run<T>(self, party: Tenant, slot: WorkSlot, work: impl Future<Output = T>) -> T {
-        CURRENT.scope((self, party, Cell::new(Some(slot))), work).await
+    /// Runs `work` with a working slot, which [`without_slot`] can release.
+    pub async fn run<T>(self, tenant: Tenant, slot: WorkSlot, work: impl Future<Output = T>) -> T {
+        CURRENT.scope((self, tenant, Cell::new(Some(slot))), work).await
     }
 }
 
@@ -30,20 +30,20 @@ impl SlotPools {
 ///
 /// # Errors
 /// [`WorkQueueFull`] if too many are already waiting.
-pub async fn wait_aside<T>(wait: impl Future<Output = T>) -> Result<T, WorkQueueFull> {
-    let current = CURRENT.try_with(|(pools, party, _)| (pools.clone(), *party));
-    let (Ok((pools, party)), Err(_)) = (current, IS_ASIDE.try_with(|()| ())) else {
+pub async fn without_slot<T>(wait: impl Future<Output = T>) -> Result<T, WorkQueueFull> {
+    let current = CURRENT.try_with(|(pools, tenant, _)| (pools.clone(), *tenant));
+    let (Ok((pools, tenant)), Err(_)) = (current, IS_ASIDE.try_with(|()| ())) else {
         return Ok(wait.await);
     };
     let waiting = tokio::select! {
         biased;
-        slot = tokio::task::unconstrained(pools.waiting.take(party)) => slot?,
+        slot = tokio::task::unconstrained(pools.waiting.take(tenant)) => slot?,
         () = std::future::ready(()) => return Err(WorkQueueFull),
     };
     // The task always holds one of the two slots, so the number of such tasks is bounded.
     CURRENT.with(|(.., slot)| slot.set(Some(waiting)));
     let outcome = IS_ASIDE.scope((), wait).await;
-    let working = pools.working.take(party).await?;
+    let working = pools.working.take(tenant).await?;
     CURRENT.with(|(.., slot)| slot.set(Some(working)));
     Ok(outcome)
 }
@@ -56,18 +56,18 @@ mod tests {
 
     #[tokio::test]
     async fn others_work_while_one_waits_and_only_so_many_wait() {
-        let one = || WorkSlots::new(WorkLimits { places: 1, places_each: 1, waiting: 4, waiting_each: 4 });
+        let one = || WorkSlots::new(WorkLimits { slots: 1, slots_each: 1, waiting: 4, waiting_each: 4 });
         let pools = SlotPools { working: one(), waiting: one() };
         let (answer, answered) = tokio::sync::oneshot::channel();
         let slot = pools.working.take(Tenant::User(1)).await.unwrap();
-        let first = pools.clone().run(Tenant::User(1), slot, wait_aside(answered));
+        let first = pools.clone().run(Tenant::User(1), slot, without_slot(answered));
         let second = async {
             let slot = pools.working.take(Tenant::User(2)).await.unwrap();
-            assert_eq!(pools.clone().run(Tenant::User(2), slot, wait_aside(async {})).await, Err(WorkQueueFull));
+            assert_eq!(pools.clone().run(Tenant::User(2), slot, without_slot(async {})).await, Err(WorkQueueFull));
             answer.send(7).unwrap();
         };
         assert_eq!(tokio::join!(first, second).0, Ok(Ok(7)));
         let slot = pools.working.take(Tenant::User(1)).await.unwrap();
-        assert_eq!(pools.clone().run(Tenant::User(1), slot, wait_aside(wait_aside(async { 8 }))).await, Ok(Ok(8)));
+        assert_eq!(pools.clone().run(Tenant::User(1), slot, without_slot(without_slot(async { 8 }))).await, Ok(Ok(8)));
     }
 }

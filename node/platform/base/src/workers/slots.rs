@@ -41,9 +41,9 @@ pub fn client_network(address: IpAddr) -> IpAddr {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WorkLimits {
     /// The total number of slots.
-    pub places: usize,
+    pub slots: usize,
     /// The slots per party.
-    pub places_each: usize,
+    pub slots_each: usize,
     /// The total number of queued requests.
     pub waiting: usize,
     /// The queued requests per party.
@@ -53,8 +53,8 @@ pub struct WorkLimits {
 impl WorkLimits {
     /// Limits for work that pulls wait for. The queue is long enough for a cluster that pulls with one account.
     #[must_use]
-    pub const fn for_pulls(places: usize, places_each: usize) -> Self {
-        Self { places, places_each, waiting: 4096, waiting_each: 2048 }
+    pub const fn for_pulls(places: usize, slots_each: usize) -> Self {
+        Self { slots: places, slots_each, waiting: 4096, waiting_each: 2048 }
     }
 }
 
@@ -74,7 +74,7 @@ pub struct WorkSlots {
 #[derive(Debug)]
 pub struct WorkSlot {
     of: WorkSlots,
-    party: Tenant,
+    tenant: Tenant,
 }
 
 #[derive(Debug, Default)]
@@ -99,7 +99,7 @@ impl State {
         }
         self.shares.retain(|_, share| share.taken > 0 || !share.waiting.is_empty());
         let shares = &self.shares;
-        self.line.retain(|party| shares.get(party).is_some_and(|share| !share.waiting.is_empty()));
+        self.line.retain(|tenant| shares.get(tenant).is_some_and(|share| !share.waiting.is_empty()));
     }
 
     /// Frees space in a full queue for a party with `own` queued requests, at the cost of a party that is left with no
@@ -112,21 +112,21 @@ impl State {
     /// Dequeues the next waiter and reserves a slot for it, if one is free.
     fn next(&mut self, bounds: &WorkLimits) -> Option<(Tenant, oneshot::Sender<WorkSlot>)> {
         self.forget_gone();
-        if self.taken >= bounds.places {
+        if self.taken >= bounds.slots {
             return None;
         }
         let shares = &self.shares;
-        let taken = self.line.iter().enumerate().filter_map(|(at, party)| Some((shares.get(party)?.taken, at)));
-        let (_, at) = taken.min().filter(|(taken, _)| *taken < bounds.places_each)?;
-        let party = self.line.remove(at)?;
-        let share = self.shares.get_mut(&party)?;
+        let taken = self.line.iter().enumerate().filter_map(|(at, tenant)| Some((shares.get(tenant)?.taken, at)));
+        let (_, at) = taken.min().filter(|(taken, _)| *taken < bounds.slots_each)?;
+        let tenant = self.line.remove(at)?;
+        let share = self.shares.get_mut(&tenant)?;
         let next = share.waiting.pop_front()?;
         if !share.waiting.is_empty() {
-            self.line.push_back(party);
+            self.line.push_back(tenant);
         }
         share.taken += 1;
         self.taken += 1;
-        Some((party, next))
+        Some((tenant, next))
     }
 }
 
@@ -151,31 +151,31 @@ impl WorkSlots {
     ///
     /// # Errors
     /// [`WorkQueueFull`], at once or when the request is dropped in favour of another party.
-    pub async fn take(&self, party: Tenant) -> Result<WorkSlot, WorkQueueFull> {
-        let waiting = self.line_up(party)?;
+    pub async fn take(&self, tenant: Tenant) -> Result<WorkSlot, WorkQueueFull> {
+        let waiting = self.line_up(tenant)?;
         self.hand_on();
         waiting.await.map_err(|_| WorkQueueFull)
     }
 
-    fn line_up(&self, party: Tenant) -> Result<oneshot::Receiver<WorkSlot>, WorkQueueFull> {
+    fn line_up(&self, tenant: Tenant) -> Result<oneshot::Receiver<WorkSlot>, WorkQueueFull> {
         let mut state = self.state();
         state.forget_gone();
         let in_all: usize = state.shares.values().map(|share| share.waiting.len()).sum();
-        let is_free = state.taken < self.bounds.places;
-        let share = state.shares.entry(party).or_default();
-        let of_party = share.waiting.len();
-        let is_next = is_free && of_party == 0 && share.taken < self.bounds.places_each;
+        let is_free = state.taken < self.bounds.slots;
+        let share = state.shares.entry(tenant).or_default();
+        let of_tenant = share.waiting.len();
+        let is_next = is_free && of_tenant == 0 && share.taken < self.bounds.slots_each;
         // A request that gets a slot at once does not count against the queue limits.
         if !is_next
-            && (of_party >= self.bounds.waiting_each
-                || (in_all >= self.bounds.waiting && !state.drop_from_longest(of_party)))
+            && (of_tenant >= self.bounds.waiting_each
+                || (in_all >= self.bounds.waiting && !state.drop_from_longest(of_tenant)))
         {
             return Err(WorkQueueFull);
         }
         let (sender, receiver) = oneshot::channel();
-        state.shares.entry(party).or_default().waiting.push_back(sender);
-        if of_party == 0 {
-            state.line.push_back(party);
+        state.shares.entry(tenant).or_default().waiting.push_back(sender);
+        if of_tenant == 0 {
+            state.line.push_back(tenant);
         }
         Ok(receiver)
     }
@@ -183,9 +183,9 @@ impl WorkSlots {
     /// Hands free slots to the next waiters.
     fn hand_on(&self) {
         loop {
-            let Some((party, next)) = self.state().next(&self.bounds) else { return };
+            let Some((tenant, next)) = self.state().next(&self.bounds) else { return };
             // If the waiter has just gone, the slot is dropped and passed on.
-            drop(next.send(WorkSlot { of: self.clone(), party }));
+            drop(next.send(WorkSlot { of: self.clone(), tenant }));
         }
     }
 
@@ -202,7 +202,7 @@ impl Drop for WorkSlot {
     fn drop(&mut self) {
         let mut state = self.of.state();
         state.taken -= 1;
-        if let Some(share) = state.shares.get_mut(&self.party) {
+        if let Some(share) = state.shares.get_mut(&self.tenant) {
             share.taken -= 1;
         }
         drop(state);
@@ -222,14 +222,14 @@ mod tests {
     const B: Tenant = Tenant::User(2);
 
     fn places() -> WorkSlots {
-        WorkSlots::new(WorkLimits { places: 3, places_each: 2, waiting: 4, waiting_each: 3 })
+        WorkSlots::new(WorkLimits { slots: 3, slots_each: 2, waiting: 4, waiting_each: 3 })
     }
 
     type Taking<'a> = Pin<Box<dyn Future<Output = Result<WorkSlot, WorkQueueFull>> + 'a>>;
 
     /// Requests a slot and polls once.
-    fn ask(places: &WorkSlots, party: Tenant) -> (Taking<'_>, Option<Result<WorkSlot, WorkQueueFull>>) {
-        let mut taking: Taking<'_> = Box::pin(places.take(party));
+    fn ask(places: &WorkSlots, tenant: Tenant) -> (Taking<'_>, Option<Result<WorkSlot, WorkQueueFull>>) {
+        let mut taking: Taking<'_> = Box::pin(places.take(tenant));
         let polled = poll(&mut taking);
         (taking, polled)
     }

@@ -8,7 +8,7 @@ use super::*;
 
 const PAIR: &str = "Basic YW5uOnNlY3JldA==";
 
-fn ann(terms: &mut UpstreamTerms) {
+fn ann(terms: &mut UpstreamConfig) {
     terms.credentials =
         UpstreamCredentials::Fixed(Login::Password { name: "ann".into(), secret: UpstreamSecret::new("secret") });
 }

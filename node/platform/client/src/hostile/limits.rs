@@ -69,7 +69,7 @@ async fn a_small_answer_that_drips_is_given_up() {
 }
 
 /// Disables the timeouts, for tests that advance the clock quickly.
-fn unhurried(terms: &mut UpstreamTerms) {
+fn unhurried(terms: &mut UpstreamConfig) {
     let long = Duration::from_secs(1_000_000_000);
     let patience = terms.patience;
     terms.patience = UpstreamTimeouts { turn: long, connect: long, answer: long, small: long, stall: long, ..patience };
@@ -230,7 +230,7 @@ async fn who_would_wait_too_long_for_the_next_request_is_told_so() {
     assert!(pulled(&upstream, &latest()).await.is_ok());
 }
 
-fn through_proxy(terms: &mut UpstreamTerms, origin: &str, direct: &str) {
+fn through_proxy(terms: &mut UpstreamConfig, origin: &str, direct: &str) {
     terms.origin = origin.parse().unwrap();
     terms.through = OutboundProxy::new(Some("http://ann:secret@inside.test"), Some(direct), |_| None).unwrap();
 }
@@ -292,7 +292,7 @@ async fn a_party_does_not_wait_behind_the_queue_of_another() {
             (terms.limits.connections, terms.limits.requests_per_minute) = (connections, rate);
         });
         let pull = |user, tag: &str| {
-            let (upstream, tag) = (upstream.clone().for_party(Tenant::User(user)), tag.parse().unwrap());
+            let (upstream, tag) = (upstream.clone().for_tenant(Tenant::User(user)), tag.parse().unwrap());
             Box::pin(async move { pulled(&upstream, &tag).await.unwrap() })
         };
         let mut pulls: Vec<_> = (0..20).map(|_| pull(1, "loop")).chain([pull(2, "other")]).collect();
@@ -315,7 +315,7 @@ async fn the_layers_of_one_party_leave_a_connection_to_others() {
     for _ in 0..3 {
         open.push(soon(upstream.blob(&name, &digest, None, 0)).await.unwrap());
     }
-    let other = upstream.clone().for_party(Tenant::User(2));
+    let other = upstream.clone().for_tenant(Tenant::User(2));
     tokio::select! {
         biased;
         _ = upstream.blob(&name, &digest, None, 0) => panic!("one party has all four connections"),
@@ -329,7 +329,7 @@ async fn the_failing_requests_of_one_party_pause_only_that_party() {
         let evil =
             ScriptedUpstream::new(|asked| if asked.number < 5 { answer(500, &[], "") } else { index(MANIFEST) }).await;
         let upstream = evil.upstream(Guards::default());
-        let pull = async |user| pulled(&upstream.clone().for_party(Tenant::User(user)), &latest()).await;
+        let pull = async |user| pulled(&upstream.clone().for_tenant(Tenant::User(user)), &latest()).await;
         for user in users {
             assert!(matches!(pull(user).await, Err(UpstreamError::Failing { .. })));
         }

@@ -146,7 +146,7 @@ async fn our_own_certificate_is_shown_and_one_that_can_t_be_used_is_told_at_once
         let client = Some(ClientCertificate { chain: chain.into(), key: UpstreamSecret::new(key) });
         let mut terms = evil.upstream(Guards::default()).terms().clone();
         terms.trust.client = client;
-        let refused = UpstreamClient::new(terms, evil.upstream(Guards::default()).0.seams.clone());
+        let refused = UpstreamClient::new(terms, evil.upstream(Guards::default()).0.io.clone());
         assert!(matches!(refused, Err(UpstreamError::Terms(_))));
     }
 }

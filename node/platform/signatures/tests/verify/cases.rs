@@ -118,10 +118,10 @@ pub(crate) fn invalid() -> Vec<(&'static str, Signer, RejectionKind, &'static st
 
 #[test]
 fn every_recorded_envelope_is_in_a_table() {
-    let judged: Vec<_> = valid().iter().map(|case| case.0).chain(invalid().iter().map(|case| case.0)).collect();
+    let evaluated: Vec<_> = valid().iter().map(|case| case.0).chain(invalid().iter().map(|case| case.0)).collect();
     for entry in fs::read_dir(folder()).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        assert!(name.strip_suffix(".json").is_none_or(|name| judged.contains(&name)), "{name}");
+        assert!(name.strip_suffix(".json").is_none_or(|name| evaluated.contains(&name)), "{name}");
     }
 }
 

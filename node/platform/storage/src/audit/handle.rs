@@ -103,12 +103,12 @@ impl Audit {
 
     /// Flushes the pending counts of repeated entries. No more entries may follow.
     pub fn end_counting(&self) {
-        self.sink.tell_repeated(Timestamp(u64::MAX));
+        self.sink.report_repeated(Timestamp(u64::MAX));
     }
 
     /// Writes pending entries and updates the index. Blocks on disk I/O, so call it only where blocking is allowed.
     pub async fn drain(&self) -> Result<u64, AuditError> {
-        self.sink.tell_repeated(self.clock.now());
+        self.sink.report_repeated(self.clock.now());
         let mut log = self.log.lock().await;
         let moved = log.drain(self.meta()).await;
         self.failing.store(moved.is_err(), Ordering::Relaxed);

@@ -215,7 +215,7 @@ mod tests {
             digest: Digest::sha256(&image.to_be_bytes()),
             objection: None,
         };
-        sink.note_pull(kind, Timestamp(second * 1000), &format!("request-{second}").into());
+        sink.record_pull(kind, Timestamp(second * 1000), &format!("request-{second}").into());
     }
 
     fn pulls_in(entries: &[AuditDraft]) -> u64 {
@@ -229,7 +229,7 @@ mod tests {
         let [first] = &sink.take(10)[..] else { panic!() };
         assert_eq!((&*first.told.resource, pulls_in(std::slice::from_ref(first))), ("shop/app:1", 1));
         assert!(!sink.has_repeated(Timestamp(59_999)) && sink.has_repeated(Timestamp(60_000)));
-        sink.tell_repeated(Timestamp(60_000));
+        sink.report_repeated(Timestamp(60_000));
         let [summary] = &sink.take(10)[..] else { panic!() };
         let digest = Digest::sha256(&1_u32.to_be_bytes());
         assert_eq!(
@@ -245,9 +245,9 @@ mod tests {
         let sink = AuditSink::new();
         (0..3).for_each(|second| pull(&sink, Credential::Token, 1, second));
         assert_eq!(pulls_in(&sink.take(10)), 1);
-        sink.tell_repeated(Timestamp(u64::MAX));
+        sink.report_repeated(Timestamp(u64::MAX));
         assert!(sink.has_repeated(Timestamp(3000)));
-        sink.tell_repeated(Timestamp(3000));
+        sink.report_repeated(Timestamp(3000));
         assert_eq!(pulls_in(&sink.take(10)), 2);
     }
 
@@ -257,7 +257,7 @@ mod tests {
         {
             let sink = AuditSink::new();
             (0..100_000).for_each(|n| pull(&sink, credential, n % 40_000, u64::from(n / 500)));
-            sink.tell_repeated(Timestamp(u64::MAX));
+            sink.report_repeated(Timestamp(u64::MAX));
             let entries = sink.take(usize::MAX);
             assert_eq!(pulls_in(&entries), 100_000);
             assert!(entries.len() <= most_entries && sink.is_empty(), "{}", entries.len());
@@ -271,7 +271,7 @@ mod tests {
             (0..2).for_each(|_| pull(&sink, Credential::Token, image, 0));
             entries.extend(sink.take(usize::MAX));
         }
-        sink.tell_repeated(Timestamp(u64::MAX));
+        sink.report_repeated(Timestamp(u64::MAX));
         entries.extend(sink.take(usize::MAX));
         assert_eq!(pulls_in(&entries), 80_000);
         assert!(entries.iter().all(|entry| entry.told.resource == "shop/app:1"));

@@ -128,7 +128,7 @@ impl Repeated {
 }
 
 impl Queue {
-    fn note(&mut self, draft: AuditDraft) {
+    fn record(&mut self, draft: AuditDraft) {
         if self.off.contains(&draft.told.event_type()) {
             return;
         }
@@ -140,8 +140,11 @@ impl Queue {
         }
     }
 
-    fn tell_repeated(&mut self, now: Timestamp) {
-        self.repeated.take_if_over(now).chain(self.refused_pulls.take_if_over(now)).for_each(|draft| self.note(draft));
+    fn report_repeated(&mut self, now: Timestamp) {
+        self.repeated
+            .take_if_over(now)
+            .chain(self.refused_pulls.take_if_over(now))
+            .for_each(|draft| self.record(draft));
     }
 }
 
@@ -157,26 +160,26 @@ impl AuditSink {
     }
 
     /// Queues an entry. Never waits for the disk.
-    pub fn note(&self, draft: AuditDraft) {
-        self.queue().note(draft);
+    pub fn record(&self, draft: AuditDraft) {
+        self.queue().record(draft);
     }
 
     /// Queues an entry that may repeat. Repeats within a minute become one entry with a count.
-    pub fn note_repeated(&self, draft: AuditDraft) {
+    pub fn log_repeated(&self, draft: AuditDraft) {
         let mut queue = self.queue();
-        queue.tell_repeated(draft.act.at);
+        queue.report_repeated(draft.act.at);
         let first = if draft.told.operation == Operation::Pull {
             queue.refused_pulls.count(Arc::from(&*draft.told.resource), draft)
         } else {
             queue.repeated.count(Arc::clone(&draft.act.actor), draft)
         };
         if let Some(first) = first {
-            queue.note(first);
+            queue.record(first);
         }
     }
 
     /// Records a manifest pull. It is never dropped: if the queue has no space, it is counted in its summary.
-    pub fn note_pull(&self, kind: PullKind, at: Timestamp, request: &Arc<str>) {
+    pub fn record_pull(&self, kind: PullKind, at: Timestamp, request: &Arc<str>) {
         let mut queue = self.queue();
         if queue.off.contains(&PULL) {
             return;
@@ -185,14 +188,14 @@ impl AuditSink {
         let has_room = queue.waiting.len() < WAITING / 2;
         let is_stranger = kind.credential == Credential::None;
         if let Some(first) = queue.pulls[usize::from(is_stranger)].count(kind, (at, request), has_room) {
-            queue.note(first);
+            queue.record(first);
         }
     }
 
     /// Queues the counted repeats whose minute is over.
-    pub(super) fn tell_repeated(&self, now: Timestamp) {
+    pub(super) fn report_repeated(&self, now: Timestamp) {
         let mut queue = self.queue();
-        queue.tell_repeated(now);
+        queue.report_repeated(now);
         // After `end_counting`, every minute is over.
         if queue.due != Timestamp(u64::MAX) {
             queue.due = now;
@@ -293,23 +296,23 @@ mod tests {
     fn what_comes_again_is_told_at_once_and_then_with_its_count() {
         let sink = AuditSink::new();
         for second in 0..50 {
-            (0..100).for_each(|_| sink.note_repeated(wrong("robot$ci", 1, second)));
+            (0..100).for_each(|_| sink.log_repeated(wrong("robot$ci", 1, second)));
         }
-        sink.note_repeated(wrong("robot$ci", 2, 50));
+        sink.log_repeated(wrong("robot$ci", 2, 50));
         assert_eq!(told(&sink), [("robot$ci".into(), None), ("robot$ci".into(), None)]);
         assert!(!sink.has_repeated(Timestamp(59_999)) && sink.has_repeated(Timestamp(60_000)));
-        sink.tell_repeated(Timestamp(60_000));
+        sink.report_repeated(Timestamp(60_000));
         assert_eq!(told(&sink), [("robot$ci".into(), Some(4999))]);
-        sink.note_repeated(wrong("robot$ci", 1, 61));
+        sink.log_repeated(wrong("robot$ci", 1, 61));
         assert_eq!(told(&sink), [("robot$ci".into(), None)], "a new minute");
     }
 
     #[test]
     fn names_without_end_are_told_together() {
         let sink = AuditSink::new();
-        (0..10_000).for_each(|n| sink.note_repeated(wrong(&format!("robot${n}"), 1, 0)));
+        (0..10_000).for_each(|n| sink.log_repeated(wrong(&format!("robot${n}"), 1, 0)));
         assert_eq!(told(&sink).len(), APART);
-        sink.tell_repeated(Timestamp(u64::MAX));
+        sink.report_repeated(Timestamp(u64::MAX));
         assert_eq!(told(&sink), [("anonymous".into(), Some(10_000 - APART as u64))]);
     }
 }

@@ -93,7 +93,7 @@ async fn a_failed_write_leaves_no_half_line_and_the_log_goes_on_in_its_file() {
     make(&meta, "a").await;
     log.drain(&meta).await.unwrap();
     make(&meta, "b").await;
-    log.sink().note(login(7));
+    log.sink().record(login(7));
     disk.tear(true);
     disk.fail(Call::Write, "audit", 0, io::ErrorKind::StorageFull);
     assert!(log.drain(&meta).await.is_err());
@@ -113,10 +113,10 @@ async fn a_full_queue_drops_and_says_how_many_and_what_is_switched_off_is_not_wr
     let sink = log.sink().clone();
     sink.switch_off([EventType::parse("pull_artifact").unwrap(), EventType::parse("create_project").unwrap()].into());
     make(&meta, "off").await;
-    sink.note(pull(1));
+    sink.record(pull(1));
     assert!(sink.is_empty());
     for n in 0..9000 {
-        sink.note(login(n));
+        sink.record(login(n));
     }
     assert_eq!(log.drain(&meta).await.unwrap(), 8193);
     assert_eq!(meta.counts().await.unwrap().outbox, 0, "an event that is not written does not wait for ever");
@@ -138,7 +138,7 @@ async fn three_files(disk: &SimDisk, meta: &MetaStore) -> AuditLog {
         log.rotate();
         make(meta, name).await;
         for m in 0..4 {
-            log.sink().note(if m % 2 == 0 { pull(n as u64 * 10 + m) } else { login(n as u64 * 10 + m) });
+            log.sink().record(if m % 2 == 0 { pull(n as u64 * 10 + m) } else { login(n as u64 * 10 + m) });
         }
         log.drain(meta).await.unwrap();
     }
@@ -312,7 +312,7 @@ async fn no_power_cut_breaks_the_chain_whatever_the_log_was_doing() {
     let mut log = three_files(&disk, &meta).await;
     let before = (disk.op_count(), log.head());
     log.purge(&rules("pull_artifact login_user create_project", 15), act("root", 99), &meta).await.unwrap();
-    log.sink().note(pull(50));
+    log.sink().record(pull(50));
     log.drain(&meta).await.unwrap();
     let after = (disk.op_count(), log.head());
     let mut states = 0;
@@ -436,20 +436,20 @@ async fn a_log_that_nobody_bounds_has_a_bound() {
 
 #[tokio::test]
 async fn a_purge_to_fit_removes_the_oldest_files() {
-    let yard = TestDisk::new();
-    let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
-    let store = yard.store(Arc::new(MetaStore::in_memory()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
-    let (fs, dir): (Arc<dyn FileSystem>, _) = (Arc::new(yard.disk.clone()), yard.dir.path("audit"));
+    let test_disk = TestDisk::new();
+    let clock: Arc<dyn Clock> = Arc::new(test_disk.clock.clone());
+    let store = test_disk.store(Arc::new(MetaStore::in_memory()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
+    let (fs, dir): (Arc<dyn FileSystem>, _) = (Arc::new(test_disk.disk.clone()), test_disk.dir.path("audit"));
     let mut log = AuditLog::open(Arc::clone(&fs), dir.clone(), Health::new()).unwrap();
     let now = clock.now().0;
     for hour in 0..3 {
         log.append(vec![AuditEntry::new(0, None, pull(now + hour * 3_600_000))]).unwrap();
         log.rotate();
     }
-    yard.clock.step(Duration::from_secs(4 * 3600));
-    let audit = Audit::new(AuditParts { log, fs, dir, sync: false, store, clock, scope: yard.scope.clone() });
+    test_disk.clock.step(Duration::from_secs(4 * 3600));
+    let audit = Audit::new(AuditParts { log, fs, dir, sync: false, store, clock, scope: test_disk.scope.clone() });
     assert_eq!(audit.purge_to_fit(1 << 20).await.unwrap(), None, "there is room");
-    let rules = audit.purge_to_fit(0).await.unwrap().unwrap().rules(yard.clock.now());
+    let rules = audit.purge_to_fit(0).await.unwrap().unwrap().rules(test_disk.clock.now());
     let report = audit.purge(rules, act("portolan", 1), || false).await.unwrap();
     assert_eq!(report.purged, 2, "the file that is written to stays");
 }

@@ -467,9 +467,9 @@ mod tests {
     use crate::uploads::StagingError;
     use crate::uploads::testing::{TestDisk, begin, content};
 
-    fn open(yard: &TestDisk) -> FileBlobs {
-        let (fs, clock) = (Arc::new(yard.disk.clone()), Arc::new(yard.clock.clone()));
-        FileBlobs::open(fs, yard.dir.root(), clock, yard.scope.clone(), yard.health.clone()).unwrap()
+    fn open(test_disk: &TestDisk) -> FileBlobs {
+        let (fs, clock) = (Arc::new(test_disk.disk.clone()), Arc::new(test_disk.clock.clone()));
+        FileBlobs::open(fs, test_disk.dir.root(), clock, test_disk.scope.clone(), test_disk.health.clone()).unwrap()
     }
 
     /// Contents whose digests share a fan-out directory.
@@ -480,36 +480,36 @@ mod tests {
 
     #[tokio::test]
     async fn the_layout_is_the_documented_one_and_opening_it_again_is_cheap() {
-        let yard = TestDisk::new();
-        let blobs = open(&yard);
+        let test_disk = TestDisk::new();
+        let blobs = open(&test_disk);
         let bytes = content(70_000);
         let digest = Digest::sha256(&bytes);
-        blobs.commit(yard.uploads.stage(bytes.into(), &digest).await.unwrap(), true).await.unwrap();
-        let path = yard.dir.path("blobs/sha256").join(&digest.hex()[..2]).join(digest.hex());
+        blobs.commit(test_disk.uploads.stage(bytes.into(), &digest).await.unwrap(), true).await.unwrap();
+        let path = test_disk.dir.path("blobs/sha256").join(&digest.hex()[..2]).join(digest.hex());
         assert!(path.exists() && tree_of(&path).exists());
-        let syncs = yard.disk.dir_syncs();
-        open(&yard);
-        assert_eq!(yard.disk.dir_syncs() - syncs, 4, "none of the fan-out itself");
+        let syncs = test_disk.disk.dir_syncs();
+        open(&test_disk);
+        assert_eq!(test_disk.disk.dir_syncs() - syncs, 4, "none of the fan-out itself");
         blobs.quarantine(&digest).await.unwrap();
-        assert!(yard.dir.path("quarantine").join(format!("sha256-{}.tree", digest.hex())).exists());
+        assert!(test_disk.dir.path("quarantine").join(format!("sha256-{}.tree", digest.hex())).exists());
     }
 
     #[tokio::test]
     async fn commits_into_one_directory_share_syncs_and_none_goes_uncovered() {
-        let yard = TestDisk::new();
-        let blobs = open(&yard);
+        let test_disk = TestDisk::new();
+        let blobs = open(&test_disk);
         let mut staged = Vec::new();
         for bytes in neighbours(9) {
             let digest = Digest::sha256(&bytes);
-            staged.push(yard.uploads.stage(bytes, &digest).await.unwrap());
+            staged.push(test_disk.uploads.stage(bytes, &digest).await.unwrap());
         }
-        let before = yard.disk.dir_syncs();
-        yard.disk.hold_dir_syncs(true);
+        let before = test_disk.disk.dir_syncs();
+        test_disk.disk.hold_dir_syncs(true);
         let renamed: Vec<PathBuf> = staged.iter().map(|staged| blobs.0.path(staged.digest())).collect();
         let commits: Vec<_> = staged
             .into_iter()
             .map(|staged| {
-                let (scope, blobs) = (yard.scope.clone(), blobs.clone());
+                let (scope, blobs) = (test_disk.scope.clone(), blobs.clone());
                 let commit = async move { scope.run("commit", async move { blobs.commit(staged, true).await }).await };
                 let mut commit = Box::pin(commit);
                 let mut context = std::task::Context::from_waker(std::task::Waker::noop());
@@ -518,14 +518,14 @@ mod tests {
             })
             .collect();
         // One sync is under way, and every commit has renamed: those that did so after it began need another.
-        while yard.disk.dir_syncs() == before || !renamed.iter().all(|path| path.exists()) {
+        while test_disk.disk.dir_syncs() == before || !renamed.iter().all(|path| path.exists()) {
             tokio::task::yield_now().await;
         }
-        yard.disk.hold_dir_syncs(false);
+        test_disk.disk.hold_dir_syncs(false);
         for commit in commits {
             commit.await.unwrap().unwrap();
         }
-        let syncs = yard.disk.dir_syncs() - before;
+        let syncs = test_disk.disk.dir_syncs() - before;
         assert!((2..=8).contains(&syncs), "{syncs} syncs for 9 commits");
     }
 
@@ -562,42 +562,42 @@ mod tests {
 
     #[tokio::test]
     async fn a_failed_directory_sync_acknowledges_nothing_and_ends_writing() {
-        let yard = TestDisk::new();
-        let blobs = open(&yard);
+        let test_disk = TestDisk::new();
+        let blobs = open(&test_disk);
         let [a, b] = [&b"a"[..], b"b"].map(|bytes| (Bytes::from_static(bytes), Digest::sha256(bytes)));
-        let waiting = yard.uploads.stage(b.0, &b.1).await.unwrap();
-        let staged = yard.uploads.stage(a.0, &a.1).await.unwrap();
-        yard.disk.fail(Call::SyncDir, "blobs", 0, io::ErrorKind::Other);
+        let waiting = test_disk.uploads.stage(b.0, &b.1).await.unwrap();
+        let staged = test_disk.uploads.stage(a.0, &a.1).await.unwrap();
+        test_disk.disk.fail(Call::SyncDir, "blobs", 0, io::ErrorKind::Other);
         assert!(matches!(blobs.commit(staged, true).await, Err(BlobStoreError::ReadOnly(_))));
-        assert!(yard.health.read_only().is_some());
-        yard.disk.heal();
+        assert!(test_disk.health.read_only().is_some());
+        test_disk.disk.heal();
         assert!(matches!(blobs.commit(waiting, true).await, Err(BlobStoreError::ReadOnly(_))));
         assert!(matches!(blobs.remove(&a.1).await, Err(BlobStoreError::ReadOnly(_))));
-        let refused = yard.uploads.begin(begin(Algorithm::Sha256)).await;
+        let refused = test_disk.uploads.begin(begin(Algorithm::Sha256)).await;
         assert!(matches!(refused, Err(StagingError::ReadOnly(_))));
         assert!(blobs.open(&a.1).unwrap().is_some(), "what is here can still be read");
     }
 
     #[tokio::test]
     async fn bytes_of_another_length_give_way_also_when_vouched_for() {
-        let yard = TestDisk::new();
-        let blobs = open(&yard);
+        let test_disk = TestDisk::new();
+        let blobs = open(&test_disk);
         let bytes = Bytes::from(content(100_000));
         let digest = Digest::sha256(&bytes);
-        blobs.commit(yard.uploads.stage(bytes.clone(), &digest).await.unwrap(), false).await.unwrap();
+        blobs.commit(test_disk.uploads.stage(bytes.clone(), &digest).await.unwrap(), false).await.unwrap();
         let path = blobs.0.path(&digest);
         std::fs::write(&path, b"cut short").unwrap();
-        blobs.commit(yard.uploads.stage(bytes.clone(), &digest).await.unwrap(), false).await.unwrap();
+        blobs.commit(test_disk.uploads.stage(bytes.clone(), &digest).await.unwrap(), false).await.unwrap();
         assert_eq!(std::fs::read(&path).unwrap(), bytes);
     }
 
     #[tokio::test]
     async fn revived_bytes_are_served_in_place_of_what_was_open() {
-        let yard = TestDisk::new();
-        let blobs = open(&yard);
+        let test_disk = TestDisk::new();
+        let blobs = open(&test_disk);
         let bytes = Bytes::from(content(100_000));
         let digest = Digest::sha256(&bytes);
-        blobs.commit(yard.uploads.stage(bytes, &digest).await.unwrap(), false).await.unwrap();
+        blobs.commit(test_disk.uploads.stage(bytes, &digest).await.unwrap(), false).await.unwrap();
         assert!(blobs.remove(&digest).await.unwrap());
         std::fs::write(blobs.0.path(&digest), b"cut short").unwrap();
         assert_eq!(blobs.open(&digest).unwrap().unwrap().size, 9);
@@ -607,18 +607,18 @@ mod tests {
 
     #[tokio::test]
     async fn a_failed_rename_leaves_no_name_and_no_session() {
-        let yard = TestDisk::new();
-        let blobs = open(&yard);
+        let test_disk = TestDisk::new();
+        let blobs = open(&test_disk);
         let bytes = content(100_000);
         let digest = Digest::sha256(&bytes);
-        let id = yard.uploads.begin(begin(Algorithm::Sha256)).await.unwrap().id;
-        let mut writer = yard.uploads.open(&id).await.unwrap();
+        let id = test_disk.uploads.begin(begin(Algorithm::Sha256)).await.unwrap().id;
+        let mut writer = test_disk.uploads.open(&id).await.unwrap();
         writer.append(bytes.into()).await.unwrap();
         let staged = writer.finish(&digest).await.unwrap();
-        yard.disk.fail(Call::Rename, &digest.hex(), 1, io::ErrorKind::StorageFull);
+        test_disk.disk.fail(Call::Rename, &digest.hex(), 1, io::ErrorKind::StorageFull);
         assert!(matches!(blobs.commit(staged, true).await, Err(BlobStoreError::Full)));
         assert!(blobs.open(&digest).unwrap().is_none());
-        assert_eq!(yard.uploads.count(), 0);
-        assert!(yard.health.read_only().is_none());
+        assert_eq!(test_disk.uploads.count(), 0);
+        assert!(test_disk.health.read_only().is_none());
     }
 }

@@ -68,7 +68,7 @@ impl MeshMembership {
     /// The site's name.
     #[must_use]
     pub fn site(&self) -> Option<String> {
-        MeshTrust::evaluate(self.root, &self.chain).grant(&self.grant).map(|grant| grant.site.clone())
+        MeshTrust::from_records(self.root, &self.chain).grant(&self.grant).map(|grant| grant.site.clone())
     }
 
     /// The numeric ids that this node may allocate.
@@ -77,7 +77,7 @@ impl MeshMembership {
         if self.grant == RecordId::NONE {
             return IdBlock::LONE;
         }
-        MeshTrust::evaluate(self.root, &self.chain).ids(&self.grant).own()
+        MeshTrust::from_records(self.root, &self.chain).ids(&self.grant).own()
     }
 }
 
@@ -171,10 +171,10 @@ impl Author {
 
     /// Starts a new incarnation at `now` if the last issued time is too far ahead of the corrected clock. Returns
     /// whether it did.
-    pub(super) fn set_back(&self, pen: &mut AuthorState, now: Timestamp) -> bool {
-        let was_ahead = pen.last.moment() > now.plus(AHEAD);
+    pub(super) fn set_back(&self, author_state: &mut AuthorState, now: Timestamp) -> bool {
+        let was_ahead = author_state.last.moment() > now.plus(AHEAD);
         if was_ahead {
-            *pen = self.take_up(HybridTime::at(now));
+            *author_state = self.take_up(HybridTime::at(now));
         }
         was_ahead
     }
@@ -215,14 +215,14 @@ impl Author {
     /// [`MalformedRecord`] if it exceeds a protocol limit; `pen` is then unchanged.
     pub(super) fn write(
         &self,
-        pen: &mut AuthorState,
+        author_state: &mut AuthorState,
         topic: Topic,
         value: Option<&[u8]>,
         heads: &[RecordId],
         act: &AuditContext,
     ) -> Result<Record, MalformedRecord> {
-        let time = next_time(pen.last, act);
-        let seq = pen.seq.saturating_add(1);
+        let time = next_time(author_state.last, act);
+        let seq = author_state.seq.saturating_add(1);
         // Further heads are merged in later steps: a head not named here stays a head.
         let prev = heads.iter().take(MAX_PREV).copied().collect();
         let is_content = matches!(topic.kind, RecordKind::TAG | RecordKind::MANIFEST);
@@ -234,13 +234,13 @@ impl Author {
             kind: topic.kind,
             key: topic.key,
             value,
-            position: Position { incarnation: pen.incarnation, seq },
+            position: Position { incarnation: author_state.incarnation, seq },
             grant: self.membership().grant,
             actor: &actor,
             prev,
         };
         let record = draft.sign(&self.secret)?;
-        (pen.seq, pen.last) = (seq, time);
+        (author_state.seq, author_state.last) = (seq, time);
         Ok(record)
     }
 }
@@ -328,24 +328,31 @@ pub(crate) mod tests {
     #[test]
     fn places_and_times_go_on() {
         let author = author();
-        let mut pen = author.take_up(HybridTime::default());
+        let mut author_state = author.take_up(HybridTime::default());
         let topic = || Topic::project(ScopeId([1; 32]));
         let mut before = HybridTime::default();
         for (seq, now) in [(1, 10), (2, 10), (3, 5), (4, 20)] {
-            let record = author.write(&mut pen, topic(), None, &[], &act(now, "a")).unwrap();
+            let record = author.write(&mut author_state, topic(), None, &[], &act(now, "a")).unwrap();
             assert!(record.time() > before, "also when the clock was set back");
-            assert_eq!(record.body().unwrap().position, Position { incarnation: pen.incarnation, seq });
+            assert_eq!(record.body().unwrap().position, Position { incarnation: author_state.incarnation, seq });
             before = record.time();
         }
         assert_eq!(before.moment(), Timestamp(20));
-        assert_ne!(author.take_up(before).incarnation, pen.incarnation);
+        assert_ne!(author.take_up(before).incarnation, author_state.incarnation);
         // The clock was an hour ahead, and peers confirm that it is correct now.
-        let write = |pen: &mut AuthorState, now| author.write(pen, topic(), None, &[], &act(now, "a")).unwrap();
+        let write = |author_state: &mut AuthorState, now| {
+            author.write(author_state, topic(), None, &[], &act(now, "a")).unwrap()
+        };
         let place = |record: &Record| record.body().unwrap().position;
-        let ahead = write(&mut pen, 3_600_000);
-        assert!(write(&mut pen, 100).time() > ahead.time(), "by itself nobody knows which of the two is wrong");
-        assert!(author.set_back(&mut pen, Timestamp(100)) && !author.set_back(&mut pen, Timestamp(100)));
-        let right = write(&mut pen, 100);
+        let ahead = write(&mut author_state, 3_600_000);
+        assert!(
+            write(&mut author_state, 100).time() > ahead.time(),
+            "by itself nobody knows which of the two is wrong"
+        );
+        assert!(
+            author.set_back(&mut author_state, Timestamp(100)) && !author.set_back(&mut author_state, Timestamp(100))
+        );
+        let right = write(&mut author_state, 100);
         assert_eq!((right.time().moment(), place(&right).seq), (Timestamp(100), 1));
         assert_ne!(place(&right).incarnation, place(&ahead).incarnation, "a new life");
     }
@@ -353,17 +360,17 @@ pub(crate) mod tests {
     #[test]
     fn what_has_no_room_is_cut_or_refused() {
         let author = author();
-        let mut pen = author.take_up(HybridTime::default());
+        let mut author_state = author.take_up(HybridTime::default());
         let long = format!("{}é", "a".repeat(MAX_ACTOR - 1));
         let heads: Vec<_> = (0..100).map(|n| RecordId([n; 32])).collect();
         let topic = || Topic::project(ScopeId([1; 32]));
-        let record = author.write(&mut pen, topic(), None, &heads, &act(1, &long)).unwrap();
+        let record = author.write(&mut author_state, topic(), None, &heads, &act(1, &long)).unwrap();
         let body = record.body().unwrap();
         assert_eq!((body.actor.len(), body.prev.len()), (MAX_ACTOR - 1, MAX_PREV));
         let large = vec![0; MAX_VALUE + 1];
-        let before = pen;
-        author.write(&mut pen, topic(), Some(&large), &[], &act(1, "a")).unwrap_err();
-        assert_eq!(pen, before, "no place is lost");
+        let before = author_state;
+        author.write(&mut author_state, topic(), Some(&large), &[], &act(1, "a")).unwrap_err();
+        assert_eq!(author_state, before, "no place is lost");
     }
 
     #[test]

@@ -65,7 +65,7 @@ struct Checking<'a> {
 /// # Errors
 /// [`MetaError`] when something can't be read.
 pub async fn rows_follow_records(meta: &MetaStore) -> Result<Report, MetaError> {
-    let trust = MeshTrust::evaluate(meta.membership().root, []);
+    let trust = MeshTrust::from_records(meta.membership().root, []);
     let mut checking = Checking {
         meta,
         trust,
@@ -111,7 +111,7 @@ impl Checking<'_> {
             acts.extend(items.into_iter().filter(is_act));
             if !more {
                 self.alone = !others && lives.len() < 2;
-                self.trust = MeshTrust::evaluate(self.meta.membership().root, &acts);
+                self.trust = MeshTrust::from_records(self.meta.membership().root, &acts);
                 return Ok(());
             }
         }

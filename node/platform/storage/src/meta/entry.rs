@@ -56,7 +56,7 @@ pub struct Amendment {
     /// `None` removes a value.
     pub local: Vec<(String, Option<Vec<u8>>)>,
     /// The events to emit.
-    pub tell: Vec<EventDetail>,
+    pub emit: Vec<EventDetail>,
     /// As in [`super::PublishManifest`].
     pub due: Timestamp,
     /// The actor and time.

@@ -333,7 +333,7 @@ pub enum DecideTagOutcome {
     NotHome(String),
 }
 
-/// The outcome of [`super::MetaStore::take_in`].
+/// The outcome of [`super::MetaStore::ingest`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ingested {
     /// Records that were newly stored or gained their value.

@@ -67,7 +67,7 @@ async fn say_again(meta: &MetaStore, held: &StoredRecord, now: Timestamp, due: T
     let (mut head, mut earlier) = (held.record.id(), followed(meta, held, now).await?.into_iter());
     loop {
         let prev = std::iter::once(head).chain(earlier.by_ref().take(MAX_PREV - 1)).collect();
-        match meta.restate(topic.clone(), value.clone(), prev, due, act.clone()).await? {
+        match meta.rewrite_record(topic.clone(), value.clone(), prev, due, act.clone()).await? {
             Some(again) if earlier.len() > 0 => head = again,
             last => return Ok(last.is_some()),
         }

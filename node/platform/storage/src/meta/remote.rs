@@ -43,7 +43,7 @@ pub struct ImageChanges {
 }
 
 impl ImageChanges {
-    pub(super) fn note(&mut self, repository: RepositoryName, image: Digest) {
+    pub(super) fn record(&mut self, repository: RepositoryName, image: Digest) {
         self.everything |= self.images.len() >= MAX_CHANGES;
         if !self.everything {
             self.images.insert((repository, image));
@@ -53,7 +53,7 @@ impl ImageChanges {
     pub(super) fn merge(&mut self, later: Self) {
         self.everything |= later.everything;
         for (repository, image) in later.images {
-            self.note(repository, image);
+            self.record(repository, image);
         }
     }
 }

@@ -97,13 +97,13 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_cached_stays_as_long_as_its_cache_wants_and_what_others_hold_stays_beyond() {
-        let (yard, meta) = (TestDisk::new(), Arc::new(MetaStore::in_memory()));
+        let (test_disk, meta) = (TestDisk::new(), Arc::new(MetaStore::in_memory()));
         for name in ["hub", "shop"] {
             let name = name.parse().unwrap();
             let project = StoredProject { name, public: true, sparse: false, created: Timestamp(1) };
             assert!(meta.create_project(project, act()).await.unwrap());
         }
-        let store = yard.store(meta, Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone()))));
+        let store = test_disk.store(meta, Arc::new(MemoryBlobs::new(Arc::new(test_disk.clock.clone()))));
         let names: [RepositoryName; 2] = ["hub/library/app", "shop/app"].map(|name| name.parse().unwrap());
         let scopes = [scope_of(&store, &names[0]).await, scope_of(&store, &names[1]).await];
         let [hub, shop] = [(&names[0], scopes[0]), (&names[1], scopes[1])];
@@ -126,24 +126,24 @@ mod tests {
 
     #[tokio::test]
     async fn bytes_that_rows_are_still_to_come_for_stay_when_a_cache_lets_go() {
-        let (yard, meta, earlier) =
+        let (test_disk, meta, earlier) =
             (TestDisk::new(), Arc::new(MetaStore::in_memory()), Arc::new(MetaStore::in_memory()));
         for meta in [&meta, &earlier] {
             let project =
                 StoredProject { name: "hub".parse().unwrap(), public: true, sparse: false, created: Timestamp(1) };
             assert!(meta.create_project(project, act()).await.unwrap());
         }
-        let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
+        let blobs = Arc::new(MemoryBlobs::new(Arc::new(test_disk.clock.clone())));
         let hub: RepositoryName = "hub/library/app".parse().unwrap();
         let (known, other) = (Bytes::from_static(b"of before"), Bytes::from_static(b"of today"));
-        let before = yard.store(Arc::clone(&earlier), Arc::<MemoryBlobs>::clone(&blobs));
+        let before = test_disk.store(Arc::clone(&earlier), Arc::<MemoryBlobs>::clone(&blobs));
         assert!(
             before
                 .cache((&hub, scope_of(&before, &hub).await), &Digest::sha256(&known), known.clone(), act())
                 .await
                 .unwrap()
         );
-        let store = yard.store(meta, blobs);
+        let store = test_disk.store(meta, blobs);
         store.spare(SparedBlobs::RowsOf(earlier));
         let hub = (&hub, scope_of(&store, &hub).await);
         for (bytes, freed) in [(known, 0), (other, 8)] {

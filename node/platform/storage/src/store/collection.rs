@@ -57,7 +57,7 @@ impl Store {
                 }
                 report.examined += 1;
                 let verdict = match haste {
-                    GcMode::Dry => self.meta().judge(candidate, now).await.map_err(StoreError::from),
+                    GcMode::Dry => self.meta().evaluate(candidate, now).await.map_err(StoreError::from),
                     GcMode::None | GcMode::Now => self.collect_one(candidate, now, doubt).await,
                 };
                 match verdict {
@@ -131,7 +131,7 @@ impl Store {
     ) -> Result<GcDecision, StoreError> {
         let _lock = self.locks.lock(&candidate.digest).await;
         if let Some(doubt) = doubt {
-            match self.meta().judge(candidate, now).await? {
+            match self.meta().evaluate(candidate, now).await? {
                 GcDecision::Leased(until) if !self.end_keep(&candidate.digest, until, doubt, now).await? => {
                     return Ok(GcDecision::Leased(until));
                 }

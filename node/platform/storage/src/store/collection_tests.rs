@@ -23,43 +23,43 @@ fn act() -> AuditContext {
     AuditContext { actor: "alice".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
 }
 
-async fn store(yard: &TestDisk, meta: Arc<MetaStore>) -> Arc<Store> {
-    store_over(yard, meta, MemoryBlobs::new(Arc::new(yard.clock.clone()))).await
+async fn store(test_disk: &TestDisk, meta: Arc<MetaStore>) -> Arc<Store> {
+    store_over(test_disk, meta, MemoryBlobs::new(Arc::new(test_disk.clock.clone()))).await
 }
 
-async fn store_over(yard: &TestDisk, meta: Arc<MetaStore>, blobs: MemoryBlobs) -> Arc<Store> {
-    let store = yard.store(meta, Arc::new(blobs));
+async fn store_over(test_disk: &TestDisk, meta: Arc<MetaStore>, blobs: MemoryBlobs) -> Arc<Store> {
+    let store = test_disk.store(meta, Arc::new(blobs));
     let project = StoredProject { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
     assert!(store.meta().create_project(project, act()).await.unwrap());
     store
 }
 
 /// Pushes `count` unreferenced ten-byte blobs, and lets their leases expire.
-async fn garbage(yard: &TestDisk, store: &Store, count: usize) -> Vec<Digest> {
+async fn garbage(test_disk: &TestDisk, store: &Store, count: usize) -> Vec<Digest> {
     let mut all = Vec::new();
     for n in 0..count {
         let bytes = Bytes::from(format!("{n:010}"));
         let digest = Digest::sha256(&bytes);
-        let staged = yard.uploads.stage(bytes, &digest).await.unwrap();
+        let staged = test_disk.uploads.stage(bytes, &digest).await.unwrap();
         assert!(store.commit_blob(staged, (&repository(), None), act()).await.unwrap());
         all.push(digest);
     }
-    yard.clock.step(Duration::from_secs(3 * 3600));
+    test_disk.clock.step(Duration::from_secs(3 * 3600));
     all
 }
 
 #[tokio::test]
 async fn a_full_disk_gets_its_bytes_back_at_once() {
-    let yard = TestDisk::new();
-    let store = store(&yard, Arc::new(MetaStore::in_memory())).await;
-    garbage(&yard, &store, 1).await;
+    let test_disk = TestDisk::new();
+    let store = store(&test_disk, Arc::new(MetaStore::in_memory())).await;
+    garbage(&test_disk, &store, 1).await;
     let report = store.collect_garbage(GcMode::None, || false).await.unwrap();
     assert_eq!((report.freed, report.trash_removed), (1, 0), "with room to spare the trash has its time");
-    garbage(&yard, &store, 0).await;
+    garbage(&test_disk, &store, 0).await;
     let report = store.collect_garbage(GcMode::None, || false).await.unwrap();
     assert_eq!((report.freed, report.trash_removed, report.trash_bytes), (0, 1, 10));
-    garbage(&yard, &store, 2).await;
-    yard.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
+    garbage(&test_disk, &store, 2).await;
+    test_disk.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
     let report = store.collect_garbage(GcMode::Dry, || false).await.unwrap();
     assert_eq!((report.freed, report.trash_removed), (2, 0), "a dry run takes nothing");
     let report = store.collect_garbage(GcMode::None, || false).await.unwrap();
@@ -68,24 +68,24 @@ async fn a_full_disk_gets_its_bytes_back_at_once() {
 
 #[tokio::test]
 async fn a_full_disk_gets_bytes_back_that_went_to_the_trash_by_a_clock_that_was_wrong() {
-    let (yard, ahead) = (TestDisk::new(), Stepped::default());
+    let (test_disk, ahead) = (TestDisk::new(), Stepped::default());
     ahead.step(Duration::from_secs(10 * 365 * 86_400));
-    let store = store_over(&yard, Arc::new(MetaStore::in_memory()), MemoryBlobs::new(Arc::new(ahead))).await;
-    garbage(&yard, &store, 1).await;
+    let store = store_over(&test_disk, Arc::new(MetaStore::in_memory()), MemoryBlobs::new(Arc::new(ahead))).await;
+    garbage(&test_disk, &store, 1).await;
     assert_eq!(store.collect_garbage(GcMode::None, || false).await.unwrap().freed, 1);
-    yard.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
-    yard.clock.step(Duration::from_secs(1));
+    test_disk.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
+    test_disk.clock.step(Duration::from_secs(1));
     assert_eq!(store.collect_garbage(GcMode::None, || false).await.unwrap().trash_removed, 1);
 }
 
 /// Pushes an image of one layer; gives its digest.
-async fn image(yard: &TestDisk, store: &Store, layer: &[u8]) -> Digest {
-    let act = || AuditContext { at: yard.clock.now(), ..act() };
+async fn image(test_disk: &TestDisk, store: &Store, layer: &[u8]) -> Digest {
+    let act = || AuditContext { at: test_disk.clock.now(), ..act() };
     let mut named = Vec::new();
     for bytes in [b"{}", layer] {
         let (bytes, digest) = (Bytes::copy_from_slice(bytes), Digest::sha256(bytes));
         named.push(format!("{{\"mediaType\":\"a/b\",\"digest\":\"{digest}\",\"size\":{}}}", bytes.len()));
-        let staged = yard.uploads.stage(bytes, &digest).await.unwrap();
+        let staged = test_disk.uploads.stage(bytes, &digest).await.unwrap();
         // Docker asks for each blob before and after it sends it.
         store.hold(&repository(), &digest).await.unwrap();
         assert!(store.commit_blob(staged, (&repository(), None), act()).await.unwrap());
@@ -111,16 +111,16 @@ async fn what_was_deleted_gives_its_room_back_when_it_is_wanted_and_nobody_relie
         (GcMode::None, true, true, false),
         (GcMode::Dry, true, false, false),
     ] {
-        let yard = TestDisk::new();
-        let store = store(&yard, Arc::new(MetaStore::in_memory())).await;
-        let pushed = image(&yard, &store, layer).await;
+        let test_disk = TestDisk::new();
+        let store = store(&test_disk, Arc::new(MetaStore::in_memory())).await;
+        let pushed = image(&test_disk, &store, layer).await;
         let layer = Digest::sha256(layer);
         if is_told {
             assert!(store.hold(&repository(), &layer).await.unwrap().is_some());
         }
         store.meta().delete_manifest(&repository(), &pushed, store.due(), act()).await.unwrap();
         if is_full {
-            yard.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
+            test_disk.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
         }
         let report = store.collect_garbage(haste, || false).await.unwrap();
         let case = format!("{haste:?}, full: {is_full}, told: {is_told}: {report:?}");
@@ -128,8 +128,8 @@ async fn what_was_deleted_gives_its_room_back_when_it_is_wanted_and_nobody_relie
         assert_eq!(report.coming.trash, InTrash::default(), "{case}");
         let waits = report.coming.waiting;
         assert_eq!(waits.until.is_none(), is_gone, "{case}");
-        yard.clock.step(Duration::from_secs(3600));
-        yard.disk.set_space(Some(Space { total: 1 << 40, available: 1 << 39 }));
+        test_disk.clock.step(Duration::from_secs(3600));
+        test_disk.disk.set_space(Some(Space { total: 1 << 40, available: 1 << 39 }));
         store.collect_garbage(GcMode::None, || false).await.unwrap();
         assert!(store.open(&layer).unwrap().is_none(), "an hour later, by the lease of what exists: {case}");
     }
@@ -138,22 +138,22 @@ async fn what_was_deleted_gives_its_room_back_when_it_is_wanted_and_nobody_relie
 #[tokio::test]
 async fn an_image_comes_back_from_the_trash_until_that_is_emptied() {
     for (emptied, found) in [(false, 3), (true, 0)] {
-        let yard = TestDisk::new();
-        let store = store(&yard, Arc::new(MetaStore::in_memory())).await;
-        let pushed = image(&yard, &store, b"a layer").await;
+        let test_disk = TestDisk::new();
+        let store = store(&test_disk, Arc::new(MetaStore::in_memory())).await;
+        let pushed = image(&test_disk, &store, b"a layer").await;
         store.meta().delete_manifest(&repository(), &pushed, store.due(), act()).await.unwrap();
-        yard.clock.step(Duration::from_secs(3600));
+        test_disk.clock.step(Duration::from_secs(3600));
         assert_eq!(store.collect_garbage(GcMode::None, || false).await.unwrap().coming.trash.blobs, 3);
         if emptied {
             store.collect_garbage(GcMode::Now, || false).await.unwrap();
         }
         let project = store.meta().scope(&repository().project()).await.unwrap().unwrap();
-        let seen = store.look_into_trash((&repository(), project), &pushed, &yard.scope).await.unwrap();
+        let seen = store.look_into_trash((&repository(), project), &pushed, &test_disk.scope).await.unwrap();
         assert_eq!(seen.len(), if emptied { 0 } else { 2 });
         for blob in seen.keys() {
             assert!(store.meta().blob(&repository(), blob).await.unwrap().is_none(), "a look links nothing");
         }
-        store.take_from_trash((&repository(), project, project), &pushed, &act(), &yard.scope).await.unwrap();
+        store.take_from_trash((&repository(), project, project), &pushed, &act(), &test_disk.scope).await.unwrap();
         let mut back = usize::from(store.open(&pushed).unwrap().is_some());
         for blob in [Digest::sha256(b"{}"), Digest::sha256(b"a layer")] {
             back += usize::from(store.meta().blob(&repository(), &blob).await.unwrap().is_some());
@@ -164,9 +164,9 @@ async fn an_image_comes_back_from_the_trash_until_that_is_emptied() {
 
 #[tokio::test]
 async fn a_run_ends_when_asked() {
-    let yard = TestDisk::new();
-    let store = store(&yard, Arc::new(MetaStore::in_memory())).await;
-    garbage(&yard, &store, 5).await;
+    let test_disk = TestDisk::new();
+    let store = store(&test_disk, Arc::new(MetaStore::in_memory())).await;
+    garbage(&test_disk, &store, 5).await;
     let asked = AtomicUsize::new(0);
     let report = store.collect_garbage(GcMode::None, || asked.fetch_add(1, Ordering::SeqCst) == 2).await.unwrap();
     assert_eq!((report.examined, report.freed), (2, 2));
@@ -176,20 +176,20 @@ async fn a_run_ends_when_asked() {
 
 #[tokio::test]
 async fn a_damaged_candidate_holds_up_no_other() {
-    let (yard, dir) = (TestDisk::new(), Scratch::new());
+    let (test_disk, dir) = (TestDisk::new(), Scratch::new());
     let path = dir.path("meta.redb");
     let meta = MetaStore::open(OpenMetaStore {
-        fs: Arc::new(yard.disk.clone()),
+        fs: Arc::new(test_disk.disk.clone()),
         path: Path::new(&path).into(),
         cache: 1 << 20,
         sync: false,
-        health: yard.health.clone(),
+        health: test_disk.health.clone(),
         author: crate::meta::tests_author(),
-        scope: yard.scope.clone(),
+        scope: test_disk.scope.clone(),
     });
     let meta = meta.unwrap();
-    let store = store(&yard, Arc::new(meta.clone())).await;
-    let all = garbage(&yard, &store, 5).await;
+    let store = store(&test_disk, Arc::new(meta.clone())).await;
+    let all = garbage(&test_disk, &store, 5).await;
     meta.damage_held(&all[1]).await;
     let report = store.collect_garbage(GcMode::None, || false).await.unwrap();
     assert_eq!((report.examined, report.freed), (5, 4));

@@ -24,7 +24,7 @@ pub(super) struct DamagedBlobs {
 
 impl Store {
     /// Tracks a blob whose row says that it is damaged.
-    pub(crate) fn note_damaged(&self, digest: Digest) {
+    pub(crate) fn record_damaged(&self, digest: Digest) {
         self.damaged.suspects.send_if_modified(|suspects| suspects.len() < MAX_DAMAGED && suspects.insert(digest));
     }
 
@@ -37,7 +37,7 @@ impl Store {
     /// The blobs that are damaged or missing now.
     pub async fn damaged_blobs(&self) -> Result<BTreeSet<Digest>, StoreError> {
         let list = async {
-            self.engines.blobs.list_damaged().await?.into_iter().for_each(|digest| self.note_damaged(digest));
+            self.engines.blobs.list_damaged().await?.into_iter().for_each(|digest| self.record_damaged(digest));
             Ok::<_, StoreError>(())
         };
         self.damaged.listed.get_or_try_init(|| list).await?;
@@ -52,7 +52,7 @@ impl Store {
                 if !self.is_damaged(&digest).await? {
                     continue;
                 }
-                self.note_damaged(digest);
+                self.record_damaged(digest);
             }
             damaged.insert(digest);
         }

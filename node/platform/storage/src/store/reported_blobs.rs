@@ -34,7 +34,7 @@ impl Told {
     }
 
     /// Records that a client is about to get a response that the blob exists.
-    pub(super) fn note(&self, repository: &RepositoryName, digest: &Digest, until: Timestamp, now: Timestamp) {
+    pub(super) fn record(&self, repository: &RepositoryName, digest: &Digest, until: Timestamp, now: Timestamp) {
         let mut answers = self.0.lock();
         if answers.until.len() >= MOST {
             answers.until.retain(|_, until| *until > now);
@@ -73,7 +73,7 @@ mod tests {
     fn what_was_told_or_may_have_been_is_relied_on_for_its_time() {
         let (told, lease) = (Told::new(Timestamp(1000)), Duration::from_millis(100));
         let [one, other] = [b"one", b"two"].map(|bytes| Digest::sha256(bytes));
-        told.note(&"a/b".parse().unwrap(), &one, Timestamp(1150), Timestamp(1050));
+        told.record(&"a/b".parse().unwrap(), &one, Timestamp(1150), Timestamp(1050));
         for (digest, committed, now, relied_on) in [
             (&one, 1000, 1149, true),
             (&one, 1000, 1150, false),
@@ -90,7 +90,7 @@ mod tests {
     fn what_is_too_much_to_remember_counts_as_told() {
         let (told, lease) = (Told::new(Timestamp(0)), Duration::from_millis(100));
         for n in 0..=MOST {
-            told.note(&"a/b".parse().unwrap(), &Digest::sha256(&n.to_be_bytes()), Timestamp(600), Timestamp(500));
+            told.record(&"a/b".parse().unwrap(), &Digest::sha256(&n.to_be_bytes()), Timestamp(600), Timestamp(500));
         }
         let first = Digest::sha256(&0_usize.to_be_bytes());
         assert!(told.may_be_relied_on(&first, Timestamp(5), lease, Timestamp(501)));

@@ -11,7 +11,7 @@ use crate::uploads::UploadId;
 use crate::uploads::testing::{TestDisk, begin};
 
 struct Site {
-    yard: TestDisk,
+    test_disk: TestDisk,
     meta: MetaStore,
     store: Arc<Store>,
     id: UploadId,
@@ -32,14 +32,14 @@ fn digest() -> Digest {
 impl Site {
     /// Creates a store with a session that has received `abc`.
     async fn new() -> Self {
-        let (yard, meta) = (TestDisk::new(), MetaStore::in_memory());
-        let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
-        let store = yard.store(Arc::new(meta.clone()), blobs);
-        let id = yard.uploads.begin(begin(Algorithm::Sha256)).await.unwrap().id;
-        let mut writer = yard.uploads.open(&id).await.unwrap();
+        let (test_disk, meta) = (TestDisk::new(), MetaStore::in_memory());
+        let blobs = Arc::new(MemoryBlobs::new(Arc::new(test_disk.clock.clone())));
+        let store = test_disk.store(Arc::new(meta.clone()), blobs);
+        let id = test_disk.uploads.begin(begin(Algorithm::Sha256)).await.unwrap().id;
+        let mut writer = test_disk.uploads.open(&id).await.unwrap();
         writer.append(Bytes::from_static(b"abc")).await.unwrap();
         writer.checkpoint().await.unwrap();
-        Self { yard, meta, store, id }
+        Self { test_disk, meta, store, id }
     }
 
     async fn make_project(&self) {
@@ -49,7 +49,7 @@ impl Site {
     }
 
     async fn put(&self) -> Result<bool, StoreError> {
-        let staged = self.yard.uploads.open(&self.id).await.unwrap().finish(&digest()).await.unwrap();
+        let staged = self.test_disk.uploads.open(&self.id).await.unwrap().finish(&digest()).await.unwrap();
         self.store.commit_blob(staged, (&repository(), None), act()).await
     }
 
@@ -64,14 +64,14 @@ async fn what_would_be_refused_leaves_the_session_for_another_try() {
     assert!(!site.put().await.unwrap(), "there is no project");
     assert!(!site.has_bytes());
     site.make_project().await;
-    let staged = site.yard.uploads.open(&site.id).await.unwrap().finish(&digest()).await.unwrap();
-    site.yard.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
-    site.yard.clock.step(Duration::from_secs(1));
+    let staged = site.test_disk.uploads.open(&site.id).await.unwrap().finish(&digest()).await.unwrap();
+    site.test_disk.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
+    site.test_disk.clock.step(Duration::from_secs(1));
     let refused = site.store.commit_blob(staged, (&repository(), None), act()).await;
     assert!(matches!(refused, Err(StoreError::Uploads(StagingError::Full(_)))), "{refused:?}");
     assert!(!site.has_bytes());
-    site.yard.disk.set_space(None);
-    site.yard.clock.step(Duration::from_secs(1));
+    site.test_disk.disk.set_space(None);
+    site.test_disk.clock.step(Duration::from_secs(1));
     assert!(site.put().await.unwrap());
 }
 
@@ -87,7 +87,7 @@ async fn what_the_metadata_refuses_leaves_no_bytes_and_a_full_queue_is_waited_fo
     site.meta.refuse([MetaError::Busy, MetaError::Busy]);
     assert!(site.put().await.unwrap());
     site.meta.refuse([MetaError::Full]);
-    let again = site.yard.uploads.stage(Bytes::from_static(b"abc"), &digest()).await.unwrap();
+    let again = site.test_disk.uploads.stage(Bytes::from_static(b"abc"), &digest()).await.unwrap();
     assert!(site.store.commit_blob(again, (&repository(), None), act()).await.is_err());
     assert!(site.has_bytes(), "a row holds them");
 }

@@ -66,9 +66,9 @@ impl UploadFile {
             data.set_len(record.info.offset)?;
         }
         claim.writes_to(&data);
-        let mut pen = Self::at_start(claim, record, data);
-        pen.restore()?;
-        Ok(pen)
+        let mut upload_file = Self::at_start(claim, record, data);
+        upload_file.restore()?;
+        Ok(upload_file)
     }
 
     fn at_start(claim: Claim, record: Arc<Record>, data: Arc<dyn File>) -> Self {
@@ -119,9 +119,9 @@ impl UploadFile {
         let earlier = home.fs.open(&path, Access::Read)?;
         let data = home.fs.open(&copy, Access::Create).map_err(StagingError::disk)?;
         data.set_len(0)?;
-        let mut pen = Self::at_start(claim, Arc::clone(&record), data);
-        let intact = match read_all(&*earlier, 0, record.info.offset, |bytes| pen.absorb(bytes)) {
-            Ok(()) => pen.hash.save() == record.hash,
+        let mut upload_file = Self::at_start(claim, Arc::clone(&record), data);
+        let intact = match read_all(&*earlier, 0, record.info.offset, |bytes| upload_file.absorb(bytes)) {
+            Ok(()) => upload_file.hash.save() == record.hash,
             Err(StagingError::Io(error)) if error.kind() == io::ErrorKind::UnexpectedEof => false,
             Err(error) => {
                 let _ = home.fs.remove_file(&copy);
@@ -131,17 +131,17 @@ impl UploadFile {
         if !intact {
             tracing::warn!(upload = %id, "an upload lost bytes in a crash and was discarded");
             let _ = home.fs.remove_file(&copy);
-            pen.claim.discard();
+            upload_file.claim.discard();
             return Err(StagingError::Unknown);
         }
         home.fs.rename(&copy, &path).map_err(StagingError::disk)?;
-        pen.claim.writes_to(&pen.data);
+        upload_file.claim.writes_to(&upload_file.data);
         // The next writer resumes the tree at the sidecar's position, so its nodes must be in the file by then.
-        pen.write_nodes()?;
+        upload_file.write_nodes()?;
         let ours = Arc::new(Record { origin: Origin::Ours, ..(*record).clone() });
-        pen.claim.update(Arc::clone(&ours));
-        (pen.opened, pen.saved) = (Arc::clone(&ours), ours);
-        Ok(pen)
+        upload_file.claim.update(Arc::clone(&ours));
+        (upload_file.opened, upload_file.saved) = (Arc::clone(&ours), ours);
+        Ok(upload_file)
     }
 
     /// Returns the data file, for concurrent readers.

@@ -342,9 +342,9 @@ impl Uploads {
         let (claim, record) = self.0.loose(digest.algorithm())?;
         let digest = *digest;
         let work = move || {
-            let mut pen = UploadFile::open(claim, record)?;
-            pen.write(&bytes)?;
-            pen.finish(&digest)
+            let mut upload_file = UploadFile::open(claim, record)?;
+            upload_file.write(&bytes)?;
+            upload_file.finish(&digest)
         };
         self.0.blocking("stage", work).await
     }

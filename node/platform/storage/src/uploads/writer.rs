@@ -44,7 +44,7 @@ pub struct Writer {
     home: Arc<Home>,
     turn: u64,
     info: SessionInfo,
-    desk: WriterState,
+    state: WriterState,
     batch: Batch,
     spare: Batch,
     /// The length of its batches while it has no long ones.
@@ -68,10 +68,10 @@ enum WriterState {
 
 impl WriterState {
     /// Blocks on the disk.
-    fn pen(self) -> Result<Box<UploadFile>, StagingError> {
+    fn upload_file(self) -> Result<Box<UploadFile>, StagingError> {
         match self {
             Self::Closed(claim, record) => Ok(Box::new(UploadFile::open(claim, record)?)),
-            Self::Open(pen) => Ok(pen),
+            Self::Open(upload_file) => Ok(upload_file),
             Self::Writing(_) | Self::Gone => Err(std::io::Error::other("the upload's writer failed before").into()),
         }
     }
@@ -84,7 +84,7 @@ impl Writer {
             home: Arc::clone(&claim.home),
             turn: claim.turn(),
             info: record.info.clone(),
-            desk: WriterState::Closed(claim, record),
+            state: WriterState::Closed(claim, record),
             batch: Batch::new(),
             spare: Batch::new(),
             waits: Some(0),
@@ -96,7 +96,7 @@ impl Writer {
     /// client resends whole, whose bytes would otherwise be appended twice. Call it before the first byte.
     #[must_use]
     pub fn without_checkpoints(mut self) -> Self {
-        match &mut self.desk {
+        match &mut self.state {
             WriterState::Closed(claim, _) => claim.take_whole(),
             WriterState::Open(_) | WriterState::Writing(_) | WriterState::Gone => {}
         }
@@ -107,7 +107,7 @@ impl Writer {
     #[must_use]
     pub fn saved_every(mut self, bytes: u64) -> Self {
         self.waits = None;
-        match &mut self.desk {
+        match &mut self.state {
             WriterState::Closed(claim, _) => claim.save_every(bytes),
             WriterState::Open(_) | WriterState::Writing(_) | WriterState::Gone => {}
         }
@@ -121,10 +121,10 @@ impl Writer {
     /// I/O errors; [`StagingError::Unknown`] if those bytes were lost, and with them the session.
     pub async fn share(&mut self) -> Result<Arc<dyn File>, StagingError> {
         self.settle().await?;
-        let desk = std::mem::replace(&mut self.desk, WriterState::Gone);
-        let mut pen = self.home.blocking("open upload", move || desk.pen()).await?;
-        let data = pen.share();
-        self.desk = WriterState::Open(pen);
+        let state = std::mem::replace(&mut self.state, WriterState::Gone);
+        let mut upload_file = self.home.blocking("open upload", move || state.upload_file()).await?;
+        let data = upload_file.share();
+        self.state = WriterState::Open(upload_file);
         Ok(data)
     }
 
@@ -132,20 +132,20 @@ impl Writer {
     /// group. `None` until one was written.
     #[must_use]
     pub fn shared_tree(&self) -> Option<Arc<dyn File>> {
-        if let WriterState::Open(pen) = &self.desk { pen.tree_file() } else { None }
+        if let WriterState::Open(upload_file) = &self.state { upload_file.tree_file() } else { None }
     }
 
     /// Whether the appended bytes match `digest`. Makes nothing durable.
     pub async fn agrees(&mut self, digest: &Digest) -> Result<bool, StagingError> {
         self.flush().await?;
-        let (desk, digest) = (std::mem::replace(&mut self.desk, WriterState::Gone), *digest);
+        let (state, digest) = (std::mem::replace(&mut self.state, WriterState::Gone), *digest);
         let work = move || {
-            let pen = desk.pen()?;
-            let agrees = pen.digest(digest.algorithm())? == digest;
-            Ok((pen, agrees))
+            let upload_file = state.upload_file()?;
+            let agrees = upload_file.digest(digest.algorithm())? == digest;
+            Ok((upload_file, agrees))
         };
-        let (pen, agrees) = self.home.blocking("hash upload", work).await?;
-        self.desk = WriterState::Open(pen);
+        let (upload_file, agrees) = self.home.blocking("hash upload", work).await?;
+        self.state = WriterState::Open(upload_file);
         Ok(agrees)
     }
 
@@ -161,12 +161,12 @@ impl Writer {
     /// Checkpoints all appended bytes and keeps the writer open.
     pub async fn save(&mut self) -> Result<(), StagingError> {
         self.flush().await?;
-        let desk = std::mem::replace(&mut self.desk, WriterState::Gone);
+        let state = std::mem::replace(&mut self.state, WriterState::Gone);
         let work = move || {
-            let mut pen = desk.pen()?;
-            pen.save().map(|()| pen)
+            let mut upload_file = state.upload_file()?;
+            upload_file.save().map(|()| upload_file)
         };
-        self.desk = WriterState::Open(self.home.blocking("save upload", work).await?);
+        self.state = WriterState::Open(self.home.blocking("save upload", work).await?);
         Ok(())
     }
 
@@ -198,7 +198,7 @@ impl Writer {
             self.batch.extend_from_slice(&bytes.split_to(take));
             self.info.offset += take as u64;
             if self.batch.len() == full {
-                self.note_wait().await?;
+                self.record_wait().await?;
                 self.hand_over().await?;
             }
         }
@@ -206,13 +206,13 @@ impl Writer {
     }
 
     /// Counts a wait if the last batch is not written yet, and asks for long batches after enough of them.
-    async fn note_wait(&mut self) -> Result<(), StagingError> {
-        let (WriterState::Writing(burst), Some(waits), None) = (&mut self.desk, &mut self.waits, &self.long_batches)
+    async fn record_wait(&mut self) -> Result<(), StagingError> {
+        let (WriterState::Writing(burst), Some(waits), None) = (&mut self.state, &mut self.waits, &self.long_batches)
         else {
             return Ok(());
         };
         if let Poll::Ready(outcome) = std::future::poll_fn(|context| Poll::Ready(burst.as_mut().poll(context))).await {
-            self.desk = WriterState::Gone;
+            self.state = WriterState::Gone;
             return self.put_down(outcome);
         }
         *waits = waits.saturating_add(1);
@@ -225,20 +225,20 @@ impl Writer {
     /// Starts writing the batch, once the one before is written.
     async fn hand_over(&mut self) -> Result<(), StagingError> {
         self.settle().await?;
-        let desk = std::mem::replace(&mut self.desk, WriterState::Gone);
+        let state = std::mem::replace(&mut self.state, WriterState::Gone);
         let mut batch = std::mem::replace(&mut self.batch, std::mem::take(&mut self.spare));
         let home = Arc::clone(&self.home);
         let work = move || {
-            let mut pen = desk.pen()?;
-            pen.write(&batch)?;
-            *pen = pen.keep_pace()?;
+            let mut upload_file = state.upload_file()?;
+            upload_file.write(&batch)?;
+            *upload_file = upload_file.keep_pace()?;
             batch.clear();
-            Ok((pen, batch))
+            Ok((upload_file, batch))
         };
         let mut burst: Burst = Box::pin(async move { home.blocking("write upload", work).await });
         // Polled once, so that it runs while the next batch fills.
         match std::future::poll_fn(|context| Poll::Ready(burst.as_mut().poll(context))).await {
-            Poll::Pending => self.desk = WriterState::Writing(burst),
+            Poll::Pending => self.state = WriterState::Writing(burst),
             Poll::Ready(outcome) => self.put_down(outcome)?,
         }
         Ok(())
@@ -246,17 +246,17 @@ impl Writer {
 
     /// Waits until nothing of this upload is on the blocking pool.
     async fn settle(&mut self) -> Result<(), StagingError> {
-        if let WriterState::Writing(burst) = &mut self.desk {
+        if let WriterState::Writing(burst) = &mut self.state {
             let outcome = burst.await;
-            self.desk = WriterState::Gone;
+            self.state = WriterState::Gone;
             self.put_down(outcome)?;
         }
         Ok(())
     }
 
     fn put_down(&mut self, outcome: Result<(Box<UploadFile>, Batch), StagingError>) -> Result<(), StagingError> {
-        let (pen, spare) = outcome?;
-        self.desk = WriterState::Open(pen);
+        let (upload_file, spare) = outcome?;
+        self.state = WriterState::Open(upload_file);
         self.spare = spare;
         Ok(())
     }
@@ -272,7 +272,7 @@ impl Writer {
     /// [`StagingError::DigestMismatch`] (the session stays as it was), or an I/O error.
     pub async fn finish(self, expected: &Digest) -> Result<StagedBlob, StagingError> {
         let expected = *expected;
-        self.end(move |pen| pen.finish(&expected)).await
+        self.end(move |upload_file| upload_file.finish(&expected)).await
     }
 
     async fn end<T: Send + 'static>(
@@ -280,15 +280,15 @@ impl Writer {
         last: impl FnOnce(UploadFile) -> Result<T, StagingError> + Send + 'static,
     ) -> Result<T, StagingError> {
         self.settle().await?;
-        let desk = std::mem::replace(&mut self.desk, WriterState::Gone);
+        let state = std::mem::replace(&mut self.state, WriterState::Gone);
         let batch = std::mem::take(&mut self.batch);
         let work = move || {
-            let mut pen = desk.pen()?;
+            let mut upload_file = state.upload_file()?;
             if !batch.is_empty() {
-                pen.write(&batch)?;
+                upload_file.write(&batch)?;
             }
             drop(batch);
-            last(*pen)
+            last(*upload_file)
         };
         let outcome = self.home.blocking("finish upload", work).await;
         // The claim moved into the outcome, so this writer must not release it.
@@ -299,7 +299,7 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        if matches!(self.desk, WriterState::Writing(_) | WriterState::Gone) && self.turn != 0 {
+        if matches!(self.state, WriterState::Writing(_) | WriterState::Gone) && self.turn != 0 {
             drain(&self.home, &self.info.id, self.turn);
         }
     }

@@ -40,7 +40,7 @@ const ATTEMPT: Duration = Duration::from_secs(600);
 /// The ACME client, which serves the stored certificate and renews it.
 pub struct AcmeClient {
     settings: AcmeSettings,
-    papers: IdentityFiles,
+    identity_files: IdentityFiles,
     clock: Arc<dyn Clock>,
     scope: TaskScope,
     challenges: Challenges,
@@ -69,11 +69,11 @@ impl AcmeClient {
     /// [`IdentityError::Disk`].
     pub fn open(
         settings: AcmeSettings,
-        papers: IdentityFiles,
+        identity_files: IdentityFiles,
         clock: Arc<dyn Clock>,
         scope: TaskScope,
     ) -> Result<Arc<Self>, IdentityError> {
-        let mut stored = match papers.acme(|bytes| serde_json::from_slice::<Stored>(bytes).ok()) {
+        let mut stored = match identity_files.acme(|bytes| serde_json::from_slice::<Stored>(bytes).ok()) {
             Err(IdentityError::Damaged(file)) => {
                 tracing::warn!(file, "the file is damaged: the node gets a new ACME account and certificate");
                 Stored::default()
@@ -93,7 +93,7 @@ impl AcmeClient {
         });
         let state = Mutex::new(State { stored, in_use, failed: None });
         let (challenges, unsaved) = (Challenges::default(), AtomicBool::new(false));
-        Ok(Arc::new(Self { settings, papers, clock, scope, challenges, state, unsaved }))
+        Ok(Arc::new(Self { settings, identity_files, clock, scope, challenges, state, unsaved }))
     }
 
     /// Gets a certificate whenever one is due, until the future is dropped. The listeners must be serving.
@@ -171,8 +171,8 @@ impl AcmeClient {
 
     /// Writes `identity/acme`. On a full disk the node goes on from memory and writes again later.
     async fn save(&self) {
-        let (papers, text) = (self.papers.clone(), serde_json::to_string_pretty(&self.state().stored));
-        let write = move || papers.keep_acme(&text.map_err(|e| e.to_string())?).map_err(|e| e.to_string());
+        let (identity_files, text) = (self.identity_files.clone(), serde_json::to_string_pretty(&self.state().stored));
+        let write = move || identity_files.keep_acme(&text.map_err(|e| e.to_string())?).map_err(|e| e.to_string());
         let outcome = self.scope.run_blocking("store the ACME state", write).await;
         let outcome = outcome.unwrap_or_else(|lost| Err(lost.to_string()));
         self.unsaved.store(outcome.is_err(), Ordering::Relaxed);

@@ -53,7 +53,7 @@ impl Listener {
 
     /// Waits for all these words, and fails if another arrives. Records and jobs are polled separately, so their order
     /// varies.
-    async fn hears_only(&mut self, sorted: &[&str], who: &str) {
+    async fn receives_only(&mut self, sorted: &[&str], who: &str) {
         assert_eq!(self.until(sorted).await, sorted, "{who}");
     }
 }
@@ -130,7 +130,7 @@ async fn strangers_hear_nothing_while_a_private_project_changes() {
     edge.write_audit().await;
     edge.sampled().await;
     edge.open_project("second").await;
-    admin.hears_only(&["access", "audit", "images", "jobs", "node", "second", "vault"], "admin").await;
+    admin.receives_only(&["access", "audit", "images", "jobs", "node", "second", "vault"], "admin").await;
 
     for (_, id, headers) in &outsiders {
         let hints = edge.poll(headers, id).await;
@@ -140,10 +140,10 @@ async fn strangers_hear_nothing_while_a_private_project_changes() {
     // All hints above were recorded before this one, so this is all that each stream has sent.
     edge.push_image("open/app", Some("1"), "app").await;
     for (listener, _, headers) in &mut outsiders {
-        listener.hears_only(&["images", "open"], headers).await;
+        listener.receives_only(&["images", "open"], headers).await;
     }
-    guest.hears_only(&["images", "open", "vault"], "a limited guest sees no members and no log").await;
-    owner.hears_only(&["access", "audit", "images", "open", "vault"], "owner").await;
+    guest.receives_only(&["images", "open", "vault"], "a limited guest sees no members and no log").await;
+    owner.receives_only(&["access", "audit", "images", "open", "vault"], "owner").await;
 
     edge.push_image("vault/seen/app", Some("1"), "seen").await;
     outsiders[3].0.until(&["images", "vault"]).await;
@@ -158,7 +158,7 @@ async fn a_listener_catches_up_by_its_id_or_is_told_to_reload_everything() {
     edge.push_image("open/app", Some("2"), "new").await;
     edge.listen("").await;
     let mut listener = edge.open_stream(&format!("Last-Event-ID: {}\r\n", first.id)).await;
-    listener.hears_only(&["images", "open"], "a visitor").await;
+    listener.receives_only(&["images", "open"], "a visitor").await;
     let headers = ["content-type", "x-accel-buffering", "cache-control"].map(|name| listener.1.header(name).unwrap());
     assert_eq!(headers, ["text/event-stream", "no", "no-store"]);
     let missed = edge.poll("", &first.id).await;
@@ -202,7 +202,7 @@ async fn a_silent_stream_has_heartbeats_and_a_job_shows_its_progress() {
         .await;
     let (mut visitor, mut admin) = (edge.listen("").await, edge.listen(&basic()).await);
     edge.changed("POST", "/mesh/jobs/import-1/report", json!({ "progress": { "done": 1, "unit": "images" } })).await;
-    admin.hears_only(&["jobs"], "admin").await;
+    admin.receives_only(&["jobs"], "admin").await;
     edge.health.fail("a test");
     admin.until(&["node", "session"]).await;
     assert_eq!(visitor.next().await.unwrap().topics, []);
@@ -242,7 +242,7 @@ async fn streams_are_bounded_stay_at_their_site_and_end_when_the_node_stops() {
     let edge = Edge::start().await;
     let places = &edge.api.streams;
     let (mut open, mut taken) = (Vec::new(), Vec::new());
-    for _ in 0..places.visitors.bounds().places_each {
+    for _ in 0..places.visitors.bounds().slots_each {
         open.push(edge.listen("").await);
     }
     assert_eq!(edge.open_stream("").await.1.status, 429);
@@ -253,8 +253,8 @@ async fn streams_are_bounded_stay_at_their_site_and_end_when_the_node_stops() {
         }
     };
     tokio::time::timeout(PATIENCE, freed).await.unwrap();
-    while let Ok(place) = places.visitors.take(Tenant::User(taken.len() as u32)).await {
-        taken.push(place);
+    while let Ok(slot) = places.visitors.take(Tenant::User(taken.len() as u32)).await {
+        taken.push(slot);
     }
     assert_eq!(edge.open_stream("").await.1.status, 429);
     open.push(edge.listen(&basic()).await);

@@ -110,7 +110,7 @@ pub(super) struct World {
     pub(super) digest: Digest,
 }
 
-fn directory(edge: &Edge) -> &Arc<Model> {
+fn model(edge: &Edge) -> &Arc<Model> {
     &edge.services.model
 }
 
@@ -136,10 +136,10 @@ impl World {
         let edge = Edge::at(Config::default(), Arc::new(clock.clone())).await;
         let verifier = verifier();
         let others = ["custom", "grantee", "in-group", "stranger", SHUT_OUT];
-        let people = ROLES.iter().map(|(who, _)| *who).chain(others);
-        let people: Vec<&str> = people.collect();
+        let users = ROLES.iter().map(|(who, _)| *who).chain(others);
+        let users: Vec<&str> = users.collect();
         let all = |draft: &mut model::ModelTransaction<'_>| {
-            for who in &people {
+            for who in &users {
                 let profile = Profile { email: format!("{who}@shop.example"), ..Profile::default() };
                 draft.create_user(who, &profile, false, verifier.clone())?;
             }
@@ -148,7 +148,7 @@ impl World {
             draft.put_role("looker", see.into(), "")?;
             draft.create_group("crew", 2, "")
         };
-        directory(&edge).change(&act(), all).await.unwrap();
+        model(&edge).change(&act(), all).await.unwrap();
         let digest = Digest::sha256(b"");
         let mut world = Self { edge, clock, actors: Vec::new(), things: Things::default(), digest };
         world.restore().await;
@@ -158,7 +158,7 @@ impl World {
     }
 
     fn user(&self, name: &str) -> u32 {
-        directory(&self.edge).read_in_test(|book| book.user(name).unwrap().is.id)
+        model(&self.edge).read_in_test(|snapshot| snapshot.user(name).unwrap().is.id)
     }
 
     /// Creates any missing resources, and records their ids.
@@ -181,7 +181,7 @@ impl World {
                 nonce: [project.as_bytes()[0]; 16],
             };
             // A project deleted with its content is restored with all of it: robots and members keep their ids.
-            let back = directory(&self.edge).change(&act(), |draft| draft.undelete_project(&name(project))).await;
+            let back = model(&self.edge).change(&act(), |draft| draft.undelete_project(&name(project))).await;
             assert!(matches!(back, Ok(()) | Err(ModelError::Exists(_) | ModelError::Absent(_))), "{back:?}");
             self.make(project, |draft| there(draft.create_project(&new))).await;
             let change = ProjectChange { public: Some(project == "open"), ..ProjectChange::default() };
@@ -189,11 +189,11 @@ impl World {
             self.fill(project).await;
         }
         // An administrator's push makes a project.
-        if directory(&self.edge).read_in_test(|book| book.project(&name("absent")).is_some()) {
+        if model(&self.edge).read_in_test(|snapshot| snapshot.project(&name("absent")).is_some()) {
             self.make("nothing", |draft| draft.delete_project(&name("absent"), true)).await;
         }
         self.robots().await;
-        self.note();
+        self.record();
         self.plant_examples().await;
     }
 
@@ -215,7 +215,7 @@ impl World {
         what: &str,
         decide: impl Fn(&mut model::ModelTransaction<'_>) -> Result<T, ModelError>,
     ) {
-        let made = directory(&self.edge).change(&act(), |draft| there(decide(draft))).await;
+        let made = model(&self.edge).change(&act(), |draft| there(decide(draft))).await;
         assert!(made.is_ok(), "{what}: {:?}", made.err());
     }
 
@@ -229,10 +229,10 @@ impl World {
         if project != "foreign" {
             members.extend(ROLES.iter().map(|(who, role)| (user(who), *role)));
             members.push((user(SHUT_OUT), PROJECT_ADMIN));
-            let looker = directory(&self.edge).read_in_test(|book| book.role("looker").unwrap().is.id);
+            let looker = model(&self.edge).read_in_test(|snapshot| snapshot.role("looker").unwrap().is.id);
             members.push((user("custom"), looker));
             members.push((MemberKey { repositories: part, ..user("grantee") }, DEVELOPER));
-            let crew = directory(&self.edge).read_in_test(|book| book.group("crew").unwrap().is.id);
+            let crew = model(&self.edge).read_in_test(|snapshot| snapshot.group("crew").unwrap().is.id);
             members.push((MemberKey { entity: Entity::Group(crew), repositories: None }, GUEST));
             let in_group: std::collections::BTreeSet<u32> = [self.user("in-group")].into();
             self.make("the crew", |draft| draft.set_group_members(crew, in_group.clone())).await;
@@ -295,20 +295,20 @@ impl World {
         }
     }
 
-    fn note(&mut self) {
+    fn record(&mut self) {
         let mut ids = BTreeMap::new();
-        directory(&self.edge).read_in_test(|book| {
-            ids.insert("user".into(), book.user("victim").unwrap().is.id);
-            ids.insert("group".into(), book.group("victims").unwrap().is.id);
-            ids.insert("robot".into(), book.robot(None, "victim").unwrap().is.is.id);
+        model(&self.edge).read_in_test(|snapshot| {
+            ids.insert("user".into(), snapshot.user("victim").unwrap().is.id);
+            ids.insert("group".into(), snapshot.group("victims").unwrap().is.id);
+            ids.insert("robot".into(), snapshot.robot(None, "victim").unwrap().is.is.id);
             for project in ["own", "foreign", "open"] {
-                let entry = book.project(&name(project)).unwrap();
+                let entry = snapshot.project(&name(project)).unwrap();
                 ids.insert(format!("{project} quota"), entry.settings.id);
                 let victim = Entity::User(ids["user"]);
-                let mut members = book.members(&entry.scope).filter(|(key, _)| key.entity == victim);
+                let mut members = snapshot.members(&entry.scope).filter(|(key, _)| key.entity == victim);
                 ids.insert(format!("{project} member"), members.next().unwrap().1.id);
                 ids.insert(format!("{project} grant"), members.next().unwrap().1.id);
-                let robot = book.robot(Some(entry.scope), "victim").map(|robot| robot.is.is.id);
+                let robot = snapshot.robot(Some(entry.scope), "victim").map(|robot| robot.is.is.id);
                 ids.extend(robot.map(|id| (format!("{project} robot"), id)));
             }
         });
@@ -330,16 +330,16 @@ impl World {
     async fn log_all_in(&self) -> Vec<Actor> {
         let bad = self.log_in_in_vain().await;
         let mut actors = vec![self.actor("anonymous", Scheme::Nothing, String::new()).await];
-        let person = |who: &'static str| (who, if who == "administrator" { basic() } else { basic_of(who, PASSWORD) });
+        let user = |who: &'static str| (who, if who == "administrator" { basic() } else { basic_of(who, PASSWORD) });
         let robot = |who: &'static str, name: &str| (who, basic_of(name, SECRET));
-        let in_all_ways = [person("administrator"), person("project-admin"), person("developer"), person("stranger")];
+        let in_all_ways = [user("administrator"), user("project-admin"), user("developer"), user("stranger")];
         for (who, headers) in in_all_ways {
             for scheme in [Scheme::Basic, Scheme::Session, Scheme::Token] {
                 actors.push(self.actor(who, scheme, headers.clone()).await);
             }
         }
         for who in ["maintainer", "guest", "limited-guest", "custom", "grantee", "in-group"] {
-            actors.push(self.actor(who, Scheme::Basic, person(who).1).await);
+            actors.push(self.actor(who, Scheme::Basic, user(who).1).await);
         }
         let full = robot("robot of the project", "robot$own+full");
         actors.push(self.actor(full.0, Scheme::Basic, full.1.clone()).await);
@@ -394,9 +394,9 @@ impl World {
                 Actor { headers: format!("Authorization: Bearer {token}\r\n"), ..plain }
             }
             Scheme::Session => {
-                let person = if who == "administrator" { "admin" } else { who };
+                let user = if who == "administrator" { "admin" } else { who };
                 let password = if who == "administrator" { super::super::PASSWORD } else { PASSWORD };
-                let form = format!("principal={person}&password={}", password.replace(' ', "+"));
+                let form = format!("principal={user}&password={}", password.replace(' ', "+"));
                 let kind = "Content-Type: application/x-www-form-urlencoded\r\n";
                 let answer = self.edge.send("POST", "/c/login", kind, form.as_bytes()).await;
                 assert_eq!(answer.status, 200, "{answer:?}");

@@ -19,7 +19,7 @@ impl Running {
         let (bytes, store) = (bytes::Bytes::from(body.to_string()), &self.node.handles.store);
         let (digest, parsed) = (Digest::sha256(&bytes), Manifest::parse(&bytes, None).unwrap());
         let name = "app/web".parse().unwrap();
-        let publish = PublishManifest::of(&name, digest, &parsed, bytes, store.due(), act(&self.world));
+        let publish = PublishManifest::of(&name, digest, &parsed, bytes, store.due(), act(&self.env));
         let tags = tag.iter().map(|tag| tag.parse().unwrap()).collect();
         store.publish(PublishManifest { tags, ..publish }).await.unwrap();
         assert!(self.lists(&digest.to_string()).await);
@@ -36,7 +36,7 @@ impl Running {
         let jobs = &self.node.handles.jobs;
         let parameters = [("older_than".to_owned(), json!("30d"))].into_iter().collect();
         let job = JobRequest { kind: "delete-untagged".into(), parameters, external: false };
-        let id = jobs.start(job, act(&self.world)).await.unwrap().id;
+        let id = jobs.start(job, act(&self.env)).await.unwrap().id;
         eventually("the job's end", async || jobs.get(&id).unwrap().state.has_ended()).await;
         jobs.get(&id).unwrap().result.unwrap()
     }
@@ -46,7 +46,7 @@ async fn two_sites(calendar: &Calendar) -> (Running, Running) {
     let first = Running::start(calendar, None).await;
     let shop = Running::start(calendar, Some(first.invite("shop", false).await)).await;
     first.make_project("app").await;
-    shop.hears_of("app").await;
+    shop.learns_of("app").await;
     (first, shop)
 }
 
@@ -57,13 +57,13 @@ async fn changes_of_the_only_authority_arrive_once_its_clock_is_right() {
     let (dir, config, _) = first.stop().await;
     let ahead = Calendar::new();
     ahead.turn(3);
-    let first = Running::open(dir, config, world(&ahead)).await;
+    let first = Running::open(dir, config, env(&ahead)).await;
     first.make_project("made-while-ahead").await;
     let (dir, config, _) = first.stop().await;
-    let first = Running::open(dir, config, world(&right)).await;
+    let first = Running::open(dir, config, env(&right)).await;
     first.make_project("made-afterwards").await;
-    shop.hears_of("made-while-ahead").await;
-    shop.hears_of("made-afterwards").await;
+    shop.learns_of("made-while-ahead").await;
+    shop.learns_of("made-afterwards").await;
     shop.stop().await;
     first.stop().await;
 }
@@ -74,14 +74,14 @@ async fn an_untagged_image_ages_from_its_arrival_whatever_its_date() {
     let first = Running::start(&right, None).await;
     let shop = Running::start(&slow, Some(first.invite("shop", false).await)).await;
     first.make_project("app").await;
-    shop.hears_of("app").await;
-    let (dir, config, world) = first.stop().await;
+    shop.learns_of("app").await;
+    let (dir, config, env) = first.stop().await;
     right.turn(40);
     let by_digest = shop.push("by digest", None, None).await.to_string();
     shop.push("old", Some("latest"), None).await;
     shop.push("new", Some("latest"), None).await;
     shop.push("last", Some("last"), None).await;
-    let first = Running::open(dir, config, world).await;
+    let first = Running::open(dir, config, env).await;
     let history = async || {
         first.node.handles.store.meta().tag_history(&"app/web".parse().unwrap(), &"latest".parse().unwrap(), 9).await
     };
@@ -115,13 +115,13 @@ async fn signatures_outlast_a_delete_that_another_site_can_still_overrule() {
         eventually("the image", async || shop.lists(&image.to_string()).await).await;
         images.push([image.to_string(), tag, referrer.to_string()]);
     }
-    let (dir, config, world) = shop.stop().await;
+    let (dir, config, env) = shop.stop().await;
     calendar.turn(31);
     assert_eq!(first.delete_untagged().await, 2);
     first.node.handles.store.release_holds(None).await.unwrap();
     assert_eq!(first.delete_untagged().await, 0, "the holds of such images may end at once");
     let away = first.stop().await;
-    let shop = Running::open(dir, config, world).await;
+    let shop = Running::open(dir, config, env).await;
     shop.push("wanted", Some("stable"), None).await;
     let first = Running::open(away.0, away.1, away.2).await;
     eventually("the tag", async || first.lists("stable").await).await;

@@ -19,8 +19,8 @@ impl Running {
                 .find(|entry| matches!(&entry.value, Some(Value::Project(is)) if is.name.as_str() == "app"))
                 .unwrap();
             let writes = vec![Write::Put(app.topic.clone(), app.value.as_ref().unwrap().encode_with(fields.clone()))];
-            let (at, act) = (entries.last().unwrap().at, act(&self.world));
-            if meta.amend(Amendment { at, writes, local: Vec::new(), tell: Vec::new(), due: Timestamp(0), act }).await?
+            let (at, act) = (entries.last().unwrap().at, act(&self.env));
+            if meta.amend(Amendment { at, writes, local: Vec::new(), emit: Vec::new(), due: Timestamp(0), act }).await?
                 == AmendOutcome::Done
             {
                 let head = meta.heads(&app.topic).await?.remove(0);
@@ -38,7 +38,7 @@ impl Running {
         let grant = Grant { node, site: site.into(), ..trust.grant(&other).unwrap().clone() };
         let (scope, key) = (ScopeId::trust(trust.mesh()), RecordKey::hash(&node.0));
         let topic = Topic { scope, kind: RecordKind::GRANT, key };
-        meta.testify(topic, Some(grant.to_bytes()), Timestamp(0), act(&self.world), None).await.unwrap();
+        meta.write_trust_record(topic, Some(grant.to_bytes()), Timestamp(0), act(&self.env), None).await.unwrap();
     }
 
     fn required(&self) -> FormatLevel {
@@ -52,8 +52,8 @@ async fn a_numbered_field_waits_for_the_last_site_and_survives_edits() {
     let first = Running::start(&calendar, None).await;
     first.make_project("app").await;
     // A site of this version that never ran holds nothing back. A site of the first level has only its grant.
-    let ((dir, config), world) = (place(), world(&calendar));
-    sites::take_up(&config, &world, &first.invite("shop", false).await, &mut |_| {}).await.unwrap();
+    let ((dir, config), env) = (place(), env(&calendar));
+    sites::take_up(&config, &env, &first.invite("shop", false).await, &mut |_| {}).await.unwrap();
     assert_eq!(first.node.handles.site.shown().await.level, FormatLevel::CURRENT.0);
     first.admit_at_first_level("kiosk").await;
     assert_eq!(first.node.handles.site.shown().await.level_held_back_by, ["kiosk"]);
@@ -61,8 +61,8 @@ async fn a_numbered_field_waits_for_the_last_site_and_survives_edits() {
     assert!(refusal.contains("needs mesh level 2") && refusal.contains("kiosk"), "{refusal}");
     assert!(first.edit_app(None).await.unwrap().is_empty());
 
-    let shop = Running::open(dir, config, world).await;
-    first.node.handles.site.end("kiosk", SiteEndReason::Retired, act(&first.world)).await.unwrap();
+    let shop = Running::open(dir, config, env).await;
+    first.node.handles.site.end("kiosk", SiteEndReason::Retired, act(&first.env)).await.unwrap();
     eventually("the level rises", async || first.node.handles.site.shown().await.level == FormatLevel::CURRENT.0).await;
     assert_eq!(first.required(), FormatLevel::FIRST);
     let fields = first.edit_app(Some(FieldTag::optional(900))).await.unwrap();
@@ -71,7 +71,7 @@ async fn a_numbered_field_waits_for_the_last_site_and_survives_edits() {
 
     // The level is pinned: this version still joins, and a newcomer holds nothing back any more.
     let (_dir, config) = place();
-    sites::take_up(&config, &first.world, &first.invite("van", false).await, &mut |_| {}).await.unwrap();
+    sites::take_up(&config, &first.env, &first.invite("van", false).await, &mut |_| {}).await.unwrap();
     first.edit_app(Some(FieldTag::critical(901))).await.unwrap();
     eventually("the project is private", async || shop.node.handles.site.records().private("app").is_some()).await;
     assert!(matches!(first.edit_app(None).await, Err(MetaError::Level(LevelRefusal::NewerValue(RecordKind::PROJECT)))));

@@ -13,12 +13,12 @@ async fn a_grant_shown_in_a_hello_is_stored_only_if_an_authority_signed_it() {
     let first = Running::start(&calendar, None).await;
     let shop = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
     let (store, records) = (Arc::clone(&first.node.handles.store), Arc::clone(first.node.handles.site.records()));
-    let door = SiteAdmission { store, records, clock: Arc::clone(&first.world.clock) };
+    let admission = SiteAdmission { store, records, clock: Arc::clone(&first.env.clock) };
     let guest = NodeSecret::from_seed([7; 32]).key();
     let value = Grant::of_first_site(guest, "guest".into(), calendar.now()).to_bytes();
     for (signer, counts) in [(&shop, false), (&first, true)] {
         let draft = RecordDraft {
-            scope: ScopeId::trust(&door.mesh()),
+            scope: ScopeId::trust(&admission.mesh()),
             time: HybridTime::at(calendar.now()),
             kind: RecordKind::GRANT,
             key: RecordKey::hash(&guest.0),
@@ -31,10 +31,10 @@ async fn a_grant_shown_in_a_hello_is_stored_only_if_an_authority_signed_it() {
         let record = draft.sign(&signer.node.secret).unwrap();
         let (id, mut chain) = (record.id(), signer.node.handles.store.meta().membership().chain.clone());
         chain.push(StoredRecord { record, value: Some(value.as_slice().into()) });
-        assert_eq!(matches!(door.judge(guest, chain).await.unwrap(), HandshakeResult::Full(_)), counts);
-        assert_eq!(door.store.meta().held_records(vec![id]).await.unwrap().len(), usize::from(counts));
+        assert_eq!(matches!(admission.evaluate(guest, chain).await.unwrap(), HandshakeResult::Full(_)), counts);
+        assert_eq!(admission.store.meta().held_records(vec![id]).await.unwrap().len(), usize::from(counts));
     }
-    drop(door);
+    drop(admission);
     shop.stop().await;
     first.stop().await;
 }

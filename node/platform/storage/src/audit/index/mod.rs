@@ -224,7 +224,7 @@ impl AuditIndex {
     /// # Errors
     /// [`AuditError`]; progress is kept, and the next call resumes.
     pub fn catch_up(&mut self, head: u64) -> Result<(), AuditError> {
-        let outcome = self.take_in(head);
+        let outcome = self.ingest(head);
         if outcome.is_err() {
             // Reopen next time: the database handle is unusable after a failed write.
             self.database = None;
@@ -232,7 +232,7 @@ impl AuditIndex {
         outcome
     }
 
-    fn take_in(&mut self, head: u64) -> Result<(), AuditError> {
+    fn ingest(&mut self, head: u64) -> Result<(), AuditError> {
         let mut database = self.open()?;
         let mut cursor = cursor(&database)?;
         if cursor.seq == head && cursor.fresh > 0 {
@@ -246,7 +246,7 @@ impl AuditIndex {
         let begin = cursor.first;
         for file in files.iter().filter(|file| file.first >= begin) {
             let from = if file.first == cursor.first { cursor.offset } else { 0 };
-            cursor = self.take_in_file(&database, file, from, cursor)?;
+            cursor = self.ingest_file(&database, file, from, cursor)?;
         }
         Ok(())
     }
@@ -267,7 +267,7 @@ impl AuditIndex {
         }
     }
 
-    fn take_in_file(
+    fn ingest_file(
         &self,
         database: &Database,
         file: &Segment,

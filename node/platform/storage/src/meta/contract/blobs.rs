@@ -77,7 +77,7 @@ async fn a_second_link_keeps_the_row_and_never_shortens_the_lease(site: Site) {
     site.link_at("p/a", "x", 30, 6).await;
     assert_eq!(site.meta.held(&blob("x")).await.unwrap().unwrap().committed, at(5));
     for candidate in site.due(40).await {
-        let verdict = site.meta.judge(&candidate, at(40)).await.unwrap();
+        let verdict = site.meta.evaluate(&candidate, at(40)).await.unwrap();
         assert_eq!(verdict, crate::meta::GcDecision::Leased(at(50)));
     }
 }
@@ -173,7 +173,7 @@ async fn holding_extends_only_what_is_about_to_go(site: Site) {
     assert!(site.due(1000).await.iter().all(|c| c.due == at(50)), "the lease was long enough");
     assert!(hold(51, 80).await.unwrap().is_some());
     let link = site.due(50).await.remove(0);
-    assert_eq!(site.meta.judge(&link, at(50)).await.unwrap(), crate::meta::GcDecision::Leased(at(80)));
+    assert_eq!(site.meta.evaluate(&link, at(50)).await.unwrap(), crate::meta::GcDecision::Leased(at(80)));
     let mut push = manifest("p/a", "m");
     push.blobs = vec![needed("x")];
     site.published(push).await;

@@ -97,7 +97,7 @@ async fn close(site: &Site, project: &str, full: bool) {
 
 async fn amend(site: &Site, write: Write) {
     let last = site.meta.entries(0, 999).await.unwrap().last().map_or(0, |entry| entry.at);
-    let amend = Amendment { at: last, writes: vec![write], local: vec![], tell: vec![], due: at(400), act: act(20) };
+    let amend = Amendment { at: last, writes: vec![write], local: vec![], emit: vec![], due: at(400), act: act(20) };
     assert_eq!(site.meta.amend(amend).await.unwrap(), AmendOutcome::Done);
 }
 
@@ -255,16 +255,16 @@ async fn what_is_said_again_in_the_project_with_the_name_is_brought_over_whole(s
     let from = site.meta.scope(&name).await.unwrap().unwrap();
     meet(&*site.meta, others.ledger(1)).await;
     let meant = site.meta.scope(&name).await.unwrap().unwrap();
-    let bring = |digest| {
+    let fetch = |digest| {
         let (repository, due, act) = (repository("app/web"), at(900), act(70));
-        site.meta.bring_over(AdoptManifest { repository, digest, from, due, act })
+        site.meta.adopt_manifest(AdoptManifest { repository, digest, from, due, act })
     };
-    assert!(!bring(image.digest).await.unwrap(), "no record of that project keeps it");
+    assert!(!fetch(image.digest).await.unwrap(), "no record of that project keeps it");
     others.sites[0].push(meant, &image.repository, &image.digest, &pushed(&image), "one", at(60)).unwrap();
     meet(&*site.meta, others.ledger(1)).await;
     assert!(!site.has_blob("app/web", "layer").await);
-    assert!(bring(image.digest).await.unwrap());
-    assert!(!bring(blob("another")).await.unwrap());
+    assert!(fetch(image.digest).await.unwrap());
+    assert!(!fetch(blob("another")).await.unwrap());
     let found = site.meta.manifest(&image.repository, &Reference::Digest(image.digest)).await.unwrap();
     assert_eq!(found.map(|manifest| manifest.bytes), Some(image.bytes));
     assert!(site.has_blob("app/web", "layer").await && site.has_blob("app/web", "config").await);

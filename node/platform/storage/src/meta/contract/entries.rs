@@ -31,7 +31,7 @@ impl Site {
     }
 
     async fn amend(&self, at_change: u64, writes: Vec<Write>) -> AmendOutcome {
-        let amend = Amendment { at: at_change, writes, local: vec![], tell: vec![], due: at(90), act: act(20) };
+        let amend = Amendment { at: at_change, writes, local: vec![], emit: vec![], due: at(90), act: act(20) };
         self.meta.amend(amend).await.unwrap()
     }
 
@@ -119,7 +119,7 @@ async fn what_this_node_keeps_for_itself_is_kept_with_the_change(site: Site) {
         at: at_change,
         writes: vec![Write::Put(user("ann"), is(1).encode())],
         local,
-        tell: vec![EventDetail::BlobQuarantined { digest: protocol::Digest::sha256(b"told") }],
+        emit: vec![EventDetail::BlobQuarantined { digest: protocol::Digest::sha256(b"told") }],
         due: at(90),
         act: act(20),
     };

@@ -33,9 +33,9 @@ impl Site {
     }
 
     async fn collect(&self, candidate: &Candidate, now: u64) -> GcDecision {
-        let judged = self.meta.judge(candidate, at(now)).await.unwrap();
+        let evaluated = self.meta.evaluate(candidate, at(now)).await.unwrap();
         let verdict = self.meta.collect(candidate, at(now)).await.unwrap();
-        assert_eq!(judged, verdict, "what is judged is what is done");
+        assert_eq!(evaluated, verdict, "what is judged is what is done");
         verdict
     }
 
@@ -153,7 +153,7 @@ async fn judging_and_listing_change_nothing(site: Site) {
     site.link("p/a", "x", 50).await;
     let before = site.meta.counts().await.unwrap();
     for candidate in site.due(50).await {
-        assert_eq!(site.meta.judge(&candidate, at(50)).await.unwrap(), GcDecision::Free { size: 1 });
+        assert_eq!(site.meta.evaluate(&candidate, at(50)).await.unwrap(), GcDecision::Free { size: 1 });
     }
     assert_eq!(site.meta.counts().await.unwrap(), before);
     assert!(site.has_blob("p/a", "x").await && site.due(50).await.len() == 1);

@@ -32,7 +32,7 @@ const IMAGE: &str = "application/vnd.oci.image.manifest.v1+json";
 
 struct World {
     site: Site,
-    yard: TestDisk,
+    test_disk: TestDisk,
     store: Arc<Store>,
     others: Others,
     scope: ScopeId,
@@ -57,9 +57,10 @@ fn index(layer: &str) -> Value {
 
 impl World {
     async fn new(site: Site) -> Self {
-        let (yard, (others, scope)) = (TestDisk::new(), site.among_others().await);
-        let store = yard.store(Arc::clone(&site.meta), Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone()))));
-        Self { site, yard, store, others, scope }
+        let (test_disk, (others, scope)) = (TestDisk::new(), site.among_others().await);
+        let store =
+            test_disk.store(Arc::clone(&site.meta), Arc::new(MemoryBlobs::new(Arc::new(test_disk.clock.clone()))));
+        Self { site, test_disk, store, others, scope }
     }
 
     /// Pushes a manifest and a layer to `p/b`; with `tagged`, under the layer's name.
@@ -81,7 +82,7 @@ impl World {
 
     async fn hear(&self) {
         let records = self.others.sites.iter().flat_map(|site| site.set().iter().cloned()).collect();
-        self.site.meta.take_in(records, self.store.due()).await.unwrap();
+        self.site.meta.ingest(records, self.store.due()).await.unwrap();
     }
 
     async fn delete_elsewhere(&mut self, digest: Digest, actor: &str) {
@@ -94,7 +95,7 @@ impl World {
     }
 
     async fn gc_after(&self, seconds: u64, mode: GcMode) -> GcReport {
-        self.yard.clock.step(Duration::from_secs(seconds));
+        self.test_disk.clock.step(Duration::from_secs(seconds));
         self.store.collect_garbage(mode, || false).await.unwrap()
     }
 
@@ -133,7 +134,7 @@ async fn held_content_is_out_of_service_and_returns_whole_with_one_undelete(site
 
     let (at, due) = (meta.entries(0, 999).await.unwrap().last().unwrap().at, world.store.due());
     let writes = vec![Write::Reopen(name.project())];
-    let undone = meta.amend(Amendment { at, writes, local: vec![], tell: vec![], due, act: act(70) }).await;
+    let undone = meta.amend(Amendment { at, writes, local: vec![], emit: vec![], due, act: act(70) }).await;
     assert_eq!(undone.unwrap(), AmendOutcome::Done);
     assert_eq!(world.gc_after(31 * DAY, GcMode::Now).await.held.manifests, 0);
     for (digest, is_served) in [(child, true), (parent, true), (signature, true), (deleted, false)] {
@@ -204,11 +205,11 @@ async fn a_full_disk_ends_the_oldest_holds_last_and_says_so(site: Site) {
         }
         world.gc_after(DAY, GcMode::None).await;
     }
-    let leave = |available| world.yard.disk.set_space(Some(Space { total: 1 << 40, available }));
+    let leave = |available| world.test_disk.disk.set_space(Some(Space { total: 1 << 40, available }));
     leave(32 << 20);
     assert_eq!(world.gc_after(1, GcMode::None).await.held.ended_early, None);
     assert_eq!(layers.map(|layer| world.stores(layer)), [true, true, false]);
-    world.yard.clock.step(Duration::from_secs(60));
+    world.test_disk.clock.step(Duration::from_secs(60));
     let one_is_enough = || {
         if !world.stores("older") {
             leave(1 << 39);

@@ -241,7 +241,7 @@ async fn pulls_are_added_to_what_is_there(site: Site) {
         pulled("p/a", blob("gone"), None, 9, 99),
         pulled("p/gone", digest, None, 9, 99),
     ];
-    site.meta.note_pulls(noted).await.unwrap();
+    site.meta.record_pulls(noted).await.unwrap();
     let view = site.meta.repository(&a).await.unwrap().unwrap();
     assert_eq!((view.pulls, view.last_pull), (6, Some(at(50))));
     assert_eq!(site.meta.repository(&repository("p/gone")).await.unwrap(), None, "nothing is made by it");

@@ -83,7 +83,7 @@ impl Others {
         let sites = (1..).zip(identities).map(|(life, identity)| Ledger::open(identity, [], Incarnation(life)));
         let mut sites: Vec<Ledger> = sites.collect();
         for site in &mut sites {
-            tell(&operator, site);
+            emit(&operator, site);
         }
         Self { operator, sites }
     }
@@ -97,7 +97,7 @@ impl Others {
 }
 
 /// Sends all records of one ledger to another.
-fn tell(from: &Ledger, to: &mut Ledger) {
+fn emit(from: &Ledger, to: &mut Ledger) {
     for held in from.set().iter() {
         to.take(held.record.clone(), held.value.clone(), at(100_000));
     }
@@ -118,8 +118,8 @@ pub(super) async fn meet(meta: &MetaStore, ledger: &mut Ledger) -> Ingested {
     taken
 }
 
-async fn hear(meta: &MetaStore, heard: Vec<StoredRecord>) -> Ingested {
-    meta.take_in(heard, at(500)).await.unwrap()
+async fn hear(meta: &MetaStore, received: Vec<StoredRecord>) -> Ingested {
+    meta.ingest(received, at(500)).await.unwrap()
 }
 
 fn scope_of(ledger: &Ledger, project: &str) -> Option<ScopeId> {
@@ -161,22 +161,22 @@ async fn a_site_nobody_let_in_is_not_listened_to(site: Site) {
     let (mut others, scope) = site.among_others().await;
     let identity = Identity { secret: secret(50), root: tests_author().key(), grant: RecordId::NONE };
     let mut stranger = Ledger::open(identity, [], Incarnation(5));
-    tell(&others.operator, &mut stranger);
+    emit(&others.operator, &mut stranger);
     // A ledger refuses to write a void record, so sign it directly, as a malicious site would.
     let value = crate::meta::author::tagged(Some(blob("n")), 0);
     let act = act(50);
     let author = Author::root(secret(50), Arc::new(base::os::RealEntropy));
-    let mut pen = author.take_up(Default::default());
+    let mut author_state = author.take_up(Default::default());
     let topic = Topic::tag(scope, &repository("p/a"), &tag("t"));
-    let record = author.write(&mut pen, topic, Some(&value), &[], &act).unwrap();
-    let heard = vec![StoredRecord { record: record.clone(), value: Some(value.into()) }];
-    assert_eq!(hear(&*site.meta, heard.clone()).await.strangers, [record.id()]);
+    let record = author.write(&mut author_state, topic, Some(&value), &[], &act).unwrap();
+    let received = vec![StoredRecord { record: record.clone(), value: Some(value.into()) }];
+    assert_eq!(hear(&*site.meta, received.clone()).await.strangers, [record.id()]);
     assert_eq!((site.names("t").await, all_of(&*site.meta).await.len()), (Some(blob("m")), 6));
     // With a grant in the same batch the record is stored. It was not written under that grant, so it is still void.
     let grant = grant_of(50, &[]);
     others.operator.grant(&grant, "operator", at(60)).unwrap();
-    let heard = heard.into_iter().chain(others.operator.set().iter().cloned()).collect();
-    let taken = hear(&*site.meta, heard).await;
+    let received = received.into_iter().chain(others.operator.set().iter().cloned()).collect();
+    let taken = hear(&*site.meta, received).await;
     assert!(taken.taken.contains(&record.id()) && taken.strangers.is_empty());
     assert_eq!(site.names("t").await, Some(blob("m")), "void");
     site.sound().await;
@@ -251,12 +251,12 @@ async fn two_machines_under_one_key_part_ways(site: Site) {
     assert_eq!(said.incarnation, place.incarnation);
     // A copy of its disk kept running elsewhere, and wrote as many records.
     let author = tests_author();
-    let mut pen = author.take_up(Default::default());
-    (pen.incarnation, pen.seq) = (place.incarnation, place.seq);
+    let mut author_state = author.take_up(Default::default());
+    (author_state.incarnation, author_state.seq) = (place.incarnation, place.seq);
     let value = crate::meta::author::tagged(Some(blob("n")), 0);
     let topic = Topic::tag(scope, &repository("p/a"), &tag("there"));
-    let record = author.write(&mut pen, topic, Some(&value), &[], &act(50)).unwrap();
-    assert!(pen.seq <= said.seq, "not ahead of what is here: it is told by the place alone");
+    let record = author.write(&mut author_state, topic, Some(&value), &[], &act(50)).unwrap();
+    assert!(author_state.seq <= said.seq, "not ahead of what is here: it is told by the place alone");
     hear(&*site.meta, vec![StoredRecord { record, value: Some(value.into()) }]).await;
     assert_eq!(site.names("there").await, Some(blob("n")), "what it said counts as any other word");
     site.published(manifest("p/a", "later")).await;
@@ -274,13 +274,13 @@ async fn what_a_clock_that_was_ahead_wrote_is_said_again(site: Site) {
     let deleted = site.meta.delete_tag(&a, &tag("t"), at(90), act(year + 1)).await.unwrap();
     assert_eq!(deleted, DeletedTag::Done(blob("m")));
     // The clock is correct again. Peers don't accept future-dated records.
-    let tell = async |ledger: &mut Ledger| {
+    let emit = async |ledger: &mut Ledger| {
         for held in all_of(&*site.meta).await {
             ledger.take(held.record, held.value, at(1000));
         }
     };
     let sites = &mut others.sites;
-    tell(&mut sites[0]).await;
+    emit(&mut sites[0]).await;
     let named = |ledger: &Ledger, name: &str| ledger.tagged(scope, &a, &tag(name));
     assert_eq!((named(&sites[0], "ahead"), named(&sites[0], "t")), (None, Some(blob("m"))));
     // Meanwhile another site writes a tag without knowing this site's version.
@@ -293,17 +293,17 @@ async fn what_a_clock_that_was_ahead_wrote_is_said_again(site: Site) {
     let ahead = Topic::tag(scope, &a, &tag("ahead"));
     let old = site.meta.heads(&ahead).await.unwrap().iter().map(|head| head.record.id()).collect();
     assert!(redate(&*site.meta, at(1000), at(2000)).await.unwrap() > 2);
-    let late = site.meta.restate(ahead, None, old, at(2000), act(1000)).await.unwrap();
+    let late = site.meta.rewrite_record(ahead, None, old, at(2000), act(1000)).await.unwrap();
     assert_eq!(late, None, "whoever pushed meanwhile has followed it");
     let topic = Topic::tag(scope, &a, &a_tag);
     assert_eq!(site.meta.heads(&topic).await.unwrap().len(), 2, "nobody knew of the other: both stand");
     assert_eq!(redate(&*site.meta, at(1000), at(2000)).await.unwrap(), 0, "once is enough");
-    tell(&mut sites[0]).await;
+    emit(&mut sites[0]).await;
     assert_eq!((named(&sites[0], "ahead"), named(&sites[0], "t")), (Some(blob("ahead")), None));
     assert_eq!((site.names("ahead").await, site.names("t").await), (Some(blob("ahead")), None));
     // New records carry the current time.
     site.published(manifest("p/a", "later")).await;
-    tell(&mut sites[1]).await;
+    emit(&mut sites[1]).await;
     let later = Topic::manifest(scope, &a, &blob("later"));
     assert_eq!(sites[1].view().topic(&later).heads, 1);
     site.sound().await;
@@ -474,8 +474,8 @@ async fn settings_that_contradict_each_other_are_settled_by_a_choice(site: Site)
         let Some(Value::Project(mut project)) = project else { panic!("{project:?}") };
         let ProjectLife::Open(settings) = &mut project.life else { panic!("it is open") };
         (settings.public, settings.sparse) = (public, true);
-        let say = Say::value(scope, RecordKind::PROJECT, RecordKey::single(), &project, "other");
-        said.push(ledger.write(say, at(50 + n as u64)).unwrap());
+        let write_record = Say::value(scope, RecordKind::PROJECT, RecordKey::single(), &project, "other");
+        said.push(ledger.write(write_record, at(50 + n as u64)).unwrap());
     }
     for n in [1, 2] {
         meet(&*site.meta, others.ledger(n)).await;
@@ -506,8 +506,8 @@ async fn scopes_that_come_to_nothing_cost_pushes_nothing() {
     others.operator.grant(&grant_of(50, &[]), "operator", at(60)).unwrap();
     meet(&*site.meta, &mut others.operator).await;
     let author = Author::root(secret(50), Arc::new(base::os::RealEntropy));
-    let mut pen = author.take_up(Default::default());
-    let mut heard = Vec::new();
+    let mut author_state = author.take_up(Default::default());
+    let mut received = Vec::new();
     let root = tests_author();
     for n in 0..50 {
         let project = super::StoredProject { name: "p".parse().unwrap(), public: true, sparse: true, created: at(0) };
@@ -515,11 +515,11 @@ async fn scopes_that_come_to_nothing_cost_pushes_nothing() {
         let tagged = crate::meta::author::tagged(Some(blob("n")), 0);
         let tag = Topic::tag(scope, &repository("p/a"), &tag("t"));
         for (topic, value) in [(Topic::project(scope), value), (tag, tagged)] {
-            let record = author.write(&mut pen, topic, Some(&value), &[], &act(70 + n)).unwrap();
-            heard.push(StoredRecord { record, value: Some(value.into()) });
+            let record = author.write(&mut author_state, topic, Some(&value), &[], &act(70 + n)).unwrap();
+            received.push(StoredRecord { record, value: Some(value.into()) });
         }
     }
-    assert_eq!(hear(&*site.meta, heard).await.taken.len(), 100);
+    assert_eq!(hear(&*site.meta, received).await.taken.len(), 100);
     assert_eq!((redb.held_scopes("p"), site.names("t").await), (1, Some(blob("m"))));
     site.sound().await;
 }

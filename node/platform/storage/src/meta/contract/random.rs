@@ -252,15 +252,15 @@ async fn apply(meta: &MetaStore, step: &Step, now: u64) -> String {
             let (repository, digest) = (repo(*r), blob(MANIFESTS[*manifest]));
             let pulled =
                 ManifestPulls { repository, digest, tag: t.map(|n| tag(TAGS[n])), count: *last, last: at(*last) };
-            told(meta.note_pulls(vec![pulled])).await
+            told(meta.record_pulls(vec![pulled])).await
         }
     }
 }
 
 async fn collect(meta: &MetaStore, candidate: &super::Candidate, now: u64) -> String {
-    let judged = told(meta.judge(candidate, at(now))).await;
+    let evaluated = told(meta.evaluate(candidate, at(now))).await;
     let done = told(meta.collect(candidate, at(now))).await;
-    assert_eq!(judged, done);
+    assert_eq!(evaluated, done);
     format!("{candidate:?} {done}")
 }
 

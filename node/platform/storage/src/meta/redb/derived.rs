@@ -251,7 +251,7 @@ impl Writing<'_> {
             && row.as_ref().map(|row| (row.digest, row.pushed)) != live
         {
             // Another site's record may be the first mention of the repository.
-            self.note_repository(at, Timestamp(0))?;
+            self.record_repository(at, Timestamp(0))?;
             let (id, pulled) = match &row {
                 Some(row) => (row.id, row.pulled),
                 None => (self.next_id()?, None),
@@ -285,7 +285,7 @@ impl Writing<'_> {
     /// Decides whether each pending manifest is alive, and propagates the result to its children.
     fn settle(&mut self, mut open: Open, due: Timestamp) -> Result<(), Failure> {
         for (at, digest) in &open.untagged {
-            self.note_untagged(at, digest, due)?;
+            self.record_untagged(at, digest, due)?;
         }
         // Defer removals: a manifest may be processed before the one that now references it.
         let (mut over, mut missing) = (BTreeSet::new(), BTreeSet::new());
@@ -376,7 +376,7 @@ impl Writing<'_> {
         if let Some(subject) = &row.subject {
             self.tables.referrers.remove(&tables::referrer(at, subject, digest))?;
         }
-        self.put_on_shelf(at, &row, digest, false)?;
+        self.add_to_index(at, &row, digest, false)?;
         self.change_repository(at, |row| row.manifests = row.manifests.saturating_sub(1))?;
         self.tables.manifests.remove(&key)?;
         self.tables.parts.remove(&key)?;

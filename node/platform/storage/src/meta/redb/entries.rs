@@ -85,13 +85,13 @@ impl Writing<'_> {
             says.push(version);
         }
         // A closed project has its scope only before the writes, and a new one only after them.
-        let before: Vec<_> = amend.tell.iter().map(|what| self.scope_told(what)).collect::<Result<_, _>>()?;
+        let before: Vec<_> = amend.emit.iter().map(|what| self.scope_told(what)).collect::<Result<_, _>>()?;
         for (topic, value) in says {
-            self.say(topic, value.as_deref(), amend.due, &amend.act)?;
+            self.write_record(topic, value.as_deref(), amend.due, &amend.act)?;
         }
-        for (what, before) in amend.tell.iter().zip(before) {
+        for (what, before) in amend.emit.iter().zip(before) {
             let scope = before.map_or_else(|| self.scope_told(what), |scope| Ok(Some(scope)))?;
-            self.tell_in(scope, &amend.act, what.clone())?;
+            self.emit_in(scope, &amend.act, what.clone())?;
         }
         self.put_locals(&amend.local)?;
         Ok(AmendOutcome::Done)

@@ -20,14 +20,14 @@ use crate::meta::{AuditContext, EventDetail, LinkOf, MetaFuture, rows};
 
 impl Writing<'_> {
     /// Records that a stored manifest lost a tag. If a retention rule deletes it, its hold counts from this time.
-    pub(super) fn note_untagged(
+    pub(super) fn record_untagged(
         &mut self,
         at: &StoredRepository,
         digest: &Digest,
         due: Timestamp,
     ) -> Result<(), Failure> {
         if holds_deletes(&self.trust, self.author.key()) && self.tables.manifests.has(&tables::item(at, digest))? {
-            self.keep_until(digest, due.max(self.pen.last.moment()))?;
+            self.keep_until(digest, due.max(self.author_state.last.moment()))?;
         }
         Ok(())
     }
@@ -40,11 +40,11 @@ impl Writing<'_> {
         due: Timestamp,
         act: &AuditContext,
     ) -> Result<(), Failure> {
-        self.tell(
+        self.emit(
             act,
             EventDetail::ManifestDeleted { repository: repository.clone(), digest: *digest, tags: Vec::new() },
         )?;
-        self.say(Topic::manifest(scope, repository, digest), None, due, &by_retention(act)).map(drop)
+        self.write_record(Topic::manifest(scope, repository, digest), None, due, &by_retention(act)).map(drop)
     }
 
     /// Puts a stored manifest on hold, before its rows are dropped.
@@ -83,7 +83,11 @@ impl Writing<'_> {
             media_type: row.media_type,
             size: row.total,
             pushed: row.pushed,
-            start: cause.start(due, self.pen.last.moment(), stored.keep.max(stored.blob.committed).max(row.pushed)),
+            start: cause.start(
+                due,
+                self.author_state.last.moment(),
+                stored.keep.max(stored.blob.committed).max(row.pushed),
+            ),
             is_own: cause.is_own && self.is_local_act,
             by_retention: cause.by_retention,
         };

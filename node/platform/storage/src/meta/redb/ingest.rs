@@ -43,14 +43,14 @@ impl Writing<'_> {
         let prepared =
             self.view(|view, set, trust| author.prepare(view, set, trust, topic, value))?.map_err(Failure::Refused)?;
         for (topic, value) in prepared.before {
-            self.testify(topic, Some(value), None, due, act)?;
+            self.write_trust_record(topic, Some(value), None, due, act)?;
         }
         Ok(prepared.value)
     }
 
     /// Writes a version of a topic that follows all its heads. Content that it leaves unreferenced is retained until
     /// `due`.
-    pub(super) fn say(
+    pub(super) fn write_record(
         &mut self,
         topic: Topic,
         value: Option<&[u8]>,
@@ -58,11 +58,11 @@ impl Writing<'_> {
         act: &AuditContext,
     ) -> Result<RecordId, Failure> {
         self.view(|view, set, _| view.check_immutable(set, &topic, value))??;
-        self.say_decided(topic, value, due, act)
+        self.write_decided_record(topic, value, due, act)
     }
 
     /// Like [`Writing::say`], but also for an immutable tag, when a user chooses among its versions.
-    pub(super) fn say_decided(
+    pub(super) fn write_decided_record(
         &mut self,
         topic: Topic,
         value: Option<&[u8]>,
@@ -74,7 +74,7 @@ impl Writing<'_> {
         let prev = self.view(|view, _, _| view.resolve(&topic))?;
         let record = self
             .author
-            .write(&mut self.pen, topic, value, &prev, act)
+            .write(&mut self.author_state, topic, value, &prev, act)
             .map_err(|error| Failure::Damaged(format!("a record can't be written: {error}")))?;
         let id = record.id();
         self.keep(&record, value)?;
@@ -85,8 +85,8 @@ impl Writing<'_> {
         Ok(id)
     }
 
-    /// See [`crate::meta::MetaStore::testify`].
-    pub(super) fn testify(
+    /// See [`crate::meta::MetaStore::write_trust_record`].
+    pub(super) fn write_trust_record(
         &mut self,
         topic: Topic,
         value: Option<Vec<u8>>,
@@ -101,11 +101,11 @@ impl Writing<'_> {
         };
         let record = self
             .author
-            .write(&mut self.pen, topic, value.as_deref(), &prev, act)
+            .write(&mut self.author_state, topic, value.as_deref(), &prev, act)
             .map_err(|error| Failure::Damaged(format!("a record can't be written: {error}")))?;
         let id = record.id();
         // It affects trust just as a received record would.
-        self.take_in(&[StoredRecord { record, value: value.map(Arc::from) }], due)?;
+        self.ingest(&[StoredRecord { record, value: value.map(Arc::from) }], due)?;
         Ok(id)
     }
 
@@ -115,10 +115,10 @@ impl Writing<'_> {
         Ok(record.is_some_and(|record| heads.contains(record)))
     }
 
-    /// See [`crate::meta::MetaStore::take_in`]. A revocation among the records changes trust in the same transaction.
-    pub(super) fn take_in(&mut self, heard: &[StoredRecord], due: Timestamp) -> Result<Ingested, Failure> {
+    /// See [`crate::meta::MetaStore::ingest`]. A revocation among the records changes trust in the same transaction.
+    pub(super) fn ingest(&mut self, received: &[StoredRecord], due: Timestamp) -> Result<Ingested, Failure> {
         let mut taken = Ingested::default();
-        let mut rest: Vec<&StoredRecord> = heard.iter().collect();
+        let mut rest: Vec<&StoredRecord> = received.iter().collect();
         loop {
             let (known, strangers): (Vec<&StoredRecord>, Vec<&StoredRecord>) =
                 rest.into_iter().partition(|held| self.trust.is_known(&held.record.author()));
@@ -133,9 +133,14 @@ impl Writing<'_> {
     }
 
     /// Ingests records of authors that ever had a grant. Returns whether any affects trust.
-    fn take_known(&mut self, heard: &[&StoredRecord], due: Timestamp, taken: &mut Ingested) -> Result<bool, Failure> {
+    fn take_known(
+        &mut self,
+        received: &[&StoredRecord],
+        due: Timestamp,
+        taken: &mut Ingested,
+    ) -> Result<bool, Failure> {
         let (mut fresh, mut bears_on_trust) = (Vec::new(), false);
-        for held in heard {
+        for held in received {
             let id = held.record.id();
             // Drop a value that does not match its record. Another peer may have the right one.
             let value = held.value.as_deref().filter(|value| held.record.check_value(Some(value)).is_ok());
@@ -174,15 +179,15 @@ impl Writing<'_> {
             }
             changed
         })?;
-        self.restate_hidden(fresh, &mut changed)?;
+        self.rewrite_hidden(fresh, &mut changed)?;
         self.follow(&changed, due)
     }
 
     /// Restores records hidden by this node's own later sequence numbers, before any row is derived. See
-    /// [`View::restate_hidden`].
-    fn restate_hidden(&mut self, fresh: &[RecordId], changed: &mut ViewChanges) -> Result<(), Failure> {
+    /// [`View::rewrite_hidden`].
+    fn rewrite_hidden(&mut self, fresh: &[RecordId], changed: &mut ViewChanges) -> Result<(), Failure> {
         let author = self.author;
-        for copy in self.view(|view, set, _| view.restate_hidden(set, author.secret(), fresh))? {
+        for copy in self.view(|view, set, _| view.rewrite_hidden(set, author.secret(), fresh))? {
             self.keep(&copy.record, copy.value.as_deref())?;
             let more = self.view(|view, set, trust| view.insert(set, trust, &copy.record.id()))?;
             changed.topics.extend(more.topics);
@@ -225,15 +230,15 @@ impl Writing<'_> {
     /// Advances the clock past a stored record. A record from this node's current incarnation that it did not write
     /// means that it lost state, or that another machine uses its key, so a new incarnation begins.
     fn learn(&mut self, record: &Record) -> Result<(), Failure> {
-        self.pen.last = self.pen.last.max(record.time());
+        self.author_state.last = self.author_state.last.max(record.time());
         let Some(Position { incarnation, seq }) = record.body().map(|body| body.position) else { return Ok(()) };
-        if record.author() != self.author.key() || incarnation != self.pen.incarnation {
+        if record.author() != self.author.key() || incarnation != self.author_state.incarnation {
             return Ok(());
         }
         let author = self.tables.author(&record.author(), &mut self.totals.numbers)?;
         let place = records::places(author, Position { incarnation, seq });
-        if seq > self.pen.seq || self.tables.places.numbers_behind(&place)?.len() > 1 {
-            self.pen = self.author.take_up(self.pen.last);
+        if seq > self.author_state.seq || self.tables.places.numbers_behind(&place)?.len() > 1 {
+            self.author_state = self.author.take_up(self.author_state.last);
         }
         Ok(())
     }
@@ -260,7 +265,7 @@ impl Writing<'_> {
         })?;
         let library = self.tables.library();
         let acts: Vec<StoredRecord> = acts.items.iter().map(|id| library.promised_id(id)).collect::<Result<_, _>>()?;
-        let trust = MeshTrust::evaluate(*self.trust.root(), &acts);
+        let trust = MeshTrust::from_records(*self.trust.root(), &acts);
         let changed = trust.changed_since(&self.trust);
         self.trust = Arc::new(trust);
         Ok(changed)

@@ -28,8 +28,8 @@ impl Writing<'_> {
             return Ok(false);
         }
         let (scope, value) = self.author.project(project);
-        self.say(Topic::project(scope), Some(&value), act.at, act)?;
-        self.tell(act, EventDetail::ProjectCreated { project: project.name.clone(), public: project.public })?;
+        self.write_record(Topic::project(scope), Some(&value), act.at, act)?;
+        self.emit(act, EventDetail::ProjectCreated { project: project.name.clone(), public: project.public })?;
         Ok(true)
     }
 
@@ -67,7 +67,7 @@ impl Writing<'_> {
         lease: Timestamp,
         time: Timestamp,
     ) -> Result<BlobRow, Failure> {
-        self.note_repository(at, time)?;
+        self.record_repository(at, time)?;
         let blob = self.hold(at, digest, Kind::Blob, fresh)?;
         self.lease(at, digest, lease)?;
         Ok(blob)
@@ -139,14 +139,14 @@ impl Writing<'_> {
         if !self.let_go(&at, digest, Kind::Blob)? {
             self.orphan(digest, due)?;
         }
-        self.tell(act, EventDetail::BlobUnlinked { repository: repository.clone(), digest: *digest })?;
+        self.emit(act, EventDetail::BlobUnlinked { repository: repository.clone(), digest: *digest })?;
         Ok(UnlinkedBlob::Done)
     }
 
     /// See [`crate::meta::MetaStore::collect`].
     pub(super) fn collect(&mut self, candidate: &Candidate, now: Timestamp) -> Result<GcDecision, Failure> {
         let Some(candidate) = self.tables.candidate(candidate)? else { return Ok(GcDecision::Needed) };
-        let verdict = self.tables.judge(&candidate, now)?;
+        let verdict = self.tables.evaluate(&candidate, now)?;
         self.tables.candidates.remove(&candidate.key())?;
         match verdict {
             GcDecision::Needed => {}
@@ -185,7 +185,7 @@ impl Writing<'_> {
         row.blob.quarantined = Some(act.at);
         self.tables.held.put(&key, &row)?;
         self.blob_health_changed(digest)?;
-        self.tell(act, EventDetail::BlobQuarantined { digest: *digest })?;
+        self.emit(act, EventDetail::BlobQuarantined { digest: *digest })?;
         Ok(())
     }
 }

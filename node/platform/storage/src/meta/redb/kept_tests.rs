@@ -15,7 +15,7 @@ impl MetaStore {
             all.insert(held.record, held.value).unwrap();
         }
         let root = self.shared.author.key();
-        let trust = MeshTrust::evaluate(root, all.iter());
+        let trust = MeshTrust::from_records(root, all.iter());
         assert_eq!(*self.shared.trust(), trust);
         let scratch = View::from_scratch(*trust.mesh(), &all, &trust);
         let transaction = self.shared.begin_write().unwrap();

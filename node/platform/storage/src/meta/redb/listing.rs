@@ -122,11 +122,11 @@ impl Writing<'_> {
         let Some(row) = self.tables.listed(at, digest)? else { return Ok(()) };
         self.want_if_related(at, digest)?;
         let stands = row.subject.is_none() && (self.tables.tags_of.any(&key)? || !self.tables.parents.any(&key)?);
-        self.put_on_shelf(at, &row, digest, stands)
+        self.add_to_index(at, &row, digest, stands)
     }
 
     /// Adds an artifact to the listing, or removes it.
-    pub(super) fn put_on_shelf(
+    pub(super) fn add_to_index(
         &mut self,
         at: &StoredRepository,
         row: &ManifestRow,
@@ -161,7 +161,7 @@ impl Writing<'_> {
             row.updated = row.updated.max(act.at);
         })?;
         if there {
-            self.tell(act, EventDetail::RepositoryDescribed { repository: name.clone() })?;
+            self.emit(act, EventDetail::RepositoryDescribed { repository: name.clone() })?;
         }
         Ok(there)
     }
@@ -185,7 +185,7 @@ impl Writing<'_> {
         };
         if *from == DeletedTo::Nothing {
             self.view(|view, set, _| view.check_all_deletable(set, &scope, Some(name)))??;
-            self.tell(act, EventDetail::RepositoryDeleted { repository: name.clone(), manifests, tags })?;
+            self.emit(act, EventDetail::RepositoryDeleted { repository: name.clone(), manifests, tags })?;
         }
         let most = most.max(1);
         let (named, after) = match from {
@@ -194,7 +194,7 @@ impl Writing<'_> {
             DeletedTo::Manifest(digest) => (Listing { items: Vec::new(), more: false }, Some(digest)),
         };
         for tag in &named.items {
-            self.say(Topic::tag(scope, name, tag), Some(&author::tagged(None, era)), due, act)?;
+            self.write_record(Topic::tag(scope, name, tag), Some(&author::tagged(None, era)), due, act)?;
         }
         let left = most - named.items.len();
         if let Some(last) = named.items.last().filter(|_| named.more || left == 0) {
@@ -204,7 +204,7 @@ impl Writing<'_> {
         for digest in &said.items {
             let topic = Topic::manifest(scope, name, digest);
             if self.view(|view, _, _| view.topic(&topic).live.is_some())? {
-                self.say(topic, None, due, act)?;
+                self.write_record(topic, None, due, act)?;
             }
         }
         if let Some(last) = said.items.last().filter(|_| said.more) {
@@ -239,8 +239,8 @@ impl Writing<'_> {
         })
     }
 
-    /// See [`crate::meta::MetaStore::note_pulls`].
-    pub(super) fn note_pulls(&mut self, pulls: &[ManifestPulls]) -> Result<(), Failure> {
+    /// See [`crate::meta::MetaStore::record_pulls`].
+    pub(super) fn record_pulls(&mut self, pulls: &[ManifestPulls]) -> Result<(), Failure> {
         for pulls in pulls.chunk_by(|one, next| one.repository == next.repository) {
             let Some((_, at)) = self.tables.named(&pulls[0].repository)? else { continue };
             let (mut sum, mut latest) = (0_u64, None);

@@ -53,11 +53,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base::workers::TaskScope;
+use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::io::{Access, FileSystem};
 use protocol::record::FormatLevel;
 use protocol::trust::MeshTrust;
-use protocol::Timestamp;
 
 use self::failure::Failure;
 use self::shared::Shared;
@@ -210,7 +210,7 @@ fn make(fs: &dyn FileSystem, path: &Path, sync: bool, author: &Author) -> Result
 /// trust state.
 fn prepare(database: &redb::Database, author: &Author, last_event: u64) -> Result<Arc<MeshTrust>, MetaError> {
     let transaction = shared::begin_write(database)?;
-    let nobody = Arc::new(MeshTrust::evaluate(author.membership().root, std::iter::empty()));
+    let nobody = Arc::new(MeshTrust::from_records(author.membership().root, std::iter::empty()));
     let mut writing = writing::Writing::begin(&transaction, author, nobody)?;
     let found = writing.tables.settings.raw(FORMAT_SETTING.as_bytes()).map_err(MetaError::from)?;
     let format = found.as_deref().map(check_format).transpose()?;
@@ -227,7 +227,7 @@ fn prepare(database: &redb::Database, author: &Author, last_event: u64) -> Resul
     // Store the proof of this node's grant before it writes under that grant.
     let membership = author.membership();
     if !membership.chain.is_empty() {
-        writing.take_in(&membership.chain, Timestamp(0))?;
+        writing.ingest(&membership.chain, Timestamp(0))?;
     }
     let program = format!("{} level {}", env!("CARGO_PKG_VERSION"), FormatLevel::CURRENT);
     let program = program.as_bytes();
@@ -236,7 +236,7 @@ fn prepare(database: &redb::Database, author: &Author, last_event: u64) -> Resul
         writing.tables.settings.put_raw(PROGRAM_SETTING.as_bytes(), program)?;
     }
     if last_event >= writing.totals.next_event.max(1) {
-        writing.pen = writing.author.take_up(writing.pen.last);
+        writing.author_state = writing.author.take_up(writing.author_state.last);
     }
     writing.raise_events(last_event.saturating_add(1));
     let ended = writing.end()?;

@@ -31,10 +31,10 @@ impl Writing<'_> {
         for manifest in changed {
             // From now on the quota counts the sizes in its record.
             self.follow_remote(&scope, &at, &manifest, true)?;
-            self.images.note(at.name.clone(), manifest);
+            self.images.record(at.name.clone(), manifest);
         }
         if let Some(event) = prune.event(&pruned) {
-            self.tell(&prune.act, event)?;
+            self.emit(&prune.act, event)?;
         }
         Ok(pruned)
     }

@@ -48,12 +48,12 @@ impl Writing<'_> {
         if let Some(over) = self.over_quota(at, publish)? {
             return Ok(over);
         }
-        self.note_repository(at, now)?;
+        self.record_repository(at, now)?;
         let size = publish.bytes.len() as u64;
         let row = BlobRow { size, root: publish.root, committed: now, quarantined: None };
         self.hold(at, digest, Kind::Manifest, row)?;
         self.pushing = Some(*digest);
-        self.say(Topic::manifest(scope, repository, digest), Some(&value), publish.due, &publish.act)?;
+        self.write_record(Topic::manifest(scope, repository, digest), Some(&value), publish.due, &publish.act)?;
         self.pushing = None;
         let created = self.keep_manifest(at, publish, size, now)?;
         self.keep_parts(at, publish)?;
@@ -64,10 +64,10 @@ impl Writing<'_> {
         let mut seen = BTreeSet::new();
         let tags: Vec<Tag> = publish.tags.iter().filter(|tag| seen.insert(*tag)).cloned().collect();
         let what = EventDetail::ManifestPushed { repository: repository.clone(), digest: *digest, tags: tags.clone() };
-        self.tell(&publish.act, what)?;
+        self.emit(&publish.act, what)?;
         let value = author::tagged(Some(*digest), era);
         for tag in &tags {
-            self.say(Topic::tag(scope, repository, tag), Some(&value), publish.due, &publish.act)?;
+            self.write_record(Topic::tag(scope, repository, tag), Some(&value), publish.due, &publish.act)?;
         }
         Ok(PublishOutcome::Done { created })
     }
@@ -92,7 +92,7 @@ impl Writing<'_> {
             return self.tables.manifests.has(&tables::item(at, digest));
         }
         let size = publish.bytes.len() as u64;
-        self.note_repository(at, now)?;
+        self.record_repository(at, now)?;
         let row = BlobRow { size, root: publish.root, committed: now, quarantined: None };
         self.hold(at, digest, Kind::Manifest, row)?;
         self.keep_manifest(at, publish, size, Timestamp(0))?;
@@ -103,19 +103,19 @@ impl Writing<'_> {
         Ok(true)
     }
 
-    /// See [`crate::meta::MetaStore::bring_over`].
-    pub(super) fn bring_over(&mut self, bring: &AdoptManifest) -> Result<bool, Failure> {
-        let AdoptManifest { repository, digest, from, due, act } = bring;
+    /// See [`crate::meta::MetaStore::adopt_manifest`].
+    pub(super) fn adopt_manifest(&mut self, fetch: &AdoptManifest) -> Result<bool, Failure> {
+        let AdoptManifest { repository, digest, from, due, act } = fetch;
         let Some((scope, at)) = self.tables.named(repository)? else { return Ok(false) };
         if scope == *from || self.tables.project_number(from)?.is_none() {
             return Ok(false);
         }
         let there = self.tables.stored(from, repository)?;
-        self.bring_from(&there, (&scope, &at), digest, *due, act)
+        self.fetch_from(&there, (&scope, &at), digest, *due, act)
     }
 
     /// Adds a manifest stored in `there`, with its blobs there, to a repository whose records keep it alive.
-    pub(super) fn bring_from(
+    pub(super) fn fetch_from(
         &mut self,
         there: &StoredRepository,
         (scope, at): (&ScopeId, &StoredRepository),
@@ -372,8 +372,8 @@ impl Writing<'_> {
             Ok(era) => era,
             Err(site) => return Ok(DecideTagOutcome::NotHome(site)),
         };
-        self.tell(act, EventDetail::TagDecided { repository: repository.clone(), tag: tag.clone(), digest })?;
-        self.say_decided(topic, Some(&author::tagged(Some(digest), era)), *due, act)?;
+        self.emit(act, EventDetail::TagDecided { repository: repository.clone(), tag: tag.clone(), digest })?;
+        self.write_decided_record(topic, Some(&author::tagged(Some(digest), era)), *due, act)?;
         Ok(DecideTagOutcome::Done(digest))
     }
 
@@ -392,8 +392,8 @@ impl Writing<'_> {
             return Ok(ChooseHeadOutcome::Settled);
         }
         let about = format!("{} {}", topic.kind, called(&topic));
-        self.tell(act, EventDetail::ConflictSettled { about, record: record.to_string() })?;
-        self.say(topic, Some(&value), *due, act)?;
+        self.emit(act, EventDetail::ConflictSettled { about, record: record.to_string() })?;
+        self.write_record(topic, Some(&value), *due, act)?;
         Ok(ChooseHeadOutcome::Done)
     }
 
@@ -420,8 +420,8 @@ impl Writing<'_> {
             Err(site) => return Ok(DeletedTag::NotHome(site)),
         };
         let what = EventDetail::TagDeleted { repository: repository.clone(), tag: tag.clone(), digest };
-        self.tell(act, what)?;
-        self.say(Topic::tag(scope, repository, tag), Some(&author::tagged(None, era)), due, act)?;
+        self.emit(act, what)?;
+        self.write_record(Topic::tag(scope, repository, tag), Some(&author::tagged(None, era)), due, act)?;
         Ok(DeletedTag::Done(digest))
     }
 
@@ -444,11 +444,11 @@ impl Writing<'_> {
             Err(site) => return Ok(DeletedManifest::NotHome(site)),
         };
         let what = EventDetail::ManifestDeleted { repository: repository.clone(), digest: *digest, tags: tags.clone() };
-        self.tell(act, what)?;
+        self.emit(act, what)?;
         for tag in &tags {
-            self.say(Topic::tag(scope, repository, tag), Some(&author::tagged(None, era)), due, act)?;
+            self.write_record(Topic::tag(scope, repository, tag), Some(&author::tagged(None, era)), due, act)?;
         }
-        self.say(Topic::manifest(scope, repository, digest), None, due, act)?;
+        self.write_record(Topic::manifest(scope, repository, digest), None, due, act)?;
         let kept_by = self.tables.parents.digests(&key)?.pop_first();
         Ok(DeletedManifest::Done { tags, kept_by })
     }

@@ -404,7 +404,7 @@ impl View {
     pub(super) fn verdict(&self, candidate: &Candidate, now: Timestamp) -> Result<GcDecision, Failure> {
         let tables = self.all()?;
         match tables.candidate(candidate)? {
-            Some(candidate) => tables.judge(&candidate, now),
+            Some(candidate) => tables.evaluate(&candidate, now),
             None => Ok(GcDecision::Needed),
         }
     }

@@ -163,7 +163,7 @@ impl Writing<'_> {
         }
         if is_stored {
             if !is_alive {
-                self.images.note(at.name.clone(), *digest);
+                self.images.record(at.name.clone(), *digest);
             }
             return Ok(());
         }
@@ -214,7 +214,7 @@ impl Writing<'_> {
         old: Option<RemoteRow>,
     ) -> Result<(), Failure> {
         let Description { record, time, is_own, ref value } = *new;
-        self.note_repository(at, time)?;
+        self.record_repository(at, time)?;
         let (id, pushed) = match old {
             Some(old) => (old.id, old.pushed),
             None => (self.next_id()?, time),
@@ -240,7 +240,7 @@ impl Writing<'_> {
         if let Some(subject) = &row.subject {
             self.tables.referrers.remove(&tables::referrer(at, subject, digest))?;
         }
-        self.put_on_shelf(at, &row.listed(), digest, false)?;
+        self.add_to_index(at, &row.listed(), digest, false)?;
         self.count_remote(at, -1, Timestamp(0))
     }
 
@@ -289,7 +289,7 @@ impl Writing<'_> {
         at: &StoredRepository,
         digest: &Digest,
     ) -> Result<Option<ManifestRow>, Failure> {
-        self.images.note(at.name.clone(), *digest);
+        self.images.record(at.name.clone(), *digest);
         let (key, old) = (tables::item(at, digest), self.tables.absent.remote_row(at, digest)?);
         if let Some(old) = old {
             self.unlist(at, digest, old)?;
@@ -339,7 +339,7 @@ impl Writing<'_> {
 
     /// Handles a newly linked blob. If only remote manifests reference it, one is marked as wanted, to pin it.
     pub(super) fn blob_linked(&mut self, at: &StoredRepository, blob: &Digest) -> Result<(), Failure> {
-        if self.note_images_of(at, blob)? {
+        if self.record_images_of(at, blob)? {
             return Ok(());
         }
         let recorded = self.tables.claims.claimed_blob(at, blob, |number| self.tables.library().promised(number))?;
@@ -350,18 +350,18 @@ impl Writing<'_> {
     pub(super) fn blob_health_changed(&mut self, blob: &Digest) -> Result<(), Failure> {
         let prefix = tables::holders(blob, Kind::Blob);
         for at in self.tables.holders.page(&prefix, None, usize::MAX, |at, _| Ok(tables::read_by_name(at)))?.items {
-            self.note_images_of(&at, blob)?;
+            self.record_images_of(&at, blob)?;
         }
         Ok(())
     }
 
     /// Marks the images that pin a blob as changed. Returns whether there are any.
-    fn note_images_of(&mut self, at: &StoredRepository, blob: &Digest) -> Result<bool, Failure> {
+    fn record_images_of(&mut self, at: &StoredRepository, blob: &Digest) -> Result<bool, Failure> {
         let (images, mut any) = (&mut self.images, false);
         self.tables.pins.scan(&tables::item(at, blob), None, |image, _| {
             any = true;
             if let Some(image) = Digest::from_key(image) {
-                images.note(at.name.clone(), image);
+                images.record(at.name.clone(), image);
             }
             Ok(!images.everything)
         })?;

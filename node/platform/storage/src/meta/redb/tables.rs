@@ -628,7 +628,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
 }
 
 impl Rows<Writable<'_>> {
-    fn note_change(&mut self, key: &[u8]) {
+    fn record_change(&mut self, key: &[u8]) {
         self.changed = true;
         if let Some((_, keys)) = &mut self.changed_keys {
             keys.add(key);
@@ -651,7 +651,7 @@ impl Rows<Writable<'_>> {
 
     /// Writes bytes as they are.
     pub(super) fn put_raw(&mut self, key: &[u8], value: &[u8]) -> Result<(), Failure> {
-        self.note_change(key);
+        self.record_change(key);
         self.table.insert(key, value)?;
         Ok(())
     }
@@ -665,7 +665,7 @@ impl Rows<Writable<'_>> {
     pub(super) fn remove(&mut self, key: &[u8]) -> Result<bool, Failure> {
         let there = self.table.remove(key)?.is_some();
         if there {
-            self.note_change(key);
+            self.record_change(key);
         }
         Ok(there)
     }

@@ -351,7 +351,8 @@ async fn what_an_older_version_carried_unread_counts_after_the_upgrade() {
             let scope = ScopeId::project(writing.trust.mesh(), &said, &[1; 16]);
             let life = ProjectLife::Open(ProjectSettings::new(act().at, true, false));
             let value = Value::Project(value::ProjectValue { name: said.clone(), nonce: [1; 16], life }).encode();
-            let record = writing.author.write(&mut writing.pen, Topic::project(scope), Some(&value), &[], &act());
+            let record =
+                writing.author.write(&mut writing.author_state, Topic::project(scope), Some(&value), &[], &act());
             let record = record.unwrap();
             writing.keep(&record, Some(&value))?;
             if !has_place {
@@ -524,10 +525,10 @@ async fn a_damaged_record_is_told_with_its_table() {
 
 #[tokio::test]
 async fn as_many_publications_at_once_succeed_as_the_quota_has_room_for() {
-    let (disk, yard) = (MemoryDisk::default(), crate::uploads::testing::TestDisk::new());
+    let (disk, test_disk) = (MemoryDisk::default(), crate::uploads::testing::TestDisk::new());
     let node = Node::with_project(&disk).await;
-    let blobs = Arc::new(crate::blobs::memory::MemoryBlobs::new(Arc::new(yard.clock.clone())));
-    let store = yard.store(Arc::new(node.meta.clone()), blobs);
+    let blobs = Arc::new(crate::blobs::memory::MemoryBlobs::new(Arc::new(test_disk.clock.clone())));
+    let store = test_disk.store(Arc::new(node.meta.clone()), blobs);
     // Each manifest adds ten bytes, and all share one ten-byte blob.
     let shared = LinkBlob { size: 10, ..link(0) };
     assert!(node.meta.link_blob(shared.clone()).await.unwrap());

@@ -189,7 +189,7 @@ impl Writing<'_> {
     /// Gives each project of a shared name the content that its records keep alive, and releases the rest.
     fn divide(&mut self, name: &ProjectName, scopes: &[ScopeId], numbers: &Numbers) -> Result<(), Failure> {
         let Some(shared) = numbers.of(name.as_str().as_bytes()) else { return Ok(()) };
-        let now = self.pen.last.moment();
+        let now = self.author_state.last.moment();
         let due = Timestamp(now.0.saturating_add(KEPT));
         let act =
             AuditContext { actor: "portolan".into(), at: now, request: "upgrade".into(), via: Default::default() };
@@ -199,7 +199,7 @@ impl Writing<'_> {
             self.follow_all(*scope, project, due)?;
             for (at, digest) in self.absent_of(name, scope)? {
                 let there = StoredRepository { project: shared, name: at.name.clone() };
-                self.bring_from(&there, (scope, &at), &digest, due, &act)?;
+                self.fetch_from(&there, (scope, &at), &digest, due, &act)?;
             }
         }
         let row: Option<ProjectRow> = self.tables.projects.get(name.as_str().as_bytes())?;
@@ -240,7 +240,7 @@ impl Writing<'_> {
             let (there, at) =
                 (StoredRepository { project: shared, name: name.clone() }, self.tables.stored(scope, &name)?);
             if row.since >= created {
-                self.note_repository(&at, row.since)?;
+                self.record_repository(&at, row.since)?;
                 self.change_repository(&at, |new| {
                     new.since = row.since;
                     new.description.clone_from(&row.description);

@@ -139,7 +139,9 @@ async fn a_store_of_this_format_without_rows_for_remote_manifests_gets_them() {
     let (name, image) = (repository("shop/till"), manifest("shop/till", "elsewhere"));
     let project = meta.scope(&name.project()).await.unwrap().unwrap();
     let topic = protocol::view::Topic::manifest(project, &name, &image.digest);
-    meta.testify(topic, crate::meta::author::pushed(&image, Vec::new()), at(400), act(20), None).await.unwrap();
+    meta.write_trust_record(topic, crate::meta::author::pushed(&image, Vec::new()), at(400), act(20), None)
+        .await
+        .unwrap();
     {
         let transaction = meta.shared.begin_write().unwrap();
         let mut writing = Writing::begin(&transaction, &meta.shared.author, meta.shared.trust()).unwrap();
@@ -167,7 +169,7 @@ async fn projects_that_shared_their_rows_get_what_their_records_keep() {
     push(&site, "app/plans").await;
     let last = meta.entries(0, 99).await.unwrap().last().unwrap().at;
     let writes = vec![Write::Close { project: "app".parse().unwrap(), full: true }];
-    let close = Amendment { at: last, writes, local: vec![], tell: vec![], due: at(400), act: act(20) };
+    let close = Amendment { at: last, writes, local: vec![], emit: vec![], due: at(400), act: act(20) };
     assert_eq!(meta.amend(close).await.unwrap(), AmendOutcome::Done);
     let project =
         crate::meta::StoredProject { name: "app".parse().unwrap(), public: true, sparse: false, created: at(30) };

@@ -28,7 +28,7 @@ pub(super) struct Writing<'t> {
     pub(super) tables: Tables<Writable<'t>>,
     pub(super) totals: Totals,
     pub(super) author: &'t Author,
-    pub(super) pen: AuthorState,
+    pub(super) author_state: AuthorState,
     /// The trust state as of this transaction.
     pub(super) trust: Arc<MeshTrust>,
     /// Whether the record being applied was requested directly at this site, and not through another one.
@@ -60,8 +60,8 @@ impl<'t> Writing<'t> {
         let tables = Tables::write(transaction)?;
         let totals = tables.totals.get(TOTALS)?.unwrap_or_default();
         let before: Option<AuthorState> = tables.author.get(PEN)?;
-        let pen = match before {
-            Some(pen) => pen,
+        let author_state = match before {
+            Some(author_state) => author_state,
             // The store is new or has lost its write position, so start a new incarnation.
             None => author.take_up(tables.author.get(CLOCK)?.unwrap_or_default()),
         };
@@ -69,7 +69,7 @@ impl<'t> Writing<'t> {
             tables,
             totals,
             author,
-            pen,
+            author_state,
             trust,
             is_local_act: false,
             pushing: None,
@@ -84,23 +84,23 @@ impl<'t> Writing<'t> {
             self.tables.pack_new_topics(self.before.0.numbers, self.totals.numbers)?;
             self.tables.totals.put(TOTALS, &self.totals)?;
         }
-        if Some(self.pen) != self.before.1 {
-            self.tables.author.put(PEN, &self.pen)?;
-            self.tables.author.put(CLOCK, &self.pen.last)?;
+        if Some(self.author_state) != self.before.1 {
+            self.tables.author.put(PEN, &self.author_state)?;
+            self.tables.author.put(CLOCK, &self.author_state.last)?;
         }
         let changed_keys = self.tables.take_changed_keys();
         Ok(Ended { changed: self.tables.changed(), changed_keys, images: self.images, trust: self.trust })
     }
 
     /// Creates a repository's rows on its first push.
-    pub(super) fn note_repository(&mut self, at: &StoredRepository, time: Timestamp) -> Result<(), Failure> {
+    pub(super) fn record_repository(&mut self, at: &StoredRepository, time: Timestamp) -> Result<(), Failure> {
         if self.tables.repositories.has(&at.key())? { Ok(()) } else { self.make_repository(at, time) }
     }
 
     /// Emits an event for the project that now has the name.
-    pub(super) fn tell(&mut self, act: &AuditContext, what: EventDetail) -> Result<(), Failure> {
+    pub(super) fn emit(&mut self, act: &AuditContext, what: EventDetail) -> Result<(), Failure> {
         let scope = self.scope_told(&what)?;
-        self.tell_in(scope, act, what)
+        self.emit_in(scope, act, what)
     }
 
     /// The scope of the project that has the name now.
@@ -109,7 +109,7 @@ impl<'t> Writing<'t> {
     }
 
     /// Emits an event for the project with this scope.
-    pub(super) fn tell_in(
+    pub(super) fn emit_in(
         &mut self,
         scope: Option<ScopeId>,
         act: &AuditContext,
@@ -312,10 +312,10 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
     }
 
     /// Evaluates a candidate. The candidate is only a hint: links, pins and leases decide.
-    pub(super) fn judge(&self, candidate: &StoredCandidate, now: Timestamp) -> Result<GcDecision, Failure> {
+    pub(super) fn evaluate(&self, candidate: &StoredCandidate, now: Timestamp) -> Result<GcDecision, Failure> {
         let digest = &candidate.digest;
         match &candidate.link {
-            Some(at) => self.judge_link(at, digest, now),
+            Some(at) => self.evaluate_link(at, digest, now),
             None => match self.held.get::<HeldRow>(&digest.to_key())? {
                 None => Ok(GcDecision::Needed),
                 Some(_) if self.is_held(digest)? => Ok(GcDecision::Needed),
@@ -325,7 +325,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
         }
     }
 
-    fn judge_link(&self, at: &StoredRepository, digest: &Digest, now: Timestamp) -> Result<GcDecision, Failure> {
+    fn evaluate_link(&self, at: &StoredRepository, digest: &Digest, now: Timestamp) -> Result<GcDecision, Failure> {
         let Some((link, blob)) = self.linked(at, digest)? else { return Ok(GcDecision::Needed) };
         if self.pinned_by(at, digest)?.is_some() {
             return Ok(GcDecision::Needed);
@@ -349,7 +349,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
             looked_at += 1;
             let found = StoredCandidate::read(key);
             let found = found.ok_or_else(|| self.candidates.damaged(key, "the candidate can't be read"))?;
-            let until = match self.judge(&found, now) {
+            let until = match self.evaluate(&found, now) {
                 Ok(GcDecision::Leased(until)) if is_cache_lease(until, now) => return Ok(true),
                 Ok(GcDecision::Leased(until)) => until,
                 // A GC run skips and reports candidates that it can't evaluate.

@@ -10,7 +10,7 @@ use protocol::trust::{Compromise, EndorsementLists, Revocation, RevocationVerdic
 use protocol::{Reference, RepositoryName};
 
 use super::super::{StoredProject, act, all, at, blob, manifest, repository, root, tag};
-use super::{Others, hear, meet, scope_of, tell};
+use super::{Others, emit, hear, meet, scope_of};
 use crate::meta::check::rows_follow_records;
 use crate::meta::redb::memory_disk::MemoryDisk;
 use crate::meta::{
@@ -123,7 +123,7 @@ fn apply(others: &mut Others, step: There, now: u64) {
     match step {
         There::Gossip(one, other) => {
             let from = others.ledger(one).clone();
-            tell(&from, others.ledger(other));
+            emit(&from, others.ledger(other));
         }
         There::Tag(who, repo, what) => {
             let ledger = others.ledger(who);
@@ -170,11 +170,11 @@ fn apply(others: &mut Others, step: There, now: u64) {
             let mode = if home { TagMode::Home("site 8".into()) } else { TagMode::Converge };
             let _ = ledger.set_mode(scope, mode, "other", at(now));
         }
-        There::Judge(whom, how) => judge(others, whom, how, now),
+        There::Judge(whom, how) => evaluate(others, whom, how, now),
     }
 }
 
-fn judge(others: &mut Others, whom: usize, how: u8, now: u64) {
+fn evaluate(others: &mut Others, whom: usize, how: u8, now: u64) {
     let node = others.sites[whom - 1].key();
     let scopes: Vec<ScopeId> = others.operator.set().scopes().collect();
     let verdict = match how {
@@ -216,7 +216,7 @@ async fn amend(meta: &MetaStore, now: u64, write: impl FnOnce(Option<ScopeId>) -
     let (due, act) = (at(now + 30), act(now));
     format!(
         "{:?}",
-        meta.amend(Amendment { at: last, writes: vec![write], local: vec![], tell: vec![], due, act }).await
+        meta.amend(Amendment { at: last, writes: vec![write], local: vec![], emit: vec![], due, act }).await
     )
 }
 

@@ -112,7 +112,7 @@ impl MetaStore {
     }
 
     /// Returns the result that [`MetaStore::collect`] would have. Changes nothing.
-    pub fn judge<'a>(&'a self, candidate: &'a Candidate, now: Timestamp) -> MetaFuture<'a, GcDecision> {
+    pub fn evaluate<'a>(&'a self, candidate: &'a Candidate, now: Timestamp) -> MetaFuture<'a, GcDecision> {
         self.read(|view| view.verdict(candidate, now))
     }
 

@@ -112,9 +112,9 @@ impl MetaStore {
     }
 
     /// Records pulls, skipping those of deleted content. Pull times never decrease.
-    pub fn note_pulls(&self, pulls: Vec<ManifestPulls>) -> MetaFuture<'_, ()> {
+    pub fn record_pulls(&self, pulls: Vec<ManifestPulls>) -> MetaFuture<'_, ()> {
         // The rows of each pull may be in separate pages.
-        Box::pin(self.queue.write(pulls.len() * 4096, move |writing| writing.note_pulls(&pulls)))
+        Box::pin(self.queue.write(pulls.len() * 4096, move |writing| writing.record_pulls(&pulls)))
     }
 
     /// Counts for status and metrics. Costs no scan.

@@ -143,8 +143,8 @@ impl MetaStore {
     /// Adds a manifest stored for another project of the same name, with its blobs there, to the project that has the
     /// name and whose records keep it alive. The caller must ensure that all readers of that project may see it.
     /// Returns `false`, and writes nothing, if the manifest is not stored or not alive.
-    pub fn bring_over(&self, bring: AdoptManifest) -> MetaFuture<'_, bool> {
-        self.write(move |writing| writing.bring_over(&bring))
+    pub fn adopt_manifest(&self, fetch: AdoptManifest) -> MetaFuture<'_, bool> {
+        self.write(move |writing| writing.adopt_manifest(&fetch))
     }
 
     /// Deletes a tag. Content that is then no longer alive is removed as by [`MetaStore::delete_manifest`].

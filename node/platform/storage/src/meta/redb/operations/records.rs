@@ -31,33 +31,33 @@ impl MetaStore {
     /// Ingests records from other sites, with any available values. The caller must have verified their signatures.
     /// Records of authors who never had a grant are skipped and reported. Content that is then no longer alive is
     /// removed as by [`MetaStore::delete_manifest`]. Idempotent, and a repeat may supply a missing value.
-    pub fn take_in(&self, heard: Vec<StoredRecord>, due: Timestamp) -> MetaFuture<'_, Ingested> {
+    pub fn ingest(&self, received: Vec<StoredRecord>, due: Timestamp) -> MetaFuture<'_, Ingested> {
         let value = |held: &StoredRecord| held.value.as_ref().map_or(0, |value| value.len());
-        let weight = heard.iter().map(|held| held.record.as_bytes().len() + value(held)).sum();
-        Box::pin(self.queue.write(weight, move |writing| writing.take_in(&heard, due)))
+        let weight = received.iter().map(|held| held.record.as_bytes().len() + value(held)).sum();
+        Box::pin(self.queue.write(weight, move |writing| writing.ingest(&received, due)))
     }
 
     /// Writes a trust record as this node and evaluates it at once. It follows all heads of its topic, and without a
     /// value it ends them. Content that is then no longer alive is removed as by [`MetaStore::delete_manifest`]. Emits
     /// the event `tell`, if given.
-    pub fn testify(
+    pub fn write_trust_record(
         &self,
         topic: Topic,
         value: Option<Vec<u8>>,
         due: Timestamp,
         act: AuditContext,
-        tell: Option<EventDetail>,
+        emit: Option<EventDetail>,
     ) -> MetaFuture<'_, RecordId> {
         Box::pin(self.queue.write(value.as_ref().map_or(0, Vec::len), move |writing| {
-            let id = writing.testify(topic.clone(), value.clone(), None, due, &act)?;
-            tell.iter().try_for_each(|what| writing.tell(&act, what.clone()))?;
+            let id = writing.write_trust_record(topic.clone(), value.clone(), None, due, &act)?;
+            emit.iter().try_for_each(|what| writing.emit(&act, what.clone()))?;
             Ok(id)
         }))
     }
 
-    /// Like `testify`, but follows only the versions in `prev`, so other sites' concurrent versions remain heads.
+    /// Like `write_trust_record`, but follows only the versions in `prev`, so other sites' concurrent versions remain heads.
     /// Returns `None`, and writes nothing, if the first of them is no longer a head.
-    pub fn restate(
+    pub fn rewrite_record(
         &self,
         topic: Topic,
         value: Option<Vec<u8>>,
@@ -69,14 +69,14 @@ impl MetaStore {
             if !writing.is_head(&topic, prev.first())? {
                 return Ok(None);
             }
-            writing.testify(topic.clone(), value.clone(), Some(&prev), due, &act).map(Some)
+            writing.write_trust_record(topic.clone(), value.clone(), Some(&prev), due, &act).map(Some)
         }))
     }
 
     /// Handles a clock that was ahead and is now correct. Returns whether new records would have been dated after it.
     /// If so, a new incarnation begins, which uses the corrected time.
     pub fn set_back(&self, now: Timestamp) -> MetaFuture<'_, bool> {
-        Box::pin(self.queue.write(0, move |writing| Ok(writing.author.set_back(&mut writing.pen, now))))
+        Box::pin(self.queue.write(0, move |writing| Ok(writing.author.set_back(&mut writing.author_state, now))))
     }
 
     /// Lists up to `limit` topics with more than one head that is not a delete. Scans all topics. Observations of an

@@ -17,7 +17,7 @@ async fn values_with_numbered_fields_are_read_again_by_another_version() {
         Topic { scope: ScopeId::mesh_wide(&author().mesh()), kind: RecordKind::LABEL, key: RecordKey::named("1") };
     let label = Value::Label(Default::default());
     let bytes = label.encode_with(NumberedFields::default().with(FieldTag::optional(900), &true));
-    node.meta.testify(topic.clone(), Some(bytes), Timestamp(0), act(), None).await.unwrap();
+    node.meta.write_trust_record(topic.clone(), Some(bytes), Timestamp(0), act(), None).await.unwrap();
     let read_differently = move |writing: &mut Writing<'_>| {
         let row: EntryRow = writing.tables.entries.promised(&entry::key(&topic))?;
         writing.tables.entries.put(&entry::key(&topic), &EntryRow { value: None, ..row })
@@ -42,7 +42,7 @@ async fn a_downgrade_is_refused_once_the_newer_level_was_written() {
             key: RecordKey::hash(&author().key().0),
         };
         let statement = LevelStatement { serial, reads, wrote }.to_bytes();
-        node.meta.testify(topic, Some(statement), Timestamp(0), act(), None).await.unwrap();
+        node.meta.write_trust_record(topic, Some(statement), Timestamp(0), act(), None).await.unwrap();
         node.close().await;
     }
     assert!(

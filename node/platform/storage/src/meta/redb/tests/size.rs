@@ -44,7 +44,7 @@ async fn a_push_at_another_site_stays_within_its_budget() {
         hub.published(image).await;
     }
     for some in hub.meta.records(None, 10_000).await.unwrap().items.chunks(8) {
-        edge.take_in(some.to_vec(), at(50)).await.unwrap();
+        edge.ingest(some.to_vec(), at(50)).await.unwrap();
     }
     assert_eq!(edge.counts().await.unwrap().tags, PUSHES);
     assert_eq!(crate::meta::check::rows_follow_records(&*hub.meta).await.unwrap().differences.len(), 0);
