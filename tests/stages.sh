@@ -3,10 +3,10 @@
 # A stage is a function `stage_NAME`, named in `stages`, `limits` and `everything`. It fails by its status, and counts as
 # skipped when it adds a line to the file $PORTOLAN_SKIPPED. All stages of a run share the folder $scratch.
 
-stages=(setup fmt docs deny build lint conformance clients harbor stories fuzz console manual install units simulate examples)
+stages=(setup fmt docs deny build lint conformance clients harbor end_to_end fuzz console manual install units simulate examples)
 
 # Seconds after which a stage counts as hung. Those of simulate and examples allow for their low priority.
-declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=2400 [stories]=3000 [units]=1500 [conformance]=1200 [clients]=1500
+declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=2400 [end_to_end]=3000 [units]=1500 [conformance]=1200 [clients]=1500
     [harbor]=1500 [console]=1800 [manual]=1200 [install]=1200 [fuzz]=1200 [lint]=2400 [simulate]=3600 [examples]=3600)
 
 everything() {
@@ -17,9 +17,9 @@ everything() {
     wait
     # These have no deadlines inside, so they take the processor time that the other tests leave while they wait.
     in_background 19 simulate examples
-    # These have networks of their own, or let the system choose their ports, so they can't take those of the stories.
+    # These have networks of their own, or let the system choose their ports, so they can't take those of the end-to-end tests.
     in_background 0 console manual install units
-    in_order conformance clients harbor stories fuzz
+    in_order conformance clients harbor end_to_end fuzz
     wait
 }
 
@@ -62,8 +62,8 @@ stage_units() {
     run_each "${others[@]}"
 }
 
-# The stories that other stages do not pick by name. They mostly wait for other processes.
-stage_stories() {
+# The end-to-end tests that other stages do not pick by name. They mostly wait for other processes.
+stage_end_to_end() {
     built && in_memory && RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 3))} \
         run_named it --skip oci_conformance_ --skip real_client_over_ --skip harbor_client_
 }

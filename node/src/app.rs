@@ -363,7 +363,7 @@ impl Node {
         let cache = open_cache(config, env, (&store, &model, &fetch), &requests).await?;
         let migration = pre_join::open(config, env, &engines).transpose().map(|earlier| {
             // The mesh has the current data, and serving that is better than not starting.
-            let earlier = earlier.map(|earlier| earlier).map_err(|error| {
+            let earlier = earlier.map_err(|error| {
                 tracing::error!(%error, "this node's data from before it joined can't be read");
                 format!(
                     "this node's data from before it joined can't be read: {error}. Restore earlier/meta.redb from \
@@ -400,11 +400,11 @@ impl Node {
             metrics: Arc::new(Metrics::new()),
             scope: requests.clone(),
             store,
-            disk: disk,
-            model: model,
+            disk,
+            model,
             site,
             transfers: fetch,
-            cache: cache,
+            cache,
             audit,
             resources,
             clock,

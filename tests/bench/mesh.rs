@@ -2,6 +2,9 @@
 //! footprint of an idle node among fifty sites. Links and their counters come from [`tests::net`].
 #![expect(clippy::expect_used, reason = "the kit fails by panics, and so does what is told with it")]
 
+mod growth;
+mod simulated;
+
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,9 +22,6 @@ use crate::plan::{Plan, Row};
 use crate::process;
 use crate::report::{Bar, Report};
 use crate::server::Ground;
-
-mod growth;
-mod simulated;
 
 const SITES: usize = 8;
 const REPOSITORY: &str = "library/app";

@@ -1,6 +1,5 @@
 //! Sites that know and trust each other: real nodes over loopback, joined by invitation.
 
-mod bringing;
 mod bundles;
 mod clocks;
 mod console;
@@ -25,6 +24,7 @@ mod retention_rules;
 mod rollback;
 mod sites;
 mod stolen;
+mod sync;
 mod undelete;
 
 use std::time::Duration;

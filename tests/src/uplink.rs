@@ -4,34 +4,28 @@
 //! test authority, so a node reaches "Docker Hub" by its real name. It listens in the site's network and connects from
 //! this machine's. Its thread ends with it.
 
-use std::{
-    fmt, fs,
-    io::{self, Error},
-    net::{Ipv4Addr, SocketAddr},
-    path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicU32, AtomicU64, Ordering},
-    },
-    thread::{Builder, JoinHandle},
-    time::Duration,
-};
+use std::io::{self, Error};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
+use std::{fmt, fs};
 
-use rustls::{
-    ServerConfig,
-    crypto::ring,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
-};
-use tokio::{
-    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
-    net::{TcpListener, TcpStream},
-    runtime,
-    sync::watch,
-    task::JoinSet,
-};
+use rustls::ServerConfig;
+use rustls::crypto::ring;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
-use crate::{net::Space, tls::Authority};
+use crate::net::Space;
+use crate::tls::Authority;
 
 /// The most bytes forwarded at once. It is small, so that a slow line is evenly slow.
 const PIECE: usize = 16 * 1024;

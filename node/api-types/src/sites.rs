@@ -246,7 +246,7 @@ impl SiteReport {
         self.last_error.strip_prefix(REFUSES_UPLOADS)
     }
 
-    /// Whether the last error comes from [`NodeStatus::ailment`](super::node::NodeStatus::ailment).
+    /// Whether the last error comes from [`NodeStatus::problem`](super::node::NodeStatus::problem).
     pub fn repeats_node_status(&self) -> bool {
         [READ_ONLY, REFUSES_UPLOADS, LAST_RUN, REPLICATION].iter().any(|start| self.last_error.starts_with(start))
     }

@@ -18,6 +18,7 @@ use super::exit::Exit;
 use super::failure::Failure;
 use admission::{Enrol, Invite, Replace};
 use last_copies::LastCopyFlags;
+
 pub(super) use overview::{holders, overview};
 
 #[derive(Debug, Subcommand)]

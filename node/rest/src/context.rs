@@ -7,6 +7,7 @@ use auth::Authenticator;
 use auth::policy::Authorizer;
 use base::workers::slots::Tenant;
 use features::Services;
+use futures::TryFutureExt as _;
 use protocol::{Reference, RepositoryName};
 use server::body::Receiving;
 use server::context::RequestContext;
@@ -144,6 +145,5 @@ pub(crate) async fn list_query_for<T: Send + 'static, F: Future<Output = Result<
     tenant: Tenant,
     query: impl FnOnce() -> F + Send + 'static,
 ) -> Result<T, Error> {
-    Ok(list_queries::answer_for(app, tenant, move || async move { query().await.map_err(|Error(error)| error) })
-        .await?)
+    Ok(list_queries::answer_for(app, tenant, move || query().map_err(|Error(error)| error)).await?)
 }

@@ -439,5 +439,5 @@ impl From<ForwardError> for Error {
 }
 
 #[cfg(test)]
-#[path = "elsewhere_tests.rs"]
+#[path = "forwarding_tests.rs"]
 mod tests;

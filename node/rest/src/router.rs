@@ -1,6 +1,6 @@
 //! The axum router: the administration API, log-in and pages. Only `/v2/` and the probes bypass it.
 //!
-//! [`super::respond()`] needs the caller and the state of the body after the handler has ended, for the log and the
+//! [`server::respond()`] needs the caller and the state of the body after the handler has ended, for the log and the
 //! audit trail. So the request is lent to layers and handlers, one at a time, as [`CurrentRequest`].
 
 use std::ops::{Deref, DerefMut};

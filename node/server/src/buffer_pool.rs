@@ -89,7 +89,6 @@ impl Block {
 
     /// Number of bytes.
     #[must_use]
-    #[expect(clippy::len_without_is_empty, reason = "nobody asks for an empty block")]
     pub const fn len(&self) -> usize {
         self.len
     }

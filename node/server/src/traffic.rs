@@ -1,6 +1,6 @@
 //! Activity tracking for a connection, to distinguish a stalled one from a slow one.
 //!
-//! Each connection has one [`Traffic`]. The server samples it periodically ([`crate::server`]), the stream adds its
+//! Each connection has one [`Traffic`]. The server samples it periodically, the stream adds its
 //! byte counts, and each request holds an [`Exchange`] until its response is sent. Without this a client could keep
 //! streams open forever by never reading. Neither HTTP/1.1 nor HTTP/2 servers detect that, because an unread body is
 //! never polled.

@@ -1,5 +1,5 @@
 //! Joining a mesh with existing data: the node's old metadata moves whole into `earlier/`, and is imported into the
-//! mesh from there (`registry::migration`). This module owns that folder, which is a data directory without content:
+//! mesh from there (`admin::Migration`). This module owns that folder, which is a data directory without content:
 //! the blobs stay where they are.
 //!
 //! The join commits when the new grants are durable beside the old ones; until then nothing has changed. A series of

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::record::ValueLayout as _;
 use crate::record::value::{BlobClaim, ManifestValue, ProjectSettings, TagMode, TagValue, Value};
-use crate::record::{GrantAction, RecordKey, RecordKind, ScopeId};
+use crate::record::{GrantAction, RecordKey, RecordKind, ScopeId, ValueLayout as _};
 use crate::trust::{
     Compromise, Endorsement, EndorsementLists, Grant, GrantRight, IdBlock, Revocation, RevocationVerdict, RightExtent,
     Target, list_digest,

@@ -12,7 +12,7 @@
 //! acknowledgement, and then recovers on every state of [`SimDisk::crash_states`]:
 //!
 //! ```
-//! use protocol::seam::{Access, FileSystem};
+//! use protocol::io::{Access, FileSystem};
 //! use simulations::SimDisk;
 //! use std::path::Path;
 //!

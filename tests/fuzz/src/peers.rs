@@ -1,9 +1,9 @@
 //! A fuzz target for the messages of another site.
 
 use protocol::reconcile::{
-    Item, Items, ReconcileEffect, ReconcileMessage, ReconcileSizes, Root, Scopes, Session, What,
+    Item, Items, MAX_LIST, MAX_MESSAGE, MAX_REPEATS, MAX_WAITING, ReconcileEffect, ReconcileMessage, ReconcileSizes,
+    Root, Scopes, Session, What,
 };
-use protocol::reconcile::{MAX_LIST, MAX_MESSAGE, MAX_REPEATS, MAX_WAITING};
 use protocol::record::{HybridTime, RecordId, ScopeId};
 
 /// Reconciliation messages. As a single message, accepted input has one encoding and keeps the limits. As messages with

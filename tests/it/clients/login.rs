@@ -2,16 +2,17 @@
 //! way to present credentials. A revocation takes effect at the next pull.
 
 use serde_json::{Value, json};
-use tests::{
-    clients::{
-        crane, crane::Crane, docker, helm, helm::Helm, oras, oras::Oras, podman, podman::Podman, skopeo, skopeo::Skopeo,
-    },
-    dockerd::{Dockerd, PROGRAMS},
-    image::{LOADED_NAME, images},
-    node::{ADMIN, PASSWORD, Registry, TestNode},
-    push,
-    web::Web,
-};
+use tests::clients::crane::Crane;
+use tests::clients::helm::Helm;
+use tests::clients::oras::Oras;
+use tests::clients::podman::Podman;
+use tests::clients::skopeo::Skopeo;
+use tests::clients::{crane, docker, helm, oras, podman, skopeo};
+use tests::dockerd::{Dockerd, PROGRAMS};
+use tests::image::{LOADED_NAME, images};
+use tests::node::{ADMIN, PASSWORD, Registry, TestNode};
+use tests::push;
+use tests::web::Web;
 
 const PROJECT: &str = "harbourside";
 const PERSON: &str = "deckhand";

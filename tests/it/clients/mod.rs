@@ -20,7 +20,7 @@ use tests::tools;
 /// A repository in a project that the first push creates, private.
 const PRIVATE: &str = "shop/till/app";
 
-/// Runs `story` against a fresh node if all `programs` are installed.
+/// Runs `test` against a fresh node if all `programs` are installed.
 fn tell(programs: &[&str], start: fn() -> TestNode, story: fn(&TestNode, &Registry)) {
     if tools::present(programs) {
         let node = start();
@@ -33,7 +33,7 @@ fn admin() -> String {
     format!("{ADMIN}:{PASSWORD}")
 }
 
-/// Declares the two tests of a story: over plain HTTP and over TLS. `tests/run` picks its stage by their names.
+/// Declares the two tests of a test: over plain HTTP and over TLS. `tests/run` picks its stage by their names.
 macro_rules! plain_and_tls {
     ($programs:expr, $story:path) => {
         #[test]

@@ -1,6 +1,7 @@
 //! Harbor's own Go client goes through every route of the API as its users do: `tests/harbor/goclient`.
 
-use tests::{node::TestNode, process, tools};
+use tests::node::TestNode;
+use tests::{process, tools};
 
 use super::adapter::{Adapter, SECRET};
 use super::{evaluate, pushed};

@@ -15,12 +15,10 @@ mod schema;
 use std::path::PathBuf;
 
 use serde_json::json;
-use tests::{
-    image::digest_of,
-    node::{ADMIN, PASSWORD, TestNode},
-    process::{self, Finished},
-    push, tools,
-};
+use tests::image::digest_of;
+use tests::node::{ADMIN, PASSWORD, TestNode};
+use tests::process::{self, Finished};
+use tests::{push, tools};
 
 /// A private project with one repository whose name has a slash in it.
 const PROJECT: &str = "harbourside";

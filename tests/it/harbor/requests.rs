@@ -1,10 +1,8 @@
 //! Administration requests as the Terraform provider, harbor-cli and generated clients send them.
 
 use serde_json::{Value, json};
-use tests::{
-    node::{ADMIN, PASSWORD, TestNode},
-    process, push, tools,
-};
+use tests::node::{ADMIN, PASSWORD, TestNode};
+use tests::{process, push, tools};
 
 use super::kit::{api, create, each, read, robot};
 

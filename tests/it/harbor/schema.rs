@@ -1,10 +1,8 @@
 //! Valid and invalid requests generated from Harbor's API description, with every response checked against it:
 //! `tests/harbor/python/conformance.py`.
 
-use tests::{
-    node::{ADMIN, PASSWORD, TestNode},
-    process,
-};
+use tests::node::{ADMIN, PASSWORD, TestNode};
+use tests::process;
 
 use super::{evaluate, pushed, python, run_python, sources};
 

@@ -10,7 +10,7 @@ use tests::tls::Authority;
 use tests::web::Web;
 use tests::{port, tools, wait};
 
-use super::people::log_in_by_device;
+use super::users::log_in_by_device;
 use super::{address, current, map_developers, new_key, open_team, pulls, put, token};
 use crate::mesh::{SOON, said};
 use crate::mesh_accounts::made;

@@ -4,9 +4,9 @@
 mod dex;
 mod harbor;
 mod keys;
-mod people;
 mod providers;
 mod sites;
+mod users;
 mod workloads;
 
 use std::fs;

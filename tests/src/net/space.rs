@@ -3,14 +3,12 @@
 //! A thread enters it while a closure runs. Sockets opened and processes started meanwhile stay in it. Its devices,
 //! addresses and rules go with its last user, so nothing is left over even when the tests are killed.
 
-use std::{
-    fmt::Debug,
-    fs::{self, File},
-    io::{self, Read as _, Write as _},
-    os::fd::{AsFd as _, AsRawFd as _},
-    process::{Command, Stdio},
-    sync::Arc,
-};
+use std::fmt::Debug;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::{AsFd as _, AsRawFd as _};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 

@@ -53,7 +53,7 @@ fn robot_of<'b>(
 }
 
 /// Returns the robot as which one trust admits a token, or the reason for rejection, for administrators. Log-ins use
-/// [`admitting`].
+/// `admitting`.
 pub fn admit<'b>(
     snapshot: &'b ModelSnapshot,
     trust: &WorkloadTrust,

@@ -2,6 +2,8 @@
 //!
 //! `rules` reads a project's rules from the model, `facts` gathers the facts about an image, and `evaluate` compares
 //! the two. Every path to content goes through `admit`.
+//!
+//! Sites hand blobs to each other without asking the gates, so each site enforces them for its own clients.
 
 mod admit;
 mod content;

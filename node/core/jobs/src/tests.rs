@@ -87,7 +87,7 @@ impl Bench {
     }
 
     async fn rows(&self) -> JobRows {
-        stored_rows(&*self.meta).await.unwrap()
+        stored_rows(&self.meta).await.unwrap()
     }
 
     /// A new process that has only what this one stored.

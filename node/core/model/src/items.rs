@@ -103,6 +103,7 @@ impl StoredItem for NamedValue<CustomRole> {
     }
 }
 
+/// The API lists rules at system level. Their records are stored where only sites that hold all projects receive them.
 impl StoredItem for ReplicationRule {
     const KIND: RecordKind = RecordKind::REPLICATION_RULE;
 

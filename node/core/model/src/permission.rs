@@ -1,7 +1,7 @@
 //! Resources and actions, in the terms of Harbor's robot permissions. The built-in roles consist of them.
 //!
 //! Everything here is constant: custom roles are data of the model and consist of the same [`Permission`]s.
-//! Decisions are made by [`super::Authorizer`].
+//! Decisions are made by the `Authorizer` of the crate `auth`.
 
 use std::fmt;
 

@@ -1,5 +1,7 @@
 //! Constant tables of [`Permission`]s: those that robots can be given, those of each built-in role, and those of
 //! everyone in a public project. They match Harbor's pair by pair.
+//!
+//! As in Harbor, a developer may not delete a tag or an artifact, but may move a tag by a push, and write retention rules.
 
 use protocol::record::governed::Member;
 

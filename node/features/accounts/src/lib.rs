@@ -2,6 +2,8 @@
 //! OIDC providers and workload trusts.
 //!
 //! The crate `auth` checks credentials, and `model` holds the accounts. This one applies the permits and talks to providers.
+//!
+//! Only an authority with the client secret talks to an OIDC provider. Other sites hand each step of a log-in to one.
 
 mod access_keys;
 pub mod identity;

@@ -1,4 +1,4 @@
-//! Labels of a project or of the system. Putting them on artifacts is in `registry/labels.rs`.
+//! Labels of a project or of the system. Putting them on artifacts is in `labels.rs`.
 
 use std::sync::Arc;
 

@@ -3,6 +3,9 @@
 //! [`protocol::placement`] decides from the policies and the `inventory`; `plan`, `matrix` and `explain` show the result.
 //! `sync` fetches what is missing, and `prune` drops what is unwanted. `copies` counts the sites that hold an image.
 //! `bundle` carries images without a connection.
+//!
+//! A site marks blobs before it asks others to keep them, and promises none that it has marked. So two sites never both
+//! prune the last copy.
 
 mod bundle;
 mod copies;

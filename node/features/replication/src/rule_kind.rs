@@ -22,8 +22,6 @@ use crate::rule_request::{RuleChange, merge, short_filter, shown_filter, trigger
 #[derive(Debug)]
 pub struct ReplicationRuleKind;
 
-/// The API lists rules at system level. Their records are stored where only sites that hold all projects receive them.
-
 const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("to", Text("UPSTREAM"), "Push to this upstream"),
     FieldSpec::new("from", Text("UPSTREAM"), "Pull from this upstream"),

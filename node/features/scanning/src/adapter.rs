@@ -109,7 +109,7 @@ impl Scanning {
     /// An SBOM that is wanted together with a report is left out if the adapter produces none.
     ///
     /// # Errors
-    /// [`ScanFailure`], which names neither the adapter's address nor a secret.
+    /// `ScanFailure`, which names neither the adapter's address nor a secret.
     pub async fn scan_with_adapter(
         &self,
         scanner: &ScannerAdapter,

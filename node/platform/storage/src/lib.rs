@@ -13,6 +13,15 @@
 //!
 //! A crash loses nothing that was acknowledged under the durability contract (`docs/concepts/durability.md`). Bytes without a
 //! row may remain; rows without bytes may not.
+//!
+//! - A blob is durable before its 201: its file is synced and renamed, the directory synced, and its link committed, in
+//!   that order.
+//! - After `kill -9`, an upload session continues at the last checkpoint in its sidecar file: the end of the last request,
+//!   or the last 64 MiB step of a `PATCH` without a range. Its bytes are hashed again, and a session that differs is dropped.
+//! - Quotas and immutable tags are enforced in the transaction of the push. Only a user's decision on a conflict may move
+//!   an immutable tag. A digest counts once for a project's quota, also while it is only at other sites.
+//! - In a mesh, the transaction that drops a manifest pins its bytes, until garbage collection ends the hold.
+//! - A back-up takes a metadata snapshot and copies the blobs it names. If one was collected meanwhile, it takes a newer one.
 
 pub mod audit;
 pub mod backup;

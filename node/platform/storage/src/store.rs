@@ -175,7 +175,7 @@ impl Store {
     /// The metadata engine.
     #[must_use]
     pub fn meta(&self) -> &MetaStore {
-        &*self.engines.meta
+        &self.engines.meta
     }
 
     /// The bytes, for scrub and rebuild.

@@ -222,7 +222,7 @@ impl Edge {
         fs.create_dir_all(&dir.path("snapshots")).unwrap();
         let snapshots = Snapshots::new(meta, Arc::clone(&fs), dir.path("snapshots"), 3, scope.clone());
         let limits = DiskLimits { ballast: 0, refuse_uploads_at: 100, keep_free: 0 };
-        (config.projects.create, config.storage.data) = (ProjectCreation::Push, dir.root().into());
+        config.projects.create = ProjectCreation::Push;
         let audit = AuditTrail::new(audit(&store, &dir, &scope), Arc::clone(&model), Arc::clone(&time), &*entropy);
         let handles = Handles {
             config: Arc::new(config.clone()),
@@ -230,7 +230,7 @@ impl Edge {
             model: Arc::clone(&model),
             site: Arc::clone(&mesh),
             transfers: fetch.clone(),
-            cache: cache,
+            cache,
             jobs: Jobs::new(Arc::clone(&store), Arc::clone(&clock), scope.clone()),
             resources: Resources::new(
                 Arc::clone(&store),

@@ -9,9 +9,9 @@ use proptest::strategy::ValueTree;
 
 use super::super::{MemoryViewStore, StaleJudgements, Topic, View, ViewStore};
 use super::{
-    Fake, MESH, by_definition, grant, library, manifest, named, names, node, open, project, project_of, pushed,
+    Fake, MESH, by_definition, grant, library, manifest, named, names, node, open, project, project_of, pushed, scope,
+    sign, site, tag, withdrawn_manifest,
 };
-use super::{scope, sign, site, tag, withdrawn_manifest};
 use crate::record::value::{ProjectLife, TagMode, TagValue};
 use crate::record::{Incarnation, Position, Record, RecordId, RecordKind, RecordSet, ScopeId, ValueLayout as _};
 

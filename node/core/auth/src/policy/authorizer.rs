@@ -317,7 +317,7 @@ pub fn recheck_permit(snapshot: &ModelSnapshot, permit: &ProjectPermit) -> Resul
     }
 }
 
-/// Like [`still`], for a system administrator.
+/// Like [`recheck_permit`], for a system administrator.
 pub fn recheck_admin_permit(snapshot: &ModelSnapshot, permit: &AdminPermit) -> Result<(), ModelError> {
     if permit.holds_in(snapshot) { Ok(()) } else { Err(not_any_more()) }
 }

@@ -146,7 +146,7 @@ impl Migration {
         self.show(|shown| shown.waits = waits);
         let Some(earlier) = self.parts.earlier.as_ref().ok().filter(|_| !is_to_wait) else { return Ok(false) };
         let mut progress = self.progress().await?;
-        let read = || Model::before(&**earlier, &*self.parts.entropy);
+        let read = || Model::before(earlier, &*self.parts.entropy);
         let before = self.before.get_or_try_init(read).await?;
         let TakeoverReport { left, made } = match self.parts.model.taken_over().await? {
             Some(taken) => taken,
@@ -165,7 +165,7 @@ impl Migration {
             match self.way(project, &made) {
                 Way::Into(to) => {
                     self.show(|shown| *shown = progress.shown(before, &waits, &left));
-                    self.fetch(&**earlier, project, &to, &mut progress).await?;
+                    self.fetch(earlier, project, &to, &mut progress).await?;
                 }
                 Way::Waits(why) => drop(waits.insert(project.name.clone(), why)),
             }

@@ -89,7 +89,7 @@ fn meaning(key: &Key) -> String {
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "for tests only")]
 pub fn assert_written(path: &str, expected: &str) {
-    let file = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path);
+    let file = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").join(path);
     if std::env::var_os("PORTOLAN_REWRITE_DOCS").is_some() {
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
         std::fs::write(&file, expected).unwrap();

@@ -78,7 +78,7 @@ impl ManifestHold {
         hold_key(&self.project, &self.repository, &self.digest)
     }
 
-    /// Its sort key for [`MetaStore::holds`].
+    /// Its sort key for [`super::MetaStore::holds`].
     pub(super) fn order(&self) -> Vec<u8> {
         [&self.start.0.to_be_bytes()[..], &self.key()].concat()
     }

@@ -49,7 +49,7 @@ async fn a_manifest_of_another_site_is_absent_until_its_bytes_come(site: Site) {
     let digest = theirs.digest;
     others.sites[0].push(scope, &a, &digest, &pushed(&theirs, &[]), "one", at(50)).unwrap();
     others.sites[0].tag(scope, &a, &t, Some(digest), "one", at(51)).unwrap();
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     assert_eq!(absent(&site).await, [format!("p/a {digest}")]);
     let named = site.meta.absent_manifest(&a, &Reference::Tag(t.clone())).await.unwrap();
     assert_eq!(named, Some(digest));
@@ -68,10 +68,10 @@ async fn a_manifest_of_another_site_is_absent_until_its_bytes_come(site: Site) {
     assert!(!site.meta.receive_manifest(manifest("p/a", "nobody's")).await.unwrap());
     let gone = manifest("p/a", "gone");
     others.sites[0].push(scope, &a, &gone.digest, &pushed(&gone, &[]), "one", at(60)).unwrap();
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     assert_eq!(absent(&site).await.len(), 1);
     others.sites[0].delete_manifest(scope, &a, &gone.digest, "one", at(61)).unwrap();
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     assert!(absent(&site).await.is_empty() && !site.meta.receive_manifest(gone).await.unwrap());
     site.sound().await;
 }
@@ -97,7 +97,7 @@ async fn a_blob_that_is_here_is_linked_where_its_root_is_claimed_and_not_by_its_
     theirs.blobs = vec![needed("had"), needed("heard of")];
     let said = pushed(&theirs, &[("had", true), ("heard of", false)]);
     others.sites[0].push(scope, &a, &theirs.digest, &said, "one", at(50)).unwrap();
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     assert!(site.meta.receive_manifest(PublishManifest { sparse: true, ..theirs.clone() }).await.unwrap());
     assert!(site.meta.blob(&a, &blob("had")).await.unwrap().is_some());
     assert!(site.meta.blob(&a, &blob("heard of")).await.unwrap().is_none(), "who only knows a digest gets nothing");
@@ -113,7 +113,7 @@ async fn hear(site: &Site, (others, scope): &mut (Others, ScopeId), publish: &Pu
     for tag in &publish.tags {
         others.sites[0].tag(*scope, &publish.repository, tag, Some(publish.digest), "one", at(50)).unwrap();
     }
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
 }
 
 async fn delete(site: &Site, publish: &PublishManifest) {
@@ -146,7 +146,7 @@ async fn a_quota_counts_content_at_other_sites_once_wherever_its_bytes_are(site:
     let mut lie = pushed(&two, &[("x", true), ("y", true), ("layer", true)]);
     lie.blobs.iter_mut().for_each(|claim| claim.size = u64::MAX - 1);
     mesh.0.sites[0].push(mesh.1, &two.repository, &two.digest, &lie, "one", at(80)).unwrap();
-    meet(&*site.meta, mesh.0.ledger(1)).await;
+    meet(&site.meta, mesh.0.ledger(1)).await;
     assert_eq!(used().await, u64::MAX);
     delete(&site, &one).await;
     delete(&site, &two).await;
@@ -234,6 +234,6 @@ async fn every_change_of_a_stored_image_is_reported_and_nothing_else(site: Site)
     site.link("p/b", "layer", 1000).await;
     reports("a repair through another repository", &[&one, &two]);
     mesh.0.sites[0].delete_manifest(mesh.1, &one.repository, &one.digest, "one", at(70)).unwrap();
-    meet(&*site.meta, mesh.0.ledger(1)).await;
+    meet(&site.meta, mesh.0.ledger(1)).await;
     reports("a delete at another site", &[&one]);
 }

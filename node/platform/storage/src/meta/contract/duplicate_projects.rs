@@ -209,7 +209,7 @@ async fn what_another_site_pushed_to_a_deleted_project_shows_in_none(site: Site)
     close(&site, "p", true).await;
     assert!(site.project("p").await);
     let away: &mut Ledger = others.ledger(1);
-    meet(&*site.meta, away).await;
+    meet(&site.meta, away).await;
     for name in ["m", "n", "late"] {
         let digest = Reference::Digest(blob(name));
         assert!(site.meta.manifest(&repository("p/a"), &digest).await.unwrap().is_none(), "{name}");
@@ -231,7 +231,7 @@ async fn of_two_projects_the_one_without_the_name_shows_nothing(site: Site) {
     assert!(site.project("app").await);
     let private = fill(&site, mine).await;
     let scope = site.meta.scope(&name).await.unwrap().unwrap();
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     let meant = site.meta.scope(&name).await.unwrap().unwrap();
     assert_ne!(meant, scope);
     shows_nothing(&site, mine, private).await;
@@ -253,7 +253,7 @@ async fn what_is_said_again_in_the_project_with_the_name_is_brought_over_whole(s
     let image = image("app/web");
     site.published(image.clone()).await;
     let from = site.meta.scope(&name).await.unwrap().unwrap();
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     let meant = site.meta.scope(&name).await.unwrap().unwrap();
     let fetch = |digest| {
         let (repository, due, act) = (repository("app/web"), at(900), act(70));
@@ -261,7 +261,7 @@ async fn what_is_said_again_in_the_project_with_the_name_is_brought_over_whole(s
     };
     assert!(!fetch(image.digest).await.unwrap(), "no record of that project keeps it");
     others.sites[0].push(meant, &image.repository, &image.digest, &pushed(&image), "one", at(60)).unwrap();
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     assert!(!site.has_blob("app/web", "layer").await);
     assert!(fetch(image.digest).await.unwrap());
     assert!(!fetch(blob("another")).await.unwrap());

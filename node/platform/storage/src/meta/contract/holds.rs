@@ -75,7 +75,7 @@ impl World {
         let outcome = self.store.publish(PublishManifest { tags, ..publish }).await.unwrap();
         assert!(matches!(outcome, PublishOutcome::Done { .. }), "{outcome:?}");
         for other in &mut self.others.sites {
-            meet(&*self.site.meta, other).await;
+            meet(&self.site.meta, other).await;
         }
         digest
     }

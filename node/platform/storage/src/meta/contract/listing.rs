@@ -52,7 +52,7 @@ impl Site {
     }
 
     async fn sound_rows(&self) {
-        assert_eq!(rows_follow_records(&*self.meta).await.unwrap().differences, [""; 0]);
+        assert_eq!(rows_follow_records(&self.meta).await.unwrap().differences, [""; 0]);
     }
 }
 
@@ -70,7 +70,7 @@ async fn numbers_are_given_once_and_never_again(site: Site) {
     site.push("p/a", "m", &["t"], 20).await;
     assert_eq!(site.meta.artifact(&a, &Reference::Digest(digest)).await.unwrap(), Some(artifact));
     // A deleted and recreated repository is a new one.
-    delete_in_steps(&*site.meta, &a, 9, at(90), &act(30)).await.unwrap();
+    delete_in_steps(&site.meta, &a, 9, at(90), &act(30)).await.unwrap();
     assert_eq!(site.meta.repository_by_id(first.id).await.unwrap(), None);
     site.push("p/a", "m", &["t"], 40).await;
     seen.push(site.meta.repository(&a).await.unwrap().unwrap().id);
@@ -184,7 +184,7 @@ async fn repositories_are_found_by_a_part_of_their_name(site: Site) {
     assert_eq!(some, (vec!["shop/front".into(), "tools/back/front".into()], 4));
     assert_eq!(find("", None, ListingRange { offset: 0, limit: 1 }).await, (vec!["shop-old/back/front".into()], 9));
     assert_eq!(find("nothing", None, WHOLE).await, (vec![], 0));
-    repositories_are_found_in_any_order(&*site.meta).await;
+    repositories_are_found_in_any_order(&site.meta).await;
 }
 
 /// A filter that matches names by suffix.
@@ -270,7 +270,7 @@ async fn a_description_is_kept_with_an_event(site: Site) {
 async fn a_deleted_repository_takes_all_along(site: Site) {
     site.project("p").await;
     let a = repository("p/a");
-    let absent = delete_in_steps(&*site.meta, &a, 1, at(90), &act(5)).await.unwrap();
+    let absent = delete_in_steps(&site.meta, &a, 1, at(90), &act(5)).await.unwrap();
     assert_eq!((absent, site.events().await.len()), (DeletedRepository::Absent, 1));
     site.link("p/a", "four", 50).await;
     let mut image = manifest("p/a", "m");
@@ -287,7 +287,7 @@ async fn a_deleted_repository_takes_all_along(site: Site) {
     site.meta.delete_manifest(&a, &m, at(90), act(25)).await.unwrap();
     site.push("p/a", "m", &["t", "u"], 26).await;
     let before = site.events().await.len();
-    let done = delete_in_steps(&*site.meta, &a, 1, at(90), &act(30)).await.unwrap();
+    let done = delete_in_steps(&site.meta, &a, 1, at(90), &act(30)).await.unwrap();
     assert_eq!(done, DeletedRepository::Done);
     let told = site.events().await;
     assert_eq!(told.len(), before + 1);
@@ -305,7 +305,7 @@ async fn a_deleted_repository_takes_all_along(site: Site) {
     }
     assert!(!site.has_blob("p/a", "four").await);
     site.sound_rows().await;
-    let again = delete_in_steps(&*site.meta, &a, 1, at(90), &act(40)).await.unwrap();
+    let again = delete_in_steps(&site.meta, &a, 1, at(90), &act(40)).await.unwrap();
     assert_eq!(again, DeletedRepository::Absent);
 }
 

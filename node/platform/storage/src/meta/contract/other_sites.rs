@@ -137,7 +137,7 @@ impl Site {
             self.published(push).await;
         }
         for n in 0..3 {
-            meet(&*self.meta, others.ledger(n)).await;
+            meet(&self.meta, others.ledger(n)).await;
         }
         let scope = scope_of(&others.operator, "p").unwrap();
         (others, scope)
@@ -153,7 +153,7 @@ impl Site {
     }
 
     pub(super) async fn sound(&self) {
-        assert_eq!(rows_follow_records(&*self.meta).await.unwrap().differences, [""; 0]);
+        assert_eq!(rows_follow_records(&self.meta).await.unwrap().differences, [""; 0]);
     }
 }
 
@@ -170,13 +170,13 @@ async fn a_site_nobody_let_in_is_not_listened_to(site: Site) {
     let topic = Topic::tag(scope, &repository("p/a"), &tag("t"));
     let record = author.write(&mut author_state, topic, Some(&value), &[], &act).unwrap();
     let received = vec![StoredRecord { record: record.clone(), value: Some(value.into()) }];
-    assert_eq!(hear(&*site.meta, received.clone()).await.strangers, [record.id()]);
-    assert_eq!((site.names("t").await, all_of(&*site.meta).await.len()), (Some(blob("m")), 6));
+    assert_eq!(hear(&site.meta, received.clone()).await.strangers, [record.id()]);
+    assert_eq!((site.names("t").await, all_of(&site.meta).await.len()), (Some(blob("m")), 6));
     // With a grant in the same batch the record is stored. It was not written under that grant, so it is still void.
     let grant = grant_of(50, &[]);
     others.operator.grant(&grant, "operator", at(60)).unwrap();
     let received = received.into_iter().chain(others.operator.set().iter().cloned()).collect();
-    let taken = hear(&*site.meta, received).await;
+    let taken = hear(&site.meta, received).await;
     assert!(taken.taken.contains(&record.id()) && taken.strangers.is_empty());
     assert_eq!(site.names("t").await, Some(blob("m")), "void");
     site.sound().await;
@@ -189,7 +189,7 @@ async fn sites_that_say_the_same_are_in_no_conflict(site: Site) {
         others.ledger(n).tag(scope, &a, &t, Some(blob("n")), "somebody", at(50 + n as u64)).unwrap();
     }
     for n in [2, 1] {
-        meet(&*site.meta, others.ledger(n)).await;
+        meet(&site.meta, others.ledger(n)).await;
     }
     assert_eq!(site.meta.heads(&Topic::tag(scope, &a, &t)).await.unwrap().len(), 2);
     assert!(site.meta.conflicts(9).await.unwrap().is_empty(), "there is nothing to choose");
@@ -202,7 +202,7 @@ async fn two_sites_push_one_tag_and_someone_chooses(site: Site) {
     others.sites[0].tag(scope, &a, &t, Some(blob("n")), "one", at(50)).unwrap();
     others.sites[1].tag(scope, &a, &t, Some(blob("absent")), "two", at(60)).unwrap();
     for n in [2, 1] {
-        meet(&*site.meta, others.ledger(n)).await;
+        meet(&site.meta, others.ledger(n)).await;
     }
     let conflicts = site.meta.conflicts(9).await.unwrap();
     assert_eq!(conflicts.iter().map(|conflict| (conflict.count, conflict.heads.len())).collect::<Vec<_>>(), [(2, 2)]);
@@ -231,7 +231,7 @@ async fn two_sites_push_one_tag_and_someone_chooses(site: Site) {
     // Every site sees the same.
     for n in 0..3 {
         let ledger = others.ledger(n);
-        meet(&*site.meta, ledger).await;
+        meet(&site.meta, ledger).await;
         assert_eq!(ledger.tagged(scope, &a, &t), None);
     }
     site.sound().await;
@@ -239,7 +239,7 @@ async fn two_sites_push_one_tag_and_someone_chooses(site: Site) {
 
 /// Returns the position of the test author's last record.
 async fn last_place(site: &Site) -> Position {
-    let own = all_of(&*site.meta).await.into_iter().filter(|held| held.record.author() == tests_author().key());
+    let own = all_of(&site.meta).await.into_iter().filter(|held| held.record.author() == tests_author().key());
     own.max_by_key(|held| held.record.time()).unwrap().record.body().unwrap().position
 }
 
@@ -257,7 +257,7 @@ async fn two_machines_under_one_key_part_ways(site: Site) {
     let topic = Topic::tag(scope, &repository("p/a"), &tag("there"));
     let record = author.write(&mut author_state, topic, Some(&value), &[], &act(50)).unwrap();
     assert!(author_state.seq <= said.seq, "not ahead of what is here: it is told by the place alone");
-    hear(&*site.meta, vec![StoredRecord { record, value: Some(value.into()) }]).await;
+    hear(&site.meta, vec![StoredRecord { record, value: Some(value.into()) }]).await;
     assert_eq!(site.names("there").await, Some(blob("n")), "what it said counts as any other word");
     site.published(manifest("p/a", "later")).await;
     assert_ne!(last_place(&site).await.incarnation, place.incarnation);
@@ -275,7 +275,7 @@ async fn what_a_clock_that_was_ahead_wrote_is_said_again(site: Site) {
     assert_eq!(deleted, DeletedTag::Done(blob("m")));
     // The clock is correct again. Peers don't accept future-dated records.
     let emit = async |ledger: &mut Ledger| {
-        for held in all_of(&*site.meta).await {
+        for held in all_of(&site.meta).await {
             ledger.take(held.record, held.value, at(1000));
         }
     };
@@ -289,15 +289,15 @@ async fn what_a_clock_that_was_ahead_wrote_is_said_again(site: Site) {
     both.tags = vec![a_tag.clone()];
     site.published(both).await;
     sites[0].tag(scope, &a, &a_tag, Some(blob("n")), "one", at(900)).unwrap();
-    meet(&*site.meta, &mut sites[0]).await;
+    meet(&site.meta, &mut sites[0]).await;
     let ahead = Topic::tag(scope, &a, &tag("ahead"));
     let old = site.meta.heads(&ahead).await.unwrap().iter().map(|head| head.record.id()).collect();
-    assert!(redate(&*site.meta, at(1000), at(2000)).await.unwrap() > 2);
+    assert!(redate(&site.meta, at(1000), at(2000)).await.unwrap() > 2);
     let late = site.meta.rewrite_record(ahead, None, old, at(2000), act(1000)).await.unwrap();
     assert_eq!(late, None, "whoever pushed meanwhile has followed it");
     let topic = Topic::tag(scope, &a, &a_tag);
     assert_eq!(site.meta.heads(&topic).await.unwrap().len(), 2, "nobody knew of the other: both stand");
-    assert_eq!(redate(&*site.meta, at(1000), at(2000)).await.unwrap(), 0, "once is enough");
+    assert_eq!(redate(&site.meta, at(1000), at(2000)).await.unwrap(), 0, "once is enough");
     emit(&mut sites[0]).await;
     assert_eq!((named(&sites[0], "ahead"), named(&sites[0], "t")), (Some(blob("ahead")), None));
     assert_eq!((site.names("ahead").await, site.names("t").await), (Some(blob("ahead")), None));
@@ -317,8 +317,8 @@ async fn older_pushes_of_a_fast_clock_do_not_return_when_their_time_comes(site: 
         let push = manifest("p/a", if n == 69 { "last" } else { "older" });
         site.published(PublishManifest { act: act(n * day), tags: vec![tag("t")], ..push }).await;
     }
-    redate(&*site.meta, at(1000), at(2000)).await.unwrap();
-    let written = all_of(&*site.meta).await;
+    redate(&site.meta, at(1000), at(2000)).await.unwrap();
+    let written = all_of(&site.meta).await;
     for now in [1000, 2 * day, 30 * day, 70 * day].map(at) {
         for held in written.iter().cloned() {
             other.take(held.record, held.value, now);
@@ -332,7 +332,7 @@ async fn records_a_few_minutes_ahead_are_not_written_again(site: Site) {
     site.among_others().await;
     site.published(PublishManifest { act: act(600_000), ..manifest("p/a", "ahead") }).await;
     assert!(!site.meta.set_back(at(1000)).await.unwrap());
-    assert_eq!(redate(&*site.meta, at(1000), at(2000)).await.unwrap(), 0);
+    assert_eq!(redate(&site.meta, at(1000), at(2000)).await.unwrap(), 0);
 }
 
 async fn a_manifest_goes_with_the_last_that_names_it(site: Site) {
@@ -341,7 +341,7 @@ async fn a_manifest_goes_with_the_last_that_names_it(site: Site) {
     let mut index = manifest("p/a", "index");
     index.children = vec![blob("m"), blob("n")];
     site.published(index).await;
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     let kept_by = Some(blob("index"));
     assert_eq!(site.meta.named_by(&a, &blob("m")).await.unwrap(), kept_by);
     assert_eq!(site.meta.named_by(&a, &blob("index")).await.unwrap(), None);
@@ -354,7 +354,7 @@ async fn a_manifest_goes_with_the_last_that_names_it(site: Site) {
     site.sound().await;
     // Another site deletes the index, which removes the children that nothing else keeps alive.
     others.sites[0].delete_manifest(scope, &a, &blob("index"), "one", at(50)).unwrap();
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     assert_eq!((site.serves("index").await, site.serves("m").await, site.serves("n").await), (false, false, true));
     site.sound().await;
 }
@@ -364,15 +364,15 @@ async fn what_a_compromised_site_said_is_taken_back(site: Site) {
     let (a, t) = (repository("p/a"), tag("t"));
     others.sites[0].tag(scope, &a, &t, Some(blob("n")), "thief", at(50)).unwrap();
     others.sites[0].delete_manifest(scope, &a, &blob("m"), "thief", at(51)).unwrap();
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     assert_eq!((site.names("t").await, site.serves("m").await), (Some(blob("n")), false));
-    meet(&*site.meta, others.ledger(0)).await;
+    meet(&site.meta, others.ledger(0)).await;
     let thief: NodeKey = secret(8).key();
     let lists = EndorsementLists { by: tests_author().key(), list: 1, count: 0, digest: list_digest(&[]) };
     let verdict = Compromise { since: at(40), scopes: [(scope, lists)].into(), endorsers: vec![] };
     let revocation = Revocation::new(Target::Node(thief), RevocationVerdict::Compromised(verdict));
     others.operator.revoke(&revocation, "operator", at(60)).unwrap();
-    meet(&*site.meta, others.ledger(0)).await;
+    meet(&site.meta, others.ledger(0)).await;
     let kept = site.meta.tag_history(&a, &t, 9).await.unwrap();
     assert_eq!(kept.len(), 2, "what it said is kept and shown");
     site.sound().await;
@@ -387,7 +387,7 @@ async fn tags_of_a_project_with_a_home_are_written_there(site: Site) {
     let (mut others, scope) = site.among_others().await;
     let (a, t) = (repository("p/a"), tag("t"));
     others.operator.set_mode(scope, TagMode::Home("site 8".into()), "operator", at(50)).unwrap();
-    meet(&*site.meta, others.ledger(0)).await;
+    meet(&site.meta, others.ledger(0)).await;
     let mut push = manifest("p/a", "n");
     push.tags = vec![t.clone()];
     let home = "site 8".to_owned();
@@ -398,13 +398,13 @@ async fn tags_of_a_project_with_a_home_are_written_there(site: Site) {
     assert_eq!(deleted, DeletedManifest::NotHome(home));
     push.tags.clear();
     site.published(push.clone()).await;
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     others.sites[0].tag(scope, &a, &t, Some(blob("n")), "home", at(70)).unwrap();
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     assert_eq!(site.names("t").await, Some(blob("n")));
     // All sites may write again, in a later epoch, so a push here is live.
     others.operator.set_mode(scope, TagMode::Converge, "operator", at(80)).unwrap();
-    meet(&*site.meta, others.ledger(0)).await;
+    meet(&site.meta, others.ledger(0)).await;
     let mut push = manifest("p/a", "m");
     (push.tags, push.act) = (vec![t], act(90));
     site.published(push).await;
@@ -419,7 +419,7 @@ async fn a_project_closed_elsewhere_is_gone_and_comes_back_with_its_tags(site: S
     let mut unseen = manifest("p/a", "unseen");
     unseen.tags = vec![tag("u")];
     site.published(unseen).await;
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     assert_eq!(site.meta.project(&name).await.unwrap(), None);
     assert_eq!(site.names("u").await, None, "no tag of a project that is gone");
     assert!(!site.serves("unseen").await, "nor what it named");
@@ -432,13 +432,13 @@ async fn a_project_closed_elsewhere_is_gone_and_comes_back_with_its_tags(site: S
     assert_eq!(site.publish(manifest("p/a", "m")).await, PublishOutcome::NoProject);
     site.sound().await;
     others.sites[0].reopen_project(scope, "one", at(60)).unwrap();
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     assert!(site.meta.project(&name).await.unwrap().is_some());
     assert_eq!((site.names("u").await, site.names("t").await), (Some(blob("unseen")), Some(blob("m"))));
     site.sound().await;
     // Closed by a site that saw all pushes, so now the content is removed.
     others.sites[0].close_project(scope, "one", at(70)).unwrap();
-    meet(&*site.meta, others.ledger(1)).await;
+    meet(&site.meta, others.ledger(1)).await;
     assert!(!held("unseen").await && !held("m").await);
     site.sound().await;
     // A project recreated under the name inherits nothing from the old one.
@@ -455,13 +455,13 @@ async fn a_value_that_was_missing_comes_later(site: Site) {
     let bare = StoredRecord { value: None, ..said.clone() };
     let wrong = StoredRecord { value: Some(b"another".as_slice().into()), ..said.clone() };
     for held in [bare.clone(), wrong, bare] {
-        hear(&*site.meta, vec![held]).await;
+        hear(&site.meta, vec![held]).await;
         assert_eq!(site.names("t").await, Some(blob("m")));
         site.sound().await;
     }
-    assert_eq!(hear(&*site.meta, vec![said.clone()]).await.taken, [id]);
+    assert_eq!(hear(&site.meta, vec![said.clone()]).await.taken, [id]);
     assert_eq!(site.names("t").await, Some(blob("n")));
-    assert_eq!(hear(&*site.meta, vec![said]).await, Ingested::default(), "again is no harm");
+    assert_eq!(hear(&site.meta, vec![said]).await, Ingested::default(), "again is no harm");
     site.sound().await;
 }
 
@@ -478,7 +478,7 @@ async fn settings_that_contradict_each_other_are_settled_by_a_choice(site: Site)
         said.push(ledger.write(write_record, at(50 + n as u64)).unwrap());
     }
     for n in [1, 2] {
-        meet(&*site.meta, others.ledger(n)).await;
+        meet(&site.meta, others.ledger(n)).await;
     }
     let name = "p".parse().unwrap();
     let is_public = async || site.meta.project(&name).await.unwrap().unwrap().public;
@@ -504,7 +504,7 @@ async fn scopes_that_come_to_nothing_cost_pushes_nothing() {
     let (mut others, _) = site.among_others().await;
     // Admitted, but with no rights.
     others.operator.grant(&grant_of(50, &[]), "operator", at(60)).unwrap();
-    meet(&*site.meta, &mut others.operator).await;
+    meet(&site.meta, &mut others.operator).await;
     let author = Author::root(secret(50), Arc::new(base::os::RealEntropy));
     let mut author_state = author.take_up(Default::default());
     let mut received = Vec::new();
@@ -519,7 +519,7 @@ async fn scopes_that_come_to_nothing_cost_pushes_nothing() {
             received.push(StoredRecord { record, value: Some(value.into()) });
         }
     }
-    assert_eq!(hear(&*site.meta, received).await.taken.len(), 100);
+    assert_eq!(hear(&site.meta, received).await.taken.len(), 100);
     assert_eq!((redb.held_scopes("p"), site.names("t").await), (1, Some(blob("m"))));
     site.sound().await;
 }

@@ -55,7 +55,7 @@ impl Site {
     }
 
     async fn check(&self) {
-        assert_eq!(rows_follow_records(&*self.meta).await.unwrap().differences, [""; 0]);
+        assert_eq!(rows_follow_records(&self.meta).await.unwrap().differences, [""; 0]);
     }
 }
 
@@ -115,7 +115,7 @@ async fn each_intent_writes_the_records_that_justify_its_rows(site: Site) {
     site.check().await;
     site.published(push).await;
     site.check().await;
-    assert_eq!(rows_follow_records(&*site.meta).await.unwrap().records, 11);
+    assert_eq!(rows_follow_records(&site.meta).await.unwrap().records, 11);
 }
 
 async fn an_intent_without_effect_writes_no_record(site: Site) {

@@ -61,7 +61,7 @@ impl Writing<'_> {
         self.write_decided_record(topic, value, due, act)
     }
 
-    /// Like [`Writing::say`], but also for an immutable tag, when a user chooses among its versions.
+    /// Like [`Writing::write_record`], but also for an immutable tag, when a user chooses among its versions.
     pub(super) fn write_decided_record(
         &mut self,
         topic: Topic,

@@ -463,7 +463,7 @@ impl MetaStore {
         self.read(|view| view.holders_in(project, digest))
     }
 
-    /// Unlinks blobs that live manifests name, in one transaction with an event: see [`super::prune`]. Bytes that nobody
+    /// Unlinks blobs that live manifests name, in one transaction with an event: see [`crate::meta::prune`]. Bytes that nobody
     /// holds any more become a GC candidate that is due at once.
     pub fn prune_blobs(&self, prune: PruneBlobs) -> MetaFuture<'_, PrunedBlobs> {
         self.write(move |writing| writing.prune_blobs(&prune))

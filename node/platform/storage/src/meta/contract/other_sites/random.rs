@@ -14,7 +14,7 @@ use super::{Others, emit, hear, meet, scope_of};
 use crate::meta::check::rows_follow_records;
 use crate::meta::redb::memory_disk::MemoryDisk;
 use crate::meta::{
-    Amendment, ArtifactOrder, Ingested, ListingRange, MetaStore, RepositoryView, TagView, Topic, TopicEntry, Write,
+    Amendment, ArtifactOrder, ListingRange, MetaStore, RepositoryView, TagView, Topic, TopicEntry, Write,
     delete_in_steps,
 };
 

@@ -16,7 +16,7 @@ impl MetaStore {
         self.write(move |writing| writing.tables.settings.put_raw(name.as_bytes(), &value))
     }
 
-    /// Reads a local value that an [`Amendment`] stored for this node only.
+    /// Reads a local value that an [`crate::meta::Amendment`] stored for this node only.
     pub fn local(&self, name: String) -> MetaFuture<'_, Option<Vec<u8>>> {
         self.read(|view| view.local(&name))
     }

@@ -47,7 +47,7 @@ async fn a_push_at_another_site_stays_within_its_budget() {
         edge.ingest(some.to_vec(), at(50)).await.unwrap();
     }
     assert_eq!(edge.counts().await.unwrap().tags, PUSHES);
-    assert_eq!(crate::meta::check::rows_follow_records(&*hub.meta).await.unwrap().differences.len(), 0);
+    assert_eq!(crate::meta::check::rows_follow_records(&hub.meta).await.unwrap().differences.len(), 0);
     let tables = bytes_of_tables(&edge);
     for (name, stored, pages) in tables.iter().filter(|(_, _, pages)| *pages > 0) {
         println!("{name}: {} bytes of rows in {} bytes of pages", stored / PUSHES, pages / PUSHES);

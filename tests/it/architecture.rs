@@ -1,0 +1,183 @@
+//! Architecture tests: imports point one way, and `protocol` stays pure.
+//!
+//! They read the sources and manifests, so that the picture in `docs/internals/architecture.md` can't drift from the code.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Every crate that `protocol` may be built from, so that adding one is deliberate.
+const PROTOCOL_TREE: [&str; 46] = [
+    "allocator-api2",
+    "arrayvec",
+    "blake3",
+    "block-buffer",
+    "cc",
+    "cfg-if",
+    "cobs",
+    "const-oid",
+    "constant_time_eq",
+    "cpufeatures",
+    "crypto-common",
+    "curve25519-dalek",
+    "curve25519-dalek-derive",
+    "digest",
+    "ed25519",
+    "ed25519-zebra",
+    "equivalent",
+    "find-msvc-tools",
+    "foldhash",
+    "hashbrown",
+    "hybrid-array",
+    "itoa",
+    "memchr",
+    "postcard",
+    "proc-macro2",
+    "protocol",
+    "quote",
+    "rand_core",
+    "rustc_version",
+    "semver",
+    "serde",
+    "serde_core",
+    "serde_derive",
+    "serde_json",
+    "sha2",
+    "shlex",
+    "signature",
+    "subtle",
+    "syn",
+    "thiserror",
+    "thiserror-impl",
+    "typenum",
+    "unicode-ident",
+    "zeroize",
+    "zeroize_derive",
+    "zmij",
+];
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ stands in the workspace").to_owned()
+}
+
+fn sources(dir: &Path, into: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(dir).expect("a source folder") {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() && !path.ends_with("node/ui") {
+            sources(&path, into);
+        } else if path.extension().is_some_and(|e| e == "rs") {
+            into.push(path);
+        }
+    }
+}
+
+/// Returns the row of each crate in the table of `docs/internals/architecture.md`.
+fn rows() -> BTreeMap<String, usize> {
+    let page = fs::read_to_string(root().join("docs/internals/architecture.md")).expect("the page");
+    let table = page.lines().skip_while(|line| !line.starts_with("| crates")).take_while(|line| line.starts_with('|'));
+    let cells = table.filter_map(|line| line.split('|').nth(1)).enumerate();
+    cells.flat_map(|(row, cell)| cell.split('`').skip(1).step_by(2).map(move |name| (name.to_owned(), row))).collect()
+}
+
+/// Returns each crate of the workspace with its dependencies, those of its tests left out.
+fn dependencies() -> BTreeMap<String, Vec<String>> {
+    let read = |folder: &str| -> toml::Table {
+        fs::read_to_string(root().join(folder).join("Cargo.toml")).expect("a manifest").parse().expect("TOML")
+    };
+    let workspace = read("");
+    let listed = workspace["workspace"]["dependencies"].as_table().expect("a table").iter();
+    let ours = listed.filter_map(|(name, entry)| Some((name.as_str(), entry.get("path")?.as_str()?)));
+    let names = |folder| read(folder)["dependencies"].as_table().expect("a table").keys().cloned().collect();
+    ours.chain([("tests", "tests")]).map(|(name, folder)| (name.to_owned(), names(folder))).collect()
+}
+
+#[test]
+fn a_crate_imports_only_the_rows_above_it() {
+    let (rows, crates) = (rows(), dependencies());
+    assert!(rows.keys().eq(crates.keys()), "the table has {:?}, the workspace {:?}", rows.keys(), crates.keys());
+    for (name, dependencies) in &crates {
+        for other in dependencies.iter().filter(|other| rows.contains_key(*other)) {
+            assert!(rows[other] < rows[name], "{name} must not depend on {other}");
+        }
+    }
+}
+
+#[test]
+fn some_dependencies_are_for_certain_crates_only() {
+    let crates = dependencies();
+    let users = |library: &str| -> Vec<&str> {
+        crates.iter().filter(|(_, names)| names.iter().any(|name| name == library)).map(|(name, _)| &**name).collect()
+    };
+    assert_eq!(users("redb"), ["storage"]);
+    assert_eq!(users("axum"), ["rest", "server"]);
+    assert_eq!(users("clap"), ["cli", "simulations"]);
+    assert!(!users("content").iter().any(|name| ["server", "rest"].contains(name)), "handlers could bypass the gates");
+}
+
+/// These are public for the features, and skip the check of a caller or reach ungated content.
+#[test]
+fn handlers_take_no_short_cuts() {
+    let mut files = Vec::new();
+    for folder in ["node/server/src", "node/rest/src"] {
+        sources(&root().join(folder), &mut files);
+    }
+    for file in files.iter().filter(|file| !file.starts_with(root().join("node/rest/src/tests"))) {
+        let text = fs::read_to_string(file).expect("a source");
+        for name in [".by_provider(", ".permit_of_rule", "VisibleModel::new", "Core::new", "node.store", ".audit.log()"]
+        {
+            assert!(!text.contains(name), "{} uses {name}", file.display());
+        }
+    }
+}
+
+#[test]
+fn protocol_is_built_from_pure_crates_only() {
+    let listing = Command::new(env!("CARGO"))
+        .args(["tree", "--offline", "--locked", "-p", "protocol", "-e", "normal,build", "--prefix", "none"])
+        // Its types are plain data; most of its tree is derive macros.
+        .args(["--prune", "oci-spec"])
+        .current_dir(root())
+        .output()
+        .expect("cargo tree runs");
+    assert!(listing.status.success(), "{}", String::from_utf8_lossy(&listing.stderr));
+    let text = String::from_utf8_lossy(&listing.stdout).into_owned();
+    for crate_name in text.lines().filter_map(|line| line.split_whitespace().next()) {
+        assert!(
+            PROTOCOL_TREE.contains(&crate_name),
+            "protocol now builds {crate_name}: if it is pure, add it to PROTOCOL_TREE"
+        );
+    }
+}
+
+#[test]
+fn protocol_names_nothing_that_touches_the_world() {
+    let src = root().join("protocol/src");
+    let mut files = Vec::new();
+    sources(&src, &mut files);
+    for file in files {
+        let text = fs::read_to_string(&file).expect("a source");
+        for word in
+            ["std::fs", "std::net", "std::process", "std::env", "tokio", "thread::", "rand::", "HashMap", "HashSet"]
+        {
+            for line in text.lines().filter(|line| !line.trim_start().starts_with("//")) {
+                assert!(!line.contains(word), "{}: {word} in {line:?}", file.display());
+            }
+        }
+    }
+}
+
+#[test]
+fn randomness_has_one_source() {
+    let mut files = Vec::new();
+    for package in ["node", "mesh/src"] {
+        sources(&root().join(package), &mut files);
+    }
+    for file in files {
+        let text = fs::read_to_string(&file).expect("a source");
+        let is_the_source = file.ends_with("os/entropy.rs");
+        for word in ["getrandom", "rand::", "fastrand", "thread_rng", "OsRng", "RandomState"] {
+            assert!(is_the_source || !text.contains(word), "{} draws its own randomness: {word}", file.display());
+        }
+    }
+}
