@@ -92,7 +92,7 @@ fn every_published_flaw_has_its_test_or_its_reason() {
     let table = fs::read_to_string(root.join("docs/internals/flaws.md")).unwrap();
     let functions = function_names(root);
     let mut listed = BTreeSet::new();
-    for row in table.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| id")) {
+    for row in table.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| id |")) {
         let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
         let [ids, _what, test, reason] = cells[..] else { panic!("a row has four cells: {row}") };
         listed.extend(ids.split(", ").map(str::to_owned));

@@ -43,7 +43,7 @@ async fn list_links(req: &ApiRequest<'_>) -> Result<Response, Error> {
 async fn list_missing(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (services, permit) = (req.call.services(), req.administrator()?);
     let site = services.admin.site_named(permit, req.call.query()?.one("site")?)?;
-    let newest = services.admin.newest_images(permit);
+    let newest = Box::pin(services.admin.newest_images(permit));
     let newest = list_query(req.call, |_| async { Ok(newest.await?) }).await?;
     let _turn = forwarding::turn_to_ask_all(req.call).await?;
     ApiRequest::json(&Box::pin(services.admin.missing_at(site, &newest)).await?)

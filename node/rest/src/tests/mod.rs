@@ -251,7 +251,9 @@ impl Edge {
         let secret = protocol::identity::NodeSecret::from_seed([1; 32]);
         let parts = FeatureParts { authenticator: &authenticator, snapshots, migration: None, secret };
         let services = Services::new(&handles, parts, &mut registrations);
-        services.admin.open_jobs(registrations.jobs, &config).await.unwrap();
+        let mut unscheduled = config.clone();
+        unscheduled.gc.every = Period(Duration::ZERO);
+        services.admin.open_jobs(registrations.jobs, &unscheduled).await.unwrap();
         let api = RestApi::new(services.clone());
         let parts = api.http_parts(&handles, Arc::new(authenticator), health.clone());
         let app = AppState::new(HttpParts { clock: Arc::clone(&clock), ..parts });
