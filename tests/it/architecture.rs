@@ -115,7 +115,11 @@ fn some_dependencies_are_for_certain_crates_only() {
     assert!(!users("content").iter().any(|name| ["server", "rest"].contains(name)), "handlers could bypass the gates");
 }
 
-/// These are public for the features, and skip the check of a caller or reach ungated content.
+/// Items that are public for the features, and skip the check of a caller or reach ungated content.
+const UNCHECKED: &str = "by_provider( permit_of_rule .shown_as( VisibleModel::new Core::new node.store .model.read(
+    .model().read( .audit.log() .audit.sink() .proxied( .shown( .let_go( .manifest_here( .manifest_for_addition(
+    .publish_or_hold( .delete_cached( .forget_labels(";
+
 #[test]
 fn handlers_take_no_short_cuts() {
     let mut files = Vec::new();
@@ -123,9 +127,8 @@ fn handlers_take_no_short_cuts() {
         sources(&root().join(folder), &mut files);
     }
     for file in files.iter().filter(|file| !file.starts_with(root().join("node/rest/src/tests"))) {
-        let text = fs::read_to_string(file).expect("a source");
-        for name in [".by_provider(", ".permit_of_rule", "VisibleModel::new", "Core::new", "node.store", ".audit.log()"]
-        {
+        let text: String = fs::read_to_string(file).expect("a source").split_whitespace().collect();
+        for name in UNCHECKED.split_whitespace() {
             assert!(!text.contains(name), "{} uses {name}", file.display());
         }
     }

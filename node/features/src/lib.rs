@@ -24,7 +24,7 @@ use storage::snapshots::Snapshots;
 use webhooks::Webhooks;
 use wiring::{Handles, Registrations};
 
-/// The services that request handlers call. The store and the ungated content are not among them.
+/// The services that request handlers call. The store and `content` are not among them.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "each type says what it is")]
 pub struct Services {

@@ -127,7 +127,7 @@ impl From<BundleError> for Error {
             BundleError::Refused(_) => Self::new(StatusCode::BAD_REQUEST, "BUNDLE_REFUSED", error.to_string()),
             BundleError::Mesh(error) => error.into(),
             BundleError::Shelf(error) => error.into(),
-            BundleError::Fault(error) => error.into(),
+            BundleError::Internal(error) => error.into(),
         }
     }
 }

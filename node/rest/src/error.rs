@@ -194,7 +194,7 @@ impl<E: Into<Self> + Display> From<CopyError<E>> for Error {
     fn from(error: CopyError<E>) -> Self {
         match error {
             CopyError::Refused(cause) => cause.into(),
-            CopyError::HomeAway(_) => Self::unavailable(10, error.to_string()),
+            CopyError::HomeOffline(_) => Self::unavailable(10, error.to_string()),
             CopyError::Partly(cause, left) => Self(cause.into().0.remark(left)),
         }
     }

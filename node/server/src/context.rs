@@ -61,7 +61,7 @@ pub struct RequestContext {
     /// The caller; anonymous until it is authenticated.
     pub principal: Principal,
     /// Whether credentials were presented at all; [`RequestContext::identify`] found them valid.
-    pub(super) shown: bool,
+    pub(super) has_credentials: bool,
     /// The resource type of its route in the administration API, once that is known.
     pub audit_resource: Option<storage::audit::AuditResource>,
 }
@@ -88,11 +88,11 @@ impl RequestContext {
         if let Some(proxy) = client.silent_proxy {
             app.record_silent_proxy(proxy);
         }
-        Self { app, origin, client, head, id, principal: Principal::anonymous(), shown: false, audit_resource: None }
+        Self { app, origin, client, head, id, principal: Principal::anonymous(), has_credentials: false, audit_resource: None }
     }
 
     /// Authenticates the caller. `help` makes the challenge for invalid credentials.
-    pub async fn identify(&mut self, help: impl FnOnce() -> Challenge) -> Result<(), Error> {
+    pub async fn authenticate(&mut self, help: impl FnOnce() -> Challenge) -> Result<(), Error> {
         let credentials = match self.credentials() {
             Ok(credentials) => credentials,
             Err(malformed) => {
@@ -109,8 +109,8 @@ impl RequestContext {
         };
         self.count(&outcome);
         let refused = |error| match &credentials {
-            ClientCredentials::Basic { password, .. } => self.not_let_in(error, password, help()),
-            ClientCredentials::Bearer(token) if token.is_jwt() => self.not_let_in(error, token, help()),
+            ClientCredentials::Basic { password, .. } => self.login_error(error, password, help()),
+            ClientCredentials::Bearer(token) if token.is_jwt() => self.login_error(error, token, help()),
             ClientCredentials::Bearer(_)
             | ClientCredentials::None
             | ClientCredentials::Session(_)
@@ -120,7 +120,7 @@ impl RequestContext {
         let principal = outcome.map_err(refused)?;
         let through = self.through();
         self.principal = principal.from(self.client.address).forwarded_by(through.map(|through| &through.caller.node));
-        self.shown = !matches!(credentials, ClientCredentials::None | ClientCredentials::Session(_));
+        self.has_credentials = !matches!(credentials, ClientCredentials::None | ClientCredentials::Session(_));
         Ok(())
     }
 
@@ -154,7 +154,7 @@ impl RequestContext {
     }
 
     /// The error for a client whose name and password were rejected.
-    pub(super) fn not_let_in(&self, error: AuthError, shown: &ClientSecret, help: Challenge) -> Error {
+    pub(super) fn login_error(&self, error: AuthError, shown: &ClientSecret, help: Challenge) -> Error {
         if matches!(error, AuthError::Invalid) && (shown.is_jwt() || shown.is_access_key()) {
             return Error::unauthorized(help.invalid_token(), if shown.is_jwt() { NO_TRUST } else { NO_KEY });
         }
@@ -411,7 +411,7 @@ impl RequestContext {
     pub fn denied(&self, denied: AccessDenial, help: impl FnOnce() -> Challenge) -> Error {
         match denied {
             AccessDenial::Challenge => {
-                if self.shown {
+                if self.has_credentials {
                     let why = "these credentials do not allow this: get a token for the scope in the challenge; if \
                                that does not help, this account lacks the permission";
                     return Error::unauthorized(help().insufficient(), why);

@@ -57,7 +57,7 @@ pub(super) fn note(call: &RequestContext, label: &str, error: &Error) {
     let Some(operation) = operation(call) else { return };
     let was_refused = match error.status() {
         StatusCode::FORBIDDEN => true,
-        StatusCode::UNAUTHORIZED => call.shown || !call.principal.is_anonymous(),
+        StatusCode::UNAUTHORIZED => call.has_credentials || !call.principal.is_anonymous(),
         _ => false,
     };
     if !was_refused {

@@ -20,12 +20,12 @@ const NOSNIFF: HeaderName = HeaderName::from_static("x-content-type-options");
 pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<Source>) -> Response {
     let begun = app.parts.clock.monotonic();
     let (head, source) = request.into_parts();
-    let fetched = head.headers.get(&X_REQUEST_ID).and_then(|value| value.to_str().ok());
-    let id = app.ids.take(fetched);
+    let client_id = head.headers.get(&X_REQUEST_ID).and_then(|value| value.to_str().ok());
+    let id = app.ids.take(client_id);
     let mut exchange = origin.traffic.begin(app.metrics(), &id);
     exchange.is_content = head.uri.path().starts_with("/v2/");
     let mut body = Receiving::new(source, app.parts.settings.idle);
-    let many_streams = head.version == http::Version::HTTP_2;
+    let is_http2 = head.version == http::Version::HTTP_2;
     let mut call = RequestContext::new(Arc::clone(&app), origin, head, id);
 
     let (label, outcome) = route(&mut call, &mut body).await;
@@ -48,7 +48,7 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
     };
     // A cookie does not stop a caching proxy from giving an answer to the next caller, and nginx ignores `Authorization` too.
     response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
-    if unread && !many_streams {
+    if unread && !is_http2 {
         // Announced, so that the client sends nothing more on a connection that is about to close.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -58,7 +58,7 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
     let took = app.parts.clock.monotonic().saturating_sub(begun);
     app.metrics().request(label, method_label(call.method()), response.status().as_u16(), took);
     log(&call, &response, took);
-    let waits_for_reader = response.body().is_file() || (many_streams && !response.body().is_empty());
+    let waits_for_reader = response.body().is_file() || (is_http2 && !response.body().is_empty());
     if waits_for_reader && !call.is_head() {
         exchange.watch();
     }
@@ -151,11 +151,11 @@ fn log(call: &RequestContext, response: &Response, took: Duration) {
     let client = call.client.address.map(tracing::field::display);
     let path = &path[..path.floor_char_boundary(MAX_LOGGED_PATH)];
     // Anonymous clients must not control the log volume. The audit log counts their attempts.
-    let is_stranger = call.principal.is_anonymous() && response.status().is_client_error();
+    let is_anonymous_refusal = call.principal.is_anonymous() && response.status().is_client_error();
     let reads = matches!(*call.method(), Method::GET | Method::HEAD);
     if response.status().is_server_error() {
         tracing::warn!(request, who, client, method, path, status, ms, "answered");
-    } else if reads || is_stranger {
+    } else if reads || is_anonymous_refusal {
         tracing::debug!(request, who, client, method, path, status, ms, "answered");
     } else {
         tracing::info!(request, who, client, method, path, status, ms, "answered");

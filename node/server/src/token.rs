@@ -35,7 +35,7 @@ async fn get(call: &mut RequestContext) -> Result<Response, Error> {
     if matches!(call.credentials(), Ok(ClientCredentials::Bearer(token)) if !token.is_jwt()) {
         return Err(Error::unauthorized(Challenge::administration(), "a token can't be used to get another: log in"));
     }
-    call.identify(Challenge::administration).await?;
+    call.authenticate(Challenge::administration).await?;
     if matches!(call.credentials(), Ok(ClientCredentials::Basic { .. } | ClientCredentials::Bearer(_))) {
         call.audit().log_login(&call.principal.actor(), &call.id);
     }
@@ -59,7 +59,7 @@ async fn post(call: &RequestContext, body: &mut Receiving) -> Result<Response, E
     };
     let checked = call.check(name, password).await;
     let principal =
-        checked.map_err(|error| call.not_let_in(error, &ClientSecret::new(password), Challenge::administration()))?;
+        checked.map_err(|error| call.login_error(error, &ClientSecret::new(password), Challenge::administration()))?;
     call.audit().log_login(&principal.actor(), &call.id);
     let shown = ClientCredentials::Basic { name: name.to_owned(), password: ClientSecret::new(password) };
     let scopes = scopes(form.all("scope"));

@@ -43,7 +43,7 @@ impl Node {
         self.register_mesh(&self.handles.config, node);
         self.register_logins(node);
         self.register_periodic(node);
-        self.handles.site.does(self.protocols.get_or_init(|| Arc::new(std::mem::take(&mut node.protocols))));
+        self.handles.site.set_protocols(self.protocols.get_or_init(|| Arc::new(std::mem::take(&mut node.protocols))));
         node.workers.start();
     }
 

@@ -23,7 +23,7 @@ pub enum CachedBlob {
     /// It is now linked into the repository.
     Linked,
     /// It is being downloaded.
-    Coming(DownloadReader),
+    Downloading(DownloadReader),
 }
 
 impl ProxyCache {
@@ -37,7 +37,7 @@ impl ProxyCache {
     /// # Errors
     /// [`CacheError`], if no upstream has it and one is unavailable.
     pub async fn size_there(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<Option<u64>, CacheError> {
-        proxied.taken()?;
+        proxied.check_included()?;
         self.0.check_prefetched(proxied, digest)?;
         let mut why = None;
         for upstream in &proxied.upstreams {
@@ -64,7 +64,7 @@ impl ProxyCache {
 
     /// Links or fetches a blob that is not in the repository yet.
     pub async fn blob(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<CachedBlob, CacheError> {
-        proxied.taken()?;
+        proxied.check_included()?;
         self.0.check_prefetched(proxied, digest)?;
         let named = self.0.said_of(proxied, digest);
         if let Some(named) = named
@@ -118,7 +118,7 @@ impl ProxyCache {
             self.0.numbers.uses.served(proxied, size);
         }
         self.0.record(|index, now| index.blob(proxied.whose(), *digest, size, now));
-        Ok(CachedBlob::Coming(follower))
+        Ok(CachedBlob::Downloading(follower))
     }
 
     /// Whether a stored blob may be linked into this repository: it is public, or it came from the same upstreams and

@@ -306,7 +306,7 @@ impl ProxiedRepository {
     }
 
     /// Refuses a repository that the project's patterns exclude.
-    pub fn taken(&self) -> Result<(), CacheError> {
+    pub fn check_included(&self) -> Result<(), CacheError> {
         let remote = self.remote.as_str();
         // A pattern's author may have meant either name.
         let names = || std::iter::once(remote).chain(self.short.as_ref().map(RepositoryName::path));

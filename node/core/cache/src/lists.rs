@@ -18,7 +18,7 @@ impl ProxyCache {
     /// # Errors
     /// [`CacheError`] if no upstream responds and no tags are cached.
     pub async fn tags(&self, proxied: &ProxiedRepository, page: &Page) -> Result<Option<Listing<Tag>>, CacheError> {
-        proxied.taken()?;
+        proxied.check_included()?;
         let last = page.after.as_deref();
         let after: Option<Tag> = last.and_then(|last| last.parse().ok());
         let here = |after: &str, limit: usize| -> BTreeSet<Tag> {
@@ -63,7 +63,7 @@ impl ProxyCache {
     /// Lists a manifest's referrers. They are cached as an index under the specification's referrers tag, so that
     /// signatures are found while the upstream is unreachable.
     pub async fn referrers(&self, proxied: &ProxiedRepository, subject: &Digest) -> Result<Vec<Referrer>, CacheError> {
-        proxied.taken()?;
+        proxied.check_included()?;
         if !proxied.settings.referrers {
             return Ok(Vec::new());
         }

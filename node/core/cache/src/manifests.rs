@@ -97,7 +97,7 @@ impl ProxyCache {
         reference: &Reference,
         head: bool,
     ) -> Result<Served, CacheError> {
-        proxied.taken()?;
+        proxied.check_included()?;
         let digest = match reference {
             Reference::Tag(tag) => return self.by_tag(proxied, tag, head).await,
             Reference::Digest(digest) => digest,

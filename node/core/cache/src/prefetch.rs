@@ -27,7 +27,7 @@ impl ProxyCache {
         reference: &Reference,
         job: &JobHandle,
     ) -> Result<Prefetched, CacheError> {
-        proxied.taken()?;
+        proxied.check_included()?;
         let proxied = &ProxiedRepository { only_prefetched: false, ..proxied.clone() };
         let mut fetched = Prefetched::default();
         let first = match reference {
@@ -106,7 +106,7 @@ impl ProxyCache {
         }
         match self.blob(proxied, digest).await? {
             CachedBlob::Linked => Ok(here),
-            CachedBlob::Coming(follower) => {
+            CachedBlob::Downloading(follower) => {
                 let blob = follower.whole().await.map_err(|error| failed(error, proxied))?;
                 Ok(Prefetched { blobs: 1, bytes: blob.size, ..Prefetched::default() })
             }

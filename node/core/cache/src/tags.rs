@@ -117,7 +117,7 @@ impl ProxyCache {
 
     /// Explains how a pull of a tag would be handled.
     pub async fn plan(&self, proxied: &ProxiedRepository, tag: &Tag) -> Result<Plan, CacheError> {
-        proxied.taken()?;
+        proxied.check_included()?;
         let (known, here) = self.0.known(proxied, tag).await?;
         let last = self.0.last(proxied, tag).await?;
         let then = match freshness::plan(proxied.settings.freshness, known) {

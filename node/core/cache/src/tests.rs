@@ -352,7 +352,7 @@ async fn a_layer_that_broke_off_comes_though_its_upstream_gives_no_parts_and_say
     })
     .await;
     hub.pull().await.unwrap();
-    let CachedBlob::Coming(follower) = soon(hub.mirror.blob(&hub.place, &digest)).await.unwrap() else {
+    let CachedBlob::Downloading(follower) = soon(hub.mirror.blob(&hub.place, &digest)).await.unwrap() else {
         panic!("not here")
     };
     assert_eq!(soon(follower.whole()).await.unwrap().size, 300_000);
@@ -404,7 +404,7 @@ async fn what_a_private_project_held_before_it_had_an_upstream_is_not_given_thro
         hub.pull().await.unwrap();
         let is_given = match soon(hub.mirror.blob(&hub.place, &digest)).await {
             Ok(CachedBlob::Linked) => true,
-            Ok(CachedBlob::Coming(follower)) => soon(follower.whole()).await.is_ok(),
+            Ok(CachedBlob::Downloading(follower)) => soon(follower.whole()).await.is_ok(),
             Err(_) => false,
         };
         assert_eq!(is_given, is_public);

@@ -1,4 +1,4 @@
-//! Blobs of a repository: read, check, delete.
+//! Blobs: find and open.
 
 use auth::policy::{Permit, PullRight};
 use cache::{CacheError, ProxiedRepository};
@@ -34,13 +34,13 @@ pub enum BlobError {
     Fetch(#[from] FetchError),
     /// The fetch failed while a site that may have it is known to be offline, so a quick retry will not help.
     #[error(transparent)]
-    SiteAway(FetchError),
+    SiteOffline(FetchError),
     /// Fetching it from an upstream registry failed.
     #[error(transparent)]
-    Mirror(#[from] CacheError),
+    Upstream(#[from] CacheError),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalError),
+    Internal(#[from] InternalError),
 }
 
 impl BlobError {
@@ -49,9 +49,9 @@ impl BlobError {
         matches!(
             self,
             Self::Damaged
-                | Self::SiteAway(_)
+                | Self::SiteOffline(_)
                 | Self::Fetch(_)
-                | Self::Mirror(CacheError::Broken(_) | CacheError::Upstream(_))
+                | Self::Upstream(CacheError::Broken(_) | CacheError::Upstream(_))
         )
     }
 }
@@ -69,11 +69,11 @@ pub struct Blob {
 #[derive(Clone, Debug)]
 pub enum ReadableBlob {
     /// Stored locally.
-    Here(OpenBlob),
+    Local(OpenBlob),
     /// Stored locally in a proxy cache.
     Cached(OpenBlob),
     /// Being downloaded, and readable as it arrives.
-    Coming(DownloadReader),
+    Downloading(DownloadReader),
 }
 
 impl Content {
@@ -110,7 +110,7 @@ impl Content {
         Self::usable(digest, row)
     }
 
-    /// Opens a blob without checking gates. `place`: the upstream repository that the permit's repository proxies.
+    /// Opens a blob without checking gates. `proxied`: the upstream repository that the permit's repository proxies.
     pub async fn read_blob_in(
         &self,
         permit: &Permit<PullRight>,
@@ -131,7 +131,7 @@ impl Content {
             return Box::pin(self.cached_blob(&proxied, digest)).await;
         }
         let why = match self.open_blob_of(permit.repository(), digest).await {
-            Ok(open) => return Ok(ReadableBlob::Here(open)),
+            Ok(open) => return Ok(ReadableBlob::Local(open)),
             Err(why @ (BlobError::Unknown | BlobError::Damaged)) => why,
             Err(error) => return Err(error),
         };
@@ -141,9 +141,9 @@ impl Content {
             Err(why @ FetchError::Unreachable(_))
                 if Box::pin(self.transfers.misses_a_site(permit.repository())).await =>
             {
-                Err(BlobError::SiteAway(why))
+                Err(BlobError::SiteOffline(why))
             }
-            coming => Ok(ReadableBlob::Coming(coming?)),
+            coming => Ok(ReadableBlob::Downloading(coming?)),
         }
     }
 
@@ -157,7 +157,7 @@ impl Content {
                 Some(open) if open.size == blob.size => return Ok(open),
                 Some(_) | None => {}
             }
-            if Box::pin(self.take_out(digest)).await? {
+            if Box::pin(self.quarantine_blob(digest)).await? {
                 let found = found.map(|open| open.size);
                 tracing::error!(%digest, recorded = blob.size, ?found, "a blob's file does not match its metadata");
                 return Err(BlobError::Damaged);
@@ -168,7 +168,7 @@ impl Content {
 
     /// Marks the blob as damaged, so that HEAD agrees with GET and the next push uploads it again. Completes even if
     /// the reader disconnects. A read-only store can't record it, but the result is the same.
-    async fn take_out(&self, digest: &Digest) -> Result<bool, BlobError> {
+    async fn quarantine_blob(&self, digest: &Digest) -> Result<bool, BlobError> {
         let (store, digest) = (std::sync::Arc::clone(&self.store), *digest);
         if store.health().read_only().is_some() {
             return Ok(true);

@@ -30,7 +30,7 @@ pub enum CopyError<E> {
     Refused(E),
     /// The home of the project's tags can't be reached.
     #[error("tags of this project are committed at {0}, which can't be reached at the moment: nothing was copied")]
-    HomeAway(String),
+    HomeOffline(String),
     /// It failed after some parts were written.
     #[error("{0}; {1}")]
     Partly(E, CopiedParts),
@@ -133,7 +133,7 @@ impl Content {
         copy: impl Future<Output = Result<(), E>>,
     ) -> Result<(), CopyError<E>> {
         if sets_tags && let Some(home) = self.home_out_of_reach(&plan.to).await {
-            return Err(CopyError::HomeAway(home));
+            return Err(CopyError::HomeOffline(home));
         }
         self.check_quota(&plan).await.map_err(|refusal| CopyError::Refused(refusal.into()))?;
         let Err(cause) = copy.await else { return Ok(()) };

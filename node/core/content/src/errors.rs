@@ -59,10 +59,10 @@ pub enum TagError {
     NotHome(String),
     /// The tags are at an upstream, which is unavailable.
     #[error(transparent)]
-    Mirror(#[from] CacheError),
+    Upstream(#[from] CacheError),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalError),
+    Internal(#[from] InternalError),
 }
 
 /// Most bytes of a repository's description.
@@ -128,7 +128,7 @@ pub enum ArtifactError {
     Unproven(Permission),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalError),
+    Internal(#[from] InternalError),
 }
 
 /// Checks that a permit covers an operation.

@@ -102,14 +102,14 @@ impl Content {
                 Ok(HomeReply::Exists(tag)) => return Err(ManifestError::TagExists(tag)),
                 Ok(HomeReply::Refused(why)) => return Err(ManifestError::RefusedAtHome(home, why)),
                 Ok(HomeReply::NotYet) if self.clock.monotonic() < until => self.clock.sleep(AGAIN).await,
-                Ok(HomeReply::NotYet) => return Err(ManifestError::HomeAway(home)),
+                Ok(HomeReply::NotYet) => return Err(ManifestError::HomeOffline(home)),
                 Err(
                     ForwardError::Unreachable(_)
                     | ForwardError::Alone
                     | ForwardError::NoSite(_)
                     | ForwardError::Lost(_)
                     | ForwardError::TooLong,
-                ) => return Err(ManifestError::HomeAway(home)),
+                ) => return Err(ManifestError::HomeOffline(home)),
             }
         }
         tokio::select! {
@@ -214,11 +214,11 @@ impl Home for Content {
                     tracing::info!(%why, "the manifest that another site wants to tag has not arrived yet");
                     HomeReply::NotYet
                 }
-                ManifestError::Fault(InternalError::Store(StoreError::Meta(MetaError::Immutable(refusal)))) => {
+                ManifestError::Internal(InternalError::Store(StoreError::Meta(MetaError::Immutable(refusal)))) => {
                     HomeReply::Refused(refusal.to_string())
                 }
                 // The details go only to this site's log.
-                ManifestError::Fault(fault) => {
+                ManifestError::Internal(fault) => {
                     tracing::error!(error = %fault, "tags of another site could not be committed");
                     HomeReply::Refused("the home site's store failed".into())
                 }
@@ -229,8 +229,8 @@ impl Home for Content {
                 | ManifestError::WrongSize { .. }
                 | ManifestError::NoProject
                 | ManifestError::NotHome(_)
-                | ManifestError::Mirror(_)
-                | ManifestError::HomeAway(_)
+                | ManifestError::Upstream(_)
+                | ManifestError::HomeOffline(_)
                 | ManifestError::RefusedAtHome(..)
                 | ManifestError::TagExists(_)
                 | ManifestError::TooManyTags { .. }

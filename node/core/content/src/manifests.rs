@@ -1,9 +1,10 @@
-//! Manifests: resolve, publish, delete.
+//! Manifests: read and publish.
 
 use std::sync::Arc;
 
 use auth::policy::{Permit, PullRight};
-use cache::CacheError;
+use base::workers::slot_pools::without_slot;
+use cache::{CacheError, ProxiedRepository, Served};
 use protocol::record::value::MAX_CHILDREN;
 use protocol::{Digest, Reference, RepositoryName, Tag, manifest};
 use storage::error::InternalError;
@@ -13,6 +14,7 @@ use transfer::FetchError;
 
 use crate::Content;
 use crate::errors::{MAX_HELD_TAGS, MAX_TAGS, PullRefusal};
+use crate::remote::manifests_unavailable;
 
 /// A failure to read, publish or delete a manifest.
 #[derive(Debug, thiserror::Error)]
@@ -60,7 +62,7 @@ pub enum ManifestError {
         "tags of this project are committed at {0}, which can't be reached at the moment: the pushed content is \
          kept here, so push again later to set the tag"
     )]
-    HomeAway(String),
+    HomeOffline(String),
     /// The home of the project's tags rejected the push.
     #[error("tags of this project are committed at {0}, which refused: {1}")]
     RefusedAtHome(String, String),
@@ -102,19 +104,40 @@ pub enum ManifestError {
     Fetch(#[from] FetchError),
     /// Fetching it from an upstream registry failed.
     #[error(transparent)]
-    Mirror(#[from] CacheError),
+    Upstream(#[from] CacheError),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalError),
+    Internal(#[from] InternalError),
 }
 
 impl From<StoreError> for ManifestError {
     fn from(error: StoreError) -> Self {
-        Self::Fault(error.into())
+        Self::Internal(error.into())
     }
 }
 
 impl Content {
+    /// Reads a manifest without applying gates. `proxied`: the upstream repository that the permit's repository proxies.
+    pub async fn read_manifest(
+        &self,
+        permit: &Permit<PullRight>,
+        proxied: Option<ProxiedRepository>,
+        reference: &Reference,
+        head: bool,
+    ) -> Result<Served, ManifestError> {
+        let Some(proxied) = proxied else {
+            return Ok(self.manifest(permit, reference).await?.into());
+        };
+        // Content pushed before the project became a proxy takes precedence.
+        for name in proxied.repositories() {
+            if let Some(own) = self.pushed_manifest(name, reference).await? {
+                return self.if_permitted(permit, own.into()).await?.ok_or(ManifestError::Unknown);
+            }
+        }
+        let asked = without_slot(Box::pin(self.cache.manifest(&proxied, reference, head)));
+        Ok(Box::pin(asked).await.map_err(|full| FetchError::Unreachable(full.to_string()))??)
+    }
+
     /// The pushed manifest that a reference names, before any gate.
     pub(super) async fn manifest(
         &self,
@@ -125,6 +148,32 @@ impl Content {
             Err(ManifestError::Fetch(FetchError::Absent)) => Err(ManifestError::Unknown),
             found => self.if_permitted(permit, found?).await?.flatten().ok_or(ManifestError::Unknown),
         }
+    }
+
+    /// A manifest that was pushed at any site; fetched if it is not stored here. Refused outside its regions.
+    pub async fn pushed_manifest(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<StoredManifest>, ManifestError> {
+        self.projects.check_region(name)?;
+        let meta = self.store.meta();
+        if let Some(found) = meta.manifest(name, reference).await.map_err(InternalError::from)? {
+            return Ok(Some(found));
+        }
+        // Also finds a manifest that was stored just now.
+        let Some(listed) = meta.artifact(name, reference).await.map_err(InternalError::from)? else { return Ok(None) };
+        without_slot(Box::pin(self.transfers.manifest(name, &listed.digest)))
+            .await
+            .map_err(|_| manifests_unavailable())??;
+        Ok(meta.manifest(name, &Reference::Digest(listed.digest)).await.map_err(InternalError::from)?)
+    }
+
+    /// Returns a value just read by the permit's name, unless that name has passed to another project. The store learns
+    /// of that before the model, which issues the permits.
+    pub async fn if_permitted<T>(&self, permit: &Permit<PullRight>, read: T) -> Result<Option<T>, InternalError> {
+        let Some(project) = permit.project() else { return Ok(Some(read)) };
+        Ok(self.projects.keeps_name(project, &permit.repository().project()).await?.then_some(read))
     }
 
     /// Publishes a manifest, after fetching the parts of it that are only at other sites.

@@ -1,43 +1,27 @@
-//! Client reads, served from pushed content or, in a proxy project, from its upstreams.
+//! Reads of a proxy project: its blobs, tags and referrers, from the cache or its upstreams.
 
 use auth::policy::{Permit, PullRight};
-use base::workers::slot_pools::without_slot;
-use cache::{CacheError, CachedBlob, ProxiedRepository, Served};
-use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
+use cache::{CacheError, CachedBlob, ProxiedRepository};
+use protocol::{Digest, MediaType, RepositoryName, Tag};
 use storage::error::InternalError;
 use storage::meta::{Listing, Page, Referrer};
-use transfer::FetchError;
 
 use crate::Content;
 use crate::blobs::{Blob, BlobError, ReadableBlob};
 use crate::errors::TagError;
-use crate::manifests::ManifestError;
 
 impl Content {
-    /// Reads a manifest without applying gates. `place`: the upstream repository that the permit's repository proxies.
-    pub async fn read_manifest_in(
-        &self,
-        permit: &Permit<PullRight>,
-        proxied: Option<ProxiedRepository>,
-        reference: &Reference,
-        head: bool,
-    ) -> Result<Served, ManifestError> {
-        let Some(proxied) = proxied else {
-            return Ok(self.manifest(permit, reference).await?.into());
-        };
-        // Content pushed before the project became a proxy takes precedence.
-        for name in proxied.repositories() {
-            if let Some(own) = self.pushed_manifest(name, reference).await? {
-                return self.if_permitted(permit, own.into()).await?.ok_or(ManifestError::Unknown);
-            }
-        }
-        let asked = without_slot(Box::pin(self.cache.manifest(&proxied, reference, head)));
-        Ok(Box::pin(asked).await.map_err(|full| FetchError::Unreachable(full.to_string()))??)
+    /// Returns the permit's repository if it is in a proxy project. Upstream requests are charged to the holder's
+    /// tenant.
+    pub fn proxied_for(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
+        let mut proxied = self.cache.proxied(permit.repository())?;
+        proxied.tenant = self.projects.tenant_of(permit.holder(), permit.actor().via.address);
+        Some(proxied)
     }
 
     /// Refuses a blob of a repository that the project's patterns exclude, unless a manifest that was pushed here needs it.
     pub(super) async fn check_included(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<(), BlobError> {
-        let Err(excluded) = proxied.taken() else { return Ok(()) };
+        let Err(excluded) = proxied.check_included() else { return Ok(()) };
         for name in proxied.repositories() {
             if self.store.meta().pinned_by(name, digest).await.map_err(InternalError::from)?.is_some() {
                 return Ok(());
@@ -64,18 +48,18 @@ impl Content {
             if let Some(wanted) = self.transfers.wanted(name, digest).await?
                 && let Ok(coming) = Box::pin(self.transfers.from_sites(wanted)).await
             {
-                return Ok(ReadableBlob::Coming(coming));
+                return Ok(ReadableBlob::Downloading(coming));
             }
         }
         match self.cache.blob(proxied, digest).await {
             Ok(CachedBlob::Linked) => Ok(ReadableBlob::Cached(self.open_blob_of(&proxied.repository, digest).await?)),
-            Ok(CachedBlob::Coming(follower)) => Ok(ReadableBlob::Coming(follower)),
+            Ok(CachedBlob::Downloading(follower)) => Ok(ReadableBlob::Downloading(follower)),
             Err(error) => Err(error.into()),
         }
     }
 
     pub(super) fn cached_size(&self, repository: &RepositoryName, digest: &Digest) -> Option<Blob> {
-        let proxied = self.cache.proxied(repository).filter(|proxied| proxied.taken().is_ok())?;
+        let proxied = self.cache.proxied(repository).filter(|proxied| proxied.check_included().is_ok())?;
         Some(Blob { digest: *digest, size: self.cache.size(&proxied, digest)? })
     }
 

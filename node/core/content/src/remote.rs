@@ -1,9 +1,7 @@
 //! Reads of manifests whose bytes may be stored only at other sites.
 
-use base::workers::slot_pools::without_slot;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
 use storage::error::InternalError;
-use storage::meta::StoredManifest;
 use transfer::FetchError;
 
 use crate::Content;
@@ -18,25 +16,6 @@ pub fn manifests_unavailable() -> ManifestError {
 }
 
 impl Content {
-    /// A manifest that was pushed at any site; fetched if it is not stored here. Refused outside its regions.
-    pub async fn pushed_manifest(
-        &self,
-        name: &RepositoryName,
-        reference: &Reference,
-    ) -> Result<Option<StoredManifest>, ManifestError> {
-        self.projects.check_region(name)?;
-        let meta = self.store.meta();
-        if let Some(found) = meta.manifest(name, reference).await.map_err(InternalError::from)? {
-            return Ok(Some(found));
-        }
-        // Also finds a manifest that was stored just now.
-        let Some(listed) = meta.artifact(name, reference).await.map_err(InternalError::from)? else { return Ok(None) };
-        without_slot(Box::pin(self.transfers.manifest(name, &listed.digest)))
-            .await
-            .map_err(|_| manifests_unavailable())??;
-        Ok(meta.manifest(name, &Reference::Digest(listed.digest)).await.map_err(InternalError::from)?)
-    }
-
     /// Returns the required blobs and the children of a manifest, from its bytes or else from its records.
     pub async fn parts_named(
         &self,

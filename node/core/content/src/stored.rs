@@ -28,7 +28,7 @@ impl Content {
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<StoredManifest, ManifestError> {
-        let served = self.read_manifest_in(permit, self.proxied_uncounted(permit), reference, false).await?;
+        let served = self.read_manifest(permit, self.proxied_uncounted(permit), reference, false).await?;
         let CachedManifest::Here(stored) = served.found else { return Err(ManifestError::Unknown) };
         Ok(stored)
     }
@@ -46,21 +46,6 @@ impl Content {
             }
         }
         Ok(false)
-    }
-
-    /// Returns the permit's repository if it is in a proxy project. Upstream requests are charged to the holder's
-    /// tenant.
-    pub fn proxied_for(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
-        let mut proxied = self.cache.proxied(permit.repository())?;
-        proxied.tenant = self.projects.tenant_of(permit.holder(), permit.actor().via.address);
-        Some(proxied)
-    }
-
-    /// Returns a value just read by the permit's name, unless that name has passed to another project. The store learns
-    /// of that before the model, which issues the permits.
-    pub async fn if_permitted<T>(&self, permit: &Permit<PullRight>, read: T) -> Result<Option<T>, InternalError> {
-        let Some(project) = permit.project() else { return Ok(Some(read)) };
-        Ok(self.projects.keeps_name(project, &permit.repository().project()).await?.then_some(read))
     }
 
     /// Looks up a cached image by reference.

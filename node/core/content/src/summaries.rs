@@ -22,9 +22,9 @@ impl BlobError {
     /// A short text of the error.
     pub fn summary(&self) -> String {
         match self {
-            Self::Fetch(error) | Self::SiteAway(error) => of_fetch(error),
-            Self::Mirror(error) => error.summary(),
-            Self::Fault(_) => OWN_FAULT.into(),
+            Self::Fetch(error) | Self::SiteOffline(error) => of_fetch(error),
+            Self::Upstream(error) => error.summary(),
+            Self::Internal(_) => OWN_FAULT.into(),
             Self::Unknown | Self::Damaged | Self::Pinned { .. } | Self::Refused(_) => self.to_string(),
         }
     }
@@ -35,9 +35,9 @@ impl ManifestError {
     pub fn summary(&self) -> String {
         if let Self::Fetch(error) = self {
             of_fetch(error)
-        } else if let Self::Mirror(error) = self {
+        } else if let Self::Upstream(error) = self {
             error.summary()
-        } else if let Self::Fault(_) = self {
+        } else if let Self::Internal(_) = self {
             OWN_FAULT.into()
         } else {
             self.to_string()
@@ -56,7 +56,7 @@ mod tests {
     fn no_site_host_or_path_is_named() {
         let fetches = || [FetchError::Unreachable, FetchError::Wrong, FetchError::Unkept].map(|of| of("SECRET".into()));
         let cache = || CacheError::Here("SECRET".into());
-        let blobs = fetches().into_iter().map(BlobError::Fetch).chain(fetches().map(BlobError::SiteAway));
+        let blobs = fetches().into_iter().map(BlobError::Fetch).chain(fetches().map(BlobError::SiteOffline));
         let mut said: Vec<_> = blobs.chain([cache().into()]).map(|error| error.summary()).collect();
         said.extend(fetches().into_iter().map(ManifestError::Fetch).chain([cache().into()]).map(|it| it.summary()));
         assert!(said.iter().all(|text| !text.contains("SECRET")), "{said:?}");

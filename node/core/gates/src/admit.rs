@@ -1,5 +1,5 @@
 //! The single enforcement point of gates and denials: reads of manifests call `admit_manifest`, `read_blob` and mounts
-//! call `admit_blob`, and copies call `admit_copy`. State: hints.
+//! call `admit_blob`, and copies call `admit_copy`.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::memo::Memo;
 use crate::{Gates, format};
 
 /// The most manifests naming a blob that are evaluated for one request.
-const MAX_NAMING: usize = 256;
+const MAX_REFERENCES: usize = 256;
 
 /// The longest that a pull waits for remote signatures.
 pub(super) const EVIDENCE_WAIT: Duration = Duration::from_secs(20);
@@ -261,7 +261,7 @@ impl Gates {
     fn record_witness(&self, at: &GuardedRepository, facts: &ManifestFacts) {
         if at.opens_any_blob(facts.class) && !facts.is_noted.swap(true, Ordering::Relaxed) {
             let hints = &self.state.hints;
-            for blob in facts.blobs.iter().take(MAX_NAMING) {
+            for blob in facts.blobs.iter().take(MAX_REFERENCES) {
                 hints.witnesses.put(hints.hasher.hash_one((&at.repository, blob)), facts.digests[0], 1);
             }
         }
@@ -311,7 +311,7 @@ impl Gates {
         }
         let manifests = self.manifests_needing(at, blob).await?;
         // A truncated list may hide a runnable manifest.
-        let (mut refusal, mut is_evidence, mut could_run) = (None, false, manifests.len() >= MAX_NAMING);
+        let (mut refusal, mut is_evidence, mut could_run) = (None, false, manifests.len() >= MAX_REFERENCES);
         let (mut is_of_artifact, mut is_of_refused_image) = (false, false);
         for manifest in manifests {
             base::workers::yield_now().await;
@@ -374,8 +374,8 @@ impl Gates {
                 return self.content.open_blob_of(&at.repository, blob).await;
             };
             match self.content.cached_blob(place, blob).await? {
-                ReadableBlob::Here(open) | ReadableBlob::Cached(open) => Ok(open),
-                ReadableBlob::Coming(download) => Ok(download.whole().await?),
+                ReadableBlob::Local(open) | ReadableBlob::Cached(open) => Ok(open),
+                ReadableBlob::Downloading(download) => Ok(download.whole().await?),
             }
         };
         let unread = |why: String| ManifestError::from(FetchError::Unreachable(why));
@@ -392,9 +392,9 @@ impl Gates {
     async fn manifests_needing(&self, at: &GuardedRepository, blob: &Digest) -> Result<Vec<Digest>, ManifestError> {
         let (meta, mut found) = (self.store.meta(), Vec::new());
         for name in at.names().collect::<Vec<_>>() {
-            found.extend(meta.pins_of(name, blob, MAX_NAMING).await.map_err(InternalError::from)?);
+            found.extend(meta.pins_of(name, blob, MAX_REFERENCES).await.map_err(InternalError::from)?);
         }
-        found.extend(at.proxy.iter().flat_map(|place| self.cache.naming(place, blob, MAX_NAMING)));
+        found.extend(at.proxy.iter().flat_map(|place| self.cache.naming(place, blob, MAX_REFERENCES)));
         if found.is_empty() {
             let recorded = meta.recorded_blob(&at.repository, blob).await.map_err(InternalError::from)?;
             found.extend(recorded.and_then(|recorded| recorded.manifest));
@@ -406,7 +406,7 @@ impl Gates {
 
 /// Converts a manifest error for a blob request.
 fn of_blob(error: ManifestError) -> BlobError {
-    if let ManifestError::Fault(fault) = error {
+    if let ManifestError::Internal(fault) = error {
         return fault.into();
     }
     FetchError::Unreachable(format!("the gates of this image could not be checked: {error}")).into()

@@ -123,7 +123,7 @@ impl Gates {
         for reference in &references {
             match self.cache_attachment(at, proxied, reference).await {
                 Ok(digest) => listed.extend(digest),
-                Err(BlobError::Mirror(CacheError::Absent(_))) => {}
+                Err(BlobError::Upstream(CacheError::Absent(_))) => {}
                 Err(why) => {
                     tracing::debug!(repository = %at.repository, %reference, %why, "a signature could not be fetched");
                     is_whole = false;
@@ -152,7 +152,7 @@ impl Gates {
         };
         let Ok(Some(manifest)) = self.manifest_here(&at.repository, &stored.digest).await else { return Ok(None) };
         for layer in envelopes_to_read(&manifest, &at.rules) {
-            if let ReadableBlob::Coming(download) = Box::pin(self.content.cached_blob(proxied, &layer.digest)).await? {
+            if let ReadableBlob::Downloading(download) = Box::pin(self.content.cached_blob(proxied, &layer.digest)).await? {
                 download.whole().await?;
             }
         }

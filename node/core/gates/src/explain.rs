@@ -30,7 +30,7 @@ impl Gates {
         let mut step = |rule, outcome| why.steps.push(Step { rule, outcome });
         let (facts, objections) = match self.examine(&at, permit, reference).await {
             Ok(found) => found,
-            Err(ManifestError::Fault(fault)) => return Err(fault),
+            Err(ManifestError::Internal(fault)) => return Err(fault),
             Err(other) => {
                 step("gates", format!("not checked: {}", other.summary()));
                 return Ok(());

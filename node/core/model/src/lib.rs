@@ -168,13 +168,7 @@ impl Model {
         Ok(this)
     }
 
-    /// Reads the model without a filter.
-    #[cfg(any(test, feature = "testing"))]
-    pub fn read_in_test<T>(&self, ask: impl FnOnce(&ModelSnapshot) -> T) -> T {
-        self.read(ask)
-    }
-
-    /// Reads the snapshot. `ask` must not block. The HTTP server reads through `policy::VisibleDirectory` instead.
+    /// Reads the snapshot. `ask` must not block. The HTTP server reads through `policy::VisibleModel` instead.
     pub fn read<T>(&self, ask: impl FnOnce(&ModelSnapshot) -> T) -> T {
         let snapshot = self.snapshot.get();
         ask(&snapshot)

@@ -1,6 +1,6 @@
 //! The operations of the OCI distribution API, without HTTP: `pull`, `uploads`, `push`, `tags`, `referrers` and `delete`.
 //!
-//! Each takes a permit, which proves that the caller may do it, applies the gates, and then reads or writes the content.
+//! Each takes a permit, which proves that the caller may do it, and returns no content that the gates refuse.
 //! It returns a value or an error enum, which the HTTP server turns into a status code.
 //!
 //! A manifest has at most 4 MiB and 20,000 descriptors, and an index at most 1,024 children. None of these is configurable.

@@ -1,4 +1,4 @@
-//! The path of a pull: the permit is given, the gates decide, and the content is read.
+//! The path of a pull. A manifest is read and then admitted by the gates; a blob is admitted and then opened.
 //!
 //! A tag whose newest version is unavailable falls back to an earlier one: see [`crate::outage`].
 
@@ -80,7 +80,7 @@ impl Registry {
         };
         // In a block, so that the two steps share their space in the request's future.
         let newest = {
-            let newest = pin!(self.content.read_manifest_in(permit, proxied, reference, needs_no_bytes));
+            let newest = pin!(self.content.read_manifest(permit, proxied, reference, needs_no_bytes));
             match &request {
                 None => newest.await,
                 Some(request) => match self.read_tag_in_time(request, newest).await {
@@ -118,7 +118,7 @@ impl Registry {
         reference: &Reference,
     ) -> Result<Served, ManifestError> {
         let mut served =
-            self.content.read_manifest_in(permit, self.content.proxied_for(permit), reference, false).await?;
+            self.content.read_manifest(permit, self.content.proxied_for(permit), reference, false).await?;
         self.gates.admit_manifest(permit, &mut served, |_| Some(())).await?;
         Ok(served)
     }
@@ -128,22 +128,22 @@ impl Registry {
     pub fn proxy_projects_for(&self, ns: &str) -> Vec<ProxyProject> {
         self.model.read(|snapshot| {
             let Some(upstream) = snapshot.upstreams().meant_by(ns) else { return Vec::new() };
-            let stands = snapshot.projects().filter_map(|project| {
+            let ranked = snapshot.projects().filter_map(|project| {
                 let at = ProxySettings::upstreams_of(&project.settings).iter().position(|id| *id == upstream.id)?;
                 Some(((at, project.settings.id), project))
             });
-            let mut stands: Vec<_> = stands.collect();
-            stands.sort_unstable_by_key(|(rank, _)| *rank);
+            let mut ranked: Vec<_> = ranked.collect();
+            ranked.sort_unstable_by_key(|(rank, _)| *rank);
             let mut vendors = upstream.kind.parse().ok().into_iter().chain(RegistryVendor::of_host(ns));
             let is_docker_hub = vendors.any(|vendor| vendor == RegistryVendor::DockerHub);
-            let stand_in = |project: &ProjectEntry| ProxyProject {
+            let to_proxy_project = |project: &ProjectEntry| ProxyProject {
                 project: project.name.clone(),
                 open: upstream.open && project.settings.public,
                 in_path: project.settings.metadata.get(IN_PATH).map(|value| value == "true"),
                 // Docker Hub is also reached through other mirrors, whose type does not reveal that.
                 is_of_docker_hub: is_docker_hub || project.name.as_str() == "dockerhub",
             };
-            stands.into_iter().map(|(_, project)| stand_in(project)).collect()
+            ranked.into_iter().map(|(_, project)| to_proxy_project(project)).collect()
         })
     }
 
@@ -175,8 +175,8 @@ impl Registry {
     /// Opens a blob, or its download, for reading.
     ///
     /// A missing blob is fetched only if a manifest of this repository, or the record of one, names it
-    /// (`Fetch::wanted`). `Fetch::from_sites` then checks the region, and starts or joins the single download of that
-    /// digest from other sites (`fetch/peers.rs`). The client streams it as it arrives.
+    /// (`Transfers::wanted`). `Transfers::from_sites` then checks the region, and starts or joins the single download of that
+    /// digest from other sites (`transfer/src/peers.rs`). The client streams it as it arrives.
     pub async fn read_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
         self.gates.admit_blob(permit, digest).await?;
         self.watch_blob(permit, digest);

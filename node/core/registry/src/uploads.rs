@@ -46,14 +46,14 @@ pub enum UploadError {
     Staging(#[from] staging::StagingError),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalError),
+    Internal(#[from] InternalError),
 }
 
 impl From<StoreError> for UploadError {
     fn from(error: StoreError) -> Self {
         match error {
             StoreError::Uploads(error) => Self::Staging(error),
-            StoreError::Meta(_) | StoreError::Blobs(_) => Self::Fault(error.into()),
+            StoreError::Meta(_) | StoreError::Blobs(_) => Self::Internal(error.into()),
         }
     }
 }
@@ -178,7 +178,7 @@ impl Registry {
     pub async fn mount(
         &self,
         permit: &Permit<PushRight>,
-        gate: &Authorizer,
+        authorizer: &Authorizer,
         principal: &Principal,
         digest: &Digest,
         from: Option<&RepositoryName>,
@@ -186,7 +186,7 @@ impl Registry {
     ) -> Result<MountOutcome, UploadError> {
         self.check_project(permit, request).await?;
         if let Some(from) = from
-            && let Some(from) = self.mount_source(gate, principal, digest, from).await
+            && let Some(from) = self.mount_source(authorizer, principal, digest, from).await
             && self.projects.check_copy_regions((from.project(), from.repository()), permit.repository()).is_ok()
         {
             Box::pin(self.transfers.try_small_blob(from.repository(), digest, content::SMALL_BLOB)).await;
@@ -207,16 +207,16 @@ impl Registry {
         Ok(MountOutcome::Upload(self.store.uploads().begin(Self::begin(permit, digest.algorithm())).await?))
     }
 
-    /// Finds a source for a mount that names none. It reads all holders of the blob, so call it as a survey. With a
-    /// limit, the result would reveal how many hidden repositories sort before the caller's.
+    /// Finds a source for a mount that names none. It reads all holders of the blob, so run it as a list query. With
+    /// a limit, the result would reveal how many hidden repositories sort before the caller's.
     pub async fn find_mount_source(
         &self,
-        gate: &Authorizer,
+        authorizer: &Authorizer,
         principal: &Principal,
         digest: &Digest,
     ) -> Result<Option<RepositoryName>, InternalError> {
         for holder in self.store.meta().blob_repositories(digest, usize::MAX).await? {
-            if self.mount_source(gate, principal, digest, &holder).await.is_some() {
+            if self.mount_source(authorizer, principal, digest, &holder).await.is_some() {
                 return Ok(Some(holder));
             }
         }
@@ -226,12 +226,12 @@ impl Registry {
     /// Returns a permit to read the blob in its source repository. A token's scopes limit it as they limit a pull.
     async fn mount_source(
         &self,
-        gate: &Authorizer,
+        authorizer: &Authorizer,
         principal: &Principal,
         digest: &Digest,
         from: &RepositoryName,
     ) -> Option<Permit<PullRight>> {
-        let allowed = gate.permit::<PullRight>(principal, from).ok()?;
+        let allowed = authorizer.permit::<PullRight>(principal, from).ok()?;
         self.content.check_patterns(from, digest).await.ok()?;
         Box::pin(self.gates.admit_blob(&allowed, digest)).await.is_ok().then_some(allowed)
     }

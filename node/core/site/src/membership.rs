@@ -225,7 +225,7 @@ impl Site {
     }
 
     /// Sets the handlers for peers. Called once, before the node joins the mesh.
-    pub fn does(&self, exchanges: &Arc<PeerProtocols>) {
+    pub fn set_protocols(&self, exchanges: &Arc<PeerProtocols>) {
         drop(self.exchanges.set(Arc::downgrade(exchanges)));
     }
 

@@ -37,7 +37,7 @@ pub use ldap_directory_kind::LdapDirectoryKind;
 pub use members::{MemberSelector, ProjectMembership};
 pub use oidc::OidcError;
 pub use oidc::flow::{BrowserLogin, CALLBACK_PATH, ProviderAnswer, ProviderLogin};
-pub use oidc::harbor::{CLIENT_SECRET, shown};
+pub use oidc::harbor::CLIENT_SECRET;
 pub use oidc_provider_kind::OidcProviderKind;
 pub use robots::{NewRobot, RequestedPermission, RobotUpdate, creator, permissions_of};
 pub use role_kind::RoleKind;
@@ -97,3 +97,10 @@ impl Accounts {
         });
     }
 }
+
+/// Returns one of Harbor's log-in settings, from the directory or provider that it maps to.
+#[must_use]
+pub fn harbor_login_setting(snapshot: &model::ModelSnapshot, name: &str) -> Option<serde_json::Value> {
+    identity::harbor_settings::shown(snapshot, name).or_else(|| oidc::harbor::shown(snapshot, name))
+}
+

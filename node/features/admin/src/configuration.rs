@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use accounts::harbor_login_setting;
 use api_types::settings::FIXED_IN_0_2;
 use auth::policy::SystemPermit;
 use gates::{KeptAllowlist, SYSTEM_ALLOWLIST};
@@ -200,17 +201,12 @@ impl Default {
     }
 }
 
-/// Returns a setting of the directory or provider that Harbor's settings map to, if that exists.
-fn of_source(snapshot: &ModelSnapshot, name: &str) -> Option<Value> {
-    accounts::shown(snapshot, name).or_else(|| accounts::shown(snapshot, name))
-}
-
 impl Item {
     fn value(&self, snapshot: &ModelSnapshot, token_minutes: i64) -> Value {
         let unset = || if self.name == TOKEN_MINUTES { json!(token_minutes) } else { self.default.value() };
         match self.range {
             Range::Fixed => unset(),
-            Range::OfSource => of_source(snapshot, self.name).unwrap_or_else(unset),
+            Range::OfSource => harbor_login_setting(snapshot, self.name).unwrap_or_else(unset),
             Range::Flag
             | Range::Word(_)
             | Range::Number(..)
@@ -338,7 +334,7 @@ impl Admin {
     pub fn configuration(&self, _permit: &SystemPermit, token_minutes: i64) -> Vec<Configured> {
         self.model.read(|snapshot| {
             let shown = |item: &Item| {
-                let is_set = snapshot.configured(item.name).is_some() || of_source(snapshot, item.name).is_some();
+                let is_set = snapshot.configured(item.name).is_some() || harbor_login_setting(snapshot, item.name).is_some();
                 let editable = (is_set || !FIXED_IN_0_2.contains(&item.name)) && !matches!(item.range, Range::Fixed);
                 let value = if item.name == WEBHOOKS_ON && !is_set {
                     json!(snapshot.items().projects_with(RecordKind::WEBHOOK).next().is_some())

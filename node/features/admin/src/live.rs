@@ -9,7 +9,6 @@ use api_types::live::CallerSession;
 
 use crate::Admin;
 
-/// The state of this module in one registry.
 #[derive(Debug, Default)]
 pub(super) struct LiveState {
     observer: observe::Observer,

@@ -56,24 +56,24 @@ pub enum RecordsError {
     Refused(ManifestError),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalError),
+    Internal(#[from] InternalError),
 }
 
 impl From<ManifestError> for RecordsError {
     fn from(error: ManifestError) -> Self {
         match error {
-            ManifestError::Fault(fault) => Self::Fault(fault),
+            ManifestError::Internal(fault) => Self::Internal(fault),
             ManifestError::Invalid(_) | ManifestError::DigestMismatch { .. } => Self::BytesGone,
             ManifestError::Unknown
             | ManifestError::Missing { .. }
             | ManifestError::WrongSize { .. }
             | ManifestError::NoProject
             | ManifestError::NotHome(_)
-            | ManifestError::HomeAway(_)
+            | ManifestError::HomeOffline(_)
             | ManifestError::RefusedAtHome(..)
             | ManifestError::TagExists(_)
             | ManifestError::Fetch(_)
-            | ManifestError::Mirror(_)
+            | ManifestError::Upstream(_)
             | ManifestError::TooManyTags { .. }
             | ManifestError::TooManyChildren
             | ManifestError::Refused(_)
@@ -85,7 +85,7 @@ impl From<ManifestError> for RecordsError {
 
 impl From<MetaError> for RecordsError {
     fn from(error: MetaError) -> Self {
-        Self::Fault(error.into())
+        Self::Internal(error.into())
     }
 }
 

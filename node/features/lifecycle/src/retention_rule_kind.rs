@@ -1,4 +1,4 @@
-//! Rules that select the images a project keeps. `registry/retention` runs them.
+//! Rules that select the images a project keeps. `crate::retention` runs them.
 
 use std::collections::BTreeSet;
 

@@ -75,7 +75,7 @@ impl JobKind for PrefetchJob {
             error,
             PrefetchError::NoImage
                 | PrefetchError::Blob(
-                    BlobError::Mirror(Absent(_) | NotTaken(_) | Pinned) | BlobError::Fetch(FetchError::Forbidden(_))
+                    BlobError::Upstream(Absent(_) | NotTaken(_) | Pinned) | BlobError::Fetch(FetchError::Forbidden(_))
                 )
         )
     }
@@ -127,7 +127,7 @@ impl Placement {
                 }
             }
             let image = self.content.image_parts(repository, digest, &all).await.map_err(|error| {
-                if let ArtifactError::Fault(fault) = error {
+                if let ArtifactError::Internal(fault) = error {
                     return BlobError::from(fault);
                 }
                 FetchError::Unreachable(error.to_string()).into()

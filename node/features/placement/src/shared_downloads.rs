@@ -98,7 +98,7 @@ impl Placement {
     async fn cache_for_site(&self, proxied: ProxiedRepository, digest: Digest) -> Result<Download, BlobArrival> {
         let cache = self.cache.clone();
         match self.scope.run("blob for another site", async move { cache.blob(&proxied, &digest).await }).await {
-            Ok(Ok(CachedBlob::Coming(reader))) => Ok(reader.download().clone()),
+            Ok(Ok(CachedBlob::Downloading(reader))) => Ok(reader.download().clone()),
             Ok(Ok(CachedBlob::Linked) | Err(_)) | Err(_) => Err(BlobArrival::None),
         }
     }

@@ -46,8 +46,8 @@ impl UploadSource for Outbound<'_> {
     async fn piece(&mut self, offset: u64, most: u64) -> Result<Bytes, TransferError> {
         let run = self.of.run;
         let (file, end) = match &mut self.blob {
-            ReadableBlob::Here(open) | ReadableBlob::Cached(open) => (Some(Arc::clone(&open.file)), open.size),
-            ReadableBlob::Coming(reader) => {
+            ReadableBlob::Local(open) | ReadableBlob::Cached(open) => (Some(Arc::clone(&open.file)), open.size),
+            ReadableBlob::Downloading(reader) => {
                 let end = reader.beyond(offset).await?;
                 (reader.file().cloned(), end)
             }

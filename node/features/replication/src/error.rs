@@ -84,7 +84,7 @@ impl From<ManifestError> for TransferError {
         if let ManifestError::Fetch(error) = error {
             return error.into();
         }
-        let is_passing = matches!(error, ManifestError::HomeAway(_));
+        let is_passing = matches!(error, ManifestError::HomeOffline(_));
         if is_passing { Self::Passing(error.to_string()) } else { Self::lasting(error) }
     }
 }

@@ -1,5 +1,5 @@
 //! Replication rules, which select the content copied to or from an upstream. Harbor's API calls them replication
-//! policies. They are run by `registry/outside`.
+//! policies. They are run by `crate::job`.
 
 use api_types::replication::{ReplicationPolicy, ReplicationPolicyReq, ReplicationTrigger, ReplicationTriggerSettings};
 use auth::policy::Resource;

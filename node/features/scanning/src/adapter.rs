@@ -55,7 +55,6 @@ pub(super) struct Contact {
     pub(super) metadata: Option<Arc<ScannerAdapterMetadata>>,
 }
 
-/// The state of this module in one registry.
 #[derive(Debug, Default)]
 pub(crate) struct AdapterState {
     access: watch::Sender<Option<AdapterAccess>>,

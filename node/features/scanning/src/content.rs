@@ -98,14 +98,14 @@ impl Scanning {
             None => match self.content.open_blob_of(repository, digest).await {
                 Err(why @ (BlobError::Unknown | BlobError::Damaged)) => {
                     let wanted = self.transfers.wanted(repository, digest).await?.ok_or(why)?;
-                    ReadableBlob::Coming(aside(Box::pin(self.transfers.from_sites(wanted))).await??)
+                    ReadableBlob::Downloading(aside(Box::pin(self.transfers.from_sites(wanted))).await??)
                 }
-                open => ReadableBlob::Here(open?),
+                open => ReadableBlob::Local(open?),
             },
         };
         match found {
-            ReadableBlob::Here(open) | ReadableBlob::Cached(open) => Ok(open),
-            ReadableBlob::Coming(download) => Ok(aside(Box::pin(download.whole())).await??),
+            ReadableBlob::Local(open) | ReadableBlob::Cached(open) => Ok(open),
+            ReadableBlob::Downloading(download) => Ok(aside(Box::pin(download.whole())).await??),
         }
     }
 

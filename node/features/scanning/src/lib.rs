@@ -151,7 +151,6 @@ struct ScanSetup {
     turns: Arc<Semaphore>,
 }
 
-/// The state of this module in one registry.
 #[derive(Debug, Default)]
 pub(crate) struct ScanningState {
     setup: OnceLock<ScanSetup>,

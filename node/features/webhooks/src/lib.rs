@@ -106,7 +106,6 @@ pub enum EventError {
     Meta(#[from] MetaError),
 }
 
-/// The state of this module in one registry.
 #[derive(Debug)]
 pub(crate) struct EventsState {
     /// The queues at this site, by the project and id of their webhook.

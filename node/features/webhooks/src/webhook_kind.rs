@@ -1,4 +1,4 @@
-//! Webhooks of a project. Their events are queued and sent in `registry/events`.
+//! Webhooks of a project. Their events are queued and sent in `collect` and `send`.
 //!
 //! A request has the receiver either in Harbor's `targets` or in plain fields. The secrets are used only with the URL and
 //! the certificate check that they were given for.

@@ -155,9 +155,9 @@ impl Scrub {
             Outcome::Stopped => return Ok(false),
             Outcome::Good => {}
             Outcome::Damaged(damage) => {
-                self.report.quarantined += u64::from(self.take_out(digest, row, damage).await?);
+                self.report.quarantined += u64::from(self.quarantine_blob(digest, row, damage).await?);
             }
-            Outcome::Absent => self.report.missing += u64::from(self.take_out(digest, row, Damage::Length).await?),
+            Outcome::Absent => self.report.missing += u64::from(self.quarantine_blob(digest, row, Damage::Length).await?),
         }
         Ok(true)
     }
@@ -213,7 +213,7 @@ impl Scrub {
     }
 
     /// Quarantines a blob unless it was repaired or removed meanwhile.
-    async fn take_out(&self, digest: &Digest, row: &BlobRow, damage: Damage) -> Result<bool, StoreError> {
+    async fn quarantine_blob(&self, digest: &Digest, row: &BlobRow, damage: Damage) -> Result<bool, StoreError> {
         let act =
             AuditContext { actor: "scrub".into(), at: self.now(), request: "scrub".into(), via: Default::default() };
         let out = self.store.quarantine(digest, row, damage, act).await?;

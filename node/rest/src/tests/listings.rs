@@ -312,7 +312,7 @@ async fn a_copy_is_whole_can_be_repeated_and_needs_the_right_to_read_its_source(
     let act = AuditContext { actor: "test".into(), at: Timestamp(6), request: "r".into(), via: Default::default() };
     let open = "open".parse().unwrap();
     let model = &edge.services.model;
-    let id = model.read_in_test(|snapshot| snapshot.user("eve").unwrap().is.id);
+    let id = model.read(|snapshot| snapshot.user("eve").unwrap().is.id);
     let maintainer = MemberKey { entity: Entity::User(id), ..maintainer };
     model.change(&act, |draft| draft.add_member(&open, &maintainer, 4)).await.unwrap();
     let own = edge.as_user("eve", "POST", &format!("{target}?from=open/copied/till:both")).await;

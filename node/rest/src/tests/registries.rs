@@ -97,7 +97,7 @@ impl Edge {
     /// The credentials that this node would use for a registry.
     async fn login_of(&self, name: &str) -> Option<String> {
         let services = &self.services;
-        let upstream = services.model.read_in_test(|snapshot| snapshot.upstreams().named(name).cloned()).unwrap();
+        let upstream = services.model.read(|snapshot| snapshot.upstreams().named(name).cloned()).unwrap();
         let login = services.cache.upstream_login(&upstream).await.unwrap();
         login.map(|login| format!("{}:{}", login.user, login.password.reveal()))
     }

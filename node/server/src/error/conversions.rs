@@ -64,7 +64,7 @@ impl Error {
             ),
             UploadError::Forbidden(refusal) => FetchError::Forbidden(refusal).into(),
             UploadError::Staging(error) => error.into(),
-            UploadError::Fault(fault) => fault.into(),
+            UploadError::Internal(fault) => fault.into(),
         }
     }
 
@@ -247,9 +247,9 @@ impl From<BlobError> for Error {
             .header(ALLOW, HeaderValue::from_static("GET, HEAD"))
             .detail(json!({ "manifest": by })),
             BlobError::Refused(refusal) => refusal.into(),
-            BlobError::Fetch(error) | BlobError::SiteAway(error) => error.into(),
-            BlobError::Mirror(error) => Self::mirror(error, "BLOB_UNKNOWN"),
-            BlobError::Fault(fault) => fault.into(),
+            BlobError::Fetch(error) | BlobError::SiteOffline(error) => error.into(),
+            BlobError::Upstream(error) => Self::mirror(error, "BLOB_UNKNOWN"),
+            BlobError::Internal(fault) => fault.into(),
         }
     }
 }
@@ -311,7 +311,7 @@ impl From<ManifestError> for Error {
             ManifestError::WrongSize { digest, claimed, actual } => Self::bad("MANIFEST_INVALID", error.to_string())
                 .detail(json!({ "digest": digest, "claimed": claimed, "actual": actual })),
             ManifestError::NoProject => Self::no_project(),
-            ManifestError::HomeAway(_) => Self::unavailable(10, error.to_string()),
+            ManifestError::HomeOffline(_) => Self::unavailable(10, error.to_string()),
             ManifestError::RefusedAtHome(..) => Self::new(StatusCode::FORBIDDEN, "DENIED", error.to_string()),
             ManifestError::NotHome(_) | ManifestError::TagExists(_) => {
                 Self::new(StatusCode::CONFLICT, "CONFLICT", error.to_string())
@@ -327,8 +327,8 @@ impl From<ManifestError> for Error {
             ManifestError::Refused(refusal) => refusal.into(),
             ManifestError::TooManyHeld => Self::new(StatusCode::FORBIDDEN, "DENIED", error.to_string()),
             ManifestError::Fetch(error) => error.into(),
-            ManifestError::Mirror(error) => Self::mirror(error, "MANIFEST_UNKNOWN"),
-            ManifestError::Fault(fault) => fault.into(),
+            ManifestError::Upstream(error) => Self::mirror(error, "MANIFEST_UNKNOWN"),
+            ManifestError::Internal(fault) => fault.into(),
         }
     }
 }
@@ -339,8 +339,8 @@ impl From<TagError> for Error {
             TagError::UnknownRepository => Self::absent("NAME_UNKNOWN", error.to_string()),
             TagError::Unknown => Self::absent("MANIFEST_UNKNOWN", error.to_string()),
             TagError::NotHome(_) => Self::new(StatusCode::CONFLICT, "CONFLICT", error.to_string()),
-            TagError::Mirror(error) => Self::mirror(error, "NAME_UNKNOWN"),
-            TagError::Fault(fault) => fault.into(),
+            TagError::Upstream(error) => Self::mirror(error, "NAME_UNKNOWN"),
+            TagError::Internal(fault) => fault.into(),
         }
     }
 }
@@ -385,7 +385,7 @@ impl From<ArtifactError> for Error {
             ArtifactError::Manifest(error) => error.into(),
             ArtifactError::Directory(error) => error.into(),
             ArtifactError::Unproven(_) => Self::internal(message),
-            ArtifactError::Fault(fault) => fault.into(),
+            ArtifactError::Internal(fault) => fault.into(),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::{Response, Surface};
 pub(super) fn get(call: &RequestContext) -> Result<Response, Error> {
     let version = HeaderValue::from_static("registry/2.0");
     // The mirror listener ignores credentials, so it sends no challenge.
-    if !call.shown && !matches!(call.origin.surface, Surface::Mirror(_)) {
+    if !call.has_credentials && !matches!(call.origin.surface, Surface::Mirror(_)) {
         let error =
             Error::unauthorized(Challenge::default(), "log in, or ask the token service for an anonymous token");
         return Err(error.header(DOCKER_API, version));

@@ -14,7 +14,7 @@ use storage::error::InternalError;
 use storage::meta::MetaError;
 use storage::store::StoreError;
 
-use super::{bare, is_known, location, not_modified, ranges, set, set_digest};
+use super::{bare, matches_if_none_match, location, not_modified, ranges, set, set_digest};
 use crate::Response;
 use crate::body::{Body, Chunk, read_whole};
 use crate::buffer_pool::{Block, SMALL};
@@ -25,7 +25,7 @@ use crate::sendfile::CachedPart;
 pub(super) async fn get(call: &RequestContext, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?;
     let mut found = call.registry().read_blob(&permit, digest).await;
-    if matches!(&found, Ok(ReadableBlob::Here(open) | ReadableBlob::Cached(open)) if open.size > GROUP as u64)
+    if matches!(&found, Ok(ReadableBlob::Local(open) | ReadableBlob::Cached(open)) if open.size > GROUP as u64)
         && call.header(RANGE).is_none()
         && call.client.address.is_some_and(|client| call.registry().is_repeated_download(client, digest))
         && Box::pin(call.registry().is_found_damaged(*digest)).await
@@ -36,23 +36,23 @@ pub(super) async fn get(call: &RequestContext, name: &RepositoryName, digest: &D
         super::record_refusal(call, &permit, &Reference::Digest(*digest), why);
     }
     let found = found.map_err(|error| refusal(call, error))?;
-    if is_known(call, digest) {
+    if matches_if_none_match(call, digest) {
         return Ok(not_modified(digest, ranges::CACHE));
     }
     let size = match &found {
-        ReadableBlob::Here(open) | ReadableBlob::Cached(open) => open.size,
-        ReadableBlob::Coming(follower) => follower.size(),
+        ReadableBlob::Local(open) | ReadableBlob::Cached(open) => open.size,
+        ReadableBlob::Downloading(follower) => follower.size(),
     };
     let plan = ranges::plan(digest, size, call.header(RANGE), call.header(IF_RANGE), || boundary(call))?;
     if matches!(found, ReadableBlob::Cached(_)) {
         call.app.metrics().cache_saved.inc_by(plan.pieces.iter().map(Chunk::len).sum());
     }
     let body = match (found, plan.pieces.as_slice()) {
-        (ReadableBlob::Here(open) | ReadableBlob::Cached(open), _) => body(call, open, plan.pieces).await?,
-        (ReadableBlob::Coming(follower), []) => {
+        (ReadableBlob::Local(open) | ReadableBlob::Cached(open), _) => body(call, open, plan.pieces).await?,
+        (ReadableBlob::Downloading(follower), []) => {
             body(call, Box::pin(follower.whole()).await.map_err(BlobError::from)?, plan.pieces).await?
         }
-        (ReadableBlob::Coming(follower), _) => {
+        (ReadableBlob::Downloading(follower), _) => {
             Body::following(follower, plan.pieces, &call.app.blocks, &call.app.parts.scope)
         }
     };
@@ -74,7 +74,7 @@ pub(super) fn is_docker(call: &RequestContext) -> bool {
 
 /// Docker hides the text of a 503 and retries for minutes. It prints an error with the code `UNSUPPORTED`, and stops.
 fn refusal(call: &RequestContext, error: BlobError) -> Error {
-    if is_docker(call) && matches!(error, BlobError::SiteAway(_)) {
+    if is_docker(call) && matches!(error, BlobError::SiteOffline(_)) {
         let message = "a layer of this image is only at sites that can't be reached now: see `portolan why pull IMAGE`";
         return Error::new(StatusCode::FAILED_DEPENDENCY, "UNSUPPORTED", message).cause(error);
     }
@@ -134,7 +134,7 @@ pub(super) async fn head(call: &RequestContext, name: &RepositoryName, digest: &
         },
         None => call.registry().blob(&permit, digest).await,
     }?;
-    if is_known(call, digest) {
+    if matches_if_none_match(call, digest) {
         return Ok(not_modified(digest, ranges::CACHE));
     }
     let mut response = Response::new(Body::empty());
@@ -145,7 +145,7 @@ pub(super) async fn head(call: &RequestContext, name: &RepositoryName, digest: &
 
 /// A read-only store can't retain a blob for a push, which would fail anyway. Reads continue.
 const fn is_read_only(error: &BlobError) -> bool {
-    matches!(error, BlobError::Fault(InternalError::Store(StoreError::Meta(MetaError::ReadOnly(_)))))
+    matches!(error, BlobError::Internal(InternalError::Store(StoreError::Meta(MetaError::ReadOnly(_)))))
 }
 
 pub(super) async fn delete(call: &RequestContext, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {

@@ -12,7 +12,7 @@ use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
 use registry::{ManifestError, PushedManifest};
 use transfer::FetchError;
 
-use super::{bare, is_known, location, not_modified, set, set_digest};
+use super::{bare, matches_if_none_match, location, not_modified, set, set_digest};
 use crate::body::{Body, Receiving};
 use crate::challenge::Challenge;
 use crate::context::RequestContext;
@@ -44,7 +44,7 @@ pub(super) async fn get(
         call.registry().pull_manifest(&permit, (reference, call.is_head()), &call.id, reserve).await.transpose();
     let served = served.ok_or_else(|| Error::too_many(1, "too many large manifests wait for the gates: try again"))?;
     if let Err(ManifestError::Refused(why)) = &served {
-        if !call.shown && logs_in_only_when_asked(call) {
+        if !call.has_credentials && logs_in_only_when_asked(call) {
             return Err(Error::unauthorized(Challenge::repository(name, RepositoryAction::Pull), why.to_string()));
         }
         super::record_refusal(call, &permit, reference, why);
@@ -64,7 +64,7 @@ pub(super) async fn get(
         CachedManifest::Here(manifest) => manifest,
         CachedManifest::Described { digest, media_type, size } => return Ok(described(&digest, &media_type, size)),
     };
-    if is_known(call, &manifest.digest) {
+    if matches_if_none_match(call, &manifest.digest) {
         let mut response = not_modified(&manifest.digest, CACHE);
         response.headers_mut().extend(warnings.into_iter().flatten().map(|warning| (WARNING, warning)));
         return Ok(response);

@@ -3,7 +3,7 @@
 //! `answer` parses the path once ([`route`]), authenticates the caller, and dispatches by route and method.
 //!
 //! A read that names another registry by `ns`, or arrives at the mirror listener, is served by that registry's proxy
-//! project (`elsewhere`). Without such a project it is not found.
+//! project (`mirror_routes`). Without such a project it is not found.
 
 mod base;
 mod blobs;
@@ -37,8 +37,8 @@ const DOCKER_API: HeaderName = HeaderName::from_static("docker-distribution-api-
 
 /// Returns the route's metrics label and the response.
 pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
-    let elsewhere = match mirror_routes::find(call) {
-        Ok(elsewhere) => elsewhere,
+    let mirror = match mirror_routes::find(call) {
+        Ok(mirror) => mirror,
         Err(error) => return ("unknown", Err(error)),
     };
     let parsed = Route::parse(call.path());
@@ -55,24 +55,24 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
     };
     let help = || match route.repository() {
         // The challenge must not reveal which project proxies a registry.
-        _ if elsewhere.is_some() => Challenge::default(),
+        _ if mirror.is_some() => Challenge::default(),
         Some(name) => Challenge::repository(name, action),
         None if route == Route::Catalog => Challenge::catalog(),
         None => Challenge::default(),
     };
-    if let Err(error) = call.identify(help).await {
+    if let Err(error) = call.authenticate(help).await {
         return (label, Err(error));
     }
-    let Some(elsewhere) = elsewhere else { return (label, handle(call, &route, body).await) };
-    let Some(within) = elsewhere.route(call, &route) else { return (label, mirror_routes::nothing(&route)) };
+    let Some(mirror) = mirror else { return (label, handle(call, &route, body).await) };
+    let Some(within) = mirror.route(call, &route) else { return (label, mirror_routes::nothing(&route)) };
     let answer = handle(call, &within, body).await;
-    (label, answer.map(|answer| elsewhere.named(answer)))
+    (label, answer.map(|answer| mirror.named(answer)))
 }
 
 /// Rejects an unknown path at once. Syntax errors are reported only after the credentials are validated.
 async fn refuse(call: &mut RequestContext, error: RouteError) -> Result<Response, Error> {
     if error != RouteError::Unknown {
-        call.identify(Challenge::default).await?;
+        call.authenticate(Challenge::default).await?;
     }
     Err(error.into())
 }
@@ -156,7 +156,7 @@ fn etag(digest: &Digest) -> String {
 }
 
 /// Whether the client has it already (`If-None-Match`, RFC 9110 13.1.2; weak comparison).
-fn is_known(call: &RequestContext, digest: &Digest) -> bool {
+fn matches_if_none_match(call: &RequestContext, digest: &Digest) -> bool {
     call.headers().contains_key(http::header::IF_NONE_MATCH) && call.has_cached(&etag(digest))
 }
 

@@ -158,7 +158,7 @@ impl Running {
     async fn learns_of(&self, project: &str) {
         let name = project.parse().unwrap();
         let model = &self.node.services.model;
-        eventually(project, async || model.read_in_test(|snapshot| snapshot.project(&name).is_some())).await;
+        eventually(project, async || model.read(|snapshot| snapshot.project(&name).is_some())).await;
     }
 }
 

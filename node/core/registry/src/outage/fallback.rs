@@ -68,7 +68,7 @@ const fn is_unavailable(error: &ManifestError) -> bool {
         // Also returned when the tag is alive and no site has its manifest.
         ManifestError::Unknown
             | ManifestError::Fetch(FetchError::Unreachable(_) | FetchError::Wrong(_) | FetchError::Unkept(_))
-            | ManifestError::Mirror(
+            | ManifestError::Upstream(
                 CacheError::Upstream(_) | CacheError::Broken(_) | CacheError::Here(_) | CacheError::Pinned
             )
     )
@@ -158,7 +158,7 @@ impl Registry {
         let TagRequest { permit, tag, id, reserve } = *request;
         let mut served = self
             .content
-            .read_manifest_in(permit, self.content.proxied_for(permit), &Reference::Digest(digest), false)
+            .read_manifest(permit, self.content.proxied_for(permit), &Reference::Digest(digest), false)
             .await
             .ok()?;
         self.gates.admit_manifest(permit, &mut served, reserve).await.ok().filter(|has_memory| *has_memory)?;

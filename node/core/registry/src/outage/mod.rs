@@ -35,7 +35,6 @@ const TICK: Duration = Duration::from_millis(250);
 /// Tags, and images, that a status names.
 const MAX_SHOWN: usize = 10;
 
-/// The state of this module in one registry.
 #[derive(Debug)]
 pub(super) struct OutageState {
     /// Tags that need no fallback, and manifests that need no watch.

@@ -30,7 +30,7 @@ fn harbor_directory(snapshot: &ModelSnapshot) -> Option<&LdapDirectory> {
 }
 
 /// The value of one of the settings; `None` while there is no such directory.
-pub fn shown(snapshot: &ModelSnapshot, name: &str) -> Option<Value> {
+pub(crate) fn shown(snapshot: &ModelSnapshot, name: &str) -> Option<Value> {
     let it = harbor_directory(snapshot)?;
     let scope = |scope| json!(SCOPES.iter().position(|(known, _)| *known == scope));
     Some(match name {

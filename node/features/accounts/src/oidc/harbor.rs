@@ -28,7 +28,7 @@ pub(super) fn label_of<'p>(snapshot: &ModelSnapshot, provider: &'p OidcProvider)
 }
 
 /// The value of one of the settings; `None` while there is no such provider.
-pub fn shown(snapshot: &ModelSnapshot, name: &str) -> Option<Value> {
+pub(crate) fn shown(snapshot: &ModelSnapshot, name: &str) -> Option<Value> {
     let it = snapshot.harbor_provider()?;
     Some(match name {
         "oidc_admin_group" => json!(it.admin_groups.first().cloned().unwrap_or_default()),

@@ -90,7 +90,7 @@ impl Artifacts {
         if !may_be_json(blob, most) {
             return Ok(false);
         }
-        if let ReadableBlob::Coming(download) =
+        if let ReadableBlob::Downloading(download) =
             self.content.read_blob_in(permit, self.content.proxied_uncounted(permit), &blob.digest).await?
         {
             download.whole().await?;
@@ -164,7 +164,7 @@ impl Artifacts {
         let mut config = None;
         if let Some(blob) = image.config() {
             let text = match self.stored_json(name, blob, MAX_CONFIG).await {
-                Err(BlobError::Fault(fault)) => return Err(fault),
+                Err(BlobError::Internal(fault)) => return Err(fault),
                 text => text.ok().flatten(),
             };
             config = Some(ImageConfig {
@@ -228,7 +228,7 @@ impl Artifacts {
         let meta = self.store.meta();
         let mut found = meta.pins_of(name, blob, 2).await?;
         found.extend(meta.recorded_blob(name, blob).await?.and_then(|recorded| recorded.manifest));
-        if let Some(proxied) = self.cache.proxied(name).filter(|proxied| proxied.taken().is_ok()) {
+        if let Some(proxied) = self.cache.proxied(name).filter(|proxied| proxied.check_included().is_ok()) {
             found.extend(self.cache.naming(&proxied, blob, 2));
         }
         Ok(found)

@@ -69,14 +69,14 @@ pub enum BundleError {
     Shelf(#[from] ArtifactError),
     /// An internal error.
     #[error(transparent)]
-    Fault(#[from] InternalError),
+    Internal(#[from] InternalError),
 }
 
 macro_rules! faults {
     ($($error:ty => $fault:expr,)+) => {
         $(impl From<$error> for BundleError {
             fn from(error: $error) -> Self {
-                Self::Fault($fault(error))
+                Self::Internal($fault(error))
             }
         })+
     };

@@ -44,7 +44,6 @@ type PolicyKey = (Option<ScopeId>, u32);
 /// The time a caller waits for the comparison to cover the latest changes.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
-/// The state of this module in one registry.
 #[derive(Debug, Default)]
 pub(super) struct SyncState {
     work_queue: Mutex<work_queue::WorkQueue>,

@@ -28,7 +28,6 @@ const MAX_BELOW: usize = 2048;
 /// The time to wait for the full reports of an artifact or an export.
 const REPORT_WAIT: Duration = Duration::from_secs(10);
 
-/// The state of this module in one registry.
 #[derive(Debug, Default)]
 pub(super) struct FindingsState {
     follower: tokio::sync::Mutex<follow::Follower>,

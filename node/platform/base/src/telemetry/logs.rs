@@ -35,7 +35,12 @@ pub fn init(log: &LogConfig) -> Result<(), LogError> {
 const REGISTRY: &str = "accounts admin artifacts audit cache content gates lifecycle placement projects registry replication resources scanning webhooks";
 
 /// The module paths of released filters, with the targets that have their code now. The first that matches counts.
-const MOVED: [(&str, &str); 20] = [
+const MOVED: [(&str, &str); 25] = [
+    ("auth::outside", "auth::external"),
+    ("mesh::door", "site::admission"),
+    ("mesh::site", "site::membership"),
+    ("storage::room", "storage::disk_space"),
+    ("registry::jobs", "lifecycle admin::inherited_jobs"),
     ("http::api", "rest"),
     ("http", "server rest"),
     ("registry::bringing", "placement::sync"),
@@ -76,7 +81,10 @@ fn with_crate_names(filter: &str) -> String {
         let moved = MOVED.iter().find_map(|(old, crates)| Some((*crates, below(old)?)));
         moved.map_or_else(|| in_crates(path, ""), |(crates, rest)| in_crates(crates, rest))
     };
-    filter.split(',').flat_map(translate).collect::<Vec<_>>().join(",")
+    // Two paths may name one crate. The last directive wins, so the longer path goes last.
+    let mut directives: Vec<_> = filter.split(',').collect();
+    directives.sort_by_key(|directive| directive.matches("::").count());
+    directives.into_iter().flat_map(translate).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]
@@ -86,8 +94,9 @@ mod tests {
     #[test]
     fn a_filter_names_crates_and_released_modules() {
         for (filter, translated) in [
-            ("info,node=warn,node::app=off,mesh=off", "info,node=warn,node::app=off,mesh=off"),
-            ("node::storage::audit=off,node::gates", "node_storage::audit=off,node_gates"),
+            ("info,node=warn,mesh=off,node::app=off", "info,node=warn,mesh=off,node::app=off"),
+            ("node::gates,node::storage::audit=off", "node_gates,node_storage::audit=off"),
+            ("node::http::api=debug,node::http=warn", "node_server=warn,node_rest=warn,node_rest=debug"),
             ("node::http=debug", "node_server=debug,node_rest=debug"),
             ("node::https::acme=debug", "node_tls::acme=debug"),
             ("node_services::registry::mirror::tags=trace", "node_cache::tags=trace"),

@@ -146,7 +146,7 @@ impl Edge {
 
     async fn verdict_with_gaps(&self, repository: &str, image: &Digest, age: Option<u64>, gaps: Vec<ScanGap>) {
         let (services, repository) = (&self.services, repository.parse::<RepositoryName>().unwrap());
-        let scope = services.model.read_in_test(|snapshot| snapshot.project(&repository.project()).unwrap().scope);
+        let scope = services.model.read(|snapshot| snapshot.project(&repository.project()).unwrap().scope);
         let now = services.clock.now();
         let finding = |age: u64| Finding {
             id: "CVE-2099-1".into(),

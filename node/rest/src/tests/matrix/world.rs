@@ -158,7 +158,7 @@ impl World {
     }
 
     fn user(&self, name: &str) -> u32 {
-        model(&self.edge).read_in_test(|snapshot| snapshot.user(name).unwrap().is.id)
+        model(&self.edge).read(|snapshot| snapshot.user(name).unwrap().is.id)
     }
 
     /// Creates any missing resources, and records their ids.
@@ -189,7 +189,7 @@ impl World {
             self.fill(project).await;
         }
         // An administrator's push makes a project.
-        if model(&self.edge).read_in_test(|snapshot| snapshot.project(&name("absent")).is_some()) {
+        if model(&self.edge).read(|snapshot| snapshot.project(&name("absent")).is_some()) {
             self.make("nothing", |draft| draft.delete_project(&name("absent"), true)).await;
         }
         self.robots().await;
@@ -229,10 +229,10 @@ impl World {
         if project != "foreign" {
             members.extend(ROLES.iter().map(|(who, role)| (user(who), *role)));
             members.push((user(SHUT_OUT), PROJECT_ADMIN));
-            let looker = model(&self.edge).read_in_test(|snapshot| snapshot.role("looker").unwrap().is.id);
+            let looker = model(&self.edge).read(|snapshot| snapshot.role("looker").unwrap().is.id);
             members.push((user("custom"), looker));
             members.push((MemberKey { repositories: part, ..user("grantee") }, DEVELOPER));
-            let crew = model(&self.edge).read_in_test(|snapshot| snapshot.group("crew").unwrap().is.id);
+            let crew = model(&self.edge).read(|snapshot| snapshot.group("crew").unwrap().is.id);
             members.push((MemberKey { entity: Entity::Group(crew), repositories: None }, GUEST));
             let in_group: std::collections::BTreeSet<u32> = [self.user("in-group")].into();
             self.make("the crew", |draft| draft.set_group_members(crew, in_group.clone())).await;
@@ -297,7 +297,7 @@ impl World {
 
     fn record(&mut self) {
         let mut ids = BTreeMap::new();
-        model(&self.edge).read_in_test(|snapshot| {
+        model(&self.edge).read(|snapshot| {
             ids.insert("user".into(), snapshot.user("victim").unwrap().is.id);
             ids.insert("group".into(), snapshot.group("victims").unwrap().is.id);
             ids.insert("robot".into(), snapshot.robot(None, "victim").unwrap().is.is.id);

@@ -64,7 +64,7 @@ async fn time<F: Future<Output = ()>>(name: &str, times: u32, read: impl Fn(u32)
     println!("{name:<44} p50 {:>10.1?}  p99 {:>10.1?}", at(50), at(99));
 }
 
-/// `cargo test --release -p portolan --lib listings_of_a_large_store -- --ignored --nocapture`; `PORTOLAN_FILL` is the number
+/// `cargo test --release -p node-storage --lib listings_of_a_large_store -- --ignored --nocapture`; `PORTOLAN_FILL` is the number
 /// of projects, 10,000 (and a million artifacts) when it is not set.
 #[tokio::test]
 #[ignore = "a measurement: a million artifacts, some gigabytes"]
