@@ -57,15 +57,18 @@ stage_units() {
     built || return 1
     local program others=()
     for program in "${!folders[@]}"; do
-        [[ ${program##*/} == it-* ]] || is_simulation "$program" || others+=("$program")
+        [[ ${program##*/} == @(it|faults)-* ]] || is_simulation "$program" || others+=("$program")
     done
     run_each "${others[@]}"
 }
 
 # The end-to-end tests that other stages do not pick by name. They mostly wait for other processes.
 stage_end_to_end() {
-    built && in_memory && RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 3))} \
-        run_named it --skip oci_conformance_ --skip real_client_over_ --skip harbor_client_
+    built && in_memory || return 1
+    local failed=0
+    export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 3))}
+    run_named it --skip oci_conformance_ --skip real_client_over_ --skip harbor_client_ || failed=1
+    run_named faults && return "$failed"
 }
 
 stage_conformance() { built && run_named it oci_conformance_; }
@@ -191,7 +194,7 @@ run_each() {
     return "$failed"
 }
 
-# run_named TARGET ARGUMENT...: runs that target of the package `tests`. Arguments that select no test are a failure.
+# run_named TARGET ARGUMENT...: runs that test target. Arguments that select no test are a failure.
 run_named() {
     local program
     for program in "${!folders[@]}"; do

@@ -1,18 +1,18 @@
 //! Replays the corpus without libFuzzer, as an ordinary test of the package `tests`. Every target gets every file of
 //! its folder, and truncations of it. The fuzz workspace has a separate build, which not every machine runs.
 
+#[path = "src/lib.rs"]
+pub mod targets;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
-#[path = "src/lib.rs"]
-pub mod targets;
-
 use targets::{TARGETS, Target};
 
 fn here() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz")
 }
 
 /// The files of a folder, in order.

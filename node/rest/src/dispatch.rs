@@ -43,7 +43,7 @@ async fn admit(
         current.label = "read-only";
         return Err(error.into());
     }
-    match call.authenticate(Challenge::administration).await {
+    match call.identify(Challenge::administration).await {
         // An open route also answers callers with wrong credentials.
         Err(error) if matched.route.need == Need::Nothing && error.status() == StatusCode::UNAUTHORIZED => {}
         outcome => outcome?,

@@ -174,7 +174,7 @@ impl From<RecordsError> for Error {
             | RecordsError::BytesGone
             | RecordsError::ProjectDeleted(_)
             | RecordsError::Refused(_) => Self::new(StatusCode::CONFLICT, "CONFLICT", error.to_string()),
-            RecordsError::Fault(fault) => fault.into(),
+            RecordsError::Internal(fault) => fault.into(),
         }
     }
 }

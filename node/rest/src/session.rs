@@ -88,7 +88,7 @@ async fn log_out(mut current: CurrentRequest) -> Result<Response, Error> {
 pub(super) async fn end(call: &mut ApiContext) -> Result<Response, Error> {
     same_origin(call)?;
     if matches!(call.credentials(), Ok(ClientCredentials::Session(_))) {
-        call.authenticate(Challenge::administration).await?;
+        call.identify(Challenge::administration).await?;
     }
     end_old(call);
     if !call.principal.is_anonymous() {

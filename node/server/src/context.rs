@@ -88,11 +88,20 @@ impl RequestContext {
         if let Some(proxy) = client.silent_proxy {
             app.record_silent_proxy(proxy);
         }
-        Self { app, origin, client, head, id, principal: Principal::anonymous(), has_credentials: false, audit_resource: None }
+        Self {
+            app,
+            origin,
+            client,
+            head,
+            id,
+            principal: Principal::anonymous(),
+            has_credentials: false,
+            audit_resource: None,
+        }
     }
 
     /// Authenticates the caller. `help` makes the challenge for invalid credentials.
-    pub async fn authenticate(&mut self, help: impl FnOnce() -> Challenge) -> Result<(), Error> {
+    pub async fn identify(&mut self, help: impl FnOnce() -> Challenge) -> Result<(), Error> {
         let credentials = match self.credentials() {
             Ok(credentials) => credentials,
             Err(malformed) => {

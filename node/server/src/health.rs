@@ -33,7 +33,7 @@ async fn hidden_labels(call: &mut RequestContext) -> Vec<&'static str> {
         return Vec::new();
     }
     let shows = !matches!(call.credentials(), Ok(ClientCredentials::None));
-    let is_known = shows && call.authenticate(Challenge::default).await.is_ok();
+    let is_known = shows && call.identify(Challenge::default).await.is_ok();
     let administers = is_known && call.authorizer().permit_administration(&call.principal).is_ok();
     let labels = [
         (OF_UPSTREAM, is_known && call.authorizer().permit_system(&call.principal, LIST).is_ok()),

@@ -35,7 +35,7 @@ async fn get(call: &mut RequestContext) -> Result<Response, Error> {
     if matches!(call.credentials(), Ok(ClientCredentials::Bearer(token)) if !token.is_jwt()) {
         return Err(Error::unauthorized(Challenge::administration(), "a token can't be used to get another: log in"));
     }
-    call.authenticate(Challenge::administration).await?;
+    call.identify(Challenge::administration).await?;
     if matches!(call.credentials(), Ok(ClientCredentials::Basic { .. } | ClientCredentials::Bearer(_))) {
         call.audit().log_login(&call.principal.actor(), &call.id);
     }

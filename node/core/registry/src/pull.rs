@@ -117,8 +117,7 @@ impl Registry {
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<Served, ManifestError> {
-        let mut served =
-            self.content.read_manifest(permit, self.content.proxied_for(permit), reference, false).await?;
+        let mut served = self.content.read_manifest(permit, self.content.proxied_for(permit), reference, false).await?;
         self.gates.admit_manifest(permit, &mut served, |_| Some(())).await?;
         Ok(served)
     }

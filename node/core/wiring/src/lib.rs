@@ -62,7 +62,7 @@ pub struct Handles {
 pub struct Registrations {
     /// The kinds of jobs, for [`Jobs::open`].
     pub jobs: Vec<JobKindEntry>,
-    /// The protocols, for [`Site::does`].
+    /// The protocols, for [`Site::set_protocols`].
     pub protocols: PeerProtocols,
     /// The background tasks.
     pub workers: Workers,

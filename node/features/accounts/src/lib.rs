@@ -103,4 +103,3 @@ impl Accounts {
 pub fn harbor_login_setting(snapshot: &model::ModelSnapshot, name: &str) -> Option<serde_json::Value> {
     identity::harbor_settings::shown(snapshot, name).or_else(|| oidc::harbor::shown(snapshot, name))
 }
-

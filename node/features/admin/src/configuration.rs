@@ -334,7 +334,8 @@ impl Admin {
     pub fn configuration(&self, _permit: &SystemPermit, token_minutes: i64) -> Vec<Configured> {
         self.model.read(|snapshot| {
             let shown = |item: &Item| {
-                let is_set = snapshot.configured(item.name).is_some() || harbor_login_setting(snapshot, item.name).is_some();
+                let is_set =
+                    snapshot.configured(item.name).is_some() || harbor_login_setting(snapshot, item.name).is_some();
                 let editable = (is_set || !FIXED_IN_0_2.contains(&item.name)) && !matches!(item.range, Range::Fixed);
                 let value = if item.name == WEBHOOKS_ON && !is_set {
                     json!(snapshot.items().projects_with(RecordKind::WEBHOOK).next().is_some())

@@ -89,7 +89,10 @@ impl Parts {
         } else if had == 1 {
             Some((Lack::Layers, "the layers are fetched at the first pull".into()))
         } else {
-            Some((Lack::SomeParts, format!("{had} of {all} parts present; the rest is fetched during or after a pull here")))
+            Some((
+                Lack::SomeParts,
+                format!("{had} of {all} parts present; the rest is fetched during or after a pull here"),
+            ))
         }
     }
 

@@ -157,7 +157,9 @@ impl Scrub {
             Outcome::Damaged(damage) => {
                 self.report.quarantined += u64::from(self.quarantine_blob(digest, row, damage).await?);
             }
-            Outcome::Absent => self.report.missing += u64::from(self.quarantine_blob(digest, row, Damage::Length).await?),
+            Outcome::Absent => {
+                self.report.missing += u64::from(self.quarantine_blob(digest, row, Damage::Length).await?)
+            }
         }
         Ok(true)
     }

@@ -14,7 +14,7 @@ use storage::error::InternalError;
 use storage::meta::MetaError;
 use storage::store::StoreError;
 
-use super::{bare, matches_if_none_match, location, not_modified, ranges, set, set_digest};
+use super::{bare, location, matches_if_none_match, not_modified, ranges, set, set_digest};
 use crate::Response;
 use crate::body::{Body, Chunk, read_whole};
 use crate::buffer_pool::{Block, SMALL};

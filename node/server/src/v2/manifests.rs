@@ -12,7 +12,7 @@ use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
 use registry::{ManifestError, PushedManifest};
 use transfer::FetchError;
 
-use super::{bare, matches_if_none_match, location, not_modified, set, set_digest};
+use super::{bare, location, matches_if_none_match, not_modified, set, set_digest};
 use crate::body::{Body, Receiving};
 use crate::challenge::Challenge;
 use crate::context::RequestContext;

@@ -60,7 +60,7 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
         None if route == Route::Catalog => Challenge::catalog(),
         None => Challenge::default(),
     };
-    if let Err(error) = call.authenticate(help).await {
+    if let Err(error) = call.identify(help).await {
         return (label, Err(error));
     }
     let Some(mirror) = mirror else { return (label, handle(call, &route, body).await) };
@@ -72,7 +72,7 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
 /// Rejects an unknown path at once. Syntax errors are reported only after the credentials are validated.
 async fn refuse(call: &mut RequestContext, error: RouteError) -> Result<Response, Error> {
     if error != RouteError::Unknown {
-        call.authenticate(Challenge::default).await?;
+        call.identify(Challenge::default).await?;
     }
     Err(error.into())
 }

@@ -1,4 +1,4 @@
-//! Delete-hold logic shared by both engines ([`protocol::delete_hold`]).
+//! The rows of the delete hold ([`protocol::delete_hold`]).
 //!
 //! In a mesh, a stored manifest that stops being alive goes on hold, with the blobs that its repository had for it. A
 //! hold retains the rows of these bytes but is not a link, so nothing in it is served, mounted or counted. The

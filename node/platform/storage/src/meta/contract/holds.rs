@@ -1,4 +1,4 @@
-//! The delete hold, tested through a store over each engine: retained content, release and restore.
+//! The delete hold, tested through a store: retained content, release and restore.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,5 @@
 //! Values that stay on this node, and the outbox of events for the audit log.
 
-use std::future::ready;
-
 use crate::meta::redb::tables;
 use crate::meta::{Event, MetaFuture, MetaStore};
 
@@ -25,7 +23,7 @@ impl MetaStore {
     pub fn put_locals(&self, values: Vec<(String, Option<Vec<u8>>)>) -> MetaFuture<'_, ()> {
         #[cfg(any(test, feature = "testing"))]
         if let Some(error) = self.faults.next() {
-            return Box::pin(ready(Err(error)));
+            return Box::pin(std::future::ready(Err(error)));
         }
         self.write(move |writing| writing.put_locals(&values))
     }

@@ -1,6 +1,6 @@
 //! kill -9 at many points: nothing acknowledged is lost, and no tag dangles.
 //!
-//! The node runs on a disk that kills its process at a chosen change (`tests/killed`): named kinds and places first,
+//! The node runs on a disk that kills its process at a chosen change (`tests/faults/killed.rs`): named kinds and places first,
 //! then changes and moments drawn from a seed. All rounds use one data directory, so recovery is killed too, and writes
 //! acknowledged in the first round must survive the last. The page cache survives a killed process, so this tests the
 //! restart. Power cuts are tested in `crash.rs`.
