@@ -110,6 +110,23 @@ async fn two_sites_meet_over_tcp_and_either_begins() {
 }
 
 #[tokio::test]
+async fn an_answer_that_ends_before_its_request_arrives_whole() {
+    let (one, two) = (site(2, Guards::default()), site(3, Guards::default()));
+    let addresses = [tcp(&two)];
+    let (ours, theirs) = tokio::join!(dial(&one, two.key, &addresses, Lane::Blob), two.accept());
+    let ours = ours.unwrap();
+    for (asks, answers) in [(&ours.link, &theirs.link), (&theirs.link, &ours.link)] {
+        let (_unfinished, mut recv) = soon(asks.open(b"question")).await.unwrap();
+        let mut exchange = soon(answers.accept()).await.unwrap();
+        soon(exchange.send.send(Bytes::from_static(b"answer"))).await.unwrap();
+        exchange.send.finish().await.unwrap();
+        drop(exchange.recv);
+        assert_eq!(soon(recv.next()).await.unwrap().unwrap(), "answer");
+        assert_eq!(soon(recv.next()).await, Ok(None));
+    }
+}
+
+#[tokio::test]
 async fn tcp_is_taken_where_udp_does_not_pass_and_not_where_it_does() {
     let (one, two) = (site(2, Guards::default()), site(3, Guards::default()));
     let hole = UdpSocket::bind("127.0.0.1:0").unwrap();

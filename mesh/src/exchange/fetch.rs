@@ -136,7 +136,8 @@ pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswe
     let head = terms.map_or_else(|| head(WANT, &want), |terms| head(RANGE, &(&want, terms)));
     let (recv, first) = within(link, ANSWER_TIME, async {
         let (send, mut recv) = link.open(&head).await?;
-        send.finish().await?;
+        // This fails over TCP if the answer is already complete. Any other cause fails the read too.
+        let _ = send.finish().await;
         // Tree nodes: fewer than the groups in the range, plus the paths to its two ends.
         let groups = length.min(MAX_RANGE).div_ceil(GROUP as u64);
         recv.allow(groups * (GROUP + NODE + 8) as u64 + 128 * NODE as u64 + MAX_VERDICT as u64 + 16);

@@ -213,6 +213,22 @@ impl Recv {
     }
 }
 
+impl Drop for Recv {
+    fn drop(&mut self) {
+        if let FromPeer::Tcp(from) = &mut self.from
+            && let Some(mut rest) = from.take_open_call()
+        {
+            let stalled = self.terms.clock.sleep(STALL_TIME);
+            self.terms.tasks.spawn("end of a call", async move {
+                tokio::select! {
+                    () = async { while let Ok(Some(_)) = rest.next().await {} } => {}
+                    () = stalled => {}
+                }
+            });
+        }
+    }
+}
+
 impl FromPeer {
     async fn next(&mut self) -> Result<Option<Bytes>, StreamError> {
         match self {

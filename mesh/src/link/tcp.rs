@@ -95,12 +95,16 @@ pub(super) struct ToPeer {
 
 pub(super) struct FromPeer {
     from: From,
+    /// Whether the peer opened the exchange, although this side sent the request.
+    is_call: bool,
     _slot: Option<Place>,
 }
 
 enum From {
     Awaited(ResponseFuture),
     Body(RecvStream),
+    /// Handed on by [`FromPeer::take_open_call`].
+    Taken,
 }
 
 impl Carrier {
@@ -136,7 +140,10 @@ async fn request(requests: &SendRequest<Bytes>, path: &str, place: Option<Place>
     let uri = format!("https://portolan{path}");
     let request = Request::builder().method(Method::POST).uri(uri).body(()).ok()?;
     let (answer, to) = ready.send_request(request, false).ok()?;
-    Some((ToPeer { to, _slot: place.clone() }, FromPeer { from: From::Awaited(answer), _slot: place }))
+    Some((
+        ToPeer { to, _slot: place.clone() },
+        FromPeer { from: From::Awaited(answer), is_call: path == CALL, _slot: place },
+    ))
 }
 
 impl ToPeer {
@@ -166,6 +173,13 @@ impl ToPeer {
 }
 
 impl FromPeer {
+    /// Takes the rest of a call that the peer has not finished. It must be read to its end: an HTTP/2 client that drops a
+    /// response cancels the stream, and with it the unsent part of this side's answer.
+    pub(super) fn take_open_call(&mut self) -> Option<Self> {
+        let is_open = self.is_call && matches!(&self.from, From::Body(body) if !body.is_end_stream());
+        is_open.then(|| std::mem::replace(self, Self { from: From::Taken, is_call: false, _slot: None }))
+    }
+
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, StreamError> {
         if let From::Awaited(answer) = &mut self.from {
             let answer = answer.await.map_err(|_| StreamError::Reset)?;
@@ -197,7 +211,7 @@ impl Streams {
             Self::Requests { queue, slots, bounded } => {
                 let (to, from) = queue.recv().await?;
                 let place = if *bounded { Some(Arc::new(Arc::clone(slots).acquire_owned().await.ok()?)) } else { None };
-                (ToPeer { to, _slot: place.clone() }, FromPeer { from: From::Body(from), _slot: place })
+                (ToPeer { to, _slot: place.clone() }, FromPeer { from: From::Body(from), is_call: false, _slot: place })
             }
             Self::Calls { calls, pending, requests, slots } => {
                 while *pending == 0 {
@@ -452,7 +466,7 @@ impl Serving {
     /// Hands the stream to the oldest pending call.
     fn answer(&mut self, (to, from): (SendStream<Bytes>, RecvStream)) {
         if let Some(ask) = self.waiting.pop_front() {
-            let both = (ToPeer { to, _slot: None }, FromPeer { from: From::Body(from), _slot: None });
+            let both = (ToPeer { to, _slot: None }, FromPeer { from: From::Body(from), is_call: false, _slot: None });
             // If the caller has gone, the stream is dropped and the dialler sees a reset.
             let _ = ask.to.send(both);
         }

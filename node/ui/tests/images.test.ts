@@ -353,7 +353,8 @@ test('a cut-off site is honest, and what it did meanwhile is settled afterwards'
   await office.api('DELETE', '/projects/old');
   const visitor = await page.context().newPage();
   await visitor.goto(`${shop.url}/ui/images/library/far@1`);
-  await expect(visitor.getByText('does not have its manifest')).toBeVisible();
+  // Two requests in a row wait for the dead link: 13 s, then 6 s.
+  await expect(visitor.getByText('does not have its manifest')).toBeVisible({ timeout: 60_000 });
   await expect(visitor.getByText(`docker pull ${shop.host}/library/far@${far.digest}`)).toBeVisible();
 
   nodes.heal(shop);
