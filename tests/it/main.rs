@@ -24,6 +24,7 @@ mod habits;
 mod harbor;
 mod import;
 mod jobs;
+mod layer_codec;
 mod mesh;
 mod mesh_accounts;
 mod net;

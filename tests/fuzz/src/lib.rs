@@ -9,6 +9,7 @@
 use std::str;
 
 mod administration;
+mod deltas;
 mod documents;
 mod edges;
 mod neighbours;
@@ -17,6 +18,7 @@ mod records;
 mod words;
 
 pub use administration::{api_route, q};
+pub use deltas::{layer, recipe};
 pub use documents::{json, manifest};
 pub use edges::{config, credentials, query, route};
 pub use neighbours::neighbour;
@@ -34,6 +36,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("credentials", credentials),
     ("digest", digest),
     ("json", json),
+    ("layer", layer),
     ("manifest", manifest),
     ("media_type", media_type),
     ("name", name),
@@ -41,6 +44,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("q", q),
     ("query", query),
     ("range", range),
+    ("recipe", recipe),
     ("record", record),
     ("reconcile", reconcile),
     ("reference", reference),

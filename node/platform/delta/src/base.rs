@@ -1,0 +1,100 @@
+//! The base layer, unpacked into the scratch file as pages of content with their matches.
+
+use std::io::{Read, SeekFrom};
+
+use crate::gzip::Unpacker;
+use crate::segment::{Match, Segment};
+use crate::{DeltaError, Limits, Result, Scratch, tar};
+
+pub(crate) const PAGE_BYTES: usize = 32 << 10;
+/// A stored match: its position in the page, its length and its distance.
+const MATCH_BYTES: usize = 6;
+/// Bound of the page table: 64 GiB of content in 32 MiB of memory.
+const MAX_PAGES: usize = 2 << 20;
+
+/// The pages of the base against which one segment is coded, joined.
+#[derive(Default)]
+pub(crate) struct Reference {
+    /// Content without time stamps.
+    pub(crate) content: Vec<u8>,
+    pub(crate) matches: Vec<Match>,
+}
+
+struct Page {
+    offset: u64,
+    content_bytes: u32,
+    stored_bytes: u32,
+}
+
+pub(crate) struct Base<'a> {
+    scratch: &'a mut dyn Scratch,
+    pages: Vec<Page>,
+}
+
+impl<'a> Base<'a> {
+    /// Unpacks the layer, and shows the content of each page to `on_page`.
+    pub(crate) fn unpack(
+        layer: &mut dyn Read,
+        scratch: &'a mut dyn Scratch,
+        limits: Limits,
+        on_page: &mut dyn FnMut(&[u8]),
+    ) -> Result<Self> {
+        let mut layer = Unpacker::new(layer)?;
+        let mut base = Self { scratch, pages: Vec::new() };
+        let mut segment = Segment::default();
+        let mut content = Vec::new();
+        loop {
+            layer.fill(&mut segment)?;
+            segment.check_size(limits)?;
+            segment.content().clone_into(&mut content);
+            tar::take_stamps(&mut content, segment.offset);
+            let mut matches = &segment.matches[..];
+            for (page, start) in content.chunks(PAGE_BYTES).zip((segment.start..).step_by(PAGE_BYTES)) {
+                let (own, later) =
+                    matches.split_at(matches.partition_point(|found| found.start() < start + PAGE_BYTES));
+                matches = later;
+                base.append(page, own, start, limits)?;
+                on_page(page);
+            }
+            if !segment.advance() {
+                return Ok(base);
+            }
+        }
+    }
+
+    fn append(&mut self, content: &[u8], matches: &[Match], start: usize, limits: Limits) -> Result<()> {
+        let mut stored = Vec::with_capacity(content.len() + matches.len() * MATCH_BYTES);
+        stored.extend_from_slice(content);
+        for found in matches {
+            let fields = [(found.start() - start) as u16, found.len, found.distance];
+            stored.extend_from_slice(fields.map(u16::to_le_bytes).as_flattened());
+        }
+        let offset = self.pages.last().map_or(0, |last| last.offset + u64::from(last.stored_bytes));
+        if offset + stored.len() as u64 > limits.scratch_bytes || self.pages.len() == MAX_PAGES {
+            return Err(DeltaError::Limit("scratch space"));
+        }
+        self.pages.push(Page { offset, content_bytes: content.len() as u32, stored_bytes: stored.len() as u32 });
+        Ok(self.scratch.write_all(&stored)?)
+    }
+
+    /// Replaces `reference` by these pages.
+    pub(crate) fn load(&mut self, pages: &[u32], reference: &mut Reference) -> Result<()> {
+        reference.content.clear();
+        reference.matches.clear();
+        let mut stored = Vec::new();
+        for &number in pages {
+            let page = self.pages.get(number as usize).ok_or(DeltaError::Corrupt("the base has no such page"))?;
+            stored.resize(page.stored_bytes as usize, 0);
+            self.scratch.seek(SeekFrom::Start(page.offset))?;
+            self.scratch.read_exact(&mut stored)?;
+            let (content, matches) = stored.split_at(page.content_bytes as usize);
+            let start = reference.content.len() as u32;
+            reference.content.extend_from_slice(content);
+            reference.matches.extend(matches.as_chunks::<MATCH_BYTES>().0.iter().map(|bytes| {
+                let [at, len, distance] = [0, 2, 4].map(|field| u16::from_le_bytes([bytes[field], bytes[field + 1]]));
+                Match { at: start + u32::from(at), len, distance }
+            }));
+        }
+        Ok(())
+    }
+}

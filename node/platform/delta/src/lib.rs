@@ -1,0 +1,137 @@
+//! Layer deltas. [`encode`] describes a layer by its differences from a *base* layer, and [`decode`] rebuilds the very
+//! bytes from the base and that *recipe*, so digests and signatures stay valid. Layers are tar files, plain or gzip.
+//!
+//! Both ends unpack the base into pages (`base`). The layer then passes in segments of 4 MiB:
+//!
+//! 1. `gzip` splits it into content, LZ77 matches and framing.
+//! 2. `similar` finds the pages with the old versions of that content: the segment's *reference*.
+//! 3. `tar` takes the times out of the file headers. Long runs that the reference has too (`align`) become `copies`, and
+//!    zstd compresses the changes between them against the rest of the reference.
+//! 4. `plan` codes the matches, most of which follow from the content and from the matches of the reference.
+//!
+//! The crate opens nothing and reads no clock. Memory does not grow with the layer. A recipe is untrusted: [`Limits`]
+//! bound the work, and a reader or writer can cancel it by an error. The caller checks the digest of the result.
+
+mod align;
+mod base;
+mod copies;
+mod gzip;
+mod plan;
+mod recipe;
+mod segment;
+mod similar;
+mod tar;
+
+use std::io::{self, Read, Seek, Write};
+
+use crate::base::Base;
+use crate::gzip::{Packer, Unpacker};
+use crate::recipe::{MAGIC, SegmentCodec};
+use crate::segment::Segment;
+use crate::similar::Sampler;
+
+/// An empty temporary file, which takes the unpacked base.
+pub trait Scratch: Read + Write + Seek {}
+
+impl<T: Read + Write + Seek> Scratch for T {}
+
+/// Bounds of one call.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Size of the scratch file. A usual base takes 1.5 times its unpacked size.
+    pub scratch_bytes: u64,
+    /// Unpacked size of either layer.
+    pub unpacked_bytes: u64,
+    /// Size of the recipe for [`encode`], and of the layer for [`decode`].
+    pub output_bytes: u64,
+}
+
+/// A reason to move the whole layer instead.
+#[derive(Debug, thiserror::Error)]
+pub enum DeltaError {
+    /// A format that the codec can't reproduce.
+    #[error("unsupported format: {0}")]
+    Unsupported(&'static str),
+    /// A malformed layer or recipe.
+    #[error("corrupt input: {0}")]
+    Corrupt(&'static str),
+    /// One of the [`Limits`] was reached.
+    #[error("limit exceeded: {0}")]
+    Limit(&'static str),
+    /// A reader or writer failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+type Result<T> = std::result::Result<T, DeltaError>;
+
+/// Writes the recipe that turns `base` into `layer`, a segment at a time. The same layers give the same recipe.
+pub fn encode(
+    base: &mut dyn Read,
+    layer: &mut dyn Read,
+    scratch: &mut dyn Scratch,
+    recipe: &mut dyn Write,
+    limits: Limits,
+) -> Result<()> {
+    let mut layer = Unpacker::new(layer)?;
+    let mut sampler = Sampler::default();
+    let mut base = Base::unpack(base, scratch, limits, &mut |page| sampler.add_page(page))?;
+    let index = sampler.into_index();
+
+    let mut output = Output { writer: recipe, remaining: limits.output_bytes };
+    output.write(&MAGIC)?;
+    let mut codec = SegmentCodec::default();
+    let mut segment = Segment::default();
+    loop {
+        layer.fill(&mut segment)?;
+        segment.check_size(limits)?;
+        let pages = index.pages_like(segment.content());
+        output.write(&codec.encode(&segment, &pages, &mut base)?)?;
+        if !segment.advance() {
+            return Ok(());
+        }
+    }
+}
+
+/// Rebuilds a layer, a segment at a time. A wrong base or recipe gives an error or wrong bytes.
+pub fn decode(
+    base: &mut dyn Read,
+    recipe: &mut dyn Read,
+    scratch: &mut dyn Scratch,
+    layer: &mut dyn Write,
+    limits: Limits,
+) -> Result<()> {
+    // First, so that the sender can unpack its copy meanwhile.
+    let mut base = Base::unpack(base, scratch, limits, &mut |_| ())?;
+    let mut magic = [0; MAGIC.len()];
+    recipe.read_exact(&mut magic)?;
+    if magic != MAGIC {
+        return Err(DeltaError::Unsupported("unknown version of the recipe"));
+    }
+
+    let mut output = Output { writer: layer, remaining: limits.output_bytes };
+    let mut packer = Packer::default();
+    let mut codec = SegmentCodec::default();
+    let mut segment = Segment::default();
+    loop {
+        codec.decode(recipe, &mut segment, &mut base)?;
+        segment.check_size(limits)?;
+        output.write(&packer.pack(&segment)?)?;
+        if !segment.advance() {
+            return Ok(());
+        }
+    }
+}
+
+/// A writer that refuses to exceed [`Limits::output_bytes`].
+struct Output<'a> {
+    writer: &'a mut dyn Write,
+    remaining: u64,
+}
+
+impl Output<'_> {
+    fn write(&mut self, bytes: &[u8]) -> Result<()> {
+        self.remaining = self.remaining.checked_sub(bytes.len() as u64).ok_or(DeltaError::Limit("output size"))?;
+        Ok(self.writer.write_all(bytes)?)
+    }
+}

@@ -1,0 +1,97 @@
+//! Finds the pages of the base that resemble a segment. Samples of content find a file's old version also under another
+//! name, and the right part of a file that is larger than a segment. Only the sender does this, so it can change freely.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use crate::recipe::MAX_REFERENCE_PAGES;
+
+/// Bound of the index: 16 MiB. A larger base is sampled more thinly.
+const MAX_SAMPLES: usize = 2 << 20;
+/// A sample that more pages have is boilerplate, and says nothing.
+const MAX_PAGES_PER_SAMPLE: usize = 16;
+/// Weight of a sample, which the pages that have it share.
+const WEIGHT: usize = 64;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Sample {
+    hash: u32,
+    page: u32,
+}
+
+/// Collects the samples of a base, page by page.
+#[derive(Default)]
+pub(crate) struct Sampler {
+    samples: Vec<Sample>,
+    pages: u32,
+    /// Low bits that are zero in every sample kept.
+    thinning: u32,
+}
+
+impl Sampler {
+    pub(crate) fn add_page(&mut self, content: &[u8]) {
+        let hashes = sample_hashes(content, self.thinning);
+        if self.samples.len() + hashes.len() > MAX_SAMPLES {
+            self.thinning = self.thinning << 1 | 1;
+            self.samples.retain(|sample| sample.hash & self.thinning == 0);
+            // Equal pages can defeat the thinning.
+            self.samples.truncate(MAX_SAMPLES * 3 / 4);
+        }
+        self.samples.extend(hashes.into_iter().map(|hash| Sample { hash, page: self.pages }));
+        self.pages += 1;
+    }
+
+    pub(crate) fn into_index(mut self) -> PageIndex {
+        self.samples.sort_unstable();
+        PageIndex { samples: self.samples, pages: self.pages as usize, thinning: self.thinning }
+    }
+}
+
+pub(crate) struct PageIndex {
+    samples: Vec<Sample>,
+    pages: usize,
+    thinning: u32,
+}
+
+impl PageIndex {
+    /// Returns the pages that share most with `content`, in their order.
+    pub(crate) fn pages_like(&self, content: &[u8]) -> Vec<u32> {
+        let shared: Vec<_> = sample_hashes(content, self.thinning).into_iter().map(|hash| self.find(hash)).collect();
+        let mut scores = vec![0; self.pages];
+        for &samples in &shared {
+            samples.iter().for_each(|sample| scores[sample.page as usize] += WEIGHT / samples.len());
+        }
+        // One page is enough for each sample: the best of those that have it.
+        let score = |page: &u32| scores[*page as usize];
+        let best = |samples: &[Sample]| samples.iter().map(|sample| sample.page).max_by_key(score);
+        let mut pages = Vec::from_iter(shared.into_iter().filter_map(best).collect::<BTreeSet<_>>());
+        pages.sort_by_key(|page| Reverse(score(page)));
+        pages.truncate(MAX_REFERENCE_PAGES);
+        pages.sort_unstable();
+        pages
+    }
+
+    fn find(&self, hash: u32) -> &[Sample] {
+        let from = &self.samples[self.samples.partition_point(|sample| sample.hash < hash)..];
+        let count = from.iter().take(MAX_PAGES_PER_SAMPLE + 1).take_while(|sample| sample.hash == hash).count();
+        if count > MAX_PAGES_PER_SAMPLE { &[] } else { &from[..count] }
+    }
+}
+
+/// Returns the distinct hashes of about one in 128 windows of 32 bytes. The content picks them, not the position.
+fn sample_hashes(content: &[u8], thinning: u32) -> Vec<u32> {
+    let mut hashes = Vec::new();
+    let mut rolling = 0_u64;
+    for &byte in content {
+        rolling = (rolling << 2).wrapping_add((u64::from(byte) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        if rolling >> 57 == 0 {
+            let hash = (rolling >> 25) as u32;
+            if hash & thinning == 0 && hashes.last() != Some(&hash) {
+                hashes.push(hash);
+            }
+        }
+    }
+    hashes.sort_unstable();
+    hashes.dedup();
+    hashes
+}
