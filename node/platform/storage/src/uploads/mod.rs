@@ -259,6 +259,19 @@ impl Uploads {
         Ok(Writer::new(claim, record))
     }
 
+    /// Creates an empty file without a name, whose space is freed when it is closed. Blocks on the disk.
+    pub fn temporary(&self) -> io::Result<Arc<dyn File>> {
+        let path = self.0.data_path(&self.0.new_id());
+        let file = self.0.fs.open(&path, Access::CreateNew)?;
+        self.0.fs.remove_file(&path).map(|()| file)
+    }
+
+    /// See [`DiskSpace::spare`].
+    #[must_use]
+    pub fn spare(&self) -> u64 {
+        self.0.room.spare()
+    }
+
     /// Resumes this principal's most advanced session, or begins one.
     ///
     /// # Errors

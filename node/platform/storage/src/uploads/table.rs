@@ -254,7 +254,7 @@ impl Home {
         told.try_recv().map_err(io::Error::other)?
     }
 
-    fn new_id(&self) -> UploadId {
+    pub(super) fn new_id(&self) -> UploadId {
         UploadId::random(&*self.entropy)
     }
 

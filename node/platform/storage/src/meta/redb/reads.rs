@@ -154,6 +154,20 @@ impl View {
         Ok(found)
     }
 
+    pub(super) fn blobs_in(
+        &self,
+        repository: &RepositoryName,
+        limit: usize,
+    ) -> Result<Vec<(Digest, BlobRow)>, Failure> {
+        let Some(at) = self.named(repository)?.filter(|_| limit > 0) else { return Ok(Vec::new()) };
+        let (held, mut found) = (self.held()?, Vec::new());
+        self.links()?.scan(&tables::repository(&at), None, |key, _| {
+            found.extend(Digest::from_key(key).zip(held.get::<HeldRow>(key)?.map(|row| row.blob)));
+            Ok(found.len() < limit)
+        })?;
+        Ok(found)
+    }
+
     pub(super) fn held_row(&self, digest: &Digest) -> Result<Option<BlobRow>, Failure> {
         Ok(self.held()?.get::<HeldRow>(&digest.to_key())?.map(|row| row.blob))
     }

@@ -27,6 +27,15 @@ impl MetaStore {
         self.read(|view| view.all_held(after.as_ref(), limit))
     }
 
+    /// The blobs that a repository links, at most `limit`, by digest.
+    pub fn blobs_in<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        limit: usize,
+    ) -> MetaFuture<'a, Vec<(Digest, BlobRow)>> {
+        self.read(|view| view.blobs_in(repository, limit))
+    }
+
     /// Repositories that link a blob, at most `limit`, by name.
     pub fn blob_repositories<'a>(&'a self, digest: &'a Digest, limit: usize) -> MetaFuture<'a, Vec<RepositoryName>> {
         self.read(|view| view.blob_repositories(digest, limit))
