@@ -142,6 +142,7 @@ impl Inner {
         }
         let mut sink = self.sink(wanted).await?;
         trail.resumes_at(sink.writer.info().offset);
+        let reading = matches!(wanted.basis, FetchBasis::Upstream(_)).then(|| self.upstream_reading());
         while let Err(why) = self.fill(&mut sink, wanted, sources, progress, pace, trail).await {
             if !self.gives_up(wanted, tell, Some(pace)) {
                 continue;
@@ -153,6 +154,7 @@ impl Inner {
             }
             return Err(why);
         }
+        reading.into_iter().for_each(|reading| self.measure_upstreams(reading));
         if sink.writer.agrees(&wanted.digest).await? {
             // Clients do not have to wait for this node's disk.
             let blob = OpenBlob { file: Arc::clone(&sink.file), size: sink.writer.info().offset };

@@ -41,7 +41,7 @@ impl Drop for AwaitedHelper {
 }
 
 /// The outcome of an order to fetch.
-enum Ordered {
+pub(super) enum Ordered {
     Found(Box<Found>),
     /// The site did not try.
     Declined,
@@ -124,7 +124,7 @@ impl Peers {
         None
     }
 
-    async fn order(&self, search: &Search<'_>, site: NodeKey, basis: SourceGround) -> Ordered {
+    pub(super) async fn order(&self, search: &Search<'_>, site: NodeKey, basis: SourceGround) -> Ordered {
         let (Search { wanted, trail, .. }, clock) = (search, &self.fetch.0.parts.clock);
         if self.passed.len() + 1 >= MAX_HOPS || self.history().failed_helpers.contains(&site) {
             return Ordered::Declined;

@@ -6,7 +6,8 @@
 //! (`proxy`), and for a damaged blob its own sound parts (`repair`). Other sites follow a download too, and may order one
 //! (`sharing`). Manifests are small and are fetched whole (`manifests`): for a pull, for a list (`pages`), or unasked
 //! (`background`). Replication downloads at a pace (`paced`). `holdings` tells other sites which images are stored here,
-//! `transfers` remembers where recent downloads came from, and `traffic` counts the bytes.
+//! `transfers` remembers where recent downloads came from, and `traffic` counts the bytes. Over a slow link a layer
+//! is rebuilt from an earlier version of it (`deltas`).
 //!
 //! State: [`Transfers`] owns the table of running downloads. After a crash, the next download of a digest resumes its
 //! upload session.
@@ -14,6 +15,7 @@
 mod available;
 mod background;
 mod candidates;
+mod deltas;
 mod download;
 mod follower;
 mod helpers;
@@ -58,6 +60,7 @@ use storage::store::StoreError;
 use storage::uploads::StagingError;
 use tokio::sync::{Semaphore, watch};
 
+pub use deltas::{CarriedRecipe, RECIPE_HEAD};
 pub use follower::DownloadReader;
 pub use rate_limited::DownloadPace;
 pub use source::{ContentSource, ContentStream, FetchBasis, Pieces, Proof, SourceError, SourceFuture, WantedContent};
@@ -157,6 +160,7 @@ struct Inner {
     helpers: Mutex<BTreeSet<(Digest, NodeKey)>>,
     part_slots: Arc<Semaphore>,
     transfers: Arc<transfers::TransferLog>,
+    deltas: deltas::Deltas,
     started: Duration,
 }
 
@@ -202,6 +206,7 @@ impl Transfers {
             suspects: suspects::Suspects::default(),
             link_shares: search::LinkShares::default(),
             helpers: Mutex::default(),
+            deltas: deltas::Deltas::default(),
             part_slots: Arc::new(Semaphore::new(read_ahead::AT_ONCE)),
         }))
     }

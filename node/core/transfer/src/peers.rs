@@ -17,6 +17,7 @@ use protocol::ContentRoot;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
+use protocol::slice::TreeNode;
 use protocol::transfer::{FIRST_RANGE, ReceiverState, Referral, SMALL_BLOB};
 use protocol::tree::GROUP;
 use site::blobs::repository_scope;
@@ -24,7 +25,7 @@ use site::blobs::repository_scope;
 use crate::helpers::AwaitedHelper;
 use crate::rate_limited::Throttle;
 use crate::request::PeerSource;
-use crate::source::{ContentSource, ContentStream, SourceError, SourceFuture, WantedContent};
+use crate::source::{ContentSource, ContentStream, Proof, SourceError, SourceFuture, WantedContent};
 use crate::stripes::Stripes;
 use crate::{FetchBasis, TrafficLink, TransferTrail, Transfers};
 
@@ -57,9 +58,24 @@ pub(super) struct History {
     pub(super) failed: BTreeSet<NodeKey>,
     /// Whether a new search would end at another site.
     pub(super) has_another: bool,
+    /// Whether a delta was refused or has failed.
+    pub(super) wants_whole: bool,
 }
 
 impl History {
+    /// Records bytes that a site sent under a root.
+    pub(super) fn received(&mut self, site: NodeKey, root: Option<ContentRoot>, vouches: bool, bytes: u64) {
+        let gave = self.gave.entry(site).or_insert((root, false));
+        *gave = (gave.0.filter(|known| Some(*known) == root), gave.1 || vouches);
+        self.bytes += bytes;
+    }
+
+    /// The proof of a piece, unless earlier bytes came under another root: they would not match its nodes.
+    pub(super) fn proof(&self, root: Option<ContentRoot>, path: &[TreeNode]) -> Option<Proof> {
+        let is_one_root = self.gave.values().all(|(known, _)| *known == root);
+        Some(Proof { root: root.filter(|_| is_one_root)?, path: path.to_vec() })
+    }
+
     /// Records whether a search has reached a site. The download waits for a site that was a source before.
     pub(super) fn answered(&mut self, site: NodeKey, is_reached: bool) {
         if is_reached {
@@ -109,11 +125,9 @@ impl Transfers {
         Some(Peers { fetch: self.clone(), member, throttle, passed, history: Arc::default() })
     }
 
-    /// The sites behind this site's uplink as a source of an upstream's blobs; `None` without the label `uplink`.
+    /// Other sites as a source of an upstream's blobs: those behind this site's uplink, and authorities for deltas.
     #[must_use]
     pub fn neighbours(&self) -> Option<Arc<dyn ContentSource>> {
-        let roster = self.0.parts.site.records().present();
-        roster.place(&roster.me())?.uplink?;
         Some(Arc::new(self.peers(Throttle::default(), Vec::new())?))
     }
 
@@ -185,7 +199,11 @@ impl Peers {
         let end = bytes.end.checked_next_multiple_of(GROUP as u64).unwrap_or(u64::MAX);
         let left = wanted.size.map(|size| size.min(end).saturating_sub(at).max(u64::from(!is_part)));
         let length = left.filter(|left| *left <= SMALL_BLOB).unwrap_or(FIRST_RANGE);
-        let allowed = self.throttle.allow(&self.fetch, at..at + length, wanted.size).await?;
+        let mut allowed = self.throttle.allow(&self.fetch, at..at + length, wanted.size).await?;
+        let bases = if is_part { Vec::new() } else { self.bases(wanted, at).await };
+        if !bases.is_empty() {
+            allowed.shorten(0);
+        }
         let request = PeerBlobRequest {
             scope,
             digest: wanted.digest,
@@ -199,7 +217,8 @@ impl Peers {
         let found = match Box::pin(self.nearby(&search, !is_part)).await {
             Some(found) => found,
             None if matches!(wanted.basis, FetchBasis::Upstream(_)) => {
-                return Err(SourceError::Absent("the mesh".into()));
+                let delta = Box::pin(self.delta_from_hub(&search, bases)).await;
+                return delta.ok_or_else(|| SourceError::Absent("the mesh".into()));
             }
             None => {
                 Box::pin(self.search(&search, !is_part)).await.inspect_err(|_| self.history().failed_helpers.clear())?
@@ -208,7 +227,14 @@ impl Peers {
         tracing::debug!(site = found.source.name, digest = %wanted.digest, at, "a blob comes from another site");
         let size = found.offer.size;
         self.history().size = size;
-        Ok(ContentStream { size, at, pieces: Box::new(Stripes::new(self, search, end.min(size), found, allowed)) })
+        if !bases.is_empty()
+            && let Some(rate) = self.delta_rate(&found)
+        {
+            return Ok(self.delta(&search, found, bases, rate));
+        }
+        let link = found.source.link().filter(|_| !is_part);
+        let stripes = Box::new(Stripes::new(self, search, end.min(size), found, allowed));
+        Ok(ContentStream { size, at, pieces: self.measured(stripes, link, wanted, at) })
     }
 }
 

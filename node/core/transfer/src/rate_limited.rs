@@ -40,6 +40,14 @@ pub trait DownloadPace: Debug + Send + Sync + 'static {
     /// Returns the reason when even a range that is under way must end.
     fn halted(&self) -> Pin<Box<dyn Future<Output = String> + Send + '_>>;
 
+    /// Records bytes that a delta has kept off the link.
+    fn saved(&self, _bytes: u64) {}
+
+    /// Whether the bytes count against a budget.
+    fn has_budget(&self) -> bool {
+        false
+    }
+
     /// The site to ask first.
     fn preferred(&self) -> Option<NodeKey> {
         None

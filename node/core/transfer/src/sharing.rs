@@ -106,6 +106,14 @@ impl DownloadPace for DemandPace {
         self.policy.arrived(digest, offset, bytes);
     }
 
+    fn saved(&self, bytes: u64) {
+        self.policy.saved(bytes);
+    }
+
+    fn has_budget(&self) -> bool {
+        self.policy.has_budget()
+    }
+
     fn halted(&self) -> Pin<Box<dyn Future<Output = String> + Send + '_>> {
         self.policy.halted()
     }

@@ -244,12 +244,9 @@ impl Stripes {
                 let (len, offer) = (bytes.len() as u64, running.offer);
                 running.has_data = true;
                 running.allowed.iter_mut().for_each(|it| it.spend(&self.request.digest, self.scheduler.prefix(), len));
-                let mut history = self.peers.history();
                 // A site that is still receiving holds the last group back until it has checked the digest.
                 let vouches = offer.is_some_and(|offer| offer.is_stored() || at + len == offer.size);
-                let gave = history.gave.entry(source.site).or_insert((self.root, false));
-                *gave = (gave.0.filter(|root| Some(*root) == self.root), gave.1 || vouches);
-                history.bytes += len;
+                self.peers.history().received(source.site, self.root, vouches, len);
                 let link = source.link().map_or(TrafficLink::Remote, |link| self.peers.fetch.traffic_link(&link));
                 self.trail.received_from(&source.name, link, self.peers.throttle.class(), len);
                 self.ready.insert(at, (bytes, path));
@@ -343,9 +340,7 @@ impl Pieces for Stripes {
     }
 
     fn proof(&self) -> Option<Proof> {
-        // Bytes that came under another root would not match these nodes.
-        let is_one_root = self.peers.history().gave.values().all(|(root, _)| *root == self.root);
-        Some(Proof { root: self.root.filter(|_| is_one_root)?, path: self.path.clone() })
+        self.peers.history().proof(self.root, &self.path)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The bytes of content that this site has received and sent since it started, by peer, link and class.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use api_types::traffic::SiteTraffic;
 use base::cost::Mutex;
@@ -23,6 +24,11 @@ type Kind = (TrafficDirection, TrafficLink, TransferClass);
 pub(super) struct Traffic(Mutex<BTreeMap<String, BTreeMap<Kind, u64>>>);
 
 impl Traffic {
+    /// The bytes on one kind of link.
+    pub(super) fn total(&self, link: TrafficLink) -> u64 {
+        self.0.lock().values().flatten().filter(|(kind, _)| kind.1 == link).map(|(_, bytes)| bytes).sum()
+    }
+
     pub(super) fn add(&self, peer: &str, kind: Kind, bytes: u64) {
         let mut peers = self.0.lock();
         let name = if peers.len() < MAX_PEERS { peer } else { OTHERS };
@@ -68,7 +74,8 @@ impl Transfers {
             counts.iter().filter(|it| it.direction == TrafficDirection::Received && it.link == TrafficLink::Lan);
         let saved_on_uplink = saved.map(|count| count.bytes).sum();
         let relayed = self.0.parts.site.member().map_or(0, |member| member.relayed_bytes());
-        SiteTraffic { counts, saved_on_uplink, relayed }
+        let saved_by_deltas = self.0.transfers.saved_by_deltas.load(Ordering::Relaxed);
+        SiteTraffic { counts, saved_on_uplink, saved_by_deltas, relayed }
     }
 
     /// Bytes of manifests and blobs that came from other sites.

@@ -72,6 +72,8 @@ pub enum SourceGround {
     Between,
     /// A busy source named it.
     Referred,
+    /// It has an earlier version of a cached layer.
+    HasBase,
     /// It has this index, from 0, among the project's upstreams.
     Upstream(usize),
 }
@@ -90,6 +92,7 @@ impl SourceGround {
             Self::FetchesForRegion => "It fetches the image for the sites of this region".into(),
             Self::Between => "It fetches the blob from a site that this one can't reach".into(),
             Self::Referred => "It was receiving the blob too, and a busy source named it".into(),
+            Self::HasBase => "It has an earlier version of the layer, and sends a delta".into(),
             Self::Upstream(0) => "It is the project's first upstream".into(),
             Self::Upstream(place) => format!("It is upstream number {} of the project", place + 1),
         }
@@ -164,6 +167,7 @@ pub struct TransferRecord {
     pub at: Timestamp,
     pub(super) took: Duration,
     pub(super) resumed_at: u64,
+    pub(super) saved_by_deltas: u64,
     /// `None` while it runs.
     pub(super) end: Option<Result<(), Box<str>>>,
     steps: Vec<Step>,
@@ -173,7 +177,16 @@ pub struct TransferRecord {
 
 impl TransferRecord {
     pub(super) const fn new(subject: TransferSubject, at: Timestamp) -> Self {
-        Self { subject, at, took: Duration::ZERO, resumed_at: 0, end: None, steps: Vec::new(), sender: None }
+        Self {
+            subject,
+            at,
+            took: Duration::ZERO,
+            resumed_at: 0,
+            saved_by_deltas: 0,
+            end: None,
+            steps: Vec::new(),
+            sender: None,
+        }
     }
 
     pub(super) fn consider(&mut self, source: &str, basis: SourceGround, reply: SourceReply) {
@@ -271,6 +284,7 @@ impl TransferRecord {
             image,
             size: self.subject.size.unwrap_or_default(),
             resumed_at: self.resumed_at,
+            saved_by_deltas: self.saved_by_deltas,
             millis: u64::try_from(self.took.as_millis()).unwrap_or(u64::MAX),
             outcome: self.outcome(),
             error: self.end.as_ref().and_then(|end| end.as_ref().err()).map(ToString::to_string),

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ pub(super) struct TransferLog {
     clock: Arc<dyn Clock>,
     rings: Mutex<Rings>,
     pub(super) traffic: Traffic,
+    pub(super) saved_by_deltas: AtomicU64,
 }
 
 /// Downloads by their numbers, each with the monotonic time at which it began.
@@ -54,7 +56,12 @@ impl Rings {
 impl TransferLog {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
         let rings = Rings { manifests: Ring::new(), blobs: Ring::new(), next: 0, since: clock.now() };
-        Arc::new(Self { clock, rings: Mutex::new(rings), traffic: Traffic::default() })
+        Arc::new(Self {
+            clock,
+            rings: Mutex::new(rings),
+            traffic: Traffic::default(),
+            saved_by_deltas: AtomicU64::new(0),
+        })
     }
 
     fn rings(&self) -> MutexGuard<'_, Rings> {
@@ -140,6 +147,12 @@ impl TransferTrail {
     pub fn received_from(&self, source: &str, link: TrafficLink, class: TransferClass, bytes: u64) {
         self.edit(|record| record.received(source, link, class, bytes));
         self.log.traffic.add(source, (TrafficDirection::Received, link, class), bytes);
+    }
+
+    /// Counts bytes that a delta has kept off the link.
+    pub(super) fn saved(&self, bytes: u64) {
+        self.edit(|record| record.saved_by_deltas += bytes);
+        self.log.saved_by_deltas.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Records the failure of the source that is sending, and returns it.

@@ -1,0 +1,82 @@
+//! The choice between a delta and the whole layer. Pure. Rates are in bytes per second.
+
+use std::time::Duration;
+
+use protocol::transfer::SMALL_BLOB;
+
+/// The rate from which a whole layer arrives about as soon as a delta: 40 Mbit/s.
+pub(super) const FAST: u64 = 5_000_000;
+
+/// The rate that stands for a link on which bytes count, and time does not.
+pub(super) const METERED: u64 = 0;
+
+/// The rate at which one core makes a recipe, in bytes of the compressed layer.
+const ENCODER: u64 = 6_000_000;
+
+/// The delay that the saved bytes are worth in any case.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// The first window of a connection, and the longest time that is allowed for its growth.
+const FIRST_WINDOW: f64 = 24_000.0;
+const SLOW_START: Duration = Duration::from_secs(1);
+
+/// The allowance for delays at either end.
+const JITTER: Duration = Duration::from_millis(100);
+
+fn time(bytes: u64, rate: u64) -> Duration {
+    Duration::from_millis(bytes.saturating_mul(1000).checked_div(rate).unwrap_or(u64::MAX))
+}
+
+/// Whether a fast link would have delivered more than `bytes` by now.
+pub(super) fn is_slow(bytes: u64, elapsed: Duration, round_trip: Duration) -> bool {
+    let slow_start = round_trip.mul_f64((1.0 + bytes as f64 / FIRST_WINDOW).log2()).min(SLOW_START);
+    elapsed > JITTER + slow_start + time(bytes, FAST)
+}
+
+/// Whether enough of a layer is missing. A recipe always describes all of it.
+pub(super) const fn is_worth_asking(size: u64, present: u64) -> bool {
+    size.saturating_sub(present) > SMALL_BLOB && present <= size / 2
+}
+
+/// Whether the recipe is made before the link would have carried the layer, with `backlog` bytes waiting for the encoder.
+pub(super) fn is_worth_making(size: u64, rate: u64, backlog: u64) -> bool {
+    time(backlog.saturating_add(size), ENCODER) <= time(size, rate) + GRACE
+}
+
+/// The longest recipe that is sent for this many bytes of a layer.
+pub(super) const fn longest_recipe(layer: u64) -> u64 {
+    layer / 10 * 9
+}
+
+/// The time without progress after which a receiver takes the whole layer.
+pub(super) fn patience(size: u64, rate: u64) -> Duration {
+    time(size, rate).clamp(Duration::from_secs(30), Duration::from_secs(600))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_start_is_no_slow_link() {
+        for (link, bytes, millis, round_trip, expected) in [
+            ("1 Gbit/s, cold", 360_000, 120, 30, false),
+            ("1 Gbit/s, cold and far", 3_000_000, 700, 100, false),
+            ("100 Mbit/s", 50_000_000, 4_200, 30, false),
+            ("10 Mbit/s", 400_000, 330, 30, true),
+            ("a satellite", 170_000, 1_800, 600, true),
+        ] {
+            let [elapsed, round_trip] = [millis, round_trip].map(Duration::from_millis);
+            assert_eq!(is_slow(bytes, elapsed, round_trip), expected, "{link}");
+        }
+    }
+
+    #[test]
+    fn a_busy_sender_sends_the_layer_unless_bytes_count() {
+        for (rate, backlog, expected) in
+            [(1_250_000, 0, true), (1_250_000, 1 << 30, false), (125_000_000, 0, false), (METERED, 1 << 40, true)]
+        {
+            assert_eq!(is_worth_making(50 << 20, rate, backlog), expected, "{rate} {backlog}");
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! Runs the codec over files, on threads of low priority, and verifies all that it rebuilds.
+
+use std::cell::Cell;
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use delta::{DeltaError, Limits};
+use protocol::Digest;
+use protocol::io::File;
+use protocol::slice::{SliceStep, SliceSteps, SliceVerifier, TreeNode};
+use protocol::transfer::TransferClass;
+use protocol::tree::{GROUP, NODE, outboard_len};
+use storage::blobs::OpenBlob;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+use super::choice::longest_recipe;
+use super::recipes::{Recipe, Stage};
+use crate::Transfers;
+
+/// The largest factor by which a layer may unpack, and the most bytes.
+const MAX_EXPANSION: u64 = 32;
+const MAX_UNPACKED: u64 = 32 << 30;
+
+/// The time for making a recipe: this, and a second for so many bytes of the layer.
+const ENCODE_TIME: Duration = Duration::from_secs(120);
+const SLOWEST_ENCODER: u64 = 256 << 10;
+
+/// An encoder that has saved nothing on this many bytes, and on a quarter of the layer, gives up.
+const HOPELESS: u64 = 16 << 20;
+
+/// Most bytes that the codec writes before its first segment.
+const HEADER: u64 = 16;
+
+/// The niceness of the codec's threads.
+#[cfg(target_os = "linux")]
+const NICENESS: i32 = 10;
+
+/// Rebuilt pieces that wait for the disk.
+const PIPE: usize = 16;
+
+/// A verified group of a layer, and its proof.
+pub(super) type RebuiltPiece = (Bytes, Vec<TreeNode>);
+
+/// A position in a file. `check` gets the offset at which a read begins or a write ends, and may refuse it.
+pub(super) struct Cursor<'a, F> {
+    file: &'a dyn File,
+    at: u64,
+    check: F,
+}
+
+impl<'a, F: Fn(u64) -> io::Result<()>> Cursor<'a, F> {
+    pub(super) const fn new(file: &'a dyn File, check: F) -> Self {
+        Self { file, at: 0, check }
+    }
+}
+
+impl<F: Fn(u64) -> io::Result<()>> Read for Cursor<'_, F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        (self.check)(self.at)?;
+        self.file.read_at(buffer, self.at).inspect(|read| self.at += *read as u64)
+    }
+}
+
+impl<F: Fn(u64) -> io::Result<()>> Write for Cursor<'_, F> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        (self.check)(self.at + bytes.len() as u64)?;
+        self.file.write_all_at(bytes, self.at)?;
+        self.at += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl<F> Seek for Cursor<'_, F> {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        let (from, by) = match to {
+            SeekFrom::Start(at) => (at, 0),
+            SeekFrom::Current(by) => (self.at, by),
+            SeekFrom::End(by) => (self.file.len()?, by),
+        };
+        self.at = from.checked_add_signed(by).ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(self.at)
+    }
+}
+
+/// Cuts the codec's output into groups, and passes on those that match the tree in the recipe.
+struct Verifying<'a> {
+    tree: &'a dyn File,
+    steps: SliceSteps,
+    verifier: SliceVerifier,
+    /// The nodes before the current group, and its bytes so far.
+    piece: Vec<u8>,
+    out: &'a mpsc::Sender<io::Result<RebuiltPiece>>,
+}
+
+impl Write for Verifying<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if bytes.is_empty() {
+            return Ok(0);
+        }
+        let (nodes, group) = self.verifier.due().ok_or_else(|| io::Error::other("the rebuilt layer is too long"))?;
+        if self.piece.is_empty() {
+            self.piece.reserve_exact(nodes + group);
+            while let Some(SliceStep::Node(at)) = self.steps.next() {
+                let mut node = [0; NODE];
+                self.tree.read_full_at(&mut node, at)?;
+                self.piece.extend(node);
+            }
+        }
+        let taken = bytes.len().min(nodes + group - self.piece.len());
+        self.piece.extend_from_slice(&bytes[..taken]);
+        if self.piece.len() == nodes + group {
+            self.verifier.take(&self.piece).map_err(io::Error::other)?;
+            let piece = (Bytes::from(std::mem::take(&mut self.piece)).slice(nodes..), self.verifier.path().to_vec());
+            self.out.blocking_send(Ok(piece)).map_err(|_| io::ErrorKind::BrokenPipe)?;
+        }
+        Ok(taken)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Transfers {
+    /// Makes a recipe in the background, when it is its turn.
+    pub(super) fn encode(&self, layer: Digest, recipe: Arc<Recipe>) {
+        let this = self.clone();
+        self.0.parts.scope.spawn("recipe of a layer", async move {
+            let growing = Arc::clone(&recipe);
+            let made = this.in_turn(&this.0.deltas.encoder, move |this| this.write_recipe(&layer, &growing)).await;
+            let (base, size, bytes) = (recipe.base, recipe.size, recipe.len());
+            recipe.end(match made {
+                Ok(Stage::Complete) => {
+                    tracing::info!(%layer, %base, size, bytes, "a recipe was made");
+                    Stage::Complete
+                }
+                Ok(stage) => stage,
+                Err(error) => {
+                    tracing::warn!(%layer, %base, %error, "no recipe could be made: the layer is sent whole");
+                    Stage::Failed
+                }
+            });
+        });
+    }
+
+    /// Rebuilds a layer while its recipe grows. The channel yields all its groups, or ends with an error.
+    pub(super) fn decode(&self, recipe: Arc<Recipe>, class: TransferClass) -> mpsc::Receiver<io::Result<RebuiltPiece>> {
+        let (this, (out, pieces), runtime) = (self.clone(), mpsc::channel(PIPE), Handle::current());
+        self.0.parts.scope.spawn("rebuild of a layer", async move {
+            let pipe = out.clone();
+            let work = move |this: &Self| this.apply_recipe(&recipe, &pipe, &runtime);
+            tokio::select! {
+                done = this.in_turn(&this.0.deltas.decoders[class as usize], work) => if let Err(error) = done {
+                    drop(out.send(Err(error)).await);
+                },
+                () = out.closed() => {}
+            }
+        });
+        pieces
+    }
+
+    async fn in_turn<T: Send + 'static>(
+        &self,
+        turns: &Arc<Semaphore>,
+        work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let turn = Arc::clone(turns).acquire_owned().await.map_err(io::Error::other)?;
+        let (this, (tell, done)) = (self.clone(), oneshot::channel());
+        self.0.parts.scope.thread("delta", move || {
+            // Other systems would lower the priority of the whole process.
+            #[cfg(target_os = "linux")]
+            let _ = rustix::process::setpriority_process(None, NICENESS);
+            drop((tell.send(work(&this)), turn));
+        })?;
+        done.await.map_err(io::Error::other)?
+    }
+
+    fn open_stored(&self, digest: &Digest) -> io::Result<OpenBlob> {
+        let open = self.0.parts.store.open(digest).map_err(io::Error::other)?;
+        open.ok_or_else(|| io::Error::other(format!("{digest} is not stored here")))
+    }
+
+    fn limits(&self, largest: u64, output_bytes: u64) -> Limits {
+        let unpacked_bytes = largest.saturating_mul(MAX_EXPANSION).min(MAX_UNPACKED);
+        Limits { scratch_bytes: self.0.parts.store.uploads().spare() / 2, unpacked_bytes, output_bytes }
+    }
+
+    fn check_running(&self, is_wanted: bool) -> io::Result<()> {
+        if is_wanted && !self.0.parts.scope.is_stopping() { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) }
+    }
+
+    /// Releases bytes only while they are fewer than those that they stand for, so a recipe that is given up halfway
+    /// has cost the link nothing.
+    fn write_recipe(&self, layer: &Digest, recipe: &Recipe) -> io::Result<Stage> {
+        let (store, clock, size) = (&self.0.parts.store, &self.0.parts.clock, recipe.size);
+        let (old, new, scratch) =
+            (self.open_stored(&recipe.base)?, self.open_stored(layer)?, store.uploads().temporary()?);
+        let tree = store.open_tree(layer).map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?;
+        let deadline = clock.monotonic() + ENCODE_TIME + Duration::from_secs(size / SLOWEST_ENCODER);
+        let running = |_| self.check_running(clock.monotonic() < deadline);
+        let (written, seen, is_hopeless) = (Cell::new(0), Cell::new(outboard_len(size) + HEADER), Cell::new(false));
+        let mut out = Cursor::new(&*recipe.file, |end| running(written.replace(end)));
+        io::copy(&mut Cursor::new(&*tree.file, running).take(outboard_len(size)), &mut out)?;
+        let mut input = Cursor::new(&*new.file, |read| {
+            // The first read after a segment was written.
+            if seen.get() < written.get() {
+                seen.set(written.get());
+                if written.get() <= longest_recipe(read) {
+                    recipe.grow_to(written.get());
+                } else {
+                    is_hopeless.set(read > HOPELESS.max(size / 4));
+                }
+            }
+            self.check_running(!is_hopeless.get()).and_then(|()| running(read))
+        });
+        let limits = self.limits(size.max(old.size), longest_recipe(size) - outboard_len(size));
+        let (mut base, mut scratch) = (Cursor::new(&*old.file, running), Cursor::new(&*scratch, running));
+        match delta::encode(&mut base, &mut input, &mut scratch, &mut out, limits) {
+            Ok(()) => {
+                recipe.grow_to(written.get());
+                Ok(Stage::Complete)
+            }
+            Err(DeltaError::Io(error)) if !is_hopeless.get() => Err(error),
+            Err(why) => {
+                tracing::debug!(%layer, %why, "a layer gains nothing from its base");
+                recipe.file.set_len(recipe.len()).map(|()| Stage::Useless)
+            }
+        }
+    }
+
+    fn apply_recipe(
+        &self,
+        recipe: &Recipe,
+        out: &mpsc::Sender<io::Result<RebuiltPiece>>,
+        runtime: &Handle,
+    ) -> io::Result<()> {
+        let (old, scratch) = (self.open_stored(&recipe.base)?, self.0.parts.store.uploads().temporary()?);
+        let (size, running) = (recipe.size, |_| self.check_running(!out.is_closed()));
+        let arrived = |at: u64| {
+            runtime.block_on(async {
+                tokio::select! {
+                    _ = recipe.beyond(at) => {}
+                    () = out.closed() => {}
+                }
+            });
+            if recipe.stage() == Stage::Failed && at >= recipe.len() {
+                return Err(io::Error::other("the source has given the recipe up"));
+            }
+            running(at)
+        };
+        let mut input = BufReader::with_capacity(GROUP, Cursor::new(&*recipe.file, arrived));
+        input.seek(SeekFrom::Start(outboard_len(size)))?;
+        let verifier = SliceVerifier::new(recipe.root, size, &(0..size)).ok_or(io::ErrorKind::InvalidData)?;
+        let steps = SliceSteps::new(size, &(0..size));
+        let mut layer = Verifying { tree: &*recipe.file, steps, verifier, piece: Vec::new(), out };
+        let (mut base, mut scratch) = (Cursor::new(&*old.file, running), Cursor::new(&*scratch, running));
+        delta::decode(&mut base, &mut input, &mut scratch, &mut layer, self.limits(size.max(old.size), size))
+            .map_err(io::Error::other)?;
+        layer.verifier.due().map_or(Ok(()), |_| Err(io::Error::other("the rebuilt layer is too short")))
+    }
+}

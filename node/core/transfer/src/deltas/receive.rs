@@ -1,0 +1,321 @@
+//! The receiver's side of a delta: fetches the recipe within the download's rate limit, and yields the rebuilt pieces.
+
+use std::fmt::Display;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use mesh::exchange::{PIECE_TIME, PeerBlobError, PeerBlobRequest};
+use mesh::link::{Link, Recv};
+use protocol::slice::TreeNode;
+use protocol::{ContentRoot, canonical};
+use tokio::sync::mpsc;
+
+use super::bases::Base;
+use super::choice::{longest_recipe, patience};
+use super::codec::RebuiltPiece;
+use super::recipes::{Recipe, Stage, Target};
+use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE_HEAD, Reply, Request};
+use crate::peers::{Found, Peers, Search};
+use crate::rate_limited::AllowedRange;
+use crate::request::{PeerSource, RequestError};
+use crate::{ContentStream, FetchBasis, Pieces, Proof, SourceError, SourceFuture, TransferTrail};
+
+/// Most bytes of one request.
+const RANGE: u64 = 16 << 20;
+
+/// The fewest bytes that count as progress.
+const PROGRESS: u64 = 1024;
+
+/// The end of a delta before its last piece.
+enum Stop {
+    /// The link broke, or the rate limit paused the download. A later attempt resumes the recipe.
+    Interrupted(SourceError),
+    /// The download goes on with the layer itself.
+    GivenUp(String),
+}
+
+fn given_up(why: impl Display) -> Stop {
+    Stop::GivenUp(why.to_string())
+}
+
+/// One attempt to get a layer from one site as a delta.
+pub(super) struct Delta {
+    peers: Peers,
+    source: Arc<PeerSource>,
+    trail: TransferTrail,
+    /// The request for the layer itself.
+    whole: PeerBlobRequest,
+    target: Target,
+    bases: Vec<Base>,
+    rate: u64,
+    is_upstream: bool,
+    /// Whether the source has checked the layer's digest. One that passes an arriving recipe on has not.
+    vouches: bool,
+    /// The bytes of the layer that the download has.
+    present: AtomicU64,
+}
+
+impl Delta {
+    pub(super) fn new(
+        peers: &Peers,
+        search: &Search<'_>,
+        source: Arc<PeerSource>,
+        bases: Vec<Base>,
+        rate: u64,
+    ) -> Self {
+        let Search { wanted, project, request, trail } = search;
+        let (repository, size) = (wanted.repository.clone(), wanted.size.unwrap_or_default());
+        Self {
+            peers: peers.clone(),
+            source,
+            trail: trail.handle(),
+            whole: request.clone(),
+            target: Target { project: *project, repository, digest: wanted.digest, size },
+            bases,
+            rate,
+            is_upstream: matches!(wanted.basis, FetchBasis::Upstream(_)),
+            vouches: true,
+            present: AtomicU64::new(request.offset),
+        }
+    }
+
+    /// The layer's pieces. `found` keeps the download's place at the source, and gives the root if it has one.
+    pub(super) fn stream(mut self, found: Option<Found>) -> ContentStream {
+        self.vouches = self.is_upstream || found.as_ref().is_some_and(|found| found.offer.is_stored());
+        let (size, at, fetch) = (self.target.size, self.whole.offset, self.peers.fetch.clone());
+        let root = found.as_ref().and_then(|found| found.offer.root).filter(|_| !self.is_upstream);
+        let ((out, pieces), peers) = (mpsc::channel(1), self.peers.clone());
+        fetch.0.parts.scope.spawn("delta of a layer", async move {
+            let stop = tokio::select! {
+                done = Box::pin(self.run(root, &out)) => done.err(),
+                why = self.peers.throttle.halted() => Some(Stop::Interrupted(why)),
+                () = out.closed() => None,
+            };
+            drop(found);
+            if let Some(stop) = stop {
+                drop(out.send(Err(self.error(stop))).await);
+            }
+        });
+        ContentStream { size, at, pieces: Box::new(Rebuilt { pieces, peers, root, path: Vec::new() }) }
+    }
+
+    fn error(&self, stop: Stop) -> SourceError {
+        match stop {
+            Stop::Interrupted(error) => error,
+            Stop::GivenUp(why) => {
+                tracing::info!(site = self.source.name, digest = %self.target.digest, why, "a layer comes without a delta");
+                let mut history = self.peers.history();
+                (history.wants_whole, history.has_another) = (true, true);
+                SourceError::Broken(format!("no delta: {why}"))
+            }
+        }
+    }
+
+    fn patience(&self) -> Duration {
+        patience(self.target.size, self.rate)
+    }
+
+    async fn run(&self, root: Option<ContentRoot>, out: &Pipe) -> Result<(), Stop> {
+        let (base, recipe) = self.agree(root).await?;
+        let done = tokio::select! {
+            Err(stop) = self.fetch(base, &recipe) => Err(stop),
+            done = self.rebuild(&recipe, out) => done,
+        };
+        match done {
+            Ok(()) => recipe.end(Stage::Complete),
+            Err(Stop::GivenUp(_)) => recipe.end(Stage::Failed),
+            Err(Stop::Interrupted(_)) => {}
+        }
+        done
+    }
+
+    /// Agrees with the source on a base.
+    async fn agree(&self, root: Option<ContentRoot>) -> Result<(Base, Arc<Recipe>), Stop> {
+        let deadline = self.peers.now() + self.patience();
+        while self.peers.now() < deadline {
+            match self.sort_out(self.ask().await)? {
+                None | Some(Reply::Pending) => {}
+                Some(Reply::Offer(tag, offered)) if root.is_none_or(|root| root == offered) => {
+                    let base = self.bases.iter().find(|base| base.tag == tag);
+                    let base = *base.ok_or_else(|| given_up("the recipe is for another base"))?;
+                    let recipe = self.peers.fetch.open_recipe(&self.target, base, offered, Stage::Receiving).await;
+                    return Ok((base, recipe.map_err(given_up)?));
+                }
+                Some(_) => return Err(given_up("the source has no recipe")),
+            }
+        }
+        Err(given_up("the source is still waiting for the layer"))
+    }
+
+    /// The source's first reply. It begins to make the recipe.
+    pub(super) async fn ask(&self) -> Result<Reply, RequestError> {
+        let link = self.source.connect().await?;
+        let first = async { Ok(self.open(&link, &self.bases, 0, 0).await?.0) };
+        self.source.watch(&link, &self.whole, first).await
+    }
+
+    /// Sorts the outcome of a request; `None` if it is to be repeated on a new link.
+    fn sort_out<T>(&self, outcome: Result<T, RequestError>) -> Result<Option<T>, Stop> {
+        match outcome {
+            Ok(value) => Ok(Some(value)),
+            Err(RequestError::Relinked) => Ok(None),
+            Err(RequestError::Fault(fault, _)) => Err(given_up(fault)),
+            Err(RequestError::Unreachable(why)) => {
+                let mut history = self.peers.history();
+                history.cut_off.insert(self.source.site);
+                history.has_another |= history.failed.insert(self.source.site);
+                Err(Stop::Interrupted(SourceError::Unreachable(why)))
+            }
+        }
+    }
+
+    async fn open(
+        &self,
+        link: &Link,
+        bases: &[Base],
+        offset: u64,
+        length: u64,
+    ) -> Result<(Reply, Recv), PeerBlobError> {
+        let Target { repository, digest: layer, size, .. } = self.target.clone();
+        let (scope, rate, class) = (self.whole.scope, self.rate, self.peers.throttle.class());
+        let bases = bases.iter().map(|base| base.tag).collect();
+        let request = Request { scope, repository, layer, size, bases, rate, class, offset, length };
+        let (mut send, mut recv) = link.open(RECIPE_HEAD).await?;
+        send.send(canonical::encode(&request).into()).await?;
+        // This fails over TCP if the answer is already complete. Any other cause fails the read too.
+        let _ = send.finish().await;
+        Ok((self.next_reply(&mut recv).await?.ok_or(PeerBlobError::Truncated)?.0, recv))
+    }
+
+    async fn next_reply(&self, recv: &mut Recv) -> Result<Option<(Reply, Bytes)>, PeerBlobError> {
+        let frame = tokio::select! {
+            frame = recv.next_within(MAX_DATA + 1) => frame?,
+            () = self.peers.fetch.0.parts.clock.sleep(PIECE_TIME) => return Err(PeerBlobError::Slow),
+        };
+        let Some(frame) = frame else { return Ok(None) };
+        let (reply, data) =
+            canonical::take(&frame).map_err(|_| PeerBlobError::Malformed("a reply can't be decoded"))?;
+        Ok(Some((reply, frame.slice_ref(data))))
+    }
+
+    /// Fetches the rest of the recipe. Time spent at the rate limit does not count against the source.
+    async fn fetch(&self, base: Base, recipe: &Recipe) -> Result<(), Stop> {
+        let (Peers { fetch, throttle, .. }, mut stalled) = (&self.peers, (recipe.len(), Duration::ZERO));
+        while recipe.stage().is_growing() {
+            // One byte more than a recipe may have, so that its end is seen.
+            let length = (longest_recipe(recipe.size) + 1).saturating_sub(recipe.len()).min(RANGE);
+            if length == 0 {
+                return Err(given_up("the recipe is too long"));
+            } else if stalled.1 > self.patience() {
+                return Err(given_up("the recipe does not arrive"));
+            }
+            let at = self.present.load(Ordering::Relaxed);
+            let mut allowed = throttle.allow(fetch, at..at + length, None).await.map_err(Stop::Interrupted)?;
+            let (asked, Some(link)) = (self.peers.now(), self.sort_out(self.source.connect().await)?) else { continue };
+            let range = Box::pin(self.fetch_range(&link, base, recipe, &mut allowed));
+            self.sort_out(self.source.watch(&link, &self.whole, range).await)?.transpose().map_err(given_up)?;
+            stalled.1 += self.peers.now().saturating_sub(asked);
+            if recipe.len() >= stalled.0 + PROGRESS {
+                stalled = (recipe.len(), Duration::ZERO);
+            }
+        }
+        Ok(())
+    }
+
+    /// The outer error is the source's, the inner one local. After a refusal the decoder still uses what has arrived.
+    async fn fetch_range(
+        &self,
+        link: &Link,
+        base: Base,
+        recipe: &Recipe,
+        allowed: &mut AllowedRange,
+    ) -> Result<io::Result<()>, PeerBlobError> {
+        let (Peers { fetch, throttle, .. }, mut at) = (&self.peers, recipe.len());
+        let (first, mut recv) = self.open(link, &[base], at, allowed.length).await?;
+        if first != Reply::Offer(base.tag, recipe.root) {
+            recipe.end(Stage::Failed);
+        }
+        let mut deadline = self.peers.now() + 2 * ANSWER_LASTS;
+        while recipe.stage().is_growing() && self.peers.now() < deadline {
+            match self.next_reply(&mut recv).await? {
+                None => break,
+                Some((Reply::End, _)) => recipe.end(Stage::Complete),
+                Some((Reply::Refused, _)) => recipe.end(Stage::Failed),
+                Some((Reply::Data, data)) if (1..=allowed.length).contains(&(data.len() as u64)) => {
+                    let (len, file) = (data.len() as u64, Arc::clone(&recipe.file));
+                    allowed.spend(&self.target.digest, self.present.load(Ordering::Relaxed), len);
+                    self.trail.received_from(&self.source.name, fetch.traffic_link(link), throttle.class(), len);
+                    recipe.unpaid.fetch_add(len, Ordering::Relaxed);
+                    let write =
+                        fetch.0.parts.scope.run_blocking("write a recipe", move || file.write_all_at(&data, at));
+                    if let Err(error) = write.await.map_err(io::Error::other).flatten() {
+                        return Ok(Err(error));
+                    }
+                    (at, deadline) = (at + len, deadline + Duration::from_secs(len / PROGRESS));
+                    recipe.grow_to(at);
+                }
+                Some(_) => return Err(PeerBlobError::Malformed("a reply does not fit the request")),
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    /// Passes on the rebuilt pieces that the download lacks.
+    async fn rebuild(&self, recipe: &Arc<Recipe>, out: &Pipe) -> Result<(), Stop> {
+        let (Peers { fetch, throttle, .. }, mut at) = (&self.peers, 0);
+        let mut pieces = fetch.decode(Arc::clone(recipe), throttle.class());
+        loop {
+            let late = async {
+                recipe.beyond(u64::MAX).await;
+                fetch.0.parts.clock.sleep(self.patience()).await;
+            };
+            let piece = tokio::select! {
+                biased;
+                piece = pieces.recv() => piece.transpose().map_err(given_up)?,
+                () = late => return Err(given_up("rebuilding takes too long")),
+            };
+            let Some(piece) = piece else { return Ok(()) };
+            at += piece.0.len() as u64;
+            if self.present.fetch_max(at, Ordering::Relaxed) < at {
+                self.count(recipe, piece.0.len() as u64);
+                drop(out.send(Ok(piece)).await);
+            }
+        }
+    }
+
+    fn count(&self, recipe: &Recipe, len: u64) {
+        let unpaid = recipe.unpaid.swap(0, Ordering::Relaxed);
+        recipe.unpaid.fetch_add(unpaid.saturating_sub(len), Ordering::Relaxed);
+        let saved = len.saturating_sub(unpaid);
+        self.trail.saved(saved);
+        self.peers.throttle.pace().iter().for_each(|pace| pace.saved(saved));
+        self.peers.history().received(self.source.site, Some(recipe.root), self.vouches, len);
+    }
+}
+
+type Pipe = mpsc::Sender<Result<RebuiltPiece, SourceError>>;
+
+/// The pieces of a [`Delta`]. Dropping it ends that.
+struct Rebuilt {
+    pieces: mpsc::Receiver<Result<RebuiltPiece, SourceError>>,
+    peers: Peers,
+    root: Option<ContentRoot>,
+    path: Vec<TreeNode>,
+}
+
+impl Pieces for Rebuilt {
+    fn next(&mut self) -> SourceFuture<'_, Option<Bytes>> {
+        Box::pin(async move {
+            let Some((bytes, path)) = self.pieces.recv().await.transpose()? else { return Ok(None) };
+            self.path = path;
+            Ok(Some(bytes))
+        })
+    }
+
+    fn proof(&self) -> Option<Proof> {
+        self.peers.history().proof(self.root, &self.path)
+    }
+}
