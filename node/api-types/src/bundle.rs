@@ -42,6 +42,9 @@ pub struct BundleReport {
     pub created: Time,
     /// The length of the file.
     pub bytes: u64,
+    /// Bytes of layers that are rebuilt from earlier versions, less those of their recipes.
+    #[serde(default)]
+    pub saved_by_deltas: u64,
     /// Images of which it holds at least a part.
     pub images: u64,
     pub contents: BundleCounts,

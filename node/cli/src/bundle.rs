@@ -244,16 +244,22 @@ fn counts(BundleCounts { records, manifests, blobs }: &BundleCounts) -> String {
     format!("{records}, {manifests} and {}", count(*blobs, "blob", "blobs"))
 }
 
+/// The clause that follows a number of bytes, if deltas have made it smaller.
+pub(super) fn saved_by_deltas(saved: u64) -> String {
+    if saved == 0 { String::new() } else { format!("; deltas saved {}", bytes(saved)) }
+}
+
 fn summary(report: &BundleReport) -> String {
     let notes: String = report.notes.iter().map(|note| format!("Note: {}.\n", line(note))).collect();
     format!(
-        "Bundle {} from {} for {}: {} in {} ({}).\n{notes}",
+        "Bundle {} from {} for {}: {} in {} ({}){}.\n{notes}",
         report.sequence,
         line(&report.exporter),
         line(report.receiver.as_deref().unwrap_or("any site")),
         count(report.images, "image", "images"),
         bytes(report.bytes),
         counts(&report.contents),
+        saved_by_deltas(report.saved_by_deltas),
     )
 }
 

@@ -67,6 +67,7 @@ impl Placement {
                 notes.push(format!("bundle {} has not been imported here: import it too", statement.sequence - 1));
             }
             ledger.record_stated(&statement, received.inventory);
+            self.record_format(&statement).await?;
         }
         // A bundle with skipped items may be imported again.
         if problems.is_empty() {
@@ -122,6 +123,7 @@ impl Placement {
     ) -> Result<BTreeSet<RepositoryName>, BundleError> {
         let statement = received.statement.clone();
         let (mut manifests, mut blobs) = (Vec::new(), BTreeMap::<Digest, BTreeSet<Place>>::new());
+        let deltas: BTreeMap<_, _> = statement.deltas.iter().map(|delta| (delta.layer.digest, delta)).collect();
         for part in &statement.manifests {
             let mut places = Vec::new();
             for name in &part.repositories {
@@ -131,15 +133,22 @@ impl Placement {
                 }
             }
             let (_, manifest) = self.manifest_of(received, part).await?;
-            for blob in
-                manifest.blobs().filter(|blob| !places.is_empty() && received.content.contains_key(&blob.digest))
-            {
+            let is_carried = |blob: &Digest| received.content.contains_key(blob) || deltas.contains_key(blob);
+            for blob in manifest.blobs().filter(|blob| !places.is_empty() && is_carried(&blob.digest)) {
                 blobs.entry(blob.digest).or_default().extend(places.iter().cloned());
             }
             manifests.push((part, places));
         }
         received.new.blobs = 0;
         for (digest, places) in blobs {
+            let names = || places.iter().map(|(name, _)| name);
+            if let Some(delta) = deltas.get(&digest)
+                && let Err(why) = Box::pin(self.rebuild_layer(received, delta, names().collect())).await?
+            {
+                let why = format!("a layer can't be rebuilt from its delta ({why}). Import a bundle made with --full");
+                left.repositories.extend(names().map(|name| (name.clone(), why.clone())));
+                continue;
+            }
             let (mut staged, mut is_new) = (received.content.remove(&digest), false);
             for (name, scope) in &places {
                 is_new |= self.store.meta().blob(name, &digest).await?.is_none_or(|row| row.quarantined.is_some());
@@ -166,7 +175,7 @@ impl Placement {
                     );
                     is_new |= self.store.receive(PublishManifest { project: Some(scope), sparse: true, ..new }).await?;
                 }
-                if !self.has_all_blobs(&name, &part.digest).await? {
+                if !left.repositories.contains_key(&name) && !self.has_all_blobs(&name, &part.digest).await? {
                     incomplete.insert(name);
                 }
             }

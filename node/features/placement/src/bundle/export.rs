@@ -1,16 +1,16 @@
 //! Plans, signs and streams a bundle, and records it as sent once its file is confirmed. State: [`Unconfirmed`].
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use api_types::bundle::{BundleExportReq, BundleReport};
 use auth::policy::AdminPermit;
 use bytes::Bytes;
 use protocol::broadcast::EncodedRecord;
-use protocol::canonical;
 use protocol::identity::NodeKey;
 use protocol::record::{MeshId, RecordId, ScopeId};
 use protocol::roster::Roster as _;
+use protocol::{Digest, canonical};
 use site::roster::SiteRoster;
 use storage::blobs::OpenBlob;
 use storage::meta::Operation;
@@ -69,6 +69,7 @@ pub struct BundleStream {
     ready: VecDeque<Bytes>,
     entries: VecDeque<Entry>,
     records: VecDeque<StagedBlob>,
+    recipes: BTreeMap<Digest, OpenBlob>,
     inventory: Bytes,
     index: Bytes,
     /// The file being read, and the offset in it.
@@ -102,6 +103,7 @@ impl BundleStream {
         let blob = match entry.kind {
             EntryKind::Records(number) => self.records.get(number).map(open_staged).transpose()?,
             EntryKind::Manifest | EntryKind::Blob => self.placement.store.open(&entry.part.digest)?,
+            EntryKind::Recipe(_) => self.recipes.remove(&entry.part.digest),
             EntryKind::Inventory | EntryKind::Index => {
                 self.ready
                     .push_back(if entry.kind == EntryKind::Index { &self.index } else { &self.inventory }.clone());
@@ -217,10 +219,12 @@ impl Placement {
         let (records, staged) = self.pack_records(&chosen.ids, order.is_dry_run).await?;
         chosen.inventory.imported = order.receiver.as_ref().map_or(0, |_| order.ledger.heard.0);
         chosen.inventory.manifests = std::mem::take(&mut content.whole);
+        let (deltas, recipes) = Box::pin(self.choose_deltas(order, &mut content)).await?;
         let (inventory, index) = (canonical::encode(&chosen.inventory), content.index());
         let blobs = content.blobs.iter().filter(|(digest, _)| !content.manifests.contains_key(*digest));
         let statement = Statement {
-            format: format::FORMAT,
+            format: if deltas.is_empty() { format::PLAIN_FORMAT } else { format::FORMAT },
+            reads: format::FORMAT,
             mesh: order.mesh.to_string(),
             exporter: NamedKey { site: self.site.name(), key: meta.author() },
             receiver: order.receiver.clone(),
@@ -234,6 +238,7 @@ impl Placement {
             index: Part::of(&index),
             manifests: content.manifests.values().cloned().collect(),
             blobs: blobs.map(|(digest, size)| Part { digest: *digest, size: *size }).collect(),
+            deltas,
         };
         let text = serde_json::to_vec(&statement).map_err(std::io::Error::other)?;
         let fits =
@@ -260,6 +265,7 @@ impl Placement {
             ready: [format::head(&meta.sign(format::CONTEXT, &text).0, &text).into()].into(),
             entries: statement.entries().collect(),
             records: staged,
+            recipes,
             inventory: inventory.into(),
             index: index.into(),
             reading: None,

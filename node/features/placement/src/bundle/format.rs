@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use api_types::bundle::{BundleCounts, BundleReport};
 use protocol::identity::NodeKey;
-use protocol::{Digest, MediaType, RepositoryName};
+use protocol::{ContentRoot, Digest, MediaType, RepositoryName};
 use serde::{Deserialize, Serialize};
 
-/// The version of the format.
-pub(super) const FORMAT: u32 = 1;
+/// The newest version of the format, and that of a bundle without deltas, which 0.3.0 reads too.
+pub(super) const FORMAT: u32 = 2;
+pub(super) const PLAIN_FORMAT: u32 = 1;
 
 /// The derivation context of the exporter's signature.
 pub(super) const CONTEXT: &str = "portolan bundle statement 1";
@@ -24,6 +25,8 @@ pub(super) const BLOCK: usize = 512;
 
 /// Most manifests and blobs of one bundle.
 pub(super) const MAX_PARTS: usize = 200_000;
+/// Most layers that one bundle carries as recipes. Each is an open file during the export.
+pub(super) const MAX_DELTAS: usize = 256;
 /// Most records of one bundle.
 pub(super) const MAX_RECORDS: usize = 2_000_000;
 /// Most bytes of the statement, the inventory and the index, each.
@@ -102,6 +105,15 @@ pub(super) struct ManifestPart {
     pub(super) repositories: BTreeSet<RepositoryName>,
 }
 
+/// A layer that the receiver rebuilds from a base.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DeltaPart {
+    pub(super) layer: Part,
+    pub(super) root: ContentRoot,
+    pub(super) base: Digest,
+    pub(super) recipe: Part,
+}
+
 /// The exporter or the receiver. Only the key is trusted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NamedKey {
@@ -128,6 +140,9 @@ mod key_as_text {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Statement {
     pub(super) format: u32,
+    /// The newest format that the exporter reads; 0 for 0.3.0.
+    #[serde(default)]
+    pub(super) reads: u32,
     pub(super) mesh: String,
     pub(super) exporter: NamedKey,
     pub(super) receiver: Option<NamedKey>,
@@ -143,6 +158,8 @@ pub(super) struct Statement {
     pub(super) index: Part,
     pub(super) manifests: Vec<ManifestPart>,
     pub(super) blobs: Vec<Part>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) deltas: Vec<DeltaPart>,
 }
 
 /// The kind of an entry's content.
@@ -154,6 +171,8 @@ pub(super) enum EntryKind {
     Index,
     Manifest,
     Blob,
+    /// The recipe of this layer.
+    Recipe(Digest),
 }
 
 /// An entry of the tar after the statement.
@@ -169,6 +188,7 @@ impl Entry {
         match self.kind {
             EntryKind::Records(number) => format!("portolan/records/{number}"),
             EntryKind::Inventory => "portolan/inventory".into(),
+            EntryKind::Recipe(_) => format!("portolan/recipes/{}", digest.hex()),
             EntryKind::Index => "index.json".into(),
             EntryKind::Manifest | EntryKind::Blob => format!("blobs/{}/{}", digest.algorithm().as_str(), digest.hex()),
         }
@@ -191,7 +211,8 @@ impl Statement {
         let manifests =
             self.manifests.iter().map(|it| (EntryKind::Manifest, Part { digest: it.digest, size: it.size }));
         let blobs = self.blobs.iter().map(|part| (EntryKind::Blob, *part));
-        records.chain(lists).chain(manifests).chain(blobs).map(|(kind, part)| Entry { kind, part })
+        let recipes = self.deltas.iter().map(|it| (EntryKind::Recipe(it.layer.digest), it.recipe));
+        records.chain(lists).chain(manifests).chain(blobs).chain(recipes).map(|(kind, part)| Entry { kind, part })
     }
 
     /// Checks the bounds on counts and sizes.
@@ -205,6 +226,9 @@ impl Statement {
         if self.receiver.iter().chain([&self.exporter]).any(|named| named.site.len() > MAX_SITE_NAME) {
             return Err("the name of a site is too long".into());
         }
+        if self.deltas.len() > MAX_DELTAS || self.deltas.iter().any(|delta| delta.layer.size > MAX_BLOB) {
+            return Err("its deltas are too many or too large".into());
+        }
         if self.created > LATEST {
             return Err("its date is beyond the calendar".into());
         }
@@ -214,7 +238,7 @@ impl Statement {
                 EntryKind::Records(_) => (MAX_RECORD_FILE, false),
                 EntryKind::Inventory | EntryKind::Index => (MAX_LIST, false),
                 EntryKind::Manifest => (protocol::manifest::MAX_BYTES as u64, true),
-                EntryKind::Blob => (MAX_BLOB, true),
+                EntryKind::Blob | EntryKind::Recipe(_) => (MAX_BLOB, true),
             };
             if entry.part.size > most {
                 return Err(format!("{} has more than {most} bytes", entry.path()));
@@ -230,7 +254,7 @@ impl Statement {
     pub(super) fn report(&self, text: &[u8]) -> BundleReport {
         let length = |header: usize, size: u64| header as u64 + size + padding(size) as u64;
         let entries: u64 = self.entries().map(|entry| length(entry.header().len(), entry.part.size)).sum();
-        let (manifests, blobs) = (self.manifests.len() as u64, self.blobs.len() as u64);
+        let (manifests, blobs) = (self.manifests.len() as u64, (self.blobs.len() + self.deltas.len()) as u64);
         BundleReport {
             id: Digest::sha256(text).to_string(),
             exporter: self.exporter.site.clone(),
@@ -239,6 +263,7 @@ impl Statement {
             created: api_types::Time::at(Duration::from_millis(self.created)),
             // Two blocks each for the layout's marker, the signature and the end.
             bytes: length(7 * BLOCK, text.len() as u64) + entries,
+            saved_by_deltas: self.deltas.iter().map(|it| it.layer.size.saturating_sub(it.recipe.size)).sum(),
             images: self.image_count,
             contents: BundleCounts { records: self.record_count, manifests, blobs },
             ..BundleReport::default()

@@ -1,6 +1,7 @@
 //! Chooses the manifests and blobs of a bundle.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use base::workers::yield_now;
 use content::{ImagePart, ImageParts, PlacementView};
@@ -46,6 +47,8 @@ struct Listed {
 pub(super) struct Content {
     pub(super) manifests: BTreeMap<Digest, ManifestPart>,
     pub(super) blobs: BTreeMap<Digest, u64>,
+    /// For each blob, one of its repositories, and the blobs that the receiver has stated to hold in all of them.
+    pub(super) bases: BTreeMap<Digest, (RepositoryName, Arc<BTreeSet<Digest>>)>,
     pub(super) images: u64,
     /// The projects of those images.
     pub(super) scopes: BTreeSet<ScopeId>,
@@ -65,6 +68,15 @@ pub(super) struct Content {
 }
 
 impl Content {
+    fn add_blob(&mut self, part: &ImagePart, image: &Image<'_>) {
+        let stated = &image.has_there.stated;
+        self.blobs.insert(part.digest, part.size);
+        let (first, held) = self.bases.entry(part.digest).or_insert_with(|| (image.name.clone(), Arc::clone(stated)));
+        if first != image.name {
+            *held = Arc::new(&**held & &**stated);
+        }
+    }
+
     pub(super) fn has(&self, digest: &Digest) -> bool {
         self.manifests.contains_key(digest) || self.blobs.contains_key(digest)
     }
@@ -243,8 +255,8 @@ impl Placement {
         (project, name): (&ProjectEntry, &RepositoryName),
         with_blobs: bool,
         into: &mut Content,
-    ) -> Result<BTreeSet<Digest>, BundleError> {
-        let (meta, mut has_there) = (self.store.meta(), BTreeSet::new());
+    ) -> Result<BlobsThere, BundleError> {
+        let (meta, mut has_there) = (self.store.meta(), BlobsThere::default());
         if !order.may_hold(&project.scope) {
             return Ok(has_there);
         }
@@ -256,7 +268,11 @@ impl Placement {
                     let mark = manifest_mark(&project.scope, name, digest);
                     into.alive.insert(mark);
                     if with_blobs && order.ledger.has_manifest(mark) {
-                        has_there.extend(self.content.parts_named(name, digest).await?.0);
+                        let blobs = self.content.parts_named(name, digest).await?.0;
+                        if order.ledger.stated.manifests.contains(&mark) {
+                            Arc::make_mut(&mut has_there.stated).extend(&blobs);
+                        }
+                        has_there.expected.extend(blobs);
                     }
                     if location == ManifestLocation::Stored && self.has_all_blobs(name, digest).await? {
                         into.whole.insert(mark);
@@ -293,7 +309,9 @@ impl Placement {
         for part in &found.parts {
             let (digest, size, is_lacking) = (part.digest, part.size, image.is_lacking(order, part));
             if !part.is_manifest {
-                into.blobs.extend(is_lacking.then_some((digest, size)));
+                if is_lacking {
+                    into.add_blob(part, image);
+                }
                 continue;
             }
             let Some(view) = meta.artifact(name, &Reference::Digest(digest)).await? else { continue };
@@ -369,6 +387,15 @@ impl Placement {
     }
 }
 
+/// The blobs of one repository at the receiver.
+#[derive(Default)]
+struct BlobsThere {
+    /// By its last bundle.
+    stated: Arc<BTreeSet<Digest>>,
+    /// Once it has also imported all that was exported for it.
+    expected: BTreeSet<Digest>,
+}
+
 /// An image to export.
 #[derive(Clone, Copy)]
 struct Image<'a> {
@@ -377,7 +404,7 @@ struct Image<'a> {
     pub digest: Digest,
     platforms: &'a BTreeSet<String>,
     /// The blobs that the receiver has in this repository.
-    has_there: &'a BTreeSet<Digest>,
+    has_there: &'a BlobsThere,
 }
 
 impl Image<'_> {
@@ -385,7 +412,7 @@ impl Image<'_> {
         if part.is_manifest {
             !order.ledger.has_manifest(manifest_mark(&self.scope, self.name, &part.digest))
         } else {
-            !self.has_there.contains(&part.digest)
+            !self.has_there.expected.contains(&part.digest)
         }
     }
 }

@@ -315,6 +315,10 @@ impl BundleImport {
                 *count += u64::from(meta.held(&digest).await?.is_none_or(|row| row.quarantined.is_some()));
                 received.content.extend(staged.map(|staged| (digest, staged)));
             }
+            (EntryKind::Recipe(layer), staged) => {
+                received.new.blobs += u64::from(meta.held(&layer).await?.is_none_or(|row| row.quarantined.is_some()));
+                received.content.extend(staged.map(|staged| (digest, staged)));
+            }
             (EntryKind::Records(_) | EntryKind::Inventory | EntryKind::Index, _) => {}
         }
         Ok(())

@@ -1,11 +1,13 @@
 //! Bundles: signed files that carry records and images to sites without a connection.
 //!
 //! `format` and `reader` define the file. An export chooses `images` and `records`, leaving out what the `ledger` says
-//! the receiver has. An `import` stages and verifies the whole file, and only then does `apply` store it.
+//! the receiver has. An `import` stages and verifies the whole file, and only then does `apply` store it. `deltas` puts
+//! recipes in the place of layers, and back.
 //!
 //! State: `BundleState`, and one ledger for each other site in the local values of the store.
 
 mod apply;
+mod deltas;
 mod export;
 pub(crate) mod format;
 mod images;

@@ -17,6 +17,7 @@ fn bundle() -> Vec<u8> {
     let contents: [&[u8]; 5] = [b"records", b"inventory", b"index", b"", &[7; 512]];
     let statement = Statement {
         format: format::FORMAT,
+        reads: format::FORMAT,
         mesh: "mesh".into(),
         exporter: NamedKey { site: "hq".into(), key: secret.key() },
         receiver: None,
@@ -29,6 +30,7 @@ fn bundle() -> Vec<u8> {
         inventory: Part::of(contents[1]),
         index: Part::of(contents[2]),
         manifests: Vec::new(),
+        deltas: Vec::new(),
         blobs: vec![Part::of(contents[3]), Part { digest: Digest::of(Algorithm::Sha512, contents[4]), size: 512 }],
     };
     let text = serde_json::to_vec(&statement).unwrap();

@@ -1,0 +1,75 @@
+//! Layers that a bundle carries as recipes. The base is a layer that the receiver has stated to hold, so a lost or late
+//! bundle takes no base away.
+
+use std::collections::BTreeMap;
+
+use protocol::identity::NodeKey;
+use protocol::{Digest, RepositoryName};
+use storage::blobs::OpenBlob;
+use transfer::CarriedRecipe;
+
+use super::export::Order;
+use super::format::{DeltaPart, FORMAT, MAX_DELTAS, Part, Statement};
+use super::images::Content;
+use super::import::Received;
+use super::{BundleError, open_staged};
+use crate::Placement;
+
+/// The name of the local value that exists while a site reads bundles with deltas.
+fn reads_deltas(site: &NodeKey) -> String {
+    format!("bundle-deltas.{site}")
+}
+
+impl Placement {
+    /// Records whether the exporter of a bundle reads deltas.
+    pub(super) async fn record_format(&self, statement: &Statement) -> Result<(), BundleError> {
+        let value = (reads_deltas(&statement.exporter.key), (statement.reads >= FORMAT).then(|| vec![1]));
+        Ok(self.store.meta().put_locals(vec![value]).await?)
+    }
+
+    /// Takes the layers that have a recipe out of `content`. Returns their parts, and the recipes by their digests.
+    pub(super) async fn choose_deltas(
+        &self,
+        order: &Order,
+        content: &mut Content,
+    ) -> Result<(Vec<DeltaPart>, BTreeMap<Digest, OpenBlob>), BundleError> {
+        let (mut parts, mut recipes) = (Vec::new(), BTreeMap::new());
+        let Some(receiver) = &order.receiver else { return Ok((parts, recipes)) };
+        let reads = self.store.meta().local(reads_deltas(&receiver.key)).await?.is_some();
+        for (digest, (name, held)) in std::mem::take(&mut content.bases) {
+            if !reads || held.is_empty() || parts.len() == MAX_DELTAS || content.manifests.contains_key(&digest) {
+                continue;
+            } else if order.is_dry_run {
+                content.notes.insert("layers are counted whole; deltas may make the file smaller".into());
+            } else if let Some((recipe, own)) = self.transfers.recipe_to_carry(&name, digest, held).await
+                && !content.has(&own)
+                && !recipes.contains_key(&own)
+                && let Some(size) = content.blobs.remove(&digest)
+            {
+                let (CarriedRecipe { base, root, bytes }, layer) = (recipe, Part { digest, size });
+                parts.push(DeltaPart { layer, base, root, recipe: Part { digest: own, size: bytes.size } });
+                recipes.insert(own, bytes);
+            }
+        }
+        Ok((parts, recipes))
+    }
+
+    /// Rebuilds a layer for these repositories, and adds it to the received content. Each must have the base: knowing its
+    /// digest is no right to its bytes. Returns the reason if that fails.
+    pub(super) async fn rebuild_layer(
+        &self,
+        received: &mut Received,
+        &DeltaPart { layer, base, root, recipe }: &DeltaPart,
+        repositories: Vec<&RepositoryName>,
+    ) -> Result<Result<(), String>, BundleError> {
+        for name in repositories {
+            if self.store.meta().blob(name, &base).await?.is_none_or(|row| row.quarantined.is_some()) {
+                return Ok(Err(format!("{name} no longer has the layer {base}")));
+            }
+        }
+        let Some(staged) = received.content.get(&recipe.digest) else { return Ok(Err("it has no recipe".into())) };
+        let recipe = CarriedRecipe { base, root, bytes: open_staged(staged)? };
+        let rebuilt = self.transfers.rebuild_carried(recipe, &layer.digest, layer.size).await;
+        Ok(rebuilt.map(|staged| drop(received.content.insert(layer.digest, staged))).map_err(|why| why.to_string()))
+    }
+}
