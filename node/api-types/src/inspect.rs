@@ -124,6 +124,9 @@ pub struct Transfer {
     pub size: u64,
     /// The bytes that an earlier download had left on the disk.
     pub resumed_at: u64,
+    /// Bytes of layers that were rebuilt from earlier versions, less those of their recipes.
+    #[serde(default)]
+    pub saved_by_deltas: u64,
     /// Its duration so far.
     pub millis: u64,
     pub outcome: TransferOutcome,

@@ -53,6 +53,8 @@ pub struct PolicyAtSite {
     pub eta_seconds: Option<u64>,
     /// Bytes that the site fetched for the policy in this calendar month.
     pub month_bytes: u64,
+    /// Bytes that deltas saved it in this calendar month.
+    pub month_saved_bytes: u64,
     /// The newest error of an image that is still missing.
     pub last_error: Option<String>,
     /// The first few missing images: those with errors, then the oldest.

@@ -12,6 +12,9 @@ pub struct SiteTraffic {
     pub counts: Vec<TrafficCount>,
     /// Bytes received from sites behind the same uplink.
     pub saved_on_uplink: u64,
+    /// Bytes of layers that were rebuilt from earlier versions, less those of their recipes.
+    #[serde(default)]
+    pub saved_by_deltas: u64,
     /// Bytes sent as a relay between other sites, with protocol overhead. They are not part of `counts`.
     pub relayed: u64,
 }
@@ -109,6 +112,9 @@ pub struct ImageDownloads {
     pub sources: Vec<DownloadSource>,
     /// Bytes that came from sites behind the same uplink.
     pub saved_on_uplink: u64,
+    /// Bytes of layers that were rebuilt from earlier versions, less those of their recipes.
+    #[serde(default)]
+    pub saved_by_deltas: u64,
     /// Earlier downloads may be forgotten. In milliseconds since 1970.
     #[schemars(with = "u64")]
     pub since: Timestamp,

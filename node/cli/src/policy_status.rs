@@ -219,7 +219,7 @@ fn row(policy: &PolicyStatus, site: &PolicyAtSite) -> Vec<String> {
             if_behind(bytes(site.pending_bytes)),
             if_behind(seconds(site.lag_seconds)),
             site.eta_seconds.map(seconds).unwrap_or_default(),
-            format!("{}{budget}", bytes(site.month_bytes)),
+            format!("{}{budget}{}", bytes(site.month_bytes), super::bundle::saved_by_deltas(site.month_saved_bytes)),
         ]);
     }
     let as_of = site.as_of.map(|at| format!(", last report {}", moment(at))).unwrap_or_default();

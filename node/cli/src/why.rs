@@ -116,8 +116,9 @@ fn at_pull(why: &PullExplanation) -> String {
 fn downloaded(downloads: &ImageDownloads) -> String {
     let total = bytes(downloads.sources.iter().map(|source| source.bytes).sum());
     let (since, saved) = (moment(downloads.since), bytes(downloads.saved_on_uplink));
+    let deltas = super::bundle::saved_by_deltas(downloads.saved_by_deltas);
     let sources = listing(&SOURCES, &downloads.sources);
-    format!("\ndownloaded since {since}: {total}, of which {saved} saved on the uplink\n{sources}")
+    format!("\ndownloaded since {since}: {total}, of which {saved} saved on the uplink{deltas}\n{sources}")
 }
 
 fn text(why: &Explanation) -> String {

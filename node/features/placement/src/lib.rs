@@ -133,6 +133,10 @@ impl Placement {
         node.protocol(hand_over::HEAD, self, async |this, peer, exchange| {
             hand_over::serve(&*this, &this.site, peer, exchange).await
         });
+        node.protocol(transfer::RECIPE_HEAD, self, async |this, peer, exchange| {
+            this.transfers.serve_recipe(peer, exchange).await
+        });
+        node.periodic("recipes", Duration::from_secs(60), &self.transfers, Transfers::expire_deltas);
         node.protocols.downloads = Some(Arc::<Self>::clone(self));
         node.worker("replication policies", self, async |this| this.follow_placement().await);
         node.worker("reports of sites", self, async |this| this.collect_site_reports().await);

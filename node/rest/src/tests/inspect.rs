@@ -289,7 +289,7 @@ async fn only_administrators_see_traffic_by_source() {
     assert!(bytes > 0);
     let count =
         json!({ "peer": "there", "direction": "received", "link": "upstream", "class": "pull", "bytes": bytes });
-    let expected = json!({ "counts": [count], "saved_on_uplink": 0, "relayed": 0 });
+    let expected = json!({ "counts": [count], "saved_on_uplink": 0, "saved_by_deltas": 0, "relayed": 0 });
     assert_eq!(edge.looked_at("/mesh/node/traffic").await, expected);
 
     let why = "/mesh/projects/hub/why-pull?image=hub/open/app:v1";

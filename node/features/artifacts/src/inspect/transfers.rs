@@ -98,9 +98,10 @@ impl Artifacts {
         let limit = if digest.is_some() { usize::MAX } else { 0 };
         let list =
             self.transfers(permit, &TransferFilter { repository: Some(repository.clone()), digest, limit }).await?;
+        let saved_by_deltas = list.transfers.iter().map(|transfer| transfer.saved_by_deltas).sum();
         let sources = sum_by_source(list.transfers.into_iter().flat_map(|transfer| transfer.tried));
         let saved_on_uplink = sources.iter().filter(|it| it.link == TrafficLink::Lan).map(|it| it.bytes).sum();
-        Ok(ImageDownloads { sources, saved_on_uplink, since: list.since })
+        Ok(ImageDownloads { sources, saved_on_uplink, saved_by_deltas, since: list.since })
     }
 
     /// The bytes that this site has received, sent and relayed since the node started.

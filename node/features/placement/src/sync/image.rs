@@ -113,6 +113,14 @@ impl DownloadPace for ImagePace {
         metrics.replication.fetched_bytes.inc_by(bytes);
     }
 
+    fn saved(&self, bytes: u64) {
+        self.meter.count_saved(bytes);
+    }
+
+    fn has_budget(&self) -> bool {
+        self.meter.policy().monthly_bytes > 0
+    }
+
     fn halted(&self) -> Pin<Box<dyn Future<Output = String> + Send + '_>> {
         Box::pin(async move {
             let why = self.halt.subscribe().wait_for(Option::is_some).await.ok().and_then(|why| *why);

@@ -49,6 +49,9 @@ pub(super) struct Ledger {
     created: Timestamp,
     month: i32,
     bytes: u64,
+    /// The bytes that deltas saved in that month.
+    #[serde(default)]
+    saved: u64,
     /// The last manual start: the policy's version, and the time.
     started: Option<(Timestamp, Timestamp)>,
 }
@@ -101,7 +104,7 @@ impl Readings {
     fn turn_month(&mut self, now: Timestamp) {
         let Some(month) = self.windows.as_ref().map(|windows| windows.month(now)) else { return };
         if month > self.ledger.month {
-            (self.ledger.bytes, self.stored) = (0, 0);
+            (self.ledger.bytes, self.ledger.saved, self.stored) = (0, 0, 0);
         }
         if month > self.ledger.month || month + 1 < self.ledger.month {
             self.ledger.month = month;
@@ -258,6 +261,14 @@ impl PolicyMeter {
 
     pub(super) fn month_bytes(&self) -> u64 {
         self.readings.lock().ledger.bytes
+    }
+
+    pub(super) fn month_saved_bytes(&self) -> u64 {
+        self.readings.lock().ledger.saved
+    }
+
+    pub(super) fn count_saved(&self, bytes: u64) {
+        self.readings.lock().ledger.saved += bytes;
     }
 
     /// Counts bytes for the speed.

@@ -99,6 +99,7 @@ impl WorkQueue {
             lag_seconds,
             eta_seconds: work.meter.speed().filter(|_| state == State::Copying).map(|it| pending_bytes.div_ceil(it)),
             month_bytes: work.meter.month_bytes(),
+            month_saved_bytes: work.meter.month_saved_bytes(),
             last_error: unread.or(last_error).map(shortened),
             lagging: lagging.collect(),
             ..PolicyAtSite::default()
