@@ -47,7 +47,7 @@ fn main() -> ExitCode {
     let plan = match Plan::from_args(std::env::args().skip(1)) {
         Ok(Some(plan)) => plan,
         Ok(None) => {
-            println!("{USAGE}{}\n\nParts of links: {}", names(), links::names());
+            println!("{USAGE}{}\n\nParts of links and deltas: {}", names(), links::names());
             return ExitCode::SUCCESS;
         }
         Err(error) => {

@@ -20,9 +20,9 @@ Usage: cargo bench-node [OPTIONS]
   --rounds N         rounds of each measurement [5, with --quick 1]
   --seconds N        length of each timed pull measurement [4, with --quick 1]
   --only ROW[,ROW]   only these rows; may be repeated
-  --part PART[,PART] only these parts of the row links, which it selects; may be repeated
-  --case TEXT        only those cases of the row links whose name contains this; may be repeated
-  --logs DIR         keep the logs of the nodes of the row links there
+  --part PART[,PART] only these parts of the rows links and deltas, which it selects; may be repeated
+  --case TEXT        only those cases of these rows whose name contains this; may be repeated
+  --logs DIR         keep the logs of the nodes of these rows there
   --records N        records of the row of that name [1000000, with --quick 20000]
   --quick            small sizes: shows that everything runs, not how fast it is
   --monolithic       push by POST and PUT in place of POST, PATCH and PUT
@@ -87,11 +87,13 @@ pub(crate) enum Row {
     Proxy,
     /// Images over thin, lossy and shared links.
     Links,
+    /// Upgrades as deltas.
+    Deltas,
 }
 
 impl Row {
     /// Every row, in the order in which they are measured.
-    pub(crate) const ALL: [Self; 25] = [
+    pub(crate) const ALL: [Self; 26] = [
         Self::Large1,
         Self::Large16,
         Self::Large64,
@@ -117,6 +119,7 @@ impl Row {
         Self::Growth,
         Self::Proxy,
         Self::Links,
+        Self::Deltas,
     ];
 
     /// The name on the command line.
@@ -147,6 +150,7 @@ impl Row {
             Self::Growth => "growth",
             Self::Proxy => "proxy",
             Self::Links => "links",
+            Self::Deltas => "deltas",
         }
     }
 }
@@ -203,7 +207,7 @@ pub(crate) struct Plan {
     pub(crate) dir: Option<PathBuf>,
     /// Whether the run uses smaller sizes than those of the bars.
     pub(crate) quick: bool,
-    /// The selection within the row links.
+    /// The selection within the rows links and deltas.
     pub(crate) links: links::Options,
     rows: Vec<Row>,
 }
@@ -231,8 +235,9 @@ impl Plan {
                     }
                 }
                 "--part" => {
-                    value()?.split(',').try_for_each(|name| links.select(name))?;
-                    rows.push(Row::Links);
+                    for name in value()?.split(',') {
+                        rows.push(links.select(name)?);
+                    }
                 }
                 "--case" => links.cases.push(value()?),
                 "--logs" => links.logs = Some(value()?.into()),
@@ -281,8 +286,8 @@ impl Plan {
     /// Returns the run's peak disk usage in bytes, plus a tenth. The peak is the four servers of the pull stage, all
     /// rounds of the push stage, one server's pushes of the memory row, or the records.
     pub(crate) fn disk(&self) -> u64 {
-        if self.rows.iter().all(|row| *row == Row::Links) {
-            return links::DISK;
+        if self.rows.iter().all(|row| matches!(row, Row::Links | Row::Deltas)) {
+            return links::DISK * if self.wants(Row::Deltas) { 4 } else { 1 };
         }
         let pull = 4 * (self.large + self.cold * self.cold_blobs);
         let push = self.rounds * 5 * (self.pushed + self.small * self.pushes + 2 * LAYERS * self.layer);

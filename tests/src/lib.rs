@@ -26,6 +26,7 @@ pub mod slapd;
 pub mod tls;
 pub mod tools;
 pub mod traces;
+pub mod upgrade;
 pub mod uplink;
 pub mod wait;
 pub mod web;

@@ -1,4 +1,4 @@
-//! The row `links`: images between real nodes over emulated links ([`tests::net`]), with bytes counted on the wire. The
+//! The rows `links` and `deltas`: images between real nodes over emulated links ([`tests::net`]), with bytes counted on the wire. The
 //! nodes are driven only by their command line and by HTTP. A part consists of cases, each in a network of its own.
 #![expect(clippy::expect_used, reason = "the kit fails by panics, and so does a case")]
 
@@ -19,6 +19,7 @@ use self::sheet::{Case, Sheet};
 
 mod bittorrent;
 mod cost;
+mod deltas;
 mod loss;
 mod meter;
 mod pull;
@@ -39,23 +40,27 @@ pub(crate) const DISK: u64 = 4 << 30;
 /// The longest wait for a step of a set-up.
 const SET_UP: Duration = Duration::from_secs(120);
 
-type Part = (&'static str, fn(&Rig<'_>));
+type Part = (&'static str, Row, fn(&Rig<'_>));
 
 /// The parts, in the order in which they run.
-const PARTS: [Part; 8] = [
-    ("swarm", swarm::run),
-    ("uplink", uplink::run),
-    ("stripes", stripes::run),
-    ("loss", loss::run),
-    ("sharing", sharing::run),
-    ("small", small::run),
-    ("trouble", trouble::run),
-    ("cost", cost::run),
+const PARTS: [Part; 12] = [
+    ("swarm", Row::Links, swarm::run),
+    ("uplink", Row::Links, uplink::run),
+    ("stripes", Row::Links, stripes::run),
+    ("loss", Row::Links, loss::run),
+    ("sharing", Row::Links, sharing::run),
+    ("small", Row::Links, small::run),
+    ("trouble", Row::Links, trouble::run),
+    ("cost", Row::Links, cost::run),
+    ("delta-bytes", Row::Deltas, deltas::bytes),
+    ("delta-time", Row::Deltas, deltas::time),
+    ("delta-fast", Row::Deltas, deltas::fast),
+    ("delta-cost", Row::Deltas, deltas::cost),
 ];
 
 /// The names of all parts.
 pub(crate) fn names() -> String {
-    PARTS.map(|(name, _)| name).join(", ")
+    PARTS.map(|(name, ..)| name).join(", ")
 }
 
 /// The row's options on the command line.
@@ -70,17 +75,18 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Adds a part by its name.
-    pub(crate) fn select(&mut self, name: &str) -> Result<(), String> {
-        let part = PARTS.iter().find(|(part, _)| *part == name);
-        self.parts.push(part.ok_or_else(|| format!("no part is called {name}; there are {}", names()))?.0);
-        Ok(())
+    /// Adds a part by its name, and returns its row.
+    pub(crate) fn select(&mut self, name: &str) -> Result<Row, String> {
+        let part = PARTS.iter().find(|(part, ..)| *part == name);
+        let (name, row, _) = part.ok_or_else(|| format!("no part is called {name}; there are {}", names()))?;
+        self.parts.push(name);
+        Ok(*row)
     }
 }
 
 /// Measures the parts that the plan wants.
 pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
-    if !plan.wants(Row::Links) {
+    if !plan.wants(Row::Links) && !plan.wants(Row::Deltas) {
         return Ok(());
     }
     if !tests::net::present() {
@@ -89,7 +95,8 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
     }
     let Options { parts, logs, .. } = &plan.links;
     logs.iter().try_for_each(std::fs::create_dir_all)?;
-    for (name, part) in PARTS.into_iter().filter(|(name, _)| parts.is_empty() || parts.contains(name)) {
+    let is_wanted = |(name, row, _): &Part| plan.wants(*row) && (parts.is_empty() || parts.contains(name));
+    for (name, _, part) in PARTS.into_iter().filter(is_wanted) {
         eprintln!("links: {name}");
         let (begin, rig) = (now(), Rig { ground, plan, sheet: Sheet::default() });
         rig.attempt(name, || part(&rig));

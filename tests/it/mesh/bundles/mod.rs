@@ -1,5 +1,6 @@
 //! Sites that sync by bundles alone.
 
+mod deltas;
 mod refusals;
 mod rounds;
 mod selection;

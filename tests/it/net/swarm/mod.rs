@@ -2,6 +2,7 @@
 //!
 //! No test asserts a speed. A link is slowed to a trickle while a test needs a transfer to stay where it is.
 
+mod deltas;
 mod faults;
 mod kit;
 mod outages;

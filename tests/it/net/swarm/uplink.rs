@@ -14,7 +14,7 @@ use super::kit::*;
 use crate::mesh::invite;
 use crate::net::{Site, agree};
 
-const UPSTREAM: &str = "docker-registry";
+pub(super) const UPSTREAM: &str = "docker-registry";
 
 /// A hub, and three shops behind one uplink.
 struct Pier {
@@ -111,14 +111,14 @@ impl Pier {
 }
 
 /// A registry outside the mesh.
-struct Upstream {
-    url: String,
-    web: Web,
+pub(super) struct Upstream {
+    pub(super) url: String,
+    pub(super) web: Web,
     _running: (Daemon, TempDir, Host),
 }
 
 impl Upstream {
-    fn start(host: Host) -> Self {
+    pub(super) fn start(host: Host) -> Self {
         let (folder, address) = (tempfile::tempdir().unwrap(), format!("{}:5000", host.address()));
         let [config, data, log] = ["config.yml", "data", "log"].map(|name| folder.path().join(name));
         let storage = format!("storage:\n  filesystem:\n    rootdirectory: {}", data.display());

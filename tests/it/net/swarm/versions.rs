@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use tests::net::{Network, present};
 
+use super::deltas::{pull, release, version};
 use super::kit::*;
 use crate::mesh::{invite, until_administered};
 use crate::net::Site;
@@ -37,6 +38,14 @@ fn the_previous_version_sends_and_receives_large_blobs() {
     run(&hub.node, "policy create all --repository replicated");
     layer.publish(&older, &[]);
     [&hub, &newer].into_iter().for_each(|site| layer.await_at(site));
+
+    // Upgrades move whole in both directions, although the lines are slow.
+    for (name, from, to) in [("library/up", &older, &hub), ("library/down", &hub, &older)] {
+        for layer in [1, 2].map(|it| version(name, it)) {
+            release(&layer, from, &[to]);
+            assert!(pull(&layer, to) > SIZE, "{name}");
+        }
+    }
 
     for site in [&hub, &older, &newer] {
         assert!(!site.node.log().contains("sent invalid data"), "{}", site.node.log());

@@ -1,0 +1,100 @@
+//! Layers of real packages, as real tools push them. Each is made once, and kept with the test tools in `pairs/`.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use tests::clients::Client;
+use tests::clients::buildah::Buildah;
+use tests::dockerd::Dockerd;
+use tests::node::{ADMIN, PASSWORD, Setup, TestNode};
+use tests::tools;
+
+use crate::links::Rig;
+
+const NAME: &str = "library/layer:1";
+
+/// The file of this name, which `make` writes unless it is there.
+fn cached(name: &str, make: impl FnOnce(&Path)) -> PathBuf {
+    let folder = tools::directory().join("pairs");
+    let (file, partial) = (folder.join(name), folder.join(format!("partial.{name}")));
+    if !file.exists() {
+        eprintln!("  making {name}");
+        fs::create_dir_all(&folder).expect("the folder of the pairs");
+        make(&partial);
+        fs::rename(partial, &file).expect("the new file");
+    }
+    file
+}
+
+fn run(command: &mut Command) {
+    assert!(command.status().is_ok_and(|status| status.success()), "{command:?}");
+}
+
+fn create(file: &Path) -> File {
+    File::create(file).expect("a new file")
+}
+
+fn tar(content: &str, version: &str) -> PathBuf {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/bench/links/deltas/make-tar");
+    cached(&format!("{content}.{version}.tar"), |file| run(Command::new(script).args([content, version]).arg(file)))
+}
+
+/// A version of a content, as `tool` compresses it.
+pub(super) fn layer(rig: &Rig<'_>, content: &str, version: &str, tool: &str) -> PathBuf {
+    cached(&format!("{content}.{version}.{tool}.gz"), |file| match (tool, tar(content, version)) {
+        ("gzip" | "pigz", tar) => run(Command::new(tool).arg("-nc").arg(tar).stdout(create(file))),
+        (_, tar) => fs::write(file, pushed(rig, tool, &tar)).expect("room for the layer"),
+    })
+}
+
+/// Lets a client push a tar to a node, and returns the layer that arrives.
+fn pushed(rig: &Rig<'_>, tool: &str, tar: &Path) -> Vec<u8> {
+    let node = TestNode::with(Setup { program: Some(rig.ground.portolan.clone()), ..Setup::default() });
+    let (registry, path) = (node.registry(), tar.display().to_string());
+    if tool == "docker" {
+        let engine = Dockerd::start(&registry, None);
+        let docker = engine.docker(&registry);
+        engine.client().ok(&["import", &path, &registry.reference(NAME)]);
+        docker.login(ADMIN, PASSWORD).expect_success();
+        docker.push(NAME).expect_success();
+    } else if tool == "buildah" {
+        let buildah = Buildah::at(&registry);
+        buildah.login(ADMIN, PASSWORD).expect_success();
+        buildah.build("scratch", "amd64", tar, &[], "layer");
+        buildah.push("layer", NAME);
+    } else {
+        let crane = Client::new(tool);
+        crane.ok(&["auth", "login", &registry.host, "-u", ADMIN, "-p", PASSWORD]);
+        crane.ok(&["append", "--new_layer", &path, "--new_tag", &registry.reference(NAME)]);
+    }
+    let manifest = node.web().get("/v2/library/layer/manifests/1").expect(200).json();
+    let digest = manifest["layers"][0]["digest"].as_str().expect("a layer");
+    node.web().get(&format!("/v2/library/layer/blobs/{digest}")).expect(200).body
+}
+
+/// The bytes that `zstd -9 --patch-from` needs for the plain tar.
+pub(super) fn floor(content: &str, version: &str) -> u64 {
+    let patch = cached(&format!("{content}.{version}.zst"), |file| {
+        let old = format!("--patch-from={}", tar(content, "old").display());
+        run(Command::new("zstd").args(["-9qc", "--long", &old]).arg(tar(content, version)).stdout(create(file)));
+    });
+    fs::metadata(patch).expect("the patch").len()
+}
+
+/// A layer with at least `mib` MiB of tar: copies of the Debian content, each in a folder of its own.
+pub(super) fn large(version: &str, mib: u64) -> PathBuf {
+    cached(&format!("large-{mib}.{version}.gz"), |file| {
+        let pigz = Command::new("pigz").arg("-1n").stdin(Stdio::piped()).stdout(create(file)).spawn();
+        let (mut pigz, one) = (pigz.expect("pigz"), fs::read(tar("debian", version)).expect("the tar"));
+        let mut all = tar::Builder::new(pigz.stdin.take().expect("a pipe"));
+        for copy in 0..(mib << 20).div_ceil(one.len() as u64) {
+            for entry in tar::Archive::new(&one[..]).entries().expect("entries").flatten() {
+                let path = Path::new(&format!("copy-{copy}")).join(entry.path().expect("a path"));
+                all.append_data(&mut entry.header().clone(), path, entry).expect("pigz reads");
+            }
+        }
+        drop(all);
+        assert!(pigz.wait().is_ok_and(|status| status.success()));
+    })
+}

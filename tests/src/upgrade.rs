@@ -1,0 +1,27 @@
+//! Versions of one layer, for tests of deltas.
+
+use std::io::Write as _;
+
+/// The number of files, and the bytes of each.
+const FILES: usize = 48;
+const FILE: usize = 64 << 10;
+
+/// A tar of 3 MiB that can't be compressed. All its files have a new time in each version, and one in `every` new bytes.
+pub fn tar(seed: &str, version: u64, every: usize) -> Vec<u8> {
+    let (mut archive, mut content) = (tar::Builder::new(Vec::new()), vec![0; FILE]);
+    for file in 1..=FILES {
+        let edition = if file % every == 0 { version } else { 0 };
+        blake3::Hasher::new().update(format!("{seed} {file} {edition}").as_bytes()).finalize_xof().fill(&mut content);
+        let mut header = tar::Header::new_gnu();
+        header.set_size(FILE as u64);
+        header.set_mtime(version);
+        archive.append_data(&mut header, format!("{seed}/{file}"), &content[..]).expect("a tar in memory");
+    }
+    archive.into_inner().expect("a tar in memory")
+}
+
+/// The same as gzip, with one new file.
+pub fn layer(seed: &str, version: u64) -> Vec<u8> {
+    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    gzip.write_all(&tar(seed, version, 40)).and_then(|()| gzip.finish()).expect("gzip in memory")
+}
