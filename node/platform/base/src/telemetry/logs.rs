@@ -1,16 +1,20 @@
 //! Logging to standard error, as text or JSON, with the configured filter.
 
+mod recent;
+
 use tracing_subscriber::EnvFilter;
-use tracing_subscriber::filter::ParseError;
+use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 
 use crate::config::{LogConfig, LogFormat};
+use recent::RecentLog;
+pub use recent::{recent, without_colours};
 
 /// The reason logging could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// The filter is neither a level nor a list of directives.
     #[error("log.filter can't be read: {0}; write a level (info) or directives (info,node::server=debug)")]
-    Filter(#[from] ParseError),
+    Filter(String),
     /// A subscriber is already set.
     #[error("logging was set up already")]
     Twice,
@@ -18,9 +22,9 @@ pub enum LogError {
 
 /// Sets up logging for the whole process. Called once, by `main`.
 pub fn init(log: &LogConfig) -> Result<(), LogError> {
-    // libp2p logs its identity for each swarm. A later directive for it wins.
-    let filter = EnvFilter::try_new(format!("libp2p_swarm=warn,{}", with_crate_names(&log.filter)))?;
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let filter = parse_filter(&log.filter).map_err(LogError::Filter)?;
+    let lines =
+        tracing_subscriber::fmt().with_env_filter(filter).with_writer(RecentLog::default().and(std::io::stderr));
     let set = match log.format {
         LogFormat::Text => {
             let colour = std::io::IsTerminal::is_terminal(&std::io::stderr()) && std::env::var_os("NO_COLOR").is_none();
@@ -29,6 +33,23 @@ pub fn init(log: &LogConfig) -> Result<(), LogError> {
         LogFormat::Json => lines.json().flatten_event(true).try_init(),
     };
     set.map_err(|_| LogError::Twice)
+}
+
+/// Reads `log.filter`, for its check and for its use. A blank filter is the default.
+pub(crate) fn parse_filter(text: &str) -> Result<EnvFilter, String> {
+    let directives = text.split(',').map(|directive| directive.split('=').map(str::trim).collect::<Vec<_>>().join("="));
+    let directives: Vec<_> = directives.filter(|directive| !directive.is_empty()).collect();
+    for directive in &directives {
+        // The library takes any other text for the name of a module, and silences all the rest.
+        let target = directive.split(['[', '=']).next().unwrap_or_default();
+        let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
+        if !target.split("::").all(is_name) {
+            return Err(format!("`{target}` is neither a level nor a module (commas separate the parts)"));
+        }
+    }
+    let filter = if directives.is_empty() { LogConfig::default().filter } else { directives.join(",") };
+    // libp2p logs its identity for each swarm. A later directive for it wins.
+    EnvFilter::try_new(format!("libp2p_swarm=warn,{}", with_crate_names(&filter))).map_err(|error| error.to_string())
 }
 
 /// The crates that serve the registry and its features.
@@ -69,7 +90,7 @@ fn with_crate_names(filter: &str) -> String {
         let (target, level) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
         let in_crates =
             |crates: &str, rest: &str| crates.split(' ').map(|name| format!("node_{name}{rest}{level}")).collect();
-        let path = match target.trim_start().split_once("::").unwrap_or((target.trim_start(), "")) {
+        let path = match target.split_once("::").unwrap_or((target, "")) {
             ("node_services", "") => {
                 return in_crates(&format!("auth client jobs model site tls transfer {REGISTRY}"), "");
             }
@@ -90,6 +111,23 @@ fn with_crate_names(filter: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_filter_with_spaces_works_or_is_refused() {
+        let read = |text| parse_filter(text).map(|filter| filter.to_string());
+        for (typed, meant) in [
+            ("info ", "info"),
+            ("\twarn\r\n", "warn"),
+            (" warn , node::storage = debug, ", "warn,node_storage=debug"),
+            ("mesh=off, info", "mesh=off,info"),
+            (" ", "info"),
+        ] {
+            assert_eq!(read(typed).unwrap(), read(meant).unwrap(), "{typed:?}");
+        }
+        for typed in ["info mesh=debug", "mesh=debug info", "info;mesh=debug", "'info'", "mesh:debug", "info # usual"] {
+            assert!(read(typed).is_err(), "{typed:?}");
+        }
+    }
 
     #[test]
     fn a_filter_names_crates_and_released_modules() {
