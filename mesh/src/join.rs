@@ -187,7 +187,7 @@ pub(crate) fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Resul
 /// # Errors
 /// [`MeshJoinError`]; the caller must close the link.
 pub async fn hear(link: &Link) -> Result<(InvitationSecret, Reply), MeshJoinError> {
-    let Exchange { head, send, mut recv } = link.accept().await?;
+    let Exchange { head, send, mut recv, .. } = link.accept().await?;
     if head != HEAD {
         return Err(MeshJoinError::Malformed("the stream header is wrong"));
     }

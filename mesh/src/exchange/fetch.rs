@@ -134,8 +134,11 @@ pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswe
         return Err(PeerBlobError::Unaskable);
     }
     let head = terms.map_or_else(|| head(WANT, &want), |terms| head(RANGE, &(&want, terms)));
-    let (recv, first) = within(link, ANSWER_TIME, async {
+    let (mut recv, first) = within(link, ANSWER_TIME, async {
         let (send, mut recv) = link.open(&head).await?;
+        recv.span.text("portolan.digest", digest);
+        recv.span.number("portolan.range.offset", request.offset);
+        recv.span.number("portolan.range.length", request.length);
         // This fails over TCP if the answer is already complete. Any other cause fails the read too.
         let _ = send.finish().await;
         // Tree nodes: fewer than the groups in the range, plus the paths to its two ends.
@@ -146,6 +149,7 @@ pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswe
     })
     .await?;
     let verdict = canonical::decode::<Verdict>(&first.ok_or(PeerBlobError::Truncated)?);
+    recv.span.text("portolan.answer", verdict.as_ref().map_or("malformed", Verdict::word));
     let supply = terms.map_or(&Supply::Stored, |terms| &terms.supply);
     let (offer, referral) =
         match verdict.map_err(|_| PeerBlobError::Malformed("the response header can't be decoded"))? {

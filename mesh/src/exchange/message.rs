@@ -150,6 +150,21 @@ pub(super) enum Verdict {
     Declined,
 }
 
+impl Verdict {
+    /// Its name in a trace.
+    pub(super) const fn word(&self) -> &'static str {
+        match self {
+            Self::Here { .. } => "stored",
+            Self::NotHere => "absent",
+            Self::OtherRoot => "other root",
+            Self::Arriving(_) => "arriving",
+            Self::Busy(..) => "busy",
+            Self::Searching => "searching",
+            Self::Declined => "declined",
+        }
+    }
+}
+
 /// Encodes a head from its kind and content.
 pub(super) fn head<T: Serialize>(word: &[u8], what: &T) -> Vec<u8> {
     [word, &canonical::encode(what)].concat()

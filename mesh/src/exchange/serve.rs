@@ -261,7 +261,9 @@ impl LinkBlobServer {
     pub fn answer(&self, exchange: Exchange) {
         let (answers, number) = (Arc::clone(&self.answers), self.count.fetch_add(1, Ordering::Relaxed));
         self.tasks.0.spawn("exchange about a blob", async move {
-            if let Err(Stopped::Malformed) = answer(&answers, number, exchange).await {
+            let span = answers.link.span(&exchange.trace, spans::SpanKind::Server, &exchange.head);
+            let answer = std::pin::pin!(answer(&answers, number, exchange));
+            if let Err(Stopped::Malformed) = span.context().around(answer).await {
                 answers.link.close(CloseCode::MALFORMED);
             }
         });

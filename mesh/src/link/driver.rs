@@ -130,8 +130,9 @@ impl Terms {
                 head = recv.next_within(MAX_HEAD) => head,
                 () = late => return,
             };
-            if let Ok(Some(head)) = head {
-                let _ = arrived.try_send(Exchange { head, send, recv });
+            if let Ok(Some(frame)) = head {
+                let (trace, head) = super::trace::split(frame);
+                let _ = arrived.try_send(Exchange { head, send, recv, trace });
             }
         });
     }

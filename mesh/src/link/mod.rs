@@ -16,6 +16,7 @@ mod stream;
 pub mod tcp;
 #[cfg(test)]
 mod tests;
+mod trace;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -26,6 +27,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::identity::NodeKey;
 use protocol::io::Clock;
+use spans::{SpanKind, TraceContext};
 use tokio::sync::{Mutex, mpsc};
 
 use crate::guard::Guards;
@@ -54,6 +56,8 @@ pub struct Exchange {
     pub send: Send,
     /// The receiving half.
     pub recv: Recv,
+    /// The peer's span, if the exchange belongs to a trace.
+    pub(crate) trace: TraceContext,
 }
 
 /// A connection to a peer whose key is proven. Cheap to clone.
@@ -182,7 +186,7 @@ impl Link {
         if head.len() > MAX_HEAD {
             return Err(StreamError::Unsendable);
         }
-        let terms = &self.0.terms;
+        let (terms, mut span) = (&self.0.terms, self.span(&TraceContext::current(), SpanKind::Client, head));
         let opened = async {
             match &self.0.carrier {
                 Carrier::Quic(carrier) => carrier.open().await,
@@ -192,11 +196,14 @@ impl Link {
         };
         let (send, recv) = tokio::select! {
             biased;
-            end = terms.ended() => return Err(StreamError::Ended(end)),
-            opened = opened => opened?,
-        };
-        let (mut send, recv) = (Send::new(send, terms.clone()), Recv::new(recv, terms.clone()));
-        send.send(Bytes::copy_from_slice(head)).await?;
+            end = terms.ended() => Err(StreamError::Ended(end)),
+            opened = opened => opened,
+        }
+        .inspect_err(|error| span.fail("stream", error))?;
+        let (mut send, mut recv) = (Send::new(send, terms.clone()), Recv::new(recv, terms.clone()));
+        let first = trace::first_frame(self.version(), span.context().to_bytes(), head);
+        send.send(first).await.inspect_err(|error| span.fail("stream", error))?;
+        recv.span = span;
         Ok((send, recv))
     }
 

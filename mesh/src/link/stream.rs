@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
+use spans::Span;
 
 use super::driver::Terms;
 use super::frame::{self, Frames};
@@ -143,11 +144,21 @@ pub struct Recv {
     /// The remaining byte budget.
     budget: Option<u64>,
     bad: Option<StreamError>,
+    /// The span of an exchange that this side opened.
+    pub(crate) span: Span,
 }
 
 impl Recv {
     pub(super) fn new(from: FromPeer, terms: Terms) -> Self {
-        Self { from, frames: Frames::new(terms.guards), terms, early: None, budget: None, bad: None }
+        Self {
+            from,
+            frames: Frames::new(terms.guards),
+            terms,
+            early: None,
+            budget: None,
+            bad: None,
+            span: Span::default(),
+        }
     }
 
     /// Limits the remaining bytes on this stream, headers included. Without a limit, a peer may send indefinitely at
@@ -171,7 +182,7 @@ impl Recv {
         }
         let answer = self.read(most.min(self.terms.lane.max_frame())).await;
         self.bad = answer.as_ref().err().copied();
-        answer
+        answer.inspect_err(|error| self.span.fail("stream", error))
     }
 
     async fn read(&mut self, most: usize) -> Result<Option<Bytes>, StreamError> {

@@ -150,9 +150,11 @@ impl Carrier {
         };
         let Ok(place) = place else { return };
         let (services, clock, peer) = (Arc::clone(&self.services), Arc::clone(&self.clock), link.peer());
+        let mut span = link.span(&exchange.trace, spans::SpanKind::Server, &exchange.head);
         self.tasks.spawn("service to a peer", async move {
             tokio::select! {
-                outcome = services.serve(peer, terms, exchange) => if let Err(error) = outcome {
+                outcome = span.context().around(services.serve(peer, terms, exchange)) => if let Err(error) = outcome {
+                    span.fail("stream", error.kind());
                     tracing::debug!(?peer, %error, "a service to a peer ended early");
                 },
                 () = clock.sleep(SERVE_TIME) => {}

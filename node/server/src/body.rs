@@ -369,12 +369,15 @@ impl http_body::Body for Body {
                 ready!(polled)
             }
         };
-        if let (Some(exchange), Some(Ok(bytes))) = (&self.exchange, &polled) {
+        if let (Some(exchange), Some(Ok(bytes))) = (&mut self.exchange, &polled) {
             exchange.sent(bytes.len());
         }
         if let Some(Err(error)) = &polled {
             let request = self.exchange.as_ref().map_or("", Exchange::request);
             tracing::error!(request, %error, "a download was interrupted");
+            if let Some(trace) = self.exchange.as_mut().and_then(|exchange| exchange.trace.as_mut()) {
+                trace.fail("broken_body", &error.to_string());
+            }
         }
         let share = self.share.take();
         let frame = |bytes| Frame::data(if let Some(share) = share { share.tie(bytes) } else { bytes });

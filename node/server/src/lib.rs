@@ -29,6 +29,7 @@ mod server;
 pub mod through;
 mod tls;
 pub mod token;
+mod trace;
 pub mod traffic;
 pub mod v2;
 mod wake_filter;
@@ -181,6 +182,7 @@ pub struct AppState {
     /// The dependencies.
     pub parts: HttpParts,
     ids: RequestIds,
+    pulls: trace::OpenPulls,
     blocks: buffer_pool::Blocks,
     /// Answers that their clients have not read yet.
     pub unread: budget::MemoryBudget,
@@ -209,6 +211,7 @@ impl AppState {
         Arc::new(Self {
             parts,
             ids,
+            pulls: trace::OpenPulls::default(),
             blocks,
             unread: budget::MemoryBudget::default(),
             collected: budget::MemoryBudget::default(),

@@ -9,6 +9,8 @@ use http::{HeaderName, HeaderValue, Method, Request};
 use crate::body::{Body, Receiving, Source};
 use crate::context::RequestContext;
 use crate::error::Error;
+use crate::trace::RequestTrace;
+use crate::traffic::Exchange;
 use crate::{AppState, Origin, Response, Surface, acme, health, refusals, v2};
 
 const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
@@ -28,7 +30,11 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
     let is_http2 = head.version == http::Version::HTTP_2;
     let mut call = RequestContext::new(Arc::clone(&app), origin, head, id);
 
-    let (label, outcome) = route(&mut call, &mut body).await;
+    let (label, outcome) = if spans::is_on() {
+        Box::pin(route_in_trace(&mut call, &mut body, &mut exchange)).await
+    } else {
+        route(&mut call, &mut body).await
+    };
     if body.taken() > 0 {
         app.metrics().bytes_in.inc_by(body.taken());
         if exchange.is_content {
@@ -39,7 +45,11 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
     if unread {
         call.origin.traffic.leave_unread();
     }
-    let mut response = match outcome.and_then(|response| within_budget(&call, response)) {
+    let outcome = outcome.and_then(|response| within_budget(&call, response));
+    if let Some(trace) = &mut exchange.trace {
+        trace.answered(&call, &outcome);
+    }
+    let mut response = match outcome {
         Ok(response) => response,
         Err(error) => {
             refusals::note(&call, label, &error);
@@ -87,6 +97,17 @@ fn without_body(mut response: Response) -> Response {
         response.headers_mut().entry(CONTENT_LENGTH).or_insert_with(|| length.into());
     }
     response.map(|_| Body::empty())
+}
+
+/// Starts the request's span, which the work for the request then has as its parent.
+async fn route_in_trace(
+    call: &mut RequestContext,
+    body: &mut Receiving,
+    exchange: &mut Exchange,
+) -> (&'static str, Result<Response, Error>) {
+    exchange.trace = RequestTrace::start(call);
+    let context = exchange.trace.as_ref().map(|trace| trace.context()).unwrap_or_default();
+    context.around(std::pin::pin!(route(call, body))).await
 }
 
 /// The route's label for the metrics, and the answer.
@@ -162,7 +183,7 @@ fn log(call: &RequestContext, response: &Response, took: Duration) {
     }
 }
 
-fn method_label(method: &Method) -> &'static str {
+pub(crate) fn method_label(method: &Method) -> &'static str {
     match *method {
         Method::GET => "GET",
         Method::HEAD => "HEAD",

@@ -240,6 +240,10 @@ impl Server {
                 }
             }
         }
+        if spans::is_on() {
+            let (app, stop) = (Arc::clone(app), scope.clone());
+            scope.spawn("ends of traced pulls", async move { app.pulls.end_idle(&**app.clock(), &stop).await });
+        }
         let (app, stop) = (Arc::clone(app), scope.clone());
         scope.spawn("tell that we drain", async move {
             stop.stopping().await;

@@ -14,6 +14,7 @@ use base::telemetry::Metrics;
 use protocol::io::Clock;
 
 use crate::sendfile::PartQueue;
+use crate::trace::RequestTrace;
 
 /// Activity counters of one connection.
 #[derive(Debug)]
@@ -109,6 +110,7 @@ impl Traffic {
             request: Arc::clone(request),
             last: None,
             is_content: false,
+            trace: None,
         }
     }
 }
@@ -123,6 +125,7 @@ pub struct Exchange {
     last: Option<Arc<AtomicU64>>,
     /// Whether it is a registry client's request, below `/v2/`.
     pub(super) is_content: bool,
+    pub(super) trace: Option<Box<RequestTrace>>,
 }
 
 impl Exchange {
@@ -141,7 +144,10 @@ impl Exchange {
     }
 
     /// Records bytes yielded by the body.
-    pub fn sent(&self, bytes: usize) {
+    pub fn sent(&mut self, bytes: usize) {
+        if let Some(trace) = &mut self.trace {
+            trace.sent += bytes as u64;
+        }
         let counter = if self.is_content { &self.metrics.content_out } else { &self.metrics.other_out };
         counter.inc_by(bytes as u64);
         if let Some(last) = &self.last {

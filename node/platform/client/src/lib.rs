@@ -46,6 +46,7 @@ pub mod test_support;
 mod timeout;
 mod tls;
 mod tokens;
+mod trace;
 mod vendor_api;
 mod writing;
 

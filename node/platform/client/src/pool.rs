@@ -14,6 +14,7 @@ use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HOST, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, response};
 use hyper::body::{Body as _, Incoming};
 use protocol::io::Clock;
+use spans::Span;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::config::{Limits, UpstreamTimeouts};
@@ -24,6 +25,7 @@ use crate::guard::{Guard, Guards};
 use crate::outgoing::Outgoing;
 use crate::target::{RemoteOrigin, RemoteUrl};
 use crate::timeout::within;
+use crate::trace;
 
 /// Most idle connections, all origins together, and how long they are kept.
 const MAX_IDLE: usize = 8;
@@ -84,6 +86,7 @@ pub(super) struct Body {
     _turn: OwnedSemaphorePermit,
     /// Its tenant's slot, held as long as the body.
     pub(super) tenant_turn: Option<WorkSlot>,
+    pub(super) span: Span,
 }
 
 /// Splits the connection limit between small responses and blobs.
@@ -121,8 +124,15 @@ impl Pool {
 
     /// Sends a request, and returns the response head.
     pub(super) async fn ask(self: &Arc<Self>, to: &RemoteUrl, question: &Question) -> Result<Answer, UpstreamError> {
+        let span = trace::start(to, &question.method);
+        let outcome = self.send(to, question, &span).await;
+        trace::finish(span, outcome)
+    }
+
+    async fn send(self: &Arc<Self>, to: &RemoteUrl, question: &Question, span: &Span) -> Result<Answer, UpstreamError> {
         let turn = self.turn(to, question.size).await?;
-        let request = request(to, question)?;
+        let mut request = request(to, question)?;
+        span.context().add_to(request.headers_mut());
         let limit = match question.size {
             Size::Small => self.patience.answer,
             Size::Large => self.patience.answer.max(UpstreamTimeouts::FIRST),
@@ -215,7 +225,15 @@ impl Pool {
         let (origin, pool) = (to.origin.clone(), Arc::clone(self));
         Ok(Answer {
             head,
-            body: Body { incoming, connection: Some(connection), origin, pool, _turn: turn, tenant_turn: None },
+            body: Body {
+                incoming,
+                connection: Some(connection),
+                origin,
+                pool,
+                _turn: turn,
+                tenant_turn: None,
+                span: Span::default(),
+            },
         })
     }
 
@@ -298,6 +316,7 @@ impl Body {
                 }
                 Some(Err(error)) => {
                     self.connection = None;
+                    self.span.fail("broken_body", &error);
                     return Err(UpstreamError::Broken { host: self.origin.host().into(), source: Arc::new(error) });
                 }
                 None => {

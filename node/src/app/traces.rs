@@ -1,0 +1,16 @@
+//! Connects the export of traces to the site, which knows the names.
+
+use std::sync::Arc;
+
+use otlp::{TraceExport, TraceSettings};
+use protocol::identity::NodeKey;
+use wiring::Handles;
+
+/// Starts the export.
+pub(super) fn export(settings: TraceSettings, node: &Handles) -> TraceExport {
+    // The lookup lives as long as the process, and must not keep the store open.
+    let site = Arc::downgrade(&node.site);
+    let names = move |key: &NodeKey| site.upgrade().map(|site| site.name_of(key)).unwrap_or_default();
+    let proxy = node.config.proxy.outbound().unwrap_or_default();
+    TraceExport::start(settings, proxy, node.store.meta().author(), Arc::new(names))
+}
