@@ -1,0 +1,75 @@
+//! The parts of a support bundle that a running node provides.
+
+use api_types::diagnostics::NodeDiagnostics;
+use serde_json::{Value, json};
+
+use super::archive::Archive;
+use crate::Session;
+use crate::failure::{Code, Failure};
+
+/// The files that are the answer of one route. Those that wait for other sites come last.
+const ANSWERS: [(&str, &str); 19] = [
+    ("configuration", "mesh/node/configuration"),
+    ("settings", "configurations"),
+    ("health", "health"),
+    ("problems", "mesh/problems"),
+    ("sites", "mesh/sites"),
+    ("conflicts", "mesh/node/conflicts"),
+    ("job-schedules", "mesh/job-schedules"),
+    ("transfers", "mesh/node/transfers"),
+    ("traffic", "mesh/node/traffic"),
+    ("series", "mesh/node/series?range=day"),
+    ("disk-usage", "mesh/node/usage"),
+    ("upstreams", "mesh/upstreams"),
+    ("identity-sources", "identity/sources"),
+    ("scanners", "scanners?page_size=100"),
+    ("gates", "mesh/gates?page_size=100"),
+    ("replication-policies", "mesh/policies?page_size=100"),
+    ("replication-rules", "replication/policies?page_size=100"),
+    ("links", "mesh/links"),
+    ("missing-images", "mesh/missing"),
+];
+
+/// The most failed jobs whose logs are added.
+const MAX_JOB_LOGS: usize = 10;
+/// A node is not asked again after this many timeouts.
+const MAX_TIMEOUTS: usize = 2;
+
+/// Adds the folder `node`. Fails if the node can't be asked at all.
+pub(super) fn collect(session: &Session<'_>, archive: &mut Archive) -> Result<(), Failure> {
+    let (node, mut timeouts) = (session.connection()?, 0);
+    let mut get = |path: &str| {
+        if timeouts == MAX_TIMEOUTS {
+            return Err(Failure::new(Code::Late, "the node has stopped answering"));
+        }
+        let answer = node.get::<Value>(&format!("/api/v2.0/{path}"));
+        answer.inspect_err(|failure| timeouts += usize::from(failure.code == Code::Late))
+    };
+    // Either is enough: diagnostics work with a broken store, and a node of 0.3.0 has only a status.
+    let (diagnostics, status) = match (get("mesh/node/diagnostics"), get("mesh/node/status")) {
+        (Err(_), Err(failure)) => return Err(failure),
+        answers => answers,
+    };
+    archive.add_json("node/status.json", status);
+    let diagnostics = diagnostics.map_err(|failure| failure.cause);
+    match diagnostics.and_then(|answer| serde_json::from_value(answer).map_err(|error| error.to_string())) {
+        Ok(NodeDiagnostics { site, machine, log, metrics }) => {
+            archive.site = Some(site);
+            archive.add_json("node/system.json", Ok(json!(machine)));
+            archive.add_text("node/log.txt", Ok(log.join("\n")));
+            archive.add_text("node/metrics.txt", Ok(metrics));
+        }
+        Err(cause) => archive.lacks("the node's log and metrics", &cause),
+    }
+    let jobs = get("mesh/jobs?page_size=100");
+    let failed = jobs.iter().filter_map(Value::as_array).flatten().filter(|job| job["state"] == "failed");
+    let is_file_name = |id: &&str| id.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    for id in failed.filter_map(|job| job["id"].as_str()).filter(is_file_name).take(MAX_JOB_LOGS) {
+        archive.add_json(&format!("node/failed-jobs/{id}.json"), get(&format!("mesh/jobs/{id}/log")));
+    }
+    archive.add_json("node/jobs.json", jobs);
+    for (name, path) in ANSWERS {
+        archive.add_json(&format!("node/{name}.json"), get(path));
+    }
+    Ok(())
+}

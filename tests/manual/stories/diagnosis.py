@@ -1,0 +1,26 @@
+"""A pull reaches a collector as a trace, and support bundles are made here and for another site."""
+
+from kit import images, nodes
+from kit.world import World, story
+
+
+@story("docs/how-to/traces.md")
+def traces(world: World) -> None:
+    collector = world.machine("collector.example.org")
+    receiver = collector.start(f"otlp-receiver {collector.address}:4318")
+    box = nodes.serve(world.machine("box"), variables=world.page.file("OTEL_").split()[-1])
+    images.push(box, "library/web:1")
+    box.run(f"curl -fsS http://{nodes.LOCAL}/v2/library/web/manifests/1")
+    box.run("systemctl stop portolan")
+    receiver.prints('"name":"pull"')
+
+
+@story("docs/how-to/support-bundle.md")
+def support_bundle(world: World) -> None:
+    first = nodes.first_site(world)
+    nodes.join(first, world.machine("shop-17"))
+    first.type("sudo portolan support-bundle").has("Wrote portolan-support-")
+    first.type("--site shop-17").has("not collected: machine/")
+    first.run("tar -xzOf shop-17.tar.gz --wildcards '*/README.txt'").has("Site: shop-17")
+    first.run("systemctl stop portolan")
+    first.run("portolan support-bundle - | tar -tz").has("machine/doctor.json").lacks("node/status.json")
