@@ -35,4 +35,6 @@ mod released;
 mod replication;
 mod restart;
 mod scanning;
+mod support_bundle;
+mod tracing;
 mod upstream;

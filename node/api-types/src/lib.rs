@@ -14,6 +14,7 @@ mod client;
 pub mod content;
 pub mod copies;
 pub mod deleted;
+pub mod diagnostics;
 pub mod errors;
 pub mod findings;
 pub mod history;

@@ -54,6 +54,7 @@ mod security;
 mod serve;
 mod settings;
 mod status;
+mod support;
 pub mod terminal;
 mod transport;
 mod typed;
@@ -190,6 +191,7 @@ enum Command {
     Status,
     /// Check this machine and its node, and suggest fixes. Exits with 7 if a check fails.
     Doctor,
+    SupportBundle(support::SupportBundle),
     /// Collect garbage now.
     Gc(maintenance::Gc),
     /// Check every blob against its digest. Exits with 8 if a blob is damaged or missing.
@@ -420,6 +422,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Serve(serve) => serve.run(session),
         Command::Status => status::run(session),
         Command::Doctor => doctor::run(session),
+        Command::SupportBundle(bundle) => bundle.run(session),
         Command::Gc(gc) => gc.run(session),
         Command::Scrub => maintenance::scrub(session),
         Command::Snapshot => maintenance::snapshot(session),

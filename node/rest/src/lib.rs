@@ -11,6 +11,7 @@ mod console;
 mod content;
 mod context;
 mod deletes;
+mod diagnostics;
 mod dispatch;
 mod error;
 mod event_log;

@@ -72,6 +72,7 @@ pub(crate) fn all() -> &'static [Route] {
             crate::gc::ROUTES,
             crate::job_service::ROUTES,
             crate::preheat::ROUTES,
+            crate::diagnostics::ROUTES,
             crate::icons::ROUTES,
             crate::searches::ROUTES,
             crate::scanning::ROUTES,

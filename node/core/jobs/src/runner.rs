@@ -167,7 +167,7 @@ impl Jobs {
     }
 
     pub(super) fn spawn(self: &Arc<Self>, kind: &JobKindEntry, job: JobHandle) {
-        self.scope.spawn(kind.rules.name, kind.work.drive(Arc::clone(self), job));
+        self.scope.spawn_untraced(kind.rules.name, kind.work.drive(Arc::clone(self), job));
     }
 
     /// Resumes a job that an earlier process left unfinished.

@@ -4,5 +4,6 @@ pub mod config;
 pub mod cost;
 pub mod egress;
 pub mod os;
+pub mod redact;
 pub mod telemetry;
 pub mod workers;

@@ -287,7 +287,7 @@ impl Check<'_> {
                 self.refuse("log.filter", problem, Some(&format!("did you mean `{level}`?")));
             }
         }
-        if let Err(error) = tracing_subscriber::EnvFilter::try_new(&config.log.filter) {
+        if let Err(error) = crate::telemetry::logs::parse_filter(&config.log.filter) {
             let hint = Some("for example info, or info,node::storage=debug");
             self.refuse("log.filter", format!("{:?}: {error}", config.log.filter), hint);
         }

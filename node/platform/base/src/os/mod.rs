@@ -11,6 +11,7 @@ mod disk;
 mod entropy;
 #[cfg(any(test, feature = "testing"))]
 pub mod faulty;
+mod machine;
 mod memory;
 mod network;
 mod no_sync;
@@ -29,6 +30,7 @@ pub use clock::RealClock;
 pub use corrected::CorrectedClock;
 pub use disk::RealDisk;
 pub use entropy::RealEntropy;
+pub use machine::describe_machine;
 pub use memory::memory_limit;
 pub use network::{Connecting, Network, RealNetwork, Resolving, datagrams_to};
 pub use no_sync::NoSync;

@@ -16,9 +16,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use spans::TraceContext;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::Instrument;
 
 /// The owner of tasks. Cheap to clone; all clones are the same scope.
 #[derive(Clone, Debug, Default)]
@@ -69,23 +69,29 @@ impl TaskScope {
         LostTask(name)
     }
 
-    /// Spawns a detached task.
+    /// Spawns a detached task outside the caller's trace, for work that goes on long after a request.
+    pub fn spawn_untraced(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let _outside = TraceContext::leave();
+        self.spawn(name, task);
+    }
+
+    /// Spawns a detached task, which continues the caller's trace.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         drop(self.start(name, boxed(task)));
     }
 
     #[expect(clippy::disallowed_methods, reason = "the one place that spawns")]
-    fn start(&self, name: &'static str, mut task: Pin<Box<dyn Future<Output = Answer> + Send>>) -> Started {
-        let (span, scope) = (tracing::Span::current(), self.clone());
+    fn start(&self, name: &'static str, task: Pin<Box<dyn Future<Output = Answer> + Send>>) -> Started {
+        let (mut task, scope) = (TraceContext::current().around(task), self.clone());
         let guarded = async move {
             // A panicked task is not polled again, so its half-finished work is visible only through shared state.
-            poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))) {
+            poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| Pin::new(&mut task).poll(cx))) {
                 Ok(polled) => polled.map(Ok),
                 Err(what) => Poll::Ready(Err(scope.panicked(name, &*what))),
             })
             .await
         };
-        tokio::spawn(self.tasks.track_future(guarded.instrument(span)))
+        tokio::spawn(self.tasks.track_future(guarded))
     }
 
     /// Runs a future to its end even when the caller is dropped meanwhile: for work that must not stop half-way
@@ -133,12 +139,12 @@ impl TaskScope {
         name: &'static str,
         work: impl FnOnce() -> F + Send + 'static,
     ) -> Result<T, LostTask> {
-        let (runtime, span) = (tokio::runtime::Handle::current(), tracing::Span::current());
+        let (runtime, trace) = (tokio::runtime::Handle::current(), TraceContext::current());
         let wanted = CancellationToken::new();
         let given_up = wanted.clone();
         let _while_waited_for = wanted.drop_guard();
         let done = self.run_blocking(name, move || {
-            let _in_span = span.enter();
+            let _in_trace = trace.enter();
             runtime.block_on(given_up.run_until_cancelled(work()))
         });
         done.await?.ok_or(LostTask(name))
