@@ -128,7 +128,7 @@ impl KindRoutes {
 /// The commands of a kind, and its section of `apply`.
 #[derive(Debug)]
 pub struct KindCommands {
-    /// The command: `portolan WORD`, or `portolan project WORD PROJECT`.
+    /// The name of the kind in the output of `apply`, and by default its command.
     pub word: &'static str,
     /// The key of its section in a file for `apply`.
     pub section: &'static str,

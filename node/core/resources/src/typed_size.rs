@@ -5,16 +5,7 @@ use base::config::ByteSize;
 /// A number of bytes: `1500`, `10G`, `1.5 GB`, `512KiB`.
 #[must_use]
 pub fn read_size(text: &str) -> Option<u64> {
-    let text = text.trim();
-    let with_unit = |text: &str| text.parse::<ByteSize>().ok().map(|ByteSize(size)| size);
-    let Some((whole, rest)) = text.split_once('.') else { return text.parse().ok().or_else(|| with_unit(text)) };
-    // Three digits after the point mean thousands in some countries.
-    let divisor = match rest.bytes().take_while(u8::is_ascii_digit).count() {
-        1 => 10,
-        2 => 100,
-        _ => return None,
-    };
-    Some(with_unit(&format!("{whole}{rest}"))? / divisor)
+    text.trim().parse().ok().or_else(|| text.parse().ok().map(|ByteSize(size)| size))
 }
 
 /// Bytes per second: a size with or without `/s`, or bits as in `20Mbit/s`, `20Mb/s` and `20Mbps`.

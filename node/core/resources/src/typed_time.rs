@@ -15,41 +15,18 @@ const LONGEST: u64 = 3660 * DAY;
 
 const DAY: u64 = 86_400;
 
-/// The units in seconds, each with its spellings. The last is its name.
-const UNITS: [(u64, &[&str]); 7] = [
-    (365 * DAY, &["y", "year"]),
-    (30 * DAY, &["mo", "month"]),
-    (7 * DAY, &["w", "week"]),
-    (DAY, &["d", "day"]),
-    (3600, &["h", "hour"]),
-    (60, &["m", "min", "minute"]),
-    (1, &["s", "second"]),
-];
-
-/// The number and the unit of a period, in lower case.
-fn split_period(text: &str) -> (String, String) {
-    let text = text.trim().to_ascii_lowercase();
-    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    (number.to_owned(), unit.trim().to_owned())
-}
-
 /// Parses a period such as `14d` or `2 weeks` into seconds. A month has 30 days. An empty text and `0` mean zero.
 ///
 /// # Errors
 /// `ModelError::Invalid`, naming `field`.
 pub fn read_period(field: &str, text: &str) -> Result<u64, ModelError> {
-    let (number, unit) = split_period(text);
-    let is_unit = |name: &&str| unit == *name || (name.len() > 2 && unit.strip_suffix('s') == Some(*name));
-    let scale = UNITS.iter().find(|(_, names)| names.iter().any(is_unit)).map(|(scale, _)| *scale);
-    let period = match (number.parse::<u64>(), scale) {
-        _ if matches!(text.trim(), "" | "0") => Some(0),
-        (Ok(number), Some(scale)) => number.checked_mul(scale),
-        (Ok(number), None) if unit == "ms" && number.is_multiple_of(1000) => Some(number / 1000),
-        (_, _) => None,
+    let period = match text.to_ascii_lowercase().parse() {
+        Ok(Period(period)) => (period.subsec_millis() == 0).then_some(period.as_secs()),
+        Err(_) => matches!(text.trim(), "" | "0").then_some(0),
     };
     period.filter(|seconds| *seconds <= LONGEST).ok_or_else(|| {
         invalid(format!(
-            "{field} must be a number with s, min, h, d, w, mo or y, such as 14d, of ten years at most, not {text:?}"
+            "{field} must be a number with s, min, h, d, w, mo or y, such as 14d or 1h30m, of ten years at most, not {text:?}"
         ))
     })
 }
@@ -60,8 +37,10 @@ pub fn read_period(field: &str, text: &str) -> Result<u64, ModelError> {
 /// # Errors
 /// `ModelError::Invalid`, naming `field`.
 pub fn read_retention_period(field: &str, text: &str) -> Result<u64, ModelError> {
-    let (seconds, (number, unit)) = (read_period(field, text)?, split_period(text));
-    if seconds > 0 && unit == "m" {
+    let (seconds, lower) = (read_period(field, text)?, text.to_ascii_lowercase());
+    let has_unit = |unit: &str| lower.split(|c: char| !c.is_ascii_alphabetic()).any(|word| word == unit);
+    if seconds > 0 && has_unit("m") && !has_unit("h") {
+        let number = lower.split('m').next().unwrap_or_default().trim();
         let choices = format!("write {number}mo for months, or {number}min for minutes");
         return Err(invalid(format!("{field} {text:?} is ambiguous in a rule that deletes: {choices}")));
     }
@@ -76,9 +55,10 @@ pub fn show_retention_period(seconds: u64) -> String {
 
 /// A period in words, in days or a smaller unit: `90 days`.
 pub fn spell_period(seconds: u64) -> String {
-    let (number, unit) = split_period(&show_period(seconds));
-    let name = UNITS.iter().find(|(_, names)| names.contains(&unit.as_str())).and_then(|(_, names)| names.last());
-    format!("{number} {}{}", name.unwrap_or(&"second"), if number == "1" { "" } else { "s" })
+    let units = [(DAY, "day"), (3600, "hour"), (60, "minute")];
+    let exact = units.into_iter().find(|(scale, _)| seconds > 0 && seconds.is_multiple_of(*scale));
+    let (scale, name) = exact.unwrap_or((1, "second"));
+    format!("{} {name}{}", seconds / scale, if seconds == scale { "" } else { "s" })
 }
 
 /// A period in its largest unit.
@@ -123,17 +103,18 @@ mod tests {
             ("1y", "365d", "365 days"),
             ("1 day", "1d", "1 day"),
             ("36h", "36h", "36 hours"),
+            ("1h30m", "90min", "90 minutes"),
             ("3min", "3min", "3 minutes"),
             ("180s", "3min", "3 minutes"),
         ] {
             let seconds = read_retention_period("pushed_within", typed).unwrap();
             assert_eq!((show_retention_period(seconds).as_str(), spell_period(seconds).as_str()), (shown, spelled));
         }
-        for typed in ["3m", "3M", " 3 m "] {
+        for typed in ["3m", "3M", " 3 m ", "1y3m"] {
             assert!(read_retention_period("pushed_within", typed).unwrap_err().to_string().contains("3mo for months"));
         }
         assert!(
-            ["3ms", "mo", "11y", "1.5w", "99999999999999999w"].iter().all(|bad| read_period("grace", bad).is_err())
+            ["3ms", "mo", "11y", "1.500w", "99999999999999999w"].iter().all(|bad| read_period("grace", bad).is_err())
         );
     }
 

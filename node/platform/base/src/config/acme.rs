@@ -18,7 +18,7 @@ const MAX_NAMES: usize = 100;
 #[serde(rename = "Acme")]
 pub struct AcmeConfig {
     /// The DNS names of the certificate, with commas between them.
-    #[schemars(example = "registry.example.org")]
+    #[schemars(example = "registry.example.org", transform = super::keys::or_list)]
     pub names: String,
     /// The directory URL of the CA. Unset: Let's Encrypt.
     #[schemars(example = "https://ca.example.org/acme/directory")]

@@ -3,6 +3,7 @@
 //! Everything is read from the JSON schema of [`Config`], once; nothing is written down twice. The loader checks texts
 //! against it, and the reference is made from it.
 
+use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
 use serde_json::Value;
@@ -14,10 +15,12 @@ use super::{ByteSize, Config, Period};
 pub enum Kind {
     /// Any text, paths too.
     Text,
+    /// Texts: a list, or one text with commas.
+    List,
     /// `true` or `false`.
     Switch,
-    /// A whole number from zero to this.
-    Number(i64),
+    /// A whole number in this range.
+    Number(RangeInclusive<i64>),
     /// A [`ByteSize`].
     Size,
     /// A [`Period`].
@@ -80,6 +83,12 @@ pub fn schema() -> Value {
     schemars::schema_for!(Config).to_value()
 }
 
+/// Marks a text with commas in the schema, so that a list is accepted too.
+pub(super) fn or_list(schema: &mut schemars::Schema) {
+    schema.insert("type".into(), serde_json::json!(["string", "array"]));
+    schema.insert("items".into(), serde_json::json!({ "type": "string" }));
+}
+
 impl Keys {
     /// The key of that full name.
     #[must_use]
@@ -121,8 +130,9 @@ impl Kind {
     pub fn words(&self) -> String {
         match self {
             Self::Text => "a text".into(),
+            Self::List => "a list of texts, or one text with commas".into(),
             Self::Switch => "true or false".into(),
-            Self::Number(most) => format!("a whole number from 0 to {most}"),
+            Self::Number(range) => format!("a whole number from {} to {}", range.start(), range.end()),
             Self::Size => "a size such as \"64MiB\"".into(),
             Self::Period => "a length of time such as \"24h\"".into(),
             Self::Choice(choices) => {
@@ -138,9 +148,9 @@ impl Kind {
     /// What is wrong, in words.
     pub fn accept(&self, value: &toml::Value) -> Result<(), String> {
         let right = match self {
-            Self::Text => value.is_str(),
+            Self::Text | Self::List => value.is_str(),
             Self::Switch => value.is_bool(),
-            Self::Number(most) => value.as_integer().is_some_and(|number| (0..=*most).contains(&number)),
+            Self::Number(range) => value.as_integer().is_some_and(|number| range.contains(&number)),
             Self::Size => return self.accept_unit(value, |text| text.parse::<ByteSize>().map(drop)),
             Self::Period => return self.accept_unit(value, |text| text.parse::<Period>().map(drop)),
             Self::Choice(choices) => value.as_str().is_some_and(|text| choices.iter().any(|(name, _)| name == text)),
@@ -234,12 +244,13 @@ fn kind(node: &Value, target: &Value) -> Kind {
     if let Some(choices) = choices(target) {
         return Kind::Choice(choices);
     }
+    let number =
+        |most| Kind::Number(target["minimum"].as_i64().unwrap_or(0)..=target["maximum"].as_i64().unwrap_or(most));
     match (target["type"].as_str(), target["format"].as_str()) {
         (Some("boolean"), _) => Kind::Switch,
-        (Some("integer"), Some("uint8")) => Kind::Number(u8::MAX.into()),
-        (Some("integer"), Some("uint16")) => Kind::Number(u16::MAX.into()),
-        (Some("integer"), Some("uint32")) => Kind::Number(u32::MAX.into()),
-        (Some("integer"), _) => Kind::Number(i64::MAX),
+        (Some("integer"), Some("uint32")) => number(u32::MAX.into()),
+        (Some("integer"), _) => number(i64::MAX),
+        _ if target["items"].is_object() => Kind::List,
         _ => Kind::Text,
     }
 }
@@ -285,14 +296,27 @@ mod tests {
     }
 
     #[test]
+    fn every_key_with_commas_takes_a_list() {
+        for key in &all().keys {
+            let doc = key.doc.to_lowercase();
+            assert_eq!(
+                key.kind == Kind::List,
+                doc.contains("comma-separated") || doc.contains("commas"),
+                "{}",
+                key.path
+            );
+        }
+    }
+
+    #[test]
     fn kinds_come_from_the_types() {
         let kind = |path: &str| all().key(path).unwrap().kind.clone();
         assert_eq!(kind("http.plain"), Kind::Switch);
         assert_eq!(kind("http.listen"), Kind::Text);
         assert_eq!(kind("http.public_url"), Kind::Text);
         assert_eq!(kind("http.tls.cert"), Kind::Text);
-        assert_eq!(kind("storage.refuse_uploads_at"), Kind::Number(255));
-        assert_eq!(kind("limits.page"), Kind::Number(u32::MAX.into()));
+        assert_eq!(kind("storage.refuse_uploads_at"), Kind::Number(1..=100));
+        assert_eq!(kind("limits.page"), Kind::Number(0..=u32::MAX.into()));
         assert_eq!(kind("storage.ballast"), Kind::Size);
         assert_eq!(kind("gc.every"), Kind::Period);
         assert!(matches!(kind("log.format"), Kind::Choice(choices) if choices.len() == 2));

@@ -126,9 +126,13 @@ impl Gather {
             let full = if path.is_empty() { name.get_ref().to_string() } else { format!("{path}.{}", name.get_ref()) };
             let Some(here) = origin(name.span().start) else { continue };
             match (keys::all().key(&full), value.get_ref()) {
-                (Some(_), _) => match plain(value) {
+                (Some(key), DeValue::Array(items)) if key.kind == Kind::List && items.is_empty() => {
+                    self.values.remove(&full);
+                    self.origins.remove(&full);
+                }
+                (Some(key), _) => match plain(key, value) {
                     Some(value) => self.set(&full, value, here),
-                    None => self.wrong_form(&full, here),
+                    None => self.error(here, Some(full), wrong_form(key), None),
                 },
                 (None, DeValue::Table(inner)) if keys::all().is_section(&full) => self.table(&full, inner, origin),
                 (None, _) if keys::all().is_section(&full) => {
@@ -161,11 +165,6 @@ impl Gather {
             }
             Err(problem) => self.error(origin, Some(path.into()), problem, None),
         }
-    }
-
-    fn wrong_form(&mut self, path: &str, origin: ConfigOrigin) {
-        let words = keys::all().key(path).map(|key| key.kind.words()).unwrap_or_default();
-        self.error(origin, Some(path.into()), format!("takes {words}, not a list, a table or a date"), None);
     }
 
     fn unknown(&mut self, origin: ConfigOrigin, path: String, spell: impl Fn(&str) -> String) {
@@ -260,8 +259,13 @@ fn insert(table: &mut toml::Table, path: &str, value: toml::Value) {
     }
 }
 
-/// A value without its place; `None` for lists, tables and dates, which no key takes.
-fn plain(value: &Spanned<DeValue<'_>>) -> Option<toml::Value> {
+fn wrong_form(key: &Key) -> String {
+    let others = if key.kind == Kind::List { "" } else { ", not a list, a table or a date" };
+    format!("takes {}{others}", key.kind.words())
+}
+
+/// A value without its place, and a list as one text with commas; `None` for a form that the key does not take.
+fn plain(key: &Key, value: &Spanned<DeValue<'_>>) -> Option<toml::Value> {
     match value.get_ref() {
         DeValue::String(text) => Some(toml::Value::String(text.to_string())),
         DeValue::Integer(number) => {
@@ -271,6 +275,10 @@ fn plain(value: &Spanned<DeValue<'_>>) -> Option<toml::Value> {
         }
         DeValue::Float(number) => number.as_str().parse().ok().map(toml::Value::Float),
         DeValue::Boolean(on) => Some(toml::Value::Boolean(*on)),
+        DeValue::Array(items) if key.kind == Kind::List => {
+            let texts: Option<Vec<&str>> = items.iter().map(|item| item.get_ref().as_str()).collect();
+            Some(toml::Value::String(texts?.join(",")))
+        }
         DeValue::Datetime(_) | DeValue::Array(_) | DeValue::Table(_) => None,
     }
 }
@@ -280,7 +288,7 @@ fn plain(value: &Spanned<DeValue<'_>>) -> Option<toml::Value> {
 fn scalar(key: &Key, text: &str) -> toml::Value {
     let as_text = || toml::Value::String(text.into());
     let takes_text = !matches!(key.kind, Kind::Switch | Kind::Number(_));
-    match DeValue::parse(text).ok().as_ref().and_then(plain) {
+    match DeValue::parse(text).ok().and_then(|value| plain(key, &value)) {
         Some(value) if value.is_str() || !takes_text => value,
         Some(_) | None => as_text(),
     }

@@ -106,7 +106,7 @@ fn all_that_is_wrong_is_told_at_once() {
 listen = 5000
 plain = 'yes'
 [gc]
-every = '10 minutes'
+every = 'ten minutes'
 blob_lease = '0s'
 [limits]
 page = -1
@@ -192,4 +192,15 @@ fn a_caller_is_refused_only_for_the_keys_that_it_uses() {
         let data = load(&ConfigSources { only: Some(&["storage.data"]), ..all }).ok().map(|it| it.config.storage.data);
         assert_eq!(data, is_accepted.then(|| "/srv".into()), "{text}");
     }
+}
+
+#[test]
+fn a_list_is_the_same_as_a_text_with_commas() {
+    let proxies = |value: &str| {
+        let file = Some(text("node.toml", &format!("http.trusted_proxies = {value}")));
+        load(&ConfigSources { file, ..ConfigSources::default() }).unwrap().config.http.trusted_proxies
+    };
+    assert_eq!(proxies("['127.0.0.1', '10.0.0.0/8']"), proxies("'127.0.0.1,10.0.0.0/8'"));
+    assert_eq!(proxies("[]"), None);
+    assert!(problems("http.trusted_proxies = [1]")[0].ends_with("takes a list of texts, or one text with commas"));
 }

@@ -81,7 +81,7 @@ pub struct Mesh {
     /// Comma-separated addresses or host names, with ports, at which other sites reach this node. Use a name if the
     /// address changes: sites look it up again while the node is unreachable. Unset: `mesh.listen`, unless that is a
     /// wildcard address.
-    #[schemars(example = "203.0.113.7:7420")]
+    #[schemars(example = "203.0.113.7:7420", transform = keys::or_list)]
     pub advertise: Option<String>,
     /// Address and port at which other sites reach this node's HTTPS listener. If set, that listener serves sites as
     /// well as clients, which helps where only port 443 is open. Needs `http.acme`, `http.names` or `http.tls`.
@@ -203,7 +203,7 @@ pub struct Proxy {
     pub through: Option<String>,
     /// Hosts that bypass the HTTP proxy: comma-separated domains (including subdomains), addresses and networks.
     /// Unset: the variable `NO_PROXY`.
-    #[schemars(example = "registry.internal,10.0.0.0/8")]
+    #[schemars(example = "registry.internal,10.0.0.0/8", transform = keys::or_list)]
     pub direct: Option<String>,
     /// Total disk space for cached upstream content. Zero: caches may grow until uploads would be refused.
     pub cache: ByteSize,
@@ -260,11 +260,11 @@ pub struct HttpConfig {
     pub public_url: Option<String>,
     /// Comma-separated hosts in the names of this node's own images, if containerd reaches the node under another name.
     /// Each has a port if the image names have one.
-    #[schemars(example = "registry.example.org")]
+    #[schemars(example = "registry.example.org", transform = keys::or_list)]
     pub aliases: Option<String>,
     /// Proxies that are trusted to report the client's address (`X-Forwarded-For` or `Forwarded`): comma-separated
     /// addresses and networks. Unset: the address of the connection is used.
-    #[schemars(example = "127.0.0.1,10.0.0.0/8")]
+    #[schemars(example = "127.0.0.1,10.0.0.0/8", transform = keys::or_list)]
     pub trusted_proxies: Option<String>,
     /// A separate plain HTTP listener for `/livez`, `/readyz` and `/metrics`. Unset: the main listener serves them.
     #[schemars(example = "127.0.0.1:5001")]
@@ -272,7 +272,7 @@ pub struct HttpConfig {
     /// Comma-separated names and addresses that clients use for this node. If set, the node serves TLS with a
     /// certificate from the mesh's own CA and renews it automatically. `portolan mesh ca` prints the CA certificate for
     /// clients to trust.
-    #[schemars(example = "registry.shop-2.example.org,10.0.2.5")]
+    #[schemars(example = "registry.shop-2.example.org,10.0.2.5", transform = keys::or_list)]
     pub names: Option<String>,
     /// TLS from files.
     pub tls: Option<TlsConfig>,
@@ -374,6 +374,7 @@ pub struct Storage {
     /// Size of a reserve file that is deleted when the disk is full, so that deletes and GC can still commit.
     pub ballast: ByteSize,
     /// Refuse uploads when more than this share of the disk is used, in percent.
+    #[schemars(range(min = 1, max = 100))]
     pub refuse_uploads_at: u8,
     /// Refuse uploads when less than this much disk space is free, whatever the percentage.
     pub keep_free: ByteSize,
