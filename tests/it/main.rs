@@ -35,4 +35,5 @@ mod released;
 mod replication;
 mod restart;
 mod scanning;
+mod spellings;
 mod upstream;

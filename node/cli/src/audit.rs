@@ -178,7 +178,7 @@ impl List {
 
 fn rows(acts: &[Received<AuditLogExt>]) -> String {
     let row = |act: &Received<AuditLogExt>| {
-        let ended = if act.operation_result { "done" } else { "refused" };
+        let ended = if act.operation_result { "success" } else { "refused" };
         let times = act.count.filter(|count| *count > 1).map(|count| format!(", {count} times")).unwrap_or_default();
         let what = format!("{} {}{times}", act.operation, act.resource_type);
         let digest = act.digest.as_ref().filter(|digest| !act.resource.ends_with(*digest));
@@ -186,7 +186,7 @@ fn rows(acts: &[Received<AuditLogExt>]) -> String {
         let name = short.map_or_else(|| act.resource.clone(), |short| format!("{} ({short})", act.resource));
         vec![act.op_time.to_string(), act.username.clone(), what, name, ended.to_owned()]
     };
-    table(&["TIME", "BY", "WHAT", "NAME", "ENDED"], &acts.iter().map(row).collect::<Vec<_>>())
+    table(&["TIME", "USER", "EVENT", "NAME", "RESULT"], &acts.iter().map(row).collect::<Vec<_>>())
 }
 
 impl Audit {
@@ -291,7 +291,7 @@ mod tests {
         assert_eq!((found.len(), found[149].id), (150, 51));
         let asked = client.asked.lock().clone();
         assert_eq!(asked[1], "GET /api/v2.0/auditlog-exts?q=&page=2&page_size=100");
-        assert!(rows(&found[..2]).contains("pull artifact  p/a:1  done"), "{}", rows(&found[..2]));
+        assert!(rows(&found[..2]).contains("pull artifact  p/a:1  success"), "{}", rows(&found[..2]));
     }
 
     #[test]

@@ -1,24 +1,23 @@
-//! `portolan repository`, `artifact` and the part of `tag` that is not about history; `search`, `quota`, `statistics`.
+//! `portolan repository`, `artifact` and the part of `tag` that is not about history; `project statistics`.
 
 use std::collections::BTreeMap;
 
 use api_types::content::{Artifact as ArtifactInfo, Repository as RepositoryInfo, RepositoryReq, Tag, TagReq};
-use api_types::project::Project;
-use api_types::system::{SearchRepository, SearchResult, Statistic};
+use api_types::system::Statistic;
 use api_types::{Received, request_body};
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::format::bytes;
 use super::governed::Collection;
 use super::transport::{API, artifact, image, number, project, raw, repository, segment};
-use super::typed::{Field, listing, or_empty, when};
+use super::typed::{Field, or_empty, when};
+use super::{Session, findings, security, wait};
 
 /// The page size for tag names.
 const NAMES: usize = 1000;
@@ -47,7 +46,7 @@ const ARTIFACT: [Field<ArtifactInfo>; 11] = [
     ("PLATFORMS", platforms),
     ARTIFACTS[4],
     ("LABELS", |artifact| joined(artifact.labels.iter().map(|label| &*label.name), " ")),
-    ("MADE", |artifact| attribute(artifact, "created").into()),
+    ("CREATED", |artifact| attribute(artifact, "created").into()),
     ARTIFACTS[3],
     ("PULLED", |artifact| when(artifact.pull_time)),
     ("ANNOTATIONS", |artifact| or_empty(artifact.annotations.as_ref().map(|all| json!(all)))),
@@ -56,19 +55,12 @@ const ARTIFACT: [Field<ArtifactInfo>; 11] = [
 const TAGS: [Field<Tag>; 3] =
     [("NAME", |tag| tag.name.clone()), ("PUSHED", |tag| when(tag.push_time)), ("PULLED", |tag| when(tag.pull_time))];
 
-const FOUND_PROJECTS: [Field<Project>; 1] = [("PROJECT", |project| project.name.clone())];
-
-const FOUND_REPOSITORIES: [Field<SearchRepository>; 3] = [
-    ("REPOSITORY", |found| found.repository_name.clone()),
-    ("ARTIFACTS", |found| found.artifact_count.to_string()),
-    ("PULLS", |found| found.pull_count.to_string()),
-];
-
 #[derive(Debug, Subcommand)]
 pub(super) enum Repository {
     /// List the repositories of a project, or of all projects.
     List {
         /// The project.
+        #[arg(long)]
         project: Option<String>,
     },
     /// Show a repository.
@@ -92,6 +84,25 @@ pub(super) enum Repository {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Artifact {
+    #[command(flatten)]
+    Content(ArtifactContent),
+    Signatures(security::Signatures),
+    /// List the vulnerabilities of an image, of a project, or of all images.
+    Vulnerabilities(findings::Findings),
+    Block(security::Block),
+    /// Serve a blocked image or layer again.
+    Unblock {
+        /// A digest, or PROJECT/REPOSITORY:TAG.
+        #[arg(value_name = "DIGEST|IMAGE")]
+        name: String,
+    },
+    /// List the blocked digests.
+    Blocked,
+    Wait(wait::Wait),
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ArtifactContent {
     /// List the artifacts of a repository.
     List {
         /// PROJECT/REPOSITORY.
@@ -150,7 +161,11 @@ impl Repository {
             Self::Describe { name, text } => {
                 let request = RepositoryReq { description: Some(text.clone()), ..RepositoryReq::default() };
                 node.put(&repository(name)?, &request_body(&request))?;
-                session.done(name, &json!({ "name": name, "description": text }))
+                session.changed(
+                    &format!("changed the description of {name}"),
+                    name,
+                    &json!({ "name": name, "description": text }),
+                )
             }
             Self::Delete { name } => {
                 let path = repository(name)?;
@@ -164,6 +179,20 @@ impl Repository {
 
 impl Artifact {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        match self {
+            Self::Content(content) => content.run(session),
+            Self::Signatures(signatures) => signatures.run(session),
+            Self::Vulnerabilities(findings) => findings.run(session),
+            Self::Block(block) => block.run(session),
+            Self::Unblock { name } => security::unblock(session, name),
+            Self::Blocked => security::blocked(session),
+            Self::Wait(wait) => wait.run(session),
+        }
+    }
+}
+
+impl ArtifactContent {
+    fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let node = session.connection()?;
         match self {
             Self::List { name } => session.print_list(&ARTIFACTS, &artifacts(&node, name)?),
@@ -312,7 +341,7 @@ fn names(node: &Connection, name: &str) -> Result<Vec<String>, Failure> {
 pub(super) fn add_tag(session: &mut Session<'_>, name: &str, tag: &str) -> Result<Exit, Failure> {
     let request = TagReq { name: Some(tag.into()), ..TagReq::default() };
     session.connection()?.send(&format!("{}/tags", artifact(name)?), &request_body(&request))?;
-    session.done(tag, &json!({ "artifact": name, "tag": tag }))
+    session.changed(&format!("tagged {name} as {tag}"), tag, &json!({ "artifact": name, "tag": tag }))
 }
 
 /// Deletes a tag but not its artifact.
@@ -327,16 +356,9 @@ pub(super) fn delete_tag(session: &mut Session<'_>, name: &str) -> Result<Exit, 
     session.done(&format!("{name} is deleted"), &json!({ "deleted": name }))
 }
 
-/// `portolan search`.
-pub(super) fn search(session: &mut Session<'_>, word: &str) -> Result<Exit, Failure> {
-    let found = session.connection()?.read::<SearchResult>(&format!("{API}/search?q={}", segment(word)))?;
-    let tables = [listing(&FOUND_PROJECTS, &found.project), listing(&FOUND_REPOSITORIES, &found.repository)];
-    session.print(&tables.join("\n"), &found)
-}
-
-/// `portolan statistics`.
-pub(super) fn statistics(session: &mut Session<'_>) -> Result<Exit, Failure> {
-    let found = session.connection()?.read::<Statistic>(&format!("{API}/statistics"))?;
+/// `portolan project statistics`.
+pub(super) fn statistics(session: &mut Session<'_>, node: &Connection) -> Result<Exit, Failure> {
+    let found = node.read::<Statistic>(&format!("{API}/statistics"))?;
     session.show(&found.json)
 }
 
@@ -344,7 +366,7 @@ pub(super) fn statistics(session: &mut Session<'_>) -> Result<Exit, Failure> {
 mod tests {
     use super::super::connection::tests::canned;
     use super::*;
-    use crate::typed::answer_of;
+    use crate::typed::{answer_of, listing};
 
     #[test]
     fn an_artifact_is_copied_by_its_whole_name() {

@@ -1,4 +1,4 @@
-//! `portolan deleted`: deleted projects, and the deleted images that a site holds.
+//! `portolan recycle-bin`: deleted projects, and the deleted images that a site holds.
 
 use api_types::Received;
 use api_types::deleted::{ChangeOrigin, DeletedContent, DeletedProject, HoldTotals, ImageOnHold};
@@ -17,7 +17,7 @@ const PATH: &str = "/api/v2.0/mesh/node/deleted";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Deleted {
-    /// List deleted projects, and the deleted or void images that this site holds.
+    /// List deleted projects, and the images in this site's recycle bin.
     List {
         /// Only projects of this name.
         #[arg(long, value_name = "PROJECT")]
@@ -26,8 +26,9 @@ pub(super) enum Deleted {
         #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=10_000))]
         limit: u16,
     },
-    /// Stop holding deleted images at this site. Garbage collection then removes them. Does not work with --site.
-    Release {
+    Restore(super::record::Undelete),
+    /// Empty this site's recycle bin. Garbage collection then frees the space. Does not work with --site.
+    Empty {
         /// Only projects of this name.
         #[arg(long, value_name = "PROJECT")]
         project: Option<ProjectName>,
@@ -36,19 +37,27 @@ pub(super) enum Deleted {
 
 impl Deleted {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        let node = session.connection()?;
         match self {
+            Self::Restore(restore) => return restore.run(session),
             Self::List { project, limit } => {
                 let only = project.as_ref().map_or_else(String::new, |project| format!("&project={project}"));
-                let list: Received<DeletedContent> = node.get(&format!("{PATH}?limit={limit}{only}"))?;
+                let list: Received<DeletedContent> =
+                    session.connection()?.get(&format!("{PATH}?limit={limit}{only}"))?;
                 session.terminal.answer(&list_text(&list), &list)?;
             }
-            Self::Release { project } => {
+            Self::Empty { project } => {
+                let node = session.connection()?;
                 let place = project.as_ref().map_or_else(|| "all projects".into(), |name| format!("project {name}"));
-                session.sure(&format!("Release the deleted images of {place}? This site may have their last copy."))?;
+                session.sure(&format!(
+                    "Permanently remove the deleted images of {place}? This site may have their last copy."
+                ))?;
                 let only = project.as_ref().map_or_else(String::new, |project| format!("?project={project}"));
                 let report: GcReport = node.post(&format!("{PATH}/release{only}"), LONG)?;
-                let text = format!("{} released\n{}", manifests(report.released), coming_text(&report.coming));
+                let text = format!(
+                    "{} removed from the recycle bin\n{}",
+                    manifests(report.released),
+                    coming_text(&report.coming)
+                );
                 session.terminal.answer(&text, &report)?;
             }
         }
@@ -66,13 +75,13 @@ pub(super) fn held_text(held: &HoldTotals) -> String {
     if let Some(next) = held.next_end {
         let (least, size, next) = (if held.more { "at least " } else { "" }, bytes(held.bytes), moment(next));
         text += &format!(
-            "{} ({least}{size}) on hold, the first until {next}: portolan deleted list\n",
+            "{} ({least}{size}) in the recycle bin, the first until {next}: portolan recycle-bin list\n",
             manifests(held.manifests)
         );
     }
     if let Some(early) = held.ended_early {
         let (lost, at) = (manifests(early.manifests), moment(early.at));
-        text += &format!("the disk was nearly full: {lost} removed before the hold ended, last at {at}\n");
+        text += &format!("the disk was nearly full: {lost} removed from the recycle bin early, last at {at}\n");
     }
     text
 }
@@ -111,14 +120,14 @@ fn list_text(list: &DeletedContent) -> String {
         (&["PROJECT", "ID", "DELETED", "NOTE"], list.projects.iter().map(project_row).collect()),
         (&["POSSIBLY UNSEEN PUSH", "PROJECT ID", "PUSHED"], pushes.collect()),
         (
-            &["IMAGE", "TAGS", "SIZE", "STORED HERE", "DELETED", "HELD UNTIL"],
+            &["IMAGE", "TAGS", "SIZE", "STORED HERE", "DELETED", "KEPT UNTIL"],
             list.images.iter().map(image_row).collect(),
         ),
     ];
     let mut parts: Vec<_> =
         tables.iter().filter(|(_, rows)| !rows.is_empty()).map(|(head, rows)| table(head, rows)).collect();
     if parts.is_empty() {
-        return "no deleted projects, and no images on hold\n".into();
+        return "the recycle bin is empty\n".into();
     }
     if list.more {
         parts.push("there is more: use --project or a higher --limit\n".into());

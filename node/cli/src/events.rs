@@ -76,7 +76,7 @@ impl Events {
             }
             since = page.cursor;
             if !page.more && !self.follow {
-                session.terminal.progress(&format!("to go on from here: portolan events --since {since}"));
+                session.terminal.progress(&format!("to continue: portolan events --since {since}"));
                 return Ok(Exit::Ok);
             } else if !page.more {
                 node.pause(&*session.host.clock, PAUSES.0);

@@ -1,6 +1,7 @@
-//! `portolan find`: repositories and artifacts by names, descriptions, tags, labels and annotations.
+//! `portolan search`: repositories and artifacts by names, descriptions, tags, labels and annotations.
 
 use api_types::search::{FoundArtifact, FoundRepository, SavedSearch, SearchMatches};
+use api_types::system::SearchResult;
 use clap::Args;
 use serde_json::json;
 
@@ -35,7 +36,7 @@ fn quoted(term: &String) -> String {
     if term.contains(' ') && !term.contains('"') { format!("\"{term}\"") } else { term.clone() }
 }
 
-fn text(found: &SearchMatches) -> String {
+fn text(named: Option<&SearchResult>, found: &SearchMatches) -> String {
     let repository = |one: &FoundRepository| {
         vec![one.name.to_string(), "repository".into(), one.description.lines().next().unwrap_or_default().into()]
     };
@@ -43,7 +44,14 @@ fn text(found: &SearchMatches) -> String {
         let reference = one.tags.first().map_or_else(|| format!("@{}", one.digest), |tag| format!(":{tag}"));
         vec![format!("{}{reference}", one.repository), one.kind.to_lowercase(), one.matches.join(", ")]
     };
-    let rows: Vec<_> = found.repositories.iter().map(repository).chain(found.artifacts.iter().map(artifact)).collect();
+    let mut rows = Vec::new();
+    if let Some(named) = named {
+        rows.extend(named.project.iter().map(|one| vec![one.name.clone(), "project".into()]));
+        let names = named.repository.iter().map(|one| one.repository_name.clone());
+        let others = names.filter(|name| found.repositories.iter().all(|one| one.name.as_str() != name));
+        rows.extend(others.map(|name| vec![name, "repository".into()]));
+    }
+    rows.extend(found.repositories.iter().map(repository).chain(found.artifacts.iter().map(artifact)));
     if rows.is_empty() { "nothing was found\n".into() } else { table(&["NAME", "TYPE", "DETAILS"], &rows) }
 }
 
@@ -58,7 +66,7 @@ impl Find {
         if let Some(name) = &self.saved {
             let found = node.get::<Vec<SavedSearch>>(&saved)?.into_iter().find(|search| search.name == *name);
             let absent = || Failure::new(Code::NotFound, format!("you have no saved search {name:?} at this site"));
-            terms.insert(0, found.ok_or_else(|| absent().next("portolan find"))?.q);
+            terms.insert(0, found.ok_or_else(|| absent().next("portolan search"))?.q);
         }
         if terms.is_empty() {
             let all: Vec<SavedSearch> = node.get(&saved)?;
@@ -67,11 +75,25 @@ impl Find {
             return Ok(Exit::Ok);
         }
         let q = terms.join(" ");
-        let found: SearchMatches = node.get(&format!("{API}/mesh/search?q={}", segment(&q)))?;
+        // Harbor's search adds projects, and also answers callers whom the full search refuses.
+        let named = (terms.len() == 1)
+            .then(|| node.read::<SearchResult>(&format!("{API}/search?q={}", segment(&q))))
+            .transpose()?;
+        let found = match node.get::<SearchMatches>(&format!("{API}/mesh/search?q={}", segment(&q))) {
+            Err(failure) if named.is_some() && !q.contains(':') && self.save.is_none() => {
+                session.terminal.warn(&format!("only names were searched: {}", line(&failure.cause)));
+                SearchMatches { partial: true, ..SearchMatches::default() }
+            }
+            found => found?,
+        };
+        let mut data = json!(found);
+        for (key, value) in named.iter().filter_map(|named| named.json.as_object()).flatten() {
+            data[key] = value.clone();
+        }
         if let Some(name) = &self.save {
             node.put(&format!("{saved}/{}", segment(name)), &json!({ "q": q }))?;
         }
-        session.terminal.answer(&text(&found), &found)?;
+        session.terminal.answer(&text(named.as_deref(), &found), &data)?;
         if found.more || found.partial {
             session.terminal.warn("the list is not complete: add a term, such as project:NAME");
         }

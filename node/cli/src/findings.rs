@@ -1,4 +1,4 @@
-//! `portolan findings`: the vulnerabilities of an image, of a project, or of all images.
+//! `portolan artifact vulnerabilities`: the vulnerabilities of an image, of a project, or of all images.
 
 use api_types::Received;
 use api_types::content::{Artifact, NativeReportSummary};
@@ -114,7 +114,9 @@ impl Findings {
         }
         if summary.not_judged_cnt > 0 && !has_gaps {
             let images = count(summary.not_judged_cnt.unsigned_abs(), "image", "images");
-            session.terminal.warn(&format!("{images} could not be fully judged: `portolan findings IMAGE` says why"));
+            session.terminal.warn(&format!(
+                "{images} could not be fully judged: `portolan artifact vulnerabilities IMAGE` says why"
+            ));
             has_gaps = true;
         }
         let none = if has_gaps { "no findings in what could be judged\n" } else { "no findings\n" };
@@ -141,7 +143,7 @@ fn scanned(node: &Connection, name: &str) -> Result<(String, String, NativeRepor
         Some(scan) if scan.summary.is_some() => Ok((found.repository_name.clone(), found.digest.clone(), scan.clone())),
         Some(scan) => {
             let reasons: String = scan.not_judged.iter().map(|reason| format!("; {}", line(reason))).collect();
-            let message = format!("{name} has no verdict: its scan is in the state {}{reasons}", scan.scan_status);
+            let message = format!("{name} has no scan result: its scan is in the state {}{reasons}", scan.scan_status);
             Err(Failure::new(Code::Refused, message))
         }
         None => {

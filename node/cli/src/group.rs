@@ -18,7 +18,7 @@ const COLUMNS: [Field<UserGroup>; 5] = [
     ("TYPE", |group| group.group_type.to_string()),
     ("ID", |group| group.id.to_string()),
     ("SOURCE", |group| group.source.clone().unwrap_or_else(|| model::LOCAL_SOURCE.into())),
-    ("NAME AT THE SOURCE", |group| group.source_group.clone().unwrap_or_default()),
+    ("EXTERNAL NAME", |group| group.source_group.clone().unwrap_or_default()),
 ];
 
 /// Harbor's group type for a group that no directory backs, whose members are stored locally.
@@ -96,7 +96,7 @@ impl Group {
             Self::List => session.print_list(&COLUMNS, &node.read_all(&format!("{API}/usergroups"))?),
             Self::Create { name, source, source_group } => {
                 create(&node, name, source.clone(), source_group.clone())?;
-                session.done(name, &json!({ "name": name }))
+                session.changed(&format!("created group {name}"), name, &json!({ "name": name }))
             }
             Self::Show { name } => {
                 let mut group = named(&node, name)?;
@@ -110,7 +110,7 @@ impl Group {
             Self::Rename { name, to } => {
                 let group = named(&node, name)?;
                 node.put(&path(group.id), &request(to, group.group_type))?;
-                session.done(to, &json!({ "name": to }))
+                session.changed(&format!("renamed group {name} to {to}"), to, &json!({ "name": to }))
             }
             Self::Members(change) => {
                 let (name, users) = match change {

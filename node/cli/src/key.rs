@@ -31,8 +31,8 @@ pub(super) enum KeyCommand {
         /// Limit the key to this project; repeat it for more. Default: all projects.
         #[arg(long = "project", value_name = "PROJECT")]
         projects: Vec<String>,
-        /// Life of the key, such as 12h or 30d; at most 366d.
-        #[arg(long, value_name = "PERIOD", default_value = "90d")]
+        /// Lifetime of the key, such as 12h or 30d; at most 366d.
+        #[arg(long, value_name = "DURATION", default_value = "90d")]
         expires_in: String,
     },
     /// List keys.
@@ -41,7 +41,7 @@ pub(super) enum KeyCommand {
         #[arg(long, value_name = "USER")]
         of: Option<String>,
     },
-    /// Delete a key. It stops working at each site that hears of it.
+    /// Delete a key. It stops working at each site that receives the change.
     Delete {
         /// Name of the key.
         name: String,

@@ -10,6 +10,7 @@ mod audit;
 mod backup;
 mod bundle;
 mod certificate;
+mod changes;
 mod completions;
 mod config;
 mod connection;
@@ -26,6 +27,7 @@ mod findings;
 pub mod format;
 mod governed;
 mod group;
+mod help;
 mod identity;
 mod import;
 mod job;
@@ -40,6 +42,7 @@ mod policy;
 mod policy_status;
 mod prefetch;
 mod project;
+mod project_settings;
 mod quota;
 mod readable;
 mod record;
@@ -58,6 +61,7 @@ pub mod terminal;
 mod transport;
 mod typed;
 mod user;
+mod vocabulary;
 mod wait;
 mod warnings;
 mod webhook;
@@ -173,8 +177,11 @@ pub struct Global {
 
 impl Cli {
     /// Parses a command line, including the hidden aliases.
-    fn read(line: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<Self, clap::Error> {
-        let mut known = aliases::known(Self::command());
+    fn read(line: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, clap::Error> {
+        let known = aliases::known(Self::command());
+        let line = aliases::respell(&known, line.into_iter().map(Into::into).collect());
+        let mut known =
+            if line.last().is_some_and(|word| word == "help") { help::long(known) } else { help::short(known) };
         let said = known.try_get_matches_from_mut(line)?;
         let mut cli = Self::from_arg_matches(&said).map_err(|error| error.format(&mut known))?;
         cli.global.yes |= aliases::is_forced(&said);
@@ -210,8 +217,8 @@ enum Command {
     Project(project::Project),
     /// Download images from upstreams or other sites ahead of the first pull.
     Prefetch(prefetch::Prefetch),
-    /// Search repositories and artifacts by names, descriptions, tags, labels and annotations.
-    Find(find::Find),
+    /// Search projects, repositories and artifacts.
+    Search(find::Find),
     /// Scan images for vulnerabilities, or show their scans.
     Scan(scan::Scan),
     /// List, run, stop and schedule the background jobs of a node.
@@ -229,7 +236,7 @@ enum Command {
     /// Manage groups of users.
     #[command(subcommand)]
     Group(group::Group),
-    /// Connect directories and identity providers, test them, and move people between them.
+    /// Connect directories and identity providers, test them, and move users between them.
     #[command(subcommand)]
     Identity(identity::Identity),
     /// Manage robots: accounts for programs.
@@ -238,16 +245,26 @@ enum Command {
     /// Manage access keys: named, limited and expiring passwords for docker login.
     #[command(subcommand)]
     Key(key::KeyCommand),
+    /// Manage the members of a project and their roles.
+    #[command(subcommand)]
+    Member(member::Members),
+    /// Manage grants: roles that apply to some repositories only.
+    #[command(subcommand)]
+    Grant(member::Grants),
+    /// Copy images between sites (policies), and to or from other registries (rules).
+    #[command(subcommand)]
+    Replication(governed::ReplicationCommand),
+    #[command(hide = true)]
     CredentialProvider(workload::CredentialProvider),
     #[command(flatten)]
-    Governed(governed::SystemCommand),
+    Governed(governed::TopLevelCommand),
     /// Show or change the settings of the whole mesh. For one node's configuration, see `portolan config`.
     #[command(subcommand)]
     Settings(settings::Settings),
     /// Manage repositories.
     #[command(subcommand)]
     Repository(content::Repository),
-    /// Manage artifacts.
+    /// Inspect, copy, block and delete images and other artifacts.
     #[command(subcommand)]
     Artifact(content::Artifact),
     /// Show the mesh, and add or remove sites.
@@ -259,33 +276,14 @@ enum Command {
     /// List and resolve conflicting changes from different sites.
     #[command(subcommand)]
     Conflicts(record::Conflicts),
-    /// Restore a deleted tag to its last digest, or a deleted manifest whose data is still stored.
-    Undelete(record::Undelete),
-    /// List the vulnerabilities of an image, of a project, or of all images.
-    Findings(findings::Findings),
-    /// List deleted projects and images, or stop holding the images.
+    /// List, restore or permanently remove deleted images.
     #[command(subcommand)]
-    Deleted(deleted::Deleted),
+    RecycleBin(deleted::Deleted),
     /// Read and verify the audit log.
     #[command(subcommand)]
     Audit(audit::Audit),
     /// List or follow the events of projects: pushes, pulls, deletes, scans and more. JSON output has one event per line.
     Events(events::Events),
-    /// Wait until enough sites hold a complete image. Exits with 7 on timeout.
-    Wait(wait::Wait),
-    /// Find projects and repositories.
-    Search {
-        /// Part of a name.
-        word: String,
-    },
-    /// Show the storage quotas of projects.
-    #[command(subcommand)]
-    Quota(quota::Quotas),
-    /// Show the number of projects and repositories, and the storage used.
-    Statistics,
-    Signatures(security::Signatures),
-    Held(security::Held),
-    Deny(security::Deny),
     /// Explain an access decision or a pull.
     #[command(subcommand)]
     Why(why::Why),
@@ -429,7 +427,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Bundle(bundle) => bundle.run(session),
         Command::Project(project) => project.run(session),
         Command::Prefetch(prefetch) => prefetch.run(session),
-        Command::Find(find) => find.run(session),
+        Command::Search(find) => find.run(session),
         Command::Scan(scan) => scan.run(session),
         Command::Job(job) => job.run(session),
         Command::Import(import) => import.run(session),
@@ -439,28 +437,22 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Identity(identity) => identity.run(session),
         Command::Robot(robot) => robot.run(session),
         Command::Key(key) => key.run(session),
+        Command::Member(members) => members.run(session),
+        Command::Grant(grants) => grants.run(session),
+        Command::Replication(command) => command.run(session),
         Command::CredentialProvider(provider) => provider.run(session),
         Command::Governed(command) => command.run(session),
         Command::Settings(settings) => settings.run(session),
         Command::Repository(repository) => repository.run(session),
         Command::Artifact(artifact) => artifact.run(session),
-        Command::Search { word } => content::search(session, word),
-        Command::Quota(quotas) => quotas.run(session),
-        Command::Statistics => content::statistics(session),
-        Command::Wait(wait) => wait.run(session),
         Command::Why(why) => why.run(session),
-        Command::Signatures(signatures) => signatures.run(session),
-        Command::Held(held) => held.run(session),
-        Command::Deny(deny) => deny.run(session),
         Command::Apply(apply) => apply.run(session),
         Command::Login(login) => login.run(session),
         Command::Logout(logout) => logout.run(session),
         Command::Mesh(mesh) => mesh.run(session),
         Command::Tag(tags) => tags.run(session),
         Command::Conflicts(conflicts) => conflicts.run(session),
-        Command::Findings(findings) => findings.run(session),
-        Command::Deleted(deleted) => deleted.run(session),
-        Command::Undelete(undelete) => undelete.run(session),
+        Command::RecycleBin(deleted) => deleted.run(session),
         Command::Audit(audit) => audit.run(session),
         Command::Events(events) => events.run(session),
         Command::Config(configuration) => configuration.run(session),

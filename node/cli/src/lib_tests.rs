@@ -101,8 +101,8 @@ fn a_commands_own_options_come_before_the_common_ones() {
     let create = robot.find_subcommand_mut("robot").and_then(|robot| robot.find_subcommand_mut("create")).unwrap();
     let help = create.render_help().to_string();
     let (own, common) = help.split_once("Common options:").unwrap();
-    assert!(own.contains("--permission") && own.contains("--days") && !own.contains("--server"), "{help}");
-    assert!(common.contains("--server") && !common.contains("--days"), "{help}");
+    assert!(own.contains("--permission") && own.contains("--expires-in") && !own.contains("--server"), "{help}");
+    assert!(common.contains("--server") && !common.contains("--expires-in"), "{help}");
 }
 
 #[test]

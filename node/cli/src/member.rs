@@ -1,4 +1,4 @@
-//! `portolan project member` and `project grant`: permissions within a project.
+//! `portolan member` and `portolan grant`: permissions within a project.
 
 use api_types::mesh::{Grant, GrantReq, Role};
 use api_types::project::{MemberGroup, MemberUser, ProjectMember, ProjectMemberEntity, RoleRequest};
@@ -33,6 +33,7 @@ const GRANTS: [Field<Grant>; 4] = [
 #[derive(Debug, Args)]
 pub(super) struct Whom {
     /// The project.
+    #[arg(long)]
     project: String,
     /// The user, or the group with --group.
     name: String,
@@ -46,6 +47,7 @@ pub(super) enum Members {
     /// List the members of a project.
     List {
         /// The project.
+        #[arg(long)]
         project: String,
     },
     /// Add a user or group to a project.
@@ -79,6 +81,7 @@ pub(super) enum Grants {
     /// List the repository grants of a project.
     List {
         /// The project.
+        #[arg(long)]
         project: String,
     },
     /// Grant a user or group a role in some repositories.
@@ -169,7 +172,7 @@ fn find(node: &Connection, of: &str, name: &str, group: bool) -> Result<ProjectM
     let is = |member: &ProjectMemberEntity| member.entity_name == name && member.entity_type == kind(group);
     node.read_all(&members_path(of))?.into_iter().map(|member| member.typed).find(is).ok_or_else(|| {
         let cause = format!("{name:?} is not a member of {of}");
-        Failure::new(Code::NotFound, cause).next(format!("portolan project member list {of}"))
+        Failure::new(Code::NotFound, cause).next(format!("portolan member list --project {of}"))
     })
 }
 
@@ -232,7 +235,7 @@ pub(super) fn find_grant(
         |grant: &Grant| grant.entity_name == name && grant.entity_type == kind(group) && grant.repository == pattern;
     node.read_all(&grants_path(of))?.into_iter().map(|grant| grant.typed).find(is).ok_or_else(|| {
         let cause = format!("{name:?} has no grant for {of}/{pattern}");
-        Failure::new(Code::NotFound, cause).next(format!("portolan project grant list {of}"))
+        Failure::new(Code::NotFound, cause).next(format!("portolan grant list --project {of}"))
     })
 }
 

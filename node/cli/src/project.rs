@@ -7,22 +7,22 @@ use api_types::content::Repository;
 use api_types::mesh::Undeleted;
 use api_types::project::{Project as ProjectInfo, ProjectMetadata};
 use api_types::system::Quota;
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use protocol::ProjectName;
 use serde_json::{Value, json};
 
+use super::changes::Changes;
 use super::connection::{Connection, LONG};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::format::count;
-use super::governed::ProjectCommand;
-use super::member::{Grants, Members};
-use super::quota::OfProject;
+use super::format::{columns, count};
+use super::quota::Quotas;
+use super::readable::readable;
 use super::settings::key_value;
 use super::terminal::Format;
 use super::transport::{API, project as path, repository, segment};
 use super::typed::{Field, listing, or_empty, when, yes_no};
-use super::{Session, quota};
+use super::{Session, content, governed, project_settings, quota};
 
 /// A project, and the bytes it uses if the caller may see quotas.
 struct Row {
@@ -39,18 +39,6 @@ const COLUMNS: [Field<Row>; 6] = [
     ("CREATED", |row| when(row.project.creation_time)),
 ];
 
-const PROJECT: [Field<ProjectInfo>; 9] = [
-    ("NAME", |project| project.name.clone()),
-    ("PUBLIC", |project| switch(project, |set| &set.public)),
-    ("SPARSE INDEX", |project| switch(project, |set| &set.sparse)),
-    ("REPOSITORIES", |project| project.repo_count.to_string()),
-    ("OWNER", |project| project.owner_name.clone()),
-    ("STANDS FOR", |project| project.registries.join(" ")),
-    ("ASKED AGAIN", |project| or_empty(project.metadata.as_ref().and_then(|set| set.proxy_cache_freshness.as_ref()))),
-    ("CREATED", |project| when(project.creation_time)),
-    ("ID", |project| project.project_id.to_string()),
-];
-
 #[derive(Debug, Subcommand)]
 pub(super) enum Project {
     /// List projects.
@@ -65,7 +53,7 @@ pub(super) enum Project {
         #[arg(long, value_name = "USER")]
         owner: Option<String>,
     },
-    /// Show a project.
+    /// Show a project with its settings and rules.
     Show {
         /// Project name.
         name: String,
@@ -92,20 +80,9 @@ pub(super) enum Project {
         freshness: Option<String>,
     },
     /// Change a project.
-    Edit {
-        /// Project name.
-        name: String,
-        /// Whether anyone may pull.
-        #[arg(long, value_name = "BOOL")]
-        public: Option<bool>,
-        /// Whether to accept images and indexes even if some of their layers or manifests are missing.
-        #[arg(long, value_name = "BOOL")]
-        sparse: Option<bool>,
-        /// Replace the project's upstreams. They are tried in the given order.
-        #[arg(long, value_name = "UPSTREAM")]
-        upstream: Vec<String>,
-    },
+    Edit(Edit),
     /// Set metadata keys of a project.
+    #[command(hide = true)]
     Set {
         /// Project name.
         name: String,
@@ -117,19 +94,19 @@ pub(super) enum Project {
     Delete {
         /// Project name.
         name: String,
-        /// Delete its repositories first. `portolan project undelete` then restores an empty project.
+        /// Delete its repositories first. `portolan project restore` then restores an empty project.
         #[arg(long)]
         with_content: bool,
-        /// Delete the project and its content in one step, which `portolan project undelete` can undo. Administrators
+        /// Delete the project and its content in one step, which `portolan project restore` can undo. Administrators
         /// only.
         #[arg(long, conflicts_with = "with_content")]
         full: bool,
     },
     /// Restore the most recently deleted project of this name, with the content that is still stored.
-    Undelete {
+    Restore {
         /// Project name.
         name: String,
-        /// Restore the project with this ID from `portolan deleted list` instead.
+        /// Restore the project with this ID from `portolan recycle-bin list` instead.
         #[arg(long)]
         id: Option<String>,
     },
@@ -137,7 +114,7 @@ pub(super) enum Project {
     Discard {
         /// Project name.
         name: String,
-        /// The ID of the deleted project, from `portolan deleted list`.
+        /// The ID of the deleted project, from `portolan recycle-bin list`.
         #[arg(long)]
         id: String,
     },
@@ -150,36 +127,111 @@ pub(super) enum Project {
         #[arg(long)]
         end: bool,
     },
-    /// Manage the members of a project and their roles.
+    /// Show the storage quotas of projects.
     #[command(subcommand)]
-    Member(Members),
-    /// Manage grants: roles that apply to some repositories only.
-    #[command(subcommand)]
-    Grant(Grants),
-    /// Manage the storage quota of a project.
-    #[command(subcommand)]
-    Quota(OfProject),
-    #[command(flatten)]
-    Governed(ProjectCommand),
+    Quota(Quotas),
+    /// Show the number of projects and repositories, and the storage used.
+    Statistics,
+}
+
+#[derive(Debug, Default, Args)]
+pub(super) struct Edit {
+    /// Project name.
+    name: String,
+    /// Whether anyone may pull.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    public: Option<bool>,
+    /// Whether to accept images and indexes even if some of their layers or manifests are missing.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    sparse: Option<bool>,
+    /// Storage limit, such as 10GiB, or none for no limit.
+    #[arg(long, value_name = "SIZE|none", allow_negative_numbers = true)]
+    quota: Option<String>,
+    /// Replace the project's upstreams. They are tried in the given order.
+    #[arg(long, value_name = "UPSTREAM")]
+    upstream: Vec<String>,
+    /// Bandwidth limit for downloads from the upstreams, such as 20Mbit/s or 5MB/s; 0 for none.
+    #[arg(long, value_name = "RATE", value_parser = governed::rate)]
+    rate: Option<u64>,
+    /// Any other setting, such as `auto_scan=true`. Can be repeated.
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+}
+
+impl Edit {
+    fn metadata(&self) -> Result<Value, Failure> {
+        let mut metadata = json!({});
+        for pair in &self.set {
+            let (key, value) = key_value(pair)?;
+            metadata[key] = json!(value);
+        }
+        for (key, value) in [("public", self.public), ("sparse", self.sparse)] {
+            if let Some(value) = value {
+                metadata[key] = json!(value.to_string());
+            }
+        }
+        if let Some(rate) = self.rate {
+            // Harbor's unit is kbit/s.
+            metadata["proxy_speed_kb"] =
+                json!(if rate == 0 { "-1".to_owned() } else { rate.div_ceil(125).to_string() });
+        }
+        if !self.upstream.is_empty() {
+            metadata[REGISTRIES] = json!(self.upstream);
+        }
+        Ok(metadata)
+    }
+
+    fn run(&self, session: &mut Session<'_>, node: &Connection) -> Result<Exit, Failure> {
+        let (name, metadata) = (&self.name, self.metadata()?);
+        let (limit, mut changes) = (self.quota.as_deref().map(quota::parse).transpose()?, Changes::default());
+        let mut data = json!({ "name": name, "metadata": metadata });
+        let old_quota = limit.map(|_| quota::find(node, name)).transpose()?;
+        if metadata != json!({}) {
+            // A robot may be allowed to change a project that it can't read.
+            let before = node.get::<Value>(&path(name));
+            edit(node, name, &metadata)?;
+            match (before, node.get::<Value>(&path(name))) {
+                (Ok(before), Ok(after)) => changes = project_settings::changes(&before, &after),
+                (_, _) => changes.set("settings", &metadata.to_string()),
+            }
+        } else if limit.is_none() {
+            return Err(Failure::new(Code::Usage, "nothing to change").next("portolan project edit --help"));
+        }
+        if let Some((limit, old)) = limit.zip(old_quota) {
+            quota::set(node, name, limit)?;
+            if old["hard"]["storage"] != limit {
+                changes.set("quota", &format!("{} (was {})", quota::shown(limit), readable(&old, "/hard/storage")));
+            }
+            data["quota"] = json!(limit);
+        }
+        session.changed(&changes.edited(&format!("project {name}")), name, &data)
+    }
+}
+
+fn show(session: &mut Session<'_>, node: &Connection, name: &str) -> Result<Exit, Failure> {
+    let project = node.read::<ProjectInfo>(&path(name))?;
+    if session.global.output == Format::Json {
+        return session.print("", &project);
+    }
+    // The lines are left out for an account that may not see quotas.
+    let quota = quota::find(node, name).unwrap_or_default();
+    let facts = [
+        ("name", project.name.clone()),
+        ("id", project.project_id.to_string()),
+        ("owner", project.owner_name.clone()),
+        ("created", when(project.creation_time)),
+        ("repositories", project.repo_count.to_string()),
+        ("used", readable(&quota, "/used/storage")),
+        ("quota", readable(&quota, "/hard/storage")),
+    ];
+    let all =
+        facts.map(|(key, value)| (key.to_owned(), value)).into_iter().chain(project_settings::settings(&project.json));
+    let lines: Vec<_> = all.filter(|(_, value)| !value.is_empty()).map(|(key, value)| vec![key, value]).collect();
+    session.print(&format!("{}{}", columns(&lines), project_settings::rules(node, name)), &project)
 }
 
 impl Project {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        match self {
-            Self::Member(members) => return members.run(session),
-            Self::Grant(grants) => return grants.run(session),
-            Self::Quota(quota) => return quota.run(session),
-            Self::List { .. }
-            | Self::Show { .. }
-            | Self::Create { .. }
-            | Self::Edit { .. }
-            | Self::Set { .. }
-            | Self::Delete { .. }
-            | Self::Undelete { .. }
-            | Self::Discard { .. }
-            | Self::Merge { .. }
-            | Self::Governed(_) => {}
-        }
         let node = session.connection()?;
         match self {
             Self::List { name, public, owner } => {
@@ -192,7 +244,7 @@ impl Project {
                 session.terminal.answer(&listed(&projects, &quotas), &projects)?;
                 Ok(Exit::Ok)
             }
-            Self::Show { name } => session.print_item(&PROJECT, &node.read(&path(name))?),
+            Self::Show { name } => show(session, &node, name),
             Self::Create { name, public, sparse, quota, upstream, freshness } => {
                 let name = parse(name)?;
                 let limit = quota.as_deref().map(quota::parse).transpose()?;
@@ -204,32 +256,24 @@ impl Project {
                     metadata["proxy_cache_freshness"] = json!(freshness);
                 }
                 create(&node, name.as_str(), &metadata, limit)?;
-                session.done(name.as_str(), &json!({ "name": name, "public": public, "sparse": sparse }))
+                let mut changes = Changes::default();
+                let settings = project_settings::settings(&document(&metadata));
+                settings
+                    .iter()
+                    .filter(|(key, _)| *key != "sparse" || *sparse)
+                    .for_each(|(key, value)| changes.set(key, value));
+                if let Some(limit) = limit {
+                    changes.set("quota", &quota::shown(limit));
+                }
+                session.changed(
+                    &changes.created(&format!("project {name}")),
+                    name.as_str(),
+                    &json!({ "name": name, "public": public, "sparse": sparse }),
+                )
             }
-            Self::Edit { name, public, sparse, upstream } => {
-                let mut metadata = json!({});
-                for (key, value) in [("public", public), ("sparse", sparse)] {
-                    if let Some(value) = value {
-                        metadata[key] = json!(value.to_string());
-                    }
-                }
-                if !upstream.is_empty() {
-                    metadata[REGISTRIES] = json!(upstream);
-                }
-                if metadata == json!({}) {
-                    return Err(Failure::new(Code::Usage, "nothing to change").next("portolan project edit --help"));
-                }
-                edit(&node, name, &metadata)?;
-                session.done(name, &json!({ "name": name, "metadata": metadata }))
-            }
+            Self::Edit(edit) => edit.run(session, &node),
             Self::Set { name, pairs } => {
-                let mut metadata = json!({});
-                for pair in pairs {
-                    let (key, value) = key_value(pair)?;
-                    metadata[key] = json!(value);
-                }
-                edit(&node, name, &metadata)?;
-                session.done(name, &json!({ "name": name, "metadata": metadata }))
+                Edit { name: name.clone(), set: pairs.clone(), ..Edit::default() }.run(session, &node)
             }
             Self::Delete { name, full: true, .. } => {
                 session.sure(&format!("Delete the project {name} and all its content?"))?;
@@ -237,7 +281,7 @@ impl Project {
                 session.done(&format!("{name} is deleted"), &json!({ "deleted": name }))
             }
             Self::Delete { name, with_content, .. } => delete(session, &node, name, *with_content),
-            Self::Undelete { name, id } => undelete(session, &node, &parse(name)?, id.as_deref()),
+            Self::Restore { name, id } => undelete(session, &node, &parse(name)?, id.as_deref()),
             Self::Discard { name, id } => {
                 session.sure(&format!("Delete the unseen pushes of the deleted project {name}, at all sites?"))?;
                 node.post_empty(&format!("{}/discard?id={}", ours(name), segment(id)))?;
@@ -255,8 +299,8 @@ impl Project {
                 };
                 session.done(&said, &json!({ "project": name, "merged": !end }))
             }
-            Self::Governed(command) => command.run_at(session, node),
-            Self::Member(_) | Self::Grant(_) | Self::Quota(_) => Ok(Exit::Ok),
+            Self::Quota(quotas) => quotas.run(session, &node),
+            Self::Statistics => content::statistics(session, &node),
         }
     }
 }
@@ -270,16 +314,16 @@ fn undelete(
     let query = id.map_or_else(String::new, |id| format!("?id={}", segment(id)));
     let back: Received<Undeleted> = match node.post(&format!("{}/undelete{query}", ours(name.as_str())), LONG) {
         Err(taken) if taken.code == Code::Conflict => {
-            return Err(
-                taken.next(format!("portolan deleted list --project {name}, then portolan undelete IMAGE --from ID"))
-            );
+            return Err(taken.next(format!(
+                "portolan recycle-bin list --project {name}, then portolan recycle-bin restore IMAGE --from ID"
+            )));
         }
         answer => answer?,
     };
     let manifests = |number: i64| count(number.unsigned_abs(), "manifest", "manifests");
     let mut text = format!("{name} is restored, with {}", manifests(back.manifests));
     if back.manifests == 0 && back.lost == 0 {
-        text += &format!("; for images that were deleted before it, see portolan deleted list --project {name}");
+        text += &format!("; for images that were deleted before it, see portolan recycle-bin list --project {name}");
     }
     if back.lost > back.not_here {
         text += &format!("; {} must be pushed again", manifests(back.lost - back.not_here));

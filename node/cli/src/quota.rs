@@ -1,4 +1,4 @@
-//! `portolan quota`, and the quota of one project.
+//! `portolan project quota`.
 
 use clap::Subcommand;
 use serde_json::{Value, json};
@@ -16,16 +16,14 @@ pub(super) use resources::read_size as size;
 pub(super) enum Quotas {
     /// List the storage limit and usage of each project.
     List,
-}
-
-#[derive(Debug, Subcommand)]
-pub(super) enum OfProject {
     /// Show the storage limit and usage of a project.
+    #[command(hide = true)]
     Show {
         /// Name of the project.
         project: String,
     },
     /// Change the storage limit of a project.
+    #[command(hide = true)]
     Set {
         /// Name of the project.
         project: String,
@@ -36,26 +34,20 @@ pub(super) enum OfProject {
 }
 
 impl Quotas {
-    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        let Self::List = self;
-        let quotas = session.connection()?.list(&format!("{API}/quotas"))?;
-        session.terminal.answer(&text(&quotas), &quotas)?;
-        Ok(Exit::Ok)
-    }
-}
-
-impl OfProject {
-    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        let node = session.connection()?;
+    pub(super) fn run(&self, session: &mut Session<'_>, node: &Connection) -> Result<Exit, Failure> {
         match self {
+            Self::List => {
+                let quotas = node.list(&format!("{API}/quotas"))?;
+                session.print(&text(&quotas), &quotas)
+            }
             Self::Show { project } => {
-                let quota = find(&node, project)?;
+                let quota = find(node, project)?;
                 session.terminal.answer(&text(std::slice::from_ref(&quota)), &quota)?;
                 Ok(Exit::Ok)
             }
             Self::Set { project, size } => {
                 let limit = parse(size)?;
-                set(&node, project, limit)?;
+                set(node, project, limit)?;
                 session.done(&shown(limit), &json!({ "name": project, "quota": limit }))
             }
         }
@@ -102,7 +94,7 @@ fn text(quotas: &[Value]) -> String {
             size(quota, "/hard/storage").unwrap_or_default(),
         ]
     };
-    table(&["PROJECT", "USED", "MAY HOLD"], &quotas.iter().map(row).collect::<Vec<_>>())
+    table(&["PROJECT", "USED", "LIMIT"], &quotas.iter().map(row).collect::<Vec<_>>())
 }
 
 #[cfg(test)]
@@ -140,7 +132,7 @@ mod tests {
         assert_eq!(asked[1], "GET /api/v2.0/quotas?reference=project&reference_id=4&page=1&page_size=100");
         assert_eq!(asked[2], r#"PUT /api/v2.0/quotas/9 {"hard":{"storage":10}}"#);
         let quotas: Vec<Value> = serde_json::from_str(quotas).unwrap();
-        assert_eq!(text(&quotas), "PROJECT  USED     MAY HOLD\nteam     2.0 KiB  no limit\n");
+        assert_eq!(text(&quotas), "PROJECT  USED     LIMIT\nteam     2.0 KiB  no limit\n");
     }
 
     proptest! {

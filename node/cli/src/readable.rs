@@ -112,7 +112,7 @@ fn add(whole: &Value, pointer: &str, label: &str, out: &mut Vec<Vec<String>>) {
 }
 
 /// Formats a list item by its name if it has one, or else with all its fields.
-fn in_a_line(item: &Value) -> String {
+pub(super) fn in_a_line(item: &Value) -> String {
     let (resource, action) = (raw(item, "/resource"), raw(item, "/action"));
     if !resource.is_empty() && !action.is_empty() {
         return format!("{resource}:{action}");

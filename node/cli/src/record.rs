@@ -37,12 +37,13 @@ pub(super) enum Tags {
         /// The new tag.
         tag: String,
     },
-    /// Delete a tag. The artifact stays, and `portolan undelete` restores the tag.
+    /// Delete a tag. The artifact stays, and `portolan recycle-bin restore` restores the tag.
     Delete {
         /// The tag: `library/app:latest`.
         #[arg(value_name = "REPOSITORY:TAG")]
         name: String,
     },
+    Pending(crate::security::Pending),
     /// Show the history of a tag, newest first: digest, time and account.
     History {
         /// The tag: `library/app:latest`.
@@ -77,7 +78,7 @@ pub(super) struct Undelete {
     /// The tag, or the manifest: `library/app:latest`, `library/app@sha256:…`.
     #[arg(value_name = "REPOSITORY:TAG|REPOSITORY@DIGEST")]
     name: String,
-    /// Copy the image from the deleted project with this ID (see `portolan deleted list`) into the project that has
+    /// Copy the image from the deleted project with this ID (see `portolan recycle-bin list`) into the project that has
     /// its name now.
     #[arg(long, value_name = "ID")]
     from: Option<String>,
@@ -107,6 +108,7 @@ impl Tags {
             Self::List { name } => return list_tags(session, name),
             Self::Add { name, tag } => return add_tag(session, name, tag),
             Self::Delete { name } => return delete_tag(session, name),
+            Self::Pending(pending) => return pending.run(session),
             Self::History { name, limit } => (name, limit),
         };
         let versions = history(&session.connection()?, &Named::parse(name)?, *limit)?;
@@ -164,7 +166,7 @@ impl Undelete {
     fn warn_of_missing_parts(&self, session: &mut Session<'_>, restored: &ChosenManifest) {
         if let Some(missing) = restored.not_here {
             session.terminal.warn(&format!(
-                "this site lacks {missing} of the image's parts; see whether another site has them: portolan mesh image {}",
+                "this site lacks {missing} of the image's parts; see whether another site has them: portolan rollout {}",
                 self.name
             ));
         }
@@ -220,7 +222,7 @@ fn rows(versions: &[HistoryEntry]) -> String {
         let note = if version.void { "void" } else { "" };
         [cells(version), vec![site, note.to_owned()]].concat()
     };
-    table(&["TIME", "DIGEST", "BY", "SITE", "NOTE"], &versions.iter().map(row).collect::<Vec<_>>())
+    table(&["TIME", "DIGEST", "USER", "SITE", "NOTE"], &versions.iter().map(row).collect::<Vec<_>>())
 }
 
 fn contested(all: &[OpenConflict]) -> String {
@@ -240,7 +242,7 @@ fn contested(all: &[OpenConflict]) -> String {
     let sides = |conflict: &OpenConflict| -> Vec<Vec<String>> {
         conflict.heads.iter().enumerate().map(|(at, said)| side(conflict, said, at)).collect()
     };
-    table(&["CONFLICT", "TIME", "SAYS", "BY"], &all.iter().flat_map(sides).collect::<Vec<_>>())
+    table(&["CONFLICT", "TIME", "VERSION", "USER"], &all.iter().flat_map(sides).collect::<Vec<_>>())
 }
 
 #[cfg(test)]

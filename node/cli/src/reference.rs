@@ -22,6 +22,20 @@ from `--password-file` (`-`: stdin) or the variable `PORTOLAN_PASSWORD`, never f
 Data goes to stdout: tables for people, `--output json` for programs. Progress, warnings and errors go to stderr.
 `NO_COLOR` is respected. An error has a stable code, its cause in one line, and a suggested next step; with
 `--output json` it is `{\"error\":{\"code\",\"cause\",\"next\"}}`.
+
+## Spellings
+| idea | spelling |
+|---|---|
+| an object in a project | `portolan NOUN VERB NAME --project shop` |
+| filters | `--repository`, `--tag`, `--except-tag` |
+| switching on and off | the verbs `enable` and `disable` |
+| preview | `--dry-run` |
+| bandwidth, size | `--rate 20Mbit/s` or `5MB/s`; `1.5GiB`, `500MB` |
+| duration | `90s`, `1h30m`, `30d`, `2w`, `6mo`; a lifetime is `--expires-in 30d` |
+| schedule | `--schedule '0 3 * * *'`, or `hourly`, `daily`, `weekly` |
+
+`create` and `edit` describe the change on stderr. If stdout is not a terminal, they print the object's name there.
+The commands and flags of earlier versions keep working, but are not listed.
 ";
 
 /// `docs/cli.md`.
@@ -37,7 +51,7 @@ pub fn markdown() -> String {
         let _ = writeln!(out, "| {} | {} | {} |", code.number(), code.meaning(), code.exit().number());
     }
     out.push_str("\n## Commands\n");
-    let mut root = Cli::command().term_width(WIDTH);
+    let mut root = crate::help::long(Cli::command()).term_width(WIDTH);
     root.build();
     write_command(&mut out, &mut root, "portolan", true);
     out
@@ -52,7 +66,7 @@ fn write_command(out: &mut String, command: &mut clap::Command, name: &str, root
     let help = shown.render_help().to_string();
     let help: Vec<_> = help.trim_end().lines().map(str::trim_end).collect();
     let _ = write!(out, "\n### `{name}`\n```text\n{}\n```\n", help.join("\n"));
-    for sub in command.get_subcommands_mut().filter(|sub| sub.get_name() != "help") {
+    for sub in command.get_subcommands_mut().filter(|sub| sub.get_name() != "help" && !sub.is_hide_set()) {
         let full = format!("{name} {}", sub.get_name());
         write_command(out, sub, &full, false);
     }

@@ -149,7 +149,7 @@ fn follow(
     if !waits {
         session
             .terminal
-            .answer(&format!("execution {id} started: portolan replication tasks {id}{hint}\n"), &execution)?;
+            .answer(&format!("execution {id} started: portolan replication rule tasks {id}{hint}\n"), &execution)?;
         return Ok(Exit::Ok);
     }
     while !execution.status.has_ended() {
@@ -176,13 +176,24 @@ fn follow(
     session.terminal.answer(&text, &execution)?;
     if execution.status == ReplicationStatus::Succeed {
         if execution.total == 0 {
-            session.terminal.warn("the rule matches no repository: --repositories includes the project, as in shop/**");
+            session.terminal.warn("the rule matches no repository: --repository includes the project, as in shop/**");
         }
         return Ok(Exit::Ok);
     }
     let why = if execution.status_text.is_empty() { "the execution was stopped".into() } else { execution.status_text };
-    session.terminal.failure(&Failure::new(Code::Conflict, why).next(format!("portolan replication log {id}{hint}")));
+    session
+        .terminal
+        .failure(&Failure::new(Code::Conflict, why).next(format!("portolan replication rule log {id}{hint}")));
     Ok(Exit::Failure)
+}
+
+/// Harbor's word for a status, in plain English.
+fn state(status: &str) -> String {
+    match status {
+        "Succeed" => "succeeded".into(),
+        "InProgress" => "running".into(),
+        other => other.to_lowercase(),
+    }
 }
 
 fn progress(execution: &ReplicationExecution) -> String {
@@ -197,13 +208,13 @@ fn executions_text(all: &[ReplicationExecution], rules: &[Value]) -> String {
             rule.map_or_else(|| format!("(deleted rule {})", one.policy_id), |rule| raw(rule, "/name")),
             if one.dry_run { "dry run".into() } else { one.trigger.clone() },
             one.start_time.timestamp().map(moment).unwrap_or_default(),
-            one.status.as_str().into(),
+            state(one.status.as_str()),
             format!("{} of {}", one.succeed, one.total),
             bytes(one.bytes),
             one.status_text.clone(),
         ]
     };
-    let headings = ["EXECUTION", "RULE", "TRIGGER", "STARTED", "STATUS", "REPOSITORIES", "SIZE", "NOTE"];
+    let headings = ["EXECUTION", "RULE", "TRIGGER", "STARTED", "STATE", "REPOSITORIES", "SIZE", "NOTE"];
     table(&headings, &all.iter().map(row).collect::<Vec<_>>())
 }
 
@@ -215,10 +226,10 @@ fn tasks_text(tasks: &[ReplicationTask]) -> String {
             task.operation.clone(),
             from,
             to,
-            task.status.as_str().into(),
+            state(task.status.as_str()),
             bytes(task.bytes),
             note,
         ]
     };
-    table(&["TASK", "OPERATION", "FROM", "TO", "STATUS", "SIZE", "NOTE"], &tasks.iter().map(row).collect::<Vec<_>>())
+    table(&["TASK", "OPERATION", "FROM", "TO", "STATE", "SIZE", "NOTE"], &tasks.iter().map(row).collect::<Vec<_>>())
 }

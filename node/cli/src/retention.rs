@@ -1,4 +1,4 @@
-//! `portolan project retention PROJECT dry-run`, `run`, `runs` and `log`. The rules have the commands of a governed kind.
+//! `portolan retention run`, `runs`, `log` and `schedule`. The rules have the commands of a governed kind.
 
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use crate::{Session, transport};
 const DRY_RUN: &str = "dry-run";
 const RUN: &str = "run";
 const RUNS: &str = "runs";
+const SCHEDULE: &str = "schedule";
 const LOG: &str = "log";
 const REPOSITORY: &str = "repository";
 const ONLY_DELETED: &str = "only-deleted";
@@ -33,9 +34,13 @@ const ANSWER: Duration = Duration::from_secs(280);
 const PART: usize = 20_000;
 
 /// The subcommands.
-pub(crate) fn commands() -> [Command; 4] {
-    let repository = Arg::new(REPOSITORY).long(REPOSITORY).value_name("NAME").help("Only this repository");
-    let only = Arg::new(ONLY_DELETED).long(ONLY_DELETED).action(ArgAction::SetTrue).help("Leave out what stays");
+pub(crate) fn commands() -> [Command; 5] {
+    let repository =
+        Arg::new(REPOSITORY).long(REPOSITORY).value_name("NAME").help("With --dry-run: only this repository");
+    let only = Arg::new(ONLY_DELETED)
+        .long(ONLY_DELETED)
+        .action(ArgAction::SetTrue)
+        .help("With --dry-run: only the images to delete");
     let id =
         Arg::new(ID).value_name("RUN").value_parser(value_parser!(u64)).help("Number of the run. Default: the last");
     [
@@ -45,12 +50,15 @@ pub(crate) fn commands() -> [Command; 4] {
         Command::new(RUN).about("Delete the images that no rule keeps, at all sites, and wait for the end"),
         Command::new(RUNS).about("List the runs at this site"),
         Command::new(LOG).about("Show what a run did with each image").arg(id),
+        Command::new(SCHEDULE)
+            .about("Show or set the schedule of runs")
+            .arg(Arg::new(SCHEDULE).value_name("SCHEDULE").help("hourly, daily, weekly, cron fields in UTC, or off")),
     ]
 }
 
 /// Whether a subcommand is one of them.
 pub(crate) fn has(verb: &str) -> bool {
-    [DRY_RUN, RUN, RUNS, LOG].contains(&verb)
+    [DRY_RUN, RUN, RUNS, LOG, SCHEDULE].contains(&verb)
 }
 
 pub(crate) fn run(
@@ -62,9 +70,12 @@ pub(crate) fn run(
     if verb == DRY_RUN {
         return dry_run(session, node, project, arguments);
     }
+    if verb == SCHEDULE {
+        return schedule(session, node, project, arguments.get_one(SCHEDULE));
+    }
     let policy = raw(&node.get::<Value>(&transport::project(project))?, "/metadata/retention_id");
     if policy.is_empty() {
-        let next = format!("portolan project retention {} create NAME --newest 10", line(project));
+        let next = format!("portolan retention create NAME --project {} --newest 10", line(project));
         return Err(Failure::new(Code::NotFound, "the project has no retention rules").next(next));
     }
     let runs = format!("{API}/retentions/{}/executions", segment(&policy));
@@ -73,6 +84,20 @@ pub(crate) fn run(
         RUNS => list(session, node, &runs),
         _ => log(session, node, &runs, arguments.get_one::<u64>(ID).copied()),
     }
+}
+
+fn schedule(
+    session: &mut Session<'_>,
+    node: &Connection,
+    project: &str,
+    new: Option<&String>,
+) -> Result<Exit, Failure> {
+    if let Some(new) = new {
+        crate::project::edit(node, project, &json!({ "retention_schedule": new.trim_start_matches('@') }))?;
+    }
+    let answer: Value = node.get(&transport::project(project))?;
+    let schedule = answer["metadata"]["retention_schedule"].as_str().unwrap_or("off");
+    session.done(&format!("retention schedule of {project}: {schedule}"), &json!({ "schedule": schedule }))
 }
 
 fn get(node: &Connection, path: &str) -> Result<bytes::Bytes, Failure> {
@@ -127,7 +152,7 @@ fn dry_run(
             ]);
         }
     }
-    let listed = if rows.is_empty() { String::new() } else { table(&["IMAGE", "PUSHED", "RESULT", "WHY"], &rows) };
+    let listed = if rows.is_empty() { String::new() } else { table(&["IMAGE", "PUSHED", "RESULT", "REASON"], &rows) };
     session.terminal.answer(&format!("{listed}A run would delete {}.\n", summary(&all.totals)), &all)?;
     warn(session, &all.totals);
     Ok(Exit::Ok)
@@ -159,7 +184,7 @@ fn start(session: &mut Session<'_>, node: &Connection, project: &str, runs: &str
         }
         pause = (pause * 2).min(Duration::from_secs(1));
     };
-    let next = format!("portolan project retention {} log {}", line(project), run.id);
+    let next = format!("portolan retention log {} --project {}", run.id, line(project));
     let Some(totals) = run.totals.as_ref().filter(|_| run.status == "Success") else {
         let cause = run.error.unwrap_or_else(|| "it was stopped".to_owned());
         return Err(Failure::new(Code::Refused, format!("run {} did not finish: {cause}", run.id)).next(next));
@@ -183,7 +208,7 @@ fn list(session: &mut Session<'_>, node: &Connection, runs: &str) -> Result<Exit
         ]
     };
     let rows: Vec<_> = all.iter().map(row).collect();
-    session.terminal.answer(&table(&["RUN", "STARTED", "BY", "STATE", "DELETED", "NOTE"], &rows), &all)?;
+    session.terminal.answer(&table(&["RUN", "STARTED", "TRIGGER", "STATE", "DELETED", "NOTE"], &rows), &all)?;
     Ok(Exit::Ok)
 }
 

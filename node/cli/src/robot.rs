@@ -12,6 +12,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::Session;
+use super::changes::Changes;
 use super::connection::{Connection, SHORT};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
@@ -36,11 +37,11 @@ const COLUMNS: [Field<RobotAccount>; 6] = [
 const ROBOT: [Field<RobotAccount>; 9] = [
     COLUMNS[0],
     COLUMNS[5],
-    ("MAY", rights_text),
+    ("PERMISSIONS", rights_text),
     COLUMNS[1],
     COLUMNS[3],
     ("PULLS IGNORED", |robot| yes_no(robot.ignore_pulls)),
-    ("MADE", |robot| when(robot.creation_time)),
+    ("CREATED", |robot| when(robot.creation_time)),
     COLUMNS[4],
     COLUMNS[2],
 ];
@@ -90,8 +91,10 @@ pub(super) enum Robot {
         /// The scope of a system robot's permissions: a project, * for all projects, or system.
         #[arg(long, value_name = "PROJECT|*|system")]
         on: Vec<String>,
-        /// Days until the robot expires. Default: never.
-        #[arg(long, value_name = "NUMBER")]
+        /// Lifetime in whole days, such as 90d or 1y. Default: never.
+        #[arg(long, value_name = "DURATION", value_parser = lifetime)]
+        expires_in: Option<u32>,
+        #[arg(long, hide = true, conflicts_with = "expires_in")]
         days: Option<u32>,
         /// A description of the robot.
         #[arg(long, value_name = "TEXT", default_value = "")]
@@ -108,8 +111,10 @@ pub(super) enum Robot {
         /// permissions if it has any.
         #[arg(long, value_name = "RESOURCE:ACTION", value_delimiter = ',', num_args = 1..)]
         permission: Vec<String>,
-        /// Days from its creation until the robot expires; 0 for never.
-        #[arg(long, value_name = "NUMBER")]
+        /// Lifetime from the robot's creation, such as 90d or 1y; or never.
+        #[arg(long, value_name = "DURATION", value_parser = lifetime)]
+        expires_in: Option<u32>,
+        #[arg(long, hide = true, conflicts_with = "expires_in")]
         days: Option<u32>,
         /// A description of the robot.
         #[arg(long, value_name = "TEXT")]
@@ -154,7 +159,7 @@ impl Robot {
                 session.print_list(&COLUMNS, &robots)
             }
             Self::Show { which } => session.print_item(&ROBOT, &find(&node, &which.name())?),
-            Self::Create { name, project, permission, on, days, description, ignore_pulls } => {
+            Self::Create { name, project, permission, on, expires_in, days, description, ignore_pulls } => {
                 let places: Vec<&str> = match project {
                     Some(project) => vec![project],
                     None if on.is_empty() => {
@@ -172,7 +177,7 @@ impl Robot {
                     description: Some(description.clone()),
                     disable: Some(false),
                     ignore_pulls: ignore_pulls.then_some(true),
-                    duration: Some(duration(days.unwrap_or_default())),
+                    duration: Some(duration(expires_in.or(*days).unwrap_or_default())),
                     permissions: Some(places.iter().map(|place| permit(place, &rights)).collect::<Result<_, _>>()?),
                     ..RobotCreate::default()
                 };
@@ -184,10 +189,10 @@ impl Robot {
                 session.terminal.progress(&format!("{name} may {may} on {on}. Its secret is shown only once."));
                 session.done(&made.secret, &made.json)
             }
-            Self::Edit { which, permission, days, description, ignore_pulls } => {
+            Self::Edit { which, permission, expires_in, days, description, ignore_pulls } => {
                 let robot = find(&node, &which.name())?;
                 let mut changes = RobotReq {
-                    duration: days.map(duration),
+                    duration: expires_in.or(*days).map(duration),
                     description: description.clone(),
                     ignore_pulls: *ignore_pulls,
                     ..RobotReq::default()
@@ -201,7 +206,12 @@ impl Robot {
                     changes.permissions = Some(permissions.collect::<Result<_, _>>()?);
                 }
                 change(&node, &robot.json, &request_body(&changes))?;
-                session.done(&line(&robot.name), &json!({ "name": robot.name }))
+                let object = format!("robot {}", robot.name);
+                let sentence = match find(&node, &which.name()) {
+                    Ok(after) => Changes::between(&ROBOT, &robot.typed, &after.typed).edited(&object),
+                    Err(_) => format!("changed {object}"),
+                };
+                session.changed(&sentence, &robot.name, &json!({ "name": robot.name }))
             }
             Self::Refresh { which } => {
                 let robot = find(&node, &which.name())?;
@@ -226,7 +236,8 @@ impl Robot {
 fn switch(session: &mut Session<'_>, node: &Connection, name: &str, disable: bool) -> Result<Exit, Failure> {
     let robot = find(node, name)?;
     change(node, &robot.json, &request_body(&RobotReq { disable: Some(disable), ..RobotReq::default() }))?;
-    session.done(&line(&robot.name), &json!({ "name": robot.name, "disabled": disable }))
+    let sentence = format!("{} robot {}", if disable { "disabled" } else { "enabled" }, robot.name);
+    session.changed(&sentence, &robot.name, &json!({ "name": robot.name, "disabled": disable }))
 }
 
 /// Expands `pull`, `push` and roles into permissions. Clients check whether content exists before they push it.
@@ -256,6 +267,12 @@ fn spelled(permissions: &[String]) -> Vec<String> {
 fn pushes_without_pull(rights: &[String]) -> bool {
     let has = |right: &str| rights.iter().any(|one| one == right);
     has("repository:push") && !has("repository:pull")
+}
+
+/// Parses a lifetime into days; 0 is forever.
+fn lifetime(text: &str) -> Result<u32, String> {
+    let days = if text == "never" { 0 } else { super::settings::duration("a robot's lifetime", text, 86_400)? };
+    u32::try_from(days).map_err(|error| error.to_string())
 }
 
 /// Converts days to the API's duration, in which -1 means forever.

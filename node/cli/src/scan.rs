@@ -40,10 +40,10 @@ pub(super) struct Scan {
     /// Scan all images again, as the job `scan-all`.
     #[arg(long)]
     all: bool,
-    /// Print the public key of the verdicts that this site publishes as signed statements.
+    /// Print the public key of the scan results that this site publishes as signed statements.
     #[arg(long)]
     key: bool,
-    /// Start no scan, and show the state. With --wait, wait for a verdict from any site.
+    /// Start no scan, and show the state. With --wait, wait for a result from any site.
     #[arg(long)]
     show: bool,
     /// Stop the scan.
@@ -59,7 +59,7 @@ pub(super) struct Scan {
     #[arg(long, conflicts_with_all = ["key", "stop", "log"])]
     wait: bool,
     /// Longest time to wait for one image.
-    #[arg(long, value_name = "TIME", default_value = "30m")]
+    #[arg(long, value_name = "DURATION", default_value = "30m")]
     timeout: Period,
 }
 
@@ -159,7 +159,7 @@ pub(super) fn checks(status: &NodeStatus, now: Timestamp) -> Vec<Check> {
         .scanner
         .as_ref()
         .zip(it.database)
-        .map(|(scanner, made)| format!("{scanner}, database made {}", ago(now, Timestamp(made))));
+        .map(|(scanner, made)| format!("{scanner}, database built {}", ago(now, Timestamp(made))));
     let others = (!it.other_sites.is_empty()).then(|| format!("other sites that scan: {}", it.other_sites.join(", ")));
     if status.unscanned > 0 {
         let cause = format!(
@@ -167,7 +167,7 @@ pub(super) fn checks(status: &NodeStatus, now: Timestamp) -> Vec<Check> {
             count(status.unscanned, "project asks", "projects ask"),
             if obstacle.is_empty() { " yet".to_owned() } else { format!("; here: {obstacle}") }
         );
-        let effect = "images get no verdict, and gates treat them as unknown";
+        let effect = "images get no scan result, and gates treat them as unknown";
         checks.push(Check::fail(
             name,
             cause,
@@ -189,7 +189,7 @@ pub(super) fn checks(status: &NodeStatus, now: Timestamp) -> Vec<Check> {
     }
     if let Some(last) = &it.last_failure {
         let cause = format!("{} failed, the latest of {last}", count(it.failed, "scan", "scans"));
-        checks.push(Check::warn(name, cause, "these images get no new verdict", "portolan scan IMAGE --log"));
+        checks.push(Check::warn(name, cause, "these images get no new scan result", "portolan scan IMAGE --log"));
     }
     checks
 }

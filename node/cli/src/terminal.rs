@@ -108,6 +108,17 @@ impl Terminal {
         }
     }
 
+    /// Confirms a change: `sentence` for users, and `name` or `data` for programs.
+    pub(crate) fn confirmation(&mut self, sentence: &str, name: &str, data: &impl Serialize) -> Result<(), Failure> {
+        if self.format == Format::Table && !self.quiet {
+            self.progress(sentence);
+            if self.is_screen {
+                return Ok(());
+            }
+        }
+        self.answer(&format!("{name}\n"), data)
+    }
+
     /// Writes a result that is the content of a file.
     ///
     /// # Errors

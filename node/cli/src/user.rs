@@ -9,6 +9,7 @@ use model::LOCAL_SOURCE;
 use protocol::io::Entropy as _;
 use serde_json::{Value, json};
 
+use super::changes::Changes;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::Failure;
@@ -40,11 +41,11 @@ const USER: [Field<UserResp>; 16] = [
     COLUMNS[5],
     COLUMNS[6],
     COLUMNS[7],
-    ("NAME THERE", |user| of_identity(user, |it| it.name.clone())),
-    ("ID THERE", |user| of_identity(user, |it| it.id.clone())),
-    ("GROUPS FROM THERE", |user| of_identity(user, |it| it.groups.iter().cloned().collect::<Vec<_>>().join(", "))),
+    ("EXTERNAL NAME", |user| of_identity(user, |it| it.name.clone())),
+    ("EXTERNAL ID", |user| of_identity(user, |it| it.id.clone())),
+    ("EXTERNAL GROUPS", |user| of_identity(user, |it| it.groups.iter().cloned().collect::<Vec<_>>().join(", "))),
     ("CONFIRMED", |user| of_identity(user, |it| it.confirmation_time.map(when).unwrap_or_default())),
-    ("PASSWORD KEPT UNTIL", |user| of_identity(user, |it| it.password_kept_until.map(when).unwrap_or_default())),
+    ("PASSWORD CACHED UNTIL", |user| of_identity(user, |it| it.password_kept_until.map(when).unwrap_or_default())),
 ];
 
 fn of_identity(user: &UserResp, text: fn(&UserIdentity) -> String) -> String {
@@ -194,9 +195,13 @@ impl User {
                 let rest: Result<(), Failure> = rest();
                 let data =
                     if *generate { json!({ "name": name, "password": password }) } else { json!({ "name": name }) };
-                let shown = if *generate { password.reveal() } else { name.as_str() };
+                let sentence = format!("created user {name}");
                 // Show a generated password even after a failure, because it cannot be read again.
-                let done = session.done(shown, &data)?;
+                let done = if *generate {
+                    session.done(password.reveal(), &data)?
+                } else {
+                    session.changed(&sentence, name, &data)?
+                };
                 rest.map(|()| done).map_err(|mut failure| {
                     failure.details.push(format!(
                         "the account {name} was created with its password, but not all options were applied"
@@ -208,7 +213,8 @@ impl User {
                 let path = path(called(&node, name)?);
                 let user = node.read::<UserResp>(&path)?;
                 node.put(&path, &request_body(&UserProfile { ignore_pulls: *ignore_pulls, ..about.over(&user) }))?;
-                session.done(name, &json!({ "name": name }))
+                let changes = Changes::between(&USER, &user.typed, &node.read::<UserResp>(&path)?.typed);
+                session.changed(&changes.edited(&format!("user {name}")), name, &json!({ "name": name }))
             }
             Self::Passwd { name, password_stdin, old_password_file } => {
                 let (name, id) = match name {
@@ -229,19 +235,27 @@ impl User {
             }
             Self::Admin { name, switch } => {
                 set_admin(&node, called(&node, name)?, *switch == Switch::On)?;
-                session.done(name, &json!({ "name": name, "admin": *switch == Switch::On }))
+                let sentence =
+                    format!("{name} is {} administrator", if *switch == Switch::On { "an" } else { "not an" });
+                session.changed(&sentence, name, &json!({ "name": name, "admin": *switch == Switch::On }))
             }
             Self::LoginAt { name, sites } => {
                 set_login_at(&node, called(&node, name)?, &json!(sites))?;
-                session.done(name, &json!({ "name": name, "login_at": sites }))
+                let mut changes = Changes::default();
+                changes.set("login-at", &sites.join(" "));
+                session.changed(
+                    &changes.edited(&format!("user {name}")),
+                    name,
+                    &json!({ "name": name, "login_at": sites }),
+                )
             }
             Self::Disable { name } => {
                 set_disabled(&node, called(&node, name)?, true)?;
-                session.done(name, &json!({ "name": name, "disabled": true }))
+                session.changed(&format!("disabled user {name}"), name, &json!({ "name": name, "disabled": true }))
             }
             Self::Enable { name } => {
                 set_disabled(&node, called(&node, name)?, false)?;
-                session.done(name, &json!({ "name": name, "disabled": false }))
+                session.changed(&format!("enabled user {name}"), name, &json!({ "name": name, "disabled": false }))
             }
             Self::Delete { name } => {
                 // By its exact name: a repeated command must not delete a second account.

@@ -1,4 +1,4 @@
-//! `portolan project webhook PROJECT test` and `log`. The other commands of webhooks come from their kind.
+//! `portolan webhook test --project PROJECT` and `log`. The other commands of webhooks come from their kind.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const COLUMNS: &[Column] = &[
     ("NUMBER", "/id"),
     ("QUEUED", "/start_time"),
     ("EVENT", "/extra_attrs/event_type"),
-    ("ABOUT", "/extra_attrs/resource"),
+    ("RESOURCE", "/extra_attrs/resource"),
     ("STATUS", "/status"),
     ("ATTEMPTS", "/extra_attrs/attempts"),
     ("MESSAGE", "/status_message"),
@@ -32,8 +32,8 @@ const COLUMNS: &[Column] = &[
 /// The subcommands. `name` is the argument that names the webhook.
 pub(crate) fn commands(name: &Arg) -> [Command; 2] {
     [
-        Command::new(TEST).about("Send a made-up push event now, and show how the receiver answers").arg(name),
-        Command::new(LOG).about("Show the latest deliveries, and those that wait").arg(name),
+        Command::new(TEST).about("Send a sample push event now, and show how the receiver answers").arg(name),
+        Command::new(LOG).about("Show the latest deliveries, and pending ones").arg(name),
     ]
 }
 

@@ -53,8 +53,8 @@ pub(super) enum Why {
         /// PROJECT/REPOSITORY:TAG.
         image: String,
     },
-    /// Show at which sites an image belongs, by which policy and rank, why not at the others, and which sites hold it.
-    Held {
+    /// Show at which sites an image belongs, by which policy and rank, why not at the others, and which sites store it.
+    Stored {
         /// PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST.
         image: String,
         /// Only this site.
@@ -65,7 +65,7 @@ pub(super) enum Why {
 
 impl Why {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        if let Self::Held { image, at } = self {
+        if let Self::Stored { image, at } = self {
             return crate::policy::why_held(session, image, at.as_deref());
         }
         if let Self::Pull { image } = self {
@@ -81,7 +81,7 @@ impl Why {
     fn path(&self) -> String {
         let (name, principal, action) = match self {
             Self::Denied { image, principal, action } => (image, principal.as_ref(), *action),
-            Self::Pull { image } | Self::Held { image, .. } => (image, None, Act::Pull),
+            Self::Pull { image } | Self::Stored { image, .. } => (image, None, Act::Pull),
         };
         let action = match action {
             Act::Pull => "pull",

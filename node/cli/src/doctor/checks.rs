@@ -267,7 +267,7 @@ fn ballast(facts: &Facts) -> Check {
                 name,
                 "released",
                 effect,
-                "portolan gc; the node recreates the ballast file when there is space",
+                "portolan gc; the node recreates its disk reserve (ballast) when there is space",
             )
         }
     }
@@ -416,7 +416,7 @@ fn other_sites(facts: &Facts) -> Check {
     if mesh.notes.is_empty() {
         return Check::ok(name, "no site is offline");
     }
-    let effect = "pushes are not exchanged with those sites, and layers that only they hold can't be pulled";
+    let effect = "pushes are not exchanged with those sites, and layers that only they store can't be pulled";
     Check::warn(name, mesh.notes.join("; "), effect, "portolan mesh sites, then portolan mesh ping SITE")
 }
 

@@ -29,5 +29,5 @@ pub(super) fn check(runtime: &&str) -> Check {
         other => format!("portolan mirror setup {other} --fallback=false"),
     };
     let cause = format!("{runtime} asks the public registry when this node refuses an image");
-    Check::warn("fallback", cause, "gates and denials do not stop its pulls of public images", fix)
+    Check::warn("fallback", cause, "gates and blocks do not stop its pulls of public images", fix)
 }

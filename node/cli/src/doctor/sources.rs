@@ -13,7 +13,7 @@ pub(super) fn look(node: &Connection) -> Vec<IdentitySourceResp> {
 }
 
 pub(super) fn check(source: &IdentitySourceResp) -> Check {
-    let effect = "unless another authority asks it, people who have left keep their access for the offline period";
+    let effect = "unless another authority asks it, users who have left keep their access for the offline period";
     let (cause, fix) =
         (format!("{}: {}", source.source, source.state), format!("portolan identity test {}", source.source));
     Check::warn("identity source", cause, effect, fix)

@@ -42,11 +42,8 @@ impl<'a> Collection<'a> {
 
     /// A command line for these items, to suggest after an error.
     pub(crate) fn command(&self, rest: &str) -> String {
-        match self.project {
-            Some(project) => format!("portolan project {} {project} {rest}", self.spec.word()),
-            None if super::is_of_identity(self.spec) => format!("portolan identity {} {rest}", self.spec.word()),
-            None => format!("portolan {} {rest}", self.spec.word()),
-        }
+        let project = self.project.map(|project| format!(" --project {project}")).unwrap_or_default();
+        format!("portolan {} {rest}{project}", super::words(self.spec))
     }
 
     pub(crate) fn list(&self) -> Result<Vec<Value>, Failure> {
@@ -59,12 +56,10 @@ impl<'a> Collection<'a> {
 
     pub(crate) fn find(&self, name: &str) -> Result<Value, Failure> {
         self.list()?.into_iter().find(|item| item["name"] == name).ok_or_else(|| {
-            let (word, mut next) = (self.spec.word(), self.command("list"));
+            let (noun, mut next) = (super::noun(self.spec), self.command("list"));
             if matches!(self.scope, Some((_, None))) {
-                next = format!("{next}; for a project's own, portolan project {word} PROJECT …");
+                next = format!("{next}; for a project's own, add --project PROJECT");
             }
-            // "replication rule" says more than "replication", but an upstream is a "registry" only in Harbor's API.
-            let noun = if self.spec.noun.starts_with(word) { self.spec.noun } else { word };
             Failure::new(Code::NotFound, format!("there is no {noun} {name:?}")).next(next)
         })
     }
@@ -91,7 +86,10 @@ impl<'a> Collection<'a> {
 
     /// Changes the given fields and leaves the others.
     pub(crate) fn update(&self, name: &str, changes: &Value) -> Result<(), Failure> {
-        let item = self.find(name)?;
+        self.update_item(self.find(name)?, changes)
+    }
+
+    pub(super) fn update_item(&self, item: Value, changes: &Value) -> Result<(), Failure> {
         let path = format!("{}/{}", self.path, number(&item, "/id")?);
         let sends_whole = self.spec.commands.as_ref().is_some_and(|commands| commands.sends_whole);
         let mut body = if sends_whole { item } else { json!({}) };

@@ -2,12 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::builder::PossibleValuesParser;
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use protocol::record::RecordKind;
 use resources::{FieldInput, FieldSpec, KindCommands, KindSpec, OperationSpec, read_rate};
 use serde_json::{Value, json};
 
+use super::uniform;
 use crate::connection::unreadable;
 use crate::failure::Failure;
 use crate::security::dry_run;
@@ -23,20 +24,27 @@ const SECRET_FILE: &str = "secret-file";
 const MAX_TEXT: u64 = 1 << 20;
 
 /// The command of a kind, with its subcommands.
-pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool) -> Command {
-    let (word, routes) = (commands.word, &spec.routes);
-    let noun = if spec.noun.contains(' ') { spec.noun } else { word };
+pub(super) fn command(spec: &KindSpec, commands: &KindCommands) -> Command {
+    let (word, noun, routes) = (super::place(spec).1, super::noun(spec), &spec.routes);
     let name = || Arg::new(NAME).value_name("NAME").required(true).help(format!("Name of the {noun}"));
     let verb =
         |verb: &'static str, (_, summary): OperationSpec| Command::new(verb).about(summary.trim_end_matches('.'));
     let rename = option(RENAME, "NAME").help("New name");
     let editable = commands.fields.iter().filter(|field| field.fixed.is_none()).flat_map(flags);
+    let switch = |verb, about: &str| {
+        uniform::switch(commands, true).map(|_| Command::new(verb).about(format!("{about} the {noun}")).arg(name()))
+    };
     let verbs = [
         Some(verb("list", routes.list)),
         Some(verb("show", routes.get).arg(name())),
         commands.presets.map(|_| Command::new("presets").about("List the presets for create --preset")),
-        routes.create.map(|create| with_create_flags(verb("create", create).arg(name()), commands)),
-        Some(verb("edit", routes.update).arg(name()).arg(rename).args(editable)),
+        routes
+            .create
+            .map(|create| with_create_flags(verb("create", create).arg(name()), commands))
+            .map(uniform::with_flags),
+        Some(uniform::with_flags(verb("edit", routes.update).arg(name()).arg(rename).args(editable))),
+        switch(uniform::ENABLE, if spec.record == RecordKind::GATE { "Enforce" } else { "Enable" }),
+        switch(uniform::DISABLE, "Disable"),
         commands.ping.map(|help| Command::new("ping").about(help).arg(name())),
         routes.delete.map(|delete| verb("delete", delete).arg(name())),
         (spec.record == RecordKind::GATE).then(dry_run::command),
@@ -46,7 +54,7 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool
     let executions = (spec.record == RecordKind::REPLICATION_RULE).then(crate::replication::ExecutionCommand::commands);
     let command = command.subcommands(executions.into_iter().flatten());
     let command = if spec.record == RecordKind::PLACEMENT {
-        crate::policy::extend(command, in_project).subcommands(crate::policy_status::commands())
+        crate::policy::extend(command, false).subcommands(crate::policy_status::commands())
     } else {
         command
     };
@@ -54,17 +62,25 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool
     let command = command.subcommands(runs.into_iter().flatten());
     let is_webhook = spec.record == RecordKind::WEBHOOK;
     let command = if is_webhook { command.subcommands(crate::webhook::commands(&name())) } else { command };
-    let command = command.subcommand_required(true).arg_required_else_help(true);
-    if in_project {
-        command.arg(Arg::new(PROJECT).value_name("PROJECT").required(true).help("Name of the project"))
-    } else if spec.access.lives(true) {
-        command.about(format!(
-            "{} that all projects share. For a project's own, use `portolan project {word}`",
-            commands.about
-        ))
+    let command = uniform::with_dry_run(command).subcommand_required(true).arg_required_else_help(true);
+    if spec.access.lives(true) { command.mut_subcommands(|verb| with_project(verb, spec)) } else { command }
+}
+
+fn with_project(verb: Command, spec: &KindSpec) -> Command {
+    let project = option(PROJECT, "PROJECT").value_parser(NonEmptyStringValueParser::new()).display_order(0);
+    // A plan without a name covers all projects.
+    let needs_name = spec.record == RecordKind::PLACEMENT && matches!(verb.get_name(), "plan" | "run");
+    let project = if needs_name { project.requires(NAME) } else { project };
+    verb.arg(if spec.access.lives(false) {
+        project.help("The project. Default: mesh-wide")
     } else {
-        command
-    }
+        project.required(true).help("The project")
+    })
+}
+
+/// Parses the value of `--rate` into bytes per second.
+pub(crate) fn rate(text: &str) -> Result<u64, &'static str> {
+    read_rate(text).ok_or("write a rate such as 5MB/s or 20Mbit/s")
 }
 
 fn with_create_flags(mut create: Command, commands: &KindCommands) -> Command {
@@ -99,20 +115,20 @@ fn flags(field: &FieldSpec) -> Vec<Arg> {
     let flag = match field.input {
         FieldInput::Text(placeholder) => flag(placeholder),
         FieldInput::Word(words) => flag("WORD").value_parser(PossibleValuesParser::new(words)).ignore_case(true),
-        FieldInput::Period | FieldInput::RetentionPeriod => flag("PERIOD"),
-        FieldInput::Date => flag("DATE"),
+        FieldInput::Period | FieldInput::RetentionPeriod => flag("DURATION"),
+        FieldInput::Date => flag("DURATION|DATE"),
         FieldInput::Set(placeholder) => flag(placeholder).action(ArgAction::Append),
         FieldInput::TextFile | FieldInput::Secret => flag("FILE").value_parser(value_parser!(PathBuf)),
-        FieldInput::Switch => {
-            flag("BOOL").value_parser(value_parser!(bool)).num_args(0..=1).default_missing_value("true")
-        }
+        FieldInput::Switch => flag("BOOL")
+            .value_parser(value_parser!(bool))
+            .num_args(0..=1)
+            .default_missing_value("true")
+            .hide_possible_values(true),
         FieldInput::Count => flag("NUMBER").value_parser(value_parser!(u32)),
         FieldInput::Bytes => {
             flag("SIZE").value_parser(|text: &str| quota::size(text).ok_or("write a size such as 10M or 512KiB"))
         }
-        FieldInput::Rate => {
-            flag("RATE").value_parser(|text: &str| read_rate(text).ok_or("write a rate such as 5MB/s or 20Mbit/s"))
-        }
+        FieldInput::Rate => flag("RATE").value_parser(rate),
         FieldInput::RegistryUrl => flag("URL"),
         FieldInput::Permissions => flag("RESOURCE:ACTION").action(ArgAction::Append).num_args(1..),
         FieldInput::Login => {

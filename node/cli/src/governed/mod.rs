@@ -1,9 +1,11 @@
-//! The commands of all governed kinds, built from their descriptions: `portolan KIND …` and `portolan project KIND PROJECT …`.
+//! The commands of all governed kinds, built from their descriptions: `portolan KIND VERB [--project PROJECT]`.
 
+mod changes;
 mod collection;
 mod flags;
 #[cfg(test)]
 mod tests;
+mod uniform;
 
 use clap::{ArgMatches, Command, FromArgMatches, Subcommand};
 use features::GOVERNED_KINDS;
@@ -18,9 +20,11 @@ use crate::failure::{Code, Failure};
 use crate::policy::PolicyCommand;
 use crate::replication::ExecutionCommand;
 use crate::security::dry_run;
+use crate::vocabulary::FORMER_COMMANDS;
 use flags::{NAME, PRESET, PROJECT, RENAME, text};
 
 pub(crate) use collection::Collection;
+pub(crate) use flags::rate;
 
 /// The kinds with commands whose items live in projects, or in the system.
 pub(crate) fn kinds(in_project: bool) -> impl Iterator<Item = (&'static KindSpec, &'static KindCommands)> {
@@ -45,16 +49,39 @@ fn presets(commands: &KindCommands) -> impl Iterator<Item = ItemPreset> {
     commands.presets.into_iter().flat_map(|presets| presets())
 }
 
-/// A command on items of the system.
-pub(crate) type SystemCommand = KindCommand<false>;
+/// The commands that have kinds below them. The first is `portolan` itself.
+const PARENTS: [&str; 3] = ["", "identity", "replication"];
+/// A command directly below `portolan`.
+pub(crate) type TopLevelCommand = KindCommand<0>;
 /// A command below `portolan identity`.
-pub(crate) type IdentityCommand = KindCommand<false, true>;
-/// A command on items of a project.
-pub(crate) type ProjectCommand = KindCommand<true>;
+pub(crate) type IdentityCommand = KindCommand<1>;
+/// A command below `portolan replication`.
+pub(crate) type ReplicationCommand = KindCommand<2>;
+
+/// The parent and the name of a kind's command.
+fn place(spec: &KindSpec) -> (&'static str, &'static str) {
+    if is_of_identity(spec) {
+        return ("identity", spec.word());
+    }
+    let first =
+        FORMER_COMMANDS.iter().find(|(former, _)| *former == spec.word()).map_or(spec.word(), |(_, first)| first);
+    first.split_once(' ').unwrap_or(("", first))
+}
+
+/// The words of a kind's command.
+fn words(spec: &KindSpec) -> String {
+    let (parent, name) = place(spec);
+    format!("{parent} {name}").trim_start().to_owned()
+}
+
+/// The noun for an item. "Retention rule" says more than its command, but an upstream is a "registry" only in the API.
+pub(crate) fn noun(spec: &KindSpec) -> String {
+    if spec.noun.contains(' ') || is_of_identity(spec) { spec.noun.to_owned() } else { words(spec) }
+}
 
 /// A parsed command of a governed kind.
 #[derive(Debug)]
-pub(crate) struct KindCommand<const IN_PROJECT: bool, const OF_IDENTITY: bool = false> {
+pub(crate) struct KindCommand<const PARENT: usize> {
     spec: &'static KindSpec,
     commands: &'static KindCommands,
     project: Option<String>,
@@ -63,9 +90,9 @@ pub(crate) struct KindCommand<const IN_PROJECT: bool, const OF_IDENTITY: bool = 
     execution: Option<ExecutionCommand>,
 }
 
-impl<const IN_PROJECT: bool, const OF_IDENTITY: bool> Subcommand for KindCommand<IN_PROJECT, OF_IDENTITY> {
+impl<const PARENT: usize> Subcommand for KindCommand<PARENT> {
     fn augment_subcommands(parent: Command) -> Command {
-        parent.subcommands(Self::kinds().map(|(spec, commands)| flags::command(spec, commands, IN_PROJECT)))
+        parent.subcommands(Self::kinds().map(|(spec, commands)| flags::command(spec, commands)))
     }
 
     fn augment_subcommands_for_update(parent: Command) -> Command {
@@ -73,16 +100,17 @@ impl<const IN_PROJECT: bool, const OF_IDENTITY: bool> Subcommand for KindCommand
     }
 
     fn has_subcommand(name: &str) -> bool {
-        Self::kinds().any(|(_, commands)| commands.word == name)
+        Self::kinds().any(|(spec, _)| place(spec).1 == name)
     }
 }
 
-impl<const IN_PROJECT: bool, const OF_IDENTITY: bool> FromArgMatches for KindCommand<IN_PROJECT, OF_IDENTITY> {
+impl<const PARENT: usize> FromArgMatches for KindCommand<PARENT> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let parsed = matches.subcommand().and_then(|(word, matches)| {
-            let (spec, commands) = Self::kinds().find(|(_, commands)| commands.word == word)?;
+            let (spec, commands) = Self::kinds().find(|(spec, _)| place(spec).1 == word)?;
             let (verb, arguments) = matches.subcommand()?;
-            let project = text(matches, PROJECT).map(str::to_owned);
+            let project = text(arguments, PROJECT).map(str::to_owned);
+            let verb = uniform::verb(word, verb, arguments);
             let has_executions = spec.record == RecordKind::REPLICATION_RULE;
             let execution = has_executions.then(|| ExecutionCommand::of(matches)).flatten();
             Some(Self { spec, commands, project, verb: verb.to_owned(), arguments: arguments.clone(), execution })
@@ -95,9 +123,10 @@ impl<const IN_PROJECT: bool, const OF_IDENTITY: bool> FromArgMatches for KindCom
     }
 }
 
-impl<const IN_PROJECT: bool, const OF_IDENTITY: bool> KindCommand<IN_PROJECT, OF_IDENTITY> {
+impl<const PARENT: usize> KindCommand<PARENT> {
     fn kinds() -> impl Iterator<Item = (&'static KindSpec, &'static KindCommands)> {
-        kinds(IN_PROJECT).filter(|(spec, _)| is_of_identity(spec) == OF_IDENTITY)
+        let here = GOVERNED_KINDS.iter().filter(|spec| place(spec).0 == PARENTS[PARENT]);
+        here.filter_map(|spec| Some((*spec, spec.commands.as_ref()?)))
     }
 
     pub(crate) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
@@ -110,7 +139,7 @@ impl<const IN_PROJECT: bool, const OF_IDENTITY: bool> KindCommand<IN_PROJECT, OF
         outcome.map_err(|failure| if has_user { self.explain_user(failure) } else { failure })
     }
 
-    pub(crate) fn run_at(&self, session: &mut Session<'_>, node: Connection) -> Result<Exit, Failure> {
+    fn run_at(&self, session: &mut Session<'_>, node: Connection) -> Result<Exit, Failure> {
         if self.spec.record == RecordKind::RETENTION_RULE && crate::retention::has(&self.verb) {
             let project = self.project.as_deref().unwrap_or_default();
             return crate::retention::run(session, &node, (&self.verb, project), &self.arguments);
@@ -151,17 +180,20 @@ impl<const IN_PROJECT: bool, const OF_IDENTITY: bool> KindCommand<IN_PROJECT, OF
                 for field in self.commands.fields.iter().filter(|field| field.input == FieldInput::RegistryUrl) {
                     answer[field.key] = body[field.key].clone();
                 }
-                items.create(name, body)?;
-                session.done(name, &answer)
+                items.create(name, body.clone())?;
+                let changes = changes::of(self.commands, &body, None, &items.find(name).unwrap_or_default());
+                session.changed(&changes.created(&self.object(name)), name, &answer)
             }
-            "edit" => {
+            "edit" | uniform::ENABLE | uniform::DISABLE => {
                 let body = self.body()?;
                 if body == json!({}) && !self.commands.sends_whole {
                     return Err(Failure::new(Code::Usage, "nothing to change").next(items.command("edit --help")));
                 }
-                items.update(name, &body)?;
+                let before = items.find(name)?;
+                items.update_item(before.clone(), &body)?;
                 let name = text(&self.arguments, RENAME).unwrap_or(name);
-                session.done(&crate::plain::line(name), &json!({ "name": name }))
+                let changes = changes::of(self.commands, &body, Some(&before), &items.find(name).unwrap_or_default());
+                session.changed(&changes.edited(&self.object(name)), name, &json!({ "name": name }))
             }
             "ping" => match items.ping(name)? {
                 None => session.done(&format!("{name} answers"), &json!({ "name": name, "answers": true })),
@@ -172,7 +204,7 @@ impl<const IN_PROJECT: bool, const OF_IDENTITY: bool> KindCommand<IN_PROJECT, OF
             },
             "delete" => {
                 let id = items.id(name)?;
-                session.sure(&format!("Delete the {} {name}?", self.commands.word))?;
+                session.sure(&format!("Delete the {}?", self.object(name)))?;
                 items.delete(id)?;
                 session.done(&format!("{name} is deleted"), &json!({ "deleted": name }))
             }
@@ -180,14 +212,28 @@ impl<const IN_PROJECT: bool, const OF_IDENTITY: bool> KindCommand<IN_PROJECT, OF
         }
     }
 
+    /// An item with its kind and its scope, for messages.
+    fn object(&self, name: &str) -> String {
+        let noun = noun(self.spec);
+        match &self.project {
+            Some(project) => format!("{noun} {name} in {project}"),
+            None if self.spec.access.lives(true) => format!("mesh-wide {noun} {name}"),
+            None => format!("{noun} {name}"),
+        }
+    }
+
     /// The request body for the given flags, on top of the preset if one is named.
     fn body(&self) -> Result<Value, Failure> {
+        if matches!(self.verb.as_str(), uniform::ENABLE | uniform::DISABLE) {
+            return Ok(uniform::switch(self.commands, self.verb == uniform::ENABLE).unwrap_or_default());
+        }
         let preset = text(&self.arguments, PRESET).map(|name| preset(self.commands, name)).transpose()?;
         let has_preset = preset.is_some();
         let mut body = preset.map_or_else(|| json!({}), |preset| preset.fields);
         for field in self.commands.fields.iter().filter(|field| !(has_preset && flags::is_set_by_presets(field))) {
             flags::read(field, &self.arguments, self.verb == "create", &mut body)?;
         }
+        uniform::read(self.commands, &self.arguments, &mut body);
         if let Some(name) = text(&self.arguments, RENAME) {
             body["name"] = json!(name);
         }

@@ -6,9 +6,9 @@ use resources::GovernedResource;
 use super::*;
 use crate::connection::tests::canned;
 
-fn parse(line: &str) -> Result<SystemCommand, clap::Error> {
-    let root = SystemCommand::augment_subcommands(Command::new("portolan").no_binary_name(true));
-    SystemCommand::from_arg_matches(&root.try_get_matches_from(line.split(' '))?)
+fn parse(line: &str) -> Result<TopLevelCommand, clap::Error> {
+    let root = TopLevelCommand::augment_subcommands(Command::new("portolan").no_binary_name(true));
+    TopLevelCommand::from_arg_matches(&root.try_get_matches_from(line.split(' '))?)
 }
 
 #[test]
@@ -20,8 +20,8 @@ fn a_request_has_the_given_flags_and_no_others() {
         ("upstream edit a --login=", json!({ "access_key": "", "access_secret": null })),
         ("upstream edit a --url http://a/v2/ --insecure false", json!({ "url": "http://a", "insecure": false })),
         ("upstream edit a --url https://v2 --rename b", json!({ "url": "https://v2", "name": "b" })),
-        ("upstream edit a --bytes-per-second 10M", json!({ "bytes_per_second": 10_000_000 })),
-        ("upstream edit a --bytes-per-second 0", json!({ "bytes_per_second": 0 })),
+        ("upstream edit a --rate 10M", json!({ "bytes_per_second": 10_000_000 })),
+        ("upstream edit a --rate 0", json!({ "bytes_per_second": 0 })),
         ("upstream create a --url a:5000", json!({ "url": "https://a:5000", "type": "docker-registry" })),
         (
             "upstream create --preset dockerhub",

@@ -26,10 +26,10 @@ pub(crate) struct LinkUsers {
     /// Move all accounts of this source, or all local ones but admin.
     #[arg(long, value_name = "SOURCE", conflicts_with_all = ["name", "id"])]
     all_from: Option<String>,
-    /// The person's log-in name at the new source. Default: the one they have now.
+    /// The user's log-in name at the new source. Default: the one they have now.
     #[arg(long = "as", value_name = "NAME")]
     name: Option<String>,
-    /// The person's stable id there. Default: the id of the first person who is found or logs in under that name.
+    /// The user's stable id there. Default: the id of the first user who is found or logs in under that name.
     #[arg(long, value_name = "ID")]
     id: Option<String>,
     /// With --to local: read the new password from stdin. Default: generate one and print it once.
@@ -126,7 +126,7 @@ impl LinkUsers {
         let identity = node.read::<UserResp>(&user::path(id)).ok().and_then(|user| user.typed.identity);
         let outcome = match identity.filter(|_| !is_local) {
             Some(it) if it.id.is_empty() => {
-                format!("goes to the first person whom {} confirms as {}", it.source, it.name)
+                format!("goes to the first user whom {} confirms as {}", it.source, it.name)
             }
             Some(it) => format!("logs in through {} as {}", it.source, it.name),
             None if is_local => "is a local account".to_owned(),

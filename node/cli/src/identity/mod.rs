@@ -26,7 +26,7 @@ const LONG: Duration = Duration::from_secs(1800);
 
 const COLUMNS: [Field<IdentitySourceResp>; 5] = [
     ("SOURCE", |source| source.source.clone()),
-    ("PEOPLE", |source| source.people.to_string()),
+    ("USERS", |source| source.people.to_string()),
     ("GROUPS", |source| source.groups.to_string()),
     ("REFRESHED", |source| source.refresh_time.map(when).unwrap_or_default()),
     ("STATE", |source| source.state.clone()),
@@ -40,12 +40,12 @@ pub(crate) enum Identity {
     Governed(IdentityCommand),
     /// Go through a log-in step by step, and show the roles that each group gives. Exits with 7 if a step fails.
     Test(test::IdentityTestArgs),
-    /// Read all known people of a directory now: their groups, and whether they are disabled.
+    /// Read all known users of a directory now: their groups, and whether they are disabled.
     Refresh {
         /// Name of the directory.
         directory: String,
     },
-    /// Create the accounts of people in a directory before their first log-in.
+    /// Create the accounts of users in a directory before their first log-in.
     Import {
         /// Their log-in names, or NAME@DIRECTORY.
         #[arg(value_name = "NAME", required = true)]
@@ -103,7 +103,7 @@ fn import(session: &mut Session<'_>, names: &[String]) -> Result<Exit, Failure> 
     match decode::<Vec<LdapFailedImportUser>>(&answer.body).ok().filter(|_| answer.status == StatusCode::NOT_FOUND) {
         Some(failed) => Err(Failure {
             details: failed.iter().map(|one| format!("{}: {}", line(&one.uid), line(&one.error))).collect(),
-            ..Failure::new(Code::NotFound, format!("{} of {} people got no account", failed.len(), names.len()))
+            ..Failure::new(Code::NotFound, format!("{} of {} users got no account", failed.len(), names.len()))
         }),
         None => Err(node.refusal(&answer)),
     }

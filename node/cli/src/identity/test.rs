@@ -21,22 +21,23 @@ const STEPS: [Field<IdentityTestStep>; 3] = [
 ];
 
 const GROUPS: [Field<IdentityTestGroup>; 4] = [
-    ("GROUP AT THE SOURCE", |group| group.source_group.clone()),
+    ("EXTERNAL GROUP", |group| group.source_group.clone()),
     ("NESTED", |group| yes_no(group.nested)),
     ("MAPPED TO", |group| group.group.clone()),
-    ("GIVES", |group| group.gives.join(", ")),
+    ("ROLES", |group| group.gives.join(", ")),
 ];
 
 #[derive(Debug, Args)]
 pub(crate) struct IdentityTestArgs {
-    /// A source such as ldap/corp, or the name with which a person logs in.
+    /// A source such as ldap/corp, or the name with which a user logs in.
     name: String,
-    /// A person to look up in that source.
+    /// A user to look up in that source.
+    #[arg(value_name = "USER")]
     person: Option<String>,
-    /// Ask for the person's password, and check it too.
+    /// Ask for the user's password, and check it too.
     #[arg(long, conflicts_with = "password_stdin")]
     ask_password: bool,
-    /// Read the person's password from stdin, and check it too.
+    /// Read the user's password from stdin, and check it too.
     #[arg(long)]
     password_stdin: bool,
 }
@@ -56,9 +57,9 @@ impl IdentityTestArgs {
             (None, ..) => {
                 let failure = Failure::new(
                     Code::Usage,
-                    format!("{} is a source, and only a person has a password", line(&self.name)),
+                    format!("{} is a source, and only a user has a password", line(&self.name)),
                 );
-                return Err(failure.next(format!("portolan identity test {} PERSON --ask-password", line(&self.name))));
+                return Err(failure.next(format!("portolan identity test {} USER --ask-password", line(&self.name))));
             }
         };
         let request = IdentityTestReq { source, username, password: password.map(|password| password.reveal().into()) };

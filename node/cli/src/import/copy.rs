@@ -442,7 +442,7 @@ fn incomplete(trouble: Trouble, absent: usize, to: &RepositoryName) -> Trouble {
     let project = to.project_str();
     Trouble::One(format!(
         "the source does not have {absent} of its manifests, and {project} keeps no index without them: {cause} \
-         (portolan project set {project} sparse=true)"
+         (portolan project edit {project} --set sparse=true)"
     ))
 }
 

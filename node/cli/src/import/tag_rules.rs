@@ -95,8 +95,8 @@ impl ProjectRules<'_> {
         }
         if !cron.is_empty() {
             note += &format!(
-                "; the schedule is off, because times of pushes and pulls start anew. After a dry run: portolan project \
-                 set {name} 'retention_schedule={cron}'"
+                "; the schedule is off, because times of pushes and pulls start anew. After a dry run: portolan retention \
+                 schedule '{cron}' --project {name}"
             );
         }
         Ok(Some(note))

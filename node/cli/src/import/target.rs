@@ -23,7 +23,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// The number of tags set per request, as the request line has a length limit.
 const TAGS: usize = 20;
 /// The advice after an interrupted import.
-pub(super) const AGAIN: &str = "the same command again: it goes on where this one stopped";
+pub(super) const AGAIN: &str = "the same command again: it resumes where this one stopped";
 
 /// The node.
 #[derive(Debug)]

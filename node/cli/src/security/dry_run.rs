@@ -1,4 +1,4 @@
-//! `portolan gate --dry-run`: what would be refused if the gates were enforced now, and at which sites.
+//! `portolan gate enable --dry-run`: what would be refused if the gates were enforced now, and at which sites.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::transport::{API, raw, segment};
 
 /// The subcommand of `gate`.
 pub(crate) const VERB: &str = "dry-run";
-const GATE: &str = "gate";
+const GATE: &str = "name";
 const HERE: &str = "here";
 
 pub(crate) fn command() -> Command {
@@ -76,7 +76,7 @@ impl Report {
             let (has_gates, next) = (!run.gates.is_empty(), run.next.clone());
             self.add(run);
             let Some(next) = next else { return Ok(has_gates) };
-            session.terminal.progress(&format!("{} judged", count(self.checked.values().sum(), "image", "images")));
+            session.terminal.progress(&format!("{} checked", count(self.checked.values().sum(), "image", "images")));
             after = next;
         }
     }
@@ -102,13 +102,12 @@ impl Report {
         let refused: BTreeSet<_> = refused.map(|row| (&row.image.repository, &row.image.digest)).collect();
         let checked: Vec<_> = self.checked.iter().map(|(site, images)| format!("{images} at {}", line(site))).collect();
         text += &format!(
-            "{} would be refused (judged: {})\n",
+            "{} would be refused (checked: {})\n",
             count(refused.len() as u64, "image", "images"),
             checked.join(", ")
         );
         if self.unavailable > 0 {
-            text +=
-                &format!("not judged: {} at sites that can't be reached\n", count(self.unavailable, "image", "images"));
+            text += &format!("not checked: {} at offline sites\n", count(self.unavailable, "image", "images"));
         }
         for (site, why) in &self.not_asked {
             text += &format!("not asked: {}: {}\n", line(site), line(why));
@@ -141,9 +140,7 @@ pub(crate) fn run(
     if gated.is_empty() {
         let cause =
             if gate.is_empty() { "there is no gate to try".to_owned() } else { format!("there is no gate {gate:?}") };
-        return Err(
-            Failure::new(Code::NotFound, cause).next("portolan gate list, or portolan project gate PROJECT list")
-        );
+        return Err(Failure::new(Code::NotFound, cause).next("portolan gate list [--project PROJECT]"));
     }
     let asks_others = !arguments.get_flag(HERE) && session.global.site.is_none();
     // Only administrators may list the sites.

@@ -1,4 +1,4 @@
-//! `portolan signatures`, `portolan held` and `portolan deny`; and the dry run of gates.
+//! The commands for signatures, pending tags and blocked images; and the dry run of gates.
 
 pub(crate) mod dry_run;
 
@@ -19,18 +19,18 @@ use crate::typed::{Field, listing, or_empty, when};
 const SIGNATURES: [Field<CheckedSignature>; 4] = [
     ("STATUS", |signature| json!(signature.status).as_str().unwrap_or_default().to_owned()),
     ("FORMAT", |signature| signature.format.clone()),
-    ("TRUST ENTRY", |signature| or_empty(signature.trust_entry.as_ref())),
+    ("SIGNER", |signature| or_empty(signature.trust_entry.as_ref())),
     ("DETAIL", |signature| signature.detail.clone()),
 ];
 
-const HELD: [Field<HeldTagInfo>; 4] = [
+const PENDING: [Field<HeldTagInfo>; 4] = [
     ("TAG", |held| format!("{}:{}", held.repository, held.tag)),
     ("DIGEST", |held| or_empty(held.digest)),
     ("PUSHED", |held| when(held.pushed)),
-    ("WAITS BECAUSE", |held| held.objections.iter().map(|it| it.message.as_str()).collect::<Vec<_>>().join("; ")),
+    ("REASON", |held| held.objections.iter().map(|it| it.message.as_str()).collect::<Vec<_>>().join("; ")),
 ];
 
-const DENIED: [Field<DeniedDigest>; 2] =
+const BLOCKED: [Field<DeniedDigest>; 2] =
     [("DIGEST", |denied| denied.digest.clone()), ("REASON", |denied| denied.reason.clone())];
 
 /// Show the signatures and attestations of an image, as the node has checked them. Exits with 4 if none is valid.
@@ -62,22 +62,22 @@ impl Signatures {
 
 /// List the pushed tags of a project that wait for its gates.
 #[derive(Debug, Args)]
-pub(crate) struct Held {
+pub(crate) struct Pending {
     /// The project.
-    #[arg(required_unless_present = "drop")]
+    #[arg(long, required_unless_present = "drop")]
     project: Option<String>,
-    /// End the wait of this tag without setting it.
+    /// Discard this pending tag.
     #[arg(long, value_name = "PROJECT/REPOSITORY:TAG", conflicts_with = "project")]
     drop: Option<String>,
 }
 
-impl Held {
+impl Pending {
     pub(crate) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let node = session.connection()?;
         let Some(name) = &self.drop else {
             let path =
                 format!("{API}/mesh/projects/{}/held-tags", segment(self.project.as_deref().unwrap_or_default()));
-            return session.print_list(&HELD, &node.read_all(&path)?);
+            return session.print_list(&PENDING, &node.read_all(&path)?);
         };
         let (path, (_, tag)) = (artifact_sites(name)?, image(name)?);
         let repository = path.rsplit_once("/artifacts/").map_or(path.as_str(), |(repository, _)| repository);
@@ -86,20 +86,20 @@ impl Held {
     }
 }
 
-/// Stop an image or a layer at all sites, in all projects and caches, for everybody.
+/// Block an image or a layer at all sites, in all projects and caches, for everybody.
 #[derive(Debug, Args)]
-pub(crate) struct Deny {
+pub(crate) struct Block {
     /// A digest, or an image whose digest is looked up: PROJECT/REPOSITORY:TAG.
     #[arg(value_name = "DIGEST|IMAGE", required_unless_present = "list")]
     what: Option<String>,
     /// The reason. Everybody whose pull is refused reads it.
     #[arg(long, value_name = "TEXT", required_unless_present_any = ["lift", "list"])]
     reason: Option<String>,
-    /// Serve it again.
-    #[arg(long, conflicts_with = "reason")]
+    /// The former spelling of `unblock`.
+    #[arg(long, hide = true, conflicts_with = "reason")]
     lift: bool,
-    /// List the denied digests.
-    #[arg(long, conflicts_with_all = ["what", "reason", "lift"])]
+    /// The former spelling of `blocked`.
+    #[arg(long, hide = true, conflicts_with_all = ["what", "reason", "lift"])]
     list: bool,
 }
 
@@ -115,20 +115,28 @@ fn digest_of(node: &Connection, what: &str) -> Result<Digest, Failure> {
     found.digest.to_string().parse().map_err(|_| Failure::new(Code::NotFound, format!("{what:?} has no digest")))
 }
 
-impl Deny {
+impl Block {
     pub(crate) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        let (node, path) = (session.connection()?, format!("{API}/mesh/denials"));
-        let Some(what) = self.what.as_deref().filter(|_| !self.list) else {
-            return session.print_list(&DENIED, &node.read_all(&path)?);
-        };
-        let digest = digest_of(&node, what)?;
+        let Some(what) = self.what.as_deref().filter(|_| !self.list) else { return blocked(session) };
         if self.lift {
-            node.delete(&format!("{path}/{digest}"))?;
-            return session.done(&format!("{digest} is served again"), &json!({ "digest": digest, "denied": false }));
+            return unblock(session, what);
         }
-        node.put(&format!("{path}/{digest}"), &json!({ "reason": self.reason }))?;
-        let text =
-            format!("{digest} is denied. A site that is cut off learns of it when it is back: portolan mesh sites");
+        let node = session.connection()?;
+        let digest = digest_of(&node, what)?;
+        node.put(&format!("{API}/mesh/denials/{digest}"), &json!({ "reason": self.reason }))?;
+        let text = format!("{digest} is blocked. Offline sites serve it until they reconnect: portolan mesh sites");
         session.done(&text, &json!({ "digest": digest, "denied": true }))
     }
+}
+
+pub(crate) fn unblock(session: &mut Session<'_>, what: &str) -> Result<Exit, Failure> {
+    let node = session.connection()?;
+    let digest = digest_of(&node, what)?;
+    node.delete(&format!("{API}/mesh/denials/{digest}"))?;
+    session.done(&format!("{digest} is unblocked"), &json!({ "digest": digest, "denied": false }))
+}
+
+pub(crate) fn blocked(session: &mut Session<'_>) -> Result<Exit, Failure> {
+    let node = session.connection()?;
+    session.print_list(&BLOCKED, &node.read_all(&format!("{API}/mesh/denials"))?)
 }

@@ -12,7 +12,7 @@ use client::{RemoteOrigin, UpstreamError, check_ecr_upstream};
 use model::{KINDS, ModelError, ModelSnapshot, PRESETS, ProxySettings, PublicRegistry, StoredItem, TextRules, origin};
 use protocol::record::RecordKind;
 use protocol::record::governed::{ReplicationRule, Upstream};
-use resources::FieldInput::{Bytes, Count, Login, RegistryUrl, Set, Switch, Text, TextFile};
+use resources::FieldInput::{Count, Login, Rate, RegistryUrl, Set, Switch, Text, TextFile};
 use resources::{
     FieldSpec, GovernedPermit, GovernedResource, ItemContext, ItemPreset, ItemProperty, KindAccess, KindCommands,
     KindRoutes, KindSpec, Resources, SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, invalid, secret_of,
@@ -58,8 +58,7 @@ const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("max_connections", Count, "Maximum open connections; 0 for no limit").flag("max-connections"),
     FieldSpec::new("requests_per_minute", Count, "Maximum requests per minute; 0 for no limit")
         .flag("requests-per-minute"),
-    FieldSpec::new("bytes_per_second", Bytes, "Maximum bytes per second, such as 10M; 0 for no limit")
-        .flag("bytes-per-second"),
+    FieldSpec::new("bytes_per_second", Rate, "Bandwidth limit, such as 20Mbit/s or 5MB/s; 0 for none").flag("rate"),
 ];
 
 impl GovernedResource for UpstreamKind {
@@ -86,7 +85,7 @@ impl GovernedResource for UpstreamKind {
                 ("NAME", "/name"),
                 ("TYPE", "/type"),
                 ("URL", "/url"),
-                ("LOG IN AS", "/credential/access_key"),
+                ("USER", "/credential/access_key"),
                 ("PUBLIC", "/public"),
                 ("DESCRIPTION", "/description"),
             ],

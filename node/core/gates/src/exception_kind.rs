@@ -95,8 +95,8 @@ impl GovernedResource for ExceptionKind {
                 ("RULE", "/rule"),
                 ("CVE", "/cve"),
                 ("REPOSITORY", "/repository"),
-                ("UNTIL", "/until"),
-                ("ENDED", "/ended"),
+                ("EXPIRES", "/until"),
+                ("EXPIRED", "/ended"),
                 ("REASON", "/reason"),
             ],
             fields: &[
@@ -106,13 +106,10 @@ impl GovernedResource for ExceptionKind {
                     "Repositories it is for, without the project; '**' for all",
                 )
                 .required(),
-                FieldSpec::new(
-                    "until",
-                    Date,
-                    "When it ends: a day (at its start, UTC), a time, or a period such as 30d",
-                )
-                .required(),
-                FieldSpec::new("reason", Text("TEXT"), "Why it is made").required(),
+                FieldSpec::new("until", Date, "Lifetime such as 30d, or its end: a day (at its start, UTC) or a time")
+                    .flag("expires-in")
+                    .required(),
+                FieldSpec::new("reason", Text("TEXT"), "Reason for the exception").required(),
                 FieldSpec::new(
                     "rule",
                     Word(&["finding", "unsigned", "unscanned"]),
@@ -125,7 +122,8 @@ impl GovernedResource for ExceptionKind {
                     "floor",
                     Switch,
                     "Also apply it to the gates of the whole mesh. For system administrators",
-                ),
+                )
+                .flag("mesh-wide"),
             ],
             sends_whole: false,
             presets: None,

@@ -43,7 +43,7 @@ pub struct GateReq {
     repositories: Option<Vec<String>>,
     /// Names of trust entries, one of which must have signed.
     signed: Option<Vec<String>>,
-    /// The least severity that counts, or `off`.
+    /// Minimum severity that counts, or `off`.
     severity: Option<String>,
     /// Whether only findings with a fix count.
     fixable: Option<bool>,
@@ -51,11 +51,11 @@ pub struct GateReq {
     grace: Option<String>,
     /// The outcome for an image without a current verdict: `deny` (the default) or `allow`.
     unknown: Option<String>,
-    /// The time that the first pulls of an image wait for its verdict. Default `10s`.
+    /// The time that the first pulls of an image wait for its scan result. Default `10s`.
     wait: Option<String>,
-    /// The greatest age of the database behind a verdict. `0`: any age.
+    /// Maximum age of the database behind a scan result. `0`: any age.
     max_age: Option<String>,
-    /// The sites whose verdicts count. Empty: all.
+    /// The sites whose scan results count. Empty: all.
     scanned_at: Option<Vec<String>>,
     /// Whether a pushed tag waits until its image passes.
     hold: Option<bool>,
@@ -141,7 +141,7 @@ impl GovernedResource for GateKind {
         commands: Some(KindCommands {
             word: "gate",
             section: "gates",
-            about: "Manage gates on pulls",
+            about: "Manage gates: rules that an image must meet to be pulled",
             columns: &[("NAME", "/name"), ("MODE", "/mode"), ("RULES", "/summary")],
             fields: &[
                 FieldSpec::new(
@@ -151,10 +151,10 @@ impl GovernedResource for GateKind {
                 ),
                 FieldSpec::new(
                     "signed",
-                    Set("TRUST_ENTRY"),
+                    Set("SIGNER"),
                     "A trusted signer, of which one must have signed. Repeat for more; '' for none",
                 ),
-                FieldSpec::new("severity", Word(SEVERITIES), "The least severity of a finding that counts"),
+                FieldSpec::new("severity", Word(SEVERITIES), "Minimum severity of a finding that counts"),
                 FieldSpec::new("fixable", Switch, "Count only findings that have a fix"),
                 FieldSpec::new(
                     "grace",
@@ -164,16 +164,16 @@ impl GovernedResource for GateKind {
                 FieldSpec::new(
                     "unknown",
                     Word(&["deny", "allow"]),
-                    "What an image without a current verdict gets. Default: deny",
+                    "Treatment of an image without a current scan result. Default: deny",
                 ),
                 FieldSpec::new(
                     "wait",
                     Period,
-                    "How long the first pulls of an image wait for its verdict. Default: 10s",
+                    "How long the first pulls of an image wait for its scan result. Default: 10s",
                 ),
-                FieldSpec::new("max_age", Period, "The greatest age of the database behind a verdict. Default: any")
+                FieldSpec::new("max_age", Period, "Maximum age of the database behind a scan result. Default: any")
                     .flag("max-age"),
-                FieldSpec::new("scanned_at", Set("SITE"), "A site whose verdicts count. Default: all")
+                FieldSpec::new("scanned_at", Set("SITE"), "A site whose scan results count. Default: all")
                     .flag("scanned-at"),
                 FieldSpec::new(
                     "repositories",
@@ -181,7 +181,8 @@ impl GovernedResource for GateKind {
                     "Repositories it applies to, without the project, such as 'web/**'. Default: all",
                 )
                 .flag("repository"),
-                FieldSpec::new("hold", Switch, "When enforced, a pushed tag moves only once its image passes"),
+                FieldSpec::new("hold", Switch, "When enforced, a pushed tag moves only once its image passes")
+                    .flag("pending-tags"),
                 FieldSpec::new("bind_pushers", Switch, "Refuse the layers also to accounts that may push")
                     .flag("bind-pushers"),
                 FieldSpec::new("description", Text("TEXT"), "Description"),
@@ -260,9 +261,7 @@ impl GovernedResource for GateKind {
         entries.extend(context.scope.into_iter().flat_map(|scope| TrustEntry::all(context.snapshot, Some(scope))));
         for name in new.signed.iter().filter(|name| old.is_none_or(|old| !old.signed.contains(*name))) {
             if !entries.iter().any(|entry| entry.name == *name && entry.purposes.contains(&TrustPurpose::Image)) {
-                return Err(invalid(format!(
-                    "no trust entry for images is called {name:?}: see `portolan trust list`"
-                )));
+                return Err(invalid(format!("no signer of images is called {name:?}: see `portolan signer list`")));
             }
         }
         Ok(())

@@ -76,7 +76,7 @@ fn dependants(snapshot: &ModelSnapshot, scope: Option<ScopeId>, entry: &TrustEnt
     let mut scopes = projects.map(|project| Some(project.scope)).chain(scope.is_none().then_some(None));
     let is_named =
         scopes.any(|scope| PullGate::all(snapshot, scope).iter().any(|gate| gate.signed.contains(&entry.name)));
-    is_named.then(|| format!("a gate names {}: change the gate first, or revoke the entry", entry.name))
+    is_named.then(|| format!("a gate names {}: change the gate first, or revoke the signer", entry.name))
 }
 
 /// Returns a message if an entry must stay as the last of its format: without any, Harbor's switch would accept every
@@ -91,13 +91,13 @@ fn last_of_its_format(snapshot: &ModelSnapshot, scope: Option<ScopeId>, entry: &
     let is_last = !has_other(None)
         && projects
             .any(|it| it.settings.metadata.get(switch).is_some_and(|on| on == "true") && !has_other(Some(it.scope)));
-    is_last.then(|| format!("{switch} is on, and this is its last trust entry: add another first, or revoke it"))
+    is_last.then(|| format!("{switch} is on, and this is its last signer: add another first, or revoke it"))
 }
 
 impl GovernedResource for TrustEntryKind {
     const SPEC: &'static KindSpec = &KindSpec {
         record: RecordKind::TRUST_ENTRY,
-        noun: "trust entry",
+        noun: "signer",
         access: KindAccess::SystemOrProject(Resource::Metadata),
         limit: 64,
         routes: KindRoutes {
@@ -114,12 +114,12 @@ impl GovernedResource for TrustEntryKind {
             word: "trust",
             section: "trust",
             about: "Manage trusted signers",
-            columns: &[("NAME", "/name"), ("SIGNER", "/summary"), ("FOR", "/purposes"), ("REVOKED", "/revoked")],
+            columns: &[("NAME", "/name"), ("IDENTITY", "/summary"), ("PURPOSES", "/purposes"), ("REVOKED", "/revoked")],
             fields: &[
                 FieldSpec::new("material", TextFile, "Public keys of cosign or root certificates of notation (PEM), or a sigstore trusted root (JSON). Without it: the public sigstore").flag("file"),
                 FieldSpec::new("identity", Text("TEXT"), "Identity of a keyless signer, where * is any text; or the subject of a notation certificate"),
                 FieldSpec::new("issuer", Text("URL"), "OIDC issuer of a keyless signer"),
-                FieldSpec::new("purposes", Set("PURPOSE"), "What its signatures count for: image (the default), verdict or vex").flag("for"),
+                FieldSpec::new("purposes", Set("PURPOSE"), "What its signatures count for: image (the default), `verdict` (scan results) or vex").flag("for"),
                 FieldSpec::new("revoked", Switch, "Its signatures no longer count"),
                 FieldSpec::new("description", Text("TEXT"), "Description"),
             ],
@@ -154,7 +154,7 @@ impl GovernedResource for TrustEntryKind {
         if entry.purposes.is_empty() {
             entry.purposes.insert(TrustPurpose::Image);
         }
-        check_short_name("a trust entry's name", &entry.name)?;
+        check_short_name("a signer's name", &entry.name)?;
         TextRules::text("a description", 1024).check(&entry.description)?;
         TextRules::text("the material", MAX_MATERIAL).check(&entry.material)?;
         TextRules::text("the identity", 1024).check(&entry.identity)?;

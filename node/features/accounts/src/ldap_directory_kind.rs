@@ -36,7 +36,7 @@ const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("servers", Set("URL"), "ldaps://HOST, or ldap://HOST with StartTLS; repeat it for replicas")
         .flag("url")
         .required(),
-    FieldSpec::new("base_dn", Text("DN"), "Where people are").flag("base-dn").required(),
+    FieldSpec::new("base_dn", Text("DN"), "Base of the search for users").flag("base-dn").required(),
     FieldSpec::new("bind_dn", Text("DN"), "The account that searches. Default: search anonymously").flag("bind-dn"),
     FieldSpec::new(
         "bind_password",
@@ -47,8 +47,8 @@ const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("certificates", TextFile, "PEM file with certificates to trust besides the system's"),
     FieldSpec::new("admin_groups", Set("DN"), "A group whose members administer the system; \"\" for none")
         .flag("admin-group"),
-    FieldSpec::new("filter", Text("FILTER"), "What a person must match to log in"),
-    FieldSpec::new("scope", Word(SCOPES), "How far below --base-dn people are. Default: subtree"),
+    FieldSpec::new("filter", Text("FILTER"), "Filter that a user must match to log in"),
+    FieldSpec::new("scope", Word(SCOPES), "Depth of the search below --base-dn. Default: subtree"),
     FieldSpec::new("name_attribute", Text("NAME"), "The log-in name. Default: uid, or sAMAccountName on Active Directory")
         .flag("name-attribute"),
     FieldSpec::new("id_attribute", Text("NAME"), "The stable id. Default: entryUUID, or objectGUID on Active Directory")
@@ -59,17 +59,17 @@ const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("group_filter", Text("FILTER"), "What a group must match to count").flag("group-filter"),
     FieldSpec::new("group_name_attribute", Text("NAME"), "A group's short name. Default: cn")
         .flag("group-name-attribute"),
-    FieldSpec::new("membership_attribute", Text("NAME"), "A person's list of groups. Default: memberOf")
+    FieldSpec::new("membership_attribute", Text("NAME"), "Attribute with a user's groups. Default: memberOf")
         .flag("membership-attribute"),
     FieldSpec::new("nested_groups", Switch, "Count groups within groups. Default: true").flag("nested-groups"),
     FieldSpec::new("referral_servers", Set("URL"), "A server to which referrals are followed; \"\" for none")
         .flag("referral-server"),
-    FieldSpec::new("refresh", Period, "Time between two readings of all known people. Default: 5m"),
+    FieldSpec::new("refresh", Period, "Interval at which all known users are read. Default: 5m"),
     FieldSpec::new("timeout", Period, "Time limit of a request outside a log-in. Default: 5s"),
     FieldSpec::new("plain", Switch, "Use ldap:// without StartTLS: passwords travel unencrypted"),
     FieldSpec::new("insecure", Switch, "Do not verify the servers' certificates"),
     FieldSpec::new("description", Text("TEXT"), "Description"),
-    FieldSpec::new("disabled", Switch, "Shut its people out"),
+    FieldSpec::new("disabled", Switch, "Deny log-ins of its users"),
 ];
 
 impl GovernedResource for LdapDirectoryKind {
@@ -95,8 +95,8 @@ impl GovernedResource for LdapDirectoryKind {
             columns: &[
                 ("NAME", "/name"),
                 ("SERVERS", "/servers"),
-                ("BASE", "/base_dn"),
-                ("SEARCHES AS", "/bind_dn"),
+                ("BASE DN", "/base_dn"),
+                ("BIND DN", "/bind_dn"),
                 ("PASSWORD", "/bind_password"),
                 ("DISABLED", "/disabled"),
             ],

@@ -67,9 +67,9 @@ const FIELDS: &[FieldSpec] = &[
         "Its redirect URI is /c/oidc/callback/NAME. Default: true if another provider has /c/oidc/callback",
     )
     .flag("own-redirect-uri"),
-    FieldSpec::new("refresh", Period, "How often the provider is asked about each person. Default: 1h"),
+    FieldSpec::new("refresh", Period, "How often the provider is asked about each user. Default: 1h"),
     FieldSpec::new("description", Text("TEXT"), "Description"),
-    FieldSpec::new("disabled", Switch, "Shut its people out"),
+    FieldSpec::new("disabled", Switch, "Deny log-ins of its users"),
 ];
 
 impl GovernedResource for OidcProviderKind {
@@ -86,17 +86,17 @@ impl GovernedResource for OidcProviderKind {
             create: Some(("createOidcProvider", "Add an OpenID Connect provider.")),
             get: ("getOidcProvider", "Show a provider."),
             update: ("updateOidcProvider", "Change a provider. Settings that are not given stay unchanged."),
-            delete: Some(("deleteOidcProvider", "Delete a provider. One with people must be disabled first.")),
+            delete: Some(("deleteOidcProvider", "Delete a provider. One with users must be disabled first.")),
         },
         commands: Some(KindCommands {
             word: "provider",
             section: "providers",
-            about: "Manage the OpenID Connect providers at which people log in",
+            about: "Manage the OpenID Connect providers at which users log in",
             columns: &[
                 ("NAME", "/name"),
                 ("ISSUER", "/issuer"),
                 ("CLIENT", "/client_id"),
-                ("PEOPLE", "/people"),
+                ("USERS", "/people"),
                 ("DISABLED", "/disabled"),
             ],
             fields: FIELDS,

@@ -156,8 +156,7 @@ impl GovernedResource for RetentionRuleKind {
         commands: Some(KindCommands {
             word: "retention",
             section: "retention",
-            about: "Manage which images stay, and delete the others. To schedule runs: portolan project set PROJECT \
-                    retention_schedule=daily",
+            about: "Manage retention rules, which keep some images and delete the others",
             columns: &[
                 ("NAME", "/name"),
                 ("KEEPS", "/keeps"),

@@ -157,8 +157,8 @@ impl GovernedResource for PolicyKind {
         commands: Some(KindCommands {
             word: "policy",
             section: "policies",
-            about: "Manage replication policies",
-            columns: &[("NAME", "/name"), ("WHAT", "/selects"), ("WHERE", "/places"), ("HOW", "/moves")],
+            about: "Manage replication policies, which copy images between sites",
+            columns: &[("NAME", "/name"), ("IMAGES", "/selects"), ("SITES", "/places"), ("TRANSFER", "/moves")],
             fields: fields::FIELDS,
             sends_whole: false,
             presets: None,

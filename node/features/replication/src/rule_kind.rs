@@ -30,16 +30,18 @@ const FIELDS: &[FieldSpec] = &[
         "repositories",
         Text("PATTERN"),
         "Repositories at the source, such as team/** or library/{alpine,nginx}. Default: all",
-    ),
-    FieldSpec::new("tags", Text("PATTERN"), "Tags, such as v* or {1.?,latest}. Default: all"),
-    FieldSpec::new("except_tags", Text("PATTERN"), "Tags to leave out").flag("except-tags"),
+    )
+    .flag("repository"),
+    FieldSpec::new("tags", Text("PATTERN"), "Tags, such as v* or {1.?,latest}. Default: all").flag("tag"),
+    FieldSpec::new("except_tags", Text("PATTERN"), "Tags to leave out").flag("except-tag"),
     FieldSpec::new("labels", Set("LABEL"), "Only artifacts with all of these labels; \"\" for any").flag("label"),
     FieldSpec::new("except_labels", Set("LABEL"), "Leave out artifacts with all of these labels").flag("except-label"),
     FieldSpec::new(
         "when",
-        Text("WHEN"),
-        "manual (default), event (after each push), or five or six cron fields in UTC",
-    ),
+        Text("SCHEDULE"),
+        "manual (default), event (after each push), hourly, daily, weekly, or cron fields in UTC",
+    )
+    .flag("schedule"),
     FieldSpec::new("dest_namespace", Text("NAME"), "Project or path at the destination. Default: names stay the same")
         .flag("namespace"),
     FieldSpec::new(
@@ -48,7 +50,7 @@ const FIELDS: &[FieldSpec] = &[
         "Leading parts of a name that the namespace replaces: a number (default 1), or all",
     ),
     FieldSpec::new("override", Switch, "Move tags that name something else at the destination. Default: true"),
-    FieldSpec::new("replicate_deletion", Switch, "With --when event: also delete there what is deleted here")
+    FieldSpec::new("replicate_deletion", Switch, "With --schedule event: also delete there what is deleted here")
         .flag("deletes"),
     FieldSpec::new("speed", Count, "Maximum KiB per second of one execution; 0 for no limit"),
     FieldSpec::new("copy_by_chunk", Switch, "Upload blobs in requests of 10 MiB").flag("in-chunks"),
@@ -87,14 +89,14 @@ impl GovernedResource for ReplicationRuleKind {
         commands: Some(KindCommands {
             word: "replication",
             section: "replication_rules",
-            about: "Copy images to and from outside registries, by rules",
+            about: "Manage replication rules, which copy images to and from other registries",
             columns: &[
                 ("NAME", "/name"),
                 ("FROM", "/from"),
                 ("TO", "/to"),
                 ("REPOSITORIES", "/repositories"),
                 ("TAGS", "/tags"),
-                ("WHEN", "/when"),
+                ("SCHEDULE", "/when"),
                 ("SITE", "/site"),
                 ("ENABLED", "/enabled"),
             ],

@@ -36,7 +36,7 @@ pub(super) const FIELDS: &[FieldSpec] = &[
         "Sites by name or label, such as hq, 'shop-*' or 'region=eu&tier!=test'. Repeat for more. Default: all",
     )
     .flag("to"),
-    FieldSpec::new("min_copies", Count, "How many of the selected sites of each region hold an image. Default: all")
+    FieldSpec::new("min_copies", Count, "How many of the selected sites of each region store an image. Default: all")
         .flag("min-copies"),
     FieldSpec::new(
         "allowed_regions",
@@ -49,16 +49,16 @@ pub(super) const FIELDS: &[FieldSpec] = &[
         Word(&["eager", "on-pull", "scheduled"]),
         "When a site fetches: at once, after a pull there, or by the schedule. Default: eager",
     ),
-    FieldSpec::new("schedule", Text("CRON"), "When fetching starts, such as '0 2 * * *'. It implies --mode scheduled"),
+    FieldSpec::new("schedule", Text("SCHEDULE"), "When fetching starts: hourly, daily, weekly, or cron fields such as '0 2 * * *'. It implies --mode scheduled"),
     FieldSpec::new("windows", Set("WINDOW"), "When bytes may move, such as 'Mon-Fri 22:00-06:00'. Default: always")
         .flag("window"),
     FieldSpec::new("time_zone", Text("ZONE"), "Of windows and schedule, such as Europe/Berlin. Default: UTC")
         .flag("time-zone"),
     FieldSpec::new("priority", Count, "From 0, the default, to 1000. Higher numbers are fetched first"),
-    FieldSpec::new("rate", Rate, "The fastest that a site fetches for it, such as 5MB/s or 20Mbit/s. 0: no limit"),
-    FieldSpec::new("monthly_bytes", Bytes, "The most that a site fetches for it in a month, such as 50GB. 0: no limit")
+    FieldSpec::new("rate", Rate, "Bandwidth limit of each site, such as 5MB/s or 20Mbit/s. 0: no limit"),
+    FieldSpec::new("monthly_bytes", Bytes, "Monthly download limit of each site, such as 50GB. 0: no limit")
         .flag("monthly-bytes"),
-    FieldSpec::new("prune", Switch, "Its sites drop their copies of images in its repositories that no policy wants there"),
+    FieldSpec::new("prune", Switch, "Its sites drop their copies of images in its repositories that no policy wants there").flag("prune-copies"),
     FieldSpec::new("disabled", Switch, "Fetch and prune nothing. Its allowed regions still apply"),
     FieldSpec::new("description", Text("TEXT"), "Description"),
 ];
