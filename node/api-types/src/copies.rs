@@ -67,7 +67,7 @@ impl CopyCounts {
                 // A site on its own has nowhere to put a second copy.
                 (if self.sites > 1 { self.one_copy } else { 0 }, &self.one_copy_images, "only one known copy"),
                 (ProblemSeverity::Notice, "such an image is lost if the disk of its site fails"),
-                "place it at a second site: portolan policy create NAME --to SITE",
+                "place it at a second site: portolan replication policy create NAME --to SITE",
             ),
         ];
         let rows = rows.into_iter().filter(|((count, ..), ..)| *count > 0);

@@ -79,8 +79,7 @@ impl ForwardedApi {
             }
             ForwardedIdentity::Said(said) if caller.administers => Some(ClientCredentials::Vouched(said)),
             ForwardedIdentity::Said(_) => {
-                let why =
-                    "the forwarding site does not administer the mesh and can't vouch for a user: give a password";
+                let why = "the forwarding site is not an authority and can't vouch for a user: give a password";
                 return Err(Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", why));
             }
         };

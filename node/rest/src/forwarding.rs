@@ -232,8 +232,7 @@ fn asked(call: &ApiContext, body: Bytes, further: bool) -> Result<ForwardedReque
         let why = if call.principal.is_anonymous() {
             "only an authority takes this without a log-in: ask an administrator for its address"
         } else {
-            "this site does not administer the mesh, so other sites do not accept its log-ins: give a user name and \
-             password (--user NAME), or do this at an authority (`portolan mesh sites` shows them)"
+            "this site is not an authority: add --user NAME, or run this at an authority (see `portolan mesh sites`)"
         };
         Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", why)
     })?;

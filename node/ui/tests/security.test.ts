@@ -209,7 +209,7 @@ test('an administrator sets up scanning, finds a vulnerability, and denies its i
   await finish(page, 'Deny');
   await pulls(office, 'shop/till:1', /Under attack/);
   await main.getByRole('link', { name: 'See why' }).click();
-  await expect(main).toContainText('is denied: Under attack');
+  await expect(main).toContainText('is blocked: Under attack');
   await main.getByRole('link', { name: 'Denied images' }).click();
   await press(page, /^Lift the denial/);
   await finish(page, 'Lift');

@@ -24,8 +24,7 @@ const UNSTATED: LevelStatement = LevelStatement { serial: 0, reads: FormatLevel:
 pub enum LevelRefusal {
     /// Other sites could not read the record.
     #[error(
-        "this {kind} needs mesh level {needed}, which these sites do not read yet: {}. Upgrade them, or remove them \
-         with `portolan mesh remove`",
+        "this {kind} needs a newer version than these sites have reported: {}. Start them once, or upgrade them",
         first_names(.sites)
     )]
     HeldBack {

@@ -142,9 +142,10 @@ pub fn proven(
 
 /// One sentence for a client, with the gate and its objection.
 pub fn sentence(objection: &PullObjection) -> String {
+    let outcome = if objection.refuses { "blocked by" } else { "warning from" };
     match (objection.gate.as_str(), objection.floor) {
         ("", _) => objection.message.clone(),
-        (gate, true) => format!("the mesh's gate {gate} objects to this image: {}", objection.message),
-        (gate, false) => format!("the gate {gate} objects to this image: {}", objection.message),
+        (gate, true) => format!("{outcome} the mesh-wide gate {gate}: {}", objection.message),
+        (gate, false) => format!("{outcome} the gate {gate}: {}", objection.message),
     }
 }

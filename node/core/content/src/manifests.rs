@@ -96,7 +96,7 @@ pub enum ManifestError {
     Refused(#[from] Box<PullRefusal>),
     /// Too many tags of the project wait for its gates.
     #[error(
-        "{MAX_HELD_TAGS} tags of this project wait for its gates: sign or drop some (`portolan held`), then push again"
+        "{MAX_HELD_TAGS} tags of this project wait for its gates: sign or drop some (`portolan tag pending`), then push again"
     )]
     TooManyHeld,
     /// Fetching it, or content that it references, from another site failed.

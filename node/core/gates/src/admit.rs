@@ -352,7 +352,8 @@ impl Gates {
         }
         if refusal.is_none() && Box::pin(self.denied_image_of(&at.rules, blob)).await?.is_some() {
             // The image may be another project's, so neither it nor the reason is named.
-            let message = "this blob belongs to a denied image, and to no image that this repository serves".to_owned();
+            let message =
+                "this blob belongs to a blocked image, and to no image that this repository serves".to_owned();
             return Err(Self::bare_refusal(blob, "denied", message, "pull an image that needs it".to_owned()).into());
         }
         // podman would run an image whose layers are merely called signatures.

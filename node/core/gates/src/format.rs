@@ -49,9 +49,7 @@ fn envelope_words(
         let entry = &rules.signers.get(*signer)?.entry;
         let (status, detail) = match check {
             Check::Rejected(why) => (SignatureStatus::Rejected, why.to_string()),
-            Check::Valid { .. } if entry.revoked => {
-                (SignatureStatus::Rejected, "its trust entry is revoked".to_owned())
-            }
+            Check::Valid { .. } if entry.revoked => (SignatureStatus::Rejected, "its signer is revoked".to_owned()),
             Check::Valid { until: Some(until), .. } if *until <= now => {
                 (SignatureStatus::Rejected, format!("it expired at {}", moment(*until)))
             }
@@ -77,7 +75,7 @@ fn envelope_words(
         Some((status, Some(entry.name.clone()), plain(&detail)))
     });
     words.min_by_key(|(status, ..)| *status as u8).unwrap_or_else(|| {
-        (SignatureStatus::Unchecked, None, "no trust entry can check it, or it is a large attestation".to_owned())
+        (SignatureStatus::Unchecked, None, "no trusted signer matches it, or it is a large attestation".to_owned())
     })
 }
 
@@ -137,21 +135,21 @@ fn unsigned(rules: &ProjectRules, applied: &AppliedGate, facts: &ManifestFacts, 
 fn exception(at: &GuardedRepository, applied: &AppliedGate, what: &str) -> String {
     let project = &at.rules.project;
     let (who, floor) = if applied.is_floor() {
-        ("a system administrator".to_owned(), " --floor")
+        ("a system administrator".to_owned(), " --mesh-wide")
     } else {
         (format!("an administrator of {project}"), "")
     };
     format!(
-        "{who} can make an exception: portolan project exception {project} create NAME --repository {} {what}{floor} \
-         --until DATE --reason TEXT",
+        "{who} can make an exception: portolan exception create NAME --project {project} --repository {} {what}{floor} \
+         --expires-in 30d --reason TEXT",
         at.repository.path()
     )
 }
 
 /// Returns the reason for a digest's denial and the remedy; `None` if it is not denied.
 pub(super) fn denial(rules: &ProjectRules, digest: &Digest) -> Option<(String, String)> {
-    let message = format!("{digest} is denied: {}", plain(rules.denied.get(digest)?));
-    Some((message, format!("a system administrator must lift the denial: portolan deny --lift {digest}")))
+    let message = format!("{digest} is blocked: {}", plain(rules.denied.get(digest)?));
+    Some((message, format!("a system administrator must unblock it: portolan artifact unblock {digest}")))
 }
 
 /// Formats an objection to a manifest with these facts, or to one of its platforms.
@@ -176,8 +174,8 @@ pub(super) fn objection(
             ("denied", message, advice)
         }
         Cause::Unverified(_) => {
-            let advice = "add a trust entry for its signer: portolan trust create".to_owned();
-            ("unverified", "a signature is attached, but no trust entry exists to verify it".to_owned(), advice)
+            let advice = "trust its signer: portolan signer create".to_owned();
+            ("unverified", "a signature is attached, but no trusted signer exists to verify it".to_owned(), advice)
         }
         Cause::Gate(_, GateObjection::Unreadable) => {
             ("unreadable", "the gate has a rule of a newer version".to_owned(), "upgrade this site".to_owned())
@@ -201,8 +199,7 @@ pub(super) fn objection(
             ("unjudged", format!("it could not be fully judged: {}", gap.reason), advice)
         }
         Cause::Gate(_, GateObjection::Outdated(database)) => {
-            let message =
-                format!("its scan rests on a vulnerability database of {}, which is too old", moment(*database));
+            let message = format!("its scan used a vulnerability database of {}, which is too old", moment(*database));
             ("outdated", message, format!("update the scanner's database, or {}", except_image("unscanned")))
         }
         Cause::Gate(_, GateObjection::Vulnerable(found)) => {

@@ -177,7 +177,7 @@ impl Gates {
             match self.promote(scope, (&repository, &tag), &held).await {
                 Ok(has_ended) => waits |= !has_ended,
                 Err(why) => {
-                    tracing::debug!(%repository, %tag, %why, "a held tag can't be set yet");
+                    tracing::debug!(%repository, %tag, %why, "a pending tag can't be set yet");
                     waits = true;
                 }
             }

@@ -171,7 +171,7 @@ impl Gates {
     fn parsed_signer(&self, signer: &TrustedSigner) -> Option<Arc<Signer>> {
         let parse = |entry: &TrustEntry| {
             let parsed = Signer::parse(entry);
-            parsed.inspect_err(|why| tracing::warn!(entry = entry.name, %why, "a trust entry can't be used")).ok()
+            parsed.inspect_err(|why| tracing::warn!(entry = entry.name, %why, "a signer can't be used")).ok()
         };
         let memo = &self.state.signatures.signers;
         memo.get(&signer.fingerprint).unwrap_or_else(|| {

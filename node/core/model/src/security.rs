@@ -115,7 +115,7 @@ impl ModelTransaction<'_> {
         match reason {
             None if before.is_none() => return Err(ModelError::Absent("denial")),
             Some(_) if before.is_none() && denied.len() >= MAX_DENIED => {
-                return Err(ModelError::Refused(format!("{MAX_DENIED} digests are denied: lift a denial first")));
+                return Err(ModelError::Refused(format!("{MAX_DENIED} digests are blocked: unblock one first")));
             }
             Some(reason) => TextRules::name("the reason", 512).check(reason)?,
             None => {}

@@ -119,7 +119,7 @@ impl Artifacts {
         read: impl FnOnce(&[u8]) -> io::Result<T> + Send + 'static,
     ) -> Result<T, ArtifactError> {
         if self.gates.is_denied(&manifest.digest) || self.gates.is_denied(layer) {
-            return Err(ArtifactError::Unreadable("an administrator has denied its digest"));
+            return Err(ArtifactError::Unreadable("an administrator has blocked its digest"));
         }
         self.transfers.try_small_blob(name, layer, MAX_ARCHIVE).await;
         let row = self.store.meta().blob(name, layer).await.map_err(InternalError::from)?;

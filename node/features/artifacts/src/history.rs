@@ -25,7 +25,7 @@ pub const MOST: usize = 1000;
 #[derive(Debug, thiserror::Error)]
 pub enum RecordsError {
     /// No record of it exists.
-    #[error("this site has no record of that: check the repository, tag and digest, and `portolan deleted list`")]
+    #[error("this site has no record of that: check the repository, tag and digest, and `portolan recycle-bin list`")]
     Unknown,
     /// There is nothing to undo or to choose.
     #[error(
@@ -49,7 +49,7 @@ pub enum RecordsError {
     )]
     BytesGone,
     /// There is no project to copy an image into.
-    #[error("the project {0} is deleted: restore it (`portolan project undelete {0}`), or create it again")]
+    #[error("the project {0} is deleted: restore it (`portolan project restore {0}`), or create it again")]
     ProjectDeleted(ProjectName),
     /// Content that the manifest needs is no longer here.
     #[error("that manifest can't be restored: {0}")]

@@ -224,7 +224,7 @@ impl Lifecycle {
             AuditEvent { after: Some(json!({ "released": released })), ..event },
         );
         let actor = self.audit.act(permit.actor(), request).actor;
-        tracing::warn!(released, %actor, "deleted images were released before their holds ended");
+        tracing::warn!(released, %actor, "images were removed from the recycle bin early");
         let report = self.collect_garbage(permit, GcMode::None, None, request).await?;
         Ok(GcReport { released: released + report.released, ..report })
     }

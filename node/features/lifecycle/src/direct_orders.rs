@@ -38,13 +38,13 @@ impl MaintenanceOrder<'_> {
 
     fn direct_only(self) -> Option<&'static str> {
         let (Self::Run(kind, parameters) | Self::Schedule(kind, parameters)) = self else {
-            return Some("holds can't be released");
+            return Some("the recycle bin can't be emptied");
         };
         // Parameters that can't be read start no job.
         let gc = (kind == GcJob::RULES.name).then(|| serde_json::from_value(Value::Object(parameters.clone())));
         let gc: GcJob = gc.and_then(Result::ok).unwrap_or_default();
         if gc.now {
-            return Some("gc with `now` ends holds and empties the trash, so it can't be ordered");
+            return Some("`gc --now` deletes for good and can't be run");
         }
         // A single run does no more than the authority can do at its own site.
         let deletes = gc.untagged_after.is_some() || kind == DeleteUntaggedJob::RULES.name;

@@ -48,7 +48,7 @@ pub(super) fn kept_for_now(waiting: &LeasedGarbage, held: &HoldTotals) -> Option
     });
     let on_hold = (held.manifests > 0).then(|| {
         format!(
-            "{} deleted manifests ({} bytes) are on hold for undelete: `portolan deleted release` ends that",
+            "{} deleted manifests ({} bytes) are in the recycle bin: `portolan recycle-bin empty` removes them",
             held.manifests, held.bytes
         )
     });
@@ -94,7 +94,7 @@ impl JobKind for GcJob {
         tracing::info!(freed, bytes = freed_bytes, unlinked, untagged, "gc");
         job.log(format!("blobs freed: {freed} ({freed_bytes} bytes), removed from the trash: {trash_removed}"));
         if report.released > 0 {
-            job.log(format!("holds on deleted manifests ended: {}", report.released));
+            job.log(format!("manifests removed from the recycle bin: {}", report.released));
         }
         if let Some(kept) = kept_for_now(&report.coming.waiting, &report.held) {
             job.log(kept);

@@ -124,7 +124,7 @@ impl Keyless {
 }
 
 pub(crate) fn made_with_key() -> Rejection {
-    RejectionKind::OtherFormat.because("it was made with a key, and the trust entry is for keyless signatures")
+    RejectionKind::OtherFormat.because("it was made with a key, and the signer is for keyless signatures")
 }
 
 #[derive(Deserialize)]

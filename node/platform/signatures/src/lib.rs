@@ -110,10 +110,10 @@ pub fn verify(
         (Form::Cosign(form), Trusted::Keyless(keyless)) => keyless.verify(form, envelope, subject),
         (Form::Notation(form), Trusted::X509(store)) => notation::verify(form, envelope.bytes, subject, store, now),
         (Form::Cosign(_), Trusted::X509(_)) => {
-            Err(RejectionKind::OtherFormat.because("it was made with cosign, and the trust entry is for notation"))
+            Err(RejectionKind::OtherFormat.because("it was made with cosign, and the signer is for notation"))
         }
         (Form::Notation(_), Trusted::Keys(_) | Trusted::Keyless(_)) => {
-            Err(RejectionKind::OtherFormat.because("it was made with notation, and the trust entry is for cosign"))
+            Err(RejectionKind::OtherFormat.because("it was made with notation, and the signer is for cosign"))
         }
     }
 }

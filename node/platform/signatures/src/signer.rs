@@ -39,7 +39,7 @@ pub enum SignerError {
     #[error("no public key was found: give the content of cosign.pub, which starts with -----BEGIN PUBLIC KEY-----")]
     NoKey,
     /// The material holds too many keys.
-    #[error("a trust entry holds at most {MAX_KEYS} keys: divide them among several entries")]
+    #[error("a signer has at most {MAX_KEYS} keys: divide them among several signers")]
     TooManyKeys,
     /// A key cannot verify anything here.
     #[error("{0} is not supported: use ECDSA P-256 or P-384, RSA of 2048 to 8192 bits, or with cosign Ed25519")]

@@ -52,7 +52,8 @@ pub(super) async fn get(
     if let (Err(ManifestError::Unknown), Reference::Tag(tag)) = (&served, reference)
         && call.registry().is_tag_held(&permit, tag)
     {
-        let message = "this tag was pushed, and waits until its image passes the project's gates: see `portolan held`";
+        let message =
+            "this tag was pushed, and waits until its image passes the project's gates: see `portolan tag pending`";
         return Err(Error::absent("MANIFEST_UNKNOWN", message));
     }
     let served = served.map_err(|error| refusal(call, error))?;
@@ -175,8 +176,10 @@ fn created(name: &RepositoryName, pushed: &PushedManifest) -> Response {
         set(&mut response, OCI_SUBJECT, subject.to_string());
     }
     if pushed.is_held {
-        let text =
-            format!("the tag moves when {name}@{} has passed the project's gates: see portolan held", pushed.digest);
+        let text = format!(
+            "the tag moves when {name}@{} has passed the project's gates: see portolan tag pending",
+            pushed.digest
+        );
         response.headers_mut().extend(warning(&text).map(|warning| (WARNING, warning)));
     }
     for tag in &pushed.tags {

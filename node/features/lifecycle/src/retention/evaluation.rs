@@ -360,7 +360,7 @@ impl RepositoryJudging {
                 .or_else(|| self.disputed.contains(&image.digest).then(|| "a tag in conflict names it".to_owned()))
                 .or_else(|| policy.map(|policy| format!("wanted by the replication policy {policy}")))
                 .or_else(|| {
-                    lifecycle.gates.is_awaited(name, &image.digest).then(|| "a held tag waits for it".to_owned())
+                    lifecycle.gates.is_awaited(name, &image.digest).then(|| "a pending tag waits for it".to_owned())
                 })
                 .or_else(|| may_be_a_part.then(|| "just pushed without a tag: an index may follow".to_owned()));
             if let Some(guard) = &reason

@@ -27,8 +27,7 @@ async fn a_dry_run_and_a_warning_tell_what_the_refusal_then_says() {
     assert_eq!(rest["checked"], 2);
     assert_eq!(edge.get_as(&till(), "shop/app", "old").await.header("warning"), None);
 
-    let objection =
-        "the gate clean objects to this image: it has CVE-2099-1 (critical) in openssl 3.1.4, fixed in 3.1.5";
+    let objection = "blocked by the gate clean: it has CVE-2099-1 (critical) in openssl 3.1.4, fixed in 3.1.5";
     edge.amend(&gate, json!({ "mode": "warn" })).await;
     assert!(edge.get_as(&till(), "shop/app", "old").await.header("warning").unwrap().contains(objection));
     let names_gates = async || {

@@ -61,7 +61,7 @@ async fn only_a_signature_of_this_image_by_a_named_signer_counts() {
         ("attested", "an attestation is no signature"),
     ] {
         let refusal = edge.refusal(tag).await;
-        assert!(refusal.starts_with("the gate release objects") && refusal.contains(reason), "{tag}: {refusal}");
+        assert!(refusal.starts_with("blocked by the gate release") && refusal.contains(reason), "{tag}: {refusal}");
     }
     let path = "/mesh/projects/shop/repositories/app/artifacts/bundle/admission";
     let admission = edge.ask(&till(), "GET", path, Value::Null).await.json();
@@ -71,7 +71,7 @@ async fn only_a_signature_of_this_image_by_a_named_signer_counts() {
     assert_eq!(edge.order("DELETE", &ci, Value::Null).await.status, 412);
     assert_eq!(edge.order("PUT", &ci, json!({ "name": "renamed" })).await.status, 412);
     for (change, reason) in [
-        (json!({ "revoked": true }), Some("its trust entry is revoked")),
+        (json!({ "revoked": true }), Some("its signer is revoked")),
         (json!({ "revoked": false, "material": TestKey::from_seed(8).public_pem() }), Some("does not count")),
         (json!({ "material": key.public_pem() }), None),
     ] {
@@ -114,10 +114,10 @@ async fn harbors_switch_asks_for_a_signature_and_verifies_it_once_a_signer_is_tr
     assert!(edge.refusal(1).await.contains("no trusted cosign signature"));
     assert_eq!(edge.admin("GET", &format!("/v2/shop/app/blobs/{}", image.layer()), "", b"").await.status, 403);
     edge.sign("shop/app", &image, 9).await;
-    assert!(edge.get_as(&till(), "shop/app", 1).await.header("warning").unwrap().contains("no trust entry exists"));
+    assert!(edge.get_as(&till(), "shop/app", 1).await.header("warning").unwrap().contains("no trusted signer exists"));
     let entry = edge.trust_key(Some("shop"), "ci", 1, "image").await;
     assert_ne!(edge.refusal(1).await, "");
-    assert!(message(&edge.order("DELETE", &entry, Value::Null).await).contains("its last trust entry"));
+    assert!(message(&edge.order("DELETE", &entry, Value::Null).await).contains("its last signer"));
     edge.sign("shop/app", &image, 1).await;
     assert_eq!(edge.get_as(&till(), "shop/app", 1).await.header("warning"), None);
     edge.amend("/projects/shop", json!({ "metadata": { "enable_content_trust": "true" } })).await;

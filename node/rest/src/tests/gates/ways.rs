@@ -113,7 +113,7 @@ async fn a_refused_image_can_not_be_had_in_any_way_until_the_cause_is_gone() {
 
         match &denial {
             Some(path) => {
-                assert!(message(&of_pusher).contains("is denied: A miner"), "{of_pusher:?}");
+                assert!(message(&of_pusher).contains("is blocked: A miner"), "{of_pusher:?}");
                 assert_eq!(edge.order("DELETE", path, Value::Null).await.status, 200);
             }
             None => {

@@ -58,7 +58,7 @@ async fn a_numbered_field_waits_for_the_last_site_and_survives_edits() {
     first.admit_at_first_level("kiosk").await;
     assert_eq!(first.node.handles.site.shown().await.level_held_back_by, ["kiosk"]);
     let refusal = first.edit_app(Some(FieldTag::optional(900))).await.unwrap_err().to_string();
-    assert!(refusal.contains("needs mesh level 2") && refusal.contains("kiosk"), "{refusal}");
+    assert!(refusal.contains("needs a newer version") && refusal.contains("kiosk"), "{refusal}");
     assert!(first.edit_app(None).await.unwrap().is_empty());
 
     let shop = Running::open(dir, config, env).await;
