@@ -425,7 +425,7 @@ fn any_site_is_administered_from_any_other() {
     let unknown = first.cli(&["--site", "nowhere", "status"]);
     assert!(!unknown.succeeded() && unknown.everything().contains("no site is called"), "{unknown:?}");
     let refused = second.cli(&["--site", "plant", "status"]);
-    assert!(!refused.succeeded() && refused.everything().contains("does not administer the mesh"), "{refused:?}");
+    assert!(!refused.succeeded() && refused.everything().contains("is not an authority"), "{refused:?}");
     drop(third);
 }
 

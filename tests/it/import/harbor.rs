@@ -259,7 +259,7 @@ fn a_harbor_comes_over_as_it_answers() {
     let kept = &here.get("/api/v2.0/projects/harbourside/retention-rules").expect(200).json()[0];
     assert_eq!((&kept["newest"], &kept["tags"], &kept["untagged"]), (&json!(5), &json!(["{1,2}.*"]), &json!(false)));
     assert_eq!(project["metadata"]["retention_schedule"], "off");
-    assert!(done["governed"]["tag_rules"].to_string().contains("retention_schedule=0 0 0 * * *"), "{done}");
+    assert!(done["governed"]["tag_rules"].to_string().contains("retention schedule '0 0 0 * * *'"), "{done}");
     here.send("DELETE", "/v2/harbourside/till/app/manifests/1.0", &[], b"").expect(412);
     here.get("/api/v2.0/projects/hub").expect(404);
     let schedule = |kind: &str| here.get(&format!("/api/v2.0/mesh/job-schedules/{kind}")).expect(200).json();

@@ -92,7 +92,7 @@ fn a_run_deletes_what_the_dry_run_names_and_nothing_that_is_protected() {
         ("pulled", "pulled in the last 30 days"),
         ("frozen", "immutable by the rule final"),
         ("edge", "replication policy shops"),
-        (held.digest.as_str(), "held tag"),
+        (held.digest.as_str(), "pending tag"),
     ] {
         assert!(reason(&preview, name).contains(why), "{name}: {preview}");
     }

@@ -107,7 +107,7 @@ fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
         ("--to nowhere", "no upstream"),
         ("--from there --when event", "use a schedule"),
         ("--to there --tags {a", "not closed"),
-        ("--to there --when daily", "six cron fields"),
+        ("--to there --when sometimes", "six cron fields"),
         ("--to there --namespace Shop", "dest_namespace"),
         ("--to there --runs-at moon", "no site"),
     ] {

@@ -21,7 +21,7 @@ def there_and_back(world: World) -> None:
         nodes.serve(machine, f'[mesh]\nlisten = "127.0.0.1:{port}"\n')
     till = images.push(first, "shop/till:1.4")
 
-    first.type("policy shop create")
+    first.type("replication policy")
     first.type("--dry-run").has("1 image", "Nothing was written")
     first.type("export /media/ship-1.tar").has("not encrypted")
     carry("ship-1.tar", first, ship)

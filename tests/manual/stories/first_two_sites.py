@@ -23,7 +23,7 @@ def two_sites(world: World) -> None:
     first, token = first_site(world)
     image = images.push(first, "library/app:1.2")
     nodes.add_user(first, "ann")
-    first.run("portolan project member add shop ann --role developer")
+    first.run("portolan member add ann --project shop --role developer")
     second = world.machine("second")
     second.type("mesh join", fill=token).has("shop-2")
     second.start(world.page.command("portolan serve")).prints(nodes.READY)

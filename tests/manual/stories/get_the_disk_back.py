@@ -27,7 +27,7 @@ def full_disk(world: World) -> None:
     box.type("portolan status", code=7).has("refuses uploads")
     box.type("gc --dry-run")
     box.type("project list").has("shop")
-    box.type("deleted list")
+    box.type("recycle-bin list")
     box.type("30d --dry-run")
     box.run(f"portolan artifact show shop/web@{old.digest} >/dev/null")
     box.type("--older-than 30d", confirm=True)

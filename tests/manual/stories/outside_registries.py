@@ -14,12 +14,12 @@ def rules(world: World) -> None:
     release = images.push(box, "shop/web:v1")
     images.push(box, "shop/web:v2-rc1")
     box.type("upstream create partner")
-    box.type("replication create releases")
+    box.type("replication rule create releases")
     box.type("releases --dry-run").has("v1: would copy").lacks("rc1")
     box.type("releases --wait").has("1 of 1 repositories")
     images.pull(box, "acme/web:v1", release, partner.name, f"ci:{PASSWORD}")
 
-    box.type("--when event --deletes")
+    box.type("replication rule edit")
     images.push(box, "shop/web:v2")
     box.eventually(f"skopeo list-tags --creds ci:{PASSWORD} docker://{partner.name}/acme/web | grep v2")
 
@@ -28,12 +28,12 @@ def rules(world: World) -> None:
     box.type_block("--preset dockerhub")
     box.run("portolan tag list base/nginx").has("1.27.3").lacks("1.26")
 
-    box.type("replication list").has("releases").has("bases")
-    box.type("replication executions").has("event_based").has("dry run")
-    box.type("replication tasks").has("acme/web")
-    box.type("replication log").has(f"v1: copied {release.digest}")
-    box.type("replication stop").has("had already ended")
+    box.type("replication rule list").has("releases").has("bases")
+    box.type("replication rule executions").has("event_based").has("dry run")
+    box.type("replication rule tasks").has("acme/web")
+    box.type("replication rule log").has(f"v1: copied {release.digest}")
+    box.type("replication rule stop").has("had already ended")
 
     box.write("rules.yaml", world.page.file("replication_rules:"))
     box.type("apply -f", confirm=True)
-    assert box.json("portolan replication show releases -o json")["speed"] == 2048
+    assert box.json("portolan replication rule show releases -o json")["speed"] == 2048

@@ -3,7 +3,7 @@
 from kit import images, nodes
 from kit.world import World, story
 
-TAGS = "portolan project retention shop dry-run"
+TAGS = "portolan retention run --dry-run --project shop"
 
 
 @story("docs/how-to/retention.md")
@@ -14,13 +14,13 @@ def retention(world: World) -> None:
     for number in (1, 2, 3):
         images.push(first, f"shop/till:build-{number}")
     first.type("create builds")
-    first.type("create releases --repository")
-    first.type("shop dry-run").has("no rule keeps it").has("rule releases").has("would delete 1 of 4")
-    first.type("shop run", confirm=True).has("deleted 1 of 4")
-    first.type("shop log").has("deleted build-1")
+    first.type("retention create releases")
+    first.type("retention run --dry-run").has("no rule keeps it").has("rule releases").has("would delete 1 of 4")
+    first.type("retention run --project", confirm=True).has("deleted 1 of 4")
+    first.type("retention log").has("deleted build-1")
     first.run(TAGS).lacks("build-1")
-    first.type("retention_schedule=daily")
-    first.type("shop runs").has("success")
+    first.type("retention schedule")
+    first.type("retention runs").has("success")
 
     first.type("robot create updater")
 
@@ -32,11 +32,11 @@ def retention(world: World) -> None:
     first.type("retention_without_sites")
     first.run(TAGS).has("would delete 1 of 4")
 
-    first.type("immutable shop create")
+    first.type("immutable create")
     first.run("portolan artifact delete shop/till:1.0.0 --yes", code=1).has("immutable by the rule releases")
     images.pull(first, "shop/till:1.0.0", release)
-    first.type_block("--disabled=false")
+    first.type_block("immutable enable")
 
     first.write("retention.yaml", world.page.file("retention_schedule: weekly"))
     first.type("apply -f", confirm=True)
-    assert first.json("portolan project retention shop show builds -o json")["newest"] == 5
+    assert first.json("portolan retention show builds --project shop -o json")["newest"] == 5

@@ -12,7 +12,7 @@ def search_and_register(world: World) -> None:
     box.run(f"{push} database tools/trivy-db:2 && {push} vulnerable shop/till:1.4")
     box.run("portolan settings set scanner_database=tools/trivy-db:2")
     box.eventually("portolan scan shop/till:1.4 --wait")
-    box.type("findings shop/till").has("CVE-2099-0001", "CVE-2099-0002")
+    box.type("artifact vulnerabilities shop/till:1.4").has("CVE-2099-0001", "CVE-2099-0002")
     box.type("--fixable").has("CVE-2099-0001").lacks("CVE-2099-0002")
     box.type("--cve", fill={"CVE-2023-2650": "CVE-2099-0002"}).has("shop/till").lacks("CVE-2099-0001")
 

@@ -25,7 +25,7 @@ def gate_at_a_cut_off_site(world: World) -> None:
     push(first, HOST, "clean", "release/till:1.3")
     signed = [push(first, HOST, "clean", "release/till:1.4"), push(first, HOST, "vulnerable", "release/web:2.0")]
     nodes.add_user(first, "cluster")
-    first.run("portolan project member add release cluster --role guest")
+    first.run("portolan member add cluster --project release --role guest")
     for user in ("cluster", "admin"):
         first.run(f"portolan user login-at {user} shop")
         shop.eventually(nodes.login(f"{user}:{PASSWORD}"))
@@ -39,13 +39,13 @@ def gate_at_a_cut_off_site(world: World) -> None:
     first.type_block("generate-key-pair")
     first.type("cosign sign", fill={"sha256:…": signed[0]})
     first.type("cosign sign", fill={"till@sha256:…": f"web@{signed[1]}"})
-    first.type("portolan signatures").has("valid", "ci")
+    first.type("artifact signatures").has("valid", "ci")
 
     first.type("create production")
     for image in ("till:1.3", "web:2.0"):
         first.type("--show --wait", fill={"till:1.4": image})
     first.type("--show --wait")
-    first.type("portolan findings").has("CVE-2099-0001").lacks("CVE-2099-0002")
+    first.type("artifact vulnerabilities").has("CVE-2099-0001").lacks("CVE-2099-0002")
     shop.eventually("portolan scan release/till:1.4 --show --wait")
     run = first.type("--dry-run", password=PASSWORD)
     shown = world.page.file("would be refused (").splitlines()
@@ -54,13 +54,13 @@ def gate_at_a_cut_off_site(world: World) -> None:
     first.type("--mode enforce")
     first.type("why denied", code=4).has("not signed by ci")
     push(first, HOST, "clean", "release/till:1.5")
-    first.type("portolan held").has("release/till:1.5", "not signed by ci")
-    first.type("project exception")
+    first.type("tag pending").has("release/till:1.5", "not signed by ci")
+    first.type("exception create")
     first.run("portolan why denied release/web:2.0 --as cluster").has("the image passes")
-    first.type("portolan deny release")
+    first.type("artifact block")
     first.write("security.yaml", world.page.file("gates:"))
     first.type("apply -f").has("0 to create, 0 to change")
-    shop.eventually("portolan deny --list | grep miner")
+    shop.eventually("portolan artifact blocked | grep miner")
 
     first.run("systemctl stop portolan")
     shop.run("docker rmi -f $(docker images -q)")
@@ -74,7 +74,7 @@ def no_way_around_a_mirror(world: World) -> None:
     image = images.push(daemons.docker_hub(world), "library/nginx:1.27", daemons.HUB, None)
     box.run("portolan upstream create --preset dockerhub --public && portolan project create hub --public --upstream dockerhub")
     box.run("portolan mirror setup containerd && portolan mirror setup podman")
-    box.run("portolan project gate hub create clean --mode enforce --severity high --wait 0")
+    box.run("portolan gate create clean --project hub --mode enforce --severity high --wait 0")
     box.run("portolan doctor || true").has("containerd asks the public registry", "podman asks the public registry")
 
     box.type("mirror setup containerd")
@@ -85,6 +85,6 @@ def no_way_around_a_mirror(world: World) -> None:
     daemons.pull_for_pod(box, nginx).has("403").lacks(image.id)
     box.run(f"podman pull -q {nginx}", code=125).has("has not been scanned")
 
-    box.run("portolan project gate hub edit clean --unknown allow")
+    box.run("portolan gate edit clean --project hub --unknown allow")
     daemons.pull_for_pod(box, nginx).has(image.id)
     box.run(f"podman pull -q {nginx} && podman images -q --no-trunc").has(image.id)

@@ -23,17 +23,17 @@ def image_and_project(world: World) -> None:
     image = images.push(first, "shop/till:1.4")
     delete = f"portolan artifact delete shop/till@{image.digest} --yes"
     first.run(delete)
-    first.type("deleted list").has("shop/till", "1.4")
-    first.type("undelete shop/till:1.4")
+    first.type("recycle-bin list").has("shop/till", "1.4")
+    first.type("recycle-bin restore shop/till:1.4")
     images.pull(first, "shop/till:1.4", image)
 
     first.run(delete)
-    first.type("undelete shop/till@", fill={"sha256:…": image.digest})
+    first.type("recycle-bin restore shop/till@sha256:…", fill={"sha256:…": image.digest})
     images.pull(first, f"shop/till@{image.digest}", image)
 
     first.run("portolan project delete shop --full --yes")
     first.run(f"portolan artifact show shop/till@{image.digest}", code=3)
-    first.type("project undelete")
+    first.type("project restore")
     plant.eventually(f"portolan artifact show shop/till@{image.digest}")
     images.pull(plant, f"shop/till@{image.digest}", image)
 
@@ -53,7 +53,7 @@ def unseen_push(world: World) -> None:
         machine.eventually("portolan status 2>&1 | grep 'deleted with unseen pushes'")
     plant.eventually("portolan project list | grep shop")
 
-    deleted = {"ID": first.json("portolan deleted list -o json")["projects"][0]["id"]}
+    deleted = {"ID": first.json("portolan recycle-bin list -o json")["projects"][0]["id"]}
     first.type("--from ID", fill=deleted)
     images.pull(plant, "shop/till:1.4", image)
     first.type("project discard", fill=deleted, confirm=True)
@@ -69,9 +69,9 @@ def multi_platform(world: World) -> None:
     box.run(f"curl -fsS -u {ADMIN} -T index -H 'Content-Type: {kind}' {nodes.LOCAL}/v2/shop/till/manifests/1.4")
     box.run("portolan artifact delete shop/till:1.4 --yes")
     box.eventually(f"portolan audit list --operation delete | grep {image.digest}")
-    box.type("undelete shop/till:1.4")
+    box.type("recycle-bin restore shop/till:1.4")
     images.pull(box, "shop/till:1.4", image)
     box.run("portolan artifact delete shop/till:1.4 --yes")
-    box.type("undelete shop/till@", fill={"sha256:…": image.digest})
-    box.type("portolan undelete shop/till:1.4")
+    box.type("recycle-bin restore shop/till@sha256:…", fill={"sha256:…": image.digest})
+    box.type("recycle-bin restore shop/till:1.4")
     images.pull(box, "shop/till:1.4", image)

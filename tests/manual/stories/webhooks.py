@@ -36,14 +36,14 @@ def webhooks(world: World) -> None:
     ci.write("receiver.py", world.page.file("is_genuine") + RECEIVER)
     receiver = ci.start("python3 receiver.py")
     receiver.prints("listening")
-    assert not box.succeeds("portolan project webhook shop test deploy")
+    assert not box.succeeds("portolan webhook test deploy --project shop")
     box.type("webhook_allowed_networks")
     box.type("test deploy").has("204")
 
     images.push(box, "shop/till:v1")
     receiver.prints("genuine .*shop/till:v1")
-    box.eventually("portolan project webhook shop log deploy | grep Success")
-    box.type("webhook shop list").has("ok")
+    box.eventually("portolan webhook log deploy --project shop | grep Success")
+    box.type("webhook list").has("ok")
     box.type("log deploy").has("shop/till:v1")
 
     box.write("webhooks.yaml", world.page.file("event_types"))

@@ -32,8 +32,9 @@ fn the_later_of_two_pushes_is_live_until_the_conflict_is_settled() {
 fn the_tags_of_a_new_home_win_over_later_pushes_that_did_not_know_of_it() {
     let (mut first, mut shop) = two_sites();
     let new_home = said(&first, &["mesh", "status"])["site"].as_str().unwrap().to_owned();
-    let set_home =
-        |node: &TestNode, project: &str, site: &str| typed(node, "project set NAME tag_home=SITE", &[project, site]);
+    let set_home = |node: &TestNode, project: &str, site: &str| {
+        typed(node, "project edit NAME --set tag_home=SITE", &[project, site])
+    };
     let (projects, names) = (["moved", "switched"], ["moved/app:1", "switched/app:1"]);
     for project in projects {
         push::project(&first.admin(), project, true);
@@ -135,11 +136,11 @@ fn a_deleted_project_returns_with_the_push_that_its_delete_had_not_seen() {
     let (_, unseen) = apart(&mut first, delete, &mut shop, |node| put(node, "team/app:unseen", "unseen"));
     for node in [&first, &shop] {
         wait::until("the delete", SOON, || (!has_project(node, "team")).then_some(()));
-        let listed = typed(node, "deleted list", &[]);
+        let listed = typed(node, "recycle-bin list", &[]);
         assert!(listed.contains("team/app:unseen"), "{listed}");
         said(node, &["gc", "--now"]);
     }
-    typed(&first, "project undelete NAME", &["team"]);
+    typed(&first, "project restore NAME", &["team"]);
     for node in [&shop, &first] {
         pulls(node, "team/app:seen", &seen);
         pulls(node, "team/app:unseen", &unseen);

@@ -136,7 +136,7 @@ fn killed_in_the_middle(site: &mut Site, runtime: &dyn Runtime) {
 
 /// Cached content is served even if each tag must be checked upstream, and the upstream fails or does not respond.
 fn without_the_upstream(site: &Site, runtime: &dyn Runtime, image: &Image) {
-    site.printed("portolan project set hub", &["proxy_cache_freshness=upstream-first"]);
+    site.printed("portolan project edit hub --set", &["proxy_cache_freshness=upstream-first"]);
     for line in [Line::Stalled, Line::Cut, Line::Limited(u32::MAX)] {
         site.uplink.becomes(line);
         runtime.pulls_anew(image);
