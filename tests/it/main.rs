@@ -38,4 +38,5 @@ mod restart;
 mod scanning;
 mod support_bundle;
 mod tracing;
+mod spellings;
 mod upstream;
