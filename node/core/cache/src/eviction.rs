@@ -89,7 +89,8 @@ impl Inner {
 
     /// Returns a proxy project's settings.
     fn proxied(&self, project: &ScopeId) -> Option<Arc<ProxySettings>> {
-        self.parts.model.read(|snapshot| snapshot.project_of(project)?.proxied.clone())
+        let project = self.parts.model.read(|snapshot| snapshot.project_of(project).cloned())?;
+        self.with_policy_pins(&project)
     }
 
     async fn make_room(&self) {

@@ -20,6 +20,7 @@ mod index;
 mod listing;
 mod lists;
 mod manifests;
+mod placed;
 mod platforms;
 mod prefetch;
 mod service_clients;

@@ -14,7 +14,6 @@ use protocol::record::{RecordKey, RecordKind};
 use protocol::view::Topic;
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use storage::meta::StoredManifest;
-use storage::store::StoreError;
 
 use crate::freshness::Known;
 use crate::manifests::{Brought, Served};
@@ -184,17 +183,7 @@ impl Inner {
         if let Some(known) = self.asked.lock().get(&key) {
             return Ok(Some(*known));
         }
-        let mut heads = Vec::new();
-        for repository in proxied.repositories() {
-            let topic = Self::topic(proxied, repository, tag);
-            heads.extend(self.parts.store.meta().heads(&topic).await.map_err(StoreError::from)?);
-        }
-        let said =
-            heads.iter().filter_map(|held| match Value::read(RecordKind::UPSTREAM_TAG, held.value.as_deref()?) {
-                Ok(Value::Observed(ObservedTag { digest, at })) => Some(Checked { digest, at }),
-                _ => None,
-            });
-        Ok(said.max_by_key(|said| said.at))
+        Ok(self.observed(proxied, tag).await?.map(|ObservedTag { digest, at }| Checked { digest, at }))
     }
 
     /// Records that an upstream just reported a tag's digest.

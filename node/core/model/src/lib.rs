@@ -7,6 +7,7 @@
 
 mod access_keys;
 mod account_details;
+pub mod cache_policy;
 mod confirmation;
 mod current;
 pub mod dn;

@@ -9,7 +9,7 @@ use protocol::record::ScopeId;
 use protocol::record::governed::PlacementPolicy;
 use protocol::record::value::Value;
 
-use crate::{ModelSnapshot, ProjectEntry};
+use crate::{ModelSnapshot, ProjectEntry, cache_policy};
 
 /// The rules of all scopes. A scope of `None` is the whole mesh. Cheap to clone.
 ///
@@ -73,10 +73,13 @@ impl PlacementRules {
         self.deleted.range((scope, 0)..=(scope, u32::MAX)).map(|(_, id)| *id)
     }
 
-    /// The rules that apply to a project: those of the mesh that cover it, then its own. A proxy cache has none.
+    /// The rules that apply to a project: those of the mesh that cover it, then its own. A proxy cache has only
+    /// those of its own that name their images.
     pub fn of_project<'a>(&'a self, project: &ProjectEntry) -> Vec<&'a PlacementRule> {
-        let rules = self.in_scope(None).chain(self.in_scope(Some(project.scope)));
-        rules.filter(|rule| project.proxied.is_none() && rule.covers_project(project.name.as_str())).collect()
+        let is_cache = project.proxied.is_some();
+        let own = self.in_scope(Some(project.scope)).filter(|it| !is_cache || cache_policy::check(it.policy()).is_ok());
+        let rules = self.in_scope(None).filter(|_| !is_cache).chain(own);
+        rules.filter(|rule| rule.covers_project(project.name.as_str())).collect()
     }
 }
 

@@ -122,7 +122,7 @@ impl ModelTransaction<'_> {
         if was.contains_key(proxied::UPSTREAMS) && !settings.metadata.contains_key(proxied::UPSTREAMS) {
             proxied::forget(&mut settings.metadata);
         }
-        // No policy applies to a proxy cache, and the images that were pushed to the project would still be served.
+        // A proxy cache has no residency, and the images that were pushed to the project would still be served.
         let becomes_cache = !was.contains_key(proxied::UPSTREAMS) && settings.metadata.contains_key(proxied::UPSTREAMS);
         let rules = self.snapshot.placement_rules().of_project(&old);
         if becomes_cache && rules.iter().any(|rule| !rule.policy().allowed_regions.is_empty()) {
