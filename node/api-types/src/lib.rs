@@ -16,6 +16,7 @@ pub mod copies;
 pub mod deleted;
 pub mod errors;
 pub mod findings;
+pub mod fleet;
 pub mod history;
 pub mod https;
 pub mod identity;

@@ -127,6 +127,9 @@ pub struct OpenToken {
     pub name: String,
     /// The expiry time, in milliseconds since 1970.
     pub expires: u64,
+    pub labels: BTreeMap<String, String>,
+    /// The projects that the site receives; empty for all.
+    pub projects: Vec<String>,
 }
 
 /// A waiting machine to approve.
@@ -301,6 +304,10 @@ pub struct RootActionReq {
     pub preview: Option<bool>,
     /// For `renew`: labels to set. An empty value removes one.
     pub labels: Option<BTreeMap<String, String>>,
+    /// For `renew`: a new name for the site.
+    pub name: Option<String>,
+    /// With `name`: rename the site although rules or settings depend on its name.
+    pub force: Option<bool>,
 }
 
 /// The actions that need the root key.

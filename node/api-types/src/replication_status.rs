@@ -103,6 +103,14 @@ pub enum ReplicationState {
 }
 
 impl ReplicationState {
+    /// Whether the images will not arrive by waiting for their turn.
+    pub const fn is_failure(self) -> bool {
+        matches!(
+            self,
+            Self::DiskFull | Self::NoSource | Self::Failing | Self::NoPlatform | Self::Unreadable | Self::OldVersion
+        )
+    }
+
     /// The state in a few words.
     pub const fn words(self) -> &'static str {
         match self {

@@ -163,7 +163,8 @@ pub struct RecordLimitWarning {
 }
 
 /// Whether a site is running, as far as the answering site knows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum SiteState {
     /// It is connected, its own status is recent, or other sites report that it runs.
     Online,

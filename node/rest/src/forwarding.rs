@@ -60,7 +60,7 @@ const SECRETS_OF_AUTHORITIES: [&str; 8] = [
 ];
 
 /// The operations that change which sites are in the mesh, or their grants.
-const MEMBERSHIP: [&str; 10] = [
+const MEMBERSHIP: [&str; 11] = [
     "inviteSite",
     "inviteSites",
     "enrolSites",
@@ -68,6 +68,7 @@ const MEMBERSHIP: [&str; 10] = [
     "denySite",
     "endSite",
     "labelSite",
+    "renameSite",
     "suspendSite",
     "leaveMesh",
     "askRoot",

@@ -15,6 +15,7 @@ mod dispatch;
 mod error;
 mod event_log;
 mod findings;
+mod fleet;
 mod forward_limits;
 pub mod forwarded_api;
 mod forwarding;

@@ -12,7 +12,7 @@ use api_types::sites::{NamedSite, SiteLabels};
 use mesh::endpoint::PeerAddress;
 use server::Response;
 use site::root::{MAX_TEXT, SignedRootStatements};
-use site::{NewEnrolmentKey, RootAct, SiteEndReason, SiteToInvite, VerdictSigner};
+use site::{NewEnrolmentKey, RootAct, SiteEdit, SiteEndReason, SiteToInvite, VerdictSigner};
 
 use crate::error;
 use crate::error::Error;
@@ -177,10 +177,14 @@ pub(super) async fn leave_mesh(req: &mut ApiRequest<'_>) -> Result<Response, Err
 }
 
 pub(super) async fn ask_root(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
-    let RootActionReq { act, site, since, preview, labels } = req.read().await?;
+    let RootActionReq { act, site, since, preview, labels, name, force } = req.read().await?;
     let (call, permit) = (req.call, req.administrator()?);
-    if labels.is_some() && act != RootAction::Renew {
-        return Err(error::bad_request("only renew takes labels"));
+    let is_edit = labels.is_some() || name.is_some();
+    if is_edit && act != RootAction::Renew {
+        return Err(error::bad_request("only renew takes labels or a name"));
+    }
+    if let Some(name) = name.as_ref().filter(|_| force != Some(true)) {
+        call.services().admin.check_new_name(permit, &site, name)?;
     }
     if since.is_some() && act != RootAction::Revoke {
         return Err(error::bad_request("only revoke takes since"));
@@ -198,7 +202,8 @@ pub(super) async fn ask_root(req: &mut ApiRequest<'_>) -> Result<Response, Error
         };
     }
     let act = match act {
-        RootAction::Renew => labels.map_or(RootAct::Renew, RootAct::Label),
+        RootAction::Renew if is_edit => RootAct::Edit(SiteEdit { name, labels: labels.unwrap_or_default() }),
+        RootAction::Renew => RootAct::Renew,
         RootAction::Authority => RootAct::Authority,
         RootAction::Retire => RootAct::Retire,
         RootAction::Revoke => RootAct::Revoke { since },

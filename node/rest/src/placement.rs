@@ -37,7 +37,7 @@ async fn plan(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     ApiRequest::json(&list_query(req.call, |_| async { Ok(plan.await?) }).await?)
 }
 
-fn number<T: FromStr>(name: &str, text: Option<&str>) -> Result<Option<T>, Error> {
+pub(super) fn number<T: FromStr>(name: &str, text: Option<&str>) -> Result<Option<T>, Error> {
     text.map(str::parse).transpose().map_err(|_| error::unprocessable(format!("{name} in query must be a number")))
 }
 

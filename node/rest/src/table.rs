@@ -83,6 +83,7 @@ pub(crate) fn all() -> &'static [Route] {
             inspect::ROUTES,
             crate::security::ROUTES,
             crate::placement::ROUTES,
+            crate::fleet::ROUTES,
             crate::retention::ROUTES,
             &governed::routes(),
         ]

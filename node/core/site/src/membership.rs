@@ -12,6 +12,7 @@ mod catch_up;
 pub mod certify;
 pub mod conflicts;
 mod delete_right;
+pub mod editing;
 pub mod enrolment;
 mod ids;
 mod inviting;
@@ -57,7 +58,7 @@ use crate::records::SiteRecords;
 use crate::services::PeerProtocols;
 use inviting::MAX_INVITATIONS;
 
-pub use inviting::SiteToInvite;
+pub use inviting::{SiteToInvite, is_word};
 
 /// The shortest key prefix that selects a site.
 const MIN_KEY: usize = 8;
@@ -84,15 +85,13 @@ pub enum MeshError {
     #[error("a site called {0:?} already exists or is invited: choose another name")]
     Taken(String),
     /// This node's grant does not allow it.
-    #[error(
-        "this site may not do that: it has no right to issue grants. Do it at an authority (`portolan mesh sites`)"
-    )]
+    #[error("this site is not an authority. Run this at an authority (`portolan mesh sites`)")]
     NotAllowed,
     /// Another authority suspended this one.
     #[error("this site is suspended by another authority: only the root key can lift the suspension")]
     Suspended,
-    /// That site is not below this one. The text says who may revoke it.
-    #[error("this site has no authority over that site: {0}")]
+    /// That site is not below this one. The text says who may change it.
+    #[error("{0}")]
     NotBelow(String),
     /// Only authorities are suspended.
     #[error(

@@ -16,6 +16,7 @@ mod migration;
 mod overview;
 mod project_details;
 mod replay;
+mod site_names;
 mod sites;
 mod statistics;
 mod status;

@@ -13,7 +13,7 @@ use protocol::record::governed::Entity;
 use protocol::record::{GrantAction, ScopeId};
 use serde_json::json;
 use site::root::{SignedRootStatements, UnsignedRootStatements};
-use site::{Labels, MeshError, NewEnrolmentKey, RootAct, SiteEndReason, SiteToInvite, VerdictSigner};
+use site::{Labels, MeshError, NewEnrolmentKey, RootAct, SiteEdit, SiteEndReason, SiteToInvite, VerdictSigner};
 
 use crate::Admin;
 use crate::forwarded_changes::UndoProgress;
@@ -170,7 +170,7 @@ impl Admin {
 
     /// Changes a site's labels.
     pub async fn label_site(&self, _permit: &AdminPermit, site: &str, labels: Labels) -> Result<Labels, MeshError> {
-        self.site.label(site, labels).await
+        self.site.edit(site, SiteEdit { name: None, labels }).await
     }
 
     /// Suspends another authority until the root decides.

@@ -15,6 +15,7 @@ use storage::error::InternalError;
 
 use crate::inventory::attached_to;
 use crate::ledger::PartLedger;
+use crate::matrix::selected_sites;
 use crate::{Placement, SHOWN_TAGS};
 
 /// Most steps from a manifest up to the image that it belongs to.
@@ -69,7 +70,7 @@ fn reason(rule: &PlacementRule, site: &PlacedSite, decision: PlacementDecision<'
 }
 
 impl Placement {
-    /// Explains the policies' decisions for an image at one site or at all, and whether the sites hold it. For a
+    /// Explains the policies' decisions for an image at the selected sites, and whether the sites hold it. For a
     /// platform's manifest or a signature, it reports on the parent image.
     ///
     /// # Errors
@@ -83,11 +84,11 @@ impl Placement {
         let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
         let project = project.ok_or(ModelError::Absent("project"))?;
         if project.proxied.is_some() {
-            let why = "no policy applies to a proxy cache: see `portolan why pull`";
+            let why = "for an image of a proxy cache, see `portolan rollout` and `portolan why pull`";
             return Err(ModelError::Invalid(why.into()).into());
         }
         let view = self.content.placement_view().await;
-        let sites: Vec<_> = view.sites().iter().filter(|site| at.is_none_or(|name| site.name == name)).collect();
+        let sites = selected_sites(&view, at)?;
         if sites.is_empty() {
             return Err(ModelError::Absent("site").into());
         }
@@ -147,7 +148,7 @@ impl Placement {
     }
 
     /// The image that a reference names, or that the manifest it names belongs to, with its index.
-    async fn image_above<'a>(
+    pub(super) async fn image_above<'a>(
         &self,
         name: &RepositoryName,
         reference: &Reference,

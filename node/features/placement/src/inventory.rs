@@ -1,6 +1,7 @@
 //! The repositories that policies cover and their images, as the inputs of [`protocol::placement`].
 //!
 //! All of it comes from records, so sites that have the same records have the same inventory, whatever they store.
+//! The images of a proxy cache are those that its policies name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,7 +46,7 @@ pub struct CoveredRepositories {
 pub struct RepositoryInventory {
     /// The images in the form that rules evaluate.
     pub images: Vec<PlacedImage>,
-    /// For each image, its size with all platforms and its last pull at this site.
+    /// For each image, its size with all platforms and its last pull at this site. Empty in a proxy cache.
     pub views: Vec<ArtifactView>,
 }
 
@@ -67,12 +68,15 @@ impl Placement {
         yield_now().await;
         let page = self.store.meta().repositories(Page { after: after.map(ToString::to_string), limit: PAGE }).await?;
         let next = page.items.last().filter(|_| page.more).cloned();
+        let cached = self.all_cached_tags(view.rules()).into_iter().map(|((name, _), _)| name);
+        let cached = cached.filter(|name| Some(name) > after && next.as_ref().is_none_or(|last| name <= last));
+        let names: BTreeSet<_> = page.items.into_iter().chain(cached).collect();
         let covered = |name: RepositoryName| {
             let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned())?;
             let is_covered = view.rules().of_project(&project).iter().any(|rule| rule.covers_repository(name.path()));
             is_covered.then_some((project, name))
         };
-        Ok(CoveredRepositories { items: page.items.into_iter().filter_map(covered).collect(), next })
+        Ok(CoveredRepositories { items: names.into_iter().filter_map(covered).collect(), next })
     }
 
     /// The images of a repository, for the saved policies.
@@ -97,12 +101,16 @@ impl Placement {
         let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned()) else {
             return Ok(RepositoryInventory::default());
         };
+        let mut covering = rules.of_project(&project);
+        covering.retain(|rule| rule.covers_repository(name.path()));
+        if let Some(proxied) = self.cache.proxied(name).filter(|_| !covering.is_empty()) {
+            let images = Box::pin(self.cached_images(&proxied, &covering)).await?;
+            return Ok(RepositoryInventory { images, views: Vec::new() });
+        }
         let found = self.read_inventory(project.scope, name).await?;
-        let asks_for_type = |rule: &&PlacementRule| {
-            rule.is_active() && !rule.policy().media_types.is_empty() && rule.covers_repository(name.path())
-        };
+        let asks_for_type = |rule: &&PlacementRule| rule.is_active() && !rule.policy().media_types.is_empty();
         let mut untyped = BTreeSet::new();
-        for rule in rules.of_project(&project).into_iter().filter(asks_for_type) {
+        for rule in covering.into_iter().filter(asks_for_type) {
             for (view, mismatch) in found.views.iter().zip(rule.mismatches(&found.images, self.clock.now())) {
                 if mismatch == Some(ImageMismatch::MediaType) && view.artifact_type.is_none() {
                     untyped.insert(view.digest);

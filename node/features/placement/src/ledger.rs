@@ -16,7 +16,7 @@ use crate::Placement;
 use crate::holders::{ANSWER, has_parts};
 
 /// Most peers queried for one request, and most digests in all queries together.
-const MAX_SITES_ASKED: usize = 256;
+pub(super) const MAX_SITES_ASKED: usize = 256;
 const MAX_DIGESTS_ASKED: usize = 1_000_000;
 
 /// The number of a part in a ledger.
@@ -99,6 +99,12 @@ impl PartLedger {
     /// The total size of these parts in bytes.
     pub(super) fn bytes(&self, ids: impl IntoIterator<Item = PartId>) -> u64 {
         ids.into_iter().filter_map(|id| self.part(id)).fold(0, |sum, part| sum.saturating_add(part.size))
+    }
+
+    /// The size of an image; `None` if parts may be unlisted, because a manifest is neither stored nor recorded here.
+    pub(super) fn size(&self, image: &[PartId]) -> Option<u64> {
+        let is_known = |id: &PartId| self.part(*id).is_some_and(|part| !part.is_manifest || part.size > 0);
+        (!image.is_empty() && image.iter().all(is_known)).then(|| self.bytes(image.iter().copied()))
     }
 
     /// The parts of several images, each once.

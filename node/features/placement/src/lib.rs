@@ -2,7 +2,7 @@
 //!
 //! [`protocol::placement`] decides from the policies and the `inventory`; `plan`, `matrix` and `explain` show the result.
 //! `sync` fetches what is missing, and `prune` drops what is unwanted. `copies` counts the sites that hold an image.
-//! `bundle` carries images without a connection.
+//! `rollout` and `site_list` show the progress by image and by site. `bundle` carries images without a connection.
 //!
 //! A site marks blobs before it asks others to keep them, and promises none that it has marked. So two sites never both
 //! prune the last copy.
@@ -22,7 +22,9 @@ mod prefetch;
 mod prune;
 mod rebuild;
 mod repair;
+mod rollout;
 mod shared_downloads;
+mod site_list;
 mod sync;
 mod warnings;
 
@@ -55,6 +57,8 @@ pub use bundle::reader::BundleCheck;
 pub use holders::{ANSWER, Lack, Parts, has_parts};
 pub use matrix::MatrixQuery;
 pub use policy_kind::{PolicyChange, PolicyKind};
+pub use rollout::{RolloutOptions, RolloutQuery};
+pub use site_list::{SiteOrder, SiteQuery};
 pub use sync::MANUAL;
 pub use sync::job::ReplicateJob;
 pub use sync::sites::StatusQuery;
@@ -135,6 +139,7 @@ impl Placement {
         });
         node.protocols.downloads = Some(Arc::<Self>::clone(self));
         node.worker("replication policies", self, async |this| this.follow_placement().await);
+        node.worker("tags of proxy caches", self, async |this| this.follow_cached_tags().await);
         node.worker("reports of sites", self, async |this| this.collect_site_reports().await);
         node.worker("repair of blobs", self, async |this| this.repair_blobs().await);
         node.worker("copies of images", self, async |this| this.follow_copies().await);

@@ -9,8 +9,8 @@ use content::{ArtifactError, PlacementView, platforms_of};
 use model::{ModelError, ProjectEntry};
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule};
-use protocol::record::governed::PlacementPolicy;
 use protocol::{Digest, RepositoryName, Timestamp};
+use site::SiteFilter;
 
 use crate::ledger::{PartId, PartLedger};
 use crate::sync::last_known::LastReports;
@@ -49,6 +49,19 @@ fn read_cursor(text: &str) -> Option<(RepositoryName, RowOrder)> {
     let (name, rest) = text.split_once('@')?;
     let (pushed, digest) = rest.split_once('@')?;
     Some((name.parse().ok()?, (Reverse(Timestamp(pushed.parse().ok()?)), digest.parse().ok()?)))
+}
+
+/// The sites that match a selector; all without one.
+pub(super) fn selected_sites<'a>(
+    view: &'a PlacementView,
+    selector: Option<&str>,
+) -> Result<Vec<&'a PlacedSite>, ModelError> {
+    let filter = selector.map(SiteFilter::parse).transpose().map_err(|error| ModelError::Invalid(error.to_string()))?;
+    Ok(view
+        .sites()
+        .iter()
+        .filter(|site| filter.as_ref().is_none_or(|it| it.selects(&site.name, &site.labels)))
+        .collect())
 }
 
 struct MatrixPage<'a> {
@@ -182,10 +195,7 @@ impl Placement {
         query: MatrixQuery<'_>,
     ) -> Result<PlacementMatrix, ArtifactError> {
         let view = self.content.placement_view().await;
-        let selector =
-            PlacementPolicy { sites: query.site.into_iter().map(str::to_owned).collect(), ..Default::default() };
-        let selector = PlacementRule::parse(&selector).map_err(|error| ModelError::Invalid(error.to_string()))?;
-        let selected: Vec<_> = view.sites().iter().filter(|site| selector.selects_site(site)).collect();
+        let selected = selected_sites(&view, query.site)?;
         let sites: Vec<_> = selected.iter().copied().skip(query.site_offset).take(COLUMNS).collect();
         let reports = self.last_reports(sites.iter().map(|site| site.key).collect()).await;
         let mut page = MatrixPage {

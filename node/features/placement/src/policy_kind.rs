@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use api_types::placement::{PolicyInfo, PolicyReq, TypedAmount};
 use auth::policy::Resource;
 use model::{ModelError, ModelSnapshot};
-use protocol::record::RecordKind;
 use protocol::record::governed::{PlacementMode, PlacementPolicy};
+use protocol::record::{RecordKind, ScopeId};
 use resources::{
     GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules, assign,
     assign_set, check_repositories, expand_patterns, from_word, invalid, read_period, read_rate, read_retention_period,
@@ -244,6 +244,13 @@ impl GovernedResource for PolicyKind {
     ) -> Result<(), ModelError> {
         new.repositories.iter().try_for_each(|pattern| check_repositories(context, pattern))?;
         checks::check_place(context, old, new)
+    }
+
+    async fn warning(placement: &Placement, project: Option<ScopeId>, id: u32) -> Option<String> {
+        let view = placement.content.placement_view().await;
+        let rule = view.rules().in_scope(project).find(|rule| rule.policy().id == id)?;
+        let unmatched = crate::warnings::unmatched_selectors(view.sites(), rule.policy())?;
+        Some(format!("{}: {unmatched}", rule.policy().name))
     }
 
     fn in_use(_: &ModelSnapshot, _: &PlacementPolicy) -> Option<String> {

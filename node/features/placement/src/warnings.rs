@@ -11,7 +11,7 @@ use protocol::placement::{PlacedImage, PlacedSite, PlacementRule, Residency};
 use protocol::record::ScopeId;
 use protocol::record::governed::{Label, PlacementPolicy};
 use resources::show_size;
-use site::some;
+use site::{SiteFilter, some};
 use storage::error::InternalError;
 
 use crate::Placement;
@@ -59,19 +59,21 @@ fn unknown_names(snapshot: &ModelSnapshot, project: Option<&ProjectEntry>, polic
     found
 }
 
+/// Returns a warning if selectors of a policy match no site.
+pub(super) fn unmatched_selectors(sites: &[PlacedSite], policy: &PlacementPolicy) -> Option<String> {
+    let matches = |filter: SiteFilter| sites.iter().any(|site| filter.selects(&site.name, &site.labels));
+    let unmatched = policy.sites.iter().filter(|selector| !SiteFilter::parse(selector).is_ok_and(matches));
+    let unmatched: Vec<_> = unmatched.map(|selector| format!("{selector:?}")).collect();
+    (!unmatched.is_empty()).then(|| format!("no site matches {}", some(unmatched.iter().map(String::as_str))))
+}
+
 /// Returns warnings about the sites and regions of a rule.
 fn about_sites(sites: &[PlacedSite], rule: &PlacementRule) -> Vec<String> {
     let (policy, mut found) = (rule.policy(), Vec::new());
-    for selector in &policy.sites {
-        let alone =
-            PlacementRule::of_record(&PlacementPolicy { sites: [selector.clone()].into(), ..Default::default() });
-        if !sites.iter().any(|site| alone.selects_site(site)) {
-            found.push(format!("no site matches {selector:?}: see `portolan mesh sites`"));
-        }
-    }
+    found.extend(unmatched_selectors(sites, policy));
     let allowed = &policy.allowed_regions;
     for region in allowed.iter().filter(|region| !sites.iter().any(|site| site.region() == *region)) {
-        found.push(format!("no site has the label region={region}: see `portolan mesh sites`"));
+        found.push(format!("no site has the label region={region}"));
     }
     let is_allowed = |site: &&PlacedSite| allowed.is_empty() || allowed.contains(site.region());
     let unlabelled = names(sites.iter().filter(|site| site.region().is_empty() && !is_allowed(site)));
@@ -157,8 +159,10 @@ impl PlanWarnings {
             found.push("this version of Portolan can't read it, so this site fetches nothing for it".to_owned());
         } else if policy.disabled {
             found.push("it is disabled, and left out of this plan".to_owned());
+        } else if project.is_some_and(|project| project.proxied.is_some()) {
+            found.push("the upstream was not asked, so only manifests that are cached here are counted".to_owned());
         } else if projects.is_empty() && !is_truncated {
-            found.push("it places no image at present".to_owned());
+            found.push("no image matches this policy".to_owned());
         }
         for project in projects.values().chain(project.filter(|_| projects.is_empty())) {
             let invited: BTreeSet<_> = view.sites_for(project).map(|site| site.key).collect();
@@ -202,7 +206,7 @@ impl PlanWarnings {
             }),
             (!nowhere.is_empty())
                 .then(|| format!("the policies of {nowhere} allow no region in common, so no site can fetch them")),
-            (!silent.is_empty() && !offline).then(|| format!("it is not known what these sites hold: {silent}")),
+            (!silent.is_empty() && !offline).then(|| format!("it is not known what these sites store: {silent}")),
             (estimated > 0).then(|| {
                 format!("images counted with all their platforms, because this site lacks their index: {estimated}")
             }),

@@ -1,6 +1,6 @@
 //! The site's handling of machines that ask to join with an enrolment key. The list is stored in the node's settings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ use mesh::join::{Admission, InvitationSecret, JoinRefusal};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::{FormatLevel, RecordId};
-use protocol::trust::Grant;
+use protocol::trust::{Grant, RightExtent};
 use storage::meta::MetaError;
 
 use super::delete_right::read_with_flags;
+use super::editing::normalised;
 use super::ids::free_ids;
 use super::inviting::{MAX_INVITED, check};
 use super::welcome::not_now;
@@ -41,6 +42,15 @@ pub struct NewEnrolmentKey {
     pub addresses: Vec<PeerAddress>,
 }
 
+fn token(name: String, expires: Timestamp, labels: BTreeMap<String, String>, over: &[RightExtent]) -> OpenToken {
+    let project = |extent: &RightExtent| match extent {
+        RightExtent::Projects(pattern) => Some(pattern.clone()),
+        RightExtent::Scope(scope) => Some(scope.to_string()),
+        RightExtent::Everything => None,
+    };
+    OpenToken { name, expires: expires.0, labels, projects: over.iter().filter_map(project).collect() }
+}
+
 impl Site {
     async fn enrolment(&self, now: Timestamp) -> Result<Enrolment, MeshError> {
         let Some(bytes) = self.store.meta().setting(ENROLMENT).await? else { return Ok(Enrolment::default()) };
@@ -66,6 +76,7 @@ impl Site {
     pub async fn enrol(&self, enrol: NewEnrolmentKey) -> Result<InvitationToken, MeshError> {
         self.issues()?;
         self.running()?;
+        let enrol = NewEnrolmentKey { labels: normalised(enrol.labels), ..enrol };
         let over = check(&enrol.name, &enrol.labels, &enrol.projects, false)?;
         let addresses = self.reached_at(enrol.addresses)?;
         let _turn = self.turn.lock().await;
@@ -132,6 +143,14 @@ impl Site {
         self.write_first_grant(grant, machine.may_delete, reads).await
     }
 
+    /// The names of the members, of invited sites and of approved machines.
+    pub(super) async fn reserved_names(&self) -> Result<BTreeSet<String>, MeshError> {
+        let (invitations, enrolment) = (self.invitations().await?, self.enrolment(self.clock.now()).await?);
+        let invited = invitations.into_iter().filter(|open| open.used.is_none()).map(|open| open.site);
+        let approved = enrolment.machines.into_iter().filter(|it| it.grant.is_none()).filter_map(|it| it.site);
+        Ok(taken(&self.records.trust()).into_iter().chain(invited).chain(approved).collect())
+    }
+
     /// Approves a waiting machine, and returns its site name. The machine learns of it at its next request.
     pub async fn approve(
         &self,
@@ -142,13 +161,10 @@ impl Site {
         self.issues()?;
         let _turn = self.turn.lock().await;
         let mut enrolment = self.enrolment(self.clock.now()).await?;
-        let mut taken = taken(&self.records.trust());
-        taken.extend(self.invitations().await?.into_iter().filter(|open| open.used.is_none()).map(|open| open.site));
-        let approved = enrolment.machines.iter().filter(|machine| machine.grant.is_none());
-        taken.extend(approved.filter_map(|machine| machine.site.clone()));
+        let taken = self.reserved_names().await?;
         let machine = enrolment.waiting(asked).ok_or_else(|| MeshError::NoMachine(asked.into()))?;
         let site = site.unwrap_or_else(|| format!("site-{:.8}", machine.node.to_string()));
-        machine.labels.extend(labels);
+        machine.labels.extend(normalised(labels));
         check(&site, &machine.labels, &[], false)?;
         if taken.contains(&site) {
             return Err(MeshError::Taken(site));
@@ -200,8 +216,8 @@ impl Site {
         let open = open.filter(|invitation| invitation.used.is_none() && now <= invitation.expires);
         Ok(PendingJoins {
             machines: enrolment.machines.iter().filter(|machine| machine.site.is_none()).map(machine).collect(),
-            invitations: open.map(|open| OpenToken { name: open.site, expires: open.expires.0 }).collect(),
-            keys: enrolment.keys.into_iter().map(|key| OpenToken { name: key.name, expires: key.expires.0 }).collect(),
+            invitations: open.map(|open| token(open.site, open.expires, open.labels, &open.over)).collect(),
+            keys: enrolment.keys.into_iter().map(|key| token(key.name, key.expires, key.labels, &key.over)).collect(),
         })
     }
 }

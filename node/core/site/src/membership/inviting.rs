@@ -10,6 +10,7 @@ use protocol::trust::RightExtent;
 use storage::meta::MetaError;
 
 use super::delete_right::read_with_flags;
+use super::editing::normalised;
 use super::ids::{blocks, free_blocks};
 use super::{MeshError, Site, taken};
 use crate::invitation::{Invitation, InvitationToken, MAX_ADDRESSES};
@@ -122,6 +123,7 @@ impl Site {
     }
 
     fn add(&self, adding: &mut Adding, invite: SiteToInvite) -> Result<InvitationToken, MeshError> {
+        let invite = SiteToInvite { labels: normalised(invite.labels), ..invite };
         let over = check(&invite.site, &invite.labels, &invite.projects, invite.authority)?;
         let addresses = self.reached_at(invite.addresses)?;
         if !adding.names.insert(invite.site.clone()) {
@@ -190,6 +192,12 @@ impl Site {
     }
 }
 
+/// Whether a text can be the name of a site, or the name or value of a label.
+#[must_use]
+pub fn is_word(text: &str) -> bool {
+    (1..=MAX_WORD).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c))
+}
+
 /// Validates a site's name, labels and projects, and returns the extent of its rights.
 pub(super) fn check(
     site: &str,
@@ -197,9 +205,6 @@ pub(super) fn check(
     projects: &[String],
     authority: bool,
 ) -> Result<Vec<RightExtent>, MeshError> {
-    let is_word = |text: &str| {
-        (1..=MAX_WORD).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c))
-    };
     if !is_word(site) {
         return Err(MeshError::Invalid(format!("a site's name must have 1 to {MAX_WORD} letters, digits and -_.:/")));
     }

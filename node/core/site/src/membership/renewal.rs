@@ -19,7 +19,6 @@ use protocol::trust::{Grant, Handshake, LevelRefusal, MeshTrust, RENEW_DAYS};
 use storage::meta::{MeshMembership, MetaError};
 
 use super::ids::free_ids;
-use super::inviting::check;
 use super::{MeshError, Operation, Site};
 
 /// A site's labels, by name.
@@ -279,45 +278,19 @@ impl Site {
         tracing::info!(site = fresh.site, "a site's grant was renewed");
         self.admission(id).await.map(Some)
     }
-}
 
-impl Site {
     /// Builds the successor of a grant. Its issuer may have had a different range of ids.
-    fn next_grant(&self, trust: &MeshTrust, own: &RecordId, grant: &Grant, issues: bool) -> Result<Grant, MeshError> {
+    pub(super) fn next_grant(
+        &self,
+        trust: &MeshTrust,
+        own: &RecordId,
+        grant: &Grant,
+        issues: bool,
+    ) -> Result<Grant, MeshError> {
         let shared = trust.ids(own);
         let ids = if shared.includes(grant.ids) { Some(grant.ids) } else { free_ids(trust, shared, issues) };
         Ok(grant.renewed(ids.ok_or(MeshError::NoIds)?, self.clock.now()))
     }
-
-    /// Changes a site's labels by issuing a new grant; an empty value removes one. Returns all resulting labels.
-    pub async fn label(&self, site: &str, changes: Labels) -> Result<Labels, MeshError> {
-        let own = self.issues()?;
-        let turn = self.turn.lock().await;
-        let trust = self.records.trust();
-        let node = self.node_of(&trust, site)?;
-        if trust.lasting(&node).is_some_and(|last| trust.path(&last).len() == 1) {
-            drop(turn);
-            return Box::pin(self.label_by_root(site, node, changes)).await;
-        }
-        let not_below = || self.not_below(&trust, &node);
-        let last = trust.lasting(&node).ok_or_else(not_below)?;
-        let issues = trust.allows(&last, GrantAction::Issue, &ScopeId::trust(trust.mesh()), None);
-        let grant = trust.grant(&last).filter(|_| !issues || trust.is_above(&own, &node)).ok_or_else(not_below)?;
-        check_readable(&trust, &last)?;
-        let labels = changed_labels(grant, changes)?;
-        let fresh = Grant { labels: labels.clone(), ..self.next_grant(&trust, &own, grant, issues)? };
-        self.write_grant(&fresh, Operation::Update).await?;
-        Ok(labels)
-    }
-}
-
-/// The labels of a grant after these changes; an empty value removes one.
-pub(super) fn changed_labels(grant: &Grant, changes: Labels) -> Result<Labels, MeshError> {
-    let mut labels = grant.labels.clone();
-    labels.extend(changes);
-    labels.retain(|_, value| !value.is_empty());
-    check(&grant.site, &labels, &[], false)?;
-    Ok(labels)
 }
 
 /// Checks that a new grant may be made from this one: it would lack any restriction that this version can't read.

@@ -184,10 +184,11 @@ impl Site {
             Handshake::RenewOnly | Handshake::Refused => false,
         };
         let evaluate = trust.nodes().filter(may).find_map(|evaluate| Some(newest(trust, &evaluate)?.site.clone()));
-        MeshError::NotBelow(match evaluate {
+        let advice = match evaluate {
             Some(site) => format!("use {site} (`portolan --site {site} mesh …`) or the root key"),
             None => "use the root key (`portolan mesh root request`)".into(),
-        })
+        };
+        MeshError::NotBelow(format!("this site has no authority over that site: {advice}"))
     }
 
     /// Visits each local record that a node wrote.

@@ -9,8 +9,9 @@ use protocol::trust::{
 };
 use storage::meta::AuditContext;
 
+use super::editing::SiteEdit;
 use super::ids::{AUTHORITY_BLOCKS, free_ids};
-use super::renewal::{Labels, changed_labels, check_readable};
+use super::renewal::{Labels, check_readable};
 use super::revocation::VerdictSigner;
 use super::{MeshError, Site};
 use crate::root;
@@ -21,8 +22,8 @@ use crate::root::{SignedRootStatements, UnsignedRootStatements};
 pub enum RootAct {
     /// Renew a grant that the root issued.
     Renew,
-    /// The same, with these changes of its labels.
-    Label(Labels),
+    /// The same, with a change of its name or labels.
+    Edit(SiteEdit),
     /// Make a site an authority that stands beside the first.
     Authority,
     /// Remove a site. Its records stay valid.
@@ -63,7 +64,7 @@ impl Site {
                     if what == RootAct::Renew { grant.renewed(grant.ids, at) } else { authority(&trust, grant, at)? };
                 vec![RootStatement::grant(&next, self.heads(RecordKind::GRANT, &node).await?)]
             }
-            RootAct::Label(changes) => vec![self.labelled_grant(&trust, site, node, changes).await?.0],
+            RootAct::Edit(edit) => vec![self.edited_grant(&trust, site, node, edit).await?.0],
             RootAct::Retire => {
                 let retired = Revocation::new(Target::Node(node), RevocationVerdict::Retired { farewell: None });
                 vec![self.ends(node, &retired).await?]
@@ -76,35 +77,37 @@ impl Site {
         Ok(UnsignedRootStatements { root, at, words })
     }
 
-    /// The next grant of a site that has its grant from the root, with changed labels; and those labels.
-    async fn labelled_grant(
+    /// The next grant of a site that has its grant from the root, after an edit; and its labels.
+    async fn edited_grant(
         &self,
         trust: &MeshTrust,
         site: &str,
         node: NodeKey,
-        changes: Labels,
+        edit: SiteEdit,
     ) -> Result<(RootStatement, Labels), MeshError> {
         let last = trust.lasting(&node).ok_or_else(|| MeshError::NoSite(site.into()))?;
         let grant = trust.grant(&last).filter(|_| trust.path(&last).len() == 1).ok_or_else(|| {
-            MeshError::Invalid(format!("{site:?} has its grant from an authority: use `portolan mesh label`"))
+            MeshError::Invalid(format!(
+                "{site:?} was admitted by an authority: use `portolan mesh label` or `rename` without the root key"
+            ))
         })?;
         check_readable(trust, &last)?;
-        let next = Grant { labels: changed_labels(grant, changes)?, ..grant.renewed(grant.ids, self.clock.now()) };
+        let next = self.edited(grant.renewed(grant.ids, self.clock.now()), edit).await?;
         Ok((RootStatement::grant(&next, self.heads(RecordKind::GRANT, &node).await?), next.labels))
     }
 
-    /// Changes the labels of a site that has its grant from the root. Only that site can, and only while the root key
+    /// Edits a site that has its grant from the root. Only that site can, and only while the root key
     /// is on its machine, as with the renewal of its grant.
-    pub(super) async fn label_by_root(&self, site: &str, node: NodeKey, changes: Labels) -> Result<Labels, MeshError> {
+    pub(super) async fn edit_by_root(&self, site: &str, node: NodeKey, edit: SiteEdit) -> Result<Labels, MeshError> {
         let turn = self.turn.lock().await;
         let (trust, is_own) = (self.records.trust(), node == self.store.meta().author());
         let Some(root) = self.identity_files.root()?.filter(|root| is_own && root.key() == *trust.root()) else {
             return Err(MeshError::NotBelow(format!(
-                "its grant is signed by the root key: use the root key (`portolan mesh root request renew {site} \
-                 --label NAME=VALUE`)"
+                "changing the name or labels of {site} needs the root key: add --root-key FILE, or sign \
+                 `portolan mesh root request renew {site} --label NAME=VALUE`"
             )));
         };
-        let (statement, labels) = self.labelled_grant(&trust, site, node, changes).await?;
+        let (statement, labels) = self.edited_grant(&trust, site, node, edit).await?;
         let signed = statement.by_root(&root, Incarnation(self.random()), self.clock.now());
         let signed = signed.map_err(|error| MeshError::Invalid(error.to_string()))?;
         self.store.meta().ingest(vec![signed], self.store.due()).await?;

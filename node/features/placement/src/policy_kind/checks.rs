@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use model::{ModelError, TextRules};
+use model::{ModelError, TextRules, cache_policy};
 use protocol::placement::PlacementRule;
 use protocol::record::governed::{PlacementMode, PlacementPolicy};
 use resources::{ItemContext, check_short_name, invalid};
 
+use crate::sync::cached::cached_tags;
 use crate::sync::windows::Windows;
 
 /// Most entries of one list, and of the list of sites.
@@ -164,15 +165,12 @@ pub(super) fn check_place(
     old: Option<&PlacementPolicy>,
     new: &PlacementPolicy,
 ) -> Result<(), ModelError> {
-    let is_a_cache = |name: &str| {
-        invalid(format!(
-            "{name} is a proxy cache: its tags belong to the upstream, so no policy applies to it. Fill it with \
-             `portolan prefetch`"
-        ))
-    };
     if let Some(project) = context.scope.and_then(|scope| context.snapshot.project_of(&scope)) {
         if project.proxied.is_some() {
-            return Err(is_a_cache(project.name.as_str()));
+            cache_policy::check(new).map_err(invalid)?;
+            if cached_tags(project, new).len() < cache_policy::images(new).count() {
+                return Err(invalid("a repository or a tag of the policy is not a valid name"));
+            }
         }
         if !new.projects.is_empty() {
             return Err(invalid("projects is only for mesh-wide policies: this one applies to its own project"));
@@ -182,7 +180,9 @@ pub(super) fn check_place(
     for project in added.filter_map(|name| context.snapshot.project(&name.parse().ok()?)) {
         let name = &project.name;
         if project.proxied.is_some() {
-            return Err(is_a_cache(name.as_str()));
+            return Err(invalid(format!(
+                "{name} is a proxy cache, which no mesh-wide policy covers: create it in the project"
+            )));
         }
         if !project.settings.public {
             return Err(invalid(format!(

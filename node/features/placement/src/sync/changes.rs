@@ -69,6 +69,7 @@ impl Changes {
         let Some(body) = held.record.body() else { return };
         let about = match body.kind {
             RecordKind::TAG => body.key.as_tag().map(|(repository, tag)| (repository, attached_to(&tag))),
+            RecordKind::UPSTREAM_TAG => body.key.as_tag().map(|(repository, _)| (repository, None)),
             RecordKind::MANIFEST => body.key.as_manifest().map(|(repository, digest)| (repository, Some(digest))),
             RecordKind::LABELLED => LabelAssignmentKey::read(&body.key).map(|key| (key.repository, None)),
             kind => {

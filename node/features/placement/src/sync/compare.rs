@@ -14,6 +14,7 @@ use super::PolicyKey;
 use super::changes::Recheck;
 use super::work_queue::{Attempts, Missing, Share};
 use crate::Placement;
+use crate::rollout::sends;
 
 /// A hash that is the same in all versions.
 pub(super) fn fingerprint(value: &serde_json::Value) -> u64 {
@@ -50,9 +51,7 @@ impl Placement {
             let scope = project.scope;
             for rule in view.rules().of_project(&project).into_iter().filter(|it| it.covers_repository(name.path())) {
                 let is_own = view.rules().in_scope(Some(scope)).any(|own| std::ptr::eq(own, rule));
-                let (held, missing) = Default::default();
-                let share = Share { scope, fingerprint: 0, serial: 0, held, missing, error: None };
-                shares.push(((is_own.then_some(scope), rule.policy().id), rule, share));
+                shares.push(((is_own.then_some(scope), rule.policy().id), rule, Share::new(scope)));
             }
             if !shares.is_empty()
                 && let Err(error) = Box::pin(self.fill_shares(view, &project, name, recheck, &mut shares)).await
@@ -72,16 +71,16 @@ impl Placement {
         recheck: Recheck,
         shares: &mut Shares<'_>,
     ) -> Result<(), ArtifactError> {
-        let Some(repository) = self.store.meta().repository(name).await.map_err(InternalError::from)? else {
-            return Ok(());
-        };
+        let row = self.store.meta().repository(name).await.map_err(InternalError::from)?;
+        let (manifests, tags, last_pull) = row.map_or((0, 0, None), |row| (row.manifests, row.tags, row.last_pull));
+        let is_cache = project.proxied.is_some();
         let (inventory, now) = (self.inventory(view.rules(), name).await?, self.clock.now());
         let images = &inventory.images;
-        if images.is_empty() {
+        if images.is_empty() && !is_cache {
             return Ok(());
         }
         let versions: Vec<_> = shares.iter().map(|(_, rule, _)| rule.policy().updated).collect();
-        let mut hash = fingerprint(&json!([name, repository.manifests, repository.tags, versions]));
+        let mut hash = fingerprint(&json!([name, manifests, tags, versions]));
         for image in images {
             hash ^= fingerprint(&json!([name, image.digest, image.tags, BTreeSet::from_iter(&image.labels)]));
             tokio::task::coop::consume_budget().await;
@@ -95,6 +94,11 @@ impl Placement {
         let recheck = self.with_owners(name, recheck).await.map_err(InternalError::from)?;
         for (key, rule, share) in shares {
             share.fingerprint = hash;
+            if sends(rule) && view.sites_for(project).any(|site| rule.selects_site(site)) {
+                let selected =
+                    images.iter().zip(rule.mismatches(images, now)).filter(|(_, mismatch)| mismatch.is_none());
+                share.last_release = selected.map(|(image, _)| image.pushed).max();
+            }
             let known = {
                 let work_queue = self.work_queue();
                 let before = work_queue.policies.get(key).and_then(|work| work.shares.get(name));
@@ -102,11 +106,11 @@ impl Placement {
             };
             let mut counted = BTreeSet::new();
             for at in assigned.iter().filter(|to| std::ptr::eq(to.rule, *rule)).map(|to| to.image) {
-                let Some((image, shown)) = images.get(at).zip(inventory.views.get(at)) else { continue };
-                if !rule.suits_pulls(shown.pulled, repository.last_pull, now) {
+                let Some(image) = images.get(at) else { continue };
+                if !rule.suits_pulls(inventory.views.get(at).and_then(|it| it.pulled), last_pull, now) {
                     continue;
                 }
-                let is_known = known.contains(&image.digest) && !recheck.includes(&image.digest);
+                let is_known = known.contains_key(&image.digest) && !recheck.includes(&image.digest);
                 let bytes = if is_known { None } else { self.missing_bytes(name, image, rule, &mut counted).await };
                 if let Some(bytes) = bytes {
                     let (tag, pushed, attempts) = (image.tags.first().cloned(), image.pushed, Attempts::default());
@@ -114,8 +118,11 @@ impl Placement {
                         .missing
                         .insert(image.digest, Missing { tag, pushed, bytes, since: now, leader: None, attempts });
                 } else {
-                    share.held.insert(image.digest);
+                    share.held.insert(image.digest, image.pushed);
                 }
+            }
+            if is_cache && rule.is_active() && view.site(view.me()).is_some_and(|here| rule.selects_site(here)) {
+                self.note_unresolved_tags(name, rule, share);
             }
             if !share.missing.is_empty() && !rule.depends_on_pulls() {
                 let leaders = leaders(&placement, rule, name, (images, now));

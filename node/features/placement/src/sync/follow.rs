@@ -123,7 +123,7 @@ impl Placement {
         self.read_changes(&mut follower.changes).await?;
         self.model.refresh().await?;
         let view = self.notice_inputs(follower).await?;
-        for name in std::mem::take(&mut *self.sync.pulled.lock()) {
+        for name in std::mem::take(&mut *self.sync.touched.lock()) {
             follower.changes.repositories.entry(name).or_default();
         }
         for (name, recheck) in std::mem::take(&mut follower.changes.repositories) {
@@ -205,7 +205,8 @@ impl Placement {
                 Some(Pass { cursor: Some(None), first_serial, is_thorough: true, began: now, ..Pass::default() });
         } else if now >= ended + took * REST && (is_asked || now >= ended + MISSING_PASS) {
             let shares = work_queue.policies.values().flat_map(|work| &work.shares);
-            let open = shares.filter(|(_, share)| !share.missing.is_empty() || share.error.is_some());
+            let open =
+                shares.filter(|(_, share)| !share.missing.is_empty() || share.error.is_some() || share.is_pending);
             let queue = open.map(|(name, _)| name).collect::<BTreeSet<_>>().into_iter().cloned().collect();
             follower.pass = Some(Pass { queue, began: now, ..Pass::default() });
         }

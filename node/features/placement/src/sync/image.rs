@@ -22,7 +22,7 @@ use super::work_queue::{Claim, Outcome};
 use crate::Placement;
 
 /// The most times an image's parts are listed in one attempt. Each level of nested indexes takes a round.
-const ROUNDS: usize = 16;
+pub(super) const ROUNDS: usize = 16;
 
 /// The longest sleep of a download that waits: the policy may change meanwhile.
 const NAP: Duration = Duration::from_millis(200);
@@ -139,6 +139,10 @@ impl Placement {
     /// Makes one attempt to complete an image. An unavailable part does not block the other parts.
     pub(super) async fn fetch_image(&self, claim: &Claim, pace: &Arc<ImagePace>) -> Outcome {
         let (policy, mut error) = (pace.meter.policy(), None);
+        if let Some(proxied) = self.cache.proxied(&claim.repository).filter(|_| claim.pulled_for.is_none()) {
+            return Box::pin(self.fetch_cached_image(&proxied.prefetching(), (claim.digest, &policy.platforms), pace))
+                .await;
+        }
         for round in 0..ROUNDS {
             let parts = match &claim.pulled_for {
                 Some(platforms) => self.content.pull_parts(&claim.repository, claim.digest, platforms).await,

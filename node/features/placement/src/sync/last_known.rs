@@ -1,11 +1,12 @@
 //! The last report of each site on each policy, and the status derived from it for a site that does not respond.
 //!
 //! State: one local value per site. Only an up-to-date report is stored, so it covers all images pushed before it. It
-//! names few of them; the others are classified by their push time.
+//! names the newest stored images and a few missing ones; the others are classified by their push time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use api_types::live::ChangeTopic;
 use api_types::placement::LastKnownCopy;
 use api_types::replication_status::{LaggingImage, PolicyAtSite, ReplicationState as State};
 use content::{ArtifactError, PlacementView};
@@ -13,21 +14,67 @@ use protocol::identity::NodeKey;
 use protocol::placement::{PlacedImage, PlacementRule};
 use protocol::record::ScopeId;
 use protocol::record::governed::PlacementPolicy;
-use protocol::{RepositoryName, Timestamp};
+use protocol::{Digest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::PolicyKey;
+use super::sites::Report;
 use super::status::MAX_LAGGING;
+use super::work_queue::PolicyWork;
 use crate::Placement;
 
 /// A report with the same figures replaces the stored one after this time.
 const RENEW: Duration = Duration::from_secs(60);
 
-/// The interval at which an authority polls a waiting or failing site.
-const ASK_AGAIN: Duration = Duration::from_secs(600);
+/// Most stored images that a report names.
+const MAX_NAMED: usize = 128;
 
 /// The time limit for a walk over the images. After it, the figures are shown as they were reported.
 const WALK: Duration = Duration::from_secs(3);
+
+/// The newest images that a site stores for a policy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct StoredImages {
+    hashes: Vec<u64>,
+    /// The push of the newest image that is left out.
+    cut_at: Option<Timestamp>,
+}
+
+impl StoredImages {
+    pub(super) fn of(work: &PolicyWork, is_shown: &dyn Fn(&ScopeId) -> bool) -> Self {
+        let shares = work.shares.iter().filter(|(_, share)| is_shown(&share.scope));
+        let mut all: Vec<_> =
+            shares.flat_map(|(name, share)| share.held.iter().map(move |(digest, at)| (*at, name, digest))).collect();
+        all.sort_unstable_by(|one, other| other.cmp(one));
+        let hashes = all.iter().take(MAX_NAMED).map(|(_, name, digest)| Self::hash(name, digest)).collect();
+        Self { hashes, cut_at: all.get(MAX_NAMED).map(|(at, ..)| *at) }
+    }
+
+    /// Content is stored by project.
+    fn hash(name: &RepositoryName, digest: &Digest) -> u64 {
+        let hash = blake3::hash(format!("{}@{digest}", name.project()).as_bytes());
+        hash.as_bytes().first_chunk().map_or(0, |word| u64::from_le_bytes(*word))
+    }
+
+    /// `None` for an image that may have been left out.
+    fn includes(&self, name: &RepositoryName, image: &PlacedImage) -> Option<bool> {
+        let is_named = self.hashes.contains(&Self::hash(name, &image.digest));
+        (is_named || Some(image.pushed) > self.cut_at).then_some(is_named)
+    }
+}
+
+/// The part of a report that concerns one image.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ImageReport {
+    pub(crate) at: Timestamp,
+    /// `None` if the report does not determine it.
+    pub(crate) is_stored: Option<bool>,
+    /// The state of the policy, if the site knew that the image was missing.
+    pub(crate) activity: Option<State>,
+    pub(crate) until: Option<Timestamp>,
+    pub(crate) pending_bytes: Option<u64>,
+    pub(crate) error: Option<String>,
+}
 
 /// One site's report on one policy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,20 +82,31 @@ pub(super) struct LastReport {
     /// The times the policy was created and last edited.
     created: Timestamp,
     updated: Timestamp,
-    at: Timestamp,
-    basis: u64,
-    figures: PolicyAtSite,
+    pub(super) at: Timestamp,
+    pub(super) basis: u64,
+    pub(super) figures: PolicyAtSite,
+    /// `None` from a site of version 0.3.
+    stored: Option<StoredImages>,
 }
 
 impl LastReport {
-    pub(super) fn new(policy: &PlacementPolicy, at: Timestamp, basis: u64, figures: &PolicyAtSite) -> Self {
-        Self { created: policy.created, updated: policy.updated, at, basis, figures: figures.clone() }
+    /// `None` for a report of a site that was catching up.
+    pub(super) fn new(policy: &PlacementPolicy, at: Timestamp, report: &Report) -> Option<Self> {
+        let Report { basis, figures, stored, .. } = report.clone();
+        Some(Self { created: policy.created, updated: policy.updated, at, basis: basis?, figures, stored })
+    }
+
+    fn lagging(&self, name: &RepositoryName, image: &PlacedImage) -> Option<&LaggingImage> {
+        self.figures.lagging.iter().find(|it| it.digest == image.digest && it.repository == *name)
+    }
+
+    fn names(&self, name: &RepositoryName, image: &PlacedImage) -> Option<bool> {
+        self.stored.as_ref()?.includes(name, image)
     }
 
     /// Whether the site is known to have lacked the image, or can't have reported on it.
     fn lacks(&self, name: &RepositoryName, image: &PlacedImage) -> bool {
-        image.pushed > self.at
-            || self.figures.lagging.iter().any(|it| it.digest == image.digest && it.repository == *name)
+        self.lagging(name, image).is_some() || !self.names(name, image).unwrap_or(image.pushed <= self.at)
     }
 }
 
@@ -64,20 +122,36 @@ impl LastReports {
         self.sites.get(site)?.get(key)
     }
 
+    /// The report on the present version of a rule.
+    pub(super) fn on(&self, site: &NodeKey, key: &PolicyKey, rule: &PlacementRule) -> Option<&LastReport> {
+        self.get(site, key).filter(|last| last.updated == rule.policy().updated)
+    }
+
     pub(super) fn insert(&mut self, site: NodeKey, key: PolicyKey, report: LastReport) {
-        let essence = |it: &LastReport| (it.basis, it.figures.state, it.figures.held, it.figures.wanted);
+        let essence = |it: &LastReport| {
+            (it.basis, it.figures.state, it.figures.held, it.figures.wanted, it.figures.pending_bytes)
+        };
         if self.get(&site, &key).is_none_or(|old| essence(old) != essence(&report) || report.at > old.at.plus(RENEW)) {
             self.sites.entry(site).or_default().insert(key, report);
             self.changed.insert(site);
         }
     }
 
-    /// Whether polling the site again would probably return nothing new.
-    pub(super) fn is_up_to_date(&self, site: &NodeKey, key: &PolicyKey, basis: Option<&u64>, now: Timestamp) -> bool {
+    /// Whether polling the site again would probably return nothing new. A waiting site is polled after `again`.
+    pub(super) fn is_up_to_date(
+        &self,
+        site: &NodeKey,
+        key: &PolicyKey,
+        basis: Option<&u64>,
+        (now, again): (Timestamp, Duration),
+    ) -> bool {
         self.get(site, key).filter(|last| Some(&last.basis) == basis).is_some_and(|last| {
             let is_final = matches!(last.figures.state, State::Complete | State::Disabled);
-            let is_moving = matches!(last.figures.state, State::Copying | State::Queued | State::WaitingForRegion);
-            is_final || (!is_moving && now < last.at.plus(ASK_AGAIN))
+            let is_moving = matches!(
+                last.figures.state,
+                State::Copying | State::Queued | State::WaitingForRegion | State::CatchingUp
+            );
+            is_final || (!is_moving && now < last.at.plus(again))
         })
     }
 
@@ -85,35 +159,55 @@ impl LastReports {
     pub(crate) fn copy(
         &self,
         site: &NodeKey,
-        (view, project, rule): (&PlacementView, ScopeId, &PlacementRule),
+        rule: (&PlacementView, ScopeId, &PlacementRule),
         name: &RepositoryName,
         image: &PlacedImage,
     ) -> Option<LastKnownCopy> {
+        let report = self.image(site, rule, name, image)?;
+        Some(LastKnownCopy { held: report.is_stored?, as_of: report.at })
+    }
+
+    /// A site's last report on a rule, as far as it concerns an image that the rule wants there.
+    pub(crate) fn image(
+        &self,
+        site: &NodeKey,
+        (view, project, rule): (&PlacementView, ScopeId, &PlacementRule),
+        name: &RepositoryName,
+        image: &PlacedImage,
+    ) -> Option<ImageReport> {
         let policy = rule.policy();
-        let last = self
-            .get(site, &(scope_of(view, project, rule), policy.id))
-            .filter(|last| last.updated == policy.updated)?;
+        let last = self.on(site, &(scope_of(view, project, rule), policy.id), rule)?;
         let names_all_missing =
             last.figures.held.saturating_add(last.figures.lagging.len() as u64) == last.figures.wanted;
         // Such rules can start to select old images without an edit.
         let is_shifting = policy.min_copies > 0 || !policy.labels.is_empty() || rule.depends_on_pulls();
         let held = !last.lacks(name, image);
-        (!held || names_all_missing && !is_shifting).then_some(LastKnownCopy { held, as_of: last.at })
+        let is_certain = !held || last.names(name, image).is_some() || names_all_missing && !is_shifting;
+        let lagging = last.lagging(name, image);
+        let is_queued = lagging.is_some() || !held && !names_all_missing && image.pushed <= last.at;
+        Some(ImageReport {
+            at: last.at,
+            is_stored: is_certain.then_some(held),
+            activity: is_queued.then_some(last.figures.state),
+            until: last.figures.until,
+            pending_bytes: lagging.map(|it| it.pending_bytes).filter(|bytes| *bytes > 0),
+            error: lagging.and_then(|it| it.error.clone()),
+        })
     }
 }
 
 /// The images that one policy currently wants at one unresponsive site.
 #[derive(Debug, Default)]
-struct Tally {
-    wanted: u64,
-    missing: u64,
-    bytes: u64,
+pub(super) struct Tally {
+    pub(super) wanted: u64,
+    pub(super) missing: u64,
+    pub(super) bytes: u64,
     lag_seconds: u64,
     lagging: Vec<LaggingImage>,
 }
 
 /// Unresponsive sites, each with the time it was lost, if known.
-type SilentSites = BTreeMap<NodeKey, Option<Timestamp>>;
+pub(super) type SilentSites = BTreeMap<NodeKey, Option<Timestamp>>;
 
 /// The scope of a rule of the view that covers a project; `None` for a rule of the whole mesh.
 fn scope_of(view: &PlacementView, project: ScopeId, rule: &PlacementRule) -> Option<ScopeId> {
@@ -132,7 +226,22 @@ impl Placement {
             let row = self.store.meta().local(row_name(&site)).await.ok().flatten();
             let row = row.and_then(|row| serde_json::from_slice::<Vec<(PolicyKey, LastReport)>>(&row).ok());
             reports.sites.extend(row.map(|row| (site, row.into_iter().collect())));
+            tokio::task::coop::consume_budget().await;
         }
+        reports
+    }
+
+    /// The stored reports of all other sites, and this site's present ones.
+    pub(crate) async fn known_reports(&self, view: &PlacementView) -> LastReports {
+        if view.is_empty() {
+            return LastReports::default();
+        }
+        let mut reports = self.last_reports(view.sites().iter().map(|site| site.key).collect()).await;
+        let (work_queue, times) = (self.work_queue(), (self.clock.monotonic(), self.clock.now()));
+        let own = work_queue.policies.iter().filter_map(|(key, work)| {
+            Some((*key, LastReport::new(&work.policy(), times.1, &work_queue.report(work, &|_| true, times))?))
+        });
+        reports.sites.insert(*view.me(), own.collect());
         reports
     }
 
@@ -150,6 +259,7 @@ impl Placement {
         if let Err(error) = self.store.meta().put_locals(rows).await {
             tracing::debug!(%error, "the reports of other sites could not be stored");
         }
+        self.audit.announce(ChangeTopic::Replication);
     }
 
     /// Returns the figures of unresponsive sites: their last reports, plus the images pushed for them since.
@@ -161,13 +271,7 @@ impl Placement {
         reports: &LastReports,
     ) -> BTreeMap<(NodeKey, PolicyKey), PolicyAtSite> {
         let mut all = BTreeMap::new();
-        if silent.is_empty() {
-            return all;
-        }
-        let mut tallies = tokio::select! {
-            tallies = Box::pin(self.tally_silent_sites(view, silent, reports)) => tallies.ok(),
-            () = self.clock.sleep(WALK) => None,
-        };
+        let mut tallies = self.tally_in_time(view, silent, reports).await;
         for site in silent.keys() {
             for (key, _, rule) in policies {
                 let last = reports.get(site, key).filter(|last| last.created == rule.policy().created);
@@ -189,6 +293,22 @@ impl Placement {
         all
     }
 
+    /// Compares the reports of sites with the images that policies want now; `None` if that takes too long.
+    pub(super) async fn tally_in_time(
+        &self,
+        view: &PlacementView,
+        silent: &SilentSites,
+        reports: &LastReports,
+    ) -> Option<BTreeMap<(NodeKey, PolicyKey), Tally>> {
+        if silent.is_empty() {
+            return Some(BTreeMap::new());
+        }
+        tokio::select! {
+            tallies = Box::pin(self.tally_silent_sites(view, silent, reports)) => tallies.ok(),
+            () = self.clock.sleep(WALK) => None,
+        }
+    }
+
     async fn tally_silent_sites(
         &self,
         view: &PlacementView,
@@ -203,8 +323,7 @@ impl Placement {
                 let placement = view.for_project(project);
                 for (site, lost) in silent {
                     for to in placement.at_site(site, name.path(), &inventory.images, now) {
-                        let found = inventory.images.get(to.image).zip(inventory.views.get(to.image));
-                        let Some((image, shown)) = found else { continue };
+                        let Some(image) = inventory.images.get(to.image) else { continue };
                         let key = (scope_of(view, project.scope, to.rule), to.rule.policy().id);
                         let is_missing = match reports.get(site, &key) {
                             Some(last) if last.created == to.rule.policy().created => last.lacks(name, image),
@@ -213,11 +332,19 @@ impl Placement {
                         let tally = tallies.entry((*site, key)).or_default();
                         tally.wanted += 1;
                         if is_missing {
+                            let pending_bytes = match inventory.views.get(to.image) {
+                                Some(view) => view.total,
+                                None => {
+                                    let parts =
+                                        self.content.image_parts(name, image.digest, &to.rule.policy().platforms);
+                                    parts.await?.parts.iter().map(|part| part.size).fold(0, u64::saturating_add)
+                                }
+                            };
                             tally.add_missing(LaggingImage {
                                 repository: name.clone(),
                                 tag: image.tags.first().cloned(),
                                 digest: image.digest,
-                                pending_bytes: shown.total,
+                                pending_bytes,
                                 lag_seconds: now.since(image.pushed).as_secs(),
                                 error: None,
                             });

@@ -3,12 +3,15 @@
 //! One task watches records, policies and the roster (`follow`), and compares wanted with present images for each
 //! changed repository (`compare`). The result goes into the work queue (`board`). While a policy has work, a job
 //! (`run`) claims images from the queue and fetches them (`image`), within the policy's `windows` and its rate and
-//! budget (`meter`). `status` reports on this site, `sites` polls the others, and `last_known` stores their responses.
+//! budget (`meter`). `status` reports on this site, `sites` polls the others, and `last_known` stores their responses,
+//! which `collect` keeps current and `totals` sums up. `cached` adapts all this to proxy caches.
 //!
 //! Only those responses, the month's bytes and the manual `starts` are stored. Everything else is recomputed after a
 //! restart.
 
+pub(crate) mod cached;
 mod changes;
+pub(crate) mod collect;
 mod compare;
 mod follow;
 mod image;
@@ -19,6 +22,7 @@ mod pulled;
 pub(crate) mod sites;
 mod starts;
 mod status;
+mod totals;
 pub(crate) mod windows;
 mod work_queue;
 
@@ -41,6 +45,9 @@ pub const MANUAL: &str = "manual";
 /// The scope of a policy (`None`: the whole mesh) and its id.
 type PolicyKey = (Option<ScopeId>, u32);
 
+/// A key that no policy has: their ids begin at 1.
+const NO_POLICY: PolicyKey = (None, 0);
+
 /// The time a caller waits for the comparison to cover the latest changes.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
@@ -49,8 +56,14 @@ pub(super) struct SyncState {
     work_queue: Mutex<work_queue::WorkQueue>,
     /// The bytes received so far of each unfinished blob.
     partial: Mutex<BTreeMap<Digest, u64>>,
-    /// Repositories that were pulled since the last comparison.
-    pulled: Mutex<BTreeSet<RepositoryName>>,
+    /// Repositories that were pulled, or checked at their upstream, since the last comparison.
+    touched: Mutex<BTreeSet<RepositoryName>>,
+    tag_checks: Mutex<BTreeMap<cached::CachedTag, cached::TagCheck>>,
+    /// Orders a round of reports.
+    collect: Notify,
+    /// The end of the last such round.
+    collected: watch::Sender<Option<Duration>>,
+    totals: tokio::sync::Mutex<totals::CachedTotals>,
     wake: Notify,
     /// The numbers of catch-up requests made and completed.
     asked: AtomicU64,
@@ -75,6 +88,15 @@ impl Placement {
         }
     }
 
+    /// The repositories of which policies send images, the one with the newest such image first.
+    pub(crate) async fn repositories_by_release(&self) -> Vec<RepositoryName> {
+        self.catch_up().await;
+        let (work_queue, mut seen) = (self.work_queue(), BTreeSet::new());
+        let shares = work_queue.policies.values().flat_map(|work| &work.shares);
+        let all: BTreeSet<_> = shares.filter_map(|(name, share)| Some((share.last_release?, name))).collect();
+        all.into_iter().rev().map(|(_, name)| name).filter(|name| seen.insert(*name)).cloned().collect()
+    }
+
     /// Stores the pull counts. Call it periodically, and before the store closes.
     pub async fn save_pull_counts(&self) {
         if let Err(error) = self.record_pulls().await {
@@ -86,7 +108,7 @@ impl Placement {
     pub async fn record_pulls(&self) -> Result<(), InternalError> {
         let repositories = self.registry.flush_pull_counts().await?;
         if !repositories.is_empty() && self.model.placement_rules().all().any(|(_, rule)| rule.depends_on_pulls()) {
-            self.sync.pulled.lock().extend(repositories);
+            self.sync.touched.lock().extend(repositories);
             self.sync.wake.notify_one();
         }
         Ok(())

@@ -12,17 +12,14 @@ use protocol::record::governed::PlacementPolicy;
 use protocol::{Digest, RepositoryName};
 use transfer::DownloadPace;
 
-use super::PolicyKey;
 use super::image::ImagePace;
 use super::meter::PolicyMeter;
 use super::work_queue::{Claim, Outcome};
+use super::{NO_POLICY, PolicyKey};
 use crate::Placement;
 
 /// The interval between checks that the window is still open.
 const TICK: Duration = Duration::from_millis(250);
-
-/// The key of the meter that applies where no policy does. Policies have ids from 1.
-const NO_POLICY: PolicyKey = (None, 0);
 
 impl Placement {
     /// Runs the registry's completion of pulled images, with this service as its way to other sites.

@@ -25,9 +25,11 @@ use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::Operation;
 use tokio::sync::mpsc;
 
-use super::PolicyKey;
-use super::last_known::LastReport;
+use super::collect::VERSION;
+use super::last_known::{LastReport, StoredImages};
 use super::status::MAX_LAGGING;
+use super::work_queue::{PolicyWork, WorkQueue};
+use super::{NO_POLICY, PolicyKey};
 use crate::Placement;
 
 /// Sites polled concurrently.
@@ -48,8 +50,8 @@ const MAX_REPORT: usize = 16 * 1024;
 const LOOKS: usize = 15;
 const LOOK: Duration = Duration::from_millis(200);
 
-/// The minimum time between two background rounds. In a large mesh it is one second per site.
-const COLLECT: Duration = Duration::from_secs(30);
+/// The most bytes of a site's version.
+const MAX_VERSION: usize = 64;
 
 /// The policies that a status covers, and the sites to poll.
 #[derive(Clone, Copy, Debug, Default)]
@@ -72,19 +74,38 @@ struct Question {
 
 /// One frame of a response. There is one per requested policy, in the same order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Report {
+pub(super) struct Report {
     /// `None` if the site does not know the policy, or has not evaluated its latest changes.
-    basis: Option<u64>,
-    figures: PolicyAtSite,
+    pub(super) basis: Option<u64>,
+    pub(super) figures: PolicyAtSite,
+    pub(super) stored: Option<StoredImages>,
+    /// The version of the site. Only 0.3.0 answers without it.
+    version: Option<String>,
+}
+
+impl WorkQueue {
+    pub(super) fn report(
+        &self,
+        work: &PolicyWork,
+        is_shown: &dyn Fn(&ScopeId) -> bool,
+        times: (Duration, Timestamp),
+    ) -> Report {
+        Report {
+            basis: (!self.is_stale).then(|| self.basis(work, is_shown)),
+            figures: self.figures(work, is_shown, times),
+            stored: Some(StoredImages::of(work, is_shown)),
+            version: Some(VERSION.to_owned()),
+        }
+    }
 }
 
 /// The sites that a round polls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Asked {
+pub(super) enum Asked {
     All,
     Unmetered,
-    /// The unmetered online sites whose last report is out of date.
-    Outdated,
+    /// The unmetered online sites whose last report is out of date, or is this old and not final.
+    Outdated(Duration),
 }
 
 /// A site's reports, or the reason there are none.
@@ -125,18 +146,15 @@ impl Placement {
         Some(Box::pin(self.ask_sites(policies, None, asked, Some(turn))).await)
     }
 
-    /// At an authority, keeps the sites' last reports current for as long as it is polled. A site that goes offline
-    /// then has figures even if its status was never requested. Nothing is sent while all sites are complete.
-    pub async fn collect_site_reports(&self) {
-        loop {
-            let sites = self.site.records().present().count();
-            self.clock.sleep(COLLECT.max(Duration::from_secs(sites as u64))).await;
-            let policies = self.policies_named(None, None);
-            let is_authority = self.site.records().present().administers(&self.store.meta().author());
-            if sites > 1 && is_authority && !policies.is_empty() {
-                Box::pin(self.ask_sites(policies, None, Asked::Outdated, None)).await;
-            }
-        }
+    /// Asks sites for their versions, which come with any report. Sites that the round did not get to are left out.
+    pub(super) async fn ask_versions(&self, sites: Vec<NodeKey>) -> Vec<(NodeKey, Option<String>)> {
+        let question = Question { policies: vec![(NO_POLICY, Timestamp(0))], start: None };
+        let questions = sites.into_iter().map(|site| (site, question.clone())).collect();
+        let version = |answer: Answer| {
+            let version = answer.ok()?.remove(&NO_POLICY)?.version.unwrap_or_else(|| "0.3.0".into());
+            (version.len() <= MAX_VERSION).then_some(version)
+        };
+        self.ask_all(questions, None).await.into_iter().map(|(site, answer)| (site, version(answer))).collect()
     }
 
     /// Starts a policy now: at all its responding sites if this site is an authority, else only here. `None`: no such
@@ -157,7 +175,7 @@ impl Placement {
         Some(Box::pin(self.ask_sites(policies, Some(self.clock.now()), Asked::All, Some(turn))).await)
     }
 
-    async fn ask_sites(
+    pub(super) async fn ask_sites(
         &self,
         mut policies: Vec<(PolicyKey, Option<String>, PlacementRule)>,
         start: Option<Timestamp>,
@@ -166,7 +184,7 @@ impl Placement {
     ) -> ReplicationStatus {
         policies.sort_by(|one, other| (&one.1, &one.2.policy().name).cmp(&(&other.1, &other.2.policy().name)));
         let (view, roster) = (self.content.placement_view().await, self.site.records().present());
-        let me = *view.me();
+        let (me, is_background) = (*view.me(), matches!(asked, Asked::Outdated(_)));
         let may_hold = |site: &NodeKey, scope: &ScopeId| *site == me || roster.may_hold(site, scope);
         let selects = |site: &PlacedSite, (scope, _): &PolicyKey, rule: &PlacementRule| {
             rule.selects_site(site) && scope.is_none_or(|scope| may_hold(&site.key, &scope))
@@ -187,30 +205,29 @@ impl Placement {
                     answers.insert(me, Ok(question.policies.iter().map(|(key, _)| *key).zip(reports).collect()));
                 }
                 Some(seen) if !seen.may_answer() => drop(answers.insert(site.key, Err(State::Away))),
-                Some(seen) if seen.metered && asked != Asked::All || !seen.is_online() && asked == Asked::Outdated => {
+                Some(seen) if seen.metered && asked != Asked::All || !seen.is_online() && is_background => {
                     answers.insert(site.key, Err(State::NotAsked));
                 }
                 Some(_) | None => questions.push_back((site.key, question)),
             }
         }
-        let bases = self.bases(&policies, &questions, &may_hold);
+        let bases = self.bases(&policies, &Vec::from_iter(questions.iter().map(|(site, _)| *site)), &may_hold);
         let mut last =
             self.last_reports(questions.iter().map(|(site, _)| *site).chain(answers.keys().copied()).collect()).await;
-        if asked == Asked::Outdated {
+        if let Asked::Outdated(again) = asked {
             questions.retain(|(site, question)| {
                 !question
                     .policies
                     .iter()
-                    .all(|(key, _)| last.is_up_to_date(site, key, bases.get(&(*site, *key)), began))
+                    .all(|(key, _)| last.is_up_to_date(site, key, bases.get(&(*site, *key)), (began, again)))
             });
         }
         answers.extend(self.ask_all(questions, turn).await);
         for (site, answer) in answers.iter().filter(|(site, _)| **site != me && is_caught_up) {
             for (key, _, rule) in &policies {
-                if let Some(Report { basis: Some(basis), figures }) = answer.as_ref().ok().and_then(|all| all.get(key))
-                    && bases.get(&(*site, *key)) == Some(basis)
-                {
-                    last.insert(*site, *key, LastReport::new(rule.policy(), began, *basis, figures));
+                let report = answer.as_ref().ok().and_then(|all| LastReport::new(rule.policy(), began, all.get(key)?));
+                if let Some(report) = report.filter(|report| bases.get(&(*site, *key)) == Some(&report.basis)) {
+                    last.insert(*site, *key, report);
                 }
             }
         }
@@ -221,13 +238,13 @@ impl Placement {
             None => policies.iter().any(|(key, _, rule)| selects(site, key, rule)),
         };
         let lost = |site: &PlacedSite| (site.key, shown.get(&site.key).and_then(|it| it.absence.as_ref()?.since));
-        let silent = view.sites().iter().filter(|_| asked != Asked::Outdated).filter(is_silent).map(lost).collect();
+        let silent = view.sites().iter().filter(|_| !is_background).filter(is_silent).map(lost).collect();
         let last_known = Box::pin(self.last_known_figures(&view, &policies, &silent, &last)).await;
         let status = |(key, project, rule): (PolicyKey, Option<String>, PlacementRule)| {
             let row = |site: &PlacedSite| {
                 let known = || last_known.get(&(site.key, key)).cloned().unwrap_or_default();
                 let figures = match answers.get(&site.key).map(|answer| answer.as_ref().map(|all| all.get(&key))) {
-                    Some(Ok(Some(Report { basis, figures }))) => {
+                    Some(Ok(Some(Report { basis, figures, .. }))) => {
                         let agrees = site.key == me || basis.as_ref() == bases.get(&(site.key, key));
                         let current = is_caught_up && basis.is_some() && agrees;
                         let is_doubtful = !current && figures.state == State::Complete;
@@ -254,17 +271,17 @@ impl Placement {
 
     /// Returns the fingerprints that the polled sites have if they are in sync with this one. Sites with the same
     /// scopes share them.
-    fn bases(
+    pub(super) fn bases(
         &self,
         policies: &[(PolicyKey, Option<String>, PlacementRule)],
-        questions: &VecDeque<(NodeKey, Question)>,
+        sites: &[NodeKey],
         may_hold: &dyn Fn(&NodeKey, &ScopeId) -> bool,
     ) -> BTreeMap<(NodeKey, PolicyKey), u64> {
         let (work_queue, mut bases) = (self.work_queue(), BTreeMap::new());
         for (key, work) in policies.iter().filter_map(|(key, ..)| work_queue.policies.get_key_value(key)) {
             let scopes: BTreeSet<ScopeId> = work.shares.values().map(|share| share.scope).collect();
             let mut known = BTreeMap::<BTreeSet<ScopeId>, u64>::new();
-            for (site, _) in questions {
+            for site in sites {
                 let shared = known.entry(scopes.iter().copied().filter(|scope| may_hold(site, scope)).collect());
                 let basis = shared.or_insert_with_key(|shared| work_queue.basis(work, &|scope| shared.contains(scope)));
                 bases.insert((*site, *key), *basis);
@@ -350,11 +367,14 @@ impl Placement {
             .get(key)
             .filter(|_| key.0.as_ref().is_none_or(is_shown))
         {
-            Some(work) => Report {
-                basis: (is_caught_up && !work_queue.is_stale).then(|| work_queue.basis(work, is_shown)),
-                figures: work_queue.figures(work, is_shown, times),
-            },
-            None => Report { basis: None, figures: PolicyAtSite { state: State::CatchingUp, ..Default::default() } },
+            Some(work) => {
+                let report = work_queue.report(work, is_shown, times);
+                Report { basis: report.basis.filter(|_| is_caught_up), ..report }
+            }
+            None => {
+                let figures = PolicyAtSite { state: State::CatchingUp, ..Default::default() };
+                Report { basis: None, figures, stored: None, version: Some(VERSION.to_owned()) }
+            }
         };
         question.policies.iter().map(report).collect()
     }

@@ -66,7 +66,9 @@ impl WorkQueue {
         let unread = shares().find_map(|(_, share)| share.error.as_deref());
         let (state, until) = match work.barrier {
             Some((state @ (State::Disabled | State::Unreadable), _)) => (state, None),
-            _ if self.is_stale => (State::CatchingUp, None),
+            _ if self.is_stale || missing.is_empty() && shares().any(|(_, share)| share.is_pending) => {
+                (State::CatchingUp, None)
+            }
             _ if missing.is_empty() => (if unread.is_some() { State::Failing } else { State::Complete }, None),
             _ if images().all(|image| image.attempts.obstacle == Some(State::NoPlatform)) => (State::NoPlatform, None),
             _ if !images().any(|image| work.is_due(image)) => (State::WaitingForSchedule, work.meter.next_start(at)),

@@ -65,10 +65,22 @@ pub(super) struct Share {
     pub(super) fingerprint: u64,
     /// The serial of the comparison that produced it.
     pub(super) serial: u64,
-    pub(super) held: BTreeSet<Digest>,
+    /// The complete images, each with the time of its push.
+    pub(super) held: BTreeMap<Digest, Timestamp>,
     pub(super) missing: BTreeMap<Digest, Missing>,
     /// The error if the repository could not be compared.
     pub(super) error: Option<String>,
+    /// Whether an upstream has yet to name the image of a tag.
+    pub(super) is_pending: bool,
+    /// The push of the newest image that the policy sends to any site.
+    pub(super) last_release: Option<Timestamp>,
+}
+
+impl Share {
+    pub(super) fn new(scope: ScopeId) -> Self {
+        let (held, missing) = Default::default();
+        Self { scope, fingerprint: 0, serial: 0, held, missing, error: None, is_pending: false, last_release: None }
+    }
 }
 
 /// One policy at this site.
@@ -236,7 +248,7 @@ impl WorkQueue {
 
     pub(super) fn still_wants(&self, key: &PolicyKey, claim: &Claim) -> bool {
         let share = self.policies.get(key).and_then(|work| work.shares.get(&claim.repository));
-        share.is_some_and(|share| share.missing.contains_key(&claim.digest) || share.held.contains(&claim.digest))
+        share.is_some_and(|share| share.missing.contains_key(&claim.digest) || share.held.contains_key(&claim.digest))
     }
 
     fn has_place(&self, work: &PolicyWork) -> bool {
@@ -283,8 +295,7 @@ impl WorkQueue {
         let pause;
         (attempts.obstacle, pause) = match outcome {
             Outcome::Whole if share.serial == claim.serial => {
-                share.missing.remove(&claim.digest);
-                share.held.insert(claim.digest);
+                share.held.extend(share.missing.remove(&claim.digest).map(|image| (claim.digest, image.pushed)));
                 return;
             }
             // A later comparison may have seen a signature that this attempt did not.
@@ -327,9 +338,7 @@ mod tests {
                     Missing { tag, pushed, bytes: MIN_IN_FLIGHT, since: pushed, leader: None, attempts },
                 )
             };
-            let (held, missing) = (BTreeSet::new(), pushed.iter().map(image).collect());
-            shares
-                .insert(key, Share { scope: ScopeId([1; 32]), fingerprint: 0, serial: 0, held, missing, error: None });
+            shares.insert(key, Share { missing: pushed.iter().map(image).collect(), ..Share::new(ScopeId([1; 32])) });
         }
         work_queue.replace(&"p/app".parse().unwrap(), shares);
         work_queue

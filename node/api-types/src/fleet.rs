@@ -1,0 +1,135 @@
+//! The fleet at a glance: the rollout of an image, and the list of sites.
+
+use protocol::Timestamp;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::sites::{SiteOverview, SiteState};
+
+/// The progress of one image across the sites. The six numbers of sites add up to `total`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Rollout {
+    /// With the project's name.
+    pub repository: String,
+    pub tag: Option<String>,
+    pub digest: String,
+    /// The size for the platforms that the sites get; null if it is unknown.
+    pub bytes: Option<u64>,
+    /// In milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub pushed: Timestamp,
+    /// The replication policies that send it to sites. Empty unless the caller is an administrator.
+    pub policies: Vec<String>,
+    /// Whether policies or a selector chose the sites. Otherwise all sites of the project are counted.
+    pub targeted: bool,
+    pub total: u64,
+    pub stored: u64,
+    pub copying: u64,
+    pub waiting: u64,
+    pub failing: u64,
+    pub offline: u64,
+    pub unknown: u64,
+    /// By state, the most serious first.
+    pub sites: Vec<RolloutSite>,
+}
+
+/// An image at one site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RolloutSite {
+    pub site: String,
+    pub state: RolloutState,
+    pub site_state: SiteState,
+    /// Null if the image is stored.
+    pub reason: Option<String>,
+    /// In milliseconds since 1970; null if there was none.
+    #[schemars(with = "Option<u64>")]
+    pub last_contact: Option<Timestamp>,
+    /// Null if it is unknown. With `as_of`, an estimate.
+    pub missing_bytes: Option<u64>,
+    /// The end of the wait, in milliseconds since 1970.
+    #[schemars(with = "Option<u64>")]
+    pub until: Option<Timestamp>,
+    /// The time of the report that stands in for an answer of the site, in milliseconds since 1970.
+    #[schemars(with = "Option<u64>")]
+    pub as_of: Option<Timestamp>,
+}
+
+/// The state of an image at a site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RolloutState {
+    Failing,
+    Offline,
+    Unknown,
+    Waiting,
+    Copying,
+    Stored,
+}
+
+/// The newest images that replication policies send to sites.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RecentRollouts {
+    /// The newest first. Each lists only the first five sites that do not store the image.
+    pub rollouts: Vec<Rollout>,
+}
+
+/// The sites that match a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteList {
+    /// The number of sites before the filters.
+    pub total: u64,
+    pub sites: Vec<ListedSite>,
+}
+
+/// A site with its state, version and replication.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ListedSite {
+    #[serde(flatten)]
+    pub overview: SiteOverview,
+    pub state: SiteState,
+    /// The last known version of Portolan.
+    pub version: Option<String>,
+    pub replication: SiteReplication,
+}
+
+impl From<SiteOverview> for ListedSite {
+    fn from(overview: SiteOverview) -> Self {
+        let version = overview.status.as_ref().map(|status| status.version.clone());
+        Self { state: overview.state(), version, replication: SiteReplication::default(), overview }
+    }
+}
+
+/// The sums of a site's enabled replication policies. An image counts once for each policy that wants it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteReplication {
+    pub state: SiteReplicationState,
+    pub wanted: u64,
+    /// Wanted images that the site has not reported as stored; null if the number is unknown.
+    pub missing_images: Option<u64>,
+    pub missing_bytes: Option<u64>,
+    /// The time of the oldest report used, in milliseconds since 1970.
+    #[schemars(with = "Option<u64>")]
+    pub as_of: Option<Timestamp>,
+}
+
+/// The most serious state among the policies of a site; `none` if no policy selects it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SiteReplicationState {
+    Failing,
+    Behind,
+    #[default]
+    Unknown,
+    Complete,
+    None,
+}
+
+/// A new name for a site.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RenameSiteReq {
+    pub site: String,
+    pub name: String,
+    /// Rename the site although rules or settings depend on its name.
+    pub force: Option<bool>,
+}

@@ -1,0 +1,179 @@
+//! The rollout of an image: the sites at which it belongs, and its state at each.
+
+mod evidence;
+mod survey;
+
+use std::cmp::Reverse;
+
+use api_types::fleet::{RecentRollouts, Rollout, RolloutState};
+use auth::policy::{AdminPermit, Permission, ProjectPermit};
+use content::{ArtifactError, ManifestError, PlacementView, proven};
+use model::ProjectEntry;
+use protocol::placement::{PlacedImage, PlacementRule};
+use protocol::{Reference, RepositoryName};
+use site::SiteFilter;
+use storage::error::InternalError;
+
+use crate::Placement;
+use crate::sync::cached::bare_image;
+use survey::{Reach, Survey};
+
+/// Rollouts in a list: by default, and at most.
+const RECENT: usize = 5;
+const MAX_RECENT: usize = 50;
+
+/// Sites that a rollout in a list names.
+const NAMED: usize = 5;
+
+/// The options of an administrator's request for a rollout.
+#[derive(Debug)]
+pub struct RolloutOptions {
+    /// The right to see policies and errors.
+    pub permit: AdminPermit,
+    /// The sites to count, in place of those that policies select.
+    pub sites: Option<SiteFilter>,
+}
+
+/// The filters of a list of rollouts.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RolloutQuery<'a> {
+    /// The name of a project.
+    pub project: Option<&'a str>,
+    /// A substring of the repository's name.
+    pub repository: Option<&'a str>,
+    /// The maximum number of rollouts.
+    pub limit: Option<usize>,
+}
+
+/// An image with the rules that select it.
+#[derive(Debug)]
+struct Release<'a> {
+    name: RepositoryName,
+    image: PlacedImage,
+    rules: Vec<&'a PlacementRule>,
+}
+
+/// Whether a rule sends images without waiting for a pull.
+pub(crate) fn sends(rule: &PlacementRule) -> bool {
+    rule.is_active() && !rule.depends_on_pulls()
+}
+
+impl Placement {
+    /// The rollout of one image. Sites that may be online are asked, metered ones only with `metered`.
+    pub async fn rollout(
+        &self,
+        (permit, permission): (&ProjectPermit, Permission),
+        (name, reference): (&RepositoryName, &Reference),
+        metered: bool,
+        options: Option<&RolloutOptions>,
+    ) -> Result<Rollout, ArtifactError> {
+        proven(permit, permission, name)?;
+        let (view, project) = (self.content.placement_view().await, permit.project());
+        let release = Box::pin(self.find_release(&view, project, name, reference)).await?;
+        // The name may have passed to another project while this was queued.
+        let scope = self.model.read(|snapshot| snapshot.project(&name.project()).map(|it| it.scope));
+        let release = release.filter(|_| scope == Some(project.scope)).ok_or(ArtifactError::UnknownArtifact)?;
+        if !release.rules.is_empty() {
+            self.refresh_reports().await;
+        }
+        let reach = if metered { Reach::All } else { Reach::Unmetered };
+        let survey = Survey::new(self, &view, reach, options.map(|options| &options.permit)).await;
+        let rollout = Box::pin(survey.rollout(project, &release, options.and_then(|it| it.sites.as_ref()))).await?;
+        Ok(match reference {
+            Reference::Tag(tag) => Rollout { tag: Some(tag.to_string()), ..rollout },
+            Reference::Digest(_) => rollout,
+        })
+    }
+
+    /// The newest images that policies send to sites, by the sites' reports.
+    pub async fn recent_rollouts(
+        &self,
+        permit: &AdminPermit,
+        query: RolloutQuery<'_>,
+    ) -> Result<RecentRollouts, ArtifactError> {
+        self.refresh_reports().await;
+        let (view, limit) = (self.content.placement_view().await, query.limit.unwrap_or(RECENT).clamp(1, MAX_RECENT));
+        let (mut names, mut newest) = (self.repositories_by_release().await, Vec::new());
+        names.retain(|name| {
+            query.project.is_none_or(|project| name.project().as_str() == project)
+                && query.repository.is_none_or(|part| name.as_str().contains(part))
+        });
+        for name in names.iter().take(limit) {
+            let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned()) else {
+                continue;
+            };
+            let releases = Box::pin(self.releases(&view, &project, name)).await?;
+            newest.extend(releases.into_iter().filter(|it| !it.rules.is_empty()).map(|it| (project.clone(), it)));
+            newest.sort_by_key(|(_, release)| Reverse(release.image.pushed));
+            newest.truncate(limit);
+        }
+        let (survey, mut rollouts) = (Survey::new(self, &view, Reach::Here, Some(permit)).await, Vec::new());
+        for (project, release) in &newest {
+            let mut rollout = Box::pin(survey.rollout(project, release, None)).await?;
+            rollout.sites.retain(|site| site.state != RolloutState::Stored);
+            rollout.sites.truncate(NAMED);
+            rollouts.extend(rollout.targeted.then_some(rollout));
+        }
+        Ok(RecentRollouts { rollouts })
+    }
+
+    /// The images of a repository, if any rule sends some of it.
+    async fn releases<'a>(
+        &self,
+        view: &'a PlacementView,
+        project: &ProjectEntry,
+        name: &RepositoryName,
+    ) -> Result<Vec<Release<'a>>, ArtifactError> {
+        let mut rules = view.rules().of_project(project);
+        rules.retain(|rule| sends(rule) && rule.covers_repository(name.path()));
+        if rules.is_empty() {
+            return Ok(Vec::new());
+        }
+        let images = self.inventory(view.rules(), name).await?.images;
+        let mut selecting = vec![Vec::new(); images.len()];
+        for rule in rules {
+            for (rules, mismatch) in selecting.iter_mut().zip(rule.mismatches(&images, self.clock.now())) {
+                rules.extend(mismatch.is_none().then_some(rule));
+            }
+        }
+        Ok(images
+            .into_iter()
+            .zip(selecting)
+            .map(|(image, rules)| Release { name: name.clone(), image, rules })
+            .collect())
+    }
+
+    /// The image that a reference names. A platform's manifest or a signature stands for the image that it belongs to.
+    async fn find_release<'a>(
+        &self,
+        view: &'a PlacementView,
+        project: &ProjectEntry,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<Release<'a>>, ArtifactError> {
+        let unplaced =
+            |digest, pushed| Release { name: name.clone(), image: bare_image(digest, pushed), rules: Vec::new() };
+        let pushed = self.store.meta().artifact(name, reference).await.map_err(InternalError::from)?;
+        let Some(proxied) = self.cache.proxied(name).filter(|_| pushed.is_none()) else {
+            let mut releases = self.releases(view, project, name).await?;
+            let images: Vec<_> = releases.iter().map(|release| release.image.clone()).collect();
+            let found = self.image_above(name, reference, &images).await?.map(|(at, _)| releases.swap_remove(at));
+            return Ok(found.or_else(|| pushed.map(|it| unplaced(it.digest, it.pushed))));
+        };
+        let digest = match reference {
+            Reference::Tag(tag) => self.cache.newest(&proxied, tag).await.map_err(ManifestError::from)?,
+            Reference::Digest(digest) => Some(*digest),
+        };
+        // Policies may use either name of an image of Docker Hub.
+        let mut found = Vec::new();
+        for name in proxied.repositories() {
+            found.extend(self.releases(view, project, name).await?);
+        }
+        let found = found.into_iter().filter(|it| Some(it.image.digest) == digest).reduce(|mut all, more| {
+            all.rules.extend(more.rules);
+            all.image.tags.extend(more.image.tags);
+            all
+        });
+        Ok(found.or_else(|| self.cache.image(name, reference).map(|it| unplaced(it.digest, it.since))))
+    }
+}

@@ -1,0 +1,226 @@
+//! Gathers the evidence for rollouts: the sites' states, their reports, and their answers. It lives for one request.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::fleet::{Rollout, RolloutState};
+use api_types::placement::HeldState;
+use api_types::sites::SiteOverview;
+use auth::policy::AdminPermit;
+use content::{ArtifactError, PlacementView, platforms_of};
+use model::{ModelError, ProjectEntry};
+use protocol::identity::NodeKey;
+use protocol::placement::{PlacedSite, PlacementRule};
+use site::SiteFilter;
+
+use super::Release;
+use super::evidence::{Answer, Evidence};
+use crate::ledger::{MAX_SITES_ASKED, PartId, PartLedger};
+use crate::site_list::natural;
+use crate::sync::collect::SiteVersions;
+use crate::sync::last_known::LastReports;
+use crate::{ANSWER, Placement};
+
+/// Most sites that are asked although they have reported the image as stored.
+const RECHECKED: usize = 64;
+
+/// The sites that a survey asks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reach {
+    Here,
+    Unmetered,
+    All,
+}
+
+pub(super) struct Survey<'a> {
+    placement: &'a Placement,
+    view: &'a PlacementView,
+    reach: Reach,
+    /// Whether the caller may see the names of policies and the texts of errors.
+    shows_details: bool,
+    overviews: BTreeMap<NodeKey, SiteOverview>,
+    reports: LastReports,
+    versions: SiteVersions,
+}
+
+/// A site that counts, with the parts that it should store.
+struct Target {
+    site: SiteOverview,
+    parts: Vec<PartId>,
+    evidence: Evidence,
+}
+
+impl<'a> Survey<'a> {
+    pub(super) async fn new(
+        placement: &'a Placement,
+        view: &'a PlacementView,
+        reach: Reach,
+        admin: Option<&AdminPermit>,
+    ) -> Self {
+        let (reports, versions) = (placement.known_reports(view).await, placement.site_versions().await);
+        let sites = placement.site.shown().await.sites;
+        let overviews = sites.into_iter().filter_map(|site| Some((site.node.parse().ok()?, site))).collect();
+        Self { placement, view, reach, shows_details: admin.is_some(), overviews, reports, versions }
+    }
+
+    pub(super) async fn rollout(
+        &self,
+        project: &ProjectEntry,
+        release: &Release<'_>,
+        filter: Option<&SiteFilter>,
+    ) -> Result<Rollout, ArtifactError> {
+        let (Release { name, image, .. }, wanted) = (release, self.wanted(project, release));
+        let placement = self.view.for_project(project);
+        let residency = placement.residency(name.path());
+        let allowed = self.view.sites_for(project).filter(|site| residency.forbidding(site.region()).is_none());
+        let allowed: BTreeSet<_> = allowed.map(|site| site.key).collect();
+        let counts = |site: &&PlacedSite| match filter {
+            Some(filter) => filter.selects(&site.name, &site.labels),
+            None if wanted.is_empty() => allowed.contains(&site.key),
+            None => wanted.contains_key(&site.key),
+        };
+        let counted: Vec<_> = self.view.sites().iter().filter(counts).collect();
+        if counted.is_empty() && filter.is_some() {
+            return Err(ModelError::Invalid("no site matches the selector".into()).into());
+        }
+        if project.proxied.is_none() && release.rules.iter().any(|rule| !rule.policy().platforms.is_empty()) {
+            self.placement.content.fetch_for_page(name, &[image.digest]).await?;
+        }
+        let (mut ledger, mut forms, mut targets) = (PartLedger::default(), BTreeMap::new(), BTreeMap::new());
+        for site in counted {
+            let rules = wanted.get(&site.key).map_or(&[][..], Vec::as_slice);
+            let platforms = platforms_of(rules.iter().map(|rule| &rule.policy().platforms));
+            if !forms.contains_key(&platforms) {
+                let parts = ledger.add(self.placement, (project.scope, name), image.digest, &platforms).await?;
+                forms.insert(platforms.clone(), parts);
+            }
+            let parts = forms.get(&platforms).cloned().unwrap_or_default();
+            let (overview, mut evidence) = (self.overview(site), self.reported(&site.key, project, release, rules));
+            evidence.size = ledger.size(&parts);
+            evidence.obstacle = if !allowed.contains(&site.key) {
+                Some("it was not invited for the project, or is outside the allowed regions".into())
+            } else if evidence.is_wanted && self.is_too_old(&overview, project) {
+                Some("it needs an upgrade to follow the policy".into())
+            } else {
+                ledger.platform_warning(&parts).map(str::to_owned)
+            };
+            targets.insert(site.key, Target { site: overview, parts, evidence });
+        }
+        // Sites tell nothing about a repository to one outside its regions.
+        if self.placement.projects.check_region(name).is_ok() {
+            self.ask(&ledger, &allowed, &mut targets).await?;
+        }
+        let mut sites: Vec<_> = targets.values().map(|target| target.evidence.row(&target.site)).collect();
+        sites.sort_by_cached_key(|site| (site.state, natural(&site.site)));
+        let count = |state| sites.iter().filter(|site| site.state == state).count() as u64;
+        let policies: BTreeSet<_> = wanted.values().flatten().map(|rule| &rule.policy().name).collect();
+        Ok(Rollout {
+            repository: name.to_string(),
+            tag: image.tags.first().cloned(),
+            digest: image.digest.to_string(),
+            bytes: ledger.size(&ledger.union(forms.values())),
+            pushed: image.pushed,
+            policies: policies.into_iter().filter(|_| self.shows_details).cloned().collect(),
+            targeted: filter.is_some() || !wanted.is_empty(),
+            total: sites.len() as u64,
+            stored: count(RolloutState::Stored),
+            copying: count(RolloutState::Copying),
+            waiting: count(RolloutState::Waiting),
+            failing: count(RolloutState::Failing),
+            offline: count(RolloutState::Offline),
+            unknown: count(RolloutState::Unknown),
+            sites,
+        })
+    }
+
+    /// The sites to which rules send the image, each with those rules.
+    fn wanted<'r>(&self, project: &ProjectEntry, release: &Release<'r>) -> BTreeMap<NodeKey, Vec<&'r PlacementRule>> {
+        let (placement, now) = (self.view.for_project(project), self.placement.clock.now());
+        let proxied = self.placement.cache.proxied(&release.name);
+        let mut wanted = BTreeMap::<_, Vec<_>>::new();
+        for name in proxied.as_ref().map_or_else(|| vec![&release.name], |it| it.repositories().collect()) {
+            placement.everywhere(name.path(), std::slice::from_ref(&release.image), now, |to| {
+                if let Some(rule) = release.rules.iter().find(|rule| std::ptr::eq(**rule, to.rule)) {
+                    wanted.entry(to.site.key).or_default().push(*rule);
+                }
+            });
+        }
+        wanted
+    }
+
+    /// A node that is in no mesh has no overview of itself.
+    fn overview(&self, site: &PlacedSite) -> SiteOverview {
+        self.overviews.get(&site.key).cloned().unwrap_or_else(|| SiteOverview {
+            site: site.name.clone(),
+            here: site.key == *self.view.me(),
+            standing: "in".into(),
+            ..SiteOverview::default()
+        })
+    }
+
+    /// Policies came with 0.3, and those of proxy caches with 0.4.
+    fn is_too_old(&self, site: &SiteOverview, project: &ProjectEntry) -> bool {
+        let version = self.versions.of(site).unwrap_or_default();
+        version.starts_with("0.2.") || version.starts_with("0.3.") && project.proxied.is_some()
+    }
+
+    /// Rules may want different platforms, so the image is stored only if the reports on all of them say so.
+    fn reported(
+        &self,
+        site: &NodeKey,
+        project: &ProjectEntry,
+        release: &Release<'_>,
+        rules: &[&PlacementRule],
+    ) -> Evidence {
+        let Release { name, image, .. } = release;
+        let reports = rules.iter().map(|rule| self.reports.image(site, (self.view, project.scope, *rule), name, image));
+        let telling = reports.min_by_key(|report| {
+            let (is_stored, activity) = report.as_ref().map_or((None, None), |it| (it.is_stored, it.activity));
+            (is_stored == Some(true), is_stored.is_none(), activity.is_none(), activity)
+        });
+        let mut report = telling.flatten();
+        if let Some(report) = report.as_mut().filter(|_| !self.shows_details) {
+            (report.error, report.pending_bytes) = (None, None);
+        }
+        Evidence { report, is_wanted: !rules.is_empty(), ..Evidence::default() }
+    }
+
+    /// Asks the sites in batches, the doubtful ones first. No batch begins after the time of two answers.
+    async fn ask(
+        &self,
+        ledger: &PartLedger,
+        allowed: &BTreeSet<NodeKey>,
+        targets: &mut BTreeMap<NodeKey, Target>,
+    ) -> Result<(), ArtifactError> {
+        let (mut asked, mut stored) = (Vec::new(), Vec::new());
+        for (key, Target { site, evidence, .. }) in targets.iter().filter(|(key, _)| allowed.contains(*key)) {
+            let is_in_reach = self.reach == Reach::All || self.reach == Reach::Unmetered && !site.metered;
+            if site.here || is_in_reach && site.may_answer() {
+                if evidence.is_stored() { &mut stored } else { &mut asked }.push(*key);
+            }
+        }
+        asked.extend(stored.into_iter().take(RECHECKED));
+        let until = self.placement.clock.monotonic() + 2 * ANSWER;
+        for batch in asked.chunks(MAX_SITES_ASKED) {
+            if self.placement.clock.monotonic() >= until {
+                break;
+            }
+            let question = |site: &NodeKey| targets.get(site).map(|target| target.parts.clone()).unwrap_or_default();
+            let answers = ledger.ask(self.placement, batch.to_vec(), question).await?;
+            for site in batch {
+                let Some(Target { parts, evidence, .. }) = targets.get_mut(site) else { continue };
+                let held = answers.get(site);
+                let missing = parts.iter().copied().filter(|part| held.is_none_or(|held| !held.contains(part)));
+                evidence.answer = match ledger.state(parts, held) {
+                    HeldState::Away => Answer::TimedOut,
+                    // This site lacks a manifest, so the question left parts out.
+                    HeldState::Whole if evidence.size.is_none() => Answer::NotAsked,
+                    HeldState::Whole => Answer::Stored,
+                    HeldState::Partly | HeldState::Lacks => {
+                        Answer::Incomplete(evidence.size.map(|_| ledger.bytes(missing)))
+                    }
+                };
+            }
+        }
+        Ok(())
+    }
+}

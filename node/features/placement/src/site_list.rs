@@ -1,0 +1,111 @@
+//! The list of sites with their versions and replication, and its filters and orders.
+
+use std::cmp::Ordering;
+
+use api_types::fleet::{ListedSite, SiteList, SiteReplicationState};
+use api_types::sites::SiteState;
+use auth::policy::AdminPermit;
+use protocol::pattern::matches;
+use serde::Deserialize;
+use site::SiteFilter;
+
+use crate::Placement;
+
+/// The filters and the order of a list of sites.
+#[derive(Clone, Debug, Default)]
+pub struct SiteQuery<'a> {
+    /// Names and labels.
+    pub sites: Option<SiteFilter>,
+    /// The state of the site.
+    pub state: Option<SiteState>,
+    /// A pattern of versions, or with a leading `!` all others, unknown ones included.
+    pub version: Option<&'a str>,
+    /// The state of its replication.
+    pub replication: Option<SiteReplicationState>,
+    /// The sort key.
+    pub order: SiteOrder,
+    /// Whether the largest comes first.
+    pub descending: bool,
+}
+
+/// The sort key of a list of sites.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SiteOrder {
+    /// The name.
+    #[default]
+    Name,
+    /// The state, online first.
+    State,
+    /// The version.
+    Version,
+    /// The last contact.
+    #[serde(alias = "last-contact")]
+    LastContact,
+    /// The number of missing images; an unknown one is the largest.
+    Missing,
+    /// The share of the disk that is used.
+    Disk,
+}
+
+/// A sort key in which `shop-2` precedes `shop-10`.
+pub(crate) fn natural(text: &str) -> Vec<(usize, Vec<u8>)> {
+    let runs = text.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit());
+    runs.map(|run| (if run.iter().all(u8::is_ascii_digit) { run.len() } else { usize::MAX }, run.to_vec())).collect()
+}
+
+impl SiteQuery<'_> {
+    fn includes(&self, site: &ListedSite) -> bool {
+        let runs = |pattern: &str| site.version.as_ref().is_some_and(|version| matches(pattern, version));
+        self.sites.as_ref().is_none_or(|filter| filter.selects(&site.overview.site, &site.overview.labels))
+            && self.state.is_none_or(|state| state == site.state)
+            && self.replication.is_none_or(|state| state == site.replication.state)
+            && self.version.is_none_or(|pattern| {
+                site.state != SiteState::Removed
+                    && pattern.strip_prefix('!').map_or_else(|| runs(pattern), |it| !runs(it))
+            })
+    }
+
+    fn compare(&self, one: &ListedSite, other: &ListedSite) -> Ordering {
+        let key = |site: &ListedSite| match self.order {
+            SiteOrder::Name => (None, natural(&site.overview.site)),
+            SiteOrder::Version => (None, natural(site.version.as_deref().unwrap_or_default())),
+            SiteOrder::State => (Some(site.state as u64), Vec::new()),
+            SiteOrder::LastContact => (site.overview.last_contact.map(|at| at.0), Vec::new()),
+            SiteOrder::Missing => (site.replication.missing_images.or(Some(u64::MAX)), Vec::new()),
+            SiteOrder::Disk => {
+                let status = site.overview.status.as_ref();
+                (status.and_then(|it| it.disk_used.saturating_mul(1000).checked_div(it.disk_total)), Vec::new())
+            }
+        };
+        if self.descending { key(other).cmp(&key(one)) } else { key(one).cmp(&key(other)) }
+    }
+}
+
+impl Placement {
+    /// All sites that ever joined, by name. No site is asked.
+    pub async fn site_list(&self) -> Vec<ListedSite> {
+        let (totals, versions) = (self.site_totals().await, self.site_versions().await);
+        let mut sites: Vec<_> = self.site.shown().await.sites.into_iter().map(ListedSite::from).collect();
+        for site in &mut sites {
+            site.version = versions.of(&site.overview);
+            site.replication =
+                site.overview.node.parse().ok().and_then(|it| totals.get(&it).copied()).unwrap_or_default();
+            if site.state == SiteState::Removed {
+                site.replication.state = SiteReplicationState::None;
+            }
+        }
+        sites.sort_by_cached_key(|site| natural(&site.overview.site));
+        sites
+    }
+
+    /// The sites that match a query, after a short wait for fresh reports.
+    pub async fn find_sites(&self, _permit: &AdminPermit, query: &SiteQuery<'_>) -> SiteList {
+        self.refresh_reports().await;
+        let mut sites = self.site_list().await;
+        let total = sites.len() as u64;
+        sites.retain(|site| query.includes(site));
+        sites.sort_by(|one, other| query.compare(one, other));
+        SiteList { total, sites }
+    }
+}

@@ -1,0 +1,129 @@
+//! Collects the reports and versions of other sites in the background, so that lists need not ask them.
+//!
+//! State: one local value with the last known version of each site.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use api_types::live::ChangeTopic;
+use api_types::sites::SiteOverview;
+use base::workers::slot_pools::without_slot;
+use protocol::identity::NodeKey;
+use protocol::roster::Roster as _;
+
+use super::sites::Asked;
+use crate::Placement;
+
+/// The minimum time between two routine rounds. In a large mesh it is one second per site.
+const ROUTINE: Duration = Duration::from_secs(30);
+
+/// The minimum time between two rounds that requests cause, and the time that a request waits for one.
+const PAUSE: Duration = Duration::from_secs(1);
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The interval at which a waiting or failing site is polled: in routine rounds, and while somebody watches.
+const ASK_AGAIN: Duration = Duration::from_secs(600);
+const ASK_AGAIN_WATCHED: Duration = Duration::from_secs(5);
+
+/// The interval at which a distant site is asked for its version: if that is this site's, and otherwise.
+const SAME_VERSION: Duration = Duration::from_secs(3600);
+const OTHER_VERSION: Duration = Duration::from_secs(60);
+
+const VERSIONS_ROW: &str = "placement.versions";
+
+/// The version of this site.
+pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The version in a site's own status, if that is recent.
+fn current_version(site: &SiteOverview) -> Option<String> {
+    let reported = site.status.as_ref().filter(|_| site.fresh).map(|status| status.version.clone());
+    if site.here { Some(VERSION.to_owned()) } else { reported }
+}
+
+/// The last known version of each site, by node.
+#[derive(Debug)]
+pub(crate) struct SiteVersions(BTreeMap<String, String>);
+
+impl SiteVersions {
+    pub(crate) fn of(&self, site: &SiteOverview) -> Option<String> {
+        let earlier = self.0.get(&site.node).or(site.status.as_ref().map(|status| &status.version));
+        current_version(site).or_else(|| earlier.cloned())
+    }
+}
+
+impl Placement {
+    /// Keeps the sites' last reports current: at an authority always, so that a site that goes offline has figures, and
+    /// elsewhere on request. No report is asked for while all sites are complete.
+    pub(crate) async fn collect_site_reports(&self) {
+        let mut asked = BTreeMap::new();
+        loop {
+            let sites = self.site.records().present().count();
+            let is_watched = tokio::select! {
+                () = self.clock.sleep(ROUTINE.max(Duration::from_secs(sites as u64))) => false,
+                () = self.sync.collect.notified() => true,
+            };
+            let (roster, policies) = (self.site.records().present(), self.policies_named(None, None));
+            let is_authority = roster.administers(&self.store.meta().author());
+            if (is_watched || is_authority && roster.count() > 1) && !policies.is_empty() {
+                let again = if is_watched { ASK_AGAIN_WATCHED } else { ASK_AGAIN };
+                Box::pin(self.ask_sites(policies, None, Asked::Outdated(again), None)).await;
+            }
+            if is_authority && roster.count() > 1 {
+                Box::pin(self.collect_versions(&mut asked)).await;
+            }
+            self.sync.collected.send_replace(Some(self.clock.monotonic()));
+            self.clock.sleep(PAUSE).await;
+        }
+    }
+
+    /// Orders a round, and waits a moment for it unless one has just ended. All requests share the rounds.
+    pub(crate) async fn refresh_reports(&self) {
+        let mut collected = self.sync.collected.subscribe();
+        let is_recent = collected.borrow().is_some_and(|at| self.clock.monotonic() < at + PAUSE);
+        self.sync.collect.notify_one();
+        if !is_recent && !self.model.placement_rules().is_empty() {
+            let round = async {
+                tokio::select! {
+                    _ = collected.changed() => {}
+                    () = self.clock.sleep(PATIENCE) => {}
+                }
+            };
+            let _ = without_slot(round).await;
+        }
+    }
+
+    pub(crate) async fn site_versions(&self) -> SiteVersions {
+        let row = self.store.meta().local(VERSIONS_ROW.to_owned()).await.ok().flatten();
+        SiteVersions(row.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default())
+    }
+
+    /// Stores the versions of all sites. Those known only by reports of others are asked; `asked` has the times.
+    async fn collect_versions(&self, asked: &mut BTreeMap<NodeKey, Duration>) {
+        let (sites, before, now) = (self.site.shown().await.sites, self.site_versions().await, self.clock.monotonic());
+        let mut versions: BTreeMap<_, _> =
+            sites.iter().filter_map(|it| Some((it.node.clone(), before.of(it)?))).collect();
+        let is_metered_here = sites.iter().any(|site| site.here && site.metered);
+        let mut due = Vec::new();
+        for site in sites.iter().filter(|site| site.hearsay.is_some() && !site.metered && !is_metered_here) {
+            let is_same = versions.get(&site.node).is_some_and(|version| version == VERSION);
+            let pause = if is_same { SAME_VERSION } else { OTHER_VERSION };
+            due.extend(
+                site.node.parse::<NodeKey>().ok().filter(|it| asked.get(it).is_none_or(|at| now >= *at + pause)),
+            );
+        }
+        due.sort_by_key(|site| asked.get(site).copied());
+        for (site, version) in self.ask_versions(due).await {
+            asked.insert(site, now);
+            versions.extend(version.map(|version| (site.to_string(), version)));
+        }
+        if versions != before.0 {
+            let row = (VERSIONS_ROW.to_owned(), serde_json::to_vec(&versions).ok());
+            if let Err(error) = self.store.meta().put_locals(vec![row]).await {
+                return tracing::debug!(%error, "the versions of other sites could not be stored");
+            }
+            if sites.iter().any(|site| before.of(site).as_ref() != versions.get(&site.node)) {
+                self.audit.announce(ChangeTopic::Mesh);
+            }
+        }
+    }
+}

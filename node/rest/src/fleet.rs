@@ -1,0 +1,108 @@
+//! The fleet: rollouts of images, the list of sites, and their names.
+
+use api_types::fleet::{RecentRollouts, RenameSiteReq, Rollout, SiteList};
+use api_types::sites::NamedSite;
+use artifacts::READ_ARTIFACT;
+use auth::policy::{Permission, Resource, Verb};
+use base::workers::slot_pools::without_slot;
+use placement::{RolloutOptions, RolloutQuery, SiteQuery};
+use resources::from_word;
+use serde::de::DeserializeOwned;
+use server::Response;
+use site::SiteFilter;
+
+use crate::content::mirrored::image_in_query;
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::route::Need::{Administrator, Handler};
+use crate::route::{NO_PROJECT, Names, Param, Route, get, of, post, routes};
+use crate::{error, forwarding};
+
+#[rustfmt::skip]
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "getRollout" => Box::pin(rollout(req)).await,
+        get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it; `site`, a selector, is for administrators. Metered sites are asked only with `metered`.")
+            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered")]).gives(of::<Rollout>).list_queries();
+    "listRollouts" => Box::pin(recent(req)).await,
+        get("/mesh/rollouts", "placement", Administrator, "The newest images that replication policies send to sites: 5 by default, at most 50. `repository` is a part of a name.")
+            .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::number("limit", Names::Nothing)]).gives(of::<RecentRollouts>).list_queries();
+    "listSites" => Box::pin(sites(req)).await,
+        get("/mesh/site-list", "mesh", Administrator, "The sites with their versions and replication. `site` is a selector, and `version` a pattern, negated by a leading `!`. `sort` is name, state, version, last_contact, missing or disk, reversed by a leading `-`.")
+            .with(&[Param::text("site", Names::Nothing), Param::text("state", Names::Nothing), Param::text("version", Names::Nothing), Param::text("replication", Names::Nothing), Param::text("sort", Names::Nothing)])
+            .gives(of::<SiteList>).list_queries();
+    "renameSite" => Box::pin(rename(req)).await,
+        post("/mesh/site-name", "mesh", Administrator, "Gives a site a new name.")
+            .takes(of::<RenameSiteReq>, NO_PROJECT).gives(of::<NamedSite>);
+};
+
+/// A pipeline's robot has this permission, and seldom that to read artifacts.
+const PULL: Permission = Permission::new(Resource::Repository, Verb::Pull);
+
+fn given(text: Option<&str>) -> Option<&str> {
+    text.filter(|text| !text.is_empty())
+}
+
+fn selector(text: Option<&str>) -> Result<Option<SiteFilter>, Error> {
+    given(text).map(SiteFilter::parse).transpose().map_err(|why| error::bad_request(why.to_string()))
+}
+
+fn word<T: DeserializeOwned>(name: &str, text: Option<&str>, choices: &str) -> Result<Option<T>, Error> {
+    Ok(given(text).map(|text| from_word(name, text, choices)).transpose()?)
+}
+
+/// It requires a login, since it names sites and queries them.
+async fn rollout(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    req.logged_in()?;
+    let (query, (name, reference)) = (req.call.query()?, image_in_query(req)?);
+    if req.matched.param("project_name").unwrap_or_default() != name.project().as_str() {
+        return Err(error::bad_request("the image is in another project"));
+    }
+    let may_pull = req.call.authorizer().permit_in_repository(&req.call.principal, PULL, &name).is_ok();
+    let permission = if may_pull { PULL } else { READ_ARTIFACT };
+    let (permit, sites) = (req.permit_repository(permission, &name)?, selector(query.one("site")?)?);
+    let options = match req.call.authorizer().permit_administration(&req.call.principal) {
+        Ok(permit) => Some(RolloutOptions { permit, sites }),
+        Err(_) if sites.is_some() => return Err(error::denied("only an administrator may select sites")),
+        Err(_) => None,
+    };
+    let (placement, metered) = (&req.call.services().placement, crate::node::flag(&query, "metered")?);
+    let turn = without_slot(forwarding::turn_to_ask_all(req.call)).await;
+    let _turn = turn.map_err(|_| Error::too_many(5, "too many requests are waiting: try again"))??;
+    ApiRequest::json(&placement.rollout((&permit, permission), (&name, &reference), metered, options.as_ref()).await?)
+}
+
+async fn recent(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
+    let query = RolloutQuery {
+        project: given(query.one("project")?),
+        repository: given(query.one("repository")?),
+        limit: crate::placement::number("limit", given(query.one("limit")?))?,
+    };
+    ApiRequest::json(&req.call.services().placement.recent_rollouts(req.administrator()?, query).await?)
+}
+
+async fn sites(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let query = req.call.query()?;
+    let sort = query.one("sort")?;
+    let reversed = sort.and_then(|sort| sort.strip_prefix('-'));
+    let query = SiteQuery {
+        sites: selector(query.one("site")?)?,
+        state: word("state", query.one("state")?, "online, offline, unknown, expired or removed")?,
+        version: given(query.one("version")?),
+        replication: word("replication", query.one("replication")?, "complete, behind, failing, unknown or none")?,
+        order: word("sort", reversed.or(sort), "name, state, version, last_contact, missing or disk")?
+            .unwrap_or_default(),
+        descending: reversed.is_some(),
+    };
+    ApiRequest::json(&req.call.services().placement.find_sites(req.administrator()?, &query).await)
+}
+
+async fn rename(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let RenameSiteReq { site, name, force } = req.read().await?;
+    let (admin, permit) = (&req.call.services().admin, req.administrator()?);
+    if force != Some(true) {
+        admin.check_new_name(permit, &site, &name)?;
+    }
+    admin.rename_site(permit, &site, &name, &req.call.id).await?;
+    ApiRequest::json(&NamedSite { site: name })
+}
