@@ -513,6 +513,9 @@ fn is_this_machine(host: &str) -> bool {
 /// Reads the password from a file, stdin (`-`), the environment or a prompt. Never from a flag, which other users can
 /// see.
 pub(super) fn password(global: &Global) -> Result<String, Failure> {
+    if let Some(password) = global.password.get() {
+        return Ok(password.reveal().to_owned());
+    }
     let text = match &global.password_file {
         Some(path) if path.as_os_str() == "-" => read_bounded(io::stdin().lock(), path)?,
         Some(path) => read_bounded(std::fs::File::open(path).map_err(|error| unreadable(path, &error))?, path)?,
@@ -528,7 +531,7 @@ pub(super) fn password(global: &Global) -> Result<String, Failure> {
             }
         },
     };
-    Ok(text.trim_end_matches(['\r', '\n']).into())
+    Ok(global.password.get_or_init(|| text.trim_end_matches(['\r', '\n']).into()).reveal().to_owned())
 }
 
 pub(super) fn read_bounded(from: impl Read, path: &Path) -> Result<String, Failure> {

@@ -67,6 +67,7 @@ pub(super) enum JobCommand {
         /// The kind of job.
         kind: Option<String>,
         /// An interval such as 12h, five or six cron fields in UTC, `off`, or `default` for the configured schedule.
+        #[arg(value_name = "SCHEDULE")]
         when: Option<String>,
         /// A parameter of the scheduled jobs. Can be repeated. Replaces all earlier parameters.
         #[arg(long, value_name = "NAME=VALUE", value_parser = parameter, requires = "when")]
@@ -241,7 +242,7 @@ fn list_text(jobs: &[JobInfo]) -> String {
             pairs(&job.parameters),
         ]
     };
-    table(&["JOB", "STATE", "CREATED", "BY", "PROGRESS", "PARAMETERS"], &jobs.iter().map(row).collect::<Vec<_>>())
+    table(&["JOB", "STATE", "CREATED", "USER", "PROGRESS", "PARAMETERS"], &jobs.iter().map(row).collect::<Vec<_>>())
 }
 
 fn job_text(job: &JobInfo) -> String {
@@ -278,5 +279,5 @@ fn schedules_text(schedules: &[JobSchedule]) -> String {
         let next = if is_held { "paused".into() } else { time(one.next_run) };
         vec![one.kind.clone(), when, time(one.last_run), next, pairs(&one.parameters)]
     };
-    table(&["KIND", "WHEN", "LAST RUN", "NEXT RUN", "PARAMETERS"], &schedules.iter().map(row).collect::<Vec<_>>())
+    table(&["KIND", "SCHEDULE", "LAST RUN", "NEXT RUN", "PARAMETERS"], &schedules.iter().map(row).collect::<Vec<_>>())
 }

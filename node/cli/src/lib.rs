@@ -18,6 +18,7 @@ mod deleted;
 mod device_login;
 mod discovery;
 pub mod doctor;
+mod each_site;
 mod events;
 pub mod exit;
 pub mod failure;
@@ -48,6 +49,7 @@ mod replication;
 mod retention;
 mod robot;
 mod role;
+mod rollout;
 mod scan;
 mod secret;
 mod security;
@@ -144,7 +146,7 @@ pub struct Global {
     /// folder or this machine's service, then the saved login.
     #[arg(long, global = true, value_name = "URL", conflicts_with = "data")]
     server: Option<String>,
-    /// Forward the command to this site of the mesh. Also works for sites that accept no incoming connections.
+    /// Run the command at this site of the mesh, or at each site of a selector such as tier=store.
     #[arg(id = "at_site", long = "site", global = true, value_name = "SITE")]
     site: Option<String>,
     /// User name. Default with --server: the user saved by `portolan login`, else admin. Default on the node's machine:
@@ -169,6 +171,9 @@ pub struct Global {
     /// Answer every question with yes.
     #[arg(long, short, global = true)]
     yes: bool,
+    /// The password, which is read once for all connections.
+    #[arg(skip)]
+    password: Arc<std::sync::OnceLock<api_types::Hidden>>,
 }
 
 impl Cli {
@@ -271,6 +276,7 @@ enum Command {
     Audit(audit::Audit),
     /// List or follow the events of projects: pushes, pulls, deletes, scans and more. JSON output has one event per line.
     Events(events::Events),
+    Rollout(rollout::Rollout),
     /// Wait until enough sites hold a complete image. Exits with 7 on timeout.
     Wait(wait::Wait),
     /// Find projects and repositories.
@@ -402,7 +408,10 @@ pub fn main(host: &CommandHost) -> ExitCode {
 /// Runs one command.
 pub fn run(cli: &Cli, host: &CommandHost, terminal: Terminal) -> Exit {
     let mut session = Session { host, global: &cli.global, terminal, warnings: NodeWarnings::default() };
-    let outcome = dispatch(&cli.command, &mut session);
+    let filters_by_site = matches!(&cli.command, Command::Rollout(it) if it.filters_by_site())
+        || matches!(&cli.command, Command::Mesh(mesh::Mesh::Sites(it)) if it.filters_by_site());
+    let command = |session: &mut Session<'_>| dispatch(&cli.command, session);
+    let outcome = if filters_by_site { command(&mut session) } else { each_site::at(&mut session, command) };
     for warning in session.warnings.take() {
         session.terminal.warn(&warning);
     }
@@ -447,6 +456,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Search { word } => content::search(session, word),
         Command::Quota(quotas) => quotas.run(session),
         Command::Statistics => content::statistics(session),
+        Command::Rollout(rollout) => rollout.run(session),
         Command::Wait(wait) => wait.run(session),
         Command::Why(why) => why.run(session),
         Command::Signatures(signatures) => signatures.run(session),

@@ -30,7 +30,7 @@ pub(super) struct Gc {
     #[arg(long)]
     untagged: bool,
     /// Only manifests that were pushed and last tagged at least this long ago: `30d`.
-    #[arg(long, value_name = "TIME", requires = "untagged")]
+    #[arg(long, value_name = "DURATION", requires = "untagged")]
     older_than: Option<Period>,
     /// Only manifests in this project.
     #[arg(long, value_name = "PROJECT", requires = "untagged")]
@@ -82,28 +82,24 @@ fn blobs(number: u64) -> String {
 
 /// Summarizes a run in one line.
 pub(super) fn gc_text(report: &GcReport, dry_run: bool) -> String {
-    let GcReport { examined, freed, unlinked, .. } = report;
-    let size = bytes(report.freed_bytes);
-    let (freed, unlinked) = (blobs(*freed), count(*unlinked, "link", "links"));
-    let manifests = |number| count(number, "untagged manifest", "untagged manifests");
-    let untagged = match (report.untagged, dry_run) {
-        (0, _) => String::new(),
-        (some, true) => format!("{} would be deleted; ", manifests(some)),
-        (some, false) => format!("{} deleted; ", manifests(some)),
-    };
-    let holds = match report.released {
-        0 => String::new(),
-        some => format!("{} {}; ", count(some, "hold", "holds"), if dry_run { "would end" } else { "ended" }),
-    };
-    if dry_run {
-        return format!("{untagged}{holds}{examined} checked: {freed} ({size}) and {unlinked} would go\n");
-    }
-    format!(
-        "{untagged}{holds}{examined} checked: {freed} ({size}) moved to the trash, {unlinked} removed; \
-         {} ({}) deleted from the trash\n",
-        count(report.trash_removed, "file", "files"),
-        bytes(report.trash_bytes)
-    )
+    let verb = |done, planned| if dry_run { planned } else { done };
+    let untagged = count(report.untagged, "untagged manifest", "untagged manifests");
+    let (released, freed) = (count(report.released, "image", "images"), blobs(report.freed));
+    let text = sentences([
+        (report.untagged, format!("{} {untagged}.", verb("Deleted", "Would delete"))),
+        (report.released, format!("{} {released} from the recycle bin.", verb("Removed", "Would remove"))),
+        (
+            report.freed,
+            format!("{} {freed} ({}) to the trash.", verb("Moved", "Would move"), bytes(report.freed_bytes)),
+        ),
+        (report.trash_removed, format!("{} {}.", verb("Freed", "Would free"), bytes(report.trash_bytes))),
+    ]);
+    format!("{}\n", text.as_deref().unwrap_or(verb("Nothing was freed.", "Nothing would be freed.")))
+}
+
+/// Joins the sentences whose number is not zero.
+fn sentences(all: impl IntoIterator<Item = (u64, String)>) -> Option<String> {
+    all.into_iter().filter(|(number, _)| *number > 0).map(|(_, text)| text).reduce(|all, next| format!("{all} {next}"))
 }
 
 /// Formats the space that will be freed later, one line per kind; empty if there is none.
@@ -117,11 +113,11 @@ fn coming_lines(coming: &Coming, last_line: &str) -> String {
     if let Some(until) = waiting.until {
         let least = if waiting.more { "at least " } else { "" };
         let (size, until) = (bytes(waiting.bytes), moment(until));
-        text += &format!("{least}{size} of {} wait until {until}\n", blobs(waiting.blobs));
+        text += &format!("{least}{size} can be freed after {until}\n");
     }
     if let Some(until) = trash.until {
         let (size, until) = (bytes(trash.bytes), moment(until));
-        text += &format!("{size} of {} are in the trash until {until}\n", blobs(trash.blobs));
+        text += &format!("{size} in the trash will be freed after {until}\n");
     }
     if !text.is_empty() {
         text += &format!("{last_line}\n");
@@ -140,19 +136,19 @@ pub(super) fn scrub(session: &mut Session<'_>) -> Result<Exit, Failure> {
 
 /// The findings of a scrub, in one line.
 pub(super) fn scrub_text(report: &ScrubReport) -> String {
-    let stopped = if report.complete { "" } else { "stopped before the end; " };
-    let earlier = match report.still_damaged {
-        0 => String::new(),
-        count => format!("{count} found damaged earlier and not yet replaced; "),
-    };
-    format!(
-        "{stopped}{} blobs ({}) read: {} damaged, now in quarantine; {} missing; {earlier}{} unknown files, now in the trash\n",
-        report.blobs,
-        bytes(report.bytes),
-        report.quarantined,
-        report.missing,
-        report.orphans
-    )
+    let ScrubReport { quarantined, missing, still_damaged, orphans, .. } = *report;
+    let damage = sentences([
+        (quarantined, format!("{quarantined} damaged, now in quarantine.")),
+        (missing, format!("{missing} missing.")),
+        (still_damaged, format!("{still_damaged} found damaged earlier and not yet replaced.")),
+    ]);
+    let text = sentences([
+        (u64::from(!report.complete), "Stopped before the end.".to_owned()),
+        (1, format!("Checked {} ({}).", blobs(report.blobs), bytes(report.bytes))),
+        (1, damage.unwrap_or_else(|| "No damage found.".to_owned())),
+        (orphans, format!("Moved {} to the trash.", count(orphans, "unknown file", "unknown files"))),
+    ]);
+    format!("{}\n", text.unwrap_or_default())
 }
 
 fn scrub_exit(report: &ScrubReport) -> Exit {
@@ -200,8 +196,9 @@ mod tests {
     #[test]
     fn a_dry_run_says_would() {
         let report = GcReport { examined: 3, freed: 1, freed_bytes: 2048, ..GcReport::default() };
-        assert!(gc_text(&report, true).contains("1 blob (2.0 KiB) and 0 links would go"));
-        assert!(gc_text(&report, false).contains("1 blob (2.0 KiB) moved to the trash"));
+        assert!(gc_text(&report, true).contains("Would move 1 blob (2.0 KiB)"));
+        assert!(gc_text(&report, false).contains("Moved 1 blob (2.0 KiB) to the trash"));
+        assert_eq!(gc_text(&GcReport::default(), false), "Nothing was freed.\n");
     }
 
     #[test]
@@ -209,11 +206,11 @@ mod tests {
         assert_eq!(coming_text(&Coming::default()), "");
         let waiting = Waiting { blobs: 3, bytes: 19 << 20, until: Some(Timestamp(3_600_000)), more: false };
         let text = coming_text(&Coming { waiting, ..Coming::default() });
-        assert!(text.starts_with("19.0 MiB of 3 blobs wait until 1970-01-01T01:00:00Z\n"), "{text}");
+        assert!(text.starts_with("19.0 MiB can be freed after 1970-01-01T01:00:00Z\n"), "{text}");
         let trash = InTrash { blobs: 1, bytes: 2048, until: Some(Timestamp(0)) };
         let text = coming_text(&Coming { waiting: Waiting { more: true, ..waiting }, trash });
         assert!(
-            text.starts_with("at least 19") && text.contains("\n2.0 KiB of 1 blob are in the trash until "),
+            text.starts_with("at least 19") && text.contains("\n2.0 KiB in the trash will be freed after "),
             "{text}"
         );
     }
@@ -236,7 +233,7 @@ mod tests {
     fn a_stopped_scrub_says_so() {
         for complete in [true, false] {
             let text = scrub_text(&ScrubReport { complete, ..ScrubReport::default() });
-            assert_eq!(text.starts_with("stopped"), !complete, "{text}");
+            assert_eq!(text.starts_with("Stopped"), !complete, "{text}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod admission;
 mod csv;
+mod editing;
 mod joining;
 mod last_copies;
 pub(crate) mod links;
@@ -10,10 +11,12 @@ mod rebuild;
 mod removal;
 mod root;
 mod since;
+mod sites;
 
 use clap::Subcommand;
 
 use super::Session;
+use super::each_site::about;
 use super::exit::Exit;
 use super::failure::Failure;
 use admission::{Enrol, Invite, Replace};
@@ -41,7 +44,8 @@ pub(super) enum Mesh {
         labels: Vec<String>,
     },
     /// Reject a machine that waits to join.
-    Deny {
+    #[command(alias = "deny")]
+    Reject {
         /// The fingerprint that the machine prints, or a prefix of it.
         fingerprint: String,
     },
@@ -64,11 +68,12 @@ pub(super) enum Mesh {
         #[arg(long)]
         end: bool,
     },
-    /// List all sites with their last known status.
-    Sites,
+    /// List the sites with their state, version, replication and labels.
+    Sites(sites::Sites),
     /// Summarise the mesh: connected sites, lag and problems.
     Status,
     /// Show which sites have an image, and why the others do not.
+    #[command(hide = true)]
     Image {
         /// The image: `library/app:1.2`, `library/app@sha256:…`.
         #[arg(value_name = "REPOSITORY:TAG|REPOSITORY@DIGEST")]
@@ -78,14 +83,14 @@ pub(super) enum Mesh {
     Ca,
     /// Measure the round-trip time to a site, and show the transport.
     Ping {
-        /// Site name.
+        /// A site's name, or a selector such as tier=store.
         site: String,
     },
     /// Permanently remove a site. Images that only it has are first copied to other sites; if it is offline, this needs
     /// --force. For a stolen or compromised site, use `revoke`.
-    #[command(visible_alias = "retire")]
+    #[command(alias = "retire")]
     Remove {
-        /// Site name.
+        /// A site's name, or a selector such as tier=store.
         site: String,
         #[command(flatten)]
         last_copies: LastCopyFlags,
@@ -103,7 +108,7 @@ pub(super) enum Mesh {
     /// Remove a compromised site. Its changes stay valid only if this node received them before the compromise.
     /// Shows the effect, and asks first unless --yes is given. Repeat it with --since to correct the time.
     Revoke {
-        /// Site name.
+        /// A site's name, or a selector such as tier=store.
         site: String,
         /// The time when the site was compromised: 2h, "3 days ago", "2026-01-31 18:00+01:00", or milliseconds since
         /// 1970. Default: the time of an earlier revocation, or else now.
@@ -114,16 +119,12 @@ pub(super) enum Mesh {
         dry_run: bool,
     },
     /// Set labels of a site, such as region=north. An empty value removes a label.
-    Label {
-        /// Site name.
-        site: String,
-        /// The labels to set.
-        #[arg(required = true, value_name = "NAME=VALUE")]
-        labels: Vec<String>,
-    },
+    Label(editing::Label),
+    /// Give this site, or another, a new name.
+    Rename(editing::Rename),
     /// Suspend another authority. It can't admit or remove sites until the root key reinstates it.
     Suspend {
-        /// Site name.
+        /// A site's name, or a selector such as tier=store.
         site: String,
     },
     /// Leave the mesh, once an authority has all records of this site. Images that only this site has are first copied
@@ -146,22 +147,27 @@ impl Mesh {
             Self::Approve { fingerprint, site, labels } => {
                 admission::approve(session, fingerprint, site.clone(), labels)
             }
-            Self::Deny { fingerprint } => admission::deny(session, fingerprint),
+            Self::Reject { fingerprint } => admission::reject(session, fingerprint),
             Self::Withdraw { name } => admission::withdraw(session, name),
-            Self::Label { site, labels } => admission::label(session, site, labels),
+            Self::Label(label) => label.run(session),
+            Self::Rename(rename) => rename.run(session),
             Self::Join { token, with_data } => joining::join(session, token, *with_data),
             Self::Migration { end: false } => joining::show_migration(session),
             Self::Migration { end: true } => joining::end_migration(session),
-            Self::Sites => overview::sites(session),
+            Self::Sites(sites) => sites.run(session),
             Self::Status => overview::status(session),
             Self::Image { image } => overview::image(session, image),
             Self::Ca => overview::ca(session),
-            Self::Ping { site } => overview::ping(session, site),
-            Self::Remove { site, last_copies } => removal::remove(session, site, last_copies),
+            Self::Ping { site } => about(session, site, overview::ping),
+            Self::Remove { site, last_copies } => {
+                about(session, site, |session, site| removal::remove(session, site, last_copies))
+            }
             Self::Replace(replace) => replace.run(session),
             Self::Rebuild { token } => rebuild::rebuild(session, token.as_deref()),
-            Self::Revoke { site, since, dry_run } => removal::revoke(session, site, since.as_deref(), *dry_run),
-            Self::Suspend { site } => removal::suspend(session, site),
+            Self::Revoke { site, since, dry_run } => {
+                about(session, site, |session, site| removal::revoke(session, site, since.as_deref(), *dry_run))
+            }
+            Self::Suspend { site } => about(session, site, removal::suspend),
             Self::Leave { last_copies } => removal::leave(session, last_copies),
             Self::Root(root) => root.run(session),
         }

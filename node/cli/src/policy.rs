@@ -39,7 +39,7 @@ pub(crate) fn extend(command: Command, in_project: bool) -> Command {
     let planned = if in_project { name() } else { name().required(false).help("Default: all, also those of projects") };
     let plan = Command::new("plan")
         .about("Show which images belong at which sites, and how many bytes still have to move")
-        .args([planned, switch(OFFLINE, "Do not ask other sites what they hold")]);
+        .args([planned, switch(OFFLINE, "Do not ask other sites what they store")]);
     let history = Command::new("history").about("List the versions of a policy, also of a deleted one").arg(name());
     let version = Arg::new(VERSION).value_name("VERSION").value_parser(value_parser!(u64));
     let rollback = Command::new("rollback")
@@ -144,8 +144,8 @@ impl PolicyCommand<'_> {
 
 const VERSIONS: [Field<PolicyVersion>; 5] = [
     ("VERSION", |one| format!("{}{}", one.version, if one.current { " (current)" } else { "" })),
-    ("WHEN", |one| when(one.time)),
-    ("BY", |one| one.actor.clone()),
+    ("TIME", |one| when(one.time)),
+    ("USER", |one| one.actor.clone()),
     ("SITE", |one| one.site.clone()),
     ("CHANGE", |one| {
         let change = |PolicyFieldChange { field, before, after }: &PolicyFieldChange| match (&**before, &**after) {
@@ -216,7 +216,7 @@ const HOLDERS: [Field<WhyHeldAt>; 5] = [
     ("SITE", |site| site.site.clone()),
     ("REGION", |site| site.region.clone()),
     ("WANTED", |site| crate::typed::yes_no(site.wanted)),
-    ("HELD", |site| {
+    ("STORED", |site| {
         let held = match site.held {
             HeldState::Whole => "yes",
             HeldState::Partly => "partly",
@@ -225,7 +225,7 @@ const HOLDERS: [Field<WhyHeldAt>; 5] = [
         };
         format!("{held}{}", if site.pushed_here { " (pushed there)" } else { "" })
     }),
-    ("WHY", |site| {
+    ("REASON", |site| {
         let reasons = site.reasons.iter().filter(|reason| reason.wanted == site.wanted);
         let reasons: Vec<_> = reasons.map(|one| format!("{}: {}", one.policy, one.reason)).collect();
         if reasons.is_empty() { "no policy covers the repository".to_owned() } else { reasons.join("; ") }

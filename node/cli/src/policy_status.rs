@@ -26,7 +26,7 @@ const TIMEOUT: &str = "timeout";
 const MIN_SITES: &str = "min-sites";
 
 /// The timeout for the node to query all sites.
-const ANSWER: Duration = Duration::from_secs(60);
+pub(crate) const ANSWER: Duration = Duration::from_secs(60);
 
 /// The minimum and maximum pause between polls; it grows with the wait.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(15));
@@ -36,20 +36,20 @@ const ARRIVES: Duration = Duration::from_secs(5);
 
 /// The number of a policy's sites that a wait requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum MinSites {
+pub(crate) enum MinSites {
     Count(usize),
     Percent(usize),
 }
 
 impl MinSites {
-    fn parse(text: &str) -> Result<Self, &'static str> {
+    pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
         match text.strip_suffix('%').map_or_else(|| text.parse().map(Self::Count), |it| it.parse().map(Self::Percent)) {
             Ok(least @ (Self::Count(1..) | Self::Percent(1..=100))) => Ok(least),
             _ => Err("give a number of sites from 1, such as 37, or a share from 1% to 100%"),
         }
     }
 
-    const fn of(self, sites: usize) -> usize {
+    pub(crate) const fn of(self, sites: usize) -> usize {
         match self {
             Self::Count(count) => count,
             Self::Percent(percent) => (sites * percent).div_ceil(100),
@@ -60,13 +60,13 @@ impl MinSites {
 /// The subcommands.
 pub(crate) fn commands() -> [Command; 2] {
     let name = || Arg::new(NAME).value_name("NAME");
-    let wait = "Wait until every selected site holds all that it should; an offline site does not. Exits with 7 on \
+    let wait = "Wait until every selected site stores all that it should; an offline site does not. Exits with 7 on \
                 timeout, and if a policy is disabled or selects no site";
     let waiting = [
         Arg::new(WAIT).long(WAIT).action(ArgAction::SetTrue).help(wait),
         Arg::new(TIMEOUT)
             .long(TIMEOUT)
-            .value_name("TIME")
+            .value_name("DURATION")
             .value_parser(value_parser!(Period))
             .default_value("10m")
             .requires(WAIT)
@@ -81,7 +81,7 @@ pub(crate) fn commands() -> [Command; 2] {
     ];
     [
         Command::new(STATUS)
-            .about("Show for each site what it should hold, what it holds, and why it waits")
+            .about("Show for each site what it should store, what it stores, and why it waits")
             .arg(name().help("Only this policy"))
             .args(waiting.clone()),
         Command::new(RUN)
@@ -233,7 +233,8 @@ fn text(status: &ReplicationStatus, is_done: &dyn Fn(&PolicyStatus, &PolicyAtSit
     }
     let all = || status.policies.iter().flat_map(|policy| policy.sites.iter().map(move |site| (policy, site)));
     let rows: Vec<_> = all().map(|(policy, site)| row(policy, site)).collect();
-    let mut text = table(&["POLICY", "SITE", "REGION", "HELD", "PENDING", "LAG", "ETA", "THIS MONTH", "STATE"], &rows);
+    let mut text =
+        table(&["POLICY", "SITE", "REGION", "STORED", "MISSING", "LAG", "ETA", "THIS MONTH", "STATE"], &rows);
     for (policy, site) in all().filter(|(_, site)| site.last_error.is_some() || !site.lagging.is_empty()) {
         let missing = count(site.wanted.saturating_sub(site.held), "image", "images");
         let lacks = if has_answered(site) { "lacks" } else { "is not known to have" };

@@ -46,12 +46,14 @@ impl Prefetch {
             all.push(fetch(&node, image)?);
         }
         let line = |FetchedImage { image, report }: &FetchedImage| {
-            let (came, here) =
-                (format::count(report.blobs, "blob", "blobs"), format::count(report.here, "was", "were"));
+            let result = match report.blobs {
+                0 => "Already stored.".to_owned(),
+                blobs => format!("Downloaded {} ({}).", format::count(blobs, "blob", "blobs"), bytes(report.bytes)),
+            };
             let missing = format::count(report.missing_platforms, "platform", "platforms");
             let warning = format!("warning: the index has no image for {missing} of proxy_cache_platforms\n");
             let warning = if report.missing_platforms > 0 { warning.as_str() } else { "" };
-            format!("{}: {came} came ({}), {here} here\n{warning}", plain::line(image), bytes(report.bytes))
+            format!("{}: {result}\n{warning}", plain::line(image))
         };
         session.terminal.answer(&all.iter().map(line).collect::<String>(), &all)?;
         Ok(Exit::Ok)

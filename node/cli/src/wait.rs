@@ -1,4 +1,4 @@
-//! `portolan wait`: waits until enough sites hold a complete image.
+//! `portolan wait`: waits until enough sites store a complete image.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use super::transport::artifact_sites;
 /// The polling interval.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Wait until enough sites hold a complete image. Exits with 7 on timeout.
+/// Wait until enough sites store a complete image. Exits with 7 on timeout.
 #[derive(Debug, Args)]
 pub(super) struct Wait {
     /// The image: `library/app:1.2`, `library/app@sha256:…`.
@@ -29,7 +29,7 @@ pub(super) struct Wait {
     #[arg(long, value_name = "N")]
     sites: usize,
     /// Longest time to wait.
-    #[arg(long, value_name = "TIME", default_value = "10m")]
+    #[arg(long, value_name = "DURATION", default_value = "10m")]
     timeout: Period,
 }
 
@@ -65,9 +65,9 @@ impl Wait {
             }
             let enough = held.complete.len() >= self.sites;
             let progress = if enough {
-                count(held.complete.len() as u64, "site holds", "sites hold")
+                count(held.complete.len() as u64, "site stores", "sites store")
             } else {
-                format!("{} of {}", held.complete.len(), count(self.sites as u64, "site holds", "sites hold"))
+                format!("{} of {}", held.complete.len(), count(self.sites as u64, "site stores", "sites store"))
             };
             if enough || clock.monotonic() >= until {
                 let mut text = format!("{progress} {}: {}\n", self.image, line(&held.complete.join(", ")));

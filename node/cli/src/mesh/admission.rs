@@ -1,32 +1,36 @@
-//! Admitting sites: `mesh invite`, `replace`, `enrol`, `pending`, `approve`, `deny`, `withdraw` and `label`.
+//! Admitting sites: `mesh invite`, `replace`, `enrol`, `pending`, `approve`, `reject` and `withdraw`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use api_types::membership::{
-    ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, PendingJoins, PendingMachine,
+    ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, OpenToken, PendingJoins,
+    PendingMachine,
 };
 use api_types::request_body;
-use api_types::sites::{NamedSite, SiteLabels};
+use api_types::sites::NamedSite;
+use base::config::Period;
 use clap::Args;
+use protocol::Timestamp;
 use serde::Serialize;
 use serde_json::json;
 
 use super::csv;
+use super::editing::label_list;
 use crate::Session;
 use crate::connection::SHORT;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
-use crate::format::day_of;
+use crate::format::{moment, table};
 use crate::plain::line;
 use crate::transport::API;
 use crate::typed::{Field, listing, or_empty};
 
 const MACHINES: [Field<PendingMachine>; 3] = [
     ("FINGERPRINT", |machine| machine.fingerprint.clone()),
-    ("BY KEY", |machine| machine.key.clone()),
-    ("FROM", |machine| or_empty(machine.from)),
+    ("ENROLMENT KEY", |machine| machine.key.clone()),
+    ("ADDRESS", |machine| or_empty(machine.from)),
 ];
 
 #[derive(Debug, Args)]
@@ -34,8 +38,8 @@ pub(crate) struct Invite {
     /// Name of the new site.
     #[arg(required_unless_present = "from")]
     site: Option<String>,
-    /// Invite the sites of a CSV file with the columns site, labels, projects and authority. If one fails, none is
-    /// invited.
+    /// Invite the sites of a CSV file with the columns site, labels, projects and authority. Other columns become
+    /// labels. If one site fails, none is invited.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["site", "labels", "projects", "authority"])]
     from: Option<PathBuf>,
     /// A label for the site, such as region=north, uplink=pier-4 or metered=true. Can be repeated.
@@ -86,21 +90,28 @@ struct Open {
 /// The options of every token.
 #[derive(Debug, Args)]
 struct TokenTerms {
-    /// Hours until the token expires.
-    #[arg(long, value_name = "HOURS", default_value_t = 24)]
-    hours: u64,
+    /// Lifetime of the token, such as 12h or 3d; at most 30d. It is rounded up to whole hours.
+    #[arg(long, value_name = "DURATION", default_value = "24h")]
+    expires_in: Period,
+    /// The same in hours.
+    #[arg(long, value_name = "HOURS", hide = true, conflicts_with = "expires_in")]
+    hours: Option<u64>,
     /// An address at which new machines reach this node. Can be repeated. Default: mesh.advertise.
     #[arg(long = "address", value_name = "ADDRESS:PORT")]
     addresses: Vec<SocketAddr>,
 }
 
 impl TokenTerms {
+    fn hours(&self) -> u64 {
+        self.hours.unwrap_or(self.expires_in.0.as_secs().div_ceil(3600))
+    }
+
     fn addresses(&self) -> Vec<String> {
         self.addresses.iter().flat_map(|at| [format!("quic:{at}"), format!("tcp:{at}")]).collect()
     }
 
     fn apply_to(&self, invite: InviteReq) -> InviteReq {
-        InviteReq { hours: Some(self.hours), addresses: self.addresses(), ..invite }
+        InviteReq { hours: Some(self.hours()), addresses: self.addresses(), ..invite }
     }
 }
 
@@ -157,7 +168,10 @@ impl Invite {
             let ignored = table.ignored.join(", ");
             session
                 .terminal
-                .warn(&format!("ignored columns: {ignored}. Only site, labels, projects and authority are read"));
+                .warn(&format!("ignored columns: {ignored}. A label may have only letters, digits and -_.:/"));
+        }
+        if !table.label_columns.is_empty() {
+            session.terminal.progress(&format!("columns taken as labels: {}", table.label_columns.join(", ")));
         }
         if table.is_doubtful() {
             session.sure("The file has no column \"projects\". Invite every site for all projects?")?;
@@ -184,7 +198,7 @@ impl Enrol {
             labels: labels(&self.labels)?,
             projects: self.projects.clone(),
             may_delete: self.open.may_delete,
-            hours: Some(self.open.token.hours),
+            hours: Some(self.open.token.hours()),
             addresses: self.open.token.addresses(),
         };
         print_token(session, "enrolments", &request)
@@ -198,13 +212,16 @@ fn print_token(session: &mut Session<'_>, route: &str, request: &impl Serialize)
 
 pub(super) fn pending(session: &mut Session<'_>) -> Result<Exit, Failure> {
     let pending = session.connection()?.read::<PendingJoins>(&format!("{API}/mesh/pending"))?;
-    let mut text = listing(&MACHINES, &pending.machines);
-    for (tokens, kind) in [(&pending.invitations, "invited"), (&pending.keys, "key")] {
-        for token in tokens {
-            text.push_str(&format!("{kind} {}, valid until {}\n", line(&token.name), day_of(token.expires)));
-        }
-    }
-    session.print(&text, &pending)
+    let row = |kind: &str, token: &OpenToken| {
+        let projects = if token.projects.is_empty() { "all".into() } else { token.projects.join(" ") };
+        vec![token.name.clone(), kind.into(), moment(Timestamp(token.expires)), projects, label_list(&token.labels)]
+    };
+    let invitations = pending.invitations.iter().map(|token| row("invitation", token));
+    let tokens: Vec<_> = invitations.chain(pending.keys.iter().map(|token| row("enrolment key", token))).collect();
+    let machines = (!pending.machines.is_empty()).then(|| listing(&MACHINES, &pending.machines));
+    let tokens = (!tokens.is_empty()).then(|| table(&["NAME", "TYPE", "EXPIRES", "PROJECTS", "LABELS"], &tokens));
+    let text = machines.into_iter().chain(tokens).collect::<Vec<_>>().join("\n");
+    session.print(if text.is_empty() { "No machine is waiting, and no invitation is open.\n" } else { &text }, &pending)
 }
 
 pub(super) fn approve(
@@ -218,7 +235,7 @@ pub(super) fn approve(
     session.done(&format!("{} is approved and joins at its next attempt", line(&answer.site)), &answer.json)
 }
 
-pub(super) fn deny(session: &mut Session<'_>, fingerprint: &str) -> Result<Exit, Failure> {
+pub(super) fn reject(session: &mut Session<'_>, fingerprint: &str) -> Result<Exit, Failure> {
     let request = DenyReq { machine: Some(fingerprint.into()), invitation: None };
     session.connection()?.send(&format!("{API}/mesh/denials"), &request_body(&request))?;
     session.done(&format!("{fingerprint} is rejected"), &json!({ "denied": fingerprint }))
@@ -228,13 +245,6 @@ pub(super) fn withdraw(session: &mut Session<'_>, name: &str) -> Result<Exit, Fa
     let request = DenyReq { machine: None, invitation: Some(name.into()) };
     session.connection()?.send(&format!("{API}/mesh/denials"), &request_body(&request))?;
     session.done(&format!("{name} is withdrawn"), &json!({ "withdrawn": name }))
-}
-
-pub(super) fn label(session: &mut Session<'_>, site: &str, given: &[String]) -> Result<Exit, Failure> {
-    let request = SiteLabels { site: site.into(), labels: labels(given)? };
-    let answer = session.connection()?.call::<SiteLabels>(&format!("{API}/mesh/labels"), &request, SHORT)?;
-    let all: Vec<String> = answer.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    session.done(&format!("{site}: {}", line(&all.join(" "))), &answer.json)
 }
 
 #[cfg(test)]
@@ -250,7 +260,11 @@ mod tests {
             authority: false,
             open: Open {
                 may_delete: false,
-                token: TokenTerms { hours: 2, addresses: vec!["10.0.0.1:7420".parse().unwrap()] },
+                token: TokenTerms {
+                    expires_in: "2h".parse().unwrap(),
+                    hours: None,
+                    addresses: vec!["10.0.0.1:7420".parse().unwrap()],
+                },
             },
         }
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 use api_types::membership::InviteReq;
 use base::config::text;
 use csv::{ReaderBuilder, StringRecord};
+use site::{BUILT_IN_LABELS, is_word};
 
 use crate::connection::unreadable;
 use crate::failure::{Code, Failure};
@@ -13,7 +14,7 @@ use crate::failure::{Code, Failure};
 /// The maximum file size in bytes, enough for a few thousand sites.
 const MOST: u64 = 1 << 20;
 
-/// The recognized columns; others are ignored.
+/// The columns that are no labels.
 const COLUMNS: [&str; 4] = ["site", "labels", "projects", "authority"];
 
 /// The delimiters, which vary by locale and program.
@@ -29,13 +30,16 @@ pub(super) struct Table {
     pub(super) sites: Vec<InviteReq>,
     /// Columns that are filled and not read.
     pub(super) ignored: Vec<String>,
+    /// Columns whose cells became labels.
+    pub(super) label_columns: Vec<String>,
     has_projects: bool,
 }
 
 impl Table {
-    /// Whether an ignored column may have been meant to limit the projects.
+    /// Whether another column may have been meant to limit the projects.
     pub(super) fn is_doubtful(&self) -> bool {
-        !self.has_projects && !self.ignored.is_empty()
+        !self.has_projects
+            && !(self.ignored.is_empty() && self.label_columns.iter().all(|column| is_usual_label(column)))
     }
 }
 
@@ -68,7 +72,7 @@ fn read(text: &str) -> Result<Table, String> {
     let columns: Vec<String> = rows[at].1.iter().map(name).collect();
     let missing = || COLUMNS.into_iter().filter(|name| !columns.iter().any(|column| column == name));
     for column in &columns {
-        // Unknown columns are ignored, so a mistyped one would go unnoticed.
+        // A mistyped column would become a label.
         if let Some(meant) = missing().find(|name| strsim::damerau_levenshtein(name, column) == 1) {
             return Err(format!("there is no column {column:?}: did you mean {meant}?"));
         }
@@ -77,26 +81,39 @@ fn read(text: &str) -> Result<Table, String> {
         return Err(format!("there are two columns {twice}"));
     }
     let body = &rows[at + 1..];
-    let sites = body.iter().map(|(line, cells)| site(&columns, cells).map_err(|cause| format!("line {line}: {cause}")));
+    let (labelled, ignored) = other_columns(&rows[at].1, body);
+    let site = |(line, cells): &Row| site(&columns, &labelled, cells).map_err(|cause| format!("line {line}: {cause}"));
     Ok(Table {
-        sites: sites.collect::<Result<_, _>>()?,
-        ignored: ignored(&rows[at].1, body),
+        sites: body.iter().map(site).collect::<Result<_, _>>()?,
+        ignored,
+        label_columns: labelled.into_values().collect(),
         has_projects: columns.iter().any(|column| column == "projects"),
     })
 }
 
-/// The columns that are filled and not read, by heading or by number.
-fn ignored(headings: &StringRecord, body: &[Row]) -> Vec<String> {
-    let is_filled = |at: usize| body.iter().any(|(_, row)| row.get(at).is_some_and(|cell| !cell.trim().is_empty()));
-    headings
-        .iter()
-        .enumerate()
-        .filter(|(at, heading)| !COLUMNS.contains(&name(heading).as_str()) && is_filled(*at))
-        .map(|(at, heading)| match heading.trim() {
-            "" => format!("number {} (no heading)", at + 1),
-            heading => format!("{heading:?}"),
-        })
-        .collect()
+/// Whether a column is surely meant as a label.
+fn is_usual_label(column: &str) -> bool {
+    BUILT_IN_LABELS.contains(&column) || column == "tier"
+}
+
+/// Divides the other filled columns into labels, by position, and free text, by heading or by number.
+fn other_columns(headings: &StringRecord, body: &[Row]) -> (BTreeMap<usize, String>, Vec<String>) {
+    let (mut labelled, mut ignored) = (BTreeMap::new(), Vec::new());
+    for (at, heading) in headings.iter().enumerate() {
+        let cells = || body.iter().filter_map(|(_, row)| row.get(at)).map(str::trim).filter(|cell| !cell.is_empty());
+        let label = name(heading).replace(' ', "-");
+        if COLUMNS.contains(&label.as_str()) || cells().next().is_none() {
+            continue;
+        }
+        if is_usual_label(&label) || is_word(&label) && cells().all(is_word) {
+            labelled.insert(at, label);
+        } else if label.is_empty() {
+            ignored.push(format!("number {} (no heading)", at + 1));
+        } else {
+            ignored.push(format!("{:?}", heading.trim()));
+        }
+    }
+    (labelled, ignored)
 }
 
 fn name(cell: &str) -> String {
@@ -117,7 +134,7 @@ fn line(text: &str, at: &csv::Position) -> u64 {
     at.line() + rest.iter().take_while(|byte| **byte == b'\n').count() as u64
 }
 
-fn site(columns: &[String], cells: &StringRecord) -> Result<InviteReq, String> {
+fn site(columns: &[String], labelled: &BTreeMap<usize, String>, cells: &StringRecord) -> Result<InviteReq, String> {
     if cells.iter().skip(columns.len()).any(|cell| !cell.trim().is_empty()) {
         return Err(format!("{} cells, but the heading has {}", cells.len(), columns.len()));
     }
@@ -138,10 +155,19 @@ fn site(columns: &[String], cells: &StringRecord) -> Result<InviteReq, String> {
         let parts = cell(name).split(|c: char| c == ';' || c.is_whitespace()).filter(|part| !part.is_empty());
         parts.map(str::to_owned).collect::<Vec<_>>()
     };
-    let mut labels = BTreeMap::new();
+    let mut labels = BTreeMap::<String, String>::new();
     for label in several("labels") {
         let (name, value) = label.split_once('=').ok_or_else(|| format!("{label:?} is not a label NAME=VALUE"))?;
         labels.insert(name.into(), value.into());
+    }
+    for (at, label) in labelled {
+        let Some(value) = cells.get(*at).map(str::trim).filter(|value| !value.is_empty()) else { continue };
+        if !is_word(value) {
+            return Err(format!("{value:?} under {label} is not a label: use letters, digits and -_.:/"));
+        } else if labels.iter().any(|(name, other)| name.eq_ignore_ascii_case(label) && other != value) {
+            return Err(format!("the label {label} has two values"));
+        }
+        labels.insert(label.clone(), value.into());
     }
     let projects = several("projects");
     let authority = match cell("authority").to_lowercase().as_str() {
@@ -170,6 +196,7 @@ mod tests {
             { "site": "hub", "labels": {}, "projects": [], "authority": true },
         ]);
         for text in [
+            "Site,Region,UPLINK,projects,authority\nshop-1,north, pier-4,library shop*,\nhub,,,,yes\n",
             "site,labels,projects,authority\nshop-1,region=north;uplink=pier-4,library shop*,\nhub,,,yes\n",
             "Site,Labels,Projects,Authority\n\nshop-1,region=north uplink=pier-4,library;shop*,no\n,,,\nhub,,,TRUE",
             "SITE;LABELS;PROJECTS;AUTHORITY\nshop-1;\"region=north;uplink=pier-4\";library shop*;\nhub;;;yes\n",
@@ -187,6 +214,8 @@ mod tests {
     fn what_is_wrong_is_told_with_its_line() {
         for (text, cause) in [
             ("", "empty"),
+            ("site,region\na,North East", "line 2: \"North East\" under region"),
+            ("site,region,labels\na,north,Region=south", "two values"),
             ("name\na", "column site is missing"),
             ("labels\na=b", "column site is missing"),
             ("site,label\na,b=c", "did you mean labels?"),
@@ -207,7 +236,8 @@ mod tests {
     #[test]
     fn filled_columns_that_are_not_read_are_named() {
         for (text, named, is_doubtful) in [
-            ("site;Projekte\na;library", "\"Projekte\"", true),
+            ("site;Projekte\na;library", "", true),
+            ("site,region,tier\na,north,store", "", false),
             ("site,\na,library", "number 2 (no heading)", true),
             ("site,projects,Remarks\na,library,19\" rack", "\"Remarks\"", false),
             ("site,Remarks\na,", "", false),

@@ -1,4 +1,4 @@
-//! Inspecting the mesh: `mesh sites`, `status`, `image`, `ca` and `ping`.
+//! Inspecting the mesh: `mesh status`, `image`, `ca` and `ping`.
 
 use std::time::Duration;
 
@@ -11,37 +11,21 @@ use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
-use crate::format::{count, day_of, moment, period};
+use crate::format::{count, day_of, period};
 use crate::plain::line;
 use crate::transport::{API, artifact_sites, segment};
-use crate::typed::{Field, listing, or_empty, yes_no};
-
-const SITES: [Field<SiteOverview>; 8] = [
-    ("SITE", |site| site.site.clone()),
-    ("STATE", state),
-    ("AUTHORITY", |site| yes_no(site.authority)),
-    ("PATH", |site| or_empty(site.path.as_ref())),
-    ("RECORDS", |site| or_empty(site.status.as_ref().map(|status| status.records))),
-    ("LAG", |site| or_empty(lag(site).map(|lag| period(Duration::from_secs(lag))))),
-    ("LABELS", |site| site.labels.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")),
-    ("ERROR", errors),
-];
+use crate::typed::{Field, listing, or_empty};
 
 const HOLDERS: [Field<ImageHolder>; 4] = [
     ("SITE", |holder| holder.site.clone()),
-    ("HAS IT", has_it),
-    ("SEEN", |holder| or_empty(holder.seen.map(ago))),
-    ("WHY", |holder| or_empty(holder.reason.as_ref())),
+    ("STORED", has_it),
+    ("LAST CONTACT", |holder| or_empty(holder.seen.map(ago))),
+    ("REASON", |holder| or_empty(holder.reason.as_ref())),
 ];
 
 /// The mesh as the node sees it.
 pub(crate) fn overview(node: &Connection) -> Result<Received<MeshOverview>, Failure> {
     node.read(&format!("{API}/mesh/sites"))
-}
-
-pub(super) fn sites(session: &mut Session<'_>) -> Result<Exit, Failure> {
-    let mesh = overview(&session.connection()?)?;
-    session.print(&listing(&SITES, &mesh.sites), &mesh.json["sites"])
 }
 
 pub(super) fn status(session: &mut Session<'_>) -> Result<Exit, Failure> {
@@ -79,7 +63,7 @@ fn has_it(holder: &ImageHolder) -> String {
     match holder.state.as_str() {
         "whole" => "yes",
         "partly" => "partly",
-        "away" => "not known",
+        "away" => "unknown",
         _ => "no",
     }
     .into()
@@ -89,30 +73,13 @@ fn ago(seconds: u64) -> String {
     format!("{} ago", period(Duration::from_secs(seconds)))
 }
 
-fn state(site: &SiteOverview) -> String {
-    let state = match (site.state(), site.last_contact) {
-        (SiteState::Online, _) => "online".into(),
-        (SiteState::Offline, Some(since)) => format!("offline since {}", moment(since)),
-        (SiteState::Offline, None) => "offline".into(),
-        (SiteState::Unknown, _) => "unknown".into(),
-        (SiteState::Expired, _) => "grant expired".into(),
-        (SiteState::Removed, _) => "removed".into(),
-    };
-    if site.standing == "suspended" { format!("{state}, suspended") } else { state }
-}
-
 /// A node of version 0.3 tells only what the site last reported.
-fn lag(site: &SiteOverview) -> Option<u64> {
+pub(super) fn lag(site: &SiteOverview) -> Option<u64> {
     site.lag.or_else(|| site.status.as_ref().filter(|_| site.fresh).map(|status| status.lag))
 }
 
-fn last_error(site: &SiteOverview) -> String {
+pub(super) fn last_error(site: &SiteOverview) -> String {
     or_empty(site.status.as_ref().map(|status| &status.last_error))
-}
-
-fn errors(site: &SiteOverview) -> String {
-    let limit = or_empty(site.record_limit.as_ref().map(|limit| &limit.problem));
-    [limit, last_error(site)].into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join("; ")
 }
 
 fn pinged(ping: &SitePing) -> String {
@@ -135,7 +102,7 @@ fn glance(mesh: &MeshOverview) -> String {
     }
     if !mesh.level_held_back_by.is_empty() {
         let older = mesh.level_held_back_by.join(", ");
-        lines.push(format!("mesh level {}, held back by {older} (older version, or not heard from yet)", mesh.level));
+        lines.push(format!("newer features are held back by {older} (older version, or not heard from yet)"));
     }
     let others = mesh.sites.iter().filter(|site| site.is_member() && !site.here);
     if let Some((lag @ 1.., site)) = others.filter_map(|site| Some((lag(site)?, &site.site))).max() {
@@ -143,7 +110,7 @@ fn glance(mesh: &MeshOverview) -> String {
     }
     for site in &mesh.sites {
         let problem = match site.standing.as_str() {
-            "lapsed" => "its grant has expired".into(),
+            "lapsed" => "its admission has expired".into(),
             "suspended" => "suspended until the root key reinstates it".into(),
             _ => last_error(site),
         };
@@ -155,7 +122,10 @@ fn glance(mesh: &MeshOverview) -> String {
         }
     }
     if mesh.grant_ends > 0 {
-        lines.push(format!("this site's grant is valid until {}, and is renewed before then", day_of(mesh.grant_ends)));
+        lines.push(format!(
+            "this site's admission is valid until {}, and is renewed before then",
+            day_of(mesh.grant_ends)
+        ));
     }
     let off = mesh.clock_behind.unsigned_abs();
     match mesh.clock_behind {
@@ -172,15 +142,14 @@ fn glance(mesh: &MeshOverview) -> String {
 /// One line that counts sites, and one that counts records.
 fn totals(mesh: &MeshOverview) -> [String; 2] {
     let sites = |is: fn(&SiteOverview) -> bool| mesh.sites.iter().filter(|site| is(site)).count() as u64;
-    let members = count(sites(SiteOverview::is_member), "site", "sites");
+    let members = count(sites(|site| site.state() != SiteState::Removed), "site", "sites");
     let online = sites(SiteOverview::is_online);
-    let (connected, ended) = (sites(|site| site.path.is_some()), sites(|site| site.standing == "ended"));
     let sync = match mesh.agreed {
         Some(seconds) => format!("in sync with another site {seconds} s ago"),
         None => "not in sync with another site since the node started".into(),
     };
     [
-        format!("site {}, {members}, {online} online, {connected} connected, {ended} ended", mesh.site),
+        format!("site {}, {online} of {members} online", mesh.site),
         format!("{}, {sync}", count(mesh.records, "record", "records")),
     ]
 }
@@ -203,13 +172,13 @@ mod tests {
         mesh["root_is_here"] = json!(true);
         let text = glance(&answer_of(&mesh));
         for piece in [
-            "2 sites, 1 online, 1 connected, 1 ended",
+            "1 of 3 sites online",
             "12 s ago",
             "links: QUIC (congestion control: unknown) to a",
             "the congestion control of TCP is unknown",
             "furthest behind: a, 40 s",
             "a: full",
-            "d: its grant has expired",
+            "d: its admission has expired",
             "until 2026-11-18",
             "portolan mesh root export FILE",
         ] {
@@ -220,20 +189,9 @@ mod tests {
     }
 
     #[test]
-    fn sites_are_listed_with_their_labels() {
-        let labels = json!({ "region": "eu", "tier": "store" });
-        let site = json!({ "site": "b", "standing": "in", "here": false, "fresh": true, "labels": labels });
-        let shown = listing(&SITES, [&answer_of(&site)]);
-        assert!(shown.contains("region=eu tier=store"), "{shown}");
-    }
-
-    #[test]
     fn times_have_units_and_a_site_is_not_behind_itself() {
         let site = json!({ "site": "b", "standing": "in", "here": false, "fresh": false, "last_contact": 1000, "lag": 250, "status": { "lag": 28 } });
-        let shown = listing(&SITES, [&answer_of(&site)]);
-        assert!(shown.contains("offline since 1970-01-01T00:00:01Z") && shown.contains("4m"), "{shown}");
         let here = json!({ "site": "a", "standing": "in", "here": true, "fresh": true, "status": { "lag": 28 } });
-        assert_eq!(state(&answer_of(&here)), "online");
         let notes = ["b is offline, last contact 4 min ago"];
         let mesh = json!({ "site": "a", "takes_part": true, "records": 1, "sites": [here, site], "notes": notes });
         let text = glance(&answer_of(&mesh));
@@ -247,9 +205,9 @@ mod tests {
             { "site": "shop", "state": "away", "seen": 300, "reason": "it can't be reached" },
         ]);
         let expected = "\
-SITE  HAS IT     SEEN    WHY
+SITE  STORED   LAST CONTACT  REASON
 hub   yes
-shop  not known  5m ago  it can't be reached
+shop  unknown  5m ago        it can't be reached
 ";
         assert_eq!(holders(&answer_of(&json!({ "sites": sites }))), expected);
     }

@@ -43,6 +43,12 @@ pub(crate) enum Root {
         /// For renew: a label to set, such as region=north. An empty value removes it. Can be repeated.
         #[arg(long = "label", value_name = "NAME=VALUE")]
         labels: Vec<String>,
+        /// For renew: a new name for the site.
+        #[arg(long)]
+        name: Option<String>,
+        /// With --name: rename it although rules or settings depend on its name.
+        #[arg(long = "force", requires = "name")]
+        is_forced: bool,
         /// For revoke: when the site was compromised, as for `portolan mesh revoke`.
         #[arg(long, value_name = "TIME")]
         since: Option<String>,
@@ -71,12 +77,13 @@ pub(crate) enum Root {
 /// An operation that only the root may perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Act {
-    /// Renew a grant that the root key issued.
+    /// Renew an admission that the root key issued.
     Renew,
     /// Make a site an additional authority.
     Authority,
     /// Remove a site. Its records stay valid.
-    Retire,
+    #[value(alias = "retire")]
+    Remove,
     /// Remove a compromised site.
     Revoke,
     /// Reinstate a suspended authority.
@@ -88,7 +95,7 @@ impl Act {
         match self {
             Self::Renew => RootAction::Renew,
             Self::Authority => RootAction::Authority,
-            Self::Retire => RootAction::Retire,
+            Self::Remove => RootAction::Retire,
             Self::Revoke => RootAction::Revoke,
             Self::Reinstate => RootAction::Reinstate,
         }
@@ -99,10 +106,12 @@ impl Root {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         match self {
             Self::Export { file, passphrase_file } => export(session, file, passphrase_file.as_deref()),
-            Self::Request { act, site, labels, since, dry_run } => {
+            Self::Request { act, site, labels, name, is_forced, since, dry_run } => {
                 let (since, preview) = (super::since::read(session, since.as_deref())?, dry_run.then_some(true));
                 let labels = Some(super::admission::labels(labels)?).filter(|labels| !labels.is_empty());
-                let request = RootActionReq { act: act.action(), site: site.clone(), since, preview, labels };
+                let (name, force) = (name.clone(), is_forced.then_some(true));
+                let request =
+                    RootActionReq { act: act.action(), site: site.clone(), since, preview, labels, name, force };
                 let path = format!("{API}/mesh/root/requests");
                 let answer = session.connection()?.call::<RootSigningRequest>(&path, &request, LONG)?;
                 match &answer.effect {
@@ -117,16 +126,33 @@ impl Root {
                 Ok(Exit::Ok)
             }
             Self::Sign { request, key, passphrase_file } => {
-                sign(session, request, key.as_deref(), passphrase_file.as_deref())
+                session.local_only()?;
+                let (signed, lines) = sign(session, &text(request)?, key.as_deref(), passphrase_file.as_deref())?;
+                session.terminal.hand_out(&format!("{signed}\n"), &json!({ "signed": signed, "says": lines }))?;
+                Ok(Exit::Ok)
             }
-            Self::Apply { signed } => {
-                let request = RootSignedReq { signed: text(signed)?.trim().into() };
-                let path = format!("{API}/mesh/root/words");
-                let answer = session.connection()?.call::<RootApplied>(&path, &request, SHORT)?;
-                session.done(&format!("applied to the mesh: {}", line(&answer.said.join("; "))), &answer.json)
-            }
+            Self::Apply { signed } => apply(session, text(signed)?.trim().into()),
         }
     }
+}
+
+/// Requests, signs and applies an action in one step, on a machine that has the key and reaches a node.
+pub(super) fn sign_and_apply(
+    session: &mut Session<'_>,
+    action: &RootActionReq,
+    key: &Path,
+    passphrase: Option<&Path>,
+) -> Result<Exit, Failure> {
+    let answer =
+        session.connection()?.call::<RootSigningRequest>(&format!("{API}/mesh/root/requests"), action, SHORT)?;
+    let (signed, _) = sign(session, &answer.request, Some(key), passphrase)?;
+    apply(session, signed)
+}
+
+fn apply(session: &mut Session<'_>, signed: String) -> Result<Exit, Failure> {
+    let path = format!("{API}/mesh/root/words");
+    let answer = session.connection()?.call::<RootApplied>(&path, &RootSignedReq { signed }, SHORT)?;
+    session.done(&format!("applied to the mesh: {}", line(&answer.said.join("; "))), &answer.json)
 }
 
 fn text(file: &Path) -> Result<String, Failure> {
@@ -177,16 +203,16 @@ fn export(session: &mut Session<'_>, file: &Path, passphrase: Option<&Path>) -> 
     session.done(&said, &json!({ "file": shown.to_string(), "root": root.key().to_string() }))
 }
 
+/// Returns the signed statements, and their descriptions.
 fn sign(
     session: &mut Session<'_>,
-    request: &Path,
+    request: &str,
     key: Option<&Path>,
     passphrase: Option<&Path>,
-) -> Result<Exit, Failure> {
-    session.local_only()?;
+) -> Result<(String, Vec<String>), Failure> {
     let refused = |why: String| Failure::new(Code::Usage, why);
     let request: UnsignedRootStatements =
-        text(request)?.parse().map_err(|why: site::root::RootTextError| refused(why.to_string()))?;
+        request.parse().map_err(|why: site::root::RootTextError| refused(why.to_string()))?;
     let lines = request.lines();
     lines.iter().for_each(|line| session.terminal.warn(&format!("to be signed: {line}")));
     session.sure("Sign this with the root key?")?;
@@ -203,7 +229,5 @@ fn sign(
         }
     };
     let signed = request.sign(&root, &*session.host.entropy).map_err(|why| refused(why.to_string()))?;
-    let signed = signed.to_string();
-    session.terminal.hand_out(&format!("{signed}\n"), &json!({ "signed": signed, "says": lines }))?;
-    Ok(Exit::Ok)
+    Ok((signed.to_string(), lines))
 }

@@ -1,0 +1,135 @@
+//! Runs a command once for each site of a selector, one after the other, and reports a result for each.
+
+use std::cell::RefCell;
+use std::io::{self, Write};
+use std::rc::Rc;
+
+use api_types::sites::{SiteOverview, SiteState};
+use serde_json::{Value, json};
+use site::{SiteFilter, some};
+
+use crate::connection::Connection;
+use crate::exit::Exit;
+use crate::failure::{Code, Failure};
+use crate::format::count;
+use crate::plain::line;
+use crate::terminal::{Format, Terminal};
+use crate::{Global, Session};
+
+/// The most output that is kept of one site.
+const MAX_OUTPUT: usize = 64 << 20;
+
+type Outcome = Result<Exit, Failure>;
+
+/// The standard output of the run for one site.
+#[derive(Clone, Default)]
+struct Captured(Rc<RefCell<Vec<u8>>>);
+
+impl Write for Captured {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let mut kept = self.0.borrow_mut();
+        if kept.len() > MAX_OUTPUT {
+            return Err(io::Error::other("too much output: run the command for this site alone"));
+        }
+        kept.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Runs a command at the site or the sites of `--site`.
+pub(crate) fn at(session: &mut Session<'_>, command: impl Fn(&mut Session<'_>) -> Outcome) -> Outcome {
+    let Some(selector) = session.global.site.clone().filter(|text| SiteFilter::is_selector(text)) else {
+        return command(session);
+    };
+    let sites = selected(&session.connection()?.at(None), &selector)?;
+    for_each(session, &sites, true, &|session, _| command(session))
+}
+
+/// Runs a command whose argument is a site's name or a selector.
+pub(crate) fn about(
+    session: &mut Session<'_>,
+    site: &str,
+    command: impl Fn(&mut Session<'_>, &str) -> Outcome,
+) -> Outcome {
+    if !SiteFilter::is_selector(site) {
+        return command(session, site);
+    }
+    let sites = selected(&session.connection()?, site)?;
+    for_each(session, &sites, false, &command)
+}
+
+/// Every part of the selector has to match, so that a misspelt name in a list is not skipped.
+fn selected(node: &Connection, selector: &str) -> Result<Vec<SiteOverview>, Failure> {
+    let parse = |text| SiteFilter::parse(text).map_err(|error| Failure::new(Code::Usage, error.to_string()));
+    let (filter, mut sites) = (parse(selector)?, crate::mesh::overview(node)?.typed.sites);
+    sites.retain(|site| site.state() != SiteState::Removed && filter.selects(&site.site, &site.labels));
+    for part in selector.split(',') {
+        let filter = parse(part)?;
+        if !sites.iter().any(|site| filter.selects(&site.site, &site.labels)) {
+            return Err(Failure::new(Code::NotFound, format!("no site matches {part:?}")).next("portolan mesh sites"));
+        }
+    }
+    Ok(sites)
+}
+
+fn for_each(
+    session: &mut Session<'_>,
+    sites: &[SiteOverview],
+    is_forwarded: bool,
+    command: &dyn Fn(&mut Session<'_>, &str) -> Outcome,
+) -> Outcome {
+    let (mut results, mut failed, mut offline) = (Vec::new(), Vec::new(), Vec::new());
+    for site in sites {
+        let (name, output) = (site.site.as_str(), Captured::default());
+        let is_offline = is_forwarded && !site.may_answer();
+        let outcome = if is_offline {
+            Err(Failure::new(Code::Unreachable, "the site is offline"))
+        } else {
+            let site = if is_forwarded { Some(name.to_owned()) } else { session.global.site.clone() };
+            let global = Global { site, ..session.global.clone() };
+            let terminal = Terminal::with(
+                global.output,
+                global.quiet || is_forwarded,
+                Box::new(output.clone()),
+                Box::new(io::stderr()),
+            );
+            command(
+                &mut Session { host: session.host, global: &global, terminal, warnings: session.warnings.clone() },
+                name,
+            )
+        };
+        let (exit, error) = match outcome {
+            Err(failure) if failure.code.exit() == Exit::Usage => return Err(failure),
+            Err(failure) => (failure.code.exit(), Some(failure)),
+            Ok(exit) => (exit, None),
+        };
+        if exit != Exit::Ok {
+            if is_offline { &mut offline } else { &mut failed }.push(name);
+        }
+        let text = String::from_utf8_lossy(&output.0.take()).into_owned();
+        if session.global.output == Format::Table {
+            session.terminal.answer(&prefixed(name, &text, error.as_ref()), &())?;
+        } else {
+            let result = serde_json::from_str::<Value>(&text).ok().or_else(|| (!text.is_empty()).then(|| json!(text)));
+            results.push(json!({ "site": name, "exit": exit.number(), "result": result, "error": error }));
+        }
+    }
+    let done = sites.len() - failed.len() - offline.len();
+    let mut summary = format!("Succeeded for {done} of {}.", count(sites.len() as u64, "site", "sites"));
+    for (heading, names) in [("Failed", failed), ("Offline", offline)].into_iter().filter(|(_, it)| !it.is_empty()) {
+        summary += &format!(" {heading}: {}.", some(names.into_iter()));
+    }
+    session.terminal.answer(&format!("{}\n", line(&summary)), &results)?;
+    Ok(if done == sites.len() { Exit::Ok } else { Exit::Degraded })
+}
+
+/// Begins each line with the name of the site.
+fn prefixed(site: &str, text: &str, error: Option<&Failure>) -> String {
+    let (prefix, error) =
+        (format!("{}: ", line(site)), error.map(|failure| format!("error: {}", line(&failure.cause))));
+    let lines = text.lines().chain(error.as_deref());
+    lines.map(|text| format!("{prefix}{}\n", text.strip_prefix(&prefix).unwrap_or(text))).collect()
+}

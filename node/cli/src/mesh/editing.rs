@@ -1,0 +1,91 @@
+//! Changing sites: `mesh label` and `mesh rename`.
+
+use std::path::PathBuf;
+
+use api_types::fleet::RenameSiteReq;
+use api_types::membership::{RootAction, RootActionReq};
+use api_types::sites::{NamedSite, SiteLabels};
+use clap::Args;
+use site::Labels;
+
+use super::admission::labels;
+use super::{overview, root};
+use crate::connection::SHORT;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::transport::API;
+use crate::{Session, each_site};
+
+#[derive(Debug, Args)]
+pub(crate) struct Label {
+    /// A site's name, or a selector such as tier=store.
+    site: String,
+    /// The labels to set.
+    #[arg(required = true, value_name = "NAME=VALUE")]
+    labels: Vec<String>,
+    #[command(flatten)]
+    key: RootKey,
+}
+
+#[derive(Debug, Args)]
+#[command(allow_missing_positional = true)]
+pub(crate) struct Rename {
+    /// The present name. Default: this site.
+    site: Option<String>,
+    /// The new name.
+    name: String,
+    /// Rename it although rules or settings depend on its name.
+    #[arg(long = "force")]
+    is_forced: bool,
+    #[command(flatten)]
+    key: RootKey,
+}
+
+#[derive(Debug, Args)]
+struct RootKey {
+    /// File with the exported root key, for a change of the first site.
+    #[arg(long, value_name = "FILE")]
+    root_key: Option<PathBuf>,
+    /// Read its passphrase from this file.
+    #[arg(long, value_name = "FILE", requires = "root_key")]
+    passphrase_file: Option<PathBuf>,
+}
+
+/// `region=eu tier=store`.
+pub(super) fn label_list(labels: &Labels) -> String {
+    labels.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
+}
+
+fn renewal(site: String) -> RootActionReq {
+    RootActionReq { act: RootAction::Renew, site, since: None, preview: None, labels: None, name: None, force: None }
+}
+
+impl Label {
+    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        each_site::about(session, &self.site, |session, site| {
+            let labels = labels(&self.labels)?;
+            if let Some(key) = &self.key.root_key {
+                let request = RootActionReq { labels: Some(labels), ..renewal(site.into()) };
+                return root::sign_and_apply(session, &request, key, self.key.passphrase_file.as_deref());
+            }
+            let request = SiteLabels { site: site.into(), labels };
+            let answer = session.connection()?.call::<SiteLabels>(&format!("{API}/mesh/labels"), &request, SHORT)?;
+            session.done(&format!("{site}: {}", label_list(&answer.labels)), &answer.json)
+        })
+    }
+}
+
+impl Rename {
+    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let node = session.connection()?;
+        let site = self.site.clone().map_or_else(|| overview(&node).map(|mesh| mesh.typed.site), Ok)?;
+        let (name, force) = (self.name.clone(), self.is_forced.then_some(true));
+        if let Some(key) = &self.key.root_key {
+            let request = RootActionReq { name: Some(name), force, ..renewal(site) };
+            return root::sign_and_apply(session, &request, key, self.key.passphrase_file.as_deref());
+        }
+        let request = RenameSiteReq { site, name, force };
+        let answer = node.call::<NamedSite>(&format!("{API}/mesh/site-name"), &request, SHORT)?;
+        session.done(&format!("Renamed {} to {}.", request.site, answer.site), &answer.json)
+    }
+}

@@ -1,0 +1,158 @@
+//! `portolan rollout`: the progress of an image across the sites.
+
+use std::time::Duration;
+
+use api_types::Received;
+use api_types::fleet::{RecentRollouts, Rollout as Progress, RolloutSite, RolloutState};
+use base::config::Period;
+use clap::Args;
+use http::{Method, StatusCode};
+use protocol::Timestamp;
+use resources::word_of;
+
+use crate::Session;
+use crate::connection::{Connection, decode};
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::format::{ago, bytes, count, moment, table};
+use crate::plain::line;
+use crate::policy_status::{ANSWER, MinSites};
+use crate::transport::{API, segment};
+use crate::typed::{Field, listing};
+
+/// The shortest and the longest pause between polls; it grows with the wait.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
+
+/// The time allowed for an image or a policy to reach the node that is asked.
+const ARRIVES: Duration = Duration::from_secs(10);
+
+const RECENT: [Field<Progress>; 3] = [("IMAGE", image_name), ("PUSHED", |it| moment(it.pushed)), ("STORED AT", counts)];
+
+/// Show how many sites store an image, and why the others do not.
+///
+/// Counts the sites to which replication policies send the image, or else all sites of its project. With --site, it
+/// counts the sites of that selector.
+#[derive(Debug, Args)]
+pub(super) struct Rollout {
+    /// The image: `shop/till:v2`, `shop/till@sha256:…`. Without it, the newest rollouts are listed.
+    image: Option<String>,
+    /// Also list the sites that store the image.
+    #[arg(long, requires = "image")]
+    all: bool,
+    /// Wait until the sites store the image. Exits with 7 on timeout.
+    #[arg(long, requires = "image")]
+    wait: bool,
+    /// Succeed once this many sites store it, such as 37 or 90%.
+    #[arg(long, value_name = "N|PERCENT", value_parser = MinSites::parse, default_value = "100%", requires = "wait")]
+    min_sites: MinSites,
+    /// Longest time to wait.
+    #[arg(long, value_name = "DURATION", default_value = "10m", requires = "wait")]
+    timeout: Period,
+}
+
+impl Rollout {
+    /// Whether `--site` chooses the sites to count, and not the one that answers.
+    pub(super) const fn filters_by_site(&self) -> bool {
+        self.image.is_some()
+    }
+
+    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let Some(image) = &self.image else {
+            let recent = session.connection()?.read::<RecentRollouts>(&format!("{API}/mesh/rollouts?limit=20"))?;
+            let none = recent.rollouts.is_empty().then(|| "No replication policy sends an image to a site.\n".into());
+            return session.print(&none.unwrap_or_else(|| listing(&RECENT, &recent.rollouts)), &recent);
+        };
+        let sites = segment(session.global.site.as_deref().unwrap_or_default());
+        let path = format!("{}&metered=true&site={sites}", crate::prefetch::path(image, "rollout")?);
+        let node = session.connection()?.at(None);
+        let progress = if self.wait { self.poll(session, &node, &path)? } else { node.read(&path)? };
+        session.terminal.answer(&text(&progress, self.all, session.host.clock.now()), &progress)?;
+        Ok(if self.wait && progress.stored < self.needed(&progress) { Exit::Degraded } else { Exit::Ok })
+    }
+
+    fn needed(&self, progress: &Progress) -> u64 {
+        self.min_sites.of(progress.sites.len()).max(1) as u64
+    }
+
+    /// Returns the rollout when enough sites store the image, when too few are counted, or on timeout.
+    fn poll(&self, session: &mut Session<'_>, node: &Connection, path: &str) -> Result<Received<Progress>, Failure> {
+        let clock = std::sync::Arc::clone(&session.host.clock);
+        let (begun, timeout, mut shown) = (clock.monotonic(), self.timeout.0, String::new());
+        loop {
+            let answer = node.ask(Method::GET, path, ::bytes::Bytes::new(), ANSWER)?;
+            let waited = clock.monotonic().saturating_sub(begun);
+            match answer.status {
+                StatusCode::OK => {
+                    let progress: Received<Progress> = decode(&answer.body)?;
+                    let needed = self.needed(&progress);
+                    if progress.stored >= needed || waited >= timeout {
+                        return Ok(progress);
+                    } else if progress.total < needed && waited >= ARRIVES {
+                        session.terminal.warn(&format!("--min-sites is {needed}, more than the sites of this rollout"));
+                        return Ok(progress);
+                    }
+                    let news = progress_line(&progress);
+                    if news != shown {
+                        session.terminal.progress(&news);
+                        shown = news;
+                    }
+                }
+                StatusCode::NOT_FOUND if waited < ARRIVES.min(timeout) => {}
+                StatusCode::TOO_MANY_REQUESTS if waited < timeout => {}
+                _ => return Err(node.refusal(&answer)),
+            }
+            node.pause(&*clock, (waited / 8).clamp(PAUSES.0, PAUSES.1).min(timeout.saturating_sub(waited)));
+        }
+    }
+}
+
+fn image_name(Progress { repository, tag, digest, .. }: &Progress) -> String {
+    tag.as_ref().map_or_else(|| format!("{repository}@{digest}"), |tag| format!("{repository}:{tag}"))
+}
+
+/// `37 of 40 sites, 1 copying, 2 offline`.
+fn counts(progress: &Progress) -> String {
+    let Progress { stored, total, copying, waiting, failing, offline, unknown, .. } = *progress;
+    let others =
+        [(copying, "copying"), (waiting, "waiting"), (failing, "failing"), (offline, "offline"), (unknown, "unknown")];
+    let others = others.into_iter().filter(|(sites, _)| *sites > 0).map(|(sites, state)| format!(", {sites} {state}"));
+    format!("{stored} of {}{}", count(total, "site", "sites"), others.collect::<String>())
+}
+
+fn progress_line(progress: &Progress) -> String {
+    let missing = progress.sites.iter().filter_map(|site| site.missing_bytes).fold(0, u64::saturating_add);
+    let least = if progress.sites.iter().any(|site| site.missing_bytes.is_none()) { "at least " } else { "" };
+    match missing {
+        _ if !progress.targeted => format!("{}; no replication policy sends this image", counts(progress)),
+        0 => counts(progress),
+        missing => format!("{}; {least}{} to go", counts(progress), bytes(missing)),
+    }
+}
+
+fn row(site: &RolloutSite, now: Timestamp) -> Vec<String> {
+    let until = site.until.map(|until| format!("until {}", moment(until)));
+    let as_of = site.as_of.map(|at| format!("last report {}", ago(now, at)));
+    vec![
+        site.site.clone(),
+        word_of(&site.state),
+        site.missing_bytes.map_or_else(|| "unknown".into(), bytes),
+        site.last_contact.map_or_else(|| "unknown".into(), |at| ago(now, at)),
+        [site.reason.clone(), until, as_of].into_iter().flatten().collect::<Vec<_>>().join(", "),
+    ]
+}
+
+fn text(progress: &Progress, lists_all: bool, now: Timestamp) -> String {
+    let policies = progress.policies.iter().map(|policy| format!("policy {policy}"));
+    let facts = [format!("{:.19}", progress.digest)].into_iter().chain(progress.bytes.map(bytes)).chain(policies);
+    let title = format!("{} ({})", image_name(progress), facts.collect::<Vec<_>>().join(", "));
+    let mut text = format!("{}\nStored at {}.\n", line(&title), counts(progress));
+    if !progress.targeted {
+        text += "No replication policy sends this image, so all sites of its project are counted.\n";
+    }
+    let listed = progress.sites.iter().filter(|site| lists_all || site.state != RolloutState::Stored);
+    let rows: Vec<_> = listed.map(|site| row(site, now)).collect();
+    if !rows.is_empty() {
+        text += &format!("\n{}", table(&["SITE", "STATE", "MISSING", "LAST CONTACT", "REASON"], &rows));
+    }
+    text
+}
