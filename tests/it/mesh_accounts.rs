@@ -476,6 +476,6 @@ fn one_waits_until_enough_sites_hold_an_image() {
     let one = first.cli(&["wait", "library/app:1", "--sites", "1"]);
     assert!(one.succeeded(), "{one:?}");
     let nine = first.cli(&["wait", "library/app:1", "--sites", "9", "--timeout", "1s"]);
-    assert!(nine.everything().contains("1 of 9 sites hold"), "{nine:?}");
+    assert!(nine.everything().contains("1 of 9 sites store"), "{nine:?}");
     assert!(!nine.succeeded());
 }

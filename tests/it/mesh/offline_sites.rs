@@ -209,4 +209,10 @@ fn forty_two_sites_agree_on_a_shop_that_is_known_only_by_reports() {
 
     run(&hub, "project policy shop create releases --to tier=store");
     waits(&hub, "releases --wait --min-sites 40", 0, "40 of 41 sites");
+    let took =
+        wait::timed(|| assert!(cli(&hub, "rollout shop/till:v1").stdout().contains("40 of 41 sites, 1 offline")));
+    println!("measured: the rollout at 41 sites took {took:.1?}");
+    wait::until("every version", limit, || {
+        (run(&hub, "mesh sites --state online --version !*") == json!([])).then_some(())
+    });
 }

@@ -74,12 +74,12 @@ fn a_policy_is_checked_applied_and_rolled_back_by_system_administrators() {
         ("--window|nights", "nights"),
         ("--time-zone|Mars/Olympus", "Mars/Olympus"),
         ("--in-project|vault", "portolan project policy vault create"),
-        ("--in-project|cache", "portolan prefetch"),
+        ("--in-project|cache", "create it in the project"),
     ] {
         refused(&node, &format!("policy|create|bad|{flags}"), because);
     }
     refused(&node, "policy|create|bad|--rate|5|--dry-run", "add a unit");
-    refused(&node, "project|policy|cache|create|bad", "portolan prefetch");
+    refused(&node, "project|policy|cache|create|bad", "without wildcards");
     refused(&node, "project|policy|vault|create|bad|--in-project|library", "only for mesh-wide");
 
     let file = node.data().join("../policies.yaml").display().to_string();

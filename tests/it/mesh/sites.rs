@@ -60,7 +60,7 @@ fn sites_are_invited_from_a_file_all_or_none_and_leave_by_themselves() {
     assert!(pinged["path"] == "quic" || pinged["path"] == "tcp", "{pinged}");
     fails(&shop, &["mesh", "ping", "nowhere"], "no site is called");
     let glance = does(&first, &["mesh", "status"]);
-    assert!(glance.contains("2 sites, 2 online") && glance.contains("mesh root export"), "{glance}");
+    assert!(glance.contains("2 of 2 sites online") && glance.contains("mesh root export"), "{glance}");
 
     // An unused invitation can be withdrawn.
     does(&first, &["mesh", "withdraw", "hub"]);

@@ -35,7 +35,7 @@ def two_sites(world: World) -> None:
     first.type("user login-at")
     second.eventually("portolan why denied library/app --as admin --action push")
     second.eventually(nodes.login(ADMIN))
-    first.type_block("mesh status").has("2 sites", "1 connected", "shop-2")
+    first.type_block("mesh status").has("2 of 2 sites online", "shop-2")
     first.type_quoted("portolan mesh ping shop-2").has(second.address)
     first.type_quoted("portolan mesh image library/app:1.2").has("shop-2")
     second.eventually(nodes.login(f"ann:{PASSWORD}"))

@@ -14,20 +14,25 @@ def list_and_key(world: World) -> None:
     first = nodes.first_site(world)
     # The reader comes from "The first two sites".
     first.run("portolan mesh invite shop-2")
-    first.write("sites.csv", world.page.file("site,labels"))
+    first.write("sites.csv", world.page.file("site,region"))
     first.type("--from sites.csv")
     tokens = {row["site"]: row["token"] for row in csv.DictReader(first.read("tokens.csv").splitlines())}
     assert set(tokens) == {"shop-11", "shop-12", "hub"}
     nodes.serve(world.machine("shop"), variables=f"PORTOLAN__MESH__JOIN={tokens['shop-11']}")
     nodes.linked(first, "shop-11")
-    assert nodes.site(first, "shop-11")["labels"] == {"region": "north", "uplink": "pier-4"}
+    assert nodes.site(first, "shop-11")["labels"] == {"region": "north", "tier": "store", "uplink": "pier-4"}
     first.type_quoted("portolan mesh withdraw shop-12")
 
     key = first.type("mesh enrol").pick(TOKEN)
     van = world.machine("van").start(f"PORTOLAN__MESH__JOIN={key} portolan serve")
     fingerprint = van.prints(r"(?:[0-9a-f]{4}-){4}[0-9a-f]{4}")
     first.eventually(f"portolan mesh pending | grep {fingerprint}")
-    first.type("mesh pending").has("invited hub").lacks("shop-11", "shop-12")
+    first.type("mesh pending").has("hub", "region=south").lacks("shop-11", "shop-12")
     first.type("mesh approve", fill={"3f9a-22c1-07be-91d0-aa41": fingerprint})
     nodes.linked(first, "van-7")
     assert nodes.site(first, "van-7")["labels"] == {"region": "north", "tier": "van"}
+
+    first.type_block("rename hq").has("to hq", "to van-north")
+    first.type("wave=1").has("van-north: region=north tier=van wave=1", "2 of 2 sites")
+    first.type("gc --site").has("shop-11: Nothing was freed")
+    first.type("--sort -missing").has("shop-11").lacks("van-north")

@@ -1,6 +1,6 @@
 """Policies take a mesh from two sites to residency and budgets, by command and by file."""
 
-from kit import images, nodes
+from kit import daemons, images, nodes
 from kit.machine import Machine
 from kit.process import until
 from kit.world import World, story
@@ -18,6 +18,20 @@ def until_held(asked: Machine, image: str, site: str, state: str) -> None:
 
 
 @story("docs/how-to/replication.md")
+def public_image(world: World) -> None:
+    first, hub = nodes.first_site(world), daemons.docker_hub(world)
+    nginx = images.push(hub, "library/nginx:1.27", daemons.HUB, None, size=SIZE)
+    store = nodes.join(first, world.machine("store-1"), "--label tier=store")
+    first.run("portolan upstream create --preset dockerhub --public")
+    first.run("portolan project create hub --public --upstream dockerhub --freshness ttl=10m")
+    first.type_block("create nginx").has("Stored at 1 of 1 site")
+    first.run("portolan rollout hub/library/nginx:1.27").has("policy nginx", "1 of 1 site")
+    hub.run("systemctl stop registry")
+    first.run("systemctl stop portolan")
+    images.pull(store, "hub/library/nginx:1.27", nginx, credentials=None)
+
+
+@story("docs/how-to/replication.md")
 def replication(world: World) -> None:
     first = nodes.first_site(world)
     first.run("portolan project create shop --public")
@@ -32,6 +46,7 @@ def replication(world: World) -> None:
     assert held(first, "shop/till:v3", "store-1") == "lacks"
     first.type("create releases --to")
     first.type("status releases --wait").has("2/2")
+    first.type("rollout shop/till:v3").has("1 of 1 site")
     first.type("why held shop/till:v1").has("not among the newest 2")
     first.run("systemctl stop portolan")
     images.pull(store, "shop/till:v3", till[2], credentials=None)

@@ -1,5 +1,6 @@
 //! Replication by policy on real nodes, with faults, windows and budgets.
 
+mod fleet;
 mod limits;
 mod regions;
 mod whole;
