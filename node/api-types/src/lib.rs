@@ -17,6 +17,7 @@ pub mod deleted;
 pub mod diagnostics;
 pub mod errors;
 pub mod findings;
+pub mod fleet;
 pub mod history;
 pub mod https;
 pub mod identity;
