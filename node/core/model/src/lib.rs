@@ -11,6 +11,7 @@ mod confirmation;
 mod current;
 pub mod dn;
 pub mod draft;
+mod dry_run;
 pub mod entry;
 mod expression;
 mod external;
@@ -63,6 +64,7 @@ use users::verifier_name;
 
 pub use confirmation::ExternalUser;
 pub use draft::{IdOf, ModelTransaction};
+pub use dry_run::{DryRun, is_dry_run};
 pub use entry::{GroupEntry, LabelEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
 pub use expression::Expression;
 pub use external::{DirectoryLogin, OFFLINE_SECONDS, OFFLINE_SETTING};
@@ -170,8 +172,11 @@ impl Model {
 
     /// Reads the snapshot. `ask` must not block. The HTTP server reads through `policy::VisibleModel` instead.
     pub fn read<T>(&self, ask: impl FnOnce(&ModelSnapshot) -> T) -> T {
-        let snapshot = self.snapshot.get();
-        ask(&snapshot)
+        ask(&self.current())
+    }
+
+    fn current(&self) -> Arc<ModelSnapshot> {
+        dry_run::active().map_or_else(|| self.snapshot.get(), |copy| copy.snapshot.get())
     }
 
     /// Applies new entries, from this node's changes or from other sites' records.
@@ -224,13 +229,15 @@ impl Model {
         act: &AuditContext,
         decide: impl Fn(&mut ModelTransaction<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
-        let _turn = self.turn.lock().await;
+        let dry_run = dry_run::active();
+        let _turn = dry_run.as_ref().map_or(&self.turn, |copy| &copy.turn).lock().await;
         let mut charged = 0;
         for _ in 0..TRIES {
             let (value, amend) = self.read(|snapshot| {
                 let mut draft = ModelTransaction::new(snapshot, act.at);
                 let value = decide(&mut draft)?;
                 if draft.ids_taken > charged
+                    && dry_run.is_none()
                     && let Some(tenant) = snapshot.tenant_of_act(act)
                 {
                     self.charge_ids(tenant, act.at, draft.ids_taken - charged)?;
@@ -239,6 +246,10 @@ impl Model {
                 Ok::<_, E>((value, draft.amend(self.store.due(), act.clone())))
             })?;
             let Some(amend) = amend else { return Ok(value) };
+            if let Some(copy) = &dry_run {
+                Box::pin(copy.commit(&self.store, amend.writes)).await?;
+                return Ok(value);
+            }
             let this = Arc::clone(self);
             let amended = self.scope.run("change the directory", async move { this.amend(amend).await }).await;
             let amended = amended.unwrap_or_else(|lost| Err(MetaError::Engine(lost.to_string())));

@@ -148,7 +148,7 @@ pub trait GovernedResource: Sized + 'static {
         ready(Ok(()))
     }
 
-    /// Runs before an item is created or updated, outside the transaction.
+    /// Runs before an item is created or updated, outside the transaction. Also in a dry run: see [`model::is_dry_run`].
     fn before_save(
         _service: &Self::Service,
         _old: Option<&Self::Item>,

@@ -6,7 +6,7 @@ use auth::Actor;
 use auth::policy::{
     AdminPermit, Permission, ProjectPermit, Resource, SystemPermit, Verb, recheck_admin_permit, recheck_permit, rights,
 };
-use model::{ModelError, ModelSnapshot, ModelTransaction, ProjectEntry, StoredItem};
+use model::{ModelError, ModelSnapshot, ModelTransaction, ProjectEntry, StoredItem, is_dry_run};
 use protocol::record::ScopeId;
 use storage::Store;
 use storage::meta::MetaError;
@@ -146,6 +146,12 @@ fn existing<K: GovernedResource>(
 
 fn refuse_built_in<K: GovernedResource>(id: u32) -> Result<(), GovernedError> {
     K::built_in(id).map_or(Ok(()), |name| Err(GovernedError::BuiltIn(name)))
+}
+
+fn after_change<K: GovernedResource>(service: &K::Service, id: u32) {
+    if !is_dry_run() {
+        K::after_change(service, id);
+    }
 }
 
 fn needs_two_requests(noun: &str) -> ModelError {
@@ -294,7 +300,7 @@ impl Resources {
         let act = self.audit.act(permit.actor(), request);
         let id =
             if is_local { self.model.settle(&act, decide).await? } else { self.model.change(&act, decide).await? };
-        K::after_change(service, id);
+        after_change::<K>(service, id);
         Ok(id)
     }
 
@@ -391,7 +397,7 @@ impl Resources {
     ) -> Result<K::Item, GovernedError> {
         let scope = self.scope_for::<K>(permit, Verb::Delete)?;
         refuse_built_in::<K>(id)?;
-        if let Some(item) = self.model.read(|snapshot| K::Item::get(snapshot, scope, id)) {
+        if let Some(item) = self.model.read(|snapshot| K::Item::get(snapshot, scope, id)).filter(|_| !is_dry_run()) {
             K::before_delete(service, permit, &item, request).await?;
         }
         let decide = |draft: &mut ModelTransaction<'_>| {
@@ -409,7 +415,7 @@ impl Resources {
             Ok(item)
         };
         let item = self.model.change(&self.audit.act(permit.actor(), request), decide).await?;
-        K::after_change(service, id);
+        after_change::<K>(service, id);
         Ok(item)
     }
 }

@@ -1,0 +1,200 @@
+//! Dry runs of a series of API requests. State: the open dry runs.
+//!
+//! Each request passes its ordinary permit and handler, on a copy of the model ([`DryRun`]). It is sent inside a body
+//! and not marked by a header, because an older node or a proxy that ignored the mark would make the change.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use auth::PrincipalKind;
+use base::cost::Mutex;
+use features::GOVERNED_KINDS;
+use http::StatusCode;
+use model::DryRun;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::Value;
+use server::body::{Receiving, Source};
+use server::challenge::Challenge;
+use server::{Response, read_only};
+use tokio::sync::oneshot;
+
+use crate::context::{ApiContext, list_query};
+use crate::error::Error;
+use crate::request::ApiRequest;
+use crate::route::Need::LoggedIn;
+use crate::route::{Matched, NO_PROJECT, Route, of, post, routes};
+use crate::{error, paths};
+
+/// The time after which a dry run ends by itself.
+const LIFETIME: Duration = Duration::from_secs(600);
+/// The most open dry runs of one account.
+const MAX_EACH: usize = 4;
+/// The most open dry runs of all administrators, and of all other accounts.
+const MAX_OPEN: usize = 12;
+
+/// The operations that a dry run takes, besides those of governed kinds. Their handlers stay in their task, and have no
+/// effect outside the model without asking [`model::is_dry_run`].
+const OPERATIONS: &str = "updateConfigurations getConfigurations putSystemCVEAllowlist getSystemCVEAllowlist
+    labelSite setJobSchedule getJobSchedule resetJobSchedule
+    getCurrentUserInfo searchUsers getUser createUser updateUserProfile setUserSysAdmin setUserDisabled setUserLoginAt deleteUser
+    listUserGroups createUserGroup setGroupMembers linkGroup deleteUserGroup
+    getProject createProject updateProject deleteProjectMetadata setScannerOfProject deleteProject
+    listProjectMembers createProjectMember updateProjectMember deleteProjectMember listGrants createGrant deleteGrant
+    ListRobot CreateRobot UpdateRobot DeleteRobot";
+
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "startDryRun" => start(req).await,
+        post("/mesh/dry-runs", "mesh", LoggedIn, "Starts a dry run: a private copy of projects, accounts, rules and settings, for ten minutes. Only at an authority.")
+            .takes(of::<DryRunId>, NO_PROJECT);
+    "tryRequest" => Box::pin(try_request(req)).await,
+        post("/mesh/dry-runs/requests", "mesh", LoggedIn, "Runs a request in a dry run, with the caller's permissions. The answer or error is that of the request. Changes nothing.")
+            .takes(of::<DryRunRequest>, NO_PROJECT).gives(of::<Value>);
+    "endDryRun" => end(req).await,
+        post("/mesh/dry-runs/end", "mesh", LoggedIn, "Ends a dry run.")
+            .takes(of::<DryRunId>, NO_PROJECT);
+};
+
+/// A dry run of the caller.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct DryRunId {
+    /// A number that the caller chooses.
+    id: u32,
+}
+
+/// A request in a dry run.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct DryRunRequest {
+    /// The id of the dry run.
+    id: u32,
+    /// The method, such as `PUT`.
+    method: String,
+    /// The path and query, such as `/api/v2.0/projects/shop`.
+    path: String,
+    /// The body, if the request has one.
+    body: Option<Value>,
+}
+
+/// The key of a dry run. An administrator who is demoted no longer finds the copy in which they were one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Key {
+    id: u32,
+    account: PrincipalKind,
+    is_administrator: bool,
+}
+
+impl Key {
+    fn of(req: &ApiRequest<'_>, id: u32) -> Self {
+        let is_administrator = req.call.authorizer().is_administrator(req.principal());
+        Self { id, account: req.principal().kind(), is_administrator }
+    }
+}
+
+#[derive(Debug)]
+struct Open {
+    key: Key,
+    copy: Arc<DryRun>,
+    /// Stops the timer when it is dropped.
+    _timer: oneshot::Sender<()>,
+}
+
+/// The open dry runs, oldest first.
+#[derive(Debug)]
+pub(crate) struct DryRuns(Mutex<Vec<Open>>);
+
+impl DryRuns {
+    pub(crate) fn new() -> Self {
+        Self(Mutex::new(Vec::new()))
+    }
+
+    /// Adds a dry run. An account at its limit loses its oldest, which an interrupted command has probably left.
+    fn add(&self, new: Open) -> Result<(), Error> {
+        let mut all = self.0.lock();
+        all.retain(|open| open.key != new.key);
+        let own: Vec<_> = all.iter().map(|open| open.key).filter(|key| key.account == new.key.account).collect();
+        all.retain(|open| own.len() < MAX_EACH || own.first() != Some(&open.key));
+        if all.iter().filter(|open| open.key.is_administrator == new.key.is_administrator).count() >= MAX_OPEN {
+            return Err(Error::too_many(30, "too many dry runs are open: try again"));
+        }
+        all.push(new);
+        Ok(())
+    }
+
+    fn get(&self, key: Key) -> Result<Arc<DryRun>, Error> {
+        let copy = self.0.lock().iter().find(|open| open.key == key).map(|open| Arc::clone(&open.copy));
+        copy.ok_or_else(|| error::precondition("this dry run has ended: start it again"))
+    }
+
+    fn remove(&self, key: Key) {
+        self.0.lock().retain(|open| open.key != key);
+    }
+}
+
+async fn start(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let DryRunId { id } = req.read().await?;
+    if !req.call.services().model.may_govern() {
+        return Err(error::denied("only an authority can check changes in advance"));
+    }
+    let copy = list_query(req.call, |call| async move { Ok(DryRun::of(&call.services().model)) }).await?;
+    let (key, api, (timer, ended)) = (Key::of(req, id), Arc::clone(&req.call.api), oneshot::channel());
+    api.dry_runs.add(Open { key, copy, _timer: timer })?;
+    let scope = req.call.app.parts.scope.clone();
+    req.call.app.parts.scope.spawn("end a dry run", async move {
+        tokio::select! {
+            () = api.services.clock.sleep(LIFETIME) => api.dry_runs.remove(key),
+            () = scope.stopping() => {}
+            _ = ended => {}
+        }
+    });
+    Ok(ApiRequest::done())
+}
+
+async fn end(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let DryRunId { id } = req.read().await?;
+    req.call.api.dry_runs.remove(Key::of(req, id));
+    Ok(ApiRequest::done())
+}
+
+async fn try_request(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let DryRunRequest { id, method, path, body } = req.read().await?;
+    let copy = req.call.api.dry_runs.get(Key::of(req, id))?;
+    let mut call = req.call.clone();
+    call.head.method = method.parse().map_err(|_| error::bad_request("method must be an HTTP method"))?;
+    call.head.uri = path.parse().map_err(|_| error::bad_request("path must be a path of this API"))?;
+    let matched = paths::find(call.method(), call.path())?;
+    if !has_dry_run(matched.route.operation) {
+        return Err(error::bad_request(format!("{} has no dry run", matched.route.operation)));
+    }
+    let body = body.map(|body| body.to_string()).unwrap_or_default();
+    let mut response = list_query(&call, move |call| copy.run(answer(call, matched, body))).await?;
+    *response.status_mut() = StatusCode::OK;
+    Ok(response)
+}
+
+async fn answer(call: ApiContext, matched: Matched, body: String) -> Result<Response, Error> {
+    if let Some(refusal) = read_only::refusal(&call, Some(matched.route.operation)) {
+        return Err(refusal.into());
+    }
+    call.confirm_caller(Challenge::administration)?;
+    let mut body = Receiving::new(Source::Memory(body.into()), call.app.parts.settings.idle);
+    let handler = matched.route.handler;
+    handler(&mut ApiRequest::open(&call, matched, &mut body)?).await
+}
+
+fn has_dry_run(operation: &str) -> bool {
+    let of_kinds = GOVERNED_KINDS.iter().map(|kind| &kind.routes);
+    let of_kinds = of_kinds.flat_map(|it| [Some(it.list), Some(it.get), it.create, Some(it.update), it.delete]);
+    of_kinds.flatten().map(|(id, _)| id).chain(OPERATIONS.split_whitespace()).any(|id| id == operation)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_listed_operation_exists() {
+        for operation in super::OPERATIONS.split_whitespace() {
+            assert!(crate::table::all().iter().any(|route| route.operation == operation), "{operation}");
+        }
+    }
+}
