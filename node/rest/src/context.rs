@@ -16,6 +16,7 @@ use storage::Health;
 use wiring::Handles;
 
 use crate::changes::ChangeShares;
+use crate::dry_runs::DryRuns;
 use crate::error::Error;
 use crate::forward_limits::ForwardLimits;
 use crate::live::events::StreamSlots;
@@ -33,6 +34,7 @@ pub struct RestApi {
     pub(crate) streams: StreamSlots,
     /// Requests that wait for another site.
     pub(crate) forwards: ForwardLimits,
+    pub(crate) dry_runs: DryRuns,
 }
 
 impl RestApi {
@@ -44,6 +46,7 @@ impl RestApi {
             changes: ChangeShares::new(),
             streams: StreamSlots::new(),
             forwards: ForwardLimits::new(),
+            dry_runs: DryRuns::new(),
         })
     }
 

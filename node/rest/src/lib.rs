@@ -12,6 +12,7 @@ mod content;
 mod context;
 mod deletes;
 mod dispatch;
+mod dry_runs;
 mod error;
 mod event_log;
 mod findings;

@@ -65,7 +65,7 @@ impl<S: Sync> FromRequestParts<S> for Matched {
     }
 }
 
-/// The route that the router would choose, without calling its handler. For tests and fuzzing.
+/// The route that the router would choose, without calling its handler. For dry runs, tests and fuzzing.
 pub(crate) fn find(method: &Method, path: &str) -> Result<Matched, Error> {
     static PROBE: LazyLock<Router> = LazyLock::new(|| mount(&any(async |matched: Matched| Extension(matched))));
     let request = Request::builder().method(method).uri(path).body(axum::body::Body::empty());

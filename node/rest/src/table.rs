@@ -69,6 +69,7 @@ pub(crate) fn all() -> &'static [Route] {
             crate::access_keys::ROUTES,
             crate::oidc::ROUTES,
             jobs::ROUTES,
+            crate::dry_runs::ROUTES,
             crate::gc::ROUTES,
             crate::job_service::ROUTES,
             crate::preheat::ROUTES,

@@ -26,6 +26,10 @@ pub const ALLOWED: &[&str] = &[
     "testIdentity",
     "testWorkloadToken",
     "verifyAudit",
+    // Dry runs. The request inside one is checked by itself.
+    "endDryRun",
+    "startDryRun",
+    "tryRequest",
     // Maintenance of this site's disk. Garbage collection deletes no untagged manifests in this mode.
     "collectGarbage",
     "confirmBundle",

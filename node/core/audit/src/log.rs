@@ -70,6 +70,9 @@ impl AuditTrail {
 
     /// Logs an event. Actions of accounts are written each time; anonymous ones are counted.
     pub fn record(&self, actor: &Actor, request: &Arc<str>, mut event: AuditEvent) {
+        if model::is_dry_run() {
+            return;
+        }
         // The name of another project's robot names that project, so only the system's log gets the entry.
         let home = || self.model.read(|snapshot| snapshot.robot_called(&actor.name)?.scope);
         if event.scope.is_some_and(|scope| home().is_some_and(|home| home != scope)) {

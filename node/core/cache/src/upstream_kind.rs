@@ -204,7 +204,7 @@ impl GovernedResource for UpstreamKind {
         if change.ours.private_address.is_none() && moves_to_private_network(cache, old, change).await {
             change.ours.private_address = Some(true);
         }
-        if let Some(old) = old {
+        if let Some(old) = old.filter(|_| !model::is_dry_run()) {
             cache.settle_login(old).await;
         }
     }

@@ -229,6 +229,9 @@ impl Jobs {
 
     async fn replace_schedule(self: &Arc<Self>, kind: &str, set: Option<StoredSchedule>) -> Result<(), JobError> {
         let (this, kind) = (Arc::clone(self), self.kind(kind)?.rules.name);
+        if model::is_dry_run() {
+            return Ok(());
+        }
         let replace = async move {
             // An inherited schedule may still be unsaved, and must not be written over this one.
             this.save().await?;

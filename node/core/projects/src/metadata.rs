@@ -82,6 +82,11 @@ const NAMES: [(&str, Holds); 28] = [
     ("proxy_cache_bytes", Holds::OfProxy),
 ];
 
+/// The name of each setting, and whether it is true or false.
+pub fn names() -> impl Iterator<Item = (&'static str, bool)> {
+    NAMES.into_iter().map(|(name, holds)| (name, holds == Holds::Flag))
+}
+
 fn flag(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),

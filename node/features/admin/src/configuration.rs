@@ -161,6 +161,14 @@ pub fn configuration_items() -> impl Iterator<Item = &'static str> {
     ITEMS.iter().map(|item| item.name)
 }
 
+/// The names and defaults of the items that a file for `apply` can have. Identity sources have their own sections there.
+pub fn setting_defaults() -> impl Iterator<Item = (&'static str, Value)> {
+    // Files of earlier versions may name one fixed item.
+    let is_listed =
+        |item: &&Item| !matches!(item.range, Range::Fixed | Range::OfSource) || item.name == "skip_audit_log_database";
+    ITEMS.iter().filter(is_listed).map(|item| (item.name, item.default.value()))
+}
+
 /// An item with its current value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Configured {
@@ -401,7 +409,7 @@ impl Admin {
     pub fn apply_settings(&self) {
         let off = self.model.read(|snapshot| snapshot.configured_text(EVENTS_OFF)).unwrap_or_default();
         let off: BTreeSet<EventType> = words(&off).filter_map(EventType::parse).collect();
-        if off != self.audit.sink().switched_off() {
+        if off != self.audit.sink().switched_off() && !model::is_dry_run() {
             self.audit.sink().switch_off(off);
         }
     }

@@ -50,7 +50,7 @@ use wiring::{Handles, Registrations};
 
 use duplicate_projects::DuplicateProjects;
 
-pub use configuration::{ConfigurationError, configuration_items};
+pub use configuration::{ConfigurationError, configuration_items, setting_defaults};
 pub use live::history::SeriesRange;
 pub use migration::{Migration, OpenMigration};
 pub use project_details::ProjectDetails;

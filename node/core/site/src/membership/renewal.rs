@@ -306,7 +306,9 @@ impl Site {
         check_readable(&trust, &last)?;
         let labels = changed_labels(grant, changes)?;
         let fresh = Grant { labels: labels.clone(), ..self.next_grant(&trust, &own, grant, issues)? };
-        self.write_grant(&fresh, Operation::Update).await?;
+        if !model::is_dry_run() {
+            self.write_grant(&fresh, Operation::Update).await?;
+        }
         Ok(labels)
     }
 }

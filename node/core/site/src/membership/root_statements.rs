@@ -105,6 +105,9 @@ impl Site {
             )));
         };
         let (statement, labels) = self.labelled_grant(&trust, site, node, changes).await?;
+        if model::is_dry_run() {
+            return Ok(labels);
+        }
         let signed = statement.by_root(&root, Incarnation(self.random()), self.clock.now());
         let signed = signed.map_err(|error| MeshError::Invalid(error.to_string()))?;
         self.store.meta().ingest(vec![signed], self.store.due()).await?;
