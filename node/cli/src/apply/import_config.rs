@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::node::Shown;
 use super::plan::{Act, Desired, Fields, Key, Kind, State, Step};
-use super::{node, plan};
+use super::{diff, node, plan};
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};
 use crate::plain::line;
@@ -76,7 +76,7 @@ impl Takeover {
                 .push("accounts, quotas and robots of the system: only an administrator there sees them".into());
         }
         let state = node::current(theirs, &asked)?;
-        let wanted = Desired { things: takeover.taken_over(state), covers: BTreeSet::new() };
+        let wanted = Desired { things: takeover.taken_over(state), ..Desired::default() };
         let missing = |step: &Step| matches!(step.act, Act::Create(_));
         takeover.steps =
             plan::plan(&node::current(here, &wanted)?, &wanted, false).into_iter().filter(missing).collect();
@@ -113,7 +113,7 @@ impl Takeover {
         let mut wanted = State::new();
         for (key, mut fields) in theirs {
             // An empty field sets nothing.
-            fields.retain(|_, value| *value != json!("") && !value.is_null());
+            fields.retain(|_, value| *value != json!("") && *value != json!([]) && !value.is_null());
             match key.kind {
                 Kind::Project if !self.projects.contains(&key.name) => continue,
                 Kind::Project => {
@@ -139,10 +139,12 @@ impl Takeover {
                     wanted.entry(Key { kind, project: None, name: name.to_owned() }).or_insert(fields);
                 }
                 Kind::Settings
+                | Kind::Site
+                | Kind::Schedule
                 | Kind::RightsItem(_)
                 | Kind::Group
                 | Kind::SystemItem(_)
-                | Kind::RobotItem(_)
+                | Kind::LateItem(_)
                 | Kind::ProjectItem(_)
                 | Kind::Grant => {}
             }
@@ -181,7 +183,8 @@ impl Takeover {
     pub(crate) fn text(&self) -> String {
         let left: String = self.left.iter().map(|one| format!("left    {}\n", line(one))).collect();
         let rule = |name: &String| format!("create  replication rule {}: disabled, without a login\n", line(name));
-        left + &self.rule_names().iter().map(rule).collect::<String>() + &plan::text(&self.steps)
+        left + &self.rule_names().iter().map(rule).collect::<String>()
+            + &diff::text(&self.steps, &|_, text| text.to_owned())
     }
 
     fn rule_names(&self) -> Vec<String> {

@@ -3,23 +3,19 @@
 use std::collections::BTreeSet;
 
 use api_types::webhooks::RegistryEventType;
-use model::{ModelError, origin};
 use protocol::record::RecordKind;
-use resources::{
-    FieldInput, FieldSpec, KindSpec, expand_patterns, read_date, read_period, read_retention_period, show_date,
-    show_period, show_retention_period,
-};
+use resources::{FieldInput, FieldSpec, KindSpec, expand_patterns, read_period, show_retention_period};
 use serde_json::{Value, json};
 
 use super::node::texts;
-use super::plan::{Desired, Fields, Key, Kind, State};
+use super::plan::{BUILT_IN, Desired, EXPIRED, Fields, Key, Kind, State};
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};
 use crate::governed::{Collection, kinds, preset};
 use crate::role::{pairs, words_of};
 use crate::transport::raw;
 
-fn fields_of(spec: &KindSpec) -> impl Iterator<Item = &FieldSpec> {
+pub(super) fn fields_of(spec: &KindSpec) -> impl Iterator<Item = &FieldSpec> {
     spec.commands.iter().flat_map(|commands| commands.fields)
 }
 
@@ -29,10 +25,6 @@ pub(super) fn wanted(spec: &KindSpec, mut item: Fields) -> Result<Fields, Failur
         for (key, value) in preset(commands, &raw(&name, ""))?.fields.as_object().into_iter().flatten() {
             item.entry(key.clone()).or_insert_with(|| value.clone());
         }
-    }
-    for field in fields_of(spec) {
-        let Some(Value::String(text)) = item.get_mut(field.key) else { continue };
-        *text = as_shown(field, text).map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
     }
     if [RecordKind::GATE, RecordKind::PLACEMENT].contains(&spec.record) {
         for field in fields_of(spec).filter(|field| matches!(field.input, FieldInput::Set(_))) {
@@ -51,38 +43,7 @@ pub(super) fn wanted(spec: &KindSpec, mut item: Fields) -> Result<Fields, Failur
             json!(types.into_iter().map(RegistryEventType::name).collect::<BTreeSet<_>>()),
         );
     }
-    body(spec, &item).map(|_| item)
-}
-
-/// Normalizes a text to the form that the node returns.
-fn as_shown(field: &FieldSpec, text: &str) -> Result<String, ModelError> {
-    Ok(match field.input {
-        FieldInput::RegistryUrl => origin(text)?,
-        FieldInput::TextFile if text.contains("PRIVATE KEY-----") => {
-            return Err(ModelError::Invalid(format!("{} holds a private key: give the public one", field.key)));
-        }
-        FieldInput::Word(words) if !words.iter().any(|word| word.eq_ignore_ascii_case(text)) => {
-            return Err(ModelError::Invalid(format!(
-                "{} must be one of {}, not {text:?}",
-                field.key,
-                words.join(", ")
-            )));
-        }
-        FieldInput::TextFile => text.trim().to_owned(),
-        FieldInput::Word(_) => text.to_ascii_lowercase(),
-        FieldInput::Period => show_period(read_period(field.key, text)?),
-        FieldInput::RetentionPeriod => show_retention_period(read_retention_period(field.key, text)?),
-        FieldInput::Date => show_date(read_date(field.key, text)?),
-        FieldInput::Text(_)
-        | FieldInput::Set(_)
-        | FieldInput::Switch
-        | FieldInput::Count
-        | FieldInput::Bytes
-        | FieldInput::Rate
-        | FieldInput::Permissions
-        | FieldInput::Login
-        | FieldInput::Secret => text.to_owned(),
-    })
+    Ok(item)
 }
 
 /// The node's items in a project, or in the system, for the kinds that the file mentions there.
@@ -96,13 +57,23 @@ pub(super) fn current(node: &Connection, desired: &Desired, project: Option<&str
         for item in Collection::open(node, spec, project)?.list()? {
             let key = Key { kind, project: project.map(str::to_owned), name: raw(&item, "/name") };
             // A built-in item can't be pruned, so it counts only if the file names it.
-            if item["built_in"] != true || desired.things.contains_key(&key) {
-                let field = |field: &FieldSpec| Some((field.key.to_owned(), shown(field.input, &item[field.key])?));
-                state.insert(key, fields_of(spec).filter_map(field).collect());
+            if item[BUILT_IN] != true || desired.things.contains_key(&key) {
+                state.insert(key, of_answer(spec, &item));
             }
         }
     }
     Ok(state)
+}
+
+/// Reads one item.
+pub(super) fn read(node: &Connection, spec: &'static KindSpec, key: &Key) -> Result<Fields, Failure> {
+    Ok(of_answer(spec, &Collection::open(node, spec, key.project.as_deref())?.find(&key.name)?))
+}
+
+fn of_answer(spec: &KindSpec, item: &Value) -> Fields {
+    let field = |field: &FieldSpec| Some((field.key.to_owned(), shown(field.input, &item[field.key])?));
+    let marks = [BUILT_IN, EXPIRED].into_iter().filter(|mark| item[*mark] == true);
+    fields_of(spec).filter_map(field).chain(marks.map(|mark| (mark.to_owned(), json!(true)))).collect()
 }
 
 /// Converts a response field to its form in a file. An absent field has its default.
@@ -115,7 +86,9 @@ fn shown(input: FieldInput, value: &Value) -> Option<Value> {
         | FieldInput::Period
         | FieldInput::Date => json!(raw(value, "")),
         FieldInput::RetentionPeriod => json!(show_retention_period(read_period("period", &raw(value, "")).ok()?)),
-        FieldInput::Set(_) => json!(value.as_array().cloned().unwrap_or_default()),
+        FieldInput::Set(_) => {
+            json!(value.as_array().into_iter().flatten().map(|item| raw(item, "")).collect::<BTreeSet<_>>())
+        }
         FieldInput::Switch => json!(*value == true),
         FieldInput::Count | FieldInput::Bytes | FieldInput::Rate => json!(value.as_u64().unwrap_or_default()),
         FieldInput::Permissions => json!(words_of(value)),

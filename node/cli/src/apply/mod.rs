@@ -1,121 +1,218 @@
-//! `portolan apply`: makes an installation's governance match a file.
+//! `portolan apply` and `portolan export`: an installation as a file.
 //!
-//! [`mod@file`] reads the desired state, [`node`] reads the current state, [`plan`] computes the steps, and [`node`]
-//! executes them. [`import_config`] reads the desired state from another installation, for `portolan import harbor`.
+//! [`mod@file`] reads the desired state and [`node`] the current one. [`plan`] computes the steps, [`dry_run`] has the node
+//! check them all, and [`node`] executes them. [`import_config`] reads the desired state from another installation.
 
+mod advice;
+mod defaults;
+mod diff;
+mod dry_run;
+mod export;
 mod file;
 mod import_config;
 mod import_rules;
 mod items;
-mod needed;
+mod mesh;
 mod node;
 mod plan;
-mod sections;
+mod projects;
+mod reader;
+mod shape;
+mod tree;
+mod yaml;
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
 
 use super::Session;
-use super::connection::{Connection, file_or_stdin};
+use super::connection::Connection;
 use super::exit::Exit;
-use super::failure::Failure;
+use super::failure::{Code, Failure};
 use super::plain::line;
-use file::Written;
 use node::Shown;
 use plan::{Act, Desired, Kind, Step, is_empty};
 
+pub(super) use export::Export;
 pub(super) use import_config::{Taken, Takeover};
 
-/// A file larger than this is a mistake.
-const MAX_FILE: u64 = 4 << 20;
+/// The most errors that are listed.
+const MAX_ERRORS: usize = 50;
 
-/// Create and change projects, accounts and settings to match a file.
+const UNCHECKED: &str = "the values were not checked in advance: that needs an authority of version 0.4 or newer";
+
+/// Create and change projects, accounts, rules and settings to match files.
 ///
-/// Shows the plan, asks, and carries it out. A second run changes nothing. Items that the file does not name stay, unless
-/// --prune is given. Passwords of new users and secrets of new robots are generated and shown once.
+/// The node checks all changes first, so a wrong file changes nothing. The command then shows a diff and asks. Anything
+/// that the files omit stays, unless --prune or --strict is given. New passwords and robot secrets are shown once.
 #[derive(Debug, Args)]
 pub(super) struct Apply {
-    /// The file: .toml, .json, else YAML; - for YAML or JSON on stdin.
-    #[arg(short, long, value_name = "FILE")]
-    file: PathBuf,
-    /// Show the plan and change nothing.
+    /// A YAML, JSON or TOML file, a directory of them, or - for stdin. Repeatable.
+    #[arg(short, long, value_name = "FILE", required = true, num_args = 1..)]
+    file: Vec<PathBuf>,
+    /// Check the files and show the diff, but change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// For each section in the file, delete the items that it does not name.
+    /// With --dry-run, exit with 9 if the installation differs from the files.
+    #[arg(long, requires = "dry_run")]
+    exit_code: bool,
+    /// In each section that the files have, delete the items they omit, and enable the rules they do not disable.
     #[arg(long)]
     prune: bool,
+    /// Take the files as complete: delete every item and reset every field that they omit.
+    #[arg(long)]
+    strict: bool,
+    /// Apply only this project of the files, and touch nothing outside it. Repeatable.
+    #[arg(long, value_name = "PROJECT")]
+    project: Vec<String>,
+}
+
+/// A plan, ready to be shown.
+struct Prepared {
+    steps: Vec<Step>,
+    /// The differences that the plan leaves in place, each with its reason.
+    skipped: Vec<String>,
+    warnings: Vec<String>,
+    /// Whether the node has checked the steps.
+    is_checked: bool,
 }
 
 impl Apply {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        let desired = file::read(&file_or_stdin(&self.file, MAX_FILE)?, written(&self.file))?;
-        let connection = session.connection()?;
-        let steps = plan::plan(&node::current(&connection, &desired)?, &desired, self.prune);
-        needed::check(&connection, &desired, &steps)?;
-        for warning in steps.iter().filter_map(plan::missing_secret) {
-            session.terminal.warn(&warning);
+        let mut desired = self.desired()?;
+        let mut node = session.connection()?;
+        let Prepared { steps, skipped, warnings, is_checked } = self.prepare(session, &mut node, &mut desired)?;
+        for warning in skipped.iter().chain(&warnings) {
+            session.terminal.warn(&line(warning));
         }
+        let mut data =
+            json!({ "plan": plan::data(&steps), "skipped": skipped, "warnings": warnings, "shown_once": [] });
+        let diff = diff::text(&steps, &|tone, text| session.terminal.word(tone, text));
         if self.dry_run || is_empty(&steps) {
-            session.terminal.answer(&plan::text(&steps), &json!({ "plan": plan::data(&steps), "shown_once": [] }))?;
-            return Ok(Exit::Ok);
+            session.terminal.answer(&(diff + &diff::summary(&steps, false)), &data)?;
+            return Ok(if self.exit_code && !(is_empty(&steps) && skipped.is_empty()) {
+                Exit::Drift
+            } else if is_checked {
+                Exit::Ok
+            } else {
+                Exit::Degraded
+            });
         }
         if !session.global.yes {
-            // Show the plan with the prompt; stdout is for the outcome.
-            session.terminal.warn(&format!("this will be done:\n{}", plan::text(&steps)));
+            // The diff goes with the question; stdout is for the outcome.
+            let plain = diff::text(&steps, &|_, text| text.to_owned()) + &diff::summary(&steps, false);
+            plain.lines().for_each(|text| session.terminal.instruct(text));
         }
-        session.sure(&format!("Do this at {}?", connection.name()))?;
+        session.sure(&format!("Apply these changes at {}?", node.name()))?;
         let mut shown = Vec::new();
-        let done = carry_out(session, &connection, &desired, &steps, self.prune, &mut shown);
-        // Show secrets even if a later step failed, because they cannot be retrieved again.
-        let mut text = if session.global.yes { plan::text(&steps) } else { String::new() };
-        for Shown { key, secret } in &shown {
-            text.push_str(&format!("{}: {}\n", line(&key.to_string()), secret.reveal()));
+        let done = self.carry_out(&node, &desired, &steps, &mut shown);
+        if is_checked {
+            // The dry run has reported them.
+            session.warnings.take();
         }
-        let secrets: Vec<_> =
+        let mut text = if session.global.yes { diff } else { String::new() };
+        text.push_str(&diff::summary(&steps, done.is_ok()));
+        // Secrets are shown even if a later step failed, because they can't be retrieved again.
+        if !shown.is_empty() {
+            text.push_str("\nNew passwords and secrets, shown only now:\n");
+        }
+        text.extend(shown.iter().map(|one| format!("{}: {}\n", line(&one.key.to_string()), one.secret.reveal())));
+        data["shown_once"] =
             shown.iter().map(|one| json!({ "of": one.key.to_string(), "secret": one.secret })).collect();
-        session.terminal.answer(&text, &json!({ "plan": plan::data(&steps), "shown_once": secrets }))?;
+        session.terminal.answer(&text, &data)?;
         done.map(|()| Exit::Ok)
     }
-}
 
-fn carry_out(
-    session: &mut Session<'_>,
-    connection: &Connection,
-    desired: &Desired,
-    steps: &[Step],
-    prune: bool,
-    shown: &mut Vec<Shown>,
-) -> Result<(), Failure> {
-    let mut one = |step: &Step, shown: &mut Vec<Shown>| {
-        session.terminal.progress(&step.key.to_string());
-        node::carry_out(connection, step, shown).map_err(|failure| {
-            let cause = format!("{}: {}", step.key, failure.cause);
-            Failure { cause, ..failure }
-                .next("the same command after fixing the cause; it skips the changes that are already applied")
-        })
-    };
-    for step in steps.iter().filter(|step| step.act != Act::Leave) {
-        one(step, shown)?;
+    const fn deletes(&self) -> bool {
+        self.prune || self.strict
     }
-    // A project's creator becomes a member. If the file lists the members, we must not add one.
-    let is_new = |step: &&Step| step.key.kind == Kind::Project && matches!(step.act, Act::Create(_));
-    let new: BTreeSet<_> = steps.iter().filter(is_new).map(|step| Some(step.key.name.clone())).collect();
-    if prune && !new.is_empty() {
-        let again = plan::plan(&node::current(connection, desired)?, desired, prune);
-        for step in again.iter().filter(|step| step.act == Act::Delete && new.contains(&step.key.project)) {
-            one(step, shown)?;
+
+    fn desired(&self) -> Result<Desired, Failure> {
+        let mut desired = file::read(&file::load(&self.file)?)?;
+        if self.strict {
+            // An export that failed leaves an empty file.
+            if desired.things.is_empty() {
+                return Err(Failure::new(Code::Usage, "the file is empty, and --strict would delete everything"));
+            }
+            desired.make_whole();
         }
+        let narrowed = desired.narrow(&self.project);
+        narrowed.map_err(|name| Failure::new(Code::Usage, format!("the file has no project {name:?}")))?;
+        Ok(desired)
     }
-    Ok(())
+
+    fn prepare(
+        &self,
+        session: &Session<'_>,
+        node: &mut Connection,
+        desired: &mut Desired,
+    ) -> Result<Prepared, Failure> {
+        let current = node::current(node, desired)?;
+        let mut skipped = advice::skip_sites(desired, &current);
+        if self.deletes() {
+            skipped.extend(defaults::reset_omitted(desired, &current));
+        }
+        let mut steps = plan::plan(&current, desired, self.deletes());
+        if !self.prune {
+            skipped.extend(advice::keep_retention_rules(&mut steps));
+        }
+        let check = dry_run::Check { desired, current: &current, warnings: &session.warnings };
+        let checked = if is_empty(&steps) { Some(Vec::new()) } else { check.run(node, &mut steps)? };
+        let is_checked = checked.is_some();
+        if self.strict && !is_checked {
+            let cause = "--strict needs an authority of version 0.4 or newer, which checks the changes first";
+            return Err(Failure::new(Code::Refused, cause).next("portolan mesh sites"));
+        }
+        let mut warnings = checked.unwrap_or_else(|| vec![UNCHECKED.to_owned()]);
+        warnings.extend(steps.iter().filter_map(advice::missing_secret));
+        if !advice::selectors(desired).is_empty() {
+            match mesh::sites(node) {
+                Ok(sites) => warnings.extend(advice::unmatched(desired, sites)),
+                Err(failure) => warnings.push(format!("site selectors were not checked: {}", failure.cause)),
+            }
+        }
+        Ok(Prepared { steps, skipped, warnings, is_checked })
+    }
+
+    fn carry_out(
+        &self,
+        node: &Connection,
+        desired: &Desired,
+        steps: &[Step],
+        shown: &mut Vec<Shown>,
+    ) -> Result<(), Failure> {
+        let mut one = |step: &Step| {
+            node::carry_out(node, step, shown).map_err(|failure| {
+                let cause = format!("stopped at {}: {}", step.key, failure.cause);
+                Failure { cause, ..failure }.next("the same command again: the changes before this one are applied")
+            })
+        };
+        let (last, first): (Vec<_>, Vec<_>) = plan::in_order(steps).into_iter().partition(Step::sets_read_only);
+        first.iter().try_for_each(&mut one)?;
+        // A project's creator becomes a member. If the file lists the members, we must not add one.
+        let is_new = |step: &&Step| step.key.kind == Kind::Project && matches!(step.act, Act::Create(_));
+        let new: BTreeSet<_> = steps.iter().filter(is_new).map(|step| Some(step.key.name.clone())).collect();
+        if self.deletes() && !new.is_empty() {
+            let again = plan::plan(&node::current(node, desired)?, desired, true);
+            again
+                .iter()
+                .filter(|step| step.act == Act::Delete && new.contains(&step.key.project))
+                .try_for_each(&mut one)?;
+        }
+        last.iter().try_for_each(one)
+    }
 }
 
-fn written(path: &Path) -> Written {
-    match path.extension().and_then(|extension| extension.to_str()) {
-        Some("toml") => Written::Toml,
-        Some("json") => Written::Json,
-        Some(_) | None => Written::Yaml,
-    }
+/// The failure for files that can't be applied.
+fn rejected(code: Code, errors: Vec<String>) -> Failure {
+    let count = if errors.len() == 1 { "1 error".to_owned() } else { format!("{} errors", errors.len()) };
+    let details = errors.into_iter().take(MAX_ERRORS).map(|error| line(&error).into_owned()).collect();
+    Failure { details, ..Failure::new(code, format!("found {count}. Nothing was changed")) }
+}
+
+/// A failure and its advice in one line.
+fn with_advice(failure: Failure) -> String {
+    failure.cause + &failure.next.map(|next| format!(". Try: {next}")).unwrap_or_default()
 }

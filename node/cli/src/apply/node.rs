@@ -3,15 +3,15 @@
 use model::LOCAL_SOURCE;
 use serde_json::{Value, json};
 
-use super::items;
-use super::plan::{Act, Desired, Fields, Key, Kind, State, Step};
+use super::plan::{Act, BUILT_IN, Desired, Fields, Key, Kind, State, Step};
+use super::{items, mesh, projects};
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};
 use crate::identity::link::link_group;
 use crate::identity::means_source;
 use crate::login::Secret;
 use crate::transport::{API, number, project, raw};
-use crate::{group, member, project as projects, quota, robot, settings, user};
+use crate::{group, member, robot, settings, user};
 
 /// A secret that is shown once.
 #[derive(Debug)]
@@ -25,6 +25,7 @@ pub(super) struct Shown {
 /// Reads the node's state for the kinds that the file mentions.
 pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Failure> {
     let mut state = items::current(node, desired, None)?;
+    state.extend(mesh::current(node, desired)?);
     let speaks = |kind: Kind, of: Option<&str>| desired.mentions(kind, of);
     let mut put = |kind: Kind, of: Option<&str>, name: String, fields: Fields| {
         state.insert(Key { kind, project: of.map(str::to_owned), name }, fields);
@@ -32,21 +33,19 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
     let named = |kind: Kind, name: &str| {
         desired.things.keys().any(|key| key.kind == kind && key.project.is_none() && key.name == name)
     };
-    if speaks(Kind::Settings, None) {
-        let items: Value = node.get(&format!("{API}{}", settings::PATH))?;
-        let items = items.as_object().into_iter().flatten();
-        let values = items.map(|(name, item)| (name.clone(), item["value"].clone())).collect();
-        put(Kind::Settings, None, "settings".into(), values);
-    }
     if speaks(Kind::User, None) {
         for one in node.list(&format!("{API}/users"))? {
             let name = raw(&one, "/username");
             // The first account can't be pruned, and a file does not list users from an identity source.
-            if (one["user_id"] != 1 && one["identity"].is_null()) || named(Kind::User, &name) {
+            let is_ordinary = one["user_id"] != 1 && one["identity"].is_null();
+            if is_ordinary || named(Kind::User, &name) {
                 let admin = json!(one["sysadmin_flag"] == true || one["admin_role_in_auth"] == true);
-                let (disabled, login_at) = (json!(one["disabled"] == true), json!(one["login_at"].as_array()));
+                let (disabled, login_at) =
+                    (json!(one["disabled"] == true), json!(one["login_at"].as_array().cloned().unwrap_or_default()));
                 let more = [("admin", admin), ("disabled", disabled), ("login_at", login_at), ignore_pulls(&one)];
-                put(Kind::User, None, name, of(&one, &["email", "realname", "comment"], more));
+                let mut fields = of(&one, &["email", "realname", "comment"], more);
+                fields.extend((!is_ordinary).then(|| (BUILT_IN.to_owned(), json!(true))));
+                put(Kind::User, None, name, fields);
             }
         }
     }
@@ -80,15 +79,7 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
                 put(Kind::Project, None, name, Fields::new());
                 continue;
             };
-            let switch = |key: &str| json!(if one["metadata"][key] == "true" { "true" } else { "false" });
-            let mut fields = Fields::from([("public".into(), switch("public")), ("sparse".into(), switch("sparse"))]);
-            for field in wanted.keys().filter(|field| field.starts_with("proxy_") || field.starts_with("retention_")) {
-                fields.insert(field.clone(), json!(raw(&one, &format!("/metadata/{field}"))));
-            }
-            fields.insert(projects::REGISTRIES.into(), one.get(projects::REGISTRIES).cloned().unwrap_or(json!([])));
-            if wanted.contains_key("quota") {
-                fields.insert("quota".into(), json!(number(&quota::find(node, &name)?, "/hard/storage")?));
-            }
+            let fields = projects::current(node, &one, wanted, desired.is_whole)?;
             for (key, item) in items::current(node, desired, within)? {
                 put(key.kind, within, key.name, item);
             }
@@ -172,8 +163,9 @@ fn within(key: &Key) -> &str {
 }
 
 /// Splits the key of a member or grant into name, whether it is a group, and repository pattern.
-pub(super) fn parts(name: &str) -> (&str, bool, &str) {
-    let (who, pattern) = name.split_once(' ').unwrap_or((name, ""));
+pub(super) fn parts(key: &Key) -> (&str, bool, &str) {
+    // The name of a group may have spaces, and a pattern has none.
+    let (who, pattern) = key.name.rsplit_once(' ').filter(|_| key.kind == Kind::Grant).unwrap_or((&key.name, ""));
     match who.split_once(':') {
         Some(("group", name)) => (name, true, pattern),
         Some((_, name)) => (name, false, pattern),
@@ -196,7 +188,7 @@ fn mapping(group: &Value, wanted: Option<&Fields>) -> [(&'static str, Value); 2]
     ]
 }
 
-fn text(fields: &Fields, field: &str) -> Option<String> {
+pub(super) fn text(fields: &Fields, field: &str) -> Option<String> {
     fields.get(field).map(|value| raw(value, ""))
 }
 
@@ -208,8 +200,8 @@ pub(super) fn texts(fields: &Fields, field: &str) -> Vec<String> {
 fn create(node: &Connection, key: &Key, fields: &Fields, shown: &mut Vec<Shown>) -> Result<(), Failure> {
     let name = key.name.as_str();
     match key.kind {
-        Kind::Settings => change(node, key, fields),
-        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::RobotItem(spec) | Kind::ProjectItem(spec) => {
+        Kind::Settings | Kind::Site | Kind::Schedule => change(node, key, fields),
+        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::LateItem(spec) | Kind::ProjectItem(spec) => {
             items::create(node, spec, key, fields)
         }
         Kind::User => {
@@ -225,21 +217,19 @@ fn create(node: &Connection, key: &Key, fields: &Fields, shown: &mut Vec<Shown>)
             node.send(&format!("{API}/users"), &document)?;
             shown.push(Shown { key: key.clone(), secret });
             // A new one starts with none of these set.
-            let said = fields.iter().filter(|(field, value)| **value == json!(true) || *field == "login_at");
+            let said = fields
+                .iter()
+                .filter(|(field, value)| **value == json!(true) || (*field == "login_at" && **value != json!([])));
             change(node, key, &said.map(|(field, value)| (field.clone(), value.clone())).collect())
         }
         Kind::Group => {
             group::create(node, name, text(fields, "source"), text(fields, "source_group"))?;
             change(node, key, &fields.clone().into_iter().filter(|(field, _)| field == "members").collect())
         }
-        Kind::Project => {
-            let mut metadata = fields.clone();
-            let limit = metadata.remove("quota").and_then(|limit| limit.as_i64());
-            projects::create(node, name, &json!(metadata), limit)
-        }
+        Kind::Project => projects::create(node, name, fields),
         Kind::Member => change(node, key, fields),
         Kind::Grant => {
-            let (who, group, pattern) = parts(name);
+            let (who, group, pattern) = parts(key);
             let role = fields.get("role").map(|role| raw(role, "")).unwrap_or_default();
             member::grant(node, within(key), who, group, pattern, &role)
         }
@@ -297,8 +287,10 @@ fn change(node: &Connection, key: &Key, fields: &Fields) -> Result<(), Failure> 
     }
     let name = key.name.as_str();
     match key.kind {
-        Kind::Settings => node.put(&format!("{API}{}", settings::PATH), &json!(fields)),
-        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::RobotItem(spec) | Kind::ProjectItem(spec) => {
+        Kind::Settings => mesh::change_settings(node, fields.clone()),
+        Kind::Site => mesh::label(node, name, fields),
+        Kind::Schedule => mesh::schedule(node, name, fields),
+        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::LateItem(spec) | Kind::ProjectItem(spec) => {
             items::change(node, spec, key, fields)
         }
         Kind::User => {
@@ -329,15 +321,9 @@ fn change(node: &Connection, key: &Key, fields: &Fields) -> Result<(), Failure> 
             }
             fields.get("members").map_or(Ok(()), |_| group::set_members(node, now.id, &texts(fields, "members")))
         }
-        Kind::Project => {
-            let mut metadata = fields.clone();
-            if let Some(limit) = metadata.remove("quota").and_then(|limit| limit.as_i64()) {
-                quota::set(node, name, limit)?;
-            }
-            if metadata.is_empty() { Ok(()) } else { projects::edit(node, name, &json!(metadata)) }
-        }
+        Kind::Project => projects::change(node, name, fields.clone()),
         Kind::Member => {
-            let (who, group, _) = parts(name);
+            let (who, group, _) = parts(key);
             let role = fields.get("role").map(|role| raw(role, "")).unwrap_or_default();
             member::put(node, within(key), who, group, &role)
         }
@@ -353,19 +339,20 @@ fn change(node: &Connection, key: &Key, fields: &Fields) -> Result<(), Failure> 
 fn delete(node: &Connection, key: &Key) -> Result<(), Failure> {
     let name = key.name.as_str();
     match key.kind {
-        Kind::Settings => Ok(()),
-        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::RobotItem(spec) | Kind::ProjectItem(spec) => {
+        Kind::Settings | Kind::Site => Ok(()),
+        Kind::Schedule => node.delete(&mesh::schedule_path(name)),
+        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::LateItem(spec) | Kind::ProjectItem(spec) => {
             items::delete(node, spec, key)
         }
         Kind::User => node.delete(&user::path(user::find(node, name)?)),
         Kind::Group => node.delete(&group::path(number(&group::find(node, name)?, "/id")?)),
         Kind::Project => node.delete(&project(name)),
         Kind::Member => {
-            let (who, group, _) = parts(name);
+            let (who, group, _) = parts(key);
             member::remove_named(node, within(key), who, group)
         }
         Kind::Grant => {
-            let (who, group, pattern) = parts(name);
+            let (who, group, pattern) = parts(key);
             let grant = member::find_grant(node, within(key), who, group, pattern)?;
             member::revoke(node, within(key), &grant)
         }

@@ -1,6 +1,6 @@
 //! Tests of reading a node's state, and of the requests that each step sends.
 
-use super::super::file::{Written, read};
+use super::super::file::tests::read;
 use super::super::plan::{is_empty, plan};
 use super::*;
 use crate::connection::tests::canned;
@@ -12,7 +12,7 @@ const EVE: &str = r#"[{"id":5,"entity_name":"eve","entity_type":"u","role_name":
 
 #[test]
 fn a_node_that_is_as_the_file_says_is_left_alone() {
-    let desired = read(TEAM, Written::Yaml).unwrap();
+    let desired = read(TEAM).unwrap();
     let projects = format!("[{PROJECT}]");
     let (node, client) = canned(&[(200, &projects), (200, PROJECT), (200, QUOTA), (200, EVE)]);
     let steps = plan(&current(&node, &desired).unwrap(), &desired, true);
@@ -22,7 +22,7 @@ fn a_node_that_is_as_the_file_says_is_left_alone() {
 
 #[test]
 fn a_project_and_its_members_are_made_on_an_empty_node() {
-    let desired = read(TEAM, Written::Yaml).unwrap();
+    let desired = read(TEAM).unwrap();
     let roles = r#"[{"id":3,"name":"guest"}]"#;
     let (node, client) = canned(&[(200, "[]"), (201, ""), (200, "[]"), (200, roles), (201, "")]);
     for step in plan(&current(&node, &desired).unwrap(), &desired, false) {
@@ -37,8 +37,7 @@ fn a_project_and_its_members_are_made_on_an_empty_node() {
 
 #[test]
 fn a_new_robot_tells_its_secret_once() {
-    let desired =
-        read("robots: [{name: ci, rights: [{on: '*', permissions: [repository:pull]}]}]", Written::Yaml).unwrap();
+    let desired = read("robots: [{name: ci, rights: [{on: '*', permissions: [repository:pull]}]}]").unwrap();
     let (node, client) = canned(&[(200, "{}"), (200, "[]"), (201, r#"{"id":1,"name":"robot$ci","secret":"s3cret"}"#)]);
     let steps = plan(&current(&node, &desired).unwrap(), &desired, false);
     let mut shown = Vec::new();
@@ -51,13 +50,13 @@ fn a_new_robot_tells_its_secret_once() {
 fn robots_are_known_by_their_own_names() {
     assert_eq!(short("robot$team+ci", "robot$"), "ci");
     assert_eq!(short("bot_ci", "bot_"), "ci");
-    assert_eq!(parts("group:ops app/**"), ("ops", true, "app/**"));
-    assert_eq!(parts("user:eve"), ("eve", false, ""));
+    assert_eq!(parts(&Key::new(Kind::Grant, None, "group:Shop staff app/**")), ("Shop staff", true, "app/**"));
+    assert_eq!(parts(&Key::new(Kind::Member, None, "user:eve")), ("eve", false, ""));
 }
 
 #[test]
 fn what_can_not_go_is_never_pruned() {
-    let desired = read("users: []\nroles: []", Written::Yaml).unwrap();
+    let desired = read("users: []\nroles: []").unwrap();
     let roles = r#"[{"id":1,"name":"projectAdmin","built_in":true},{"id":9,"name":"own","built_in":false}]"#;
     let users = r#"[{"user_id":1,"username":"admin"},{"user_id":3,"username":"eve"}]"#;
     let (node, _) = canned(&[(200, roles), (200, users)]);
@@ -68,7 +67,7 @@ fn what_can_not_go_is_never_pruned() {
 
 #[test]
 fn an_upstream_without_a_type_gets_the_default_only_when_it_is_created() {
-    let desired = read("upstreams: [{name: a, url: 'https://a.test'}]", Written::Yaml).unwrap();
+    let desired = read("upstreams: [{name: a, url: 'https://a.test'}]").unwrap();
     let existing = r#"[{"id":1,"name":"a","type":"harbor","url":"https://a.test"}]"#;
     let (node, client) = canned(&[(200, "[]"), (201, ""), (200, existing)]);
     let steps = plan(&current(&node, &desired).unwrap(), &desired, false);

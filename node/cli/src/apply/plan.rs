@@ -1,22 +1,27 @@
 //! Computes the changes that make an installation match a file. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
 
-use accounts::RoleKind;
 use artifacts::LabelKind;
+use model::settings::READ_ONLY;
 use protocol::record::RecordKind;
 use resources::{GovernedResource, KindAccess, KindSpec};
 use serde_json::Value;
 
-use crate::plain::line;
-use crate::quota;
+use crate::governed::kinds;
+
+/// A mark among the current fields of an item that a file may name, but that is never reset or deleted.
+pub(super) const BUILT_IN: &str = "built_in";
+/// A mark among the current fields of an item that has expired.
+pub(super) const EXPIRED: &str = "ended";
 
 /// The kinds of managed items, in dependency order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     /// All settings, as one item that always exists.
     Settings,
+    /// The labels of a site.
+    Site,
     /// An item of a governed kind that defines rights, such as a role.
     RightsItem(&'static KindSpec),
     /// An account.
@@ -35,8 +40,10 @@ pub(super) enum Kind {
     Grant,
     /// An account for a program.
     Robot,
-    /// An item of a governed kind that names a robot.
-    RobotItem(&'static KindSpec),
+    /// An item of a governed kind that may name a robot, or a label of a project.
+    LateItem(&'static KindSpec),
+    /// A job schedule that replaces the default one.
+    Schedule,
 }
 
 /// The identity of a managed item.
@@ -64,6 +71,15 @@ pub(super) struct Desired {
     pub(super) things: State,
     /// The sections that the file has. Their unlisted items may be pruned.
     pub(super) covers: BTreeSet<Section>,
+    /// The place of each item, as `FILE:LINE:COLUMN`.
+    pub(super) places: BTreeMap<Key, String>,
+    /// Whether omitted fields count too.
+    pub(super) is_whole: bool,
+}
+
+/// The fields of a JSON object.
+pub(super) fn fields_in(object: &Value) -> Fields {
+    object.as_object().cloned().into_iter().flatten().collect()
 }
 
 /// One field that changes.
@@ -107,7 +123,10 @@ pub(super) fn plan(current: &State, desired: &Desired, prune: bool) -> Vec<Step>
     });
     let gone = current.keys().rev().filter(|key| {
         let section = (key.kind, key.project.clone());
-        prune && key.kind != Kind::Settings && desired.covers.contains(&section) && !desired.things.contains_key(key)
+        prune
+            && !matches!(key.kind, Kind::Settings | Kind::Site)
+            && desired.covers.contains(&section)
+            && !desired.things.contains_key(key)
     });
     let gone = gone.map(|key| Step { key: key.clone(), act: Act::Delete });
     toward.chain(gone).collect()
@@ -116,7 +135,11 @@ pub(super) fn plan(current: &State, desired: &Desired, prune: bool) -> Vec<Step>
 fn changes(now: &Fields, wanted: &Fields) -> Act {
     let differs = |(field, to): (&String, &Value)| {
         let from = now.get(field).unwrap_or(&Value::Null);
-        (from != to).then(|| Change { field: field.clone(), from: from.clone(), to: to.clone() })
+        (from != to && !(from.is_null() && to == "")).then(|| Change {
+            field: field.clone(),
+            from: from.clone(),
+            to: to.clone(),
+        })
     };
     let changes: Vec<_> = wanted.iter().filter_map(differs).collect();
     if changes.is_empty() { Act::Leave } else { Act::Change(changes) }
@@ -127,7 +150,60 @@ pub(super) fn is_empty(steps: &[Step]) -> bool {
     steps.iter().all(|step| step.act == Act::Leave)
 }
 
+/// The steps that change something, in the order of execution. Read-only mode begins last, as it refuses all others.
+pub(super) fn in_order(steps: &[Step]) -> Vec<Step> {
+    let mut all: Vec<_> = steps.iter().filter(|step| step.act != Act::Leave).cloned().collect();
+    if let Some(Step { act: Act::Change(changes), .. }) = all.iter_mut().find(|step| step.sets_read_only()) {
+        let last = changes.extract_if(.., |change| change.field == READ_ONLY).collect();
+        all.push(Step { key: Key::settings(), act: Act::Change(last) });
+    }
+    all
+}
+
+impl Step {
+    /// Whether it switches read-only mode on.
+    pub(super) fn sets_read_only(&self) -> bool {
+        let Act::Change(changes) = &self.act else { return false };
+        self.key.kind == Kind::Settings && changes.iter().any(|change| change.field == READ_ONLY && change.to == true)
+    }
+}
+
+impl Key {
+    pub(super) fn new(kind: Kind, project: Option<&str>, name: &str) -> Self {
+        Self { kind, project: project.map(str::to_owned), name: name.to_owned() }
+    }
+
+    pub(super) fn settings() -> Self {
+        Self::new(Kind::Settings, None, "settings")
+    }
+
+    /// Whether it is one of these projects or belongs to one. No projects mean everything.
+    pub(super) fn is_within(&self, projects: &[String]) -> bool {
+        let own = if self.kind == Kind::Project { Some(&self.name) } else { self.project.as_ref() };
+        projects.is_empty() || own.is_some_and(|own| projects.contains(own))
+    }
+}
+
 impl Desired {
+    /// Takes the file as complete: every section that it omits is empty.
+    pub(super) fn make_whole(&mut self) {
+        self.is_whole = true;
+        self.things.entry(Key::settings()).or_default();
+        self.covers.extend(Kind::all(false).map(|kind| (kind, None)));
+        for project in self.things.keys().filter(|key| key.kind == Kind::Project) {
+            self.covers.extend(Kind::all(true).map(|kind| (kind, Some(project.name.clone()))));
+        }
+    }
+
+    /// Keeps only these projects, if any are given. The error is one that is not there.
+    pub(super) fn narrow<'a>(&mut self, projects: &'a [String]) -> Result<(), &'a str> {
+        self.things.retain(|key, _| key.is_within(projects));
+        self.covers
+            .retain(|(_, project)| projects.is_empty() || project.as_ref().is_some_and(|it| projects.contains(it)));
+        let absent = projects.iter().find(|name| !self.things.contains_key(&Key::new(Kind::Project, None, name)));
+        absent.map_or(Ok(()), |name| Err(name.as_str()))
+    }
+
     /// Whether the file has a section or an item of this kind in a project, or in the system.
     pub(super) fn mentions(&self, kind: Kind, project: Option<&str>) -> bool {
         self.covers.contains(&(kind, project.map(str::to_owned)))
@@ -136,7 +212,8 @@ impl Desired {
 }
 
 impl Kind {
-    pub(super) const ROLE: Self = Self::of(RoleKind::SPEC, false);
+    #[cfg(test)]
+    const ROLE: Self = Self::of(accounts::RoleKind::SPEC, false);
     pub(super) const LABEL: Self = Self::of(LabelKind::SPEC, false);
     pub(super) const PROJECT_LABEL: Self = Self::of(LabelKind::SPEC, true);
 
@@ -149,8 +226,52 @@ impl Kind {
             (false, _) if matches!(spec.record, RecordKind::LDAP_DIRECTORY | RecordKind::OIDC_PROVIDER) => {
                 Self::RightsItem(spec)
             }
-            (false, _) if matches!(spec.record, RecordKind::WORKLOAD_TRUST) => Self::RobotItem(spec),
+            (false, _) if matches!(spec.record, RecordKind::WORKLOAD_TRUST | RecordKind::REPLICATION_RULE) => {
+                Self::LateItem(spec)
+            }
             (false, _) => Self::SystemItem(spec),
+        }
+    }
+
+    /// The kinds that have a list in a project, or at the top of a file.
+    pub(super) fn all(in_project: bool) -> impl Iterator<Item = Self> {
+        let own: &[Self] = if in_project {
+            &[Self::Member, Self::Grant, Self::Robot]
+        } else {
+            &[Self::Site, Self::Schedule, Self::User, Self::Group, Self::Robot, Self::Project]
+        };
+        own.iter().copied().chain(kinds(in_project).map(move |(spec, _)| Self::of(spec, in_project)))
+    }
+
+    /// The description of a governed kind.
+    pub(super) const fn spec(self) -> Option<&'static KindSpec> {
+        if let Self::RightsItem(spec) | Self::SystemItem(spec) | Self::LateItem(spec) | Self::ProjectItem(spec) = self {
+            Some(spec)
+        } else {
+            None
+        }
+    }
+
+    /// Whether it is the governed kind with these records.
+    pub(super) fn is(self, record: RecordKind) -> bool {
+        self.spec().is_some_and(|spec| spec.record == record)
+    }
+
+    /// The key of its section in a file.
+    pub(super) fn section(self) -> &'static str {
+        match self {
+            Self::Settings => "settings",
+            Self::Site => "sites",
+            Self::Schedule => "schedules",
+            Self::User => "users",
+            Self::Group => "groups",
+            Self::Project => "projects",
+            Self::Member => "members",
+            Self::Grant => "grants",
+            Self::Robot => "robots",
+            Self::RightsItem(spec) | Self::SystemItem(spec) | Self::LateItem(spec) | Self::ProjectItem(spec) => {
+                spec.commands.as_ref().map_or("", |commands| commands.section)
+            }
         }
     }
 
@@ -158,9 +279,11 @@ impl Kind {
     pub(super) const fn word(self) -> &'static str {
         match self {
             Self::Settings => "settings",
+            Self::Site => "site",
+            Self::Schedule => "schedule",
             Self::User => "user",
             Self::Group => "group",
-            Self::RightsItem(spec) | Self::SystemItem(spec) | Self::RobotItem(spec) | Self::ProjectItem(spec) => {
+            Self::RightsItem(spec) | Self::SystemItem(spec) | Self::LateItem(spec) | Self::ProjectItem(spec) => {
                 spec.word()
             }
             Self::Project => "project",
@@ -179,77 +302,6 @@ impl std::fmt::Display for Key {
             (None, kind) => write!(f, "{} {}", kind.word(), self.name),
         }
     }
-}
-
-/// Formats the plan as text: every item, and every changed field.
-pub(super) fn text(steps: &[Step]) -> String {
-    let mut out = String::new();
-    let mut counts = [0_usize; 4];
-    for Step { key, act } in steps {
-        let (at, mark) = match act {
-            Act::Create(_) => (0, "create"),
-            Act::Change(_) => (1, "change"),
-            Act::Leave => (2, "leave "),
-            Act::Delete => (3, "delete"),
-        };
-        counts[at] += 1;
-        let _ = writeln!(out, "{mark}  {}", line(&key.to_string()));
-        match act {
-            Act::Create(fields) => {
-                for (field, value) in fields {
-                    let _ = writeln!(out, "          {field}: {}", shown(field, value));
-                }
-            }
-            Act::Change(changes) => {
-                for Change { field, from, to } in changes {
-                    let _ = writeln!(out, "          {field}: {} -> {}", shown(field, from), shown(field, to));
-                }
-            }
-            Act::Leave | Act::Delete => {}
-        }
-    }
-    let [create, change, leave, delete] = counts;
-    let _ = writeln!(out, "{create} to create, {change} to change, {leave} to leave, {delete} to delete");
-    out
-}
-
-/// Returns a warning if a step leaves a directory or a provider without its secret, which no file holds.
-pub(super) fn missing_secret(Step { key, act }: &Step) -> Option<String> {
-    let Kind::RightsItem(spec) = key.kind else {
-        return None;
-    };
-    let is_directory = spec.record == RecordKind::LDAP_DIRECTORY;
-    // A node keeps a secret only while its destination stays the same.
-    let (secret, flag, place) = if is_directory {
-        (
-            "search password",
-            "bind-password-file",
-            ["servers", "referral_servers", "bind_dn", "plain", "insecure"].as_slice(),
-        )
-    } else if spec.record == RecordKind::OIDC_PROVIDER {
-        ("client secret", "client-secret-file", ["issuer", "client_id", "insecure"].as_slice())
-    } else {
-        return None;
-    };
-    let bare = |value: &Value| value.as_str().map(|text| text.trim_end_matches('/').to_owned());
-    let moves = |Change { field, from, to }: &Change| {
-        place.contains(&field.as_str()) && (field != "issuer" || bare(from) != bare(to))
-    };
-    let (is_missing, cause) = match act {
-        Act::Create(fields) if is_directory => {
-            (fields.get("bind_dn").and_then(Value::as_str).is_some_and(|dn| !dn.is_empty()), "needs its")
-        }
-        Act::Create(fields) => (fields.get("public_client").and_then(Value::as_bool) != Some(true), "needs its"),
-        Act::Change(changes) => (changes.iter().any(moves), "loses any saved"),
-        Act::Leave | Act::Delete => return None,
-    };
-    let edit = format!("portolan identity {} edit {} --{flag} FILE", spec.word(), key.name);
-    is_missing.then(|| format!("{key} {cause} {secret}. Enter it afterwards: {edit}"))
-}
-
-/// Formats a value of the plan; a quota gets its unit.
-fn shown(field: &str, value: &Value) -> String {
-    value.as_i64().filter(|_| field == "quota").map_or_else(|| value.to_string(), quota::shown)
 }
 
 /// Formats the plan as JSON.
@@ -279,6 +331,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::apply::advice::missing_secret;
 
     fn key(kind: Kind, project: Option<&str>, name: &str) -> Key {
         Key { kind, project: project.map(str::to_owned), name: name.into() }
@@ -330,10 +383,10 @@ mod tests {
         desired.things.insert(key(Kind::Member, Some("team"), "user:eve"), fields(&[("role", json!("guest"))]));
         desired.covers.insert((Kind::Member, Some("team".into())));
         assert_eq!(
-            text(&plan(&current, &desired, true)),
-            "change  project team\n          public: \"false\" -> \"true\"\n\
-             create  member user:eve of team\n          role: \"guest\"\n\
-             delete  member user:adam of team\n1 to create, 1 to change, 0 to leave, 1 to delete\n"
+            crate::apply::diff::text(&plan(&current, &desired, true), &|_, text| text.to_owned()),
+            "change  project team\n  - public: false\n  + public: true\n\
+             create  member user:eve of team\n  + role: guest\n\
+             delete  member user:adam of team\n"
         );
         let kept = plan(&current, &desired, false);
         assert!(kept.iter().all(|step| step.act != Act::Delete), "nothing goes without --prune");
@@ -408,7 +461,7 @@ mod tests {
             current in some_state(), things in some_state(), prune in any::<bool>(), whole in any::<bool>(),
         ) {
             let covers = if whole { all_of(&things) } else { BTreeSet::new() };
-            let desired = Desired { things, covers };
+            let desired = Desired { things, covers, ..Desired::default() };
             let after = carried_out(current.clone(), &plan(&current, &desired, prune));
             for (key, wanted) in &desired.things {
                 let now = after.get(key).expect("it is there");
@@ -421,11 +474,5 @@ mod tests {
             }
             prop_assert!(is_empty(&plan(&after, &desired, prune)));
         }
-    }
-
-    #[test]
-    fn a_quota_has_its_unit() {
-        let value = Value::from(2048);
-        assert_eq!([shown("quota", &value), shown("days", &value)], ["2.0 KiB", "2048"]);
     }
 }

@@ -1,0 +1,121 @@
+//! The meaning of an omitted field: `export` leaves defaults out, and a strict `apply` puts them back. Pure.
+
+use model::{LOCAL_SOURCE, PRESETS};
+use protocol::record::RecordKind;
+use resources::{FieldInput, FieldSpec, KindSpec};
+use serde_json::{Value, json};
+
+use super::export::in_file;
+use super::items::fields_of;
+use super::plan::{BUILT_IN, Desired, Fields, Key, Kind, State};
+use super::projects::QUOTA;
+use crate::project::REGISTRIES;
+
+/// The value of a field in a new item that omits it. `None` if it is required, or if the node chooses it.
+pub(super) fn default(key: &Key, field: &str, item: &Fields, settings: &Fields) -> Option<Value> {
+    if let Some(spec) = key.kind.spec() {
+        return of_governed(spec, fields_of(spec).find(|known| known.key == field)?, item);
+    }
+    let blank = blank(item.get(field)?);
+    Some(match (key.kind, field) {
+        (Kind::Member | Kind::Grant | Kind::Schedule, _) | (Kind::Robot, "rights") => return None,
+        (Kind::Settings, _) => admin::setting_defaults().find(|(name, _)| *name == field).map_or(blank, |(_, it)| it),
+        (Kind::User, "email") => json!(format!("{}@localhost.invalid", key.name)),
+        (Kind::User, "realname") => json!(key.name),
+        (Kind::Group, "source") => json!(LOCAL_SOURCE),
+        (Kind::Project, "public" | "sparse") => json!("false"),
+        (Kind::Project, QUOTA) => settings.get("storage_per_project")?.clone(),
+        (_, _) => blank,
+    })
+}
+
+/// The empty value of the same type.
+fn blank(value: &Value) -> Value {
+    match value {
+        Value::Null => Value::Null,
+        Value::Bool(_) => json!(false),
+        Value::Number(_) => json!(0),
+        Value::String(_) => json!(""),
+        Value::Array(_) => json!([]),
+        Value::Object(_) => json!({}),
+    }
+}
+
+/// The end-to-end test of `export` compares these with a new item of every kind.
+fn of_governed(spec: &KindSpec, field: &FieldSpec, item: &Fields) -> Option<Value> {
+    if field.required || field.fixed.is_some() {
+        return None;
+    }
+    let text = |key: &str| item.get(key).and_then(Value::as_str).unwrap_or_default();
+    Some(match (spec.record, field.key, field.input) {
+        (RecordKind::UPSTREAM, "private_address", _)
+        | (RecordKind::SCANNER, "is_default", _)
+        | (RecordKind::OIDC_PROVIDER, "own_redirect_uri", _)
+        | (RecordKind::REPLICATION_RULE, "site", _) => return None,
+        (RecordKind::UPSTREAM, "realms", _) => {
+            let presets = PRESETS.iter().filter(|preset| preset.url == text("url"));
+            json!(presets.flat_map(|preset| preset.realms).collect::<std::collections::BTreeSet<_>>())
+        }
+        (RecordKind::GATE, "mode", _) => json!("warn"),
+        (RecordKind::GATE, "wait", _) => json!("10s"),
+        (RecordKind::TRUST_ENTRY, "purposes", _) => json!(["image"]),
+        (RecordKind::PLACEMENT, "mode", _) if !text("schedule").is_empty() => json!("scheduled"),
+        (RecordKind::REPLICATION_RULE, "when", _) => json!("manual"),
+        (RecordKind::REPLICATION_RULE, "flatten", _) => json!("1"),
+        (RecordKind::LDAP_DIRECTORY, "timeout", _) => json!("5s"),
+        (RecordKind::LDAP_DIRECTORY, "refresh", _) => json!("5m"),
+        (RecordKind::OIDC_PROVIDER, "refresh", _) => json!("1h"),
+        (_, "enabled" | "override" | "nested_groups", _) => json!(true),
+        (_, _, FieldInput::Word(words)) => json!(words.first()),
+        (_, _, FieldInput::Period | FieldInput::RetentionPeriod) => json!("0"),
+        (_, _, _) => blank(item.get(field.key)?),
+    })
+}
+
+/// The harm that a reset of this field could do. Such a field changes only if the file has it.
+fn risk(kind: Kind, field: &str) -> Option<&'static str> {
+    match (kind, kind.spec().map(|spec| spec.record), field) {
+        (_, _, "description") => None,
+        (_, Some(RecordKind::RETENTION_RULE), _) | (Kind::Project, _, REGISTRIES | "proxy_cache_pins") => {
+            Some("lose images")
+        }
+        (_, Some(RecordKind::LDAP_DIRECTORY | RecordKind::OIDC_PROVIDER), _) | (Kind::Settings, _, "auth_mode") => {
+            Some("change who can log in")
+        }
+        (Kind::User | Kind::Robot, _, "disabled")
+        | (_, Some(RecordKind::WORKLOAD_TRUST), "disabled")
+        | (_, Some(RecordKind::TRUST_ENTRY), "revoked") => Some("restore access that was taken away"),
+        (_, _, _) => None,
+    }
+}
+
+/// Gives the omitted fields of existing items their defaults: all fields for a whole file, and otherwise only those that
+/// switch a rule off. Returns a sentence for each difference that has to stay.
+pub(super) fn reset_omitted(desired: &mut Desired, current: &State) -> Vec<String> {
+    let (mut settings, mut kept) = (current.get(&Key::settings()).cloned().unwrap_or_default(), Vec::new());
+    for (key, wanted) in &mut desired.things {
+        let Some(now) = current.get(key).filter(|now| !now.contains_key(BUILT_IN)) else { continue };
+        let mut item: Fields = now.clone().into_iter().chain(wanted.clone()).collect();
+        // In reverse, because the default of `mode` follows from `schedule`.
+        for (field, value) in now.iter().rev() {
+            let is_switch = key.kind.spec().is_some() && matches!(field.as_str(), "disabled" | "enabled");
+            if wanted.contains_key(field) || !(desired.is_whole || is_switch) {
+                continue;
+            }
+            let Some(default) = default(key, field, &item, &settings).filter(|it| it != value) else { continue };
+            if let Some(risk) = risk(key.kind, field) {
+                let (field, _) = in_file(key, field, value);
+                kept.push(format!(
+                    "{key}: {field} is not reset, because that could {risk}. Give its value in the file"
+                ));
+            } else {
+                item.insert(field.clone(), default.clone());
+                wanted.insert(field.clone(), default);
+            }
+        }
+        if key.kind == Kind::Settings {
+            settings = item;
+        }
+    }
+    kept
+}

@@ -1,0 +1,236 @@
+//! `portolan apply` and `portolan export`, against real nodes.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+use tests::node::TestNode;
+use tests::process::{self, Finished};
+use tests::push;
+
+use crate::mesh::{invite, said, setup, until_administered};
+
+const CHECK: &str = "--strict --dry-run --exit-code";
+const DRIFT: Option<i32> = Some(9);
+
+fn write(node: &TestNode, name: &str, text: &str) -> String {
+    let path = node.data().with_file_name(name);
+    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+    std::fs::write(&path, text).unwrap();
+    path.display().to_string()
+}
+
+fn cli(node: &TestNode, line: &str) -> Finished {
+    node.cli(&line.split(' ').collect::<Vec<_>>())
+}
+
+fn apply(node: &TestNode, text: &str, flags: &str) -> Finished {
+    cli(node, &format!("apply -f {} {flags}", write(node, "a.yaml", text)))
+}
+
+fn export(node: &TestNode) -> String {
+    cli(node, "export").expect_success().stdout()
+}
+
+#[track_caller]
+fn assert_has(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "no {part:?} in:\n{text}");
+    }
+}
+
+/// An authority and `shop-1`.
+fn mesh() -> (TestNode, TestNode) {
+    let hub = TestNode::with(setup(None));
+    let shop = TestNode::with(setup(Some(invite(&hub, "shop-1", &[]))));
+    until_administered(&shop);
+    (hub, shop)
+}
+
+fn everything() -> String {
+    let day = process::run(Path::new("date"), &["-d+30days".into(), "+%F".into()], &[], None).stdout();
+    include_str!("everything.yaml").split_once('\n').unwrap().1.replace("NEXT-MONTH", day.trim())
+}
+
+/// The sections of the schema, which follow from the list of governed kinds, all have an item.
+fn assert_complete(schema: &Value, owner: &Value) {
+    let properties = schema["properties"].as_object().unwrap().iter();
+    let sections: Vec<_> = properties.filter(|(_, it)| it["items"]["type"] == "object").map(|(key, _)| key).collect();
+    assert!(sections.len() > 10);
+    for section in sections {
+        assert!(owner[section][0].is_object(), "add an item of {section} to everything.yaml");
+    }
+}
+
+#[test]
+fn an_export_of_every_kind_builds_the_same_in_an_empty_mesh() {
+    let ((first, _shop), (second, _other)) = (mesh(), mesh());
+    let made = apply(&first, &everything(), "--strict --yes -o json").expect_success();
+    assert!(!made.everything().contains("no site matches"), "the file's own labels count: {made:?}");
+    let secret = write(&first, "secret", "Bearer-4711");
+    for line in [
+        "upstream edit plain --login me --secret-file",
+        "project webhook shop edit plain --auth-header-file",
+        "identity provider edit plain --client-secret-file",
+    ] {
+        cli(&first, &format!("{line} {secret}")).expect_success();
+    }
+    let exported = export(&first);
+    assert!(exported == everything(), "{exported}");
+    let (schema, document) = (said(&first, &["export", "--schema"]), said(&first, &["export"]));
+    assert_complete(&schema, &document);
+    assert_complete(&schema["properties"]["projects"]["items"], &document["projects"][2]);
+
+    let empty = export(&second);
+    apply(&second, &exported, "--strict --yes").expect_success();
+    assert_eq!(export(&second), exported);
+    for text in [exported, document.to_string()] {
+        assert_eq!(apply(&second, &text, CHECK).expect_success().stdout(), "No changes.\n");
+    }
+    apply(&second, &format!("{empty}sites: [{{name: shop-1}}]"), "--strict --yes").expect_success();
+    assert_eq!(export(&second), empty);
+}
+
+#[test]
+fn a_dry_run_leaves_no_trace() {
+    let (hub, shop) = mesh();
+    let here = hub.admin().get("/api/v2.0/mesh/sites").json()["site"].clone();
+    let more = format!(
+        "---\nsettings: {{read_only: true, disabled_audit_log_event_types: create_project}}\n\
+         sites: [{{name: {here}, labels: {{tier: hub}}}}]"
+    );
+    let (empty, all) = (export(&hub), everything() + &more);
+    assert_eq!(apply(&hub, &all, CHECK).code(), DRIFT);
+    assert_eq!(export(&hub), empty);
+    cli(&hub, "project create marker").expect_success();
+    let log = tests::wait::until("the audit entry", std::time::Duration::from_secs(30), || {
+        Some(hub.admin().get("/api/v2.0/auditlog-exts?page_size=100").text()).filter(|log| log.contains("marker"))
+    });
+    assert!(!log.contains("plain") && !log.contains("job_schedule"), "{log}");
+
+    let unchecked = apply(&shop, "projects: [{name: new}]", "--dry-run");
+    assert!(unchecked.code() == Some(7) && unchecked.everything().contains("not checked"), "{unchecked:?}");
+
+    apply(&hub, &all, "--yes").expect_success();
+    let full = export(&hub);
+    let deleting = apply(&hub, &empty, CHECK);
+    assert_eq!((deleting.code(), export(&hub)), (DRIFT, full), "{deleting:?}");
+}
+
+#[test]
+fn a_wrong_file_changes_nothing_and_each_error_has_its_line() {
+    let (hub, _shop) = mesh();
+    let wrong = [
+        ("projects: [{name: a, gates: [{name: g, signed: [nobody]}]}]", "nobody"),
+        ("projects: [{name: a, policies: [{name: p, windows: ['Mon-Fry 22:00-06:00']}]}]", "Fry"),
+        ("projects: [{name: a, members: [{user: eve, role: guest}]}]", "user"),
+        ("projects: [{name: a, grants: [{user: admin, repository: x, role: captain}]}]", "captain"),
+        ("projects: [{name: b, tag_home: atlantis}]", "atlantis"),
+        ("projects: [{name: c, proxy: {upstreams: [absent]}, labels: [{name: skipped}]}]", "absent"),
+        ("users: [{name: one, email: a@example.org}, {name: two, email: a@example.org}]", "already exists"),
+        ("groups: [{name: g, members: [one, three]}]", "three"),
+        ("robots: [{name: r, rights: [{on: absent, permissions: [repository:pull]}]}]", "project"),
+        ("settings: {session_timeout: 0}", "session_timeout"),
+        ("schedules: [{name: gc, when: 1d, parameters: {speed: 1}}]", "speed"),
+        ("schedules: [{name: laundry, when: 1d}]", "laundry"),
+        ("sites: [{name: shop-1, labels: {'a b': c}}]", "a b"),
+    ];
+    let (before, text) = (export(&hub), wrong.map(|(text, _)| text).join("\n---\n"));
+    for flags in ["--dry-run", "--yes"] {
+        let errors = apply(&hub, &text, flags).expect_failure();
+        assert_has(&errors, &[&format!("found {} errors. Nothing was changed", wrong.len())]);
+        for (number, (_, cause)) in wrong.iter().enumerate() {
+            let place = format!("a.yaml:{}:", 2 * number + 1);
+            assert!(errors.lines().any(|line| line.contains(&place) && line.contains(cause)), "{cause}: {errors}");
+        }
+        assert_eq!(export(&hub), before);
+    }
+}
+
+#[test]
+fn strict_mode_undoes_changes_by_hand_but_keeps_images() {
+    let node = TestNode::plain();
+    let file = "projects: [{name: shop, policies: [{name: p}], retention: [{name: r, newest: 1}]}]";
+    apply(&node, file, "--strict --yes").expect_success();
+    let before = export(&node);
+    for line in [
+        "project policy shop edit p --disabled --newest 3 --schedule @daily",
+        "project set shop auto_scan=true public=true",
+        "project quota set shop 1GiB",
+        "project label shop create stray",
+        "settings set session_timeout=5",
+    ] {
+        cli(&node, line).expect_success();
+    }
+    assert_eq!(apply(&node, file, "--dry-run --exit-code").expect_success().stdout(), "No changes.\n");
+    assert_eq!(
+        apply(&node, file, "--prune --dry-run").expect_success().stdout(),
+        "change  policy p of shop\n  - disabled: true\n  + disabled: false\n\
+         0 to create, 1 to change, 0 to delete, 2 unchanged.\n"
+    );
+    apply(&node, file, "--strict --yes --project shop").expect_success();
+    assert_eq!(export(&node), format!("settings:\n  session_timeout: 5\n{before}"));
+    assert_eq!(cli(&node, "export --project shop").stdout(), before);
+    apply(&node, file, "--strict --yes").expect_success();
+    assert_eq!(export(&node), before);
+
+    for line in ["retention shop edit r --disabled", "retention shop create all", "immutable shop create all"] {
+        cli(&node, &format!("project {line}")).expect_success();
+    }
+    let kept = apply(&node, file, CHECK);
+    assert_eq!((kept.code(), kept.stdout().as_str()), (DRIFT, "No changes.\n"));
+    assert_eq!(kept.everything().matches("could lose images").count(), 3, "{kept:?}");
+    push::image(&node.admin(), "shop/till", "v1", "till");
+    let before = export(&node);
+    assert_has(&apply(&node, "users: [{name: new}]", "--strict --yes").expect_failure(), &["shop is not in the file"]);
+    assert_has(&apply(&node, "", "--strict --yes").expect_failure(), &["empty"]);
+    assert_eq!(export(&node), before);
+}
+
+#[test]
+fn a_caller_neither_loses_nor_gains_rights() {
+    let node = TestNode::plain();
+    let made = apply(&node, "users: [{name: ann, admin: true}, {name: bob}]", "--yes -o json").expect_success();
+    let made: Value = serde_json::from_str(&made.stdout()).unwrap();
+    let [ann, bob] = [0, 1].map(|at| made["shown_once"][at]["secret"].as_str().unwrap());
+    let (before, flags) =
+        (export(&node), format!("--strict --yes --user ann --password-file {}", write(&node, "ann", ann)));
+    for text in ["users: [{name: ann}]", "users: [{name: bob}]", "users: [{name: ann, admin: true, disabled: true}]"] {
+        assert_has(&apply(&node, text, &flags).expect_failure(), &["your own", "Nothing was changed"]);
+    }
+    cli(&node, "project create vault").expect_success();
+    let (admin, bob) = (node.admin(), node.web().signed_in("bob", bob));
+    admin.post_json("/api/v2.0/mesh/dry-runs", &json!({ "id": 1 })).expect(200);
+    bob.post_json("/api/v2.0/mesh/dry-runs", &json!({ "id": 2 })).expect(200);
+    for (caller, id, method, path, status) in [
+        (&bob, 1, "GET", "/projects/library", 412),
+        (&bob, 2, "GET", "/projects/vault", 404),
+        (&bob, 2, "DELETE", "/projects/library", 403),
+        (&admin, 1, "POST", "/mesh/node/gc", 400),
+        (&admin, 1, "DELETE", "/projects/library", 200),
+        (&admin, 1, "GET", "/projects/library", 404),
+        (&bob, 2, "GET", "/projects/library", 200),
+    ] {
+        let request = json!({ "id": id, "method": method, "path": format!("/api/v2.0{path}") });
+        caller.post_json("/api/v2.0/mesh/dry-runs/requests", &request).expect(status);
+    }
+    assert!(export(&node).starts_with(&before));
+}
+
+#[test]
+fn files_and_directories_are_merged_and_doubts_are_reported() {
+    let node = TestNode::plain();
+    let hook = "{name: chat, url: 'http://127.0.0.1:9/in?token=4711', event_types: [push]}";
+    write(&node, "all/shop.YML", &format!("\u{feff}projects:\r\n- name: shop\r\n  webhooks: [{hook}]\r\n"));
+    write(&node, "all/more/policy.toml", "[[projects]]\nname='shop'\npolicies=[{name='p', sites=['tier=stores']}]");
+    write(&node, "all/.github/ci.yaml", "on: push");
+    let directory = write(&node, "all/README.md", "Ours").replace("/README.md", "");
+    // The node stores this URL without its last slash.
+    let (text, flags) = ("scanners: [{name: s, url: 'http://127.0.0.1:9/'}]", format!("-f {directory}"));
+    let done = apply(&node, text, &format!("{flags} --yes")).expect_success().everything();
+    assert_has(&done, &["4 created", "policy p of shop: no site matches \"tier=stores\""]);
+    apply(&node, text, &format!("{flags} --dry-run --exit-code")).expect_success();
+    assert_eq!(apply(&node, "sites: [{name: shop-9}]", "--dry-run --exit-code").code(), DRIFT);
+    let exported = export(&node);
+    assert!(exported.contains("name: chat") && !exported.contains("4711"), "{exported}");
+    apply(&node, &exported, CHECK).expect_success();
+}
