@@ -9,6 +9,7 @@
 
 mod access;
 mod api;
+mod apply;
 mod architecture;
 mod backup;
 mod certificates;

@@ -49,6 +49,8 @@ pub(super) struct Connection {
     authorization: Option<HeaderValue>,
     /// The site that should answer, if not the node's own.
     site: Option<String>,
+    /// The node's dry run in which [`Connection::ask`] runs its requests.
+    pub(super) dry_run: Option<u32>,
     warnings: NodeWarnings,
     runtime: tokio::runtime::Runtime,
 }
@@ -159,7 +161,7 @@ impl Connection {
     ) -> Result<Self, Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Failure::new(Code::Unreachable, format!("no runtime: {error}")))?;
-        Ok(Self { http, to, authorization, site: None, warnings: NodeWarnings::default(), runtime })
+        Ok(Self { http, to, authorization, site: None, dry_run: None, warnings: NodeWarnings::default(), runtime })
     }
 
     /// Sends a GET and decodes the response.
@@ -252,6 +254,14 @@ impl Connection {
     /// # Errors
     /// [`Failure`] if there is no response.
     pub(super) fn ask(&self, method: Method, path: &str, body: Bytes, within: Duration) -> Result<Answer, Failure> {
+        let (method, path, body) = match self.dry_run {
+            Some(id) => {
+                let body = serde_json::from_slice::<Value>(&body).ok();
+                let request = serde_json::json!({ "id": id, "method": method.as_str(), "path": path, "body": body });
+                (Method::POST, "/api/v2.0/mesh/dry-runs/requests", Bytes::from(request.to_string()))
+            }
+            None => (method, path, body),
+        };
         // A numeric project name must be treated as a name, not as an ID.
         let mut request = Request::builder().method(method).uri(path).header("x-is-resource-name", "true");
         if !body.is_empty() {

@@ -22,11 +22,13 @@ pub enum Exit {
     Degraded = 7,
     /// Content does not match its digest.
     VerificationFailed = 8,
+    /// The installation differs from its files.
+    Drift = 9,
 }
 
 impl Exit {
     /// All codes, in numeric order.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Ok,
         Self::Failure,
         Self::Usage,
@@ -36,6 +38,7 @@ impl Exit {
         Self::Unreachable,
         Self::Degraded,
         Self::VerificationFailed,
+        Self::Drift,
     ];
 
     /// The numeric exit code.
@@ -57,6 +60,7 @@ impl Exit {
             Self::Unreachable => "the node can't be reached",
             Self::Degraded => "degraded",
             Self::VerificationFailed => "verification failed: data is damaged, missing or altered",
+            Self::Drift => "the installation differs from its files (apply --dry-run --exit-code)",
         }
     }
 }
@@ -74,7 +78,7 @@ mod tests {
     #[test]
     fn numbers_are_those_documented() {
         let numbers: Vec<u8> = Exit::ALL.into_iter().map(Exit::number).collect();
-        assert_eq!(numbers, (0..=8).collect::<Vec<u8>>());
+        assert_eq!(numbers, (0..=9).collect::<Vec<u8>>());
         assert_eq!((Exit::NotFound.number(), Exit::Unreachable.number(), Exit::VerificationFailed.number()), (3, 6, 8));
     }
 }

@@ -291,6 +291,8 @@ enum Command {
     Why(why::Why),
     /// Create and update projects, accounts and permissions to match a file.
     Apply(apply::Apply),
+    /// Print projects, accounts, rules and settings as a file for apply.
+    Export(apply::Export),
     /// Log in to a node. The password is saved for later commands, in a file that only you can read.
     Login(login::In),
     /// Remove the saved login for a node.
@@ -453,6 +455,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Held(held) => held.run(session),
         Command::Deny(deny) => deny.run(session),
         Command::Apply(apply) => apply.run(session),
+        Command::Export(export) => export.run(session),
         Command::Login(login) => login.run(session),
         Command::Logout(logout) => logout.run(session),
         Command::Mesh(mesh) => mesh.run(session),

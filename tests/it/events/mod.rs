@@ -156,7 +156,7 @@ fn webhooks_come_by_apply_and_by_import_which_sends_no_event() {
     far.cli(&["apply", "-f", &wanted, "--yes"]).expect_success();
     let shown = || said(&far, &["project", "webhook", "shop", "show", "chat"])["update_time"].take();
     let (before, again) = (shown(), far.cli(&["apply", "-f", &wanted, "--yes"]).expect_success().everything());
-    assert!(before == shown() && again.contains("0 to create, 0 to change"), "{again}");
+    assert!(before == shown() && again.contains("No changes."), "{again}");
     push::image(&far.admin(), "shop/app", "old", "old");
 
     let (url, password) = (far.registry().address(), file(&near, "password", PASSWORD));

@@ -51,7 +51,7 @@ def people(world: World) -> None:
     box.type_block("provider create")
     box.type_block("group create")
     box.write("identity.yaml", world.page.file("providers:"))
-    box.run("portolan apply -f identity.yaml --dry-run").has("0 to create, 0 to change")
+    box.run("portolan apply -f identity.yaml --dry-run").has("No changes.")
 
     login = laptop.start(world.page.command("portolan login"))
     login.prints("confirm the code")

@@ -59,7 +59,7 @@ def gate_at_a_cut_off_site(world: World) -> None:
     first.run("portolan why denied release/web:2.0 --as cluster").has("the image passes")
     first.type("portolan deny release")
     first.write("security.yaml", world.page.file("gates:"))
-    first.type("apply -f").has("0 to create, 0 to change")
+    first.type("apply -f").has("No changes.")
     shop.eventually("portolan deny --list | grep miner")
 
     first.run("systemctl stop portolan")
