@@ -13,6 +13,7 @@ mod context;
 mod deletes;
 mod diagnostics;
 mod dispatch;
+mod dry_runs;
 mod error;
 mod event_log;
 mod findings;

@@ -59,8 +59,8 @@ def gate_at_a_cut_off_site(world: World) -> None:
     first.run("portolan why denied release/web:2.0 --as cluster").has("the image passes")
     first.type("artifact block")
     first.write("security.yaml", world.page.file("gates:"))
-    first.type("apply -f").has("0 to create, 0 to change")
     shop.eventually("portolan artifact blocked | grep miner")
+    first.type("apply -f").has("No changes.")
 
     first.run("systemctl stop portolan")
     shop.run("docker rmi -f $(docker images -q)")
