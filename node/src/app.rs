@@ -411,10 +411,11 @@ impl Node {
             entropy,
         };
         let workers = TaskScope::new();
-        let mut registrations = Registrations::new(workers.clone(), Arc::clone(&env.clock));
+        let mut registrations =
+            Registrations::new(workers.clone(), Arc::clone(&env.clock), Arc::clone(&handles.metrics));
         let parts = FeatureParts { authenticator: &authenticator, snapshots, migration, secret: secret.clone() };
         let services = Services::new(&handles, parts, &mut registrations);
-        metrics::watch(&handles, &services.admin, [requests.clone(), workers.clone(), engines.clone()]);
+        handles.metrics.add(metrics::Tasks([requests.clone(), workers.clone(), engines.clone()]));
         services.admin.apply_settings();
         services.admin.open_series(StateFile::at(Arc::clone(&env.fs), data, SERIES)).await;
         services.scanning.open_scanning(config).await;

@@ -50,8 +50,8 @@ pub struct Services {
 /// The parts of a node that only single features need.
 #[derive(Debug)]
 pub struct FeatureParts<'a> {
-    /// Reports the keys of workload issuers that it lacks.
-    pub authenticator: &'a Authenticator,
+    /// Knows the state of directories, and the keys of workload issuers that it lacks.
+    pub authenticator: &'a Arc<Authenticator>,
     /// The metadata snapshots.
     pub snapshots: Snapshots,
     /// The migration of this node's pre-join data, while it is unfinished.
@@ -64,10 +64,14 @@ impl Services {
     /// Creates all services, and adds their jobs, workers and peer protocols to `registrations`.
     pub fn new(node: &Handles, parts: FeatureParts<'_>, registrations: &mut Registrations) -> Self {
         let FeatureParts { authenticator, snapshots, migration, secret } = parts;
+        registrations.metrics(&node.site);
+        registrations.metrics(&node.jobs);
+        node.metrics.add(node.transfers.clone());
+        node.metrics.add(node.cache.clone());
         let (core, unscanned) = Core::new(node, registrations);
         let artifacts = Artifacts::new(node, &core);
-        let accounts = Accounts::new(node);
-        accounts.register(registrations, authenticator.unknown_issuer_keys());
+        let accounts = Accounts::new(node, authenticator);
+        accounts.register(registrations);
         let scanning = Scanning::new(node, &core, &artifacts);
         scanning.register(registrations, unscanned);
         let placement = Placement::new(node, &core);
@@ -83,6 +87,7 @@ impl Services {
             accounts: Arc::clone(&accounts),
             scanning: Arc::clone(&scanning),
             placement: Arc::clone(&placement),
+            webhooks: Arc::clone(&webhooks),
             lifecycle: Arc::clone(&lifecycle),
             snapshots,
             migration,

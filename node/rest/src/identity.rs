@@ -58,9 +58,7 @@ impl From<SourceRequestError> for Error {
 }
 
 async fn sources(req: &ApiRequest<'_>) -> Result<Response, Error> {
-    ApiRequest::json(
-        &req.call.services().accounts.identity_sources(req.administrator()?, req.call.authenticator()).await,
-    )
+    ApiRequest::json(&req.call.services().accounts.identity_sources(req.administrator()?).await)
 }
 
 async fn test(req: &mut ApiRequest<'_>) -> Result<Response, Error> {

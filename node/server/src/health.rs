@@ -8,6 +8,7 @@
 
 use auth::ClientCredentials;
 use auth::policy::{Permission, Resource, Verb};
+use base::telemetry::Audience;
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 
@@ -17,30 +18,21 @@ use crate::context::RequestContext;
 use crate::error::Error;
 use crate::{Response, Surface};
 
-/// The label prefix of an upstream's series.
-const OF_UPSTREAM: &str = "{upstream=";
-
-/// The label prefix of a site's series.
-const OF_SITE: &str = "{site=";
-
-/// The mark of a series that names a site or an upstream with its traffic.
-const OF_PEER: &str = "{peer=";
-
-/// The labels that a caller may not see. A caller with missing or invalid credentials still gets the other metrics.
-async fn hidden_labels(call: &mut RequestContext) -> Vec<&'static str> {
+/// A caller with missing or invalid credentials still gets the public metrics.
+async fn audience(call: &mut RequestContext) -> Audience {
     const LIST: Permission = Permission::new(Resource::Registry, Verb::List);
     if call.origin.surface == Surface::Telemetry {
-        return Vec::new();
+        return Audience::Operators;
     }
     let shows = !matches!(call.credentials(), Ok(ClientCredentials::None));
     let is_known = shows && call.identify(Challenge::default).await.is_ok();
-    let administers = is_known && call.authorizer().permit_administration(&call.principal).is_ok();
-    let labels = [
-        (OF_UPSTREAM, is_known && call.authorizer().permit_system(&call.principal, LIST).is_ok()),
-        (OF_SITE, administers),
-        (OF_PEER, administers),
-    ];
-    labels.into_iter().filter_map(|(label, may_see)| (!may_see).then_some(label)).collect()
+    if is_known && call.authorizer().permit_administration(&call.principal).is_ok() {
+        Audience::Operators
+    } else if is_known && call.authorizer().permit_system(&call.principal, LIST).is_ok() {
+        Audience::UpstreamReaders
+    } else {
+        Audience::Anybody
+    }
 }
 
 pub(super) async fn answer(call: &mut RequestContext) -> Result<Response, Error> {
@@ -92,10 +84,8 @@ async fn metrics(call: &mut RequestContext) -> Response {
         let expiry = status.validity.map_or(0, |dates| dates.not_after.as_secs());
         call.app.metrics().certificate(status.source, expiry, status.problem.is_some());
     }
-    let hidden = hidden_labels(call).await;
-    let all = call.app.metrics().render();
-    let numbers: String =
-        all.split_inclusive('\n').filter(|line| !hidden.iter().any(|label| line.contains(label))).collect();
+    let reader = audience(call).await;
+    let numbers = call.app.metrics().scrape(reader).await.render();
     let (numbers, kind) = if call.accepts(ACCEPT, "text/plain") && !call.accepts(ACCEPT, "application/openmetrics-text")
     {
         (in_prometheus_text(&numbers), "text/plain; version=0.0.4; charset=utf-8")

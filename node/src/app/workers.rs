@@ -22,7 +22,7 @@ const JOBS_PERIOD: Duration = Duration::from_secs(1);
 /// The interval for moving events to the audit log.
 const AUDIT_PERIOD: Duration = Duration::from_secs(1);
 
-/// The interval for computing the mesh metrics.
+/// The interval for storing which sites are offline.
 const MESH_PERIOD: Duration = Duration::from_secs(5);
 
 /// The interval for saving the proxy cache index and evicting content.
@@ -79,15 +79,12 @@ impl Node {
     }
 
     fn register_periodic(&self, node: &mut Registrations) {
-        let Handles { store, disk, model, site, cache, audit, jobs, metrics, .. } = &self.handles;
+        let Handles { store, disk, model, site, cache, audit, jobs, .. } = &self.handles;
         node.periodic("jobs", JOBS_PERIOD, &(Arc::clone(jobs), Arc::clone(model)), async |(jobs, model)| {
             jobs.set_read_only(model.is_read_only());
             jobs.tick().await;
         });
-        node.periodic("mesh", MESH_PERIOD, &(Arc::clone(site), Arc::clone(metrics)), async |(site, metrics)| {
-            metrics.mesh(&site.levels().await);
-            site.save_contacts().await;
-        });
+        node.periodic("mesh", MESH_PERIOD, site, async |site| site.save_contacts().await);
         let parts = (self.workers.clone(), Arc::clone(audit), Arc::clone(&self.services.admin));
         node.periodic("audit", AUDIT_PERIOD, &parts, async |(scope, audit, admin)| {
             // Other sites change settings, too.

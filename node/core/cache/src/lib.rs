@@ -20,6 +20,7 @@ mod index;
 mod listing;
 mod lists;
 mod manifests;
+mod metrics;
 mod platforms;
 mod prefetch;
 mod service_clients;

@@ -10,6 +10,7 @@ mod executor;
 mod external;
 mod handle;
 pub mod kind;
+mod metrics;
 mod pause;
 mod runner;
 mod scheduler;

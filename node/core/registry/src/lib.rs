@@ -7,6 +7,7 @@
 
 mod damage;
 mod delete;
+mod metrics;
 mod outage;
 mod pull;
 mod pull_counts;
@@ -20,7 +21,7 @@ use std::sync::Arc;
 
 use audit::AuditTrail;
 use base::config::ProjectCreation;
-use base::telemetry::Metrics;
+use base::telemetry::Counter;
 use base::workers::TaskScope;
 use cache::ProxyCache;
 use content::Content;
@@ -67,6 +68,7 @@ impl Core {
         let registry = Registry::new(node, &projects, &content, &gates);
         content.register(registrations);
         gates.register(registrations);
+        registrations.metrics(&registry);
         (Self { projects, content, gates, registry }, unscanned)
     }
 }
@@ -84,7 +86,7 @@ pub struct Registry {
     projects: Arc<Projects>,
     content: Arc<Content>,
     gates: Arc<Gates>,
-    metrics: Arc<Metrics>,
+    tag_fallbacks: Counter,
     clock: Arc<dyn Clock>,
     scope: TaskScope,
     project_creation: ProjectCreation,
@@ -110,7 +112,7 @@ impl Registry {
             projects: Arc::clone(projects),
             content: Arc::clone(content),
             gates: Arc::clone(gates),
-            metrics: Arc::clone(&node.metrics),
+            tag_fallbacks: Counter::default(),
             clock: Arc::clone(&node.clock),
             scope: node.scope.clone(),
             project_creation: node.config.projects.create,

@@ -31,6 +31,7 @@ pub mod invitation;
 pub mod keep;
 pub mod logins;
 pub mod membership;
+mod metrics;
 pub mod records;
 pub mod residency;
 pub mod root;

@@ -19,6 +19,7 @@ mod follower;
 mod helpers;
 mod holdings;
 mod manifests;
+mod metrics;
 mod pages;
 mod peers;
 mod rate_limited;

@@ -1,5 +1,5 @@
 //! The parts from which a service is assembled: the [`Handles`] that its constructor picks from, and the
-//! [`Registrations`] to which it adds its jobs, workers and peer protocols.
+//! [`Registrations`] to which it adds its jobs, workers, metrics and peer protocols.
 //!
 //! Both exist only while a node starts. A service keeps the handles that it uses, one by one, and never the list.
 
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use audit::AuditTrail;
 use base::config::Config;
-use base::telemetry::Metrics;
+use base::telemetry::{MetricSource, Metrics};
 use base::workers::TaskScope;
 use cache::ProxyCache;
 use jobs::{JobKind, JobKindEntry, Jobs};
@@ -66,14 +66,21 @@ pub struct Registrations {
     pub protocols: PeerProtocols,
     /// The background tasks.
     pub workers: Workers,
+    metrics: Arc<Metrics>,
 }
 
 impl Registrations {
     /// Creates an empty list, whose workers will run in `scope`.
     #[must_use]
-    pub fn new(scope: TaskScope, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(scope: TaskScope, clock: Arc<dyn Clock>, metrics: Arc<Metrics>) -> Self {
         let workers = Workers { tasks: Vec::new(), scope, clock };
-        Self { jobs: Vec::new(), protocols: PeerProtocols::default(), workers }
+        Self { jobs: Vec::new(), protocols: PeerProtocols::default(), workers, metrics }
+    }
+
+    /// Adds the metrics of a service.
+    pub fn metrics(&mut self, service: &Arc<impl MetricSource>) {
+        // Weak, because a service may hold the metrics.
+        self.metrics.add(Arc::downgrade(service));
     }
 
     /// Adds a kind of job.
@@ -195,7 +202,7 @@ mod tests {
             async move { assert!(turn > 1, "on purpose") }
         };
         let hour = Duration::from_secs(3600);
-        let mut node = Registrations::new(scope.clone(), Arc::new(Stepped::default()));
+        let mut node = Registrations::new(scope.clone(), Arc::new(Stepped::default()), Arc::default());
         node.periodic("test", hour, &(), work);
         node.workers.start();
         while begun.recv().await.unwrap() < 3 {}

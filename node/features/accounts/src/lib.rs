@@ -9,6 +9,7 @@ mod access_keys;
 pub mod identity;
 mod ldap_directory_kind;
 pub mod members;
+mod metrics;
 pub mod oidc;
 mod oidc_provider_kind;
 mod robots;
@@ -21,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use audit::AuditTrail;
-use auth::UnknownIssuerKeys;
+use auth::Authenticator;
 use base::workers::TaskScope;
 use cache::ProxyCache;
 use model::Model;
@@ -50,6 +51,7 @@ const PROVIDERS_PERIOD: Duration = Duration::from_secs(1);
 /// Manages accounts and identity sources.
 #[derive(Clone, Debug)]
 pub struct Accounts {
+    authenticator: Arc<Authenticator>,
     store: Arc<Store>,
     model: Arc<Model>,
     site: Arc<Site>,
@@ -66,8 +68,9 @@ pub struct Accounts {
 impl Accounts {
     /// Creates the service.
     #[must_use]
-    pub fn new(node: &Handles) -> Arc<Self> {
+    pub fn new(node: &Handles, authenticator: &Arc<Authenticator>) -> Arc<Self> {
         Arc::new(Self {
+            authenticator: Arc::clone(authenticator),
             store: Arc::clone(&node.store),
             model: Arc::clone(&node.model),
             site: Arc::clone(&node.site),
@@ -83,12 +86,14 @@ impl Accounts {
     }
 
     /// Adds the service's background work and peer protocols to a node.
-    pub fn register(self: &Arc<Self>, node: &mut Registrations, unknown_keys: UnknownIssuerKeys) {
+    pub fn register(self: &Arc<Self>, node: &mut Registrations) {
+        node.metrics(self);
         node.protocol(logins::PROVIDER_HEAD, self, |this, peer, exchange| logins::serve(this, peer, exchange));
         let refresh = (Arc::clone(self), node.workers.scope().clone());
         node.periodic("people of providers", PROVIDERS_PERIOD, &refresh, async |(this, scope)| {
             Box::pin(this.refresh_provider_users(&scope)).await;
         });
+        let unknown_keys = self.authenticator.unknown_issuer_keys();
         node.worker("keys of issuers", self, async move |this| {
             loop {
                 this.clock.sleep(PROVIDERS_PERIOD).await;

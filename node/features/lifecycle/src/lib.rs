@@ -10,6 +10,7 @@ mod direct_orders;
 mod gc;
 mod gc_view;
 mod late_records;
+mod metrics;
 mod retention;
 mod retention_rule_kind;
 mod scrub;
@@ -22,7 +23,6 @@ use std::sync::Arc;
 
 use artifacts::Artifacts;
 use audit::AuditTrail;
-use base::telemetry::Metrics;
 use base::workers::TaskScope;
 use content::Content;
 use gates::Gates;
@@ -68,7 +68,7 @@ pub struct Lifecycle {
     artifacts: Arc<Artifacts>,
     placement: Arc<Placement>,
     webhooks: Arc<Webhooks>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<metrics::LifecycleMetrics>,
     clock: Arc<dyn Clock>,
     scope: TaskScope,
     snapshots: Snapshots,
@@ -103,7 +103,7 @@ impl Lifecycle {
             artifacts: Arc::clone(artifacts),
             placement: Arc::clone(placement),
             webhooks: Arc::clone(webhooks),
-            metrics: Arc::clone(&node.metrics),
+            metrics: Arc::default(),
             clock: Arc::clone(&node.clock),
             scope: node.scope.clone(),
             snapshots,
@@ -114,6 +114,7 @@ impl Lifecycle {
 
     /// Adds the service's background work and peer protocols to a node.
     pub fn register(self: &Arc<Self>, node: &mut Registrations) {
+        node.metrics(self);
         node.job::<retention::job::RetentionJob>(self);
         node.job::<delete_untagged::DeleteUntaggedJob>(self);
         node.job::<GcJob>(self);

@@ -16,6 +16,7 @@ mod holders;
 mod inventory;
 mod ledger;
 mod matrix;
+mod metrics;
 mod plan;
 mod policy_kind;
 mod prefetch;
@@ -31,7 +32,6 @@ use std::time::Duration;
 
 use api_types::replication_status::ReplicationTrouble;
 use audit::AuditTrail;
-use base::telemetry::Metrics;
 use base::workers::TaskScope;
 use base::workers::slots::WorkSlots;
 use cache::ProxyCache;
@@ -77,7 +77,7 @@ pub struct Placement {
     projects: Arc<Projects>,
     content: Arc<Content>,
     registry: Arc<Registry>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<metrics::PlacementMetrics>,
     clock: Arc<dyn Clock>,
     scope: TaskScope,
     sync: Arc<sync::SyncState>,
@@ -107,7 +107,7 @@ impl Placement {
             projects: Arc::clone(&core.projects),
             content: Arc::clone(&core.content),
             registry: Arc::clone(&core.registry),
-            metrics: Arc::clone(&node.metrics),
+            metrics: Arc::default(),
             clock: Arc::clone(&node.clock),
             scope: node.scope.clone(),
             sync: Arc::default(),
@@ -121,6 +121,7 @@ impl Placement {
 
     /// Adds the service's background work and peer protocols to a node.
     pub fn register(self: &Arc<Self>, node: &mut Registrations) {
+        node.metrics(self);
         node.job::<ReplicateJob>(self);
         node.job::<prefetch::PrefetchJob>(self);
         node.job::<prune::PruneJob>(self);

@@ -13,6 +13,7 @@ mod epochs;
 mod evidence;
 mod findings;
 mod follow;
+mod metrics;
 mod rematch;
 mod requests;
 mod results;
@@ -117,6 +118,7 @@ impl Scanning {
         node: &mut Registrations,
         mut unscanned: mpsc::Receiver<(RepositoryName, Digest)>,
     ) {
+        node.metrics(self);
         node.job::<rematch::RematchJob>(self);
         node.job::<scan_all::ScanAllJob>(self);
         node.worker("scans", self, async |this| this.follow_scans().await);

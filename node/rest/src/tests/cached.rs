@@ -1,6 +1,5 @@
 //! Finding and deleting images in proxy caches. The upstream is a node like this one.
 
-use base::telemetry::{ProxyMetrics, UpstreamMetrics};
 use serde_json::{Value, json};
 
 use super::Edge;
@@ -207,9 +206,7 @@ async fn a_layer_that_nobody_named_here_is_there_whoever_asks_how() {
 #[tokio::test]
 async fn numbers_name_upstreams_to_those_who_may_list_them() {
     let (_far, edge, _) = hub().await;
-    let numbers =
-        || ProxyMetrics { upstreams: vec![("there".into(), UpstreamMetrics::default())], ..Default::default() };
-    edge.app.metrics().watch_proxy(numbers);
+    assert_eq!(edge.send("GET", "/v2/hub/open/app/manifests/v1", "", b"").await.status, 200);
     let text = |answer: super::Answer| String::from_utf8(answer.body).unwrap();
     let anybody = text(edge.send("GET", "/metrics", "", b"").await);
     assert!(anybody.ends_with("# EOF\n") && !anybody.contains("there"), "{anybody}");

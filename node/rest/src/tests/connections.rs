@@ -49,7 +49,8 @@ async fn an_answer_nobody_reads_is_given_up() {
     let began = tokio::time::Instant::now();
     until("its end, as nobody read", || connections.get() == 0).await;
     assert!(began.elapsed() >= Duration::from_millis(300), "not at once");
-    assert!(edge.app.metrics().render().contains(r#"refused_connections_total{outcome="stalled"} 1"#));
+    let metrics = edge.app.metrics().scrape(base::telemetry::Audience::Anybody).await.render();
+    assert!(metrics.contains(r#"refused_connections_total{outcome="stalled"} 1"#));
 }
 
 #[tokio::test]

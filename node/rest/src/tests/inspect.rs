@@ -1,6 +1,5 @@
 //! Image inspection, and the usage of upstreams and projects.
 
-use base::telemetry::{TrafficLabels, TrafficMetrics};
 use protocol::Digest;
 use serde_json::{Value, json};
 
@@ -299,9 +298,6 @@ async fn only_administrators_see_traffic_by_source() {
     assert_eq!(edge.looked_at(&why.replace(":v1", ":v2")).await["downloads"]["sources"], json!([]));
     assert_eq!(edge.seen_by("", why).await["downloads"], Value::Null);
 
-    // `Edge` has metrics of its own, which watch nothing.
-    let counts = vec![(TrafficLabels::new("there", "received", "upstream", "pull"), bytes)];
-    edge.app.metrics().watch_traffic(move || TrafficMetrics { counts: counts.clone(), ..TrafficMetrics::default() });
     let series = r#"portolan_transfer_bytes_total{peer="there",direction="received",link="upstream",class="pull"}"#;
     let metrics = String::from_utf8(edge.admin("GET", "/metrics", "", b"").await.body).unwrap();
     assert!(metrics.contains(&format!("{series} {bytes}\n")), "{metrics}");

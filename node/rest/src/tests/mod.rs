@@ -247,7 +247,8 @@ impl Edge {
             audit,
             entropy,
         };
-        let mut registrations = Registrations::new(scope.clone(), Arc::clone(&clock));
+        let mut registrations = Registrations::new(scope.clone(), Arc::clone(&clock), Arc::clone(&handles.metrics));
+        let authenticator = Arc::new(authenticator);
         let secret = protocol::identity::NodeSecret::from_seed([1; 32]);
         let parts = FeatureParts { authenticator: &authenticator, snapshots, migration: None, secret };
         let services = Services::new(&handles, parts, &mut registrations);
@@ -255,7 +256,7 @@ impl Edge {
         unscheduled.gc.every = Period(Duration::ZERO);
         services.admin.open_jobs(registrations.jobs, &unscheduled).await.unwrap();
         let api = RestApi::new(services.clone());
-        let parts = api.http_parts(&handles, Arc::new(authenticator), health.clone());
+        let parts = api.http_parts(&handles, authenticator, health.clone());
         let app = AppState::new(HttpParts { clock: Arc::clone(&clock), ..parts });
         let server =
             Server::bind(&config.http, &config.limits, Some(&dir.path("s")), clock, certificates).await.unwrap();

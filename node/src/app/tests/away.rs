@@ -19,14 +19,15 @@ async fn a_site_that_stopped_is_missed_and_one_that_was_taken_out_says_so() {
         assert_eq!(is_to_take_part(&site.node.handles.store).await.unwrap(), joined);
         assert_eq!(site.node.handles.site.takes_all_log_ins(), !joined);
     }
-    eventually("both have said how they do", async || first.node.handles.site.levels().await.fresh == 3).await;
+    let online = async || first.node.handles.site.shown().await.sites.iter().filter(|site| site.is_online()).count();
+    eventually("both have said how they do", async || online().await == 3).await;
     assert_eq!(first.node.handles.site.shown().await.notes, [""; 0]);
     van.stop().await;
     eventually("the van is missed", async || {
         first.node.handles.site.shown().await.notes.iter().any(|note| note.starts_with("van is offline"))
     })
     .await;
-    assert_eq!(first.node.handles.site.levels().await.fresh, 2);
+    assert_eq!(online().await, 2);
     first.node.handles.site.end("shop", SiteEndReason::Retired, act(&first.env)).await.unwrap();
     eventually("the shop says that it is out", async || {
         site::taken_out(&shop.node.handles.site.shown().await).is_some()

@@ -168,7 +168,6 @@ impl Registry {
         if !self.outage.queue.lock().add(image, self.clock.monotonic() + QUIET, false) {
             tracing::warn!(%repository, %digest, "too many images are incomplete: this one stays so until its next pull");
         }
-        self.publish_outage_metrics();
         self.outage.wake.notify_one();
     }
 

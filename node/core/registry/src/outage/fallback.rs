@@ -131,9 +131,7 @@ impl Registry {
             Some(_) => {}
             None => self.outage.settled.insert(key),
         }
-        if self.outage.stale.lock().remove(&(self.canonical_name(name), tag.clone())).is_some() {
-            self.publish_outage_metrics();
-        }
+        self.outage.stale.lock().remove(&(self.canonical_name(name), tag.clone()));
         None
     }
 
@@ -168,13 +166,12 @@ impl Registry {
         let (repository, since) = (self.canonical_name(permit.repository()), self.clock.now());
         self.remember_stale((&repository, tag), digest, newest, since);
         self.audit.audit_fallback(permit, tag, (digest, newest), id);
-        self.metrics.outage.fallbacks.inc();
+        self.tag_fallbacks.inc();
         let completes = !permit.ignores_pulls() && self.is_switched_on(&repository, COMPLETE_PULLS);
         if let Some(scope) = permit.project().filter(|_| completes) {
             let (digest, tag, request) = (newest, Some(tag.clone()), None);
             self.request_completion(Completion { scope, repository, digest, platforms, tag, since, request });
         }
-        self.publish_outage_metrics();
         Some(served)
     }
 
@@ -367,7 +364,6 @@ impl Registry {
                 self.cache.forget_versions(&moved, fallback.map(|it| it.digest));
             }
         }
-        self.publish_outage_metrics();
     }
 }
 

@@ -70,7 +70,6 @@ impl Registry {
         let mut next_review = self.clock.monotonic() + REVIEW;
         loop {
             let has_entries = self.start_due_completions(&fetcher);
-            self.publish_outage_metrics();
             if self.clock.monotonic() >= next_review {
                 self.expire_watches();
                 Box::pin(self.review_fallbacks(None)).await;
@@ -89,12 +88,6 @@ impl Registry {
         let stale = self.outage.stale.lock();
         let (stale_tags, stale) = (stale.len() as u64, stale.values().take(MAX_SHOWN).cloned().collect());
         OutageStatus { stale_tags, stale, incomplete_images, incomplete }
-    }
-
-    fn publish_outage_metrics(&self) {
-        let metrics = &self.metrics;
-        metrics.outage.stale_tags.set(self.outage.stale.lock().len() as u64);
-        metrics.outage.incomplete_images.set(self.outage.queue.lock().status(0).0);
     }
 
     /// Whether a switch of the repository's project is on, as it is by default.

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api_types::sites::{MeshOverview, SiteOverview, SiteReport, SiteState};
-use base::telemetry::{MeshLevels, SiteLevels};
 use mesh::link::LinkTransport;
 use mesh::member::{RecordLimitState, SitePresence};
 use protocol::Timestamp;
@@ -253,37 +252,6 @@ impl Site {
             SiteState::Unknown | SiteState::Removed => None,
         };
         Some(shown)
-    }
-
-    /// The same overview as metrics.
-    pub async fn levels(&self) -> MeshLevels {
-        let shown = self.shown().await;
-        let count = |is: &dyn Fn(&SiteOverview) -> bool| shown.sites.iter().filter(|site| is(site)).count() as u64;
-        let site = |site: &SiteOverview| SiteLevels {
-            site: site.site.clone(),
-            is_online: site.is_online(),
-            is_offline: site.is_offline(),
-            last_contact: site.last_contact.map_or(0, Timestamp::as_secs),
-        };
-        MeshLevels {
-            standings: ["in", "suspended", "lapsed", "ended"].map(|word| (word, count(&|site| site.standing == word))),
-            links: ["quic", "tcp", "relay"].map(|word| (word, count(&|site| site.path.as_deref() == Some(word)))),
-            limited: ["near", "slowed", "full"]
-                .map(|word| (word, count(&|site| site.record_limit.as_ref().is_some_and(|limit| limit.state == word)))),
-            sites: shown.sites.iter().filter(|site| site.state() != SiteState::Removed).map(site).collect(),
-            fresh: count(&SiteOverview::is_online),
-            records: shown.records,
-            lag: shown.agreed.or(shown.alone.filter(|_| shown.has_other_sites())).unwrap_or(0),
-            worst_lag: shown.sites.iter().filter(|site| !site.here).filter_map(|site| site.lag).max().unwrap_or(0),
-            blamed: shown
-                .sites
-                .iter()
-                .filter_map(|site| site.blamed.as_ref())
-                .map(|(times, _)| u64::from(*times))
-                .sum(),
-            grant_ends: shown.grant_ends / 1000,
-            is_kept_out: self.kept_out().is_some(),
-        }
     }
 }
 

@@ -47,9 +47,18 @@ fn lacks_password(directory: &LdapDirectory) -> String {
     )
 }
 
+/// The state of a source that answered the last request.
+pub(crate) const ANSWERS: &str = "answers";
+
 impl Accounts {
     /// Lists all sources, with their reachability from this site.
-    pub async fn identity_sources(&self, _permit: &AdminPermit, auth: &Authenticator) -> Vec<IdentitySourceResp> {
+    pub async fn identity_sources(&self, _permit: &AdminPermit) -> Vec<IdentitySourceResp> {
+        self.source_states().await
+    }
+
+    /// The same list, for the node's own monitoring.
+    pub async fn source_states(&self) -> Vec<IdentitySourceResp> {
+        let auth = &self.authenticator;
         let listed = |snapshot: &ModelSnapshot, source: SourceId| {
             let (name, disabled) = snapshot.source_state(source).unwrap_or_default();
             let (SourceId::Ldap(id) | SourceId::Oidc(id)) = source;
@@ -79,7 +88,7 @@ impl Accounts {
                         (None, _) if self.model.may_govern() => (true, lacks_password(&directory)),
                         (None, _) => (false, "asked through an authority".into()),
                         (Some(_), Some(why)) => (true, why),
-                        (Some(_), None) if contact.tried.is_some() => (false, "answers".into()),
+                        (Some(_), None) if contact.tried.is_some() => (false, ANSWERS.into()),
                         (Some(_), None) => (false, "not asked yet".into()),
                     };
             }

@@ -75,7 +75,7 @@ impl Accounts {
             (false, _, _) => (false, "asked through an authority".into()),
             (true, false, _) => (true, NO_SECRET.into()),
             (true, true, None) => (false, "not asked yet".into()),
-            (true, true, Some(None)) => (false, "answers".into()),
+            (true, true, Some(None)) => (false, crate::identity::ANSWERS.into()),
             (true, true, Some(Some(why))) => (true, why),
         }
     }

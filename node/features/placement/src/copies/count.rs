@@ -79,16 +79,6 @@ impl Placement {
     }
 
     fn publish_counts(&self, counts: Option<CopyCounts>) {
-        let metrics = &self.metrics;
-        metrics.replication.set_images(counts.iter().flat_map(|counts| {
-            [
-                ("none", counts.no_copy),
-                ("unknown", counts.unknown),
-                ("one", counts.one_copy),
-                ("several", counts.several_copies),
-                ("uncounted", counts.uncounted),
-            ]
-        }));
         *self.copies.counts.lock() = counts;
     }
 

@@ -109,8 +109,7 @@ impl DownloadPace for ImagePace {
         if self.is_for_image.load(Ordering::Relaxed) {
             self.placement.sync.partial.lock().insert(*digest, offset);
         }
-        let metrics = &self.placement.metrics;
-        metrics.replication.fetched_bytes.inc_by(bytes);
+        self.placement.metrics.fetched_bytes.inc_by(bytes);
     }
 
     fn halted(&self) -> Pin<Box<dyn Future<Output = String> + Send + '_>> {

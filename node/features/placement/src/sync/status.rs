@@ -153,8 +153,7 @@ impl Placement {
         let all: Vec<_> =
             work_queue.policies.values().map(|it| (it, work_queue.figures(it, &|_| true, (now, at)))).collect();
         let troubles: Vec<_> = all.iter().filter_map(|(work, figures)| trouble(work, figures, at)).collect();
-        let metrics = &self.metrics;
-        let (levels, sites) = (&metrics.replication, || all.iter().map(|(_, figures)| figures));
+        let (levels, sites) = (&self.metrics, || all.iter().map(|(_, figures)| figures));
         let percent = |(work, figures): &(&PolicyWork, PolicyAtSite)| {
             let used = figures.month_bytes.saturating_mul(100).checked_div(work.policy().monthly_bytes);
             if figures.state == State::BudgetUsed { Some(100) } else { used }

@@ -269,6 +269,8 @@ pub struct HttpConfig {
     /// A separate plain HTTP listener for `/livez`, `/readyz` and `/metrics`. Unset: the main listener serves them.
     #[schemars(example = "127.0.0.1:5001")]
     pub telemetry_listen: Option<String>,
+    /// Whether `/metrics` also has the metrics of Harbor's exporter, for dashboards that were made for Harbor.
+    pub harbor_metrics: bool,
     /// Comma-separated names and addresses that clients use for this node. If set, the node serves TLS with a
     /// certificate from the mesh's own CA and renews it automatically. `portolan mesh ca` prints the CA certificate for
     /// clients to trust.
@@ -293,6 +295,7 @@ impl Default for HttpConfig {
             aliases: None,
             trusted_proxies: None,
             telemetry_listen: None,
+            harbor_metrics: false,
             names: None,
             tls: None,
             acme: None,

@@ -5,17 +5,12 @@
 
 mod client_totals;
 pub mod logs;
-mod mesh_levels;
 pub mod metrics;
-mod outage_levels;
-mod replication_levels;
 pub mod request_id;
-mod traffic;
+mod scrape;
 
 pub use client_totals::ClientTotals;
-pub use mesh_levels::{MeshLevels, SiteLevels};
-pub use metrics::{Gauges, Metrics, ProxyMetrics, UpstreamMetrics};
-pub use outage_levels::OutageLevels;
-pub use replication_levels::ReplicationLevels;
+pub use metrics::Metrics;
+pub use prometheus_client::metrics::counter::Counter;
 pub use request_id::RequestIds;
-pub use traffic::{TrafficLabels, TrafficMetrics};
+pub use scrape::{Audience, Level, MetricDescription, MetricSource, Scrape};

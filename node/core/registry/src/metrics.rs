@@ -1,0 +1,14 @@
+//! The metrics of stale tags and incomplete images. They have no labels, because names may be private.
+
+use base::telemetry::{MetricSource, Scrape};
+
+use crate::Registry;
+
+impl MetricSource for Registry {
+    async fn collect(&self, out: &mut Scrape) {
+        let (status, fallbacks) = (self.outage_status(), self.tag_fallbacks.get());
+        out.counter("portolan_tag_fallbacks", "Requests for a tag answered with an earlier version", fallbacks);
+        out.gauge("portolan_stale_tags", "Tags whose last pull got an earlier version", status.stale_tags);
+        out.gauge("portolan_incomplete_images", "Pulled images that still lack layers here", status.incomplete_images);
+    }
+}
