@@ -106,8 +106,14 @@ pub struct SeriesPoints {
     pub disk_available: Vec<Option<u64>>,
     /// The longest lag that a reachable site reported during the step.
     pub lag_seconds: Vec<Option<u64>>,
-    /// The most sites that were away during the step.
+    /// The most sites that were offline during the step.
     pub sites_away: Vec<Option<u64>>,
+    /// Bytes of content sent to other sites.
+    #[serde(default)]
+    pub peer_sent_bytes: Vec<Option<u64>>,
+    /// Bytes received from sites behind the same uplink.
+    #[serde(default)]
+    pub uplink_saved_bytes: Vec<Option<u64>>,
 }
 
 /// The sums of the amounts over the whole range.
@@ -123,6 +129,10 @@ pub struct SeriesTotals {
     pub cache_hits: u64,
     pub cache_misses: u64,
     pub cache_saved_bytes: u64,
+    #[serde(default)]
+    pub peer_sent_bytes: u64,
+    #[serde(default)]
+    pub uplink_saved_bytes: u64,
 }
 
 /// The configuration that a node was started with.

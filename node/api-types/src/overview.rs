@@ -1,23 +1,68 @@
 //! The state of the mesh: problems, links, and what a site lacks.
 
+pub mod acknowledgements;
 pub mod rules;
 
 use protocol::{Digest, RepositoryName, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use self::acknowledgements::{Acknowledgement, ClosedSite};
+
 /// The problems that need an administrator's attention, as this site sees them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MeshProblems {
-    /// The most serious first.
+    /// The open ones first, then by severity.
     pub problems: Vec<MeshProblem>,
     /// The number of less serious problems that were left out.
     pub more: u64,
+    /// One for each kind, in the same order.
+    #[serde(default)]
+    pub groups: Vec<ProblemGroup>,
+    #[serde(default)]
+    pub closed_sites: Vec<ClosedSite>,
+}
+
+/// All problems of one kind, with those that were left out of the list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ProblemGroup {
+    pub kind: ProblemKind,
+    /// The highest among the open problems, or among all if none is open.
+    pub severity: ProblemSeverity,
+    /// A short heading.
+    pub title: String,
+    pub count: u64,
+    /// The number of them that are acknowledged.
+    pub acknowledged: u64,
+    /// By name.
+    pub sites: Vec<String>,
+}
+
+/// Totals of the content that this site knows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MeshSummary {
+    /// Without signatures, reports, the platforms of an index, and proxy caches.
+    pub images: u64,
+    /// Whether counting stopped at its limit.
+    pub more_images: bool,
+}
+
+/// The outcome of a back-up of this node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BackupOutcome {
+    /// Null if it succeeded.
+    pub error: Option<String>,
 }
 
 /// One thing that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MeshProblem {
+    /// The same for as long as the problem lasts, such as `site_away@shop-7`.
+    #[serde(default)]
+    pub id: String,
+    /// Set while it is acknowledged, or its site is closed.
+    pub acknowledged: Option<Acknowledgement>,
     pub kind: ProblemKind,
     pub severity: ProblemSeverity,
     /// The site where it is wrong; null if it concerns several sites or the whole mesh.
@@ -49,64 +94,112 @@ pub enum ProblemSeverity {
     Notice,
 }
 
-/// The kind of a problem.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ProblemKind {
+impl ProblemSeverity {
+    /// Its name in the API and in metrics.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Error => "error",
+            Self::Warning => "warning",
+            Self::Notice => "notice",
+        }
+    }
+}
+
+macro_rules! problem_kinds {
+    ($($(#[$doc:meta])* $kind:ident = $name:literal, $title:literal, local: $is_local:literal;)+) => {
+        /// The kind of a problem.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+        pub enum ProblemKind {
+            $($(#[$doc])* #[serde(rename = $name)] $kind,)+
+        }
+
+        impl ProblemKind {
+            /// All kinds.
+            pub const ALL: &[Self] = &[$(Self::$kind,)+];
+
+            /// Its name in the API and in metrics.
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$kind => $name,)+ }
+            }
+
+            /// The heading of its group.
+            pub const fn title(self) -> &'static str {
+                match self { $(Self::$kind => $title,)+ }
+            }
+
+            /// Whether only the affected site sees such a problem.
+            pub const fn is_local(self) -> bool {
+                match self { $(Self::$kind => $is_local,)+ }
+            }
+        }
+    };
+}
+
+problem_kinds! {
     /// This node does not take part in its mesh, or was removed from it.
-    OutOfMesh,
+    OutOfMesh = "out_of_mesh", "Not part of the mesh", local: true;
     /// This site reaches no other site.
-    CutOff,
+    CutOff = "cut_off", "Cut off from the mesh", local: true;
     /// A site's store refuses writes.
-    ReadOnly,
+    ReadOnly = "read_only", "Read-only storage", local: false;
     /// A site's disk is full or nearly full.
-    Disk,
+    Disk = "disk", "Low disk space", local: false;
     /// A site can't be reached.
-    SiteAway,
+    SiteAway = "site_away", "Sites offline", local: false;
+    /// No report on some sites has arrived yet.
+    SiteUnknown = "site_unknown", "Sites in an unknown state", local: false;
     /// A site can be reached, but is not in sync.
-    SiteLagging,
+    SiteLagging = "site_lagging", "Sites out of sync", local: false;
     /// A site reports a problem of its own.
-    Ailment,
+    Ailment = "ailment", "Problems reported by sites", local: false;
     /// A site's clock is wrong.
-    Clock,
+    Clock = "clock", "Wrong clocks", local: false;
     /// A site's grant has expired, or was not renewed in time.
-    Grant,
+    Grant = "grant", "Expiring admissions", local: false;
     /// A site is at or near a limit on its records.
-    RecordLimit,
+    RecordLimit = "record_limit", "Record limits", local: false;
     /// A site was disconnected for breaking the protocol.
-    Blamed,
+    Blamed = "blamed", "Protocol violations", local: false;
     /// This site's HTTPS certificate is missing, ends soon or can't be renewed.
-    Certificate,
+    Certificate = "certificate", "HTTPS certificate", local: true;
     /// Blobs are damaged or missing.
-    Damage,
+    Damage = "damage", "Damaged blobs", local: true;
     /// Images have no copy, or only one.
-    Copies,
+    Copies = "copies", "Too few copies", local: false;
     /// The last run of a job failed.
-    JobFailed,
+    JobFailed = "job_failed", "Failed jobs", local: true;
+    /// This node's last back-up failed.
+    Backup = "backup", "Failed back-up", local: true;
+    /// An LDAP directory or an OIDC provider can't be used.
+    Directory = "directory", "Identity sources unavailable", local: true;
+    /// The vulnerability database is out of date.
+    ScannerDatabase = "scanner_database", "Outdated vulnerability database", local: true;
+    /// A webhook's events are not delivered.
+    WebhookBacklog = "webhook_backlog", "Undelivered webhook events", local: true;
     /// A replication policy fails or lags at this site.
-    Replication,
+    Replication = "replication", "Replication behind", local: true;
     /// This site serves earlier versions of tags, because it can't fetch the newest.
-    StaleTags,
+    StaleTags = "stale_tags", "Stale tags", local: true;
     /// An upstream registry fails.
-    UpstreamUnhealthy,
+    UpstreamUnhealthy = "upstream_unhealthy", "Failing upstreams", local: true;
     /// An upstream registry limits this site's requests.
-    UpstreamLimited,
+    UpstreamLimited = "upstream_limited", "Upstream rate limits", local: true;
     /// Sites made conflicting changes.
-    Conflicts,
+    Conflicts = "conflicts", "Conflicts", local: false;
     /// A project was created at two disconnected sites.
-    Twins,
+    Twins = "twins", "Duplicate projects", local: false;
     /// Several items share an ID.
-    DuplicateId,
+    DuplicateId = "duplicate_id", "Duplicate IDs", local: false;
     /// A project was deleted with pushes that the deleting site had not seen.
-    UnseenPushes,
+    UnseenPushes = "unseen_pushes", "Pushes to deleted projects", local: false;
     /// Machines wait for approval.
-    PendingJoins,
+    PendingJoins = "pending_joins", "Machines waiting for approval", local: true;
     /// The mesh has no active authority or only one, or an authority is suspended.
-    Authorities,
+    Authorities = "authorities", "Authorities", local: false;
     /// Sites with an old version hold the level of the mesh back.
-    OldVersion,
+    OldVersion = "old_version", "Sites to upgrade", local: false;
     /// The root key is still on this machine.
-    RootKey,
+    RootKey = "root_key", "Root key not exported", local: true;
 }
 
 /// The connections between sites.

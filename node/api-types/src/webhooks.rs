@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use crate::{Hidden, Ignored, Time};
 
-/// The type of an event, by Harbor's name. Harbor has no `DELETE_TAG`.
+/// The type of an event, by Harbor's name. Harbor has no `DELETE_TAG`, and no events of problems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum RegistryEventType {
@@ -21,11 +21,13 @@ pub enum RegistryEventType {
     QuotaWarning,
     Replication,
     TagRetention,
+    ProblemOpened,
+    ProblemResolved,
 }
 
 impl RegistryEventType {
     /// All types.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
         Self::PushArtifact,
         Self::PullArtifact,
         Self::DeleteArtifact,
@@ -37,7 +39,17 @@ impl RegistryEventType {
         Self::QuotaWarning,
         Self::Replication,
         Self::TagRetention,
+        Self::ProblemOpened,
+        Self::ProblemResolved,
     ];
+
+    /// The types that belong to no project. They are for system administrators.
+    pub const OF_PROBLEMS: [Self; 2] = [Self::ProblemOpened, Self::ProblemResolved];
+
+    /// Whether it is one of [`Self::OF_PROBLEMS`].
+    pub fn is_of_problem(self) -> bool {
+        Self::OF_PROBLEMS.contains(&self)
+    }
 
     /// Harbor's name, a short word that people may type instead, and the type in `CloudEvents`.
     pub const fn names(self) -> (&'static str, &'static str, &'static str) {
@@ -53,6 +65,8 @@ impl RegistryEventType {
             Self::QuotaWarning => ("QUOTA_WARNING", "quota-warning", "harbor.quota.warned"),
             Self::Replication => ("REPLICATION", "replication", "harbor.replication.status.changed"),
             Self::TagRetention => ("TAG_RETENTION", "retention", "harbor.tag_retention.finished"),
+            Self::ProblemOpened => ("PROBLEM_OPENED", "problem-opened", "portolan.problem.opened"),
+            Self::ProblemResolved => ("PROBLEM_RESOLVED", "problem-resolved", "portolan.problem.resolved"),
         }
     }
 
@@ -103,9 +117,10 @@ pub struct RegistryEvent {
 }
 
 impl RegistryEvent {
-    /// The image or the project that it is about, for people.
+    /// The image, project or problem that it is about, for people.
     pub fn resource(&self) -> String {
         match (self.repository.as_str(), self.tags.as_slice()) {
+            _ if self.kind.is_of_problem() => self.details.get("id").and_then(Value::as_str).unwrap_or_default().into(),
             ("", _) => self.project.clone(),
             (repository, []) => format!("{repository}@{}", self.digest),
             (repository, tags) => format!("{repository}:{}", tags.join(",")),

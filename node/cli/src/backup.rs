@@ -71,7 +71,14 @@ impl Backup {
                 let path = fs::canonicalize(&self.file).unwrap_or_else(|_| self.file.clone());
                 replace_file(&path, |source| BackupError::File { path: path.clone(), source }, take)
             }
-        }?;
+        };
+        let error = match &report {
+            Ok(report) => (!report.contents.damaged.is_empty()).then(|| "it lacks damaged blobs".to_owned()),
+            Err(error) => Some(error.to_string()),
+        };
+        // For monitoring only: the node may be stopped, or of an earlier version.
+        drop(node.send("/api/v2.0/mesh/node/backup-outcome", &serde_json::json!({ "error": error })));
+        let report = report?;
         let text = summary(&report) + "It holds keys and private images: keep it as safe as the node.\n";
         match stream {
             Some(_) => text.lines().for_each(|line| session.terminal.progress(line)),

@@ -39,6 +39,7 @@ pub mod plain;
 mod policy;
 mod policy_status;
 mod prefetch;
+mod problem;
 mod project;
 mod quota;
 mod readable;
@@ -259,6 +260,9 @@ enum Command {
     /// List and resolve conflicting changes from different sites.
     #[command(subcommand)]
     Conflicts(record::Conflicts),
+    /// List and acknowledge problems, and mark sites as closed.
+    #[command(subcommand)]
+    Problem(problem::Problem),
     /// Restore a deleted tag to its last digest, or a deleted manifest whose data is still stored.
     Undelete(record::Undelete),
     /// List the vulnerabilities of an image, of a project, or of all images.
@@ -457,6 +461,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Logout(logout) => logout.run(session),
         Command::Mesh(mesh) => mesh.run(session),
         Command::Tag(tags) => tags.run(session),
+        Command::Problem(problem) => problem.run(session),
         Command::Conflicts(conflicts) => conflicts.run(session),
         Command::Findings(findings) => findings.run(session),
         Command::Deleted(deleted) => deleted.run(session),

@@ -34,7 +34,12 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
     } else if site.https.as_ref().is_some_and(|https| https.problem.is_some()) {
         wrong.push("can't renew its HTTPS certificate".into());
     }
-    let text = screen(&status, https.as_ref(), (&wrong, site.cut_off().is_some()), now, &session.terminal);
+    let mut text = screen(&status, https.as_ref(), (&wrong, site.cut_off().is_some()), now, &session.terminal);
+    let groups = super::problem::ask(&connection).map(|all| all.typed.groups).unwrap_or_default();
+    let (all, acknowledged) = groups.iter().fold((0, 0), |sum, it| (sum.0 + it.count, sum.1 + it.acknowledged));
+    if all > 0 {
+        text += &format!("problems  {} open, {acknowledged} acknowledged: portolan problem list\n", all - acknowledged);
+    }
     let (https, since) = (&site.json["https"], site.cut_off_since);
     session
         .terminal
@@ -107,7 +112,7 @@ fn outage(status: &OutageStatus, now: Timestamp) -> Vec<Vec<String>> {
     }
     if status.incomplete_images > 0 {
         let images = count(status.incomplete_images, "pulled image lacks", "pulled images lack");
-        rows.push(row("pending", format!("{images} layers, which are fetched in the background")));
+        rows.push(row("partial", format!("{images} layers, which are fetched in the background")));
         let line =
             |image: &IncompleteImage| format!("{}: {}", image.image, image.obstacle.as_deref().unwrap_or("queued"));
         rows.extend(status.incomplete.iter().map(|image| row("", line(image))));
@@ -127,8 +132,8 @@ fn up(status: &NodeStatus) -> String {
 
 fn disk(status: &NodeStatus) -> String {
     let disk = &status.disk;
-    let ballast = if disk.ballast { "in place" } else { "released" };
-    format!("{} of {} free, ballast {ballast}", bytes(disk.available), bytes(disk.total))
+    let reserve = if disk.ballast { "" } else { ", no emergency reserve" };
+    format!("{} of {} free{reserve}", bytes(disk.available), bytes(disk.total))
 }
 
 fn content(status: &NodeStatus) -> String {
@@ -192,7 +197,7 @@ node      ok
 version   0.1.0, up 2h
 listen    127.0.0.1:5000
 data      portolan-data
-disk      5.0 GiB of 10.0 GiB free, ballast in place
+disk      5.0 GiB of 10.0 GiB free
 content   0 projects, 0 repositories, 0 tags, 0 manifests, 0 blobs (0 B)
 uploads   2 open
 gc        not run since the node started

@@ -1,6 +1,10 @@
 //! The state of the mesh: problems, links, and what a site lacks.
 
-use api_types::overview::{MeshLinks, MeshProblems, MissingImages, SiteProjects};
+use admin::AcknowledgeError;
+use api_types::overview::acknowledgements::{
+    AcknowledgeReq, AcknowledgementChanges, CloseSitesReq, ReopenSitesReq, UnacknowledgeReq,
+};
+use api_types::overview::{BackupOutcome, MeshLinks, MeshProblems, MeshSummary, MissingImages, SiteProjects};
 use server::Response;
 
 use crate::context::list_query;
@@ -8,13 +12,31 @@ use crate::error::Error;
 use crate::forwarding;
 use crate::request::ApiRequest;
 use crate::route::Need::Administrator;
-use crate::route::{Names, Param, Route, get, of, routes};
+use crate::route::{NO_PROJECT, Names, Param, Route, get, of, post, routes};
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = routes! { |req|
     "listProblems" => list_problems(req).await,
         get("/mesh/problems", "mesh", Administrator, "What is wrong at this site and at others, since when, why, and what to do.")
             .gives(of::<MeshProblems>).list_queries();
+    "acknowledgeProblems" => Box::pin(acknowledge(req)).await,
+        post("/mesh/problems/acknowledge", "mesh", Administrator, "Acknowledge problems. They stay listed, but raise no alert and no event.")
+            .takes(of::<AcknowledgeReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
+    "unacknowledgeProblems" => Box::pin(unacknowledge(req)).await,
+        post("/mesh/problems/unacknowledge", "mesh", Administrator, "Withdraw acknowledgements.")
+            .takes(of::<UnacknowledgeReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
+    "closeSites" => Box::pin(close_sites(req)).await,
+        post("/mesh/closed-sites/close", "mesh", Administrator, "Mark sites as closed until a time, which acknowledges all their problems.")
+            .takes(of::<CloseSitesReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
+    "reopenSites" => Box::pin(reopen_sites(req)).await,
+        post("/mesh/closed-sites/reopen", "mesh", Administrator, "End the closure of sites early.")
+            .takes(of::<ReopenSitesReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
+    "getMeshSummary" => ApiRequest::json(&req.call.services().admin.summary(req.administrator()?).await?),
+        get("/mesh/summary", "mesh", Administrator, "The number of images, without signatures and reports.")
+            .gives(of::<MeshSummary>).list_queries();
+    "reportBackup" => report_backup(req).await,
+        post("/mesh/node/backup-outcome", "mesh", Administrator, "Record that a back-up of this node has ended, for monitoring.")
+            .takes(of::<BackupOutcome>, NO_PROJECT);
     "listLinks" => list_links(req).await,
         get("/mesh/links", "mesh", Administrator, "The connections between sites, with round trip, loss and rate.")
             .gives(of::<MeshLinks>);
@@ -25,6 +47,42 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/site-projects", "mesh", Administrator, "The projects that a site receives. The default is this site.")
             .with(&[Param::text("site", Names::Nothing)]).gives(of::<SiteProjects>);
 };
+
+fn changes(outcome: Result<Vec<String>, AcknowledgeError>) -> Result<Response, Error> {
+    let mut changed = outcome.map_err(|error| match error {
+        AcknowledgeError::Unknown(name) => crate::error::not_found(&name),
+        AcknowledgeError::Model(error) => error.into(),
+        AcknowledgeError::Internal(error) => error.into(),
+    })?;
+    changed.sort();
+    ApiRequest::json(&AcknowledgementChanges { changed })
+}
+
+async fn acknowledge(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: AcknowledgeReq = req.read().await?;
+    changes(req.call.services().admin.acknowledge(req.administrator()?, asked, &req.call.id).await)
+}
+
+async fn unacknowledge(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: UnacknowledgeReq = req.read().await?;
+    changes(req.call.services().admin.unacknowledge(req.administrator()?, &asked.problems, &req.call.id).await)
+}
+
+async fn close_sites(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: CloseSitesReq = req.read().await?;
+    changes(req.call.services().admin.close_sites(req.administrator()?, asked, &req.call.id).await)
+}
+
+async fn reopen_sites(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let asked: ReopenSitesReq = req.read().await?;
+    changes(req.call.services().admin.reopen_sites(req.administrator()?, &asked.sites, &req.call.id).await)
+}
+
+async fn report_backup(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let BackupOutcome { error } = req.read().await?;
+    req.call.services().admin.record_backup(req.administrator()?, error.as_deref(), &req.call.id).await?;
+    Ok(ApiRequest::done())
+}
 
 fn list_site_projects(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (services, permit) = (req.call.services(), req.administrator()?);

@@ -198,8 +198,10 @@ fn supported(req: &ApiRequest<'_>) -> Result<Response, Error> {
         notify_type: kind.into(),
         formats: formats.iter().map(|&format| format.into()).collect(),
     };
+    // Harbor's clients subscribe to all that is listed here.
+    let of_projects = RegistryEventType::ALL.into_iter().filter(|one| !one.is_of_problem());
     ApiRequest::json(&SupportedWebhookEventTypes {
-        event_type: RegistryEventType::ALL.map(|one| one.name().to_owned()).into(),
+        event_type: of_projects.map(|one| one.name().to_owned()).collect(),
         notify_type: vec!["http".into(), "slack".into()],
         payload_formats: vec![formats("http", &["Default", "CloudEvents"]), formats("slack", &["Default"])],
     })

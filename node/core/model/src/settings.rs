@@ -36,6 +36,20 @@ impl ModelTransaction<'_> {
         }
         Ok(())
     }
+
+    /// Removes a mesh-wide setting. Returns whether it was set.
+    pub fn unconfigure(&mut self, name: &str) -> bool {
+        let Some(before) = self.snapshot.configured(name) else { return false };
+        self.tell(&Told {
+            kind: GovernedKind::Configuration,
+            name,
+            project: None,
+            before: Some(&before),
+            after: Some(&""),
+        });
+        self.delete(self.mesh_wide(RecordKind::CONFIGURATION, name));
+        true
+    }
 }
 
 /// The default time in seconds that a site may be offline before other sites replace its copies.

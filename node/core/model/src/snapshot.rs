@@ -656,6 +656,11 @@ impl ModelSnapshot {
         self.configuration.get(name).map(|configured| configured.value.as_str())
     }
 
+    /// The settings whose names start with `prefix`, by the rest of their names.
+    pub fn configured_below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.configuration.iter().filter_map(move |(name, set)| Some((name.strip_prefix(prefix)?, set.value.as_str())))
+    }
+
     /// A setting that is text.
     #[must_use]
     pub fn configured_text(&self, name: &str) -> Option<String> {

@@ -3,6 +3,7 @@
 //!
 //! It reports on the other features, so it lies above them.
 
+mod backups;
 mod configuration;
 mod conflicts;
 mod duplicate_projects;
@@ -12,6 +13,7 @@ mod inherited_jobs;
 mod job_control;
 mod job_service;
 mod live;
+mod metrics;
 mod migration;
 mod overview;
 mod project_details;
@@ -46,6 +48,7 @@ use site::Site;
 use storage::snapshots::Snapshots;
 use storage::{DiskSpace, Store};
 use transfer::Transfers;
+use webhooks::Webhooks;
 use wiring::{Handles, Registrations};
 
 use duplicate_projects::DuplicateProjects;
@@ -53,6 +56,7 @@ use duplicate_projects::DuplicateProjects;
 pub use configuration::{ConfigurationError, configuration_items};
 pub use live::history::SeriesRange;
 pub use migration::{Migration, OpenMigration};
+pub use overview::AcknowledgeError;
 pub use project_details::ProjectDetails;
 
 /// The dependencies of [`Admin`] beside the core.
@@ -66,6 +70,8 @@ pub struct AdminParts {
     pub scanning: Arc<Scanning>,
     /// The placement service.
     pub placement: Arc<Placement>,
+    /// The webhooks service.
+    pub webhooks: Arc<Webhooks>,
     /// The lifecycle service.
     pub lifecycle: Arc<Lifecycle>,
     /// The metadata snapshots.
@@ -95,7 +101,11 @@ pub struct Admin {
     scanning: Arc<Scanning>,
     placement: Arc<Placement>,
     lifecycle: Arc<Lifecycle>,
+    webhooks: Arc<Webhooks>,
     metrics: Arc<Metrics>,
+    has_harbor_metrics: bool,
+    /// Hides the names in the IDs of problems.
+    problem_salt: [u8; 32],
     clock: Arc<dyn Clock>,
     scope: TaskScope,
     snapshots: Snapshots,
@@ -130,6 +140,9 @@ impl Admin {
             scanning: parts.scanning,
             placement: parts.placement,
             lifecycle: parts.lifecycle,
+            webhooks: parts.webhooks,
+            has_harbor_metrics: node.config.http.harbor_metrics,
+            problem_salt: blake3::derive_key("portolan problem ids 1", &parts.secret.seed()),
             metrics: Arc::clone(&node.metrics),
             clock: Arc::clone(&node.clock),
             scope: node.scope.clone(),
@@ -151,12 +164,14 @@ impl Admin {
 
     /// Adds the service's background work and peer protocols to a node.
     pub fn register(self: &Arc<Self>, node: &mut Registrations) {
+        node.metrics(self);
         node.job::<import_job::ImportJob>(self);
         if let Some(migration) = &self.migration {
             node.worker("what was before this node joined", migration, Migration::follow);
         }
         node.worker("projects that were made twice", &self.duplicates, DuplicateProjects::follow);
         node.worker("changes requested by stolen sites", self, async |this| this.follow_compromised_sites().await);
+        node.worker("problems", self, async |this| this.watch_problems().await);
         node.worker("series", self, async |this| this.keep_series(&this.metrics).await);
     }
 }

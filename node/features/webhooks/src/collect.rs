@@ -194,9 +194,12 @@ impl Collector<'_> {
         }
         let most = max_pending(self.webhooks.state.queues.lock().values().map(|queue| queue.pending()).sum());
         for found in events {
-            for (key, hook) in self.hooks.range((found.scope, 0)..=(found.scope, u32::MAX)) {
+            let problem = crate::problems::problem_of(&found.event).map(|problem| problem.kind);
+            let of_project = (found.scope, 0)..=(found.scope, u32::MAX);
+            for (key, hook) in if problem.is_some() { self.hooks.range(..) } else { self.hooks.range(of_project) } {
                 let Some(queue) = self.webhooks.state.queues.lock().get(key).cloned() else { continue };
-                if !wants(hook, &queue.head(), found) {
+                if !wants(hook, &queue.head(), found) || problem.is_some_and(|kind| !self.webhooks.reports(hook, kind))
+                {
                     continue;
                 }
                 let (_, head) = heads.entry(*key).or_insert_with(|| (Arc::clone(&queue), queue.head()));

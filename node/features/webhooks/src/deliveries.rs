@@ -180,6 +180,9 @@ impl Webhooks {
             all.extend(self.event_state(&queue.delivery_key(number)).await?.map(|it| WebhookDelivery::of(number, it)));
             base::workers::yield_now().await;
         }
+        if !self.model.read(|snapshot| auth::policy::rights::is_administrator(snapshot, permit.holder())) {
+            all.retain(|delivery| !delivery.event.kind.is_of_problem());
+        }
         Ok(all)
     }
 

@@ -28,7 +28,7 @@ pub(super) fn event_of(entry: &AuditEntry, site: &str) -> Option<RegistryEvent> 
         id: crate::reader::event_id(&entry.chain.to_string()),
         kind,
         time: api_types::time(entry.act.at),
-        project: told.project.as_ref()?.to_string(),
+        project: if kind.is_of_problem() { String::new() } else { told.project.as_ref()?.to_string() },
         repository,
         digest: text("digest"),
         tags,

@@ -9,7 +9,9 @@ mod collect;
 mod deliveries;
 mod from_audit;
 mod from_records;
+mod metrics;
 mod payload;
+mod problems;
 mod queue;
 mod reader;
 mod send;
@@ -37,6 +39,7 @@ use storage::meta::MetaError;
 use wiring::{Handles, Registrations};
 
 pub use deliveries::{WebhookDelivery, WebhookTestError};
+pub use metrics::WebhookBacklog;
 pub use reader::EventQuery;
 pub use syslog::SyslogEndpoint;
 pub use webhook_kind::WebhookKind;
@@ -78,6 +81,7 @@ impl Webhooks {
 
     /// Adds the service's background work and peer protocols to a node.
     pub fn register(self: &Arc<Self>, node: &mut Registrations) {
+        node.metrics(self);
         node.worker("webhooks", self, async |this| this.follow_webhooks().await);
         node.worker("audit by syslog", self, async |this| this.forward_audit().await);
     }

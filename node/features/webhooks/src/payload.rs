@@ -127,7 +127,13 @@ fn sentence(event: &RegistryEvent) -> String {
         Type::QuotaWarning => "Quota nearly used up",
         Type::Replication => "Replication",
         Type::TagRetention => "Retention",
+        Type::ProblemOpened => "Problem",
+        Type::ProblemResolved => "Resolved",
     };
+    if let Some(problem) = crate::problems::problem_of(event) {
+        let help = problem.cause.into_iter().chain([problem.advice]).filter(|_| event.kind == Type::ProblemOpened);
+        return help.fold(format!("{what}: {} ({})", problem.summary, problem.id), |text, line| text + "\n" + &line);
+    }
     let part = |front: &str, text: &str| if text.is_empty() { String::new() } else { format!("{front}{text}") };
     let message = event.details.get("message").and_then(Value::as_str).unwrap_or_default();
     let (by, at) = (part(" by ", &event.operator), part(" at ", &event.site));
@@ -142,6 +148,7 @@ fn event_data(event: &RegistryEvent, around: &Surroundings) -> Value {
     let mut data = json!({});
     match event.kind {
         Type::Replication => data["replication"] = replication(event, around, (host, name)),
+        Type::ProblemOpened | Type::ProblemResolved => data["problem"] = json!(event.details),
         Type::TagRetention => {
             data["retention"] = json!(event.details);
             data["retention"]["harbor_hostname"] = json!(host);

@@ -219,11 +219,13 @@ impl Webhooks {
             Vec::new()
         });
         let mut page = SourcePage { end: after, more: entries.len() == PAGE, ..SourcePage::default() };
-        let site = self.site.name();
+        let (site, mesh_wide) = (self.site.name(), self.model.read(model::ModelSnapshot::mesh_wide));
         for entry in entries {
             page.purged |= after > 0 && entry.seq != page.end + 1;
             page.end = entry.seq;
-            if let Some((event, scope)) = from_audit::event_of(&entry, &site).zip(entry.told.scope) {
+            if let Some(event) = from_audit::event_of(&entry, &site)
+                && let Some(scope) = if event.kind.is_of_problem() { Some(mesh_wide) } else { entry.told.scope }
+            {
                 let cursor = EventCursor { records: 0, audit: entry.seq };
                 page.events.push_back(FoundEvent { event, scope, record: None, written: None, is_own: true, cursor });
             }

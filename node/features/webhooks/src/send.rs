@@ -137,7 +137,7 @@ impl Webhooks {
     }
 
     /// The webhook of a queue, if it is to be sent now.
-    fn active_webhook(&self, queue: &WebhookQueue) -> Option<Webhook> {
+    pub(super) fn active_webhook(&self, queue: &WebhookQueue) -> Option<Webhook> {
         let head = queue.head();
         let hook = self
             .model
@@ -215,6 +215,13 @@ impl Webhooks {
         now: Timestamp,
         client: &mut OpenClient,
     ) -> DeliveryAttempt {
+        // Without the subscription, the project's own administrators may have changed the URL.
+        if event.kind.is_of_problem() && !crate::problems::is_subscribed(hook) {
+            return DeliveryAttempt {
+                refuses_body: true,
+                ..DeliveryAttempt::failed("the webhook no longer gets problems")
+            };
+        }
         let Ok(secrets) = self.webhook_secrets(hook).await else {
             return DeliveryAttempt::failed("the webhook's secrets can't be read at this site");
         };

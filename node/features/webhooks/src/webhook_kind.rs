@@ -56,7 +56,7 @@ const FIELDS: &[FieldSpec] = &[
         "event_types",
         Set("TYPE"),
         "Send events of this type: push, pull, delete, delete-tag, scan-completed, scan-failed, scan-stopped, \
-         quota-exceeded, quota-warning, replication, retention. Repeatable",
+         quota-exceeded, quota-warning, replication, retention, problem-opened, problem-resolved. Repeatable",
     )
     .flag("event")
     .required(),
@@ -157,6 +157,10 @@ impl GovernedResource for WebhookKind {
     }
 
     fn check(context: &ItemContext<'_>, old: Option<&Webhook>, new: &Webhook) -> Result<(), ModelError> {
+        if !context.is_administrator && old.into_iter().chain([new]).any(crate::problems::is_subscribed) {
+            let why = "only a system administrator may save a webhook for problems: they concern all projects";
+            return Err(ModelError::Refused(why.into()));
+        }
         if ["", EACH_SITE].contains(&new.site.as_str()) || old.is_some_and(|old| old.site == new.site) {
             return Ok(());
         }

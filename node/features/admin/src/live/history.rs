@@ -1,5 +1,5 @@
 //! A node's figures over a day in steps of ten seconds, and over 30 days in steps of five minutes. State: two rings of
-//! fixed size, 2 MiB together.
+//! fixed size, 2.3 MiB together.
 //!
 //! Each row names its step, counted from 1970, and counts only for that step. So a clock that jumps ahead leaves a gap and
 //! costs only the rows that it overwrites, and one that jumps back adds to the steps that it repeats.
@@ -16,10 +16,11 @@ const COARSE: u64 = 30;
 /// Steps in each ring.
 const ROWS: u64 = 8640;
 
-/// The figures of one step, in the order of [`SeriesPoints`]: amounts, levels whose last value counts, and levels whose
-/// highest counts. The order is that of the file: add new figures at the end.
-pub(super) type Figures = [u64; 14];
-pub(super) const AMOUNTS: usize = 10;
+/// The figures of one step, in the order of [`SeriesPoints`]. The order is that of the file: add new figures at the end.
+pub(super) type Figures = [u64; 16];
+
+/// The positions of the levels. The last value counts, and from [`PEAKS`] on the highest. All other figures are amounts.
+pub(super) const LEVELS: std::ops::Range<usize> = 10..14;
 const PEAKS: usize = 12;
 
 /// The first byte of the file.
@@ -39,8 +40,8 @@ pub enum SeriesRange {
 fn merge(into: &mut Figures, later: &Figures) {
     for (at, (value, later)) in into.iter_mut().zip(later).enumerate() {
         *value = match at {
-            ..AMOUNTS => value.saturating_add(*later),
-            AMOUNTS..PEAKS => *later,
+            _ if !LEVELS.contains(&at) => value.saturating_add(*later),
+            ..PEAKS => *later,
             _ => (*value).max(*later),
         };
     }
@@ -129,6 +130,8 @@ impl History {
                 disk_available: column(11),
                 lag_seconds: column(12),
                 sites_away: column(13),
+                peer_sent_bytes: column(14),
+                uplink_saved_bytes: column(15),
             },
             totals: SeriesTotals {
                 pulls: total(0),
@@ -141,6 +144,8 @@ impl History {
                 cache_hits: total(7),
                 cache_misses: total(8),
                 cache_saved_bytes: total(9),
+                peer_sent_bytes: total(14),
+                uplink_saved_bytes: total(15),
             },
         }
     }
@@ -156,12 +161,14 @@ impl History {
         Ok(bytes)
     }
 
-    /// The reverse of [`History::encode`]. Figures that a later version added are skipped.
+    /// The reverse of [`History::encode`]. Figures that a later version added are skipped, and those that an earlier
+    /// one lacked are zero.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut history, mut rest) = (Self::default(), bytes.strip_prefix(&[FORMAT])?);
         while !rest.is_empty() {
             let ((number, step, figures), after): ((usize, u64, Vec<u64>), _) = postcard::take_from_bytes(rest).ok()?;
-            history.0.get_mut(number)?.add(step, figures.first_chunk()?);
+            figures.get(..LEVELS.end)?;
+            history.0.get_mut(number)?.add(step, &std::array::from_fn(|at| figures.get(at).copied().unwrap_or(0)));
             rest = after;
         }
         Some(history)
@@ -177,7 +184,7 @@ mod tests {
     const BASE: u64 = 20_900 * ROWS;
 
     fn figures(pulls: u64, level: u64) -> Figures {
-        [pulls, 0, 0, 0, 0, 0, 0, 0, 0, 0, level, level, level, level]
+        [pulls, 0, 0, 0, 0, 0, 0, 0, 0, 0, level, level, level, level, 0, 0]
     }
 
     fn after(history: &History, range: SeriesRange, step: u64) -> NodeSeries {
@@ -204,18 +211,41 @@ mod tests {
     fn a_full_history_keeps_its_ranges_and_its_bounds_through_the_file() {
         let (mut history, last) = (History::default(), BASE + 31 * ROWS - 1);
         for step in BASE..=last {
-            history
-                .add(step, &[1, 1, 0, 1 << 30, 1 << 27, 1 << 27, 1 << 27, 200, 20, 1 << 30, 1 << 40, 1 << 40, 30, 1]);
+            history.add(
+                step,
+                &[
+                    1,
+                    1,
+                    0,
+                    1 << 30,
+                    1 << 27,
+                    1 << 27,
+                    1 << 27,
+                    200,
+                    20,
+                    1 << 30,
+                    1 << 40,
+                    1 << 40,
+                    30,
+                    1,
+                    1 << 27,
+                    1 << 27,
+                ],
+            );
         }
         let file = history.encode().unwrap();
         let memory = history.0.iter().map(|ring| size_of_val(&*ring.rows) + size_of_val(&*ring.steps)).sum::<usize>();
-        assert!(memory <= 2 << 20 && file.len() < 1 << 20, "{memory}, {}", file.len());
+        assert!(memory <= 2300 << 10 && file.len() < 1200 << 10, "{memory}, {}", file.len());
         let read = History::decode(&file).unwrap();
         for (range, steps) in [(SeriesRange::Hour, 360), (SeriesRange::Day, ROWS), (SeriesRange::Month, 30 * ROWS)] {
             let series = after(&read, range, last);
             assert!(series == after(&history, range, last) && !series.series.pulls.contains(&None), "{range:?}");
             assert_eq!(series.totals.pulls, steps);
         }
+        let earlier =
+            History::decode(&postcard::to_extend(&(0, BASE, &[3_u64; 14][..]), vec![FORMAT]).unwrap()).unwrap();
+        let totals = after(&earlier, SeriesRange::Hour, BASE).totals;
+        assert_eq!((totals.pulls, totals.peer_sent_bytes), (3, 0));
         for damaged in [&[][..], &[2], &file[..file.len() - 1], &[FORMAT, 2, 1, 0], &[FORMAT, 0, 1, 1, 7]] {
             assert!(History::decode(damaged).is_none());
         }

@@ -21,6 +21,7 @@ use storage::meta::MetaError;
 use tokio::sync::Mutex;
 
 use crate::Admin;
+use crate::overview::acknowledgements;
 
 /// The minimum time between two polls.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -151,7 +152,9 @@ fn hint_of(record: &Record, snapshot: &ModelSnapshot, trust: ScopeId) -> Option<
         // Records of any project may have become void or valid.
         return Some(Hint::Administrators(ChangeTopic::All));
     }
-    if scope == trust || body.kind == RecordKind::SITE {
+    let is_acknowledgement =
+        body.kind == RecordKind::CONFIGURATION && body.key.as_bytes().starts_with(acknowledgements::PREFIX.as_bytes());
+    if scope == trust || body.kind == RecordKind::SITE || is_acknowledgement {
         return Some(Hint::Administrators(ChangeTopic::Mesh));
     }
     if scope == snapshot.mesh_wide() || scope == snapshot.personal() {

@@ -7,12 +7,13 @@ use std::sync::{MutexGuard, OnceLock};
 use std::time::Duration;
 
 use api_types::live::{ChangeTopic, NodeSeries};
+use api_types::traffic::{TrafficDirection, TrafficLink};
 use auth::policy::AdminPermit;
 use base::cost::Mutex;
 use base::telemetry::Metrics;
 use storage::state_file::StateFile;
 
-use super::history::{AMOUNTS, Figures, History, STEP, SeriesRange};
+use super::history::{Figures, History, LEVELS, STEP, SeriesRange};
 use crate::Admin;
 
 const SAVED_AFTER: Duration = Duration::from_secs(15 * 60);
@@ -50,7 +51,8 @@ impl Samples {
     /// Takes the counters and levels at the end of a step.
     fn take(&mut self, now: Figures, step: u64, monotonic: Duration) {
         let mut figures = now;
-        figures[..AMOUNTS].fill(0);
+        let amounts = || (0..now.len()).filter(|at| !LEVELS.contains(at));
+        amounts().for_each(|at| figures[at] = 0);
         if let Some((last, at)) = self.last {
             // The wall clock may have jumped instead: then the monotonic one has not moved as far.
             let passed = monotonic.saturating_sub(at).as_secs() / STEP.as_secs() + 1;
@@ -58,10 +60,10 @@ impl Samples {
                 (last + 1..step).for_each(|skipped| self.history.add(skipped, &figures));
             }
         }
-        for at in 0..AMOUNTS {
+        for at in amounts() {
             figures[at] = now[at].saturating_sub(self.counted[at]);
         }
-        if figures[..AMOUNTS].iter().any(|amount| *amount > 0) {
+        if amounts().any(|at| figures[at] > 0) {
             self.unsaved.get_or_insert(monotonic);
         }
         self.history.add(step, &figures);
@@ -108,6 +110,11 @@ impl Admin {
         let sites = self.site.shown().await.sites;
         let lags = sites.iter().filter_map(|site| site.lag);
         let (clients, caches) = (metrics.client_totals(), self.cache.totals());
+        let traffic = self.transfers.site_traffic();
+        let sent = traffic
+            .counts
+            .iter()
+            .filter(|it| it.direction == TrafficDirection::Sent && it.link != TrafficLink::Upstream);
         let figures = [
             clients.pulls,
             clients.pushes,
@@ -123,6 +130,8 @@ impl Admin {
             status.disk.available,
             lags.max().unwrap_or(0),
             sites.iter().filter(|site| site.is_offline()).count() as u64,
+            sent.map(|it| it.bytes).sum(),
+            traffic.saved_on_uplink,
         ];
         self.live.series.samples().take(figures, step, self.clock.monotonic());
         self.audit.announce(ChangeTopic::Node);
@@ -156,8 +165,8 @@ mod tests {
     fn skipped_samples_are_no_downtime_but_a_jump_of_the_clock_is_a_gap() {
         let mut samples = Samples::default();
         let mut take = |pulls, step: u64, seconds| {
-            let mut figures = [0; 14];
-            (figures[0], figures[AMOUNTS]) = (pulls, seconds);
+            let mut figures = Figures::default();
+            (figures[0], figures[LEVELS.start]) = (pulls, seconds);
             samples.take(figures, 1000 + step, Duration::from_secs(seconds));
             samples.unsaved.map(|since| since.as_secs())
         };

@@ -8,6 +8,7 @@ use super::problem::{Problem, sentence};
 pub(super) fn problems(counts: &CopyCounts) -> Vec<Problem> {
     let problem = |CopyFinding { summary, examples, finding }| {
         Problem::found(ProblemKind::Copies, &finding, sentence(&summary), &finding.fix)
+            .keyed(finding.effect)
             .because([format!("This concerns {examples}")])
     };
     counts.findings().into_iter().map(problem).collect()

@@ -33,34 +33,35 @@ pub(super) fn problems(status: &NodeStatus, mesh: &MeshOverview, now: Timestamp)
 fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
     let failed = |job: &str, ended: Timestamp, error: &str| {
         let (summary, advice) = (format!("The last {job} at {site} failed."), "Read its log, then run it again.");
-        Problem::new(Kind::JobFailed, Warning, summary, advice).since(ended).because([error])
+        Problem::new(Kind::JobFailed, Warning, summary, advice).keyed(job).since(ended).because([error])
     };
     Some(match fault {
         NodeFault::ReadOnly(cause) => read_only(site, cause),
         // Reported by `disk`.
         NodeFault::RefusesUploads(_) => return None,
         NodeFault::OutOfMesh(cause) => {
-            let advice = "It serves what it holds, but exchanges nothing with other sites. Check it on its machine.";
+            let advice =
+                "It serves its stored images, but exchanges nothing with other sites. Check it on its machine.";
             Problem::new(Kind::OutOfMesh, Error, format!("{site} is not taking part in its mesh."), advice)
                 .because([cause])
                 .command("portolan doctor")
         }
         NodeFault::CatchingUp => {
             let advice = "It answers registry clients with 503 until it has reached another site. Check its uplink.";
-            Problem::new(Kind::OutOfMesh, Error, format!("{site} has not received its mesh's records yet."), advice)
+            Problem::new(Kind::OutOfMesh, Error, format!("{site} has not synchronised with its mesh yet."), advice)
                 .command("portolan mesh status")
         }
         NodeFault::DuplicateId(ids) => {
             let advice = "The site that owns the range of this ID resolves it. Check that this site is running.";
-            Problem::new(Kind::DuplicateId, Warning, format!("Several items share an ID: {ids}."), advice)
+            Problem::new(Kind::DuplicateId, Warning, format!("Several items share an ID: {ids}."), advice).keyed(ids)
         }
         NodeFault::MadeTwice(why) => {
             let summary = "A project was created at two sites while they were disconnected.";
             let advice = "Decide whether the images of both belong together, and if so merge the projects.";
-            Problem::new(Kind::Twins, Warning, summary, advice).because([why])
+            Problem::new(Kind::Twins, Warning, summary, advice).keyed(why).because([why])
         }
         NodeFault::Damage(_) => {
-            let advice = "Check the disk. Push the affected images again, unless another site holds them.";
+            let advice = "Check the disk. Push the affected images again, unless another site stores them.";
             Problem::new(Kind::Damage, Error, format!("{site} has damaged or missing blobs."), advice)
                 .because([format!("{site} {fault}")])
                 .command("portolan job list scrub")
@@ -71,6 +72,7 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
             let advice = "The site keeps trying. Its status names the images and what they wait for.";
             Problem::new(Kind::Replication, Warning, format!("{site} {fault}."), advice)
                 .about(&trouble.policy)
+                .keyed(format!("{}/{}", trouble.project.as_deref().unwrap_or_default(), trouble.policy))
                 .since(trouble.since)
                 .because(&trouble.last_error)
                 .command_for("portolan policy status", &trouble.policy)

@@ -4,6 +4,7 @@
 //! mesh, `copies` for images, and `work` for jobs, upstreams and open decisions. Rules that the command line applies too are in
 //! [`api_types::overview::rules`].
 
+pub(crate) mod acknowledgements;
 mod copies;
 mod here;
 mod missing;
@@ -12,10 +13,13 @@ mod problem;
 mod sites;
 #[cfg(test)]
 mod tests;
+mod watch;
 mod work;
 
 use api_types::node::NodeStatus as Status;
-use api_types::overview::{MeshLinks, MeshProblems, SiteProjects};
+use api_types::overview::acknowledgements::ClosedSite;
+use api_types::overview::{MeshLinks, MeshProblem, MeshProblems, SiteProjects};
+use api_types::sites::MeshOverview;
 use auth::policy::AdminPermit;
 use model::ModelSnapshot;
 use protocol::identity::NodeKey;
@@ -23,11 +27,26 @@ use protocol::roster::Roster as _;
 use site::{MeshError, taken_out};
 use storage::error::InternalError;
 
+pub use self::acknowledgements::AcknowledgeError;
+use self::acknowledgements::Acknowledgements;
 use crate::Admin;
+
+/// All problems, unsorted, with the state of the mesh in which they were found.
+#[derive(Debug, Default)]
+pub(crate) struct FoundProblems {
+    pub(crate) problems: Vec<MeshProblem>,
+    pub(crate) closed_sites: Vec<ClosedSite>,
+    mesh: MeshOverview,
+}
 
 impl Admin {
     /// Lists the problems, the most serious first. Queries no other site.
     pub async fn problems(&self, _permit: &AdminPermit) -> Result<MeshProblems, InternalError> {
+        let FoundProblems { problems, closed_sites, .. } = self.find_problems().await?;
+        Ok(MeshProblems { closed_sites, ..problem::ranked(problems) })
+    }
+
+    pub(crate) async fn find_problems(&self) -> Result<FoundProblems, InternalError> {
         let (mesh, now) = (self.site.shown().await, self.clock.now());
         let status = Status {
             out_of_mesh: self.site.kept_out().or_else(|| taken_out(&mesh)),
@@ -44,20 +63,36 @@ impl Admin {
             Err(_) => Vec::new(),
         };
         let links = self.site.own_links(&mesh).await;
+        let acknowledgements = self.model.read(Acknowledgements::read);
+        let closed = acknowledgements.closed_sites(&mesh, now);
         let mut found = here::problems(&status, &mesh, now);
-        found.extend(sites::problems(&sites::SiteFacts { mesh: &mesh, status: &status, links: &links, now }));
+        found.extend(sites::problems(&sites::SiteFacts {
+            mesh: &mesh,
+            status: &status,
+            links: &links,
+            closed: &closed,
+            now,
+        }));
         let mut local = work::failed_jobs(&self.jobs.list(None).unwrap_or_default(), &status, now);
         for (upstream, statistics) in self.cache.standings() {
             if self.model.read(|snapshot| snapshot.upstreams().get(upstream.id) == Some(&upstream)) {
                 local.extend(work::upstream(&upstream.name, &statistics, self.cache.last_error(&upstream).as_ref()));
             }
         }
+        local.extend(self.last_backups().await?.failed.map(|failure| work::backup(&mesh.site, failure)));
+        local.extend(self.accounts.source_states().await.iter().filter_map(|it| work::identity_source(&mesh.site, it)));
+        local.extend(self.scanning.database_in_use().and_then(|made| work::scanner_database(&mesh.site, made, now)));
+        local.extend(self.webhooks.backlogs().await?.iter().filter_map(|backlog| work::webhook(backlog, now)));
         local.extend(work::pending_joins(&machines));
         found.extend(local.into_iter().map(|problem| problem.at(&mesh.site)));
         found.extend(self.site.conflict_summary().await?.as_ref().map(work::conflicts));
         found.extend(status.deleted_unseen.iter().map(|project| work::unseen_pushes(project)));
         found.extend(self.placement.copy_counts().iter().flat_map(copies::problems));
-        Ok(problem::ranked(found))
+        let mut problems: Vec<_> = found.into_iter().map(|problem| problem.identified(&self.problem_salt)).collect();
+        for problem in &mut problems {
+            problem.acknowledged = acknowledgements.covering(problem, &closed, now);
+        }
+        Ok(FoundProblems { problems, closed_sites: closed, mesh })
     }
 
     /// The projects that a site receives.

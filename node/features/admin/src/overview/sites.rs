@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use api_types::node::NodeStatus;
 use api_types::overview::ProblemSeverity::{Error, Notice, Warning};
+use api_types::overview::acknowledgements::ClosedSite;
 use api_types::overview::{LinkPath, MeshLink, ProblemKind as Kind, rules};
 use api_types::sites::{MeshOverview, SiteOverview, SiteState};
 use protocol::Timestamp;
 use site::{before, period, some};
 
 use super::here;
-use super::problem::{MAX_OF_KIND, Problem, counted};
+use super::problem::{Problem, counted};
 
 /// Seconds without a reconciliation after which a site is behind. Sites reconcile about once a minute.
 const MAX_LAG: u64 = 600;
@@ -28,6 +29,9 @@ const NEW_LINK: Duration = Duration::from_secs(120);
 const SLOW_MICROS: u64 = 1_000_000;
 const LOSSY: f64 = 0.05;
 
+/// From this many offline sites on, a label that they share hints at the cause.
+const SHARED_FAULT: usize = 5;
+
 /// The facts known at this site.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SiteFacts<'a> {
@@ -35,7 +39,14 @@ pub(super) struct SiteFacts<'a> {
     pub(super) status: &'a NodeStatus,
     /// The links of this site.
     pub(super) links: &'a [MeshLink],
+    pub(super) closed: &'a [ClosedSite],
     pub(super) now: Timestamp,
+}
+
+impl SiteFacts<'_> {
+    fn is_closed(&self, site: &SiteOverview) -> bool {
+        self.closed.iter().any(|closed| closed.site == site.site)
+    }
 }
 
 fn ago(now: Timestamp, seconds: u64) -> Timestamp {
@@ -50,7 +61,7 @@ pub(super) fn problems(facts: &SiteFacts<'_>) -> Vec<Problem> {
     }
     if mesh.sites.iter().any(|site| site.here && site.standing == "ended") {
         let summary = format!("{} has left its mesh, or was removed from it.", mesh.site);
-        let advice = "It serves what it holds. An authority can invite it again.";
+        let advice = "It serves its stored images. An authority can invite it again.";
         return vec![Problem::new(Kind::OutOfMesh, Warning, summary, advice).at(&mesh.site)];
     }
     if !mesh.has_other_sites() {
@@ -93,55 +104,55 @@ pub(super) fn problems(facts: &SiteFacts<'_>) -> Vec<Problem> {
 /// The sites that are offline; or, if this site has lost them all without notice, that it is cut off.
 fn absent(facts: &SiteFacts<'_>) -> Vec<Problem> {
     let SiteFacts { mesh, now, .. } = *facts;
-    let has_shut_down = |site: &&SiteOverview| site.absence.as_ref().is_some_and(|absence| absence.shut_down);
+    let is_explained =
+        |site: &&SiteOverview| facts.is_closed(site) || site.absence.as_ref().is_some_and(|absence| absence.shut_down);
     let (mut listed, unexplained): (Vec<_>, Vec<_>) =
-        mesh.sites.iter().filter(|site| site.is_offline()).partition(has_shut_down);
+        mesh.sites.iter().filter(|site| site.is_offline()).partition(is_explained);
     let mut found = Vec::new();
     if mesh.cut_off().is_some() && unexplained.len() > 1 {
         found.extend(mesh.cut_off().map(|seconds| {
             let summary = format!("{} is cut off: it reaches none of the other sites.", mesh.site);
-            let advice = "Check this site's network, firewall and uplink. It keeps serving what it holds, and catches up \
+            let advice = "Check this site's network, firewall and uplink. It keeps serving its images, and catches up \
                           by itself when a connection is back.";
-            let example = unexplained.iter().find_map(|site| Some((&site.site, site.absence.as_ref()?.cause.as_ref()?)));
+            let example =
+                unexplained.iter().find_map(|site| Some((&site.site, site.absence.as_ref()?.cause.as_ref()?)));
             let example = example.map(|(site, cause)| format!("For example {site}: {cause}"));
             let problem = Problem::new(Kind::CutOff, Error, summary, advice).at(&mesh.site).since(ago(now, seconds));
-            problem.because([format!("{} sites can't be reached", unexplained.len())]).because(example).command("portolan doctor")
+            problem
+                .because([format!("{} sites can't be reached", unexplained.len())])
+                .because(example)
+                .command("portolan doctor")
         }));
     } else {
         listed.extend(unexplained);
     }
-    if listed.len() > MAX_OF_KIND {
-        let shared = ["uplink", "region"].into_iter().find_map(|label| {
-            let value = listed.first()?.labels.get(label)?;
-            let is_shared = listed.iter().all(|site| site.labels.get(label) == Some(value));
-            is_shared.then(|| format!("All of them have the label {label}={value}"))
-        });
-        let advice = "Look for a network or a power supply that they share.";
-        let problem = Problem::new(Kind::SiteAway, Warning, format!("{} sites are offline.", listed.len()), advice);
-        found.push(problem.because(shared).command("portolan mesh sites"));
-    }
-    found.extend(listed.into_iter().map(|site| offline(site, facts)));
+    let shared = ["uplink", "region"].into_iter().filter(|_| listed.len() >= SHARED_FAULT).find_map(|label| {
+        let value = listed.first()?.labels.get(label)?;
+        let is_shared = listed.iter().all(|site| site.labels.get(label) == Some(value));
+        is_shared.then(|| format!("All {} offline sites have the label {label}={value}", listed.len()))
+    });
+    found.extend(listed.into_iter().map(|site| offline(site, facts).because(&shared)));
     found
 }
 
 /// The sites on which only others can report, and have not yet.
 fn unreported(facts: &SiteFacts<'_>) -> Option<Problem> {
-    let sites = facts.mesh.sites.iter().filter(|site| site.state() == SiteState::Unknown);
+    let sites = facts.mesh.sites.iter().filter(|site| site.state() == SiteState::Unknown && !facts.is_closed(site));
     let names: Vec<&str> = sites.map(|site| site.site.as_str()).collect();
     let severity = if facts.status.uptime_seconds < REPORTS_ARRIVE { Notice } else { Warning };
-    let summary = format!("There is no news yet of {}.", counted(names.len(), "site", "sites"));
+    let summary = format!("The state of {} is unknown.", counted(names.len(), "site", "sites"));
     let cause = "Reports on sites in other regions, and to and from metered sites, travel slowly";
-    let problem = Problem::new(Kind::SiteAway, severity, summary, "Wait, or ask such a site directly.");
-    let problem = problem.because([cause, &format!("Not heard of: {}", some(names.iter().copied()))]);
+    let problem = Problem::new(Kind::SiteUnknown, severity, summary, "Wait, or ask such a site directly.");
+    let problem = problem.because([cause, &format!("No report yet on {}", some(names.iter().copied()))]);
     Some(problem.command_for("portolan mesh ping", names.first()?))
 }
 
 fn offline(site: &SiteOverview, facts: &SiteFacts<'_>) -> Problem {
     let (name, absence) = (&site.site, site.absence.clone().unwrap_or_default());
     let advice = if absence.shut_down {
-        "Start its node again; it catches up by itself. If the site is gone for good, retire it."
+        "Start its node again; it catches up by itself. If the site is gone for good, remove it."
     } else {
-        "Check its power, its network and its node; it catches up by itself. If the site is gone for good, retire it."
+        "Check its power, its network and its node; it catches up by itself. If the site is gone for good, remove it."
     };
     let unseen = site.last_seen.is_none().then_some("It has not been seen since this node started");
     let last_error = site.status.as_ref().map(|status| &status.last_error).filter(|error| !error.is_empty());
@@ -162,12 +173,12 @@ fn by_records(site: &SiteOverview, facts: &SiteFacts<'_>) -> Vec<Problem> {
     let ends = Timestamp(if site.here { facts.mesh.grant_ends } else { site.grant_ends });
     found.extend(rules::grant(ends, now).map(|finding| {
         let summary = if ends < now {
-            format!("The grant of {name} has expired.")
+            format!("The admission of {name} has expired.")
         } else {
-            format!("The grant of {name} ends in {}.", period(ends.since(now).as_secs()))
+            format!("The admission of {name} expires in {}.", period(ends.since(now).as_secs()))
         };
-        let advice = "Restore its connection to an authority, which renews the grant by itself. If no authority is left, \
-                      or the root key issued the grant, renew it with the root key";
+        let advice = "Restore its connection to an authority, which renews it by itself. If no authority is left, \
+                      or the root key admitted the site, renew it with the root key";
         Problem::found(Kind::Grant, &finding, summary, advice).since(Some(ends).filter(|ends| *ends < now))
     }));
     found.extend(rules::record_limit(site).zip(site.record_limit.as_ref()).map(|(finding, limit)| {
@@ -176,7 +187,7 @@ fn by_records(site: &SiteOverview, facts: &SiteFacts<'_>) -> Vec<Problem> {
     found.extend(site.blamed.as_ref().map(|(times, why)| {
         let summary =
             format!("{name} was disconnected {} for breaking the protocol.", counted(*times as usize, "time", "times"));
-        let advice = "Check its version and its log. If the machine may be in other hands, revoke the site.";
+        let advice = "Check its version and its log. If the machine may be compromised, revoke the site.";
         Problem::new(Kind::Blamed, Warning, summary, advice).because([format!("The last reason: {why}")])
     }));
     if site.standing == "suspended" {
@@ -268,7 +279,7 @@ fn lag_causes(site: &SiteOverview, facts: &SiteFacts<'_>) -> Vec<String> {
         site.blamed.as_ref().map(|(_, why)| format!("It was disconnected for breaking the protocol: {why}")),
     ];
     let links = facts.links.iter().filter(|link| site.here || link.to == site.site);
-    let metered = site.metered.then(|| "It is metered, and so compares records only every ten minutes".to_owned());
+    let metered = site.metered.then(|| "It is metered, and so synchronises only every ten minutes".to_owned());
     causes.into_iter().flatten().chain(links.filter_map(|link| link_cause(link, facts.now))).chain(metered).collect()
 }
 

@@ -8,7 +8,7 @@ use api_types::sites::{MeshOverview, RecordLimitWarning, SiteAbsence, SiteHearsa
 use client::{Allowance, UpstreamError, UpstreamStatistics};
 use protocol::Timestamp;
 
-use super::problem::{MAX_OF_KIND, ranked};
+use super::problem::{self, MAX_OF_KIND, Problem};
 use super::sites::SiteFacts;
 use super::{missing, sites, work};
 use crate::testing::healthy;
@@ -17,6 +17,10 @@ const NOW: Timestamp = Timestamp(1_800_000_000_000);
 
 fn ago(seconds: u64) -> Timestamp {
     Timestamp(NOW.0 - seconds * 1000)
+}
+
+fn ranked(problems: Vec<Problem>) -> MeshProblems {
+    problem::ranked(problems.into_iter().map(|problem| problem.identified(&[1; 32])).collect())
 }
 
 fn running(name: &str) -> SiteOverview {
@@ -51,7 +55,7 @@ fn found(alone: Option<u64>, others: impl IntoIterator<Item = SiteOverview>, lin
     let (site, grant_ends) = ("hub".into(), u64::MAX);
     let mesh =
         MeshOverview { site, grant_ends, takes_part: true, agreed: Some(1), alone, sites, ..MeshOverview::default() };
-    ranked(sites::problems(&SiteFacts { mesh: &mesh, status: &healthy(), links, now: NOW }))
+    ranked(sites::problems(&SiteFacts { mesh: &mesh, status: &healthy(), links, closed: &[], now: NOW }))
 }
 
 fn of(site: SiteOverview) -> Vec<MeshProblem> {
@@ -68,7 +72,7 @@ fn a_site_that_is_cut_off_says_so_once() {
     let cut_off = found(Some(80), shops(), &[]).problems;
     assert_eq!(kinds(&cut_off), [Kind::CutOff]);
     assert_eq!((cut_off[0].severity, cut_off[0].since), (Error, Some(ago(80))));
-    assert_eq!(found(Some(3), shops(), &[]).problems[0].summary, "400 sites are offline.");
+    assert_eq!(found(Some(3), shops(), &[]).groups[0].count, 400);
     // Sites that announced their shutdown do not indicate a fault here, and neither does a single lost one.
     let three = found(Some(80), [lost("a", true), lost("b", true), lost("c", false)], &[]).problems;
     assert_eq!(kinds(&three), [Kind::SiteAway; 3]);
@@ -79,9 +83,10 @@ fn a_site_that_is_cut_off_says_so_once() {
 fn many_absent_sites_are_summed_up_and_hide_no_other_problem() {
     let labels = || [("region".to_owned(), "north".to_owned())].into();
     let shops = (0..400).map(|number| SiteOverview { labels: labels(), ..lost(&format!("shop-{number}"), false) });
-    let MeshProblems { problems, more } = found(None, shops.chain([reporting(|it| it.clock_ahead = 60)]), &[]);
-    assert_eq!((problems.len(), more), (MAX_OF_KIND + 1, 401 - MAX_OF_KIND as u64));
-    assert_eq!(problems[0].summary, "400 sites are offline.");
+    let MeshProblems { problems, more, groups, .. } =
+        found(None, shops.chain([reporting(|it| it.clock_ahead = 60)]), &[]);
+    assert_eq!((problems.len(), more), (MAX_OF_KIND + 1, 400 - MAX_OF_KIND as u64));
+    assert_eq!((groups.len(), groups[0].count, groups[0].sites.len()), (2, 400, 400));
     assert!(problems[0].cause.as_ref().unwrap().contains("region=north"));
     assert_eq!((problems[1].since, problems[MAX_OF_KIND].kind), (Some(ago(90)), Kind::Clock));
 }
@@ -158,7 +163,7 @@ fn a_site_of_another_region_is_not_away_while_others_see_it() {
     let unheard = found(None, ["a", "b"].map(unheard), &[]).problems;
     assert_eq!(
         (unheard.len(), unheard[0].severity, &*unheard[0].summary),
-        (1, Notice, "There is no news yet of 2 sites.")
+        (1, Notice, "The state of 2 sites is unknown.")
     );
     let ill = of(far(SiteHearsay { ailing: true, disk_nearly_full: false, lagging: true }));
     assert_eq!((kinds(&ill), ill[0].since), (vec![Kind::SiteLagging, Kind::Ailment], None));
@@ -194,6 +199,29 @@ fn only_the_last_job_of_a_kind_counts() {
     let found = ranked(work::failed_jobs(&jobs, &status, NOW)).problems;
     let found: Vec<_> = found.iter().map(|problem| (problem.subject.as_deref().unwrap(), problem.severity)).collect();
     assert_eq!(found, [("snapshot-1", Warning), ("prefetch-1", Notice)]);
+}
+
+#[test]
+fn every_id_can_be_read_back_and_hides_its_subject() {
+    for &kind in Kind::ALL {
+        let plain = Problem::new(kind, Warning, "", "");
+        for one in
+            [plain.clone(), plain.clone().at("shop-1"), plain.clone().about("secret"), plain.at("a").about("secret")]
+        {
+            let (one, elsewhere) = (one.clone().identified(&[1; 32]), one.identified(&[2; 32]));
+            assert_eq!(problem::parse_id(&one.id), Some((kind, one.site.as_deref())));
+            assert!(!one.id.contains("secret"));
+            assert_eq!(one.id == elsewhere.id, one.subject.is_none() || kind == Kind::Copies);
+        }
+    }
+}
+
+#[test]
+fn databases_and_backlogs_become_problems_with_age() {
+    let is_old = |days: u64| work::scanner_database("hub", ago(days * 86_400), NOW).is_some();
+    let is_late =
+        |age| work::webhook(&webhooks::WebhookBacklog { since: ago(age), ..Default::default() }, NOW).is_some();
+    assert_eq!([is_old(6), is_old(8), is_late(800), is_late(1000)], [false, true, false, true]);
 }
 
 #[test]

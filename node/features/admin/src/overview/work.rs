@@ -1,8 +1,9 @@
-//! The problems of jobs and upstreams, and decisions that wait for an administrator. Pure.
+//! The problems of jobs and outside services, and decisions that wait for an administrator. Pure.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use api_types::identity::IdentitySourceResp;
 use api_types::jobs::{JobInfo, JobState, JobTrigger};
 use api_types::membership::PendingMachine;
 use api_types::node::NodeStatus;
@@ -13,12 +14,46 @@ use jobs::JobKind as _;
 use lifecycle::{GcJob, ScrubJob};
 use placement::ReplicateJob;
 use protocol::Timestamp;
-use site::ConflictSummary;
+use site::{ConflictSummary, period};
+use webhooks::WebhookBacklog;
 
 use super::problem::{Problem, counted};
 
 /// The time that a manually started job's failure is shown, since no later run may replace it.
 const MANUAL_FAILURE: Duration = Duration::from_secs(24 * 3600);
+
+/// The age from which a vulnerability database is out of date. New ones appear several times a day.
+const OLD_DATABASE: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// The time that an event may wait for its webhook. It spans several attempts.
+const LATE_EVENT: Duration = Duration::from_secs(15 * 60);
+
+pub(super) fn backup(site: &str, (ended, error): (Timestamp, String)) -> Problem {
+    let (summary, advice) = (format!("The last back-up of {site} failed."), "Fix the cause, then back up again.");
+    Problem::new(Kind::Backup, Warning, summary, advice).since(ended).because([error])
+}
+
+pub(super) fn identity_source(site: &str, source: &IdentitySourceResp) -> Option<Problem> {
+    let summary = format!("{site} can't use the identity source {}.", source.source);
+    let problem =
+        Problem::new(Kind::Directory, Warning, summary, "Log-ins may fail. Test the source to find the cause.");
+    source.has_problem.then(|| problem.about(&source.source).because([&source.state]).command("portolan identity list"))
+}
+
+pub(super) fn scanner_database(site: &str, made: Timestamp, now: Timestamp) -> Option<Problem> {
+    let summary = format!("The vulnerability database at {site} is {} old.", period(now.since(made).as_secs()));
+    let advice = "Scans miss newer vulnerabilities. Check the source in the setting scanner_database.";
+    let problem = Problem::new(Kind::ScannerDatabase, Warning, summary, advice).since(made.plus(OLD_DATABASE));
+    (now.since(made) > OLD_DATABASE).then(|| problem.command("portolan job run rematch --wait"))
+}
+
+pub(super) fn webhook(backlog: &WebhookBacklog, now: Timestamp) -> Option<Problem> {
+    let name = format!("{}/{}", backlog.project, backlog.webhook);
+    let events = counted(backlog.pending.try_into().unwrap_or(usize::MAX), "undelivered event", "undelivered events");
+    let advice = "Check its receiver. Events are retried for 7 days.";
+    let problem = Problem::new(Kind::WebhookBacklog, Warning, format!("The webhook {name} has {events}."), advice);
+    (now.since(backlog.since) > LATE_EVENT).then(|| problem.about(&name).since(backlog.since).because(&backlog.error))
+}
 
 /// The kinds of job whose last run failed. `jobs` has the newest first.
 pub(super) fn failed_jobs(jobs: &[JobInfo], status: &NodeStatus, now: Timestamp) -> Vec<Problem> {
@@ -38,7 +73,14 @@ pub(super) fn failed_jobs(jobs: &[JobInfo], status: &NodeStatus, now: Timestamp)
         }
         let (summary, advice) = (format!("The job {} failed.", job.id), "Read its log, then run it again.");
         let problem = Problem::new(Kind::JobFailed, if is_manual { Notice } else { Warning }, summary, advice);
-        Some(problem.about(&job.id).since(ended).because(&job.error).command_for("portolan job log", &job.id))
+        Some(
+            problem
+                .about(&job.id)
+                .keyed(&job.kind)
+                .since(ended)
+                .because(&job.error)
+                .command_for("portolan job log", &job.id),
+        )
     });
     failed.collect()
 }
@@ -57,7 +99,7 @@ pub(super) fn upstream(name: &str, statistics: &UpstreamStatistics, error: Optio
     let problem = if is_limited && statistics.resting {
         limited(format!("The upstream {name} is rate-limiting this site.")).because(left)
     } else if failure.is_some() || statistics.resting {
-        let advice = "Cached images are still served. Check the upstream's address and this site's way to it.";
+        let advice = "Cached images are still served. Check the upstream's address and this site's connection to it.";
         Problem::new(
             Kind::UpstreamUnhealthy,
             Warning,
@@ -75,7 +117,7 @@ pub(super) fn upstream(name: &str, statistics: &UpstreamStatistics, error: Optio
 pub(super) fn pending_joins(machines: &[PendingMachine]) -> Option<Problem> {
     let since = machines.iter().map(|machine| Timestamp(machine.since)).min()?;
     let summary = format!("{} for approval.", counted(machines.len(), "machine waits", "machines wait"));
-    let advice = "Compare each fingerprint with the one that the machine prints, then approve or deny it.";
+    let advice = "Compare each fingerprint with the one that the machine prints, then approve or reject it.";
     Some(Problem::new(Kind::PendingJoins, Notice, summary, advice).since(since).command("portolan mesh pending"))
 }
 
@@ -85,7 +127,7 @@ pub(super) fn conflicts(conflicts: &ConflictSummary) -> Problem {
     let which = if conflicts.count == 1 { "" } else { ", among others," };
     Problem::new(Kind::Conflicts, Warning, summary, "Choose the version to keep. All sites then follow it.")
         .since(conflicts.since)
-        .because([format!("Several sites changed {}{which} without knowing of each other", conflicts.oldest)])
+        .because([format!("Several sites changed {}{which} concurrently", conflicts.oldest)])
         .command("portolan conflicts list")
 }
 

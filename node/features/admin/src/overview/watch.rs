@@ -1,0 +1,189 @@
+//! Follows problems over time, to send their events and to end acknowledgements. It looks only while this site has a
+//! webhook for problems, or an acknowledgement of its own. State: the announced problems, in one local value.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use api_types::overview::{MeshProblem, ProblemKind};
+use api_types::sites::SiteState;
+use api_types::webhooks::RegistryEventType::{self, ProblemOpened, ProblemResolved};
+use model::{ModelError, ModelTransaction};
+
+use super::FoundProblems;
+use super::acknowledgements::{AcknowledgeError, Acknowledgements, PREFIX};
+use super::problem::parse_id;
+use crate::Admin;
+
+const ROW: &str = "announced-problems";
+
+const PERIOD: Duration = Duration::from_secs(5);
+
+/// The time for which a problem must last, or be gone. A site that restarts thus wakes nobody.
+const OPEN_AFTER: Duration = Duration::from_secs(20);
+const RESOLVED_AFTER: Duration = Duration::from_secs(10);
+
+/// The same for a problem whose end was not witnessed. After a restart, most take a while to show again.
+const UNWITNESSED: Duration = Duration::from_secs(300);
+
+/// The most events of one round, which keeps within the audit log's queue.
+const MAX_EVENTS: usize = 100;
+
+/// The problems by their IDs. Times are monotonic.
+#[derive(Debug, Default)]
+struct Watch {
+    /// The present ones, with their first sighting.
+    present: BTreeMap<String, Duration>,
+    /// The ones that have gone, with the time from which they count as resolved.
+    gone: BTreeMap<String, Duration>,
+    /// The ones that were sent as opened, and not yet as resolved.
+    announced: BTreeMap<String, MeshProblem>,
+}
+
+impl Watch {
+    /// Takes a new list, and notes which of the announced and acknowledged problems have gone.
+    fn observe(&mut self, found: &FoundProblems, acknowledged: &[&String], now: Duration) {
+        let since = |id: &String| (id.clone(), self.present.get(id).copied().unwrap_or(now));
+        let present: BTreeMap<_, _> = found.problems.iter().map(|problem| since(&problem.id)).collect();
+        // The problems of an unreachable site are unknown, not gone.
+        let unreachable = found.mesh.sites.iter().filter(|site| !site.here && !site.is_online());
+        let unreachable: BTreeSet<_> =
+            unreachable.filter(|site| site.state() != SiteState::Removed).map(|site| site.site.as_str()).collect();
+        let absent = self.announced.keys().chain(acknowledged.iter().copied()).filter(|id| !present.contains_key(*id));
+        let gone = absent.filter_map(|id| {
+            let (kind, _) = parse_id(id).filter(|(_, site)| site.is_none_or(|site| !unreachable.contains(site)))?;
+            let is_witnessed = self.present.contains_key(id) || kind == ProblemKind::SiteAway;
+            let due = now + if is_witnessed { RESOLVED_AFTER } else { UNWITNESSED };
+            Some((id.clone(), self.gone.get(id).copied().unwrap_or(due)))
+        });
+        self.gone = gone.collect();
+        self.present = present;
+    }
+
+    fn is_resolved(&self, id: &str, now: Duration) -> bool {
+        self.gone.get(id).is_some_and(|due| *due <= now)
+    }
+
+    /// The events that are due. A problem is opened again when it gets worse, or outlasts its acknowledgement.
+    fn events(&mut self, problems: &[MeshProblem], now: Duration) -> Vec<(RegistryEventType, MeshProblem)> {
+        let resolved: Vec<_> =
+            self.announced.keys().filter(|id| self.is_resolved(id, now)).take(MAX_EVENTS).cloned().collect();
+        let mut events: Vec<_> =
+            resolved.iter().filter_map(|id| Some((ProblemResolved, self.announced.remove(id)?))).collect();
+        for problem in problems {
+            let has_lasted = self.present.get(&problem.id).is_some_and(|since| *since + OPEN_AFTER <= now);
+            match self.announced.get_mut(&problem.id) {
+                Some(sent) if problem.acknowledged.is_some() => sent.acknowledged.clone_from(&problem.acknowledged),
+                Some(sent) if sent.acknowledged.is_none() && sent.severity <= problem.severity => {}
+                Some(_) | None if has_lasted && problem.acknowledged.is_none() && events.len() < MAX_EVENTS => {
+                    self.announced.insert(problem.id.clone(), problem.clone());
+                    events.push((ProblemOpened, problem.clone()));
+                }
+                Some(_) | None => {}
+            }
+        }
+        events
+    }
+}
+
+impl Admin {
+    /// Watches the problems for as long as it is polled.
+    pub(crate) async fn watch_problems(&self) {
+        let row = self.store.meta().local(ROW.into()).await.ok().flatten();
+        let announced = row.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default();
+        let mut watch = Watch { announced, ..Watch::default() };
+        let mut stored = watch.announced.clone();
+        loop {
+            self.clock.sleep(PERIOD).await;
+            // Stored a round late, when the events are in the audit log: a crash repeats an event rather than lose it.
+            if stored != watch.announced {
+                let row = (ROW.to_owned(), serde_json::to_vec(&watch.announced).ok());
+                if self.store.meta().put_locals(vec![row]).await.is_ok() {
+                    stored.clone_from(&watch.announced);
+                }
+            }
+            if let Err(error) = Box::pin(self.look_at_problems(&mut watch)).await {
+                tracing::warn!(%error, "problems could not be followed; this is tried again");
+            }
+        }
+    }
+
+    async fn look_at_problems(&self, watch: &mut Watch) -> Result<(), AcknowledgeError> {
+        let (kinds, me) = (self.webhooks.reported_problems(), self.store.meta().author().to_string());
+        let mut own = self.model.read(Acknowledgements::read).0;
+        own.retain(|_, entry| entry.author == me);
+        let acknowledged: Vec<_> = own.iter().filter(|(_, entry)| entry.severity.is_some()).map(|(id, _)| id).collect();
+        watch.announced.retain(|_, problem| kinds.contains(&problem.kind));
+        let is_idle = kinds.is_empty() && acknowledged.is_empty();
+        let mut found = if is_idle { FoundProblems::default() } else { self.find_problems().await? };
+        let (now, wall) = (self.clock.monotonic(), self.clock.now());
+        watch.observe(&found, &acknowledged, now);
+        found.problems.retain(|problem| kinds.contains(&problem.kind));
+        for (kind, problem) in watch.events(&found.problems, now) {
+            self.webhooks.log_problem(kind, &problem);
+        }
+        own.retain(|key, entry| entry.shown.until <= wall || watch.is_resolved(key, now));
+        if own.is_empty() || !self.model.may_govern() {
+            return Ok(());
+        }
+        let remove = |draft: &mut ModelTransaction<'_>| {
+            let present = Acknowledgements::read(draft.snapshot).0;
+            for key in own.keys().filter(|key| present.get(*key) == own.get(*key)) {
+                draft.unconfigure(&format!("{PREFIX}{key}"));
+            }
+            Ok::<_, ModelError>(())
+        };
+        Ok(self.model.change(&self.model.own_context("acknowledgements"), remove).await?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api_types::overview::ProblemSeverity::{Error, Warning};
+    use api_types::sites::SiteOverview;
+
+    use super::super::problem::Problem;
+    use super::*;
+
+    /// Plays ten seconds for each letter: the shop's disk has a `w`arning or an `e`rror, is `a`cknowledged or fine (`.`), or
+    /// the shop is offline (`?`), or this node `r`estarts. Marks where the problem is `O`pened and `R`esolved.
+    fn play(script: &str) -> String {
+        let mut watch = Watch::default();
+        let step = |(letter, tick): (char, u64)| {
+            if letter == 'r' {
+                watch = Watch { announced: watch.announced.clone(), ..Watch::default() };
+            }
+            let severity = if letter == 'e' { Error } else { Warning };
+            let mut problem = Problem::new(ProblemKind::Disk, severity, "", "").at("shop").identified(&[0; 32]);
+            problem.acknowledged = (letter == 'a').then(Default::default);
+            let (mut found, now) = (FoundProblems::default(), Duration::from_secs(tick * 10));
+            found.problems.extend("wea".contains(letter).then_some(problem));
+            let (site, standing) = ("shop".into(), "in".into());
+            found.mesh.sites.push(SiteOverview { site, standing, fresh: letter != '?', ..SiteOverview::default() });
+            watch.observe(&found, &[], now);
+            watch
+                .events(&found.problems, now)
+                .pop()
+                .map_or('-', |(kind, _)| if kind == ProblemOpened { 'O' } else { 'R' })
+        };
+        script.chars().zip(0..).map(step).collect()
+    }
+
+    #[test]
+    fn a_problem_is_opened_once_and_resolved_only_when_that_is_known() {
+        for (script, events) in [
+            ("wwww...", "--O--R-"),
+            ("ww.ww..", "-------"),
+            ("www.www", "--O----"),
+            ("wwwewe.", "--OO---"),
+            ("aaaa...", "-------"),
+            ("aaaaww.", "----O--"),
+            ("wwwaaww", "--O--O-"),
+            ("wwwaa..", "--O---R"),
+            ("wwwr..www", "--O------"),
+        ] {
+            assert_eq!(play(script), events, "{script}");
+        }
+        assert_eq!(play(&format!("www{}", "?".repeat(99))).find('R'), None);
+        assert_eq!(play(&format!("wwwr{}", ".".repeat(99))).find('R'), Some(33));
+    }
+}

@@ -1,0 +1,60 @@
+//! The backlog of the webhooks that this site sends.
+
+use base::telemetry::{MetricSource, Scrape};
+use protocol::Timestamp;
+use storage::meta::MetaError;
+
+use crate::Webhooks;
+use crate::queue::QueuedEvent;
+
+/// The undelivered events of an enabled webhook.
+#[derive(Clone, Debug, Default)]
+pub struct WebhookBacklog {
+    /// The name of its project.
+    pub project: String,
+    /// Its name.
+    pub webhook: String,
+    /// The number of events.
+    pub pending: u64,
+    /// The time when the oldest was queued.
+    pub since: Timestamp,
+    /// The outcome of the last attempt.
+    pub error: Option<String>,
+}
+
+impl Webhooks {
+    /// The webhooks with undelivered events at this site.
+    pub async fn backlogs(&self) -> Result<Vec<WebhookBacklog>, MetaError> {
+        let queues: Vec<_> = self.state.queues.lock().values().filter(|queue| queue.pending() > 0).cloned().collect();
+        let mut backlogs = Vec::new();
+        for queue in queues {
+            let oldest = self.event_state::<QueuedEvent>(&queue.delivery_key(queue.finished() + 1)).await?;
+            let project = self.model.read(|snapshot| Some(snapshot.project_of(&queue.head().scope)?.name.to_string()));
+            if let (Some(hook), Some(project), Some(mut oldest)) = (self.active_webhook(&queue), project, oldest) {
+                let (since, error) = (oldest.queued, oldest.log.pop().map(|(_, message)| message));
+                backlogs.push(WebhookBacklog { project, webhook: hook.name, pending: queue.pending(), since, error });
+            }
+        }
+        Ok(backlogs)
+    }
+}
+
+impl MetricSource for Webhooks {
+    async fn collect(&self, out: &mut Scrape) {
+        let (pending, dropped) = self
+            .state
+            .queues
+            .lock()
+            .values()
+            .fold((0, 0), |sum, queue| (sum.0 + queue.pending(), sum.1 + queue.head().dropped));
+        out.gauge("portolan_webhook_pending_events", "Events that wait for delivery", pending);
+        out.gauge("portolan_webhook_dropped_events", "Events that the present webhooks lost to a full queue", dropped);
+        if out.is_for_operator() {
+            let (backlogs, now) = (self.backlogs().await.unwrap_or_default(), self.clock.now());
+            let rows =
+                backlogs.iter().map(|it| ([it.project.as_str(), it.webhook.as_str()], now.since(it.since).as_secs()));
+            let help = "Age of the oldest undelivered event; absent if there is none";
+            out.gauges("portolan_webhook_backlog_seconds", help, ["project", "webhook"], rows);
+        }
+    }
+}
