@@ -83,6 +83,16 @@ serviceMonitor:
   interval: 30s
   labels: {}
 
+# The alerts of monitoring/rules.yaml. Enable them once for a Prometheus that scrapes an authority.
+prometheusRule:
+  enabled: false
+  labels: {}
+
+# monitoring/dashboard.json as a ConfigMap, with the label that Grafana's sidecar looks for.
+grafanaDashboard:
+  enabled: false
+  labels: {grafana_dashboard: "1"}
+
 # Other keys of docs/configuration.md, for example {proxy: {cache: 20GiB}}.
 config:
   http:

@@ -79,7 +79,7 @@ class Chart(unittest.TestCase):
 
     def test_schemas_of_kubernetes(self) -> None:
         for item in {json.dumps(item): item for release in [*self.rendered, self.printed] for item in release}.values():
-            if item["kind"] != "ServiceMonitor":  # not one of Kubernetes' own kinds
+            if item["kind"] not in ("ServiceMonitor", "PrometheusRule"):  # not Kubernetes' own kinds
                 for version in KUBERNETES:
                     self.assertEqual(kubernetes_validate.validate(item, version, strict=True), version)
 
@@ -110,6 +110,12 @@ class Chart(unittest.TestCase):
                 if monitor["selector"]["matchLabels"].items() <= service["metadata"]["labels"].items():
                     scraped.add(port["name"])
         self.assertEqual(scraped, {monitor["endpoints"][0]["port"]})
+
+    def test_rules_and_dashboard_are_the_tested_files(self) -> None:
+        folder = REPO / "deploy/chart/monitoring"
+        self.assertEqual(self.kinds("PrometheusRule")[0]["spec"], yaml.safe_load((folder / "rules.yaml").read_text()))
+        maps = [item["data"] for item in self.kinds("ConfigMap")]
+        self.assertIn({"portolan.json": (folder / "dashboard.json").read_text()}, maps)
 
     def test_upgrading_and_uninstalling_keep_the_volume(self) -> None:
         claim, node = self.kinds("PersistentVolumeClaim")[0]["metadata"], self.kinds("Deployment")[0]["spec"]

@@ -146,6 +146,8 @@ fn images_are_scanned_on_push_and_matched_again_without_their_layers() {
     assert_eq!(trivy.calls("image").len(), read, "no layer was read");
     assert_eq!(document(&node, &clean, REPORT)["findings"][0]["id"], "CVE-2099-0003");
     assert_eq!(status()["obstacle"], Value::Null);
+    let made = status()["database"].as_u64().unwrap() / 1000;
+    assert!(node.web().get("/metrics").text().contains(&format!("scanner_database_timestamp_seconds {made}\n")));
 
     // A deleted image takes its verdict and referrers along: pushed again, it is scanned again.
     node.admin().send("DELETE", &format!("/v2/library/app/manifests/{clean}"), &[], b"").expect(202);

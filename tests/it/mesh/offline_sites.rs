@@ -9,16 +9,16 @@ use super::*;
 
 type Names = BTreeSet<String>;
 
-fn cli(node: &TestNode, command: &str) -> Finished {
+pub(super) fn cli(node: &TestNode, command: &str) -> Finished {
     node.cli(&command.split(' ').collect::<Vec<_>>())
 }
 
 #[track_caller]
-fn run(node: &TestNode, command: &str) -> Value {
+pub(super) fn run(node: &TestNode, command: &str) -> Value {
     said(node, &command.split(' ').collect::<Vec<_>>())
 }
 
-fn get(node: &TestNode, route: &str) -> Value {
+pub(super) fn get(node: &TestNode, route: &str) -> Value {
     node.admin().get(&format!("/api/v2.0/mesh/{route}")).expect(200).json()
 }
 
@@ -162,6 +162,29 @@ fn a_machine_that_has_joined_and_never_started_blocks_no_rule() {
     }
 }
 
+/// Starts shops in two regions, for the projects `shop` and `tools`.
+pub(super) fn start_shops(
+    hub: &TestNode,
+    count: u32,
+    folder: &std::path::Path,
+    setup: fn() -> Setup,
+) -> BTreeMap<String, TestNode> {
+    let shop = |number: u32| {
+        let (name, region) =
+            (format!("shop-{number}"), if number <= count / 2 { "region=north" } else { "region=south" });
+        let options = ["--label", "tier=store", "--label", region, "--project", "shop", "--project", "tools"];
+        let (token, data) = (invite(hub, &name, &options), folder.join(&name));
+        // All shops have one address, and a site takes only a few newcomers from an address at a time.
+        let join = ["mesh", "join", &token, "--data", &data.display().to_string()].map(String::from);
+        wait::until("the join", SOON, || {
+            (process::run(&tests::node::binary(), &join, &[], None).code() == Some(0)).then_some(())
+        });
+        let node = TestNode::with(Setup { data: Some(data), ..setup() });
+        (name, node)
+    };
+    (1..=count).map(shop).collect()
+}
+
 #[test]
 #[ignore = "42 real nodes: tests/long offline"]
 fn forty_two_sites_agree_on_a_shop_that_is_known_only_by_reports() {
@@ -174,19 +197,7 @@ fn forty_two_sites_agree_on_a_shop_that_is_known_only_by_reports() {
     }
     push::image(&hub.admin(), "shop/till", "v1", "first");
     let folder = tempfile::tempdir().unwrap();
-    let shop = |number: u32| {
-        let (name, region) = (format!("shop-{number}"), if number <= 20 { "region=north" } else { "region=south" });
-        let options = ["--label", "tier=store", "--label", region, "--project", "shop", "--project", "tools"];
-        let (token, data) = (invite(&hub, &name, &options), folder.path().join(&name));
-        // All shops have one address, and a site takes only a few newcomers from an address at a time.
-        let join = ["mesh", "join", &token, "--data", &data.display().to_string()].map(String::from);
-        wait::until("the join", SOON, || {
-            (process::run(&tests::node::binary(), &join, &[], None).code() == Some(0)).then_some(())
-        });
-        let node = TestNode::with(Setup { data: Some(data), ..setup(None) });
-        (name, node)
-    };
-    let mut shops: BTreeMap<String, TestNode> = (1..=41).map(shop).collect();
+    let mut shops = start_shops(&hub, 41, folder.path(), || setup(None));
     // By the metrics, because 41 commands would take longer than what is measured.
     let everywhere = |shops: &BTreeMap<String, TestNode>, offline: u64| {
         for (name, node) in shops.iter().chain([(&first, &hub)]) {
