@@ -37,7 +37,7 @@ mod released;
 mod replication;
 mod restart;
 mod scanning;
+mod spellings;
 mod support_bundle;
 mod tracing;
-mod spellings;
 mod upstream;

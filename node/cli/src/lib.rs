@@ -42,6 +42,7 @@ pub mod plain;
 mod policy;
 mod policy_status;
 mod prefetch;
+mod problem;
 mod project;
 mod project_settings;
 mod quota;
@@ -283,6 +284,9 @@ enum Command {
     /// List and resolve conflicting changes from different sites.
     #[command(subcommand)]
     Conflicts(record::Conflicts),
+    /// List and acknowledge problems, and mark sites as closed.
+    #[command(subcommand)]
+    Problem(problem::Problem),
     /// List, restore or permanently remove deleted images.
     #[command(subcommand)]
     RecycleBin(deleted::Deleted),
@@ -467,6 +471,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Logout(logout) => logout.run(session),
         Command::Mesh(mesh) => mesh.run(session),
         Command::Tag(tags) => tags.run(session),
+        Command::Problem(problem) => problem.run(session),
         Command::Conflicts(conflicts) => conflicts.run(session),
         Command::RecycleBin(deleted) => deleted.run(session),
         Command::Audit(audit) => audit.run(session),

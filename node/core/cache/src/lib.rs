@@ -20,6 +20,7 @@ mod index;
 mod listing;
 mod lists;
 mod manifests;
+mod metrics;
 mod placed;
 mod platforms;
 mod prefetch;
