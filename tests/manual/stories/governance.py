@@ -47,7 +47,7 @@ def from_a_laptop(world: World) -> None:
 
     laptop.type("team --full", confirm=True)
     node.run("portolan project show team", code=3)
-    laptop.type("undelete team")
+    laptop.type("project restore")
     images.pull(laptop, "team/app:v1", image, node.name)
     laptop.type("team --with-content", confirm=True)
     node.run("portolan project create team")

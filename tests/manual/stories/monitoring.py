@@ -25,4 +25,4 @@ def monitoring(world: World) -> None:
         hq.type(words).has("shop-7")
         hq.run("portolan problem list | grep site_away").has(state)
     hq.type_block("create on-call")
-    hq.run("portolan project webhook ops list").has("PROBLEM_OPENED")
+    hq.run("portolan webhook list --project ops").has("PROBLEM_OPENED")

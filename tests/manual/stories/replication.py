@@ -10,7 +10,7 @@ SIZE = 200_000
 
 
 def held(asked: Machine, image: str, site: str) -> str:
-    return str(asked.json(f"portolan why held {image} --at {site} -o json")["sites"][0]["held"])
+    return str(asked.json(f"portolan why stored {image} --at {site} -o json")["sites"][0]["held"])
 
 
 def until_held(asked: Machine, image: str, site: str, state: str) -> None:
@@ -44,31 +44,31 @@ def replication(world: World) -> None:
 
     first.type("tier=store --dry-run").has("shop/till:v3").lacks("shop/till:v1").has("nothing was saved")
     assert held(first, "shop/till:v3", "store-1") == "lacks"
-    first.type("create releases --to")
-    first.type("status releases --wait").has("2/2")
+    first.type("replication policy create releases --project shop --to")
+    first.type("replication policy status releases").has("2/2")
     first.type("rollout shop/till:v3").has("1 of 1 site")
-    first.type("why held shop/till:v1").has("not among the newest 2")
+    first.type("why stored shop/till:v1").has("not among the newest 2")
     first.run("systemctl stop portolan")
     images.pull(store, "shop/till:v3", till[2], credentials=None)
     nodes.serve(first, f'[mesh]\nlisten = "{first.address}:7420"\n')
     nodes.linked(first, "store-1")
 
     first.type("--rate 20Mbit/s")
-    first.type("portolan policy status").has("shop/releases")
+    first.type("replication policy status").has("shop/releases")
     first.type("history releases").has("monthly_bytes 50GB")
     first.type("rollback releases")
-    assert first.json("portolan project policy shop show releases -o json")["windows"] == []
+    assert first.json("portolan replication policy show releases --project shop -o json")["windows"] == []
 
     images.push(first, "shop/till:v4", size=SIZE)
     until_held(first, "shop/till:v4", "store-1", "whole")
-    first.type("--prune --dry-run")
+    first.type("replication policy edit releases --project shop --prune-copies --dry-run")
     assert held(first, "shop/till:v2", "store-1") == "whole"
-    first.type("--prune=true")
+    first.type("replication policy edit releases --project shop --prune-copies=true")
     until_held(first, "shop/till:v2", "store-1", "lacks")
 
     depot = nodes.join(first, world.machine("depot-us"), "--label region=us")
     first.type("create two-copies")
-    first.type("portolan policy plan").has("in the region us is 1")
+    first.type("replication policy run").has("in the region us is 1")
     until_held(first, "shop/till:v1", "depot-us", "whole")
 
     first.type("create eu-only")
@@ -81,4 +81,4 @@ def replication(world: World) -> None:
     first.write("policies.yaml", world.page.file("min_copies"))
     first.type("policies.yaml --dry-run").has("monthly_bytes")
     first.type("policies.yaml --yes")
-    assert first.json("portolan policy show two-copies -o json")["monthly_bytes"] == 200_000_000_000
+    assert first.json("portolan replication policy show two-copies -o json")["monthly_bytes"] == 200_000_000_000
