@@ -45,7 +45,9 @@ impl Site {
         let grant = trust.grant(&last).filter(|_| !issues || trust.is_above(&own, &node)).ok_or_else(not_below)?;
         check_readable(&trust, &last)?;
         let fresh = self.edited(self.next_grant(&trust, &own, grant, issues)?, edit).await?;
-        self.write_grant(&fresh, Operation::Update).await?;
+        if !model::is_dry_run() {
+            self.write_grant(&fresh, Operation::Update).await?;
+        }
         Ok(fresh.labels)
     }
 
