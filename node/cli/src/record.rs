@@ -166,7 +166,7 @@ impl Undelete {
     fn warn_of_missing_parts(&self, session: &mut Session<'_>, restored: &ChosenManifest) {
         if let Some(missing) = restored.not_here {
             session.terminal.warn(&format!(
-                "this site lacks {missing} of the image's parts; see whether another site has them: portolan rollout {}",
+                "this site lacks {missing} of the image's parts; see whether another site has them: portolan why stored {}",
                 self.name
             ));
         }

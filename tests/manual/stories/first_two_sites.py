@@ -37,7 +37,7 @@ def two_sites(world: World) -> None:
     second.eventually(nodes.login(ADMIN))
     first.type_block("mesh status").has("2 of 2 sites online", "shop-2")
     first.type_quoted("portolan mesh ping shop-2").has(second.address)
-    first.type_quoted("portolan mesh image library/app:1.2").has("shop-2")
+    first.type_quoted("portolan rollout library/app:1.2 --all").has("shop-2")
     second.eventually(nodes.login(f"ann:{PASSWORD}"))
     second.type("--user ann", password=PASSWORD)
     second.eventually("portolan project show shop-two")

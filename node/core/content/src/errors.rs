@@ -1,6 +1,6 @@
 //! The errors that the layers above the content share.
 
-use api_types::security::PullObjection;
+use api_types::security::{PullObjection, PullOutcome};
 use auth::policy::{Permission, ProjectPermit};
 use cache::CacheError;
 use model::ModelError;
@@ -142,7 +142,7 @@ pub fn proven(
 
 /// One sentence for a client, with the gate and its objection.
 pub fn sentence(objection: &PullObjection) -> String {
-    let outcome = if objection.refuses { "blocked by" } else { "warning from" };
+    let outcome = if objection.outcome == PullOutcome::Refused { "blocked by" } else { "warning from" };
     match (objection.gate.as_str(), objection.floor) {
         ("", _) => objection.message.clone(),
         (gate, true) => format!("{outcome} the mesh-wide gate {gate}: {}", objection.message),
