@@ -34,7 +34,15 @@ pub(super) struct SupportBundle {
 }
 
 impl SupportBundle {
+    /// Whether it can't be repeated for each site of a selector.
+    pub(super) const fn names_one_file(&self) -> bool {
+        self.file.is_some() || self.log.is_some()
+    }
+
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        if session.global.site.as_deref().is_some_and(site::SiteFilter::is_selector) {
+            return Err(Failure::new(Code::Usage, "each site of a selector gets its own file: omit FILE and --log"));
+        }
         let to_stdout = self.file.as_deref().is_some_and(|file| ["-", "/dev/stdout"].map(Path::new).contains(&file));
         if to_stdout && io::stdout().is_terminal() {
             let refused = Failure::new(Code::Usage, "a support bundle is not written to a terminal");

@@ -2,6 +2,7 @@
 //! the idle connections; nothing is persisted.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -125,7 +126,9 @@ impl Pool {
     /// Sends a request, and returns the response head.
     pub(super) async fn ask(self: &Arc<Self>, to: &RemoteUrl, question: &Question) -> Result<Answer, UpstreamError> {
         let span = trace::start(to, &question.method);
-        let outcome = self.send(to, question, &span).await;
+        // Erased, or the compiler's proof that a caller is `Send` exceeds its recursion limit.
+        let sending: Pin<Box<dyn Future<Output = _> + Send + '_>> = Box::pin(self.send(to, question, &span));
+        let outcome = sending.await;
         trace::finish(span, outcome)
     }
 
