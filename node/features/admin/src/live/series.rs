@@ -131,7 +131,7 @@ impl Admin {
             lags.max().unwrap_or(0),
             sites.iter().filter(|site| site.is_offline()).count() as u64,
             sent.map(|it| it.bytes).sum(),
-            traffic.saved_on_uplink,
+            traffic.saved_on_uplink + traffic.saved_by_deltas,
         ];
         self.live.series.samples().take(figures, step, self.clock.monotonic());
         self.audit.announce(ChangeTopic::Node);

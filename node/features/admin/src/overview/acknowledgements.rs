@@ -11,10 +11,9 @@ use api_types::sites::MeshOverview;
 use auth::policy::{AdminPermit, recheck_admin_permit};
 use model::{ModelError, ModelSnapshot, ModelTransaction, TextRules};
 use protocol::Timestamp;
-use protocol::placement::PlacementRule;
-use protocol::record::governed::PlacementPolicy;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use site::SiteFilter;
 use storage::error::InternalError;
 
 use super::problem::parse_id;
@@ -199,9 +198,8 @@ impl Admin {
         self.check_names(selectors)?;
         let (view, mut chosen) = (self.content.placement_view().await, BTreeMap::new());
         for selector in selectors.iter().flat_map(|text| text.split(',')) {
-            let policy = PlacementPolicy { sites: [selector.to_owned()].into(), ..PlacementPolicy::default() };
-            let rule = PlacementRule::parse(&policy).map_err(|error| ModelError::Invalid(error.to_string()))?;
-            let mut sites = view.sites().iter().filter(|site| rule.selects_site(site)).peekable();
+            let filter = SiteFilter::parse(selector).map_err(|error| ModelError::Invalid(error.to_string()))?;
+            let mut sites = view.sites().iter().filter(|site| filter.selects(&site.name, &site.labels)).peekable();
             sites.peek().ok_or_else(|| unknown("site", selector))?;
             chosen.extend(sites.map(|site| (site.key.to_string(), site.name.clone())));
         }
