@@ -4,6 +4,7 @@
 
 use std::ffi::{OsStr, OsString};
 
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use crate::vocabulary::{FORMER_COMMANDS, FORMER_FLAGS, FORMER_PROJECT_COMMANDS, HABITS};
@@ -58,6 +59,24 @@ pub(super) fn respell(root: &Command, arguments: Vec<OsString>) -> Vec<OsString>
         }
     }
     line.arguments
+}
+
+/// Adds a tip to the error for a stray word, if the command takes `--project`.
+pub(super) fn with_project_tip(mut error: clap::Error, root: &Command, arguments: Vec<OsString>) -> clap::Error {
+    let (line, mut command, mut from) = (Line { root, arguments }, root, 1);
+    while let Some(at) = line.next_word(command, from)
+        && let Some(below) = verb(command, &line.arguments[at])
+    {
+        (command, from) = (below, at + 1);
+    }
+    let leaf = command.find_subcommand("list").unwrap_or(command);
+    let is_stray = matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand)
+        && error.get(ContextKind::InvalidArg).is_none_or(|word| !word.to_string().starts_with('-'));
+    if is_stray && !line.has_project() && leaf.get_arguments().any(|flag| flag.get_long() == Some("project")) {
+        let tip = "to name a project, write '--project NAME' after the verb";
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    error
 }
 
 /// A subcommand by its name, an alias, or its flag.
@@ -123,9 +142,13 @@ impl<'a> Line<'a> {
         Some((command, end + first.split(' ').count()))
     }
 
+    fn has_project(&self) -> bool {
+        self.arguments.iter().any(|argument| argument.to_string_lossy().split('=').next() == Some("--project"))
+    }
+
     /// Turns the word that names the project into `--project`.
     fn move_project(&mut self, command: &Command, end: usize) {
-        if self.arguments.iter().any(|argument| argument.to_string_lossy().split('=').next() == Some("--project")) {
+        if self.has_project() {
             return;
         }
         let Some(first) = self.next_word(command, end) else { return };

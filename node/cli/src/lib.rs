@@ -189,7 +189,8 @@ impl Cli {
         let line = aliases::respell(&known, line.into_iter().map(Into::into).collect());
         let mut known =
             if line.last().is_some_and(|word| word == "help") { help::long(known) } else { help::short(known) };
-        let said = known.try_get_matches_from_mut(line)?;
+        let said = known.try_get_matches_from_mut(&line);
+        let said = said.map_err(|error| aliases::with_project_tip(error, &known, line))?;
         let mut cli = Self::from_arg_matches(&said).map_err(|error| error.format(&mut known))?;
         cli.global.yes |= aliases::is_forced(&said);
         Ok(cli)

@@ -1,22 +1,10 @@
-//! Roles by name, and permissions as users write them.
+//! Permissions as users write them.
 
-use accounts::RoleKind;
 use auth::policy::{Resource, Verb};
-use resources::GovernedResource;
 use serde_json::{Value, json};
 
-use super::connection::Connection;
 use super::failure::{Code, Failure};
-use super::governed::Collection;
 use super::transport::raw;
-
-/// Looks up a role's ID by name.
-///
-/// # Errors
-/// [`Code::NotFound`].
-pub(super) fn id(node: &Connection, name: &str) -> Result<i64, Failure> {
-    Collection::open(node, RoleKind::SPEC, None)?.id(name)
-}
 
 /// Parses a permission `RESOURCE:ACTION`.
 ///

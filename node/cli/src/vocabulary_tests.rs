@@ -138,3 +138,10 @@ fn a_forgotten_word_never_widens_a_command() {
         assert_eq!(read(line).unwrap_err().exit_code(), 2, "{line}");
     }
 }
+
+#[test]
+fn a_project_in_the_wrong_place_gets_a_tip() {
+    for (line, has_tip) in [("gate list shop", true), ("retention shop list", true), ("user list shop", false)] {
+        assert_eq!(read(line).unwrap_err().to_string().contains("'--project NAME'"), has_tip, "{line}");
+    }
+}

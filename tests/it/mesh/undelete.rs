@@ -162,13 +162,13 @@ fn deletes_that_crossed_other_changes_can_be_taken_back() {
         until("the new project", || has_project(node, "remade"));
         assert!(node.cli(&["status"]).stdout().contains("remade was deleted with unseen pushes"));
     }
-    assert_eq!(said(&first, &["project", "undelete", "twice"]), json!({ "manifests": 1, "lost": 0, "not_here": 0 }));
+    assert_eq!(said(&first, &["project", "restore", "twice"]), json!({ "manifests": 1, "lost": 0, "not_here": 0 }));
     assert!(serves(&first, "twice/app:1", &twice));
 
     assert!(first.cli(&["project", "undelete", "remade"]).expect_failure().contains("--from ID"));
     let id = deleted(&first, "remade")["projects"][0]["id"].as_str().unwrap().to_owned();
     assert!(first.cli(&["undelete", "remade/app:important", "--from", &id]).expect_failure().contains("--site"));
-    said(&first, &["--site", "plant", "undelete", "remade/app:important", "--from", &id]);
+    said(&first, &["--site", "plant", "recycle-bin", "restore", "remade/app:important", "--from", &id]);
     assert_eq!(plant.admin().get("/v2/remade/app/manifests/important").text(), index);
     plant.admin().get(&format!("/v2/remade/app/manifests/{}", digest_of(&signature))).expect(200);
     plant.admin().get("/v2/remade/app/manifests/1").expect(404);

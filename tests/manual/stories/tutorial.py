@@ -20,7 +20,7 @@ def pull_while_cut_off(world: World) -> None:
     nodes.linked(box, "store")
     box.eventually("curl -fsS 127.0.0.1:5001/v2/library/alpine/tags/list | grep latest")
     box.type("mesh sites").has("store", "online")
-    box.type("rollout").has("fetched at the first pull")
+    box.type("rollout").has("a pull fetches it")
 
     box.type_block("create stores").has("1/1")
     first.stop()
