@@ -44,8 +44,20 @@ pub(crate) fn at(session: &mut Session<'_>, command: impl Fn(&mut Session<'_>) -
     let Some(selector) = session.global.site.clone().filter(|text| SiteFilter::is_selector(text)) else {
         return command(session);
     };
+    if reads_stdin() {
+        return Err(Failure::new(Code::Usage, "only one site could get the input from stdin").next("a file"));
+    }
     let sites = selected(&session.connection()?.at(None), &selector)?;
     for_each(session, &sites, true, &|session, _| command(session))
+}
+
+/// Whether an argument names stdin. The password of the log-in may come from there, since it is read only once.
+fn reads_stdin() -> bool {
+    let arguments: Vec<_> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    let words: Vec<_> = arguments.iter().flat_map(|word| word.splitn(2, '=')).collect();
+    let is_stdin =
+        |word: &str| ["-", "/dev/stdin"].contains(&word) || word.starts_with("--") && word.ends_with("-stdin");
+    words.windows(2).any(|pair| is_stdin(pair[1]) && pair[0] != "--password-file")
 }
 
 /// Runs a command whose argument is a site's name or a selector.

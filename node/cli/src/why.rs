@@ -57,7 +57,7 @@ pub(super) enum Why {
     Stored {
         /// PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST.
         image: String,
-        /// Only this site.
+        /// Only this site, or those of a selector such as tier=store.
         #[arg(long, value_name = "SITE")]
         at: Option<String>,
     },

@@ -120,6 +120,9 @@ fn a_site_without_scanner_and_uplink_enforces_what_was_signed_and_scanned_elsewh
 
     gate(&["edit", "release", "--scanned-at", "ci"]);
     until(&shop, "old", 403, "it has not been scanned at a site that the gate names");
+    said(&hq, &["mesh", "rename", "scanner"]);
+    gate(&["edit", "release", "--scanned-at", "scanner"]);
+    until(&shop, "old", 200, "");
     gate(&["edit", "release", "--scanned-at", ""]);
     until(&shop, "old", 200, "");
 

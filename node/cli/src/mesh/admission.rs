@@ -170,11 +170,12 @@ impl Invite {
                 .terminal
                 .warn(&format!("ignored columns: {ignored}. A label may have only letters, digits and -_.:/"));
         }
-        if !table.label_columns.is_empty() {
-            session.terminal.progress(&format!("columns taken as labels: {}", table.label_columns.join(", ")));
-        }
         if table.is_doubtful() {
             session.sure("The file has no column \"projects\". Invite every site for all projects?")?;
+        }
+        if !table.unusual_labels.is_empty() {
+            let columns = table.unusual_labels.join(", ");
+            session.sure(&format!("Take these columns as labels, which every site can read: {columns}?"))?;
         }
         let unlimited = table.sites.iter().filter(|invite| invite.projects.is_empty());
         let unlimited: Vec<String> = unlimited.map(|invite| invite.site.clone()).collect();
@@ -212,8 +213,11 @@ fn print_token(session: &mut Session<'_>, route: &str, request: &impl Serialize)
 
 pub(super) fn pending(session: &mut Session<'_>) -> Result<Exit, Failure> {
     let pending = session.connection()?.read::<PendingJoins>(&format!("{API}/mesh/pending"))?;
+    // A node before 0.4 does not tell the projects.
+    let is_told = ["invitations", "keys"].iter().any(|list| pending.json[list][0]["projects"].is_array());
+    let unlimited = if is_told { "all" } else { "unknown" };
     let row = |kind: &str, token: &OpenToken| {
-        let projects = if token.projects.is_empty() { "all".into() } else { token.projects.join(" ") };
+        let projects = if token.projects.is_empty() { unlimited.into() } else { token.projects.join(" ") };
         vec![token.name.clone(), kind.into(), moment(Timestamp(token.expires)), projects, label_list(&token.labels)]
     };
     let invitations = pending.invitations.iter().map(|token| row("invitation", token));

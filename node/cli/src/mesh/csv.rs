@@ -30,16 +30,15 @@ pub(super) struct Table {
     pub(super) sites: Vec<InviteReq>,
     /// Columns that are filled and not read.
     pub(super) ignored: Vec<String>,
-    /// Columns whose cells became labels.
-    pub(super) label_columns: Vec<String>,
+    /// Columns that became labels, and may not be meant as such.
+    pub(super) unusual_labels: Vec<String>,
     has_projects: bool,
 }
 
 impl Table {
     /// Whether another column may have been meant to limit the projects.
     pub(super) fn is_doubtful(&self) -> bool {
-        !self.has_projects
-            && !(self.ignored.is_empty() && self.label_columns.iter().all(|column| is_usual_label(column)))
+        !self.has_projects && !(self.ignored.is_empty() && self.unusual_labels.is_empty())
     }
 }
 
@@ -86,7 +85,7 @@ fn read(text: &str) -> Result<Table, String> {
     Ok(Table {
         sites: body.iter().map(site).collect::<Result<_, _>>()?,
         ignored,
-        label_columns: labelled.into_values().collect(),
+        unusual_labels: labelled.into_values().filter(|label| !is_usual_label(label)).collect(),
         has_projects: columns.iter().any(|column| column == "projects"),
     })
 }

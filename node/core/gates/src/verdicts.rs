@@ -65,7 +65,10 @@ impl Gates {
                     database = database.max(epoch.database);
                 }
             }
-            let granted = head.record.body().and_then(|body| Some(meta.trust().grant(&body.grant)?.site.clone()));
+            // A site that was renamed keeps its results.
+            let trust = meta.trust();
+            let grant = head.record.body().map(|body| trust.lasting(&author).unwrap_or(body.grant));
+            let granted = grant.and_then(|grant| Some(trust.grant(&grant)?.site.clone()));
             let site = granted.unwrap_or_else(|| self.site.name());
             found.push(SiteVerdict { verdict: Arc::new(verdict), author, site, database });
         }

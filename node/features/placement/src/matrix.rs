@@ -197,7 +197,7 @@ impl Placement {
         let view = self.content.placement_view().await;
         let selected = selected_sites(&view, query.site)?;
         let sites: Vec<_> = selected.iter().copied().skip(query.site_offset).take(COLUMNS).collect();
-        let reports = self.last_reports(sites.iter().map(|site| site.key).collect()).await;
+        let reports = self.known_reports(&view).await;
         let mut page = MatrixPage {
             view: &view,
             query,

@@ -146,7 +146,7 @@ fn a_policy_brings_a_cached_image_to_every_shop_keeps_it_and_follows_its_tag() {
     let (first, other) = (image(&upstream.admin(), APP, "1.27", MIB), image(&upstream.admin(), APP, "other", MIB));
     run(&hub, &format!("upstream create outside --url http://{} --private-address", upstream.registry().host));
     run(&hub, "project create cache --public --upstream outside --freshness ttl=2s");
-    run(&hub, "project set cache proxy_cache_bytes=1000");
+    run(&hub, "project set cache proxy_cache_bytes=1KiB");
     let create = "project policy cache create base --to tier=store --repository library/app";
     for (flags, cause) in [("--tag 1.*", "without wildcards"), ("--tag 1 --prune", "can't have"), ("--tag .1", "valid")]
     {
@@ -190,6 +190,7 @@ fn selectors_give_a_result_for_each_site_and_any_site_can_be_renamed() {
         ("prefetch library/app:v1 --site tier=store", 7, "Succeeded for 1 of 2 sites. Offline: shop-10."),
         ("gc --site hq,shop-2", 0, "shop-2: Nothing was freed."),
         ("gc --site hq,shop-3", 3, "no site matches \"shop-3\""),
+        ("apply -f - --site tier=store", 2, "stdin"),
         ("gc --site tier==", 2, "names or labels"),
         ("mesh label shop-* wave=1", 0, "shop-10: region=south tier=store wave=1"),
         ("mesh ping region=north", 0, "1 of 1 site."),
@@ -208,7 +209,9 @@ fn selectors_give_a_result_for_each_site_and_any_site_can_be_renamed() {
     assert!(stores(&near, &pushed));
 
     let folder = tempfile::tempdir().unwrap();
-    let [key, phrase] = ["key", "phrase"].map(|name| folder.path().join(name).display().to_string());
+    let [key, phrase, list] = ["key", "phrase", "list"].map(|name| folder.path().join(name).display().to_string());
+    std::fs::write(&list, "site,projects,Region,PIN\nshop-4,library,west,1234\n").unwrap();
+    prints(&hub, &format!("mesh invite --from {list}"), 2, "every site can read: pin?");
     std::fs::write(&phrase, "a rather long passphrase").unwrap();
     run(&hub, &format!("mesh root export {key} --passphrase-file {phrase}"));
     prints(&hub, "mesh rename office", 4, "needs the root key");

@@ -1,7 +1,7 @@
 //! The last report of each site on each policy, and the status derived from it for a site that does not respond.
 //!
 //! State: one local value per site. Only an up-to-date report is stored, so it covers all images pushed before it. It
-//! names the newest stored images and a few missing ones; the others are classified by their push time.
+//! names the newest stored images and a few missing ones; another counts as stored only while the report is current.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,6 +14,7 @@ use protocol::identity::NodeKey;
 use protocol::placement::{PlacedImage, PlacementRule};
 use protocol::record::ScopeId;
 use protocol::record::governed::PlacementPolicy;
+use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -96,6 +97,10 @@ impl LastReport {
         Some(Self { created: policy.created, updated: policy.updated, at, basis: basis?, figures, stored })
     }
 
+    pub(super) fn names_all_stored(&self) -> bool {
+        self.stored.as_ref().is_some_and(|stored| stored.cut_at.is_none())
+    }
+
     fn lagging(&self, name: &RepositoryName, image: &PlacedImage) -> Option<&LaggingImage> {
         self.figures.lagging.iter().find(|it| it.digest == image.digest && it.repository == *name)
     }
@@ -115,6 +120,8 @@ impl LastReport {
 pub(crate) struct LastReports {
     sites: BTreeMap<NodeKey, BTreeMap<PolicyKey, LastReport>>,
     changed: BTreeSet<NodeKey>,
+    /// The reports that cover all policies, sites and images that this site knows now.
+    pub(super) current: BTreeSet<(NodeKey, PolicyKey)>,
 }
 
 impl LastReports {
@@ -176,13 +183,15 @@ impl LastReports {
         image: &PlacedImage,
     ) -> Option<ImageReport> {
         let policy = rule.policy();
-        let last = self.on(site, &(scope_of(view, project, rule), policy.id), rule)?;
+        let key = (scope_of(view, project, rule), policy.id);
+        let last = self.on(site, &key, rule)?;
         let names_all_missing =
             last.figures.held.saturating_add(last.figures.lagging.len() as u64) == last.figures.wanted;
-        // Such rules can start to select old images without an edit.
-        let is_shifting = policy.min_copies > 0 || !policy.labels.is_empty() || rule.depends_on_pulls();
+        // Such rules can start to select old images while the report stays current.
+        let is_shifting = policy.min_copies > 0 || rule.depends_on_pulls();
+        let covers_all = names_all_missing && !is_shifting && self.current.contains(&(*site, key));
         let held = !last.lacks(name, image);
-        let is_certain = !held || last.names(name, image).is_some() || names_all_missing && !is_shifting;
+        let is_certain = !held || last.names(name, image).is_some() || covers_all;
         let lagging = last.lagging(name, image);
         let is_queued = lagging.is_some() || !held && !names_all_missing && image.pushed <= last.at;
         Some(ImageReport {
@@ -220,7 +229,7 @@ fn row_name(site: &NodeKey) -> String {
 
 impl Placement {
     /// A row that can't be read counts as no report.
-    pub(crate) async fn last_reports(&self, sites: Vec<NodeKey>) -> LastReports {
+    pub(super) async fn last_reports(&self, sites: Vec<NodeKey>) -> LastReports {
         let mut reports = LastReports::default();
         for site in sites {
             let row = self.store.meta().local(row_name(&site)).await.ok().flatten();
@@ -236,12 +245,18 @@ impl Placement {
         if view.is_empty() {
             return LastReports::default();
         }
-        let mut reports = self.last_reports(view.sites().iter().map(|site| site.key).collect()).await;
+        let sites: Vec<_> = view.sites().iter().map(|site| site.key).collect();
+        let (is_caught_up, mut reports) = (self.catch_up().await, self.last_reports(sites.clone()).await);
+        let roster = self.site.records().present();
+        let may_hold = |site: &NodeKey, scope: &ScopeId| site == view.me() || roster.may_hold(site, scope);
+        let mut bases = self.bases(&self.policies_named(None, None), &sites, &may_hold);
         let (work_queue, times) = (self.work_queue(), (self.clock.monotonic(), self.clock.now()));
         let own = work_queue.policies.iter().filter_map(|(key, work)| {
             Some((*key, LastReport::new(&work.policy(), times.1, &work_queue.report(work, &|_| true, times))?))
         });
         reports.sites.insert(*view.me(), own.collect());
+        bases.retain(|(site, key), basis| is_caught_up && reports.get(site, key).is_some_and(|it| it.basis == *basis));
+        reports.current = bases.into_keys().collect();
         reports
     }
 

@@ -13,7 +13,7 @@ use super::last_known::{LastReport, SilentSites, Tally};
 use crate::Placement;
 
 /// A result is reused for this many times as long as it took.
-const REST: u32 = 5;
+const REST: u32 = 2;
 
 /// The last result, and the time until which it is reused.
 pub(super) type CachedTotals = (BTreeMap<NodeKey, SiteReplication>, Duration);
@@ -29,7 +29,7 @@ fn of_policy(report: &LastReport, tally: Option<&Tally>) -> SiteReplication {
         Summary::Failing
     } else if missing > 0 {
         Summary::Behind
-    } else if figures.state == State::CatchingUp {
+    } else if figures.state == State::CatchingUp || tally.is_some() && !report.names_all_stored() {
         Summary::Unknown
     } else {
         Summary::Complete
@@ -72,12 +72,11 @@ impl Placement {
         let may_hold = |site: &NodeKey, scope: &ScopeId| site == view.me() || roster.may_hold(site, scope);
         let sites: Vec<_> = view.sites().iter().map(|site| site.key).collect();
         let (reports, mut outdated, mut rows) = (self.known_reports(&view).await, SilentSites::new(), Vec::new());
-        let bases = self.bases(&policies, &sites, &may_hold);
         for site in view.sites() {
             for (key, _, rule) in &policies {
                 if rule.selects_site(site) && key.0.is_none_or(|scope| may_hold(&site.key, &scope)) {
                     let report = reports.on(&site.key, key, rule);
-                    let is_outdated = report.is_some_and(|it| Some(&it.basis) != bases.get(&(site.key, *key)));
+                    let is_outdated = report.is_some() && !reports.current.contains(&(site.key, *key));
                     // Only the site itself knows its pulls.
                     let needs_tally = is_outdated && !rule.depends_on_pulls();
                     outdated.extend(needs_tally.then_some((site.key, None)));
