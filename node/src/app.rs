@@ -159,9 +159,6 @@ pub enum ServeError {
     /// The logs.
     #[error(transparent)]
     Log(#[from] telemetry::logs::LogError),
-    /// An `OTEL_*` variable.
-    #[error(transparent)]
-    Traces(#[from] otlp::TraceSettingsError),
     /// A second signal arrived, or work did not stop.
     #[error("stopped before all tasks had finished")]
     Aborted,
@@ -220,7 +217,6 @@ async fn run(config: &Config, env: &Environment) -> Result<(), ServeError> {
 }
 
 async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -> Result<(), ServeError> {
-    let traces = otlp::TraceSettings::read(&|name| std::env::var(name).ok())?;
     let mut signals = Signals::listen().map_err(ServeError::Process)?;
     tokio::select! {
         // This may have to wait for a user.
@@ -235,7 +231,7 @@ async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -
     let certificates = Arc::new(ports::Awaited::default());
     let server = ports::take(config, &env.clock, &certificates).await?;
     let node = Node::open(config, env, untold).await?;
-    let _export = traces.map(|settings| traces::export(settings, &node.handles));
+    let _export = traces::export(&node.handles);
     let open = |settings| {
         AcmeClient::open(settings, identity_files(config, env), Arc::clone(&node.env.clock), node.workers.clone())
     };

@@ -269,10 +269,8 @@ fn an_outage_of_the_collector_is_logged_once_and_ends() {
 }
 
 #[test]
-fn grpc_is_refused_with_the_cause() {
-    let mut node = traced(Setup::default(), port::free(), &[]);
-    node.stop();
-    node.setup_mut().environment.push(("OTEL_EXPORTER_OTLP_PROTOCOL".into(), "grpc".into()));
-    assert!(!node.try_launch());
+fn grpc_is_refused_with_the_cause_and_the_node_serves() {
+    let node = traced(Setup::default(), port::free(), &[("EXPORTER_OTLP_PROTOCOL", "grpc")]);
+    assert!(!node.log().contains("traces are exported"));
     assert!(node.log().contains("PROTOCOL is \"grpc\", which is not supported: use http/protobuf"), "{}", node.log());
 }

@@ -19,7 +19,7 @@ def traces(world: World) -> None:
 def support_bundle(world: World) -> None:
     first = nodes.first_site(world)
     nodes.join(first, world.machine("shop-17"), "--label tier=store")
-    first.type("sudo portolan support-bundle").has("Wrote portolan-support-")
+    first.type("portolan support-bundle").has("Wrote portolan-support-")
     first.type("--site shop-17").has("not collected: machine/")
     first.run("tar -xzOf shop-17.tar.gz --wildcards '*/README.txt'").has("Site: shop-17")
     first.run("portolan support-bundle --site tier=store").has("portolan-support-shop-17-")

@@ -8,7 +8,7 @@ use crate::Session;
 use crate::failure::{Code, Failure};
 
 /// The files that are the answer of one route. Those that wait for other sites come last.
-const ANSWERS: [(&str, &str); 19] = [
+const ANSWERS: [(&str, &str); 20] = [
     ("configuration", "mesh/node/configuration"),
     ("settings", "configurations"),
     ("health", "health"),
@@ -23,10 +23,11 @@ const ANSWERS: [(&str, &str); 19] = [
     ("upstreams", "mesh/upstreams"),
     ("identity-sources", "identity/sources"),
     ("scanners", "scanners?page_size=100"),
-    ("gates", "mesh/gates?page_size=100"),
-    ("replication-policies", "mesh/policies?page_size=100"),
+    ("gates", "mesh/gates?scope=g&page_size=100"),
+    ("replication-policies", "mesh/policies?scope=g&page_size=100"),
     ("replication-rules", "replication/policies?page_size=100"),
     ("links", "mesh/links"),
+    ("replication-status", "mesh/replication-status"),
     ("missing-images", "mesh/missing"),
 ];
 

@@ -21,7 +21,7 @@ const SAMPLERS: [&str; 6] = [
 
 /// An unusable variable. The message never repeats an endpoint or a header, which may hold a secret.
 #[derive(Debug, thiserror::Error)]
-#[error("{name} {problem}. To run without traces, set OTEL_SDK_DISABLED=true")]
+#[error("{name} {problem}")]
 pub struct TraceSettingsError {
     name: String,
     problem: String,
