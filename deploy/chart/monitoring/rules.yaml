@@ -19,7 +19,8 @@ groups:
         expr: |
           max by (mesh, site, kind, severity) (
             portolan_problems{state="open"} * on (job, instance) group_left (mesh) portolan_node_info)
-          unless on (mesh, site) site:portolan_closed:max
+      - record: site:portolan_missing_images:min
+        expr: min by (mesh, site) (portolan_mesh_site_missing_images * on (job, instance) group_left (mesh) portolan_node_info)
 
       - alert: PortolanSiteOffline
         expr: site:portolan_open_problems:max{kind="site_away"} unless on (mesh, site) site:portolan_up:max == 1
@@ -29,7 +30,10 @@ groups:
           summary: "{{ $labels.site }} is offline."
           command: "portolan problem show site_away@{{ $labels.site }}"
       - alert: PortolanError
-        expr: site:portolan_open_problems:max{severity="error"}
+        # A site that is cut off may not have heard of its closure.
+        expr: |
+          site:portolan_open_problems:max{severity="error"}
+          unless (site:portolan_open_problems:max{kind="cut_off"} and on (mesh, site) site:portolan_closed:max)
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -44,17 +48,18 @@ groups:
           command: "portolan problem show {{ $labels.kind }}{{ with $labels.site }} --site {{ . }}{{ end }}"
       - alert: PortolanNoAuthorityScraped
         expr: |
-          (count by (mesh) (portolan_node_info) unless count by (mesh) (portolan_node_info{role="authority"}))
-          or absent(portolan_node_info)
+          (count by (mesh) (portolan_node_info or on (job, instance) last_over_time(portolan_node_info[1d]))
+            unless count by (mesh) (portolan_node_info{role="authority"}))
+          or absent_over_time(portolan_node_info[1d])
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: No authority answers on its telemetry listener, so offline sites go unnoticed.
       - alert: PortolanImagesMissing
         expr: |
-          min by (mesh, site) (portolan_mesh_site_missing_images * on (job, instance) group_left (mesh) portolan_node_info) > 0
+          min_over_time(site:portolan_missing_images:min[1d]) > 0 and site:portolan_missing_images:min offset 1d
           unless site:portolan_up:max == 0 unless site:portolan_closed:max
-        for: 1d
+        for: 1h
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.site }} is online, but has lacked images for a day."

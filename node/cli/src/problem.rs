@@ -49,7 +49,7 @@ pub(super) enum Problem {
         #[arg(required = true)]
         problems: Vec<String>,
     },
-    /// Silence all problems of sites that are closed for a time.
+    /// Expect sites to be offline for a time, and silence the problems that follow from it.
     CloseSite {
         /// Names, or selectors such as region=north.
         #[arg(required = true)]

@@ -26,7 +26,7 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         post("/mesh/problems/unacknowledge", "mesh", Administrator, "Withdraw acknowledgements.")
             .takes(of::<UnacknowledgeReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
     "closeSites" => Box::pin(close_sites(req)).await,
-        post("/mesh/closed-sites/close", "mesh", Administrator, "Mark sites as closed until a time, which acknowledges all their problems.")
+        post("/mesh/closed-sites/close", "mesh", Administrator, "Mark sites as closed until a time, which acknowledges the problems of being offline.")
             .takes(of::<CloseSitesReq>, NO_PROJECT).gives(of::<AcknowledgementChanges>);
     "reopenSites" => Box::pin(reopen_sites(req)).await,
         post("/mesh/closed-sites/reopen", "mesh", Administrator, "End the closure of sites early.")

@@ -169,7 +169,7 @@ fn a_node_counts_its_images_and_faults_and_names_them_only_to_administrators() {
     let has = |text: &str| wait::until(text, SOON, || admin.get("/metrics").text().contains(text).then_some(()));
     for text in [
         "portolan_webhook_pending_events 1\n",
-        r#"portolan_webhook_backlog_seconds{project="zz-project",webhook="zz-hook"}"#,
+        "portolan_webhook_backlog_seconds{webhook_id=",
         r#"portolan_identity_source_up{name="ldap/zz-corp"} 0"#,
         r#"kind="directory",severity="warning",state="open"} 1"#,
         r#"kind="backup",severity="warning",state="open"} 1"#,
@@ -178,6 +178,8 @@ fn a_node_counts_its_images_and_faults_and_names_them_only_to_administrators() {
     ] {
         has(text);
     }
+    let all = admin.get("/metrics").text();
+    assert!(all.lines().all(|line| line.starts_with("harbor_") || !line.contains("zz-project")), "{all}");
     let public = node.web().get("/metrics").expect(200).text();
     assert!(["zz-", "site=", "version=", "harbor_"].iter().all(|word| !public.contains(word)), "{public}");
 

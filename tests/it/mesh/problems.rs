@@ -11,7 +11,7 @@ use crate::mesh_accounts::{PILOT, appoint, enrol};
 fn until_problem(node: &TestNode, id: &str, is_acknowledged: bool) -> Value {
     wait::until(&format!("{id}, acknowledged: {is_acknowledged}"), SOON, || {
         let is_it = |it: &&Value| it["id"] == id && it["acknowledged"].is_object() == is_acknowledged;
-        get(node, "problems")["problems"].as_array()?.iter().find(is_it).cloned()
+        run(node, "problem list")["problems"].as_array()?.iter().find(is_it).cloned()
     })
 }
 
@@ -33,8 +33,14 @@ fn acknowledgements_and_closures_are_shared_durable_and_audited() {
         get(&hub, "node/series")["totals"]["peer_sent_bytes"].as_u64().filter(|n| *n > 0)
     });
 
+    // A closure hides no fault of a site that runs.
+    wait::until("the closure", SOON, || run(&kiosk, "problem list")["closed_sites"].get(0).cloned());
+    cli(&kiosk, &format!("backup {}/absent/file", kiosk.data().display())).expect_failure();
+    until_problem(&kiosk, "backup@kiosk", false);
+
     // Only the shop sees this one.
     cli(&shop, &format!("backup {}/absent/file", shop.data().display())).expect_failure();
+    assert_eq!(run(&hub, "problem show backup --site shop")[0]["id"], "backup@shop");
     run(&hub, "problem acknowledge backup@shop");
     until_problem(&shop, "backup@shop", true);
     run(&hub, "problem unacknowledge backup");

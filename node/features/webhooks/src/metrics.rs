@@ -10,6 +10,8 @@ use crate::queue::QueuedEvent;
 /// The undelivered events of an enabled webhook.
 #[derive(Clone, Debug, Default)]
 pub struct WebhookBacklog {
+    /// Its id.
+    pub id: u32,
     /// The name of its project.
     pub project: String,
     /// Its name.
@@ -32,7 +34,8 @@ impl Webhooks {
             let project = self.model.read(|snapshot| Some(snapshot.project_of(&queue.head().scope)?.name.to_string()));
             if let (Some(hook), Some(project), Some(mut oldest)) = (self.active_webhook(&queue), project, oldest) {
                 let (since, error) = (oldest.queued, oldest.log.pop().map(|(_, message)| message));
-                backlogs.push(WebhookBacklog { project, webhook: hook.name, pending: queue.pending(), since, error });
+                let (id, webhook, pending) = (hook.id, hook.name, queue.pending());
+                backlogs.push(WebhookBacklog { id, project, webhook, pending, since, error });
             }
         }
         Ok(backlogs)
@@ -51,10 +54,10 @@ impl MetricSource for Webhooks {
         out.gauge("portolan_webhook_dropped_events", "Events that the present webhooks lost to a full queue", dropped);
         if out.is_for_operator() {
             let (backlogs, now) = (self.backlogs().await.unwrap_or_default(), self.clock.now());
-            let rows =
-                backlogs.iter().map(|it| ([it.project.as_str(), it.webhook.as_str()], now.since(it.since).as_secs()));
+            let ages: Vec<_> = backlogs.iter().map(|it| (it.id.to_string(), now.since(it.since).as_secs())).collect();
+            let rows = ages.iter().map(|(id, age)| ([id.as_str()], *age));
             let help = "Age of the oldest undelivered event; absent if there is none";
-            out.gauges("portolan_webhook_backlog_seconds", help, ["project", "webhook"], rows);
+            out.gauges("portolan_webhook_backlog_seconds", help, ["webhook_id"], rows);
         }
     }
 }

@@ -21,6 +21,7 @@ const SECTIONS: [(&str, &[&str], &str); 7] = [
         "Mesh",
         &["portolan_mesh", "portolan_transfer", "portolan_uplink"],
         "The last contact of a site that is known only by reports is too early by up to ten minutes for each site between.\n\
+         Metered sites are not polled, so their versions and missing images may be unknown or old.\n\
          `peer` is `(others)` beyond 256. `link` is `lan` (same site label `uplink`), `region`, `remote`, `relay` or `upstream`.\n\n",
     ),
     ("Replication", &["portolan_replication"], ""),
@@ -30,7 +31,9 @@ const SECTIONS: [(&str, &[&str], &str); 7] = [
     (
         "Harbor's names",
         &["harbor_"],
-        "Served with `http.harbor_metrics = true`. Pulls and artifacts are left out above 20,000 repositories. For Harbor's request\n\
+        "Served with `http.harbor_metrics = true`; they name private projects. Use one scrape job, because `?comp=` is ignored.\n\
+         The labels `artifact_type` and `pool` are missing, and `type` is a kind of [job](../how-to/jobs.md).\n\
+         Pulls and artifacts are left out above 20,000 repositories. For Harbor's request\n\
          counts and durations, use `portolan_http_*`. There are no `registry_*` or `harbor_jobservice_*` metrics.\n\n",
     ),
 ];

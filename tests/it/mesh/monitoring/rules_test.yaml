@@ -52,6 +52,7 @@ tests:
     input_series:
       - {series: 'portolan_node_info{instance="hq", site="hq", mesh="m", role="authority"}', values: '1x3 stale'}
       - {series: 'portolan_node_info{instance="shop", site="shop", mesh="m", role="member"}', values: '1x8 stale'}
+      - {series: 'portolan_node_info{instance="lab", site="lab", mesh="other", role="authority"}', values: '1x30'}
     alert_rule_test:
       - {eval_time: 3m, alertname: PortolanNoAuthorityScraped, exp_alerts: []}
       - eval_time: 6m
@@ -62,21 +63,22 @@ tests:
       - eval_time: 12m
         alertname: PortolanNoAuthorityScraped
         exp_alerts:
-          - exp_labels: {severity: critical}
+          - exp_labels: {mesh: m, severity: critical}
             exp_annotations: {summary: "No authority answers on its telemetry listener, so offline sites go unnoticed."}
   - name: images may wait for a night
     interval: 1m
     input_series:
-      - {series: 'portolan_node_info{instance="hq", site="hq", mesh="m", role="authority"}', values: '1x1500'}
-      - {series: 'portolan_mesh_site_missing_images{instance="hq", site="slow"}', values: '2x1500'}
-      - {series: 'portolan_mesh_site_missing_images{instance="hq", site="dead"}', values: '2x1500'}
-      - {series: 'portolan_mesh_site_missing_images{instance="hq", site="closed"}', values: '2x1500'}
-      - {series: 'portolan_mesh_site_missing_images{instance="hq", site="done"}', values: '0x1500'}
-      - {series: 'portolan_mesh_site_up{instance="hq", site="dead"}', values: '0x1500'}
-      - {series: 'portolan_mesh_site_closed_until_timestamp_seconds{instance="hq", site="closed"}', values: '999999x1500'}
+      - {series: 'portolan_node_info{instance="hq", site="hq", mesh="m", role="authority"}', values: '1x1560'}
+      - {series: 'portolan_mesh_site_missing_images{instance="hq", site="slow"}', values: '2x1560'}
+      - {series: 'portolan_mesh_site_missing_images{instance="hq", site="dead"}', values: '2x1560'}
+      - {series: 'portolan_mesh_site_missing_images{instance="hq", site="closed"}', values: '2x1560'}
+      - {series: 'portolan_mesh_site_missing_images{instance="hq", site="done"}', values: '0x1560'}
+      - {series: 'portolan_mesh_site_up{instance="hq", site="slow"}', values: '1x600 0x600 1x360'}
+      - {series: 'portolan_mesh_site_up{instance="hq", site="dead"}', values: '0x1560'}
+      - {series: 'portolan_mesh_site_closed_until_timestamp_seconds{instance="hq", site="closed"}', values: '999999x1560'}
     alert_rule_test:
       - {eval_time: 23h, alertname: PortolanImagesMissing, exp_alerts: []}
-      - eval_time: 24h
+      - eval_time: 25h
         alertname: PortolanImagesMissing
         exp_alerts:
           - exp_labels: {mesh: m, site: slow, severity: warning}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::overview::acknowledgements::{AcknowledgeReq, Acknowledgement, CloseSitesReq, ClosedSite};
-use api_types::overview::{MeshProblem, ProblemSeverity};
+use api_types::overview::{MeshProblem, ProblemKind, ProblemSeverity};
 use api_types::sites::MeshOverview;
 use auth::policy::{AdminPermit, recheck_admin_permit};
 use model::{ModelError, ModelSnapshot, ModelTransaction, TextRules};
@@ -28,6 +28,22 @@ const MAX_NOTE: usize = 200;
 
 /// The most acknowledgements of a mesh, and the most names in a request.
 const MAX_ENTRIES: usize = 4096;
+
+/// The problems that follow from a site or its uplink being switched off. A closure covers no others.
+const OF_CLOSURE: [ProblemKind; 9] = {
+    use ProblemKind::*;
+    [
+        SiteAway,
+        CutOff,
+        SiteLagging,
+        Replication,
+        StaleTags,
+        UpstreamUnhealthy,
+        Directory,
+        ScannerDatabase,
+        WebhookBacklog,
+    ]
+};
 
 /// A failure to acknowledge.
 #[derive(Debug, thiserror::Error)]
@@ -87,6 +103,7 @@ impl Acknowledgements {
         now: Timestamp,
     ) -> Option<Acknowledgement> {
         let closure = closed.iter().find(|closed| problem.site.as_ref() == Some(&closed.site));
+        let closure = closure.filter(|_| OF_CLOSURE.contains(&problem.kind));
         let own =
             self.in_force(&problem.id, now).filter(|it| it.severity.is_none_or(|worst| worst <= problem.severity));
         closure.map(|closed| &closed.acknowledged).or(own.map(|entry| &entry.shown)).cloned()
@@ -244,7 +261,6 @@ impl Admin {
 
 #[cfg(test)]
 mod tests {
-    use api_types::overview::ProblemKind;
     use api_types::overview::ProblemSeverity::{Error, Notice, Warning};
 
     use super::super::problem::Problem;

@@ -37,6 +37,7 @@ pub(crate) struct FoundProblems {
     pub(crate) problems: Vec<MeshProblem>,
     pub(crate) closed_sites: Vec<ClosedSite>,
     mesh: MeshOverview,
+    has_counted_copies: bool,
 }
 
 impl Admin {
@@ -87,12 +88,13 @@ impl Admin {
         found.extend(local.into_iter().map(|problem| problem.at(&mesh.site)));
         found.extend(self.site.conflict_summary().await?.as_ref().map(work::conflicts));
         found.extend(status.deleted_unseen.iter().map(|project| work::unseen_pushes(project)));
-        found.extend(self.placement.copy_counts().iter().flat_map(copies::problems));
+        let counts = self.placement.copy_counts();
+        found.extend(counts.iter().flat_map(copies::problems));
         let mut problems: Vec<_> = found.into_iter().map(|problem| problem.identified(&self.problem_salt)).collect();
         for problem in &mut problems {
             problem.acknowledged = acknowledgements.covering(problem, &closed, now);
         }
-        Ok(FoundProblems { problems, closed_sites: closed, mesh })
+        Ok(FoundProblems { problems, closed_sites: closed, mesh, has_counted_copies: counts.is_some() })
     }
 
     /// The projects that a site receives.

@@ -1,7 +1,7 @@
 //! Follows problems over time, to send their events and to end acknowledgements. It looks only while this site has a
 //! webhook for problems, or an acknowledgement of its own. State: the announced problems, in one local value.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api_types::overview::{MeshProblem, ProblemKind};
@@ -44,13 +44,20 @@ impl Watch {
     fn observe(&mut self, found: &FoundProblems, acknowledged: &[&String], now: Duration) {
         let since = |id: &String| (id.clone(), self.present.get(id).copied().unwrap_or(now));
         let present: BTreeMap<_, _> = found.problems.iter().map(|problem| since(&problem.id)).collect();
-        // The problems of an unreachable site are unknown, not gone.
-        let unreachable = found.mesh.sites.iter().filter(|site| !site.here && !site.is_online());
-        let unreachable: BTreeSet<_> =
-            unreachable.filter(|site| site.state() != SiteState::Removed).map(|site| site.site.as_str()).collect();
+        // The problems of an unreachable site are unknown, not gone. Those of a renamed site return under new IDs.
+        let mut is_known = BTreeMap::new();
+        for site in &found.mesh.sites {
+            *is_known.entry(site.site.as_str()).or_insert(true) &=
+                site.here || site.is_online() || site.state() == SiteState::Removed;
+        }
+        self.announced.retain(|_, problem| problem.site.as_deref().is_none_or(|site| is_known.contains_key(site)));
         let absent = self.announced.keys().chain(acknowledged.iter().copied()).filter(|id| !present.contains_key(*id));
         let gone = absent.filter_map(|id| {
-            let (kind, _) = parse_id(id).filter(|(_, site)| site.is_none_or(|site| !unreachable.contains(site)))?;
+            let (kind, _) =
+                parse_id(id).filter(|(_, site)| site.is_none_or(|site| is_known.get(site) == Some(&true)))?;
+            if kind == ProblemKind::Copies && !found.has_counted_copies {
+                return None;
+            }
             let is_witnessed = self.present.contains_key(id) || kind == ProblemKind::SiteAway;
             let due = now + if is_witnessed { RESOLVED_AFTER } else { UNWITNESSED };
             Some((id.clone(), self.gone.get(id).copied().unwrap_or(due)))
@@ -145,7 +152,7 @@ mod tests {
     use super::*;
 
     /// Plays ten seconds for each letter: the shop's disk has a `w`arning or an `e`rror, is `a`cknowledged or fine (`.`), or
-    /// the shop is offline (`?`), or this node `r`estarts. Marks where the problem is `O`pened and `R`esolved.
+    /// the shop is offline (`?`) or re`n`amed, or this node `r`estarts. Marks `O`pened and `R`esolved.
     fn play(script: &str) -> String {
         let mut watch = Watch::default();
         let step = |(letter, tick): (char, u64)| {
@@ -157,7 +164,7 @@ mod tests {
             problem.acknowledged = (letter == 'a').then(Default::default);
             let (mut found, now) = (FoundProblems::default(), Duration::from_secs(tick * 10));
             found.problems.extend("wea".contains(letter).then_some(problem));
-            let (site, standing) = ("shop".into(), "in".into());
+            let (site, standing) = (if letter == 'n' { "new" } else { "shop" }.into(), "in".into());
             found.mesh.sites.push(SiteOverview { site, standing, fresh: letter != '?', ..SiteOverview::default() });
             watch.observe(&found, &[], now);
             watch
@@ -172,6 +179,7 @@ mod tests {
     fn a_problem_is_opened_once_and_resolved_only_when_that_is_known() {
         for (script, events) in [
             ("wwww...", "--O--R-"),
+            ("wwwnnnn", "--O----"),
             ("ww.ww..", "-------"),
             ("www.www", "--O----"),
             ("wwwewe.", "--OO---"),
