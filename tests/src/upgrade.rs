@@ -1,6 +1,6 @@
 //! Versions of one layer, for tests of deltas.
 
-use std::io::Write as _;
+use std::process::Command;
 
 /// The number of files, and the bytes of each.
 const FILES: usize = 48;
@@ -22,6 +22,7 @@ pub fn tar(seed: &str, version: u64, every: usize) -> Vec<u8> {
 
 /// The same as gzip, with one new file.
 pub fn layer(seed: &str, version: u64) -> Vec<u8> {
-    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    gzip.write_all(&tar(seed, version, 40)).and_then(|()| gzip.finish()).expect("gzip in memory")
+    let file = tempfile::NamedTempFile::new().expect("a temporary file");
+    std::fs::write(&file, tar(seed, version, 40)).expect("room for the tar");
+    Command::new("gzip").arg("-nc").arg(file.path()).output().expect("gzip").stdout
 }

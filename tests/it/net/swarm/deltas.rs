@@ -220,8 +220,9 @@ fn a_base_must_be_in_the_same_repository_at_both_ends() {
     if !present() {
         return;
     }
-    let two = Two::new(74);
-    let (hub, shop) = (&two.hub, authority(&two.hub, "depot", two.network.host(slow()), &["--label", "metered=true"]));
+    let network = Network::new(74);
+    let hub = &Site::first(network.backbone_host());
+    let shop = authority(hub, "depot", network.host(slow()), &["--label", "metered=true"]);
     push::project(&hub.node.admin(), "secret", false);
     connect(&[hub, &shop]);
     for (app, at_hub, at_shop, is_delta) in [
@@ -249,7 +250,7 @@ fn a_proxy_cache_gets_a_delta_from_a_hub_that_has_the_base() {
     run(&hub.node, &format!("upstream create outside --url {} --public --private-address", upstream.url));
     run(&hub.node, "project create cache --public --upstream outside");
     agree(&[&hub, &shop]);
-    let layers = [1, 2, 3, 4].map(|it| version("cache/outside/app", it));
+    let layers = [1, 2, 3, 4, 5].map(|it| version("cache/outside/app", it));
     let ask_for = |layer: &Layer, at: &Site| {
         layer.push(&upstream.web, "outside/app");
         let manifest = tests::image::digest_of(&layer.manifest());
@@ -264,6 +265,11 @@ fn a_proxy_cache_gets_a_delta_from_a_hub_that_has_the_base() {
     layers[1].pull(&hub);
     hub.node.await_kept();
     assert!(moved(&layers[2]) < DELTA, "{}", layers[2].transfers(&hub, &shop));
+    run(&hub.node, "project set cache proxy_speed_kb=10000");
+    agree(&[&hub, &shop]);
+    assert!(moved(&layers[3]) > SIZE, "a recipe would pass the speed limit");
+    run(&hub.node, "project set cache proxy_speed_kb=-1");
+    agree(&[&hub, &shop]);
     hub.node.kill9();
-    assert!(moved(&layers[3]) > SIZE);
+    assert!(moved(&layers[4]) > SIZE);
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use protocol::transfer::SMALL_BLOB;
+use protocol::tree::GROUP;
 
 /// The rate from which a whole layer arrives about as soon as a delta: 40 Mbit/s.
 pub(super) const FAST: u64 = 5_000_000;
@@ -21,14 +22,38 @@ const FIRST_WINDOW: f64 = 24_000.0;
 const SLOW_START: Duration = Duration::from_secs(1);
 
 /// The allowance for delays at either end.
-const JITTER: Duration = Duration::from_millis(100);
+const JITTER: Duration = Duration::from_millis(60);
 
 fn time(bytes: u64, rate: u64) -> Duration {
     Duration::from_millis(bytes.saturating_mul(1000).checked_div(rate).unwrap_or(u64::MAX))
 }
 
+/// The waits for the pieces of a download. The longest does not count: one stall, as of a cold disk, is no slow link.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Waits {
+    counted: Duration,
+    longest: Duration,
+}
+
+impl Waits {
+    pub(super) fn add(&mut self, wait: Duration) {
+        self.counted += wait.min(self.longest);
+        self.longest = wait.max(self.longest);
+    }
+
+    /// The rate at which `bytes` came during them, if that is slow.
+    pub(super) fn slow_rate(self, bytes: u64, round_trip: Duration) -> Option<u64> {
+        slow_rate(bytes.saturating_sub(GROUP as u64), self.counted, round_trip)
+    }
+}
+
+/// The rate of a transfer, if it was slow.
+pub(super) fn slow_rate(bytes: u64, elapsed: Duration, round_trip: Duration) -> Option<u64> {
+    is_slow(bytes, elapsed, round_trip).then(|| 1 + (bytes as f64 / elapsed.as_secs_f64()) as u64)
+}
+
 /// Whether a fast link would have delivered more than `bytes` by now.
-pub(super) fn is_slow(bytes: u64, elapsed: Duration, round_trip: Duration) -> bool {
+fn is_slow(bytes: u64, elapsed: Duration, round_trip: Duration) -> bool {
     let slow_start = round_trip.mul_f64((1.0 + bytes as f64 / FIRST_WINDOW).log2()).min(SLOW_START);
     elapsed > JITTER + slow_start + time(bytes, FAST)
 }
@@ -68,6 +93,15 @@ mod tests {
         ] {
             let [elapsed, round_trip] = [millis, round_trip].map(Duration::from_millis);
             assert_eq!(is_slow(bytes, elapsed, round_trip), expected, "{link}");
+        }
+    }
+
+    #[test]
+    fn one_stall_is_no_slow_link() {
+        for (millis, expected) in [([5_000, 1, 1, 1, 1], false), ([1, 1, 1, 5_000, 1], false), ([52; 5], true)] {
+            let mut waits = Waits::default();
+            millis.into_iter().for_each(|wait| waits.add(Duration::from_millis(wait)));
+            assert_eq!(waits.slow_rate(5 * GROUP as u64, Duration::from_millis(10)).is_some(), expected, "{millis:?}");
         }
     }
 

@@ -36,7 +36,7 @@ const HEADER: u64 = 16;
 
 /// The niceness of the codec's threads.
 #[cfg(target_os = "linux")]
-const NICENESS: i32 = 10;
+const NICENESS: i32 = 5;
 
 /// Rebuilt pieces that wait for the disk.
 const PIPE: usize = 16;
@@ -189,7 +189,7 @@ impl Transfers {
 
     fn limits(&self, largest: u64, output_bytes: u64) -> Limits {
         let unpacked_bytes = largest.saturating_mul(MAX_EXPANSION).min(MAX_UNPACKED);
-        Limits { scratch_bytes: self.0.parts.store.uploads().spare() / 2, unpacked_bytes, output_bytes }
+        Limits { scratch_bytes: self.0.parts.store.uploads().spare() / 4, unpacked_bytes, output_bytes }
     }
 
     fn check_running(&self, is_wanted: bool) -> io::Result<()> {

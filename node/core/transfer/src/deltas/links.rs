@@ -10,12 +10,13 @@ use mesh::link::Link;
 use protocol::identity::NodeKey;
 use protocol::transfer::SMALL_BLOB;
 
-use super::choice;
+use super::choice::{self, Waits, slow_rate};
 use crate::peers::Peers;
 use crate::{Inner, Pieces, Proof, SourceError, SourceFuture, TrafficLink, WantedContent};
 
-/// The time after which a link is measured again.
+/// The time after which a link is measured again: if a download was slow to its end, and if only a part of one was.
 const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
+const SUSPECTED: Duration = Duration::from_secs(600);
 
 /// The round trip to upstreams, and their rate until it is known.
 const UPSTREAM_ROUND_TRIP: Duration = Duration::from_millis(100);
@@ -24,7 +25,7 @@ const UPSTREAM_RATE: u64 = choice::FAST / 5;
 /// Rates in bytes per second.
 #[derive(Debug, Default)]
 pub(super) struct LinkRates {
-    /// The sites behind slow links, with the time of the measurement.
+    /// The sites behind slow links, with the time at which the measurement expires.
     slow: Mutex<BTreeMap<NodeKey, (u64, Duration)>>,
     upstream: Mutex<Option<u64>>,
 }
@@ -44,13 +45,8 @@ impl LinkRates {
     }
 
     pub(super) fn expire(&self, now: Duration) {
-        self.slow.lock().retain(|_, (_, measured)| now < *measured + REMEMBERED);
+        self.slow.lock().retain(|_, (_, until)| now < *until);
     }
-}
-
-/// The rate of a transfer, if it was slow.
-fn slow_rate(bytes: u64, elapsed: Duration, round_trip: Duration) -> Option<u64> {
-    choice::is_slow(bytes, elapsed, round_trip).then(|| 1 + (bytes as f64 / elapsed.as_secs_f64()) as u64)
 }
 
 impl Inner {
@@ -76,8 +72,8 @@ struct Measured {
     /// `None` once a delta has been considered.
     wanted: Option<WantedContent>,
     link: Link,
-    /// The time, the link's round trip and received bytes, and the offset in the layer, all at the start.
-    began: Duration,
+    waits: Waits,
+    /// The link's round trip and received bytes, and the offset in the layer, all at the start.
     round_trip: Duration,
     received: u64,
     from: u64,
@@ -96,9 +92,9 @@ impl Peers {
         let is_large = wanted.size.is_some_and(|size| size.saturating_sub(from) > SMALL_BLOB);
         let link = link.filter(|link| is_large && self.may_carry_recipes(link) && self.rate_limit() >= choice::FAST);
         let Some(link) = link else { return pieces };
-        let (peers, wanted, began) = (self.clone(), Some(wanted.clone()), self.now());
+        let (peers, wanted, waits) = (self.clone(), Some(wanted.clone()), Waits::default());
         let (round_trip, received) = (link.round_trip(), link.received());
-        Box::new(Measured { pieces, peers, wanted, link, began, round_trip, received, from, bytes: 0 })
+        Box::new(Measured { pieces, peers, wanted, link, waits, round_trip, received, from, bytes: 0 })
     }
 
     /// Whether a link leaves this site's LAN, for a site that is newer than 0.3.0.
@@ -109,14 +105,16 @@ impl Peers {
 
 impl Measured {
     async fn next_piece(&mut self) -> Result<Option<Bytes>, SourceError> {
+        let asked = self.peers.now();
         let piece = self.pieces.next().await?;
         self.bytes += piece.as_ref().map_or(0, Bytes::len) as u64;
         let (now, slow) = (self.peers.now(), &self.peers.fetch.0.deltas.links.slow);
-        let rate = |bytes| slow_rate(bytes, now.saturating_sub(self.began), self.round_trip);
+        self.waits.add(now.saturating_sub(asked));
+        let rate = |bytes| self.waits.slow_rate(bytes, self.round_trip);
         // Other downloads may share the link.
         let shared = |_| rate(self.link.received().saturating_sub(self.received).max(self.bytes));
         if let Some(rate) = rate(self.bytes).and_then(shared) {
-            slow.lock().insert(self.link.peer(), (rate, now));
+            slow.lock().insert(self.link.peer(), (rate, now + if piece.is_none() { REMEMBERED } else { SUSPECTED }));
             if let Some(wanted) = self.wanted.take()
                 && !Box::pin(self.peers.bases(&wanted, self.from + self.bytes)).await.is_empty()
             {

@@ -26,6 +26,9 @@ use crate::{ContentStream, FetchBasis, Pieces, Proof, SourceError, SourceFuture,
 /// Most bytes of one request.
 const RANGE: u64 = 16 << 20;
 
+/// The time that a complete recipe waits for its turn at the decoder. Clients give a silent download five minutes.
+const QUEUED: Duration = Duration::from_secs(180);
+
 /// The fewest bytes that count as progress.
 const PROGRESS: u64 = 1024;
 
@@ -270,7 +273,7 @@ impl Delta {
         loop {
             let late = async {
                 recipe.beyond(u64::MAX).await;
-                fetch.0.parts.clock.sleep(self.patience()).await;
+                fetch.0.parts.clock.sleep(self.patience().max(if at == 0 { QUEUED } else { Duration::ZERO })).await;
             };
             let piece = tokio::select! {
                 biased;

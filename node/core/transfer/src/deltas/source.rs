@@ -72,11 +72,13 @@ impl Peers {
         Delta::new(self, search, Arc::clone(&found.source), bases, rate).stream(Some(found))
     }
 
-    /// The online authorities beyond this site's uplink. An authority asks none, so that orders form no loop.
+    /// The online authorities beyond this site's uplink. An authority asks none, so that orders form no loop. Nor does a project
+    /// with a speed limit, which holds only for its upstreams.
     async fn hubs(&self, wanted: &WantedContent) -> Vec<NodeKey> {
         let (fetch, meta) = (&self.fetch, self.fetch.0.parts.store.meta());
         let trust = meta.trust();
-        if is_authority(&trust, &meta.author()) {
+        let speed = fetch.0.parts.model.read(|snapshot| snapshot.project_of(&wanted.project?)?.proxied.as_ref()?.speed);
+        if is_authority(&trust, &meta.author()) || speed.is_some() {
             return Vec::new();
         }
         let sites = self.member.picture().await.map(|picture| picture.sites).unwrap_or_default();
