@@ -236,7 +236,10 @@ fn text(status: &ReplicationStatus, is_done: &dyn Fn(&PolicyStatus, &PolicyAtSit
     let mut text =
         table(&["POLICY", "SITE", "REGION", "STORED", "MISSING", "LAG", "ETA", "THIS MONTH", "STATE"], &rows);
     for (policy, site) in all().filter(|(_, site)| site.last_error.is_some() || !site.lagging.is_empty()) {
-        let missing = count(site.wanted.saturating_sub(site.held), "image", "images");
+        let missing = match site.wanted.saturating_sub(site.held) {
+            0 => "images".to_owned(),
+            missing => count(missing, "image", "images"),
+        };
         let lacks = if has_answered(site) { "lacks" } else { "is not known to have" };
         let _ = writeln!(text, "\n{} {lacks} {missing} of {}:", line(&site.site), line(&title(policy)));
         for image in &site.lagging {
