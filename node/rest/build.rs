@@ -1,13 +1,30 @@
-//! Lists the built files of the web console (`node/ui/dist`), which `console` embeds. Node is not needed for that.
+//! Prepares the committed files that the node embeds: the built web console and the OpenAPI document.
 
 use std::error::Error;
 use std::fmt::Write as _;
-use std::path::PathBuf;
-use std::{env, fs};
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+use flate2::Compression;
+use flate2::read::GzEncoder;
 
 const DIST: &str = "../ui/dist";
+const OPENAPI: &str = "../../docs/reference/openapi.json";
 
 fn main() -> Result<(), Box<dyn Error>> {
+    let out = PathBuf::from(env::var("OUT_DIR")?);
+    compress_openapi(&out)?;
+    list_console(&out)
+}
+
+fn compress_openapi(out: &Path) -> io::Result<()> {
+    println!("cargo::rerun-if-changed={OPENAPI}");
+    let compact: String = fs::read_to_string(OPENAPI)?.lines().map(str::trim_start).collect();
+    let mut compressed = GzEncoder::new(compact.as_bytes(), Compression::default());
+    io::copy(&mut compressed, &mut fs::File::create(out.join("openapi.json.gz"))?).map(drop)
+}
+
+fn list_console(out: &Path) -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={DIST}");
     let mut names = vec!["index.html.gz".to_owned()];
     let assets = format!("{DIST}/assets");
@@ -26,7 +43,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             "({served:?}, {media_type:?}, include_bytes!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {file:?}))),"
         )?;
     }
-    Ok(fs::write(PathBuf::from(env::var("OUT_DIR")?).join("console_files.rs"), format!("&[\n{list}]\n"))?)
+    Ok(fs::write(out.join("console_files.rs"), format!("&[\n{list}]\n"))?)
 }
 
 fn media_type(name: &str) -> Option<&'static str> {

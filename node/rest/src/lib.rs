@@ -35,6 +35,7 @@ mod mesh;
 mod node;
 mod oidc;
 mod oidc_login;
+#[cfg(test)]
 mod openapi;
 mod overview;
 mod paged;

@@ -1,4 +1,5 @@
-//! The OpenAPI document of the administration interface, made from the table of routes.
+//! The OpenAPI document of the administration interface, made from the table of routes. A test writes it to
+//! `docs/reference/openapi.json`, which the node embeds.
 
 use api_types::errors::ErrorBody;
 use schemars::Schema;

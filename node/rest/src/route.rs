@@ -57,9 +57,9 @@ pub(crate) const fn on_project(resource: Resource, action: Verb) -> Need {
 /// Makes the schema of a type; [`of`] is one for each.
 pub(crate) type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
 
-/// The schema of `T`.
+/// The schema of `T`. Only tests read schemas, so their code stays out of the program.
 pub(crate) fn of<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
-    generator.subschema_for::<T>()
+    if cfg!(test) { generator.subschema_for::<T>() } else { Schema::default() }
 }
 
 /// An object of strings.
@@ -108,6 +108,7 @@ pub(crate) enum Reach {
 
 /// A parameter of the query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(test), expect(dead_code, reason = "some fields only describe the route in the OpenAPI document"))]
 pub(crate) struct Param {
     pub(crate) name: &'static str,
     pub(crate) holds: Holds,
@@ -150,6 +151,7 @@ pub(crate) enum Listing {
 
 /// The body of a successful response.
 #[derive(Clone, Copy, Debug)]
+#[cfg_attr(not(test), expect(dead_code, reason = "some fields only describe the route in the OpenAPI document"))]
 pub(crate) enum Answer {
     /// No body.
     Empty,
@@ -204,6 +206,7 @@ pub(crate) use routes;
 
 /// The description of a route. [`RouteSpec::serves`] adds the handler, without which it can't enter the table.
 #[derive(Clone, Copy, Debug)]
+#[cfg_attr(not(test), expect(dead_code, reason = "some fields only describe the route in the OpenAPI document"))]
 pub(crate) struct RouteSpec {
     pub(crate) method: &'static str,
     /// Below [`PREFIX`]; `{name}` stands for one segment.

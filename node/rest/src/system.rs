@@ -1,11 +1,13 @@
 //! Handlers for system information, configuration and the OpenAPI document.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use admin::ConfigurationError;
 use api_types::settings::{InternalConfig, Item};
 use api_types::system::{ComponentHealthStatus, GeneralInfo, OverallHealthStatus, Statistic, Storage, SystemInfo};
 use api_types::{number, time};
+use flate2::read::GzDecoder;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use serde_json::Value;
@@ -13,9 +15,9 @@ use server::Response;
 use server::challenge::Challenge;
 
 use crate::context::ApiContext;
+use crate::error;
 use crate::error::Error;
 use crate::request::ApiRequest;
-use crate::{error, openapi};
 
 /// The version of this program.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -42,7 +44,10 @@ pub(super) fn get_internalconfig() -> Result<Response, Error> {
 }
 
 pub(super) fn get_openapi() -> Result<Response, Error> {
-    ApiRequest::json(&openapi::document(VERSION))
+    let compressed = include_bytes!(concat!(env!("OUT_DIR"), "/openapi.json.gz"));
+    let mut response = ApiRequest::text(io::read_to_string(GzDecoder::new(&compressed[..])).map_err(Error::internal)?);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json; charset=utf-8"));
+    Ok(response)
 }
 
 /// Reports whether each component is healthy, without revealing more to anonymous callers.
