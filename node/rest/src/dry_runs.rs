@@ -11,6 +11,7 @@ use base::cost::Mutex;
 use features::GOVERNED_KINDS;
 use http::StatusCode;
 use model::DryRun;
+use protocol::ProjectName;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -28,8 +29,6 @@ use crate::{error, paths};
 
 /// The time after which a dry run ends by itself.
 const LIFETIME: Duration = Duration::from_secs(600);
-/// The most open dry runs of one account.
-const MAX_EACH: usize = 4;
 /// The most open dry runs of all administrators, and of all other accounts.
 const MAX_OPEN: usize = 12;
 
@@ -37,8 +36,8 @@ const MAX_OPEN: usize = 12;
 /// effect outside the model without asking [`model::is_dry_run`].
 const OPERATIONS: &str = "updateConfigurations getConfigurations putSystemCVEAllowlist getSystemCVEAllowlist
     labelSite setJobSchedule getJobSchedule resetJobSchedule
-    getCurrentUserInfo searchUsers getUser createUser updateUserProfile setUserSysAdmin setUserDisabled setUserLoginAt deleteUser
-    listUserGroups createUserGroup setGroupMembers linkGroup deleteUserGroup
+    getCurrentUserInfo getUser createUser updateUserProfile setUserSysAdmin setUserDisabled setUserLoginAt deleteUser
+    listUsers listUserGroups createUserGroup setGroupMembers linkGroup deleteUserGroup
     getProject createProject updateProject deleteProjectMetadata setScannerOfProject deleteProject
     listProjectMembers createProjectMember updateProjectMember deleteProjectMember listGrants createGrant deleteGrant
     ListRobot CreateRobot UpdateRobot DeleteRobot";
@@ -96,6 +95,8 @@ impl Key {
 struct Open {
     key: Key,
     copy: Arc<DryRun>,
+    /// The projects that the caller could see at the start.
+    seen: Arc<[ProjectName]>,
     /// Stops the timer when it is dropped.
     _timer: oneshot::Sender<()>,
 }
@@ -109,21 +110,35 @@ impl DryRuns {
         Self(Mutex::new(Vec::new()))
     }
 
-    /// Adds a dry run. An account at its limit loses its oldest, which an interrupted command has probably left.
+    /// Adds a dry run. If there is no room, the account with the most loses its oldest, which an interrupted command
+    /// has probably left.
     fn add(&self, new: Open) -> Result<(), Error> {
         let mut all = self.0.lock();
         all.retain(|open| open.key != new.key);
-        let own: Vec<_> = all.iter().map(|open| open.key).filter(|key| key.account == new.key.account).collect();
-        all.retain(|open| own.len() < MAX_EACH || own.first() != Some(&open.key));
-        if all.iter().filter(|open| open.key.is_administrator == new.key.is_administrator).count() >= MAX_OPEN {
-            return Err(Error::too_many(30, "too many dry runs are open: try again"));
+        let peers: Vec<_> =
+            all.iter().map(|open| open.key).filter(|key| key.is_administrator == new.key.is_administrator).collect();
+        if peers.len() >= MAX_OPEN {
+            let count = |of: &&Key| peers.iter().chain([&new.key]).filter(|key| key.account == of.account).count();
+            let oldest = peers.iter().rev().max_by_key(count).filter(|key| count(key) > 1);
+            let oldest = oldest.ok_or_else(|| Error::too_many(30, "too many dry runs are open: try again"))?;
+            all.retain(|open| open.key != *oldest);
         }
         all.push(new);
         Ok(())
     }
 
-    fn get(&self, key: Key) -> Result<Arc<DryRun>, Error> {
-        let copy = self.0.lock().iter().find(|open| open.key == key).map(|open| Arc::clone(&open.copy));
+    /// The caller's copy, unless it shows a project that the caller may no longer see.
+    fn get(&self, req: &ApiRequest<'_>, id: u32) -> Result<Arc<DryRun>, Error> {
+        let key = Key::of(req, id);
+        let found = self
+            .0
+            .lock()
+            .iter()
+            .find(|open| open.key == key)
+            .map(|open| (Arc::clone(&open.copy), Arc::clone(&open.seen)));
+        let sees_all =
+            |seen: &[ProjectName]| req.visible(|model| seen.iter().all(|name| model.project(name).is_some()));
+        let copy = found.filter(|(_, seen)| key.is_administrator || sees_all(seen)).map(|(copy, _)| copy);
         copy.ok_or_else(|| error::precondition("this dry run has ended: start it again"))
     }
 
@@ -137,9 +152,13 @@ async fn start(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     if !req.call.services().model.may_govern() {
         return Err(error::denied("only an authority can check changes in advance"));
     }
-    let copy = list_query(req.call, |call| async move { Ok(DryRun::of(&call.services().model)) }).await?;
+    let (seen, copy) = list_query(req.call, |call| async move {
+        let seen = call.services().projects.seen_projects(&call.authorizer().visibility(&call.principal), |_, _| true);
+        Ok((seen.iter().map(|project| project.name.clone()).collect::<Arc<[_]>>(), DryRun::of(&call.services().model)))
+    })
+    .await?;
     let (key, api, (timer, ended)) = (Key::of(req, id), Arc::clone(&req.call.api), oneshot::channel());
-    api.dry_runs.add(Open { key, copy, _timer: timer })?;
+    api.dry_runs.add(Open { key, copy, seen, _timer: timer })?;
     let scope = req.call.app.parts.scope.clone();
     req.call.app.parts.scope.spawn("end a dry run", async move {
         tokio::select! {
@@ -159,7 +178,7 @@ async fn end(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
 
 async fn try_request(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
     let DryRunRequest { id, method, path, body } = req.read().await?;
-    let copy = req.call.api.dry_runs.get(Key::of(req, id))?;
+    let copy = req.call.api.dry_runs.get(req, id)?;
     let mut call = req.call.clone();
     call.head.method = method.parse().map_err(|_| error::bad_request("method must be an HTTP method"))?;
     call.head.uri = path.parse().map_err(|_| error::bad_request("path must be a path of this API"))?;

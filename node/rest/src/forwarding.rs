@@ -131,7 +131,8 @@ pub(super) async fn by_name(
 /// Keeps passwords and the names of other projects from a site that is not an authority. It would refuse these requests too,
 /// but only after reading them.
 fn may_reach(call: &ApiContext, matched: &Matched, site: &NodeKey, body: &[u8]) -> Result<(), Error> {
-    let is_of_account = matches!(matched.route.tag, "user" | "robot") || matched.route.operation == "linkUser";
+    let is_of_account =
+        matches!(matched.route.tag, "user" | "robot") || matches!(matched.route.operation, "linkUser" | "tryRequest");
     if crate::request::changes(call.method()) && is_of_account {
         return Err(error::denied("only an authority changes accounts: repeat the request without naming a site"));
     }

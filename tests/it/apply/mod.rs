@@ -7,7 +7,7 @@ use tests::node::TestNode;
 use tests::process::{self, Finished};
 use tests::push;
 
-use crate::mesh::{invite, said, setup, until_administered};
+use crate::mesh::{invite, said, setup};
 
 const CHECK: &str = "--strict --dry-run --exit-code";
 const DRIFT: Option<i32> = Some(9);
@@ -42,7 +42,6 @@ fn assert_has(text: &str, parts: &[&str]) {
 fn mesh() -> (TestNode, TestNode) {
     let hub = TestNode::with(setup(None));
     let shop = TestNode::with(setup(Some(invite(&hub, "shop-1", &[]))));
-    until_administered(&shop);
     (hub, shop)
 }
 
@@ -86,7 +85,8 @@ fn an_export_of_every_kind_builds_the_same_in_an_empty_mesh() {
     for text in [exported, document.to_string()] {
         assert_eq!(apply(&second, &text, CHECK).expect_success().stdout(), "No changes.\n");
     }
-    apply(&second, &format!("{empty}sites: [{{name: shop-1}}]"), "--strict --yes").expect_success();
+    apply(&second, &format!("{empty}sites: [{{name: shop-1, labels: {{region: ''}}}}]"), "--strict --yes")
+        .expect_success();
     assert_eq!(export(&second), empty);
 }
 
@@ -108,7 +108,7 @@ fn a_dry_run_leaves_no_trace() {
     assert!(!log.contains("plain") && !log.contains("job_schedule"), "{log}");
 
     let unchecked = apply(&shop, "projects: [{name: new}]", "--dry-run");
-    assert!(unchecked.code() == Some(7) && unchecked.everything().contains("not checked"), "{unchecked:?}");
+    assert!(unchecked.succeeded() && unchecked.everything().contains("not checked"), "{unchecked:?}");
 
     apply(&hub, &all, "--yes").expect_success();
     let full = export(&hub);
@@ -162,11 +162,12 @@ fn strict_mode_undoes_changes_by_hand_but_keeps_images() {
         cli(&node, line).expect_success();
     }
     assert_eq!(apply(&node, file, "--dry-run --exit-code").expect_success().stdout(), "No changes.\n");
-    assert_eq!(
-        apply(&node, file, "--prune --dry-run").expect_success().stdout(),
-        "change  policy p of shop\n  - disabled: true\n  + disabled: false\n\
-         0 to create, 1 to change, 0 to delete, 2 unchanged.\n"
-    );
+    assert_has(&apply(&node, file, "--prune --yes").everything(), &["policy p of shop is disabled", "No changes."]);
+    let diff = [
+        "change  policy p of shop\n  - disabled: true\n  + disabled: false\n",
+        "0 to create, 3 to change, 1 to delete",
+    ];
+    assert_has(&apply(&node, file, CHECK).stdout(), &diff);
     apply(&node, file, "--strict --yes --project shop").expect_success();
     assert_eq!(export(&node), format!("settings:\n  session_timeout: 5\n{before}"));
     assert_eq!(cli(&node, "export --project shop").stdout(), before);
@@ -177,7 +178,10 @@ fn strict_mode_undoes_changes_by_hand_but_keeps_images() {
         cli(&node, &format!("project {line}")).expect_success();
     }
     let kept = apply(&node, file, CHECK);
-    assert_eq!((kept.code(), kept.stdout().as_str()), (DRIFT, "No changes.\n"));
+    assert_eq!(
+        (kept.code(), kept.stdout().as_str()),
+        (DRIFT, "No changes.\nDifferences that stay: 3. See the warnings.\n")
+    );
     assert_eq!(kept.everything().matches("could lose images").count(), 3, "{kept:?}");
     push::image(&node.admin(), "shop/till", "v1", "till");
     let before = export(&node);
@@ -214,6 +218,16 @@ fn a_caller_neither_loses_nor_gains_rights() {
         caller.post_json("/api/v2.0/mesh/dry-runs/requests", &request).expect(status);
     }
     assert!(export(&node).starts_with(&before));
+    for id in 2..20 {
+        bob.post_json("/api/v2.0/mesh/dry-runs", &json!({ "id": id })).expect(200);
+    }
+    let status = |id: u32| {
+        let request = json!({ "id": id, "method": "GET", "path": "/api/v2.0/projects/library" });
+        bob.post_json("/api/v2.0/mesh/dry-runs/requests", &request).status
+    };
+    assert_eq!((status(2), status(19)), (412, 200), "the oldest makes room");
+    cli(&node, "project set library public=false").expect_success();
+    assert_eq!(status(19), 412, "the copy shows a project that is private now");
 }
 
 #[test]
@@ -233,4 +247,27 @@ fn files_and_directories_are_merged_and_doubts_are_reported() {
     let exported = export(&node);
     assert!(exported.contains("name: chat") && !exported.contains("4711"), "{exported}");
     apply(&node, &exported, CHECK).expect_success();
+    let moved = "projects: [{name: shop, webhooks: [{name: chat, url: 'http://127.0.0.1:9/new'}]}]";
+    for flags in ["--dry-run", "--dry-run -o json"] {
+        assert!(!apply(&node, moved, flags).expect_success().everything().contains("4711"));
+    }
+}
+
+#[test]
+fn an_omission_exposes_nothing() {
+    let node = TestNode::plain();
+    // The parts between bars are left out of the second file.
+    let marked = "settings: {|auth_mode: ldap_auth|}
+directories: [{name: harbor, servers: ['ldaps://127.0.0.1:9'], base_dn: dc=a|, filter: (ou=it)|}]
+users: [{name: ann|, disabled: true||, login_at: [hq]|}]
+upstreams: [{name: out, url: 'http://127.0.0.1:9'}]
+replication_rules: [{name: r, to: out|, repositories: open/**||, enabled: false|}]
+gates: [{name: g, severity: high|, mode: enforce|}]
+projects:
+- {name: cache, members: [{user: ann, role: Guest}], proxy: {upstreams: [out]|, allow: [a]||, deny: [b]|}}
+- {name: shop, policies: [{name: a|, allowed_regions: [eu]|}|, {name: b, allowed_regions: [eu]}|]}";
+    apply(&node, &marked.replace('|', ""), "--strict --yes").expect_success();
+    let shorter: String = marked.split('|').step_by(2).collect();
+    let kept = format!("No changes.\nDifferences that stay: {}.", marked.matches('|').count() / 2);
+    assert_has(&apply(&node, &shorter, "--strict --yes").everything(), &[&kept]);
 }

@@ -57,17 +57,24 @@ pub(super) fn unmatched(desired: &Desired, sites: State) -> Vec<String> {
     selectors(desired).into_iter().filter_map(warning).collect()
 }
 
-/// Takes out the deletion of each retention or immutability rule in a project where a retention rule stays, because
-/// retention would then delete the images that only this rule keeps. Returns a sentence for each.
-pub(super) fn keep_retention_rules(steps: &mut Vec<Step>) -> Vec<String> {
-    let is_rule = |step: &Step| step.key.kind.is(RecordKind::RETENTION_RULE);
-    let staying = steps.iter().filter(|step| is_rule(step) && step.act != Act::Delete);
-    let projects: Vec<_> = staying.map(|step| step.key.project.clone()).collect();
-    let keeps = |step: &Step| is_rule(step) || step.key.kind.is(RecordKind::IMMUTABLE_RULE);
-    let kept =
-        steps.extract_if(.., |step| keeps(step) && step.act == Act::Delete && projects.contains(&step.key.project));
-    kept.map(|step| format!("{} is not deleted, because that could lose images. Add --prune to delete it", step.key))
-        .collect()
+/// Takes out the deletion of each rule that protects images: a policy with allowed regions, and a retention or
+/// immutability rule in a project where retention goes on. Returns a sentence for each.
+pub(super) fn keep_protective_rules(steps: &mut Vec<Step>, current: &State) -> Vec<String> {
+    let staying = steps.iter().filter(|step| step.key.kind.is(RecordKind::RETENTION_RULE) && step.act != Act::Delete);
+    let with_retention: Vec<_> = staying.map(|step| step.key.project.clone()).collect();
+    let risk = |key: &Key| {
+        if key.kind.is(RecordKind::RETENTION_RULE) || key.kind.is(RecordKind::IMMUTABLE_RULE) {
+            return with_retention.contains(&key.project).then_some("lose images");
+        }
+        (!texts(current.get(key)?, "allowed_regions").is_empty()).then_some("expose private images")
+    };
+    let mut kept = Vec::new();
+    steps.retain(|Step { key, act }| {
+        let Some(risk) = risk(key).filter(|_| *act == Act::Delete) else { return true };
+        kept.push(format!("{key} is not deleted, because that could {risk}. Add --prune to delete it"));
+        false
+    });
+    kept
 }
 
 /// Returns a warning if a step leaves a directory or a provider without its secret, which no file holds.

@@ -85,12 +85,20 @@ fn risk(kind: Kind, field: &str) -> Option<&'static str> {
         (Kind::User | Kind::Robot, _, "disabled")
         | (_, Some(RecordKind::WORKLOAD_TRUST), "disabled")
         | (_, Some(RecordKind::TRUST_ENTRY), "revoked") => Some("restore access that was taken away"),
+        (_, Some(RecordKind::REPLICATION_RULE), _)
+        | (_, Some(RecordKind::PLACEMENT), "allowed_regions")
+        | (Kind::Site, _, "region")
+        | (Kind::Project, _, "proxy_cache_filter_pattern" | "proxy_cache_filter_kind" | "proxy_cache_deny_pattern") => {
+            Some("expose private images")
+        }
+        (Kind::User, _, "login_at") => Some("send a password hash to more sites"),
+        (_, Some(RecordKind::GATE), "mode") => Some("let blocked images pass"),
         (_, _, _) => None,
     }
 }
 
-/// Gives the omitted fields of existing items their defaults: all fields for a whole file, and otherwise only those that
-/// switch a rule off. Returns a sentence for each difference that has to stay.
+/// Gives the omitted fields of existing items their defaults, if the file is whole. Otherwise only looks for disabled
+/// rules. Returns a sentence for each difference that has to stay.
 pub(super) fn reset_omitted(desired: &mut Desired, current: &State) -> Vec<String> {
     let (mut settings, mut kept) = (current.get(&Key::settings()).cloned().unwrap_or_default(), Vec::new());
     for (key, wanted) in &mut desired.things {
@@ -103,7 +111,9 @@ pub(super) fn reset_omitted(desired: &mut Desired, current: &State) -> Vec<Strin
                 continue;
             }
             let Some(default) = default(key, field, &item, &settings).filter(|it| it != value) else { continue };
-            if let Some(risk) = risk(key.kind, field) {
+            if !desired.is_whole {
+                kept.push(format!("{key} is disabled, unlike in the file. Enable it, or use --strict"));
+            } else if let Some(risk) = risk(key.kind, field) {
                 let (field, _) = in_file(key, field, value);
                 kept.push(format!(
                     "{key}: {field} is not reset, because that could {risk}. Give its value in the file"

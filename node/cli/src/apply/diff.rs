@@ -1,5 +1,6 @@
 //! A plan as a diff, with the keys and values of a file.
 
+use protocol::record::RecordKind;
 use serde_json::Value;
 
 use super::export::in_file;
@@ -8,6 +9,18 @@ use super::shape::Shape;
 use super::yaml;
 use crate::plain::line;
 use crate::terminal::Tone;
+
+/// The steps without the path of a webhook's present URL, which may be a secret that no file has.
+pub(super) fn masked(steps: &[Step]) -> Vec<Step> {
+    let mut steps = steps.to_vec();
+    for step in steps.iter_mut().filter(|step| step.key.kind.is(RecordKind::WEBHOOK)) {
+        let Act::Change(changes) = &mut step.act else { continue };
+        for change in changes.iter_mut().filter(|change| change.field == "url") {
+            change.from = base::redact::redact(change.from.as_str().unwrap_or_default()).into();
+        }
+    }
+    steps
+}
 
 /// The lines for the items that change. `paint` colours a line.
 pub(super) fn text(steps: &[Step], paint: &dyn Fn(Tone, &str) -> String) -> String {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use base::os::RealEntropy;
 use protocol::io::Entropy;
+use protocol::record::RecordKind;
 use serde_json::{Value, json};
 
 use super::plan::{Act, Desired, Kind, State, Step, in_order};
@@ -68,7 +69,9 @@ impl Check<'_> {
                     }
                 }
             }
-            warnings.extend(self.warnings.take().iter().map(|warning| format!("{key}: {warning}")));
+            // The copy lacks the file's site labels, so `advice` checks the selectors of policies instead.
+            let reported = self.warnings.take().into_iter().filter(|_| !key.kind.is(RecordKind::PLACEMENT));
+            warnings.extend(reported.map(|warning| format!("{key}: {warning}")));
             if guards_caller && key.project.is_none() && !is_administrator(node)? {
                 errors.push(format!("{place}{key}: this would end your own administrator rights"));
                 return Err(rejected(Code::Denied, errors));

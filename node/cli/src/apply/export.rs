@@ -63,7 +63,9 @@ fn leave_out(state: &mut State, settings: &Fields, here: &str) -> Vec<String> {
         let text = |field| node::text(&item, field).unwrap_or_default();
         fields.retain(|field, value| !value.is_null() && default(key, field, &item, settings).as_ref() != Some(value));
         if key.kind.is(RecordKind::WEBHOOK) && (text("format") == "slack" || may_hold_token(&text("url"))) {
-            warnings.push(format!("{key}: its url is left out, because it may hold a secret"));
+            warnings.push(format!(
+                "{key}: its url is left out, because it may hold a secret. Add it to create the webhook elsewhere"
+            ));
             fields.remove("url");
         }
         // A new rule runs at the site that creates it, which has another name in another mesh.

@@ -71,7 +71,10 @@ pub(super) fn read(sources: &[Source]) -> Result<Desired, Failure> {
     for (file, text) in sources {
         let is_toml = Path::new(file).extension().is_some_and(|ending| ending.eq_ignore_ascii_case("toml"));
         let documents = if is_toml { tree::toml(text) } else { tree::yaml(text) };
-        for node in documents.map_err(|why| merger.errors.push(format!("{file}: {why}"))).unwrap_or_default() {
+        for node in documents
+            .map_err(|why| merger.errors.push(format!("{file}: {why}{}", hint(text, &why))))
+            .unwrap_or_default()
+        {
             let known = merger.errors.len();
             let document = Reader { file, errors: &mut merger.errors }.read("the document", &node, &shape);
             if merger.errors.len() == known {
@@ -80,6 +83,15 @@ pub(super) fn read(sources: &[Source]) -> Result<Desired, Failure> {
         }
     }
     if merger.errors.is_empty() { Ok(merger.desired) } else { Err(rejected(Code::Usage, merger.errors)) }
+}
+
+/// The likely cause of a syntax error, where the parser's message hides it.
+fn hint(text: &str, error: &str) -> String {
+    match text.lines().position(|line| line.contains('\u{a0}')) {
+        Some(index) => format!(". Line {} has a non-breaking space", index + 1),
+        None if error.contains("alias") => ". Put a value that begins with * in quotes".to_owned(),
+        None => String::new(),
+    }
 }
 
 #[derive(Default)]

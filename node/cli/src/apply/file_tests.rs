@@ -24,6 +24,8 @@ fn an_error_names_its_file_line_and_column() {
         ("users: [{name: a}]\n---\nusers: [{name: a}]", "a.yaml:3:9", "listed twice, first at a.yaml:1:9"),
         ("settings: {read_only: no}\n---\nsettings: {read_only: yes}", "a.yaml:3:11", "another value"),
         ("users: []\nusers: []", "a.yaml", "line 2"),
+        ("users:\u{a0}[]\nroles: []", "a.yaml", "Line 1 has a non-breaking space"),
+        ("policies: [{name: a, tags: [*]}]", "a.yaml", "in quotes"),
         ("\nusers = [", "a.toml", "line 2"),
     ] {
         let errors = read_as(&place[..6], text).unwrap_err().details;

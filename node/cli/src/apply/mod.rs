@@ -58,7 +58,7 @@ pub(super) struct Apply {
     /// With --dry-run, exit with 9 if the installation differs from the files.
     #[arg(long, requires = "dry_run")]
     exit_code: bool,
-    /// In each section that the files have, delete the items they omit, and enable the rules they do not disable.
+    /// In each section that the files have, delete the items they omit, and report disabled rules.
     #[arg(long)]
     prune: bool,
     /// Take the files as complete: delete every item and reset every field that they omit.
@@ -87,22 +87,20 @@ impl Apply {
         for warning in skipped.iter().chain(&warnings) {
             session.terminal.warn(&line(warning));
         }
+        let masked = diff::masked(&steps);
         let mut data =
-            json!({ "plan": plan::data(&steps), "skipped": skipped, "warnings": warnings, "shown_once": [] });
-        let diff = diff::text(&steps, &|tone, text| session.terminal.word(tone, text));
+            json!({ "plan": plan::data(&masked), "skipped": skipped, "warnings": warnings, "shown_once": [] });
+        let diff = diff::text(&masked, &|tone, text| session.terminal.word(tone, text));
         if self.dry_run || is_empty(&steps) {
-            session.terminal.answer(&(diff + &diff::summary(&steps, false)), &data)?;
-            return Ok(if self.exit_code && !(is_empty(&steps) && skipped.is_empty()) {
-                Exit::Drift
-            } else if is_checked {
-                Exit::Ok
-            } else {
-                Exit::Degraded
-            });
+            let left = format!("Differences that stay: {}. See the warnings.\n", skipped.len());
+            let text = diff + &diff::summary(&steps, false) + if skipped.is_empty() { "" } else { &left };
+            session.terminal.answer(&text, &data)?;
+            let differs = !(is_empty(&steps) && skipped.is_empty());
+            return Ok(if self.exit_code && differs { Exit::Drift } else { Exit::Ok });
         }
         if !session.global.yes {
             // The diff goes with the question; stdout is for the outcome.
-            let plain = diff::text(&steps, &|_, text| text.to_owned()) + &diff::summary(&steps, false);
+            let plain = diff::text(&masked, &|_, text| text.to_owned()) + &diff::summary(&steps, false);
             plain.lines().for_each(|text| session.terminal.instruct(text));
         }
         session.sure(&format!("Apply these changes at {}?", node.name()))?;
@@ -131,11 +129,11 @@ impl Apply {
 
     fn desired(&self) -> Result<Desired, Failure> {
         let mut desired = file::read(&file::load(&self.file)?)?;
+        // An export that failed leaves an empty file.
+        if desired.things.is_empty() && (self.strict || (self.exit_code && desired.covers.is_empty())) {
+            return Err(Failure::new(Code::Usage, "the file is empty. Nothing was changed"));
+        }
         if self.strict {
-            // An export that failed leaves an empty file.
-            if desired.things.is_empty() {
-                return Err(Failure::new(Code::Usage, "the file is empty, and --strict would delete everything"));
-            }
             desired.make_whole();
         }
         let narrowed = desired.narrow(&self.project);
@@ -156,7 +154,7 @@ impl Apply {
         }
         let mut steps = plan::plan(&current, desired, self.deletes());
         if !self.prune {
-            skipped.extend(advice::keep_retention_rules(&mut steps));
+            skipped.extend(advice::keep_protective_rules(&mut steps, &current));
         }
         let check = dry_run::Check { desired, current: &current, warnings: &session.warnings };
         let checked = if is_empty(&steps) { Some(Vec::new()) } else { check.run(node, &mut steps)? };

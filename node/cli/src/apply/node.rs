@@ -102,6 +102,12 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
             put(Kind::Project, None, name.clone(), fields);
         }
     }
+    // A role is found in any letter case.
+    for (key, fields) in state.iter_mut().filter(|(key, _)| matches!(key.kind, Kind::Member | Kind::Grant)) {
+        let typed = desired.things.get(key).and_then(|wanted| text(wanted, "role"));
+        let same = typed.filter(|typed| text(fields, "role").is_some_and(|role| role.eq_ignore_ascii_case(typed)));
+        fields.extend(same.map(|typed| ("role".to_owned(), json!(typed))));
+    }
     Ok(state)
 }
 

@@ -150,13 +150,20 @@ pub(super) fn is_empty(steps: &[Step]) -> bool {
     steps.iter().all(|step| step.act == Act::Leave)
 }
 
-/// The steps that change something, in the order of execution. Read-only mode begins last, as it refuses all others.
+/// The steps that change something, in the order of execution. Two settings come later than the others: `auth_mode`
+/// needs its directory or provider, and read-only mode refuses all further changes.
 pub(super) fn in_order(steps: &[Step]) -> Vec<Step> {
     let mut all: Vec<_> = steps.iter().filter(|step| step.act != Act::Leave).cloned().collect();
-    if let Some(Step { act: Act::Change(changes), .. }) = all.iter_mut().find(|step| step.sets_read_only()) {
-        let last = changes.extract_if(.., |change| change.field == READ_ONLY).collect();
-        all.push(Step { key: Key::settings(), act: Act::Change(last) });
+    let mut split_off = |is_late: fn(&Change) -> bool| {
+        let Step { key, act: Act::Change(changes) } = all.first_mut()? else { return None };
+        let at = changes.iter().position(is_late).filter(|_| key.kind == Kind::Settings)?;
+        Some(Step { key: key.clone(), act: Act::Change(vec![changes.remove(at)]) })
+    };
+    let read_only = split_off(|change| change.field == READ_ONLY && change.to == true);
+    if let Some(mode) = split_off(|change| change.field == "auth_mode") {
+        all.insert(all.partition_point(|step| step.key.kind < Kind::User && step.act != Act::Delete), mode);
     }
+    all.extend(read_only);
     all
 }
 
@@ -296,10 +303,13 @@ impl Kind {
 
 impl std::fmt::Display for Key {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // An upstream is a "registry" only in Harbor's API.
+        let spec = self.kind.spec().filter(|spec| spec.record != RecordKind::UPSTREAM);
+        let noun = spec.map_or(self.kind.word(), |spec| spec.noun);
         match (&self.project, self.kind) {
-            (_, Kind::Settings) => f.write_str("settings"),
-            (Some(project), kind) => write!(f, "{} {} of {project}", kind.word(), self.name),
-            (None, kind) => write!(f, "{} {}", kind.word(), self.name),
+            (_, Kind::Settings) => f.write_str(noun),
+            (Some(project), _) => write!(f, "{noun} {} of {project}", self.name),
+            (None, _) => write!(f, "{noun} {}", self.name),
         }
     }
 }

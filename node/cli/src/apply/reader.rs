@@ -111,7 +111,7 @@ fn text_of<'a>(key: &str, node: &'a Node) -> Result<&'a str, String> {
 }
 
 fn whole<T: std::str::FromStr + Into<Value>>(key: &str, text: &str) -> Result<Value, String> {
-    let number = text.replace('_', "").parse::<T>();
+    let number = text.strip_suffix(".0").unwrap_or(text).replace('_', "").parse::<T>();
     number.map(Into::into).map_err(|_| format!("{key} must be a whole number, not {text:?}"))
 }
 

@@ -63,5 +63,9 @@ fn text(text: &str) -> String {
         && !text.contains(": ")
         && !text.contains(" -")
         && !RESERVED.iter().any(|word| word.eq_ignore_ascii_case(text));
-    if is_plain { text.to_owned() } else { crate::plain::data(&Value::from(text).to_string()).into_owned() }
+    if is_plain {
+        text.to_owned()
+    } else {
+        crate::plain::data(&Value::from(text).to_string()).replace('\u{fffe}', "\\ufffe").replace('\u{ffff}', "\\uffff")
+    }
 }
