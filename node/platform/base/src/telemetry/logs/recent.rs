@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
+use crate::cost::Mutex;
 use crate::redact::redact;
 
 /// The bytes kept of warnings and errors, and again of other lines: a busy node must not push out its warnings.
@@ -42,7 +42,7 @@ impl Lines {
 /// The newest lines of the log, oldest first and with secrets masked.
 #[must_use]
 pub fn recent() -> Vec<String> {
-    let kept = [&WARNINGS, &OTHERS].map(|kept| kept.lock().unwrap_or_else(PoisonError::into_inner).lines.clone());
+    let kept = [&WARNINGS, &OTHERS].map(|kept| kept.lock().lines.clone());
     let mut lines: Vec<_> = kept.iter().flatten().map(|line| redact(&without_colours(line))).collect();
     // A line begins with its time in both formats.
     lines.sort();
@@ -78,7 +78,7 @@ impl MakeWriter<'_> for RecentLog {
 impl io::Write for RecentLog {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if let Some(kept) = self.0 {
-            kept.lock().unwrap_or_else(PoisonError::into_inner).push(String::from_utf8_lossy(line).trim_end());
+            kept.lock().push(String::from_utf8_lossy(line).trim_end());
         }
         Ok(line.len())
     }
