@@ -1,5 +1,6 @@
 <!-- The menu, made from the table of pages. -->
 <script lang="ts">
+  import ChevronRight from '@lucide/svelte/icons/chevron-right';
   import t from '@text/frame';
   import { appearance, THEMES } from './appearance.svelte';
   import { findPage, pages } from './pages';
@@ -9,37 +10,42 @@
   let { onchoice }: { onchoice: () => void } = $props();
 
   const current = $derived(findPage(address.path)?.route);
-  const groups = $derived(
-    Object.entries(t.groups)
-      .map(([group, label]) => ({
-        label,
-        entries: pages
-          .flatMap(({ menu, path, audience }) =>
-            menu?.group === group && session.belongsTo(audience) ? { ...menu, path } : [],
-          )
-          .sort((a, b) => a.order - b.order),
-      }))
-      .filter(({ entries }) => entries.length),
-  );
+  const currentPath = $derived(current?.under ?? current?.path);
+  const entriesOf = (group?: string) =>
+    pages
+      .flatMap(({ menu, path, audience }) =>
+        menu && menu.group === group && session.belongsTo(audience) ? { ...menu, path } : [],
+      )
+      .sort((a, b) => a.order - b.order);
 </script>
+
+{#snippet list(entries: ReturnType<typeof entriesOf>, label?: string)}
+  <ul aria-label={label}>
+    {#each entries as entry (entry.path)}
+      <li>
+        <a href={link(entry.path)} aria-current={entry.path === currentPath ? 'page' : undefined} onclick={onchoice}>
+          <entry.icon />{entry.label}
+        </a>
+      </li>
+    {/each}
+  </ul>
+{/snippet}
 
 <nav aria-label={t.menu}>
   <div class="pinned">
-    {#each groups as { label, entries } (label)}
-      <div>
-        {#if label}<div class="group" aria-hidden="true">{label}</div>{/if}
-        <ul aria-label={label || undefined}>
-          {#each entries as entry (entry.path)}
-            {const isCurrent = $derived(entry.path === (current?.under ?? current?.path))}
-            <li>
-              <a href={link(entry.path)} aria-current={isCurrent ? 'page' : undefined} onclick={onchoice}>
-                <entry.icon />{entry.label}
-              </a>
-            </li>
-          {/each}
-        </ul>
-      </div>
-    {/each}
+    {@render list(entriesOf())}
+    <div>
+      {#each Object.entries(t.groups) as [group, label] (group)}
+        {const entries = $derived(entriesOf(group))}
+        {const isCurrent = $derived(entries.some(({ path }) => path === currentPath))}
+        {#if entries.length}
+          <details {@attach (details) => void (details.open = isCurrent)}>
+            <summary><ChevronRight />{label}</summary>
+            {@render list(entries, label)}
+          </details>
+        {/if}
+      {/each}
+    </div>
     <div class="foot stack tight">
       <select aria-label={t.theme} bind:value={appearance.theme}>
         {#each THEMES as theme (theme)}<option value={theme}>{t.themes[theme]}</option>{/each}
@@ -64,21 +70,22 @@
     padding: 0.8rem 0.6rem;
     overflow-y: auto;
   }
-  .group {
-    padding: 0 0.6rem 0.15rem;
-    color: var(--muted);
-    font-size: 0.75rem;
-    font-weight: 550;
+  details ul {
+    margin: 0 0 0.4rem 0.75rem;
+  }
+  [open] summary :global(svg) {
+    rotate: 90deg;
   }
   ul {
     padding: 0;
     list-style: none;
   }
-  a {
+  a,
+  summary {
     display: flex;
     align-items: center;
     gap: 0.6rem;
-    padding: 0.3rem 0.6rem;
+    padding: 0.38rem 0.6rem;
     border-radius: 6px;
     color: var(--text);
     text-decoration: none;
@@ -87,7 +94,11 @@
   a :global(svg) {
     opacity: 0.75;
   }
-  a:hover {
+  summary {
+    color: var(--muted);
+  }
+  a:hover,
+  summary:hover {
     background: var(--sunken);
   }
   a[aria-current] {
@@ -104,7 +115,8 @@
     min-height: 1.75rem;
   }
   @media (max-width: 60rem) {
-    a {
+    a,
+    summary {
       padding-block: 0.55rem;
     }
   }

@@ -46,9 +46,10 @@ export function warn(text: string) {
   show({ text, tone: 'warning' });
 }
 
+/** A text of the node as a sentence. A first word such as `shop-1` or `tier=store` keeps its case. */
 export function messageOf(error: unknown): string {
   const text = error instanceof Error ? error.message : String(error);
-  return text.charAt(0).toUpperCase() + text.slice(1);
+  return text.replace(/^[a-z](?=[a-z']*(,? |$))/, (letter) => letter.toUpperCase());
 }
 
 /** Runs an action that needs no question, and reports how it ended. */

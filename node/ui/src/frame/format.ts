@@ -3,6 +3,7 @@ import t from '@text/frame';
 
 const numbers = new Intl.NumberFormat(t.locale, { maximumFractionDigits: 1 });
 const dates = new Intl.DateTimeFormat(t.locale, { dateStyle: 'medium', timeStyle: 'long' });
+const shortDates = new Intl.DateTimeFormat(t.locale, { dateStyle: 'medium', timeStyle: 'short' });
 const clockTimes = new Intl.DateTimeFormat(t.locale, { timeStyle: 'medium' });
 const relativeTimes = new Intl.RelativeTimeFormat(t.locale);
 const percentages = new Intl.NumberFormat(t.locale, { style: 'percent', maximumFractionDigits: 1 });
@@ -10,7 +11,17 @@ const percentages = new Intl.NumberFormat(t.locale, { style: 'percent', maximumF
 export const count = (value: number) => numbers.format(value);
 export const percent = (fraction: number) => percentages.format(fraction);
 export const dateTime = (time: number) => dates.format(time);
+export const dayAndTime = (time: number) => shortDates.format(time);
 export const clockTime = (time: number) => clockTimes.format(time);
+
+/** The order in which shop-2 comes before shop-10. */
+export const byName = new Intl.Collator(t.locale, { numeric: true }).compare;
+
+/** "shop-1, shop-2 and 7 more". */
+export function someOf(names: string[], most = 4): string {
+  const first = names.toSorted(byName).slice(0, most).join(', ');
+  return names.length > most ? t.andMore(first, names.length - most) : first;
+}
 
 export function bytes(size: number): string {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];

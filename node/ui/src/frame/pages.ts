@@ -10,7 +10,8 @@ export interface PageRoute {
   /** Only decides what is offered. The node decides what is allowed. */
   audience: Audience;
   load: () => Promise<{ default: Component<any> }>;
-  menu?: { label: string; icon: Component; group: keyof typeof t.groups; order: number };
+  /** An entry with a `group` is folded away until the group or one of its pages is opened. */
+  menu?: { label: string; icon: Component; group?: keyof typeof t.groups; order: number };
   /** For a page without a menu entry: the path of the entry that it belongs to. */
   under?: string;
 }

@@ -17,7 +17,7 @@ export interface Freshness {
   /** Changes of these topics cause a reload. So does every change made in this console. */
   topics?: Topic[];
   /** Also reload after so many milliseconds: for figures that change without an event, and for other sites. */
-  every?: number;
+  every?: number | (() => number);
   /** Never reload by itself: for content that is named by its digest. */
   immutable?: boolean;
 }
@@ -58,7 +58,7 @@ export function resource<T>(load: () => Promise<T>, freshness: Freshness = {}): 
       await new Promise((rested) => setTimeout(rested, Math.min(performance.now() - began, 5_000)));
       if (!isCurrent) return;
       isLoading = false;
-      const pause = error && isPassing(error) ? 5_000 : every;
+      const pause = error && isPassing(error) ? 5_000 : typeof every === 'function' ? every() : every;
       if (isOutdated) reload();
       else if (pause) timer = setTimeout(() => document.hidden || reload(), pause);
     }

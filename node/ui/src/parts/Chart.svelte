@@ -85,7 +85,7 @@
         },
         {
           ...axis,
-          size: 62,
+          size: 68,
           grid: { stroke: colour.line, width: 1 },
           incrs: isBytes ? Array.from({ length: 52 }, (_, power) => 2 ** power) : undefined,
           values: (_, marks) => marks.map(format),

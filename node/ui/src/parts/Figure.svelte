@@ -1,9 +1,12 @@
 <!-- One number, which may lead to its page. Put several into `<div class="figures">`. -->
 <script lang="ts">
-  let { label, value, note, href }: { label: string; value: string; note?: string; href?: string } = $props();
+  import type { Tone } from './types';
+
+  let { label, value, note, href, tone }: { label: string; value: string; note?: string; href?: string; tone?: Tone } =
+    $props();
 </script>
 
-<svelte:element this={href ? 'a' : 'div'} {href} class="figure">
+<svelte:element this={href ? 'a' : 'div'} {href} class="figure" data-tone={tone}>
   <span class="muted small">{label}</span>
   <strong>{value}</strong>
   {#if note}<span class="muted small">{note}</span>{/if}
@@ -23,6 +26,12 @@
   }
   a.figure:hover {
     border-color: var(--accent);
+  }
+  [data-tone] {
+    box-shadow: inset 0 3px var(--fill);
+  }
+  [data-tone] strong {
+    color: var(--tone);
   }
   strong {
     font-size: 1.35rem;

@@ -4,6 +4,7 @@
   import { messageOf } from '@/frame/feedback.svelte';
   import t from '@text/frame';
   import Notice from './Notice.svelte';
+  import Prose from './Prose.svelte';
 
   interface Props {
     /** The label of the button. */
@@ -34,7 +35,7 @@
 
 <form class="stack" {onsubmit} aria-busy={isBusy}>
   {@render children()}
-  {#if failure}<div role="alert"><Notice tone="error">{failure}</Notice></div>{/if}
+  {#if failure}<div role="alert"><Notice tone="error"><Prose text={failure} /></Notice></div>{/if}
   <div class={['row', { 'in-dialog': oncancel }]}>
     {#if oncancel}<button type="button" onclick={oncancel}>{t.cancel}</button>{/if}
     <button class={['primary', { danger }]} {disabled}>{submit}</button>

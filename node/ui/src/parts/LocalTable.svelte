@@ -1,6 +1,6 @@
 <!-- A list that is loaded whole, and searched, sorted and paged in the browser. Put it into a Card. -->
 <script lang="ts" generics="Row">
-  import t from '@text/frame';
+  import { byName } from '@/frame/format';
   import { ListView, PAGE_SIZE, type ListProps } from './list.svelte';
   import ListPage from './ListPage.svelte';
   import ListTools from './ListTools.svelte';
@@ -15,17 +15,16 @@
   let { rows, searched, sortBy = {}, ...list }: Props = $props();
 
   const view = new ListView(() => list);
-  const collator = new Intl.Collator(t.locale, { numeric: true });
 
   const shown = $derived.by(() => {
     const wanted = view.search.trim().toLowerCase();
-    const found = rows.filter((row) => !wanted || searched?.(row).toLowerCase().includes(wanted));
+    const found = rows.filter((row) => !wanted || !searched || searched(row).toLowerCase().includes(wanted));
     const key = view.sort?.replace(/^-/, '') ?? '';
     if (!Object.hasOwn(sortBy, key)) return found;
     const direction = view.sort === key ? 1 : -1;
     return found.sort((one, other) => {
       const [a, b] = [sortBy[key](one), sortBy[key](other)];
-      return direction * (typeof a === 'number' && typeof b === 'number' ? a - b : collator.compare(`${a}`, `${b}`));
+      return direction * (typeof a === 'number' && typeof b === 'number' ? a - b : byName(`${a}`, `${b}`));
     });
   });
   const items = $derived(shown.slice((view.page - 1) * PAGE_SIZE, view.page * PAGE_SIZE));

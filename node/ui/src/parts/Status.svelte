@@ -15,7 +15,7 @@
   const Icon = $derived(icons[tone]);
 </script>
 
-<span class={['status', tone, { wraps }]}><Icon /><span>{@render children()}</span></span>
+<span class={['status', { wraps }]} data-tone={tone}><Icon /><span>{@render children()}</span></span>
 
 <style>
   .status {
@@ -33,20 +33,5 @@
     align-self: start;
     height: 1lh;
     color: var(--tone);
-  }
-  .good {
-    --tone: var(--good);
-  }
-  .warning {
-    --tone: var(--warning);
-  }
-  .error {
-    --tone: var(--error);
-  }
-  .info {
-    --tone: var(--accent);
-  }
-  .neutral {
-    --tone: var(--muted);
   }
 </style>

@@ -9,29 +9,39 @@
     tabs: Record<Key, string | false | undefined>;
     /** Values of the query that stay when the tab changes. */
     keep?: string[];
+    /** Views that share one tab, by its label. They are offered in a second row. */
+    sections?: Record<string, NoInfer<Key>[]>;
     children: Snippet<[Key]>;
   }
-  let { tabs, keep = [], children }: Props = $props();
+  let { tabs, keep = [], sections = {}, children }: Props = $props();
 
   const keys = $derived((Object.keys(tabs) as Key[]).filter((key) => tabs[key]));
   const current = $derived(keys.find((key) => key === address.value('tab')) ?? keys[0]);
   const kept = $derived(Object.fromEntries(keep.map((name) => [name, address.value(name)])));
+  const sectionOf = (key: Key) => Object.keys(sections).find((label) => sections[label].includes(key));
+  const shown = $derived(Map.groupBy(keys, (key) => sectionOf(key) ?? tabs[key]));
+  const siblings = $derived(shown.get(sectionOf(current)) ?? []);
+  const linkTo = (key: Key) => link(decodeURIComponent(address.path), { ...kept, tab: key === keys[0] ? '' : key });
 </script>
 
 <nav aria-label={t.tabs} hidden={keys.length < 2}>
-  {#each keys as key, index (key)}
-    <a
-      href={link(decodeURIComponent(address.path), { ...kept, tab: index ? key : '' })}
-      aria-current={key === current ? 'page' : undefined}
-    >
-      {tabs[key]}
-    </a>
-  {/each}
+  <div class="tabs">
+    {#each shown as [label, views] (views[0])}
+      <a href={linkTo(views[0])} aria-current={views.includes(current) ? 'page' : undefined}>{label}</a>
+    {/each}
+  </div>
+  {#if siblings.length > 1}
+    <div class="row tight">
+      {#each siblings as key (key)}
+        <a href={linkTo(key)} aria-current={key === current ? 'page' : undefined}>{tabs[key]}</a>
+      {/each}
+    </div>
+  {/if}
 </nav>
 {#key current}{@render children(current)}{/key}
 
 <style>
-  nav:not([hidden]) {
+  .tabs {
     display: flex;
     flex-wrap: wrap;
     gap: 0 1.35rem;
@@ -51,5 +61,17 @@
   }
   a[aria-current] {
     border-color: var(--accent);
+  }
+  .row {
+    margin-top: 0.75rem;
+  }
+  .row a {
+    padding: 0.25rem 0.7rem;
+    border: 0;
+    border-radius: 6px;
+  }
+  .row a[aria-current] {
+    background: var(--accent-soft);
+    color: var(--accent);
   }
 </style>

@@ -99,7 +99,7 @@
         {/snippet}
         {#snippet empty()}
           <Empty text={t.members.none}>
-            <Command text={shell`portolan project member add ${name} NAME --role developer`} />
+            <Command text={shell`portolan member add NAME --project ${name} --role developer`} />
           </Empty>
         {/snippet}
       </LocalTable>

@@ -32,7 +32,7 @@ export default [
     path: '/quotas',
     audience: 'admin',
     load: () => import('./Quotas.svelte'),
-    menu: { label: menu.quotas, icon: ChartPie, group: 'access', order: 4 },
+    menu: { label: menu.quotas, icon: ChartPie, group: 'administration', order: 3 },
   },
   {
     path: '/why',
@@ -51,6 +51,6 @@ export default [
     path: '/settings',
     audience: 'admin',
     load: () => import('./Settings.svelte'),
-    menu: { label: menu.settings, icon: SlidersHorizontal, group: 'operations', order: 5 },
+    menu: { label: menu.settings, icon: SlidersHorizontal, group: 'administration', order: 1 },
   },
 ] satisfies PageRoute[];

@@ -1,103 +1,117 @@
-<!-- What is wrong, where, since when, why, and what to do. The node decides all of that. -->
+<!-- The problems that the node reports: one line for each kind, and one for all that are acknowledged. -->
 <script lang="ts">
   import type { Api } from '@/api/client';
-  import { siteLink } from '@/frame/links';
+  import { byName, count, someOf } from '@/frame/format';
   import { link } from '@/frame/router.svelte';
-  import { Badge, Card, Command, Notice, Status, Time } from '@/parts';
-  import t from '@text/home';
+  import { session } from '@/frame/session.svelte';
+  import { Badge, Card, Status, Time } from '@/parts';
+  import t from '@text/problems';
+  import AcknowledgeDialog from './AcknowledgeDialog.svelte';
+  import Fold from './Fold.svelte';
+  import Problem from './Problem.svelte';
 
-  interface Props {
-    problems: Api['MeshProblem'][];
-    /** How many the node left out. */
-    more?: number;
-    /** The site whose page this is. */
-    onPageOf?: string;
-  }
-  let { problems, more = 0, onPageOf }: Props = $props();
+  /** With `site`, only the problems of that site are shown, unfolded. */
+  let { found, site }: { found: Api['MeshProblems']; site?: string } = $props();
 
-  const FIRST = 5;
-  const tones = { error: 'error', warning: 'warning', notice: 'info' } as const;
-  let showsAll = $state(false);
-
-  const places: Partial<Record<Api['ProblemKind'], [label: string, href: string]>> = {
-    conflicts: [t.places.conflicts, link('/conflicts')],
-    pending_joins: [t.places.joining, link('/mesh', { tab: 'joining' })],
-    unseen_pushes: [t.places.deleted, link('/deleted')],
-    replication: [t.places.replication, link('/replication', { tab: 'lagging' })],
-    job_failed: [t.places.jobs, link('/jobs')],
-    upstream_unhealthy: [t.places.upstreams, link('/upstreams')],
-    upstream_limited: [t.places.upstreams, link('/upstreams')],
-  };
-
-  function placeOf({ kind, site }: Api['MeshProblem']) {
-    if (kind === 'disk' || kind === 'damage') return [t.places.storage, link('/storage', { site })];
-    if (kind === 'root_key') return undefined;
-    return places[kind] ?? (site && site !== onPageOf ? [site, siteLink(site)] : undefined);
-  }
+  const TONES = { error: 'error', warning: 'warning', notice: 'info' } as const;
+  const groups = $derived(
+    (found.groups ?? []).map((group) => ({
+      ...group,
+      open: group.count - group.acknowledged,
+      members: found.problems
+        .filter(({ kind, acknowledged }) => kind === group.kind && !acknowledged)
+        .sort((a, b) => byName(a.severity, b.severity) || byName(a.summary, b.summary)),
+    })),
+  );
+  const total = (key: 'open' | 'acknowledged') => groups.reduce((sum, group) => sum + group[key], 0);
+  let asked = $state<{ sites?: string[]; problems?: string[]; summary?: string }>();
 </script>
 
-{#if problems.length}
-  <Card title={t.attention(problems.length + more)}>
-    <ul>
-      {#each showsAll ? problems : problems.slice(0, FIRST) as problem, index (index)}
-        {const place = $derived(placeOf(problem))}
-        <li>
-          <div class="what">
-            <Status tone={tones[problem.severity]} wraps>
-              <strong>{problem.summary}</strong>
-              <Badge tone={tones[problem.severity]}>{t.severities[problem.severity]}</Badge>
-              {#if problem.since}<span class="muted small">{t.since} <Time at={problem.since} /></span>{/if}
-            </Status>
-            <div class="stack detail">
-              {#if problem.cause}<p><span class="muted">{t.why}</span> {problem.cause}</p>{/if}
-              <p><span class="muted">{t.next}</span> {problem.advice}</p>
-              {#if problem.command}<Command text={problem.command} />{/if}
+{#snippet lines(problems: Api['MeshProblem'][], all = problems.length)}
+  {#each problems as problem (problem.id)}
+    <Fold tone={problem.acknowledged ? 'neutral' : TONES[problem.severity]} open={!!site}>
+      {#snippet line()}
+        <span class="for-readers">{t.severities[problem.severity]}</span>
+        {problem.summary}
+        {#if problem.since}<span class="muted small nowrap">{t.since} <Time at={problem.since} /></span>{/if}
+      {/snippet}
+      <Problem
+        {problem}
+        onPageOf={site}
+        onacknowledge={() => (asked = { problems: [problem.id!], summary: problem.summary })}
+        onclosesite={() => (asked = { sites: [problem.site!] })}
+      />
+    </Fold>
+  {/each}
+  {#if all > problems.length}<li class="muted">{t.leftOut(all - problems.length)}</li>{/if}
+{/snippet}
+
+<Card title={t.title}>
+  {#snippet actions()}{#if !site && total('open')}<span class="muted small">
+        {t.openCount(total('open'))}
+      </span>{/if}{/snippet}
+  {#if !site && !total('open')}
+    <Status tone={groups.length ? 'neutral' : 'good'} wraps>{groups.length ? t.allAcknowledged : t.none}</Status>
+  {/if}
+  <ul class="all" aria-label={t.title}>
+    {#if site}
+      {@render lines(found.problems.filter((problem) => problem.site === site))}
+    {:else}
+      {#each groups as { kind, title, severity, open, members, sites } (kind)}
+        {#if open > 1}
+          <Fold tone={TONES[severity]}>
+            {#snippet line()}
+              <span class="for-readers">{t.severities[severity]}</span>
+              <strong>{title}</strong>
+              <Badge tone={TONES[severity]}>{count(open)}</Badge>
+              <span class="muted small names">
+                {someOf(members.length < open ? sites : [...new Set(members.flatMap((it) => it.site ?? []))])}
+              </span>
+            {/snippet}
+            <div class="row">
+              {#if kind === 'site_away'}<a class="button small" href={link('/mesh', { state: 'offline' })}>
+                  {t.open(t.places.sites)}
+                </a>{/if}
+              {#if session.info?.authority}
+                {const problems = $derived(members.length < open ? [kind] : members.map(({ id }) => id!))}
+                <button class="small" onclick={() => (asked = { problems, summary: title })}>
+                  {t.acknowledgeAll(open)}
+                </button>
+              {/if}
             </div>
-          </div>
-          {#if place}<a class="button small" href={place[1]}>{t.open(place[0])}</a>{/if}
-        </li>
+            <ul>{@render lines(members, open)}</ul>
+          </Fold>
+        {:else}
+          {@render lines(members, open)}
+        {/if}
       {/each}
-    </ul>
-    {#if problems.length > FIRST && !showsAll}
-      <div><button onclick={() => (showsAll = true)}>{t.showAll(problems.length)}</button></div>
-    {:else if more}
-      <p class="muted">{t.leftOut(more)}</p>
+      {#if total('acknowledged')}
+        <Fold tone="neutral">
+          {#snippet line()}<span class="muted">{t.acknowledged}</span>
+            <Badge>{count(total('acknowledged'))}</Badge>{/snippet}
+          <ul>
+            {@render lines(
+              found.problems.filter(({ acknowledged }) => acknowledged),
+              total('acknowledged'),
+            )}
+          </ul>
+        </Fold>
+      {/if}
     {/if}
-  </Card>
-{:else}
-  <Notice tone="good">{t.allWell}</Notice>
-{/if}
+  </ul>
+</Card>
+
+{#if asked}<AcknowledgeDialog {...asked} onclose={() => (asked = undefined)} />{/if}
 
 <style>
   ul {
     padding: 0;
     list-style: none;
   }
-  li {
-    display: flex;
-    flex-wrap: wrap;
-    align-items: start;
-    gap: 0.5rem 0;
-    padding: 0.75rem 0;
-    border-top: 1px solid var(--line);
+  .all {
+    margin-bottom: -0.6rem;
   }
-  li:last-child {
-    padding-bottom: 0;
-  }
-  .what {
-    flex: 1 1 24rem;
-    min-width: 0;
-  }
-  .what strong {
-    margin-right: 0.25rem;
-  }
-  li > a {
-    margin-left: 1.55rem;
-  }
-  .detail {
-    max-width: 52rem;
-    gap: 0.25rem;
-    padding: 0.25rem 0 0 1.55rem;
-    overflow-wrap: anywhere;
+  .names {
+    display: block;
   }
 </style>

@@ -7,7 +7,7 @@ export default [
     path: '/',
     audience: 'anybody',
     load: () => import('./Home.svelte'),
-    menu: { label: t.home, icon: House, group: 'top', order: 1 },
+    menu: { label: t.home, icon: House, order: 1 },
   },
   { path: '/sign-in', audience: 'account', load: () => import('./SignedIn.svelte') },
 ] satisfies PageRoute[];

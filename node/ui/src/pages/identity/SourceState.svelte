@@ -7,7 +7,7 @@
   let { source }: { source: Api['IdentitySourceResp'] } = $props();
 
   // A text that begins with a URL gets no capital.
-  const text = $derived(/^\w+:\/\//.test(source.state) ? source.state : messageOf(source.state));
+  const text = $derived(messageOf(source.state));
 </script>
 
 <Status tone={source.disabled ? 'neutral' : source.has_problem ? 'warning' : 'good'} wraps>

@@ -7,7 +7,7 @@ export default [
     path: '/identity',
     audience: 'admin',
     load: () => import('./Identity.svelte'),
-    menu: { label: menu.identity, icon: KeyRound, group: 'access', order: 1.5 },
+    menu: { label: menu.identity, icon: KeyRound, group: 'access', order: 4 },
   },
   { path: '/identity/:kind/:id', audience: 'admin', load: () => import('./Source.svelte'), under: '/identity' },
 ] satisfies PageRoute[];

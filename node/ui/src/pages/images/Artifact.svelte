@@ -9,7 +9,7 @@
   import t from '@text/images';
   import security from '@text/security';
   import LabelBadge from '../projects/LabelBadge.svelte';
-  import DenyDialog from '../security/DenyDialog.svelte';
+  import BlockDialog from '../security/BlockDialog.svelte';
   import ArtifactTabs from './ArtifactTabs.svelte';
   import History from './History.svelte';
   import { isDigest, isUnread, loadArtifact, typeName } from './image';
@@ -25,8 +25,10 @@
     topics: ['images', 'access'],
   });
 
+  const wording = $derived(found.data?.type === 'IMAGE' ? 'open' : 'openArtifact');
+
   /** Kept apart from `found`: the tag may move while the dialog is open. */
-  let denied = $state<string>();
+  let blocked = $state<string>();
 
   // No event tells that a manifest has come within reach.
   $effect(() => {
@@ -52,14 +54,14 @@
   {/snippet}
   {#snippet actions()}
     {#if found.data && session.isAdmin}
-      <button class="danger" onclick={() => (denied = found.data!.digest)}>{security.denials.open}</button>
+      <button onclick={() => (blocked = found.data!.digest)}>{security.denials[wording]}</button>
     {/if}
     {#if found.data && here.data?.may('artifact', 'delete')}
       <button
         class="danger"
         onclick={() => removeArtifact(here.data!, found.data!, () => go(repositoryLink(repository)))}
       >
-        {t.remove.open}
+        {t.remove[wording]}
       </button>
     {/if}
   {/snippet}
@@ -77,4 +79,4 @@
   </Load>
 </Page>
 
-{#if denied}<DenyDialog digest={denied} onclose={() => (denied = undefined)} />{/if}
+{#if blocked}<BlockDialog digest={blocked} onclose={() => (blocked = undefined)} />{/if}

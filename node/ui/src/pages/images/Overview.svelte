@@ -3,9 +3,11 @@
   import type { Api } from '@/api/client';
   import { bytes } from '@/frame/format';
   import { changedLink } from '@/frame/router.svelte';
+  import { session } from '@/frame/session.svelte';
   import { Card, Command, LocalTable, Time } from '@/parts';
   import common from '@text/frame';
   import words from '@text/images';
+  import ImageRollout from '../replication/rollouts/ImageRollout.svelte';
   import ArtifactLabels from './ArtifactLabels.svelte';
   import ArtifactTags from './ArtifactTags.svelte';
   import { settingsOf } from './configuration';
@@ -33,6 +35,8 @@
     {/each}
   </dl>
 {/snippet}
+
+{#if session.user}<ImageRollout {repository} tag={pulledTag} digest={artifact.digest} />{/if}
 
 <Card title={t.pull}>
   {#if pulledTag}<Command label={t.byTag} text={pullCommand(type, repository, pulledTag)} />{/if}

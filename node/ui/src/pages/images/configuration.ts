@@ -1,5 +1,6 @@
 // What the configuration of an image says: its settings, and the steps that built it.
 import type { Api } from '@/api/client';
+import { dateTime, instant } from '@/frame/format';
 import words from '@text/images';
 import { fields, isFields, list, objects, parse, text } from './json';
 
@@ -21,6 +22,8 @@ export function settingsOf({ config }: Api['ImageContents']): Map<string, string
   const run = fields(top.config);
   const command = (value: unknown) => (list(value).length ? JSON.stringify(list(value).map((word) => text(word))) : '');
   const keys = (value: unknown) => Object.keys(fields(value)).join(', ');
+  // Reproducible builds write the year 1 or 1970.
+  const built = instant(text(top.created));
   const named = [
     [
       t.platform,
@@ -29,7 +32,7 @@ export function settingsOf({ config }: Api['ImageContents']): Map<string, string
         .filter(Boolean)
         .join('/'),
     ],
-    [t.created, top.created],
+    [t.created, built && dateTime(built)],
     [t.author, top.author],
     [t.Entrypoint, command(run.Entrypoint)],
     [t.Cmd, command(run.Cmd)],

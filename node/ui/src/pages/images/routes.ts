@@ -21,18 +21,18 @@ export default [
     path: '/search',
     audience: 'anybody',
     load: () => import('./Search.svelte'),
-    menu: { label: t.search, icon: Search, group: 'images', order: 1.5 },
+    menu: { label: t.search, icon: Search, order: 5 },
   },
   {
     path: '/conflicts',
     audience: 'admin',
     load: () => import('./Conflicts.svelte'),
-    menu: { label: t.conflicts, icon: GitMerge, group: 'images', order: 3 },
+    menu: { label: t.conflicts, icon: GitMerge, group: 'maintenance', order: 4 },
   },
   {
     path: '/deleted',
     audience: 'admin',
     load: () => import('./Deleted.svelte'),
-    menu: { label: t.deleted, icon: Trash, group: 'images', order: 4 },
+    menu: { label: t.deleted, icon: Trash, group: 'maintenance', order: 5 },
   },
 ] satisfies PageRoute[];

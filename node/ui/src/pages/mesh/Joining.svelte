@@ -8,6 +8,7 @@
   import common from '@text/frame';
   import t from '@text/mesh';
   import InviteDialog from './InviteDialog.svelte';
+  import { labelWords } from './labels';
   import { parseLabels } from './labels';
   import type { JudgedSite } from './sites';
 
@@ -64,7 +65,9 @@
           <td class="end">
             <div class="row">
               <button class="small" onclick={() => (approval = { machine, site: '', labels: '' })}>{t.approve}</button>
-              <button class="small danger" onclick={() => attempt(() => deny({ machine }), t.denied)}>{t.deny}</button>
+              <button class="small danger" onclick={() => attempt(() => deny({ machine }), t.rejected)}>
+                {t.reject}
+              </button>
             </div>
           </td>
         {/snippet}
@@ -75,13 +78,15 @@
       ...(all?.invitations ?? []).map((token) => ({ ...token, kind: t.tokenKinds.invitation })),
       ...(all?.keys ?? []).map((token) => ({ ...token, kind: t.tokenKinds.key })),
     ])}
-    {const columns = [t.name, t.kind, t.expires, actions]}
+    {const columns = [t.name, t.kind, t.labels, t.projects, t.expires, actions]}
     <Card title={t.tokens}>
       {#snippet actions()}<button onclick={() => (isEnrolling = true)}>{t.enrol}</button>{/snippet}
       <LocalTable label={t.tokens} name="tokens" {columns} rows={tokens}>
-        {#snippet row({ name, kind, expires })}
+        {#snippet row({ name, kind, labels, projects, expires })}
           <td>{name}</td>
           <td>{kind}</td>
+          <td>{labelWords(labels ?? {}).join(' ') || common.none}</td>
+          <td>{projects ? projects.join(', ') || t.allProjects : common.unknown}</td>
           <td><Time at={expires} /></td>
           <td class="end"><button class="small danger" onclick={() => withdraw(name)}>{t.withdraw}</button></td>
         {/snippet}

@@ -1,52 +1,59 @@
-<!-- All sites: as a map, as tables, and those that want to join. -->
+<!-- All sites, their links, and the machines that want to join. -->
 <script lang="ts">
   import Plus from '@lucide/svelte/icons/plus';
+  import { MediaQuery } from 'svelte/reactivity';
   import { api, body } from '@/api/client';
   import { resource } from '@/frame/resource.svelte';
   import { session } from '@/frame/session.svelte';
-  import { Card, Load, Notice, Page, Tabs } from '@/parts';
+  import { Load, Notice, Page, Tabs } from '@/parts';
   import t from '@text/mesh';
   import InviteDialog from './InviteDialog.svelte';
   import Joining from './Joining.svelte';
-  import LinkTable from './LinkTable.svelte';
+  import Links from './Links.svelte';
+  import Regions from './map/Regions.svelte';
   import SiteMap from './map/SiteMap.svelte';
-  import { judged, watchLinks, watchProblems, watchSites } from './sites';
+  import SiteFilters from './SiteFilters.svelte';
+  import { filtered, judged, watchProblems, watchSites } from './sites';
   import SiteTable from './SiteTable.svelte';
 
-  const mesh = watchSites();
-  const links = watchLinks();
+  const list = watchSites();
   const problems = watchProblems();
   const pending = resource(async () => (session.info?.authority ? body(api.GET('/mesh/pending')) : null), {
     topics: ['mesh'],
   });
-
-  const sites = $derived(mesh.data ? judged(mesh.data, problems.data?.problems) : []);
-  const waiting = $derived(pending.data?.machines.length);
   let isInviting = $state(false);
+  const mesh = resource(async () => (isInviting ? body(api.GET('/mesh/sites')) : null));
+
+  const phone = new MediaQuery('max-width: 40rem');
+  const mostOnMap = $derived(phone.current ? 8 : 60);
+  const sites = $derived(judged(list.data ?? [], problems.data));
+  const shown = $derived(filtered(sites));
+  const mapped = $derived(shown.filter(({ state }) => state !== 'removed'));
+  const present = $derived(sites.filter(({ state }) => state !== 'removed'));
+  const online = $derived(present.filter(({ state }) => state === 'online').length);
+  const waiting = $derived(pending.data?.machines.length);
 </script>
 
-<Page title={t.title} lead={t.lead}>
+<Page title={t.title} lead={list.data && t.lead(online, present.length)}>
   {#snippet actions()}
     <button class="primary" onclick={() => (isInviting = true)}><Plus />{t.invite}</button>
   {/snippet}
   <Tabs tabs={{ ...t.tabs, joining: waiting ? t.joiningTab(waiting) : t.tabs.joining }}>
     {#snippet children(tab)}
       {#if tab === 'sites'}
-        <Load from={mesh}>
-          {#if sites.length > 1}
-            <SiteMap sites={sites.filter(({ state }) => state !== 'ended')} links={links.data?.links ?? []} />
-          {:else}
-            <Notice tone="info">{t.lone}</Notice>
-          {/if}
-          <Card><SiteTable {sites} /></Card>
+        <Load from={list}>
+          {#if sites.length > 1}<SiteFilters {sites} />{:else}<Notice tone="info">{t.lone}</Notice>{/if}
+          <Load from={problems}>
+            {#if mapped.length > mostOnMap}
+              <Regions sites={mapped} {mostOnMap} />
+            {:else if mapped.length > 1}
+              <SiteMap sites={mapped} />
+            {/if}
+          </Load>
+          <SiteTable sites={shown} compact={phone.current} />
         </Load>
       {:else if tab === 'links'}
-        <Load from={links}>
-          {#snippet children({ links, silent })}
-            {#if silent.length}<Notice tone="info">{t.silent(silent)}</Notice>{/if}
-            <Card><LinkTable {links} /></Card>
-          {/snippet}
-        </Load>
+        <Links />
       {:else}
         <Joining authorities={sites.filter((site) => site.authority && site.standing === 'in')} />
       {/if}

@@ -1,33 +1,38 @@
 <!-- One site: what is wrong there, what it lacks, and its removal. -->
 <script lang="ts">
-  import { api } from '@/api/client';
+  import { api, body } from '@/api/client';
   import { confirm, notify } from '@/frame/feedback.svelte';
-  import { address, link } from '@/frame/router.svelte';
-  import { Badge, Empty, Field, FormDialog, Load, Page, Tabs } from '@/parts';
+  import { dayAndTime } from '@/frame/format';
+  import { siteLink } from '@/frame/links';
+  import { address, go, link } from '@/frame/router.svelte';
+  import { session } from '@/frame/session.svelte';
+  import { Badge, Empty, Field, FormDialog, Load, Notice, Page, Tabs } from '@/parts';
   import common from '@text/frame';
   import t from '@text/mesh';
+  import words from '@text/problems';
+  import AcknowledgeDialog, { reopen } from '../home/AcknowledgeDialog.svelte';
   import Activity from '../home/Activity.svelte';
   import Problems from '../home/Problems.svelte';
   import { labelWords, parseLabels } from './labels';
   import MissingImages from './MissingImages.svelte';
-  import RetireDialog from './RetireDialog.svelte';
+  import RemoveDialog from './RemoveDialog.svelte';
   import RevokeDialog from './RevokeDialog.svelte';
   import SiteFacts from './SiteFacts.svelte';
-  import { isAway, isMember, judged, watchProblems, watchSites } from './sites';
+  import { isMember, judged, watchProblems, watchSites } from './sites';
 
   let { name }: { name: string } = $props();
 
   const mesh = watchSites();
   const problems = watchProblems();
   // A removed site's name may have passed to another. Removed ones come last, and are told apart by `node`.
-  const namesakes = $derived(
-    mesh.data ? judged(mesh.data, problems.data?.problems).filter(({ site }) => site === name) : [],
-  );
+  const namesakes = $derived(mesh.data ? judged(mesh.data, problems.data).filter(({ site }) => site === name) : []);
   const site = $derived(namesakes.find(({ node }) => node === address.value('node')) ?? namesakes.at(0));
-  const isReachable = $derived(!!site && isMember(site) && !isAway(site));
+  const isReachable = $derived(!!site && isMember(site) && site.state !== 'offline');
 
   let labels = $state<string>();
-  let isRetiring = $state(false);
+  let newName = $state<string>();
+  let isClosing = $state(false);
+  let isRemoving = $state(false);
   let revoked = $state<string>();
 
   async function saveLabels() {
@@ -35,6 +40,12 @@
     const removed = Object.fromEntries(Object.keys(site!.labels).map((label) => [label, '']));
     await api.POST('/mesh/labels', { body: { site: name, labels: { ...removed, ...parseLabels(labels!) } } });
     notify(t.labelsSaved);
+  }
+
+  async function rename() {
+    const renamed = await body(api.POST('/mesh/site-name', { body: { site: name, name: newName!.trim() } }));
+    notify(t.renamed(name, renamed.site));
+    go(siteLink(renamed.site), { replace: true });
   }
 
   function suspend() {
@@ -46,16 +57,21 @@
 <Page title={name} trail={[{ label: t.title, href: link('/mesh') }]}>
   {#snippet badges()}
     {#if site}<Badge tone={site.tone}>{t.states[site.state]}</Badge>{/if}
+    {#if site?.standing === 'suspended'}<Badge tone="warning">{t.suspended}</Badge>{/if}
     {#if site?.here}<Badge tone="info">{t.here}</Badge>{/if}
     {#if site?.authority}<Badge>{t.authority}</Badge>{/if}
   {/snippet}
   {#snippet actions()}
     {#if site && site.standing !== 'ended' && (!site.here || site.authority)}
       <button onclick={() => (labels = labelWords(site.labels).join(' '))}>{t.editLabels}</button>
+      <button onclick={() => (newName = name)}>{t.rename}</button>
+      {#if session.info?.authority && !site.here && !site.closed}<button onclick={() => (isClosing = true)}>
+          {words.close}
+        </button>{/if}
     {/if}
     {#if site && !site.here}
       {#if site.standing !== 'ended'}
-        <button onclick={() => (isRetiring = true)}>{t.retire}</button>
+        <button onclick={() => (isRemoving = true)}>{t.remove}</button>
         {#if site.authority && site.standing === 'in'}<button class="danger" onclick={suspend}>{t.suspend}</button>{/if}
       {/if}
       <button class="danger" onclick={() => (revoked = site.standing === 'ended' ? site.node : name)}>
@@ -65,6 +81,15 @@
   {/snippet}
   <Load from={mesh}>
     {#if site}
+      {#if site.closed}
+        <Notice tone="neutral">
+          {words.by(true, site.closed.by, dayAndTime(site.closed.until))}
+          {site.closed.note}
+          {#snippet action()}{#if session.info?.authority}<button class="small" onclick={() => reopen([name])}>
+                {words.reopen}
+              </button>{/if}{/snippet}
+        </Notice>
+      {/if}
       <Tabs
         keep={['node']}
         tabs={{
@@ -75,7 +100,11 @@
       >
         {#snippet children(tab)}
           {#if tab === 'overview'}
-            {#if site.problems.length}<Problems problems={site.problems} onPageOf={name} />{/if}
+            {#if site.state !== 'removed' && problems.data?.problems.some((it) => it.site === name)}
+              <Problems found={problems.data} site={name} />
+            {:else if site.troubles.length}
+              <Notice tone={site.tone}>{site.troubles.join(', ')}</Notice>
+            {/if}
             <SiteFacts {site} {isReachable} />
           {:else if tab === 'missing'}
             <MissingImages site={name} />
@@ -95,5 +124,12 @@
     <Field label={t.labels} hint={t.labelsHint} bind:value={labels} />
   </FormDialog>
 {/if}
-{#if isRetiring}<RetireDialog {name} onclose={() => (isRetiring = false)} />{/if}
+{#if newName !== undefined}
+  <FormDialog title={t.renameTitle(name)} submit={t.rename} action={rename} onclose={() => (newName = undefined)}>
+    <Field label={t.siteName} hint={t.siteNameHint} required bind:value={newName} />
+    <p class="muted">{t.renameText}</p>
+  </FormDialog>
+{/if}
+{#if isClosing}<AcknowledgeDialog sites={[name]} onclose={() => (isClosing = false)} />{/if}
+{#if isRemoving}<RemoveDialog {name} onclose={() => (isRemoving = false)} />{/if}
 {#if revoked}<RevokeDialog {name} target={revoked} onclose={() => (revoked = undefined)} />{/if}

@@ -11,6 +11,7 @@
   import t from '@text/mesh';
   import { labelWords } from './labels';
   import LinkTable from './LinkTable.svelte';
+  import SiteReplication from './SiteReplication.svelte';
   import { isMember, watchLinks, type JudgedSite } from './sites';
 
   let { site, isReachable }: { site: JudgedSite; isReachable: boolean } = $props();
@@ -45,10 +46,14 @@
       {/if}
       {#if !site.here}
         <dt>{t.lastSeen}</dt>
-        <dd><Time at={ago(site.last_seen)} otherwise={t.notSeen} /></dd>
+        <dd><Time at={site.last_contact} otherwise={common.never} /></dd>
         <dt>{t.connection}</dt>
         <dd>{site.path ? `${paths[site.path] ?? site.path} ${site.remote ?? ''}` : t.notConnected}</dd>
       {/if}
+      <dt>{t.replication}</dt>
+      <dd><SiteReplication {site} /></dd>
+      <dt>{t.version}</dt>
+      <dd>{site.version ?? common.unknown}</dd>
       <dt>{t.lag}</dt>
       <dd><Time at={ago(site.lag)} /></dd>
       <dt>{t.grantEnds}</dt>
@@ -64,8 +69,6 @@
           {#if status}
             {const { total, available } = $derived(status.disk)}
             <dl class="facts">
-              <dt>{t.version}</dt>
-              <dd>{status.version}</dd>
               <dt>{t.started}</dt>
               <dd>{duration(status.uptime_seconds)}</dd>
               <dt>{t.listens}</dt>

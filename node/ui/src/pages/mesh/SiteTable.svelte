@@ -1,61 +1,152 @@
-<!-- The facts of the map as a table. -->
+<!-- The list of sites, with actions on the selected ones. `compact` puts each site into one cell. -->
 <script lang="ts">
-  import { now } from '@/frame/clock.svelte';
-  import { bytes } from '@/frame/format';
+  import { SvelteSet } from 'svelte/reactivity';
+  import { bytes, dayAndTime, percent } from '@/frame/format';
   import { siteLink } from '@/frame/links';
-  import { Badge, LocalTable, Meter, Status, Time } from '@/parts';
+  import { Badge, Card, Empty, LocalTable, Meter, Status, Time } from '@/parts';
   import common from '@text/frame';
   import t from '@text/mesh';
   import { labelWords } from './labels';
-  import type { JudgedSite } from './sites';
+  import SiteActions from './SiteActions.svelte';
+  import SiteReplication from './SiteReplication.svelte';
+  import { REPLICATION_TONES, STATE_TONES, type JudgedSite } from './sites';
 
-  let { sites }: { sites: JudgedSite[] } = $props();
+  let { sites, compact }: { sites: JudgedSite[]; compact: boolean } = $props();
 
   const columns = [
     { label: t.site, sort: 'name' },
-    t.state,
-    { label: t.region, sort: 'region' },
-    { label: t.uplink, sort: 'uplink' },
-    { label: t.lag, sort: 'lag' },
-    { label: t.disk, sort: 'disk' },
+    { label: t.state, sort: 'state' },
+    { label: t.replication, sort: 'replication' },
+    { label: t.lastSeen, sort: 'contact' },
     { label: t.version, sort: 'version' },
+    { label: t.disk, sort: 'disk' },
   ];
   const sortBy: Record<string, (site: JudgedSite) => string | number> = {
     name: ({ site }) => site,
-    region: ({ labels }) => labels.region ?? '',
-    uplink: ({ labels }) => labels.uplink ?? '',
-    lag: ({ lag }) => lag ?? -1,
-    disk: ({ status }) => (status?.disk_total ? status.disk_used / status.disk_total : 0),
-    version: ({ status }) => status?.version ?? '',
+    state: ({ state }) => Object.keys(STATE_TONES).indexOf(state),
+    replication: ({ replication }) => Object.keys(REPLICATION_TONES).indexOf(replication.state),
+    contact: ({ state, last_contact }) => (state === 'online' ? Number.MAX_VALUE : (last_contact ?? 0)),
+    version: ({ version }) => version ?? '',
+    disk: ({ status }) => (status?.disk_total ? status.disk_used / status.disk_total : -1),
   };
-  const searched = (site: JudgedSite) => [site.site, t.states[site.state], ...labelWords(site.labels)].join(' ');
+
+  const ticked = new SvelteSet<string>();
+  const selectable = $derived(sites.filter(({ state }) => state !== 'removed'));
+  // An action never reaches a site that the filter hides.
+  const selected = $derived(selectable.filter(({ node }) => ticked.has(node)));
+  const isAll = $derived(selected.length > 0 && selected.length === selectable.length);
+
+  function selectAll(all: boolean) {
+    ticked.clear();
+    if (all) for (const { node } of selectable) ticked.add(node);
+  }
 </script>
 
-<LocalTable label={t.title} {columns} rows={sites} key={({ node }) => node} search={t.searchSites} {searched} {sortBy}>
-  {#snippet row(site)}
-    <td>
-      <div class="row">
-        <a href={siteLink(site.site, { node: site.standing === 'ended' ? site.node : '' })}>{site.site}</a>
-        {#if site.here}<Badge tone="info">{t.here}</Badge>{/if}
-        {#if site.authority}<Badge>{t.authority}</Badge>{/if}
-      </div>
-    </td>
-    <td>
-      <Status tone={site.tone}>{t.states[site.state]}</Status>
-      {#if site.state !== 'healthy' && site.problems.length}<div class="muted small">
-          {site.problems[0].summary}
-        </div>{/if}
-    </td>
-    <td>{site.labels.region ?? common.none}</td>
-    <td>{site.labels.uplink ?? common.none}</td>
-    <td><Time at={site.lag === undefined ? undefined : now() - site.lag * 1000} /></td>
-    <td>
-      {#if site.status?.disk_total}
-        {const { disk_used: used, disk_total: total } = $derived(site.status)}
-        <Meter value={used} max={total} text={t.diskUsed(bytes(used), bytes(total))} />
-      {:else}{common.none}{/if}
-    </td>
-    <td>{site.status?.version ?? common.none}</td>
-  {/snippet}
-  {#snippet empty()}{/snippet}
-</LocalTable>
+{#snippet stateOf(site: JudgedSite)}
+  <Status tone={site.tone}>{t.states[site.state]}</Status>
+  {#if site.closed}<div class="muted small" title={site.closed.note}>
+      {t.closedUntil(dayAndTime(site.closed.until))}
+    </div>{/if}
+  {#if site.troubles.length}<div class="muted small">{site.troubles.join(', ')}</div>{/if}
+{/snippet}
+
+<Card>
+  <div class={['row spread selection', { pinned: selected.length }]}>
+    <label class="row">
+      <input
+        type="checkbox"
+        disabled={!selectable.length}
+        indeterminate={selected.length > 0 && !isAll}
+        bind:checked={() => isAll, selectAll}
+      />
+      {selected.length ? t.selected(selected.length, selectable.length) : t.selectAll(selectable.length)}
+    </label>
+    <SiteActions sites={selected} />
+  </div>
+  <LocalTable label={t.title} columns={compact ? [t.site] : columns} rows={sites} key={({ node }) => node} {sortBy}>
+    {#snippet row(site)}
+      <td>
+        <div class="site">
+          <input
+            type="checkbox"
+            aria-label={t.select(site.site)}
+            disabled={site.state === 'removed'}
+            bind:checked={() => ticked.has(site.node), (on) => ticked[on ? 'add' : 'delete'](site.node)}
+          />
+          <div class="row tight names">
+            <a href={siteLink(site.site, { node: site.state === 'removed' ? site.node : '' })}>{site.site}</a>
+            {#if site.here}<Badge tone="info">{t.here}</Badge>{/if}
+            {#if site.authority}<Badge tone="info">{t.authority}</Badge>{/if}
+            {#if site.standing === 'suspended'}<Badge tone="warning">{t.suspended}</Badge>{/if}
+            {#if compact}<span class="muted small">
+                {Object.values(site.labels).join(' · ')}
+              </span>{:else}{#each labelWords(site.labels) as label (label)}<Badge>{label}</Badge>{/each}{/if}
+          </div>
+          {#if compact}
+            <div class="brief">
+              {@render stateOf(site)}
+              {#if !['complete', 'none'].includes(site.replication.state)}
+                <div class="muted small">{t.replication}: {t.replicationStates[site.replication.state]}</div>
+              {/if}
+            </div>
+          {/if}
+        </div>
+      </td>
+      {#if !compact}
+        <td>{@render stateOf(site)}</td>
+        <td><SiteReplication {site} /></td>
+        <td>
+          {#if site.here}{common.none}{:else}<Time at={site.last_contact} otherwise={common.never} />{/if}
+        </td>
+        <td class={{ muted: !site.version }}>{site.version ?? common.unknown}</td>
+        <td class="small">
+          {#if site.status?.disk_total}
+            {const { disk_used: used, disk_total: total } = $derived(site.status)}
+            <div title={t.diskUsed(bytes(used), bytes(total))}>
+              <Meter value={used} max={total} text={percent(Math.round((100 * used) / total) / 100)} />
+            </div>
+          {:else}<span class="muted">{common.unknown}</span>{/if}
+        </td>
+      {/if}
+    {/snippet}
+    {#snippet empty()}<Empty text={common.noMatch} />{/snippet}
+  </LocalTable>
+</Card>
+
+<style>
+  .selection {
+    min-height: 2.75rem;
+    margin: -1rem -1rem -0.85rem;
+    padding: 0.5rem 1rem;
+    border-radius: var(--radius) var(--radius) 0 0;
+  }
+  .pinned {
+    position: sticky;
+    top: var(--bar);
+    z-index: 1;
+    background: var(--accent-soft);
+  }
+  label,
+  .site {
+    display: flex;
+    align-items: center;
+    gap: 0.75rem;
+  }
+  .names {
+    flex: 1;
+  }
+  .names a {
+    min-width: 4.5rem;
+    margin-right: 0.25rem;
+    font-weight: 600;
+  }
+  .brief {
+    max-width: 50%;
+    text-align: end;
+  }
+  @media (max-width: 60rem) {
+    .names a {
+      flex-basis: 100%;
+    }
+  }
+</style>

@@ -7,7 +7,7 @@ export default [
     path: '/mesh',
     audience: 'admin',
     load: () => import('./Mesh.svelte'),
-    menu: { label: t.sites, icon: Network, group: 'mesh', order: 1 },
+    menu: { label: t.sites, icon: Network, order: 2 },
   },
   { path: '/mesh/sites/:name', audience: 'admin', load: () => import('./Site.svelte'), under: '/mesh' },
 ] satisfies PageRoute[];

@@ -1,63 +1,106 @@
-// What pages read about sites, and the one place that turns it into a state.
+// The list of sites with their problems, and its filter.
 import { api, body, type Api } from '@/api/client';
+import { byName } from '@/frame/format';
 import { resource } from '@/frame/resource.svelte';
+import { address } from '@/frame/router.svelte';
 import type { Tone } from '@/parts';
-import type t from '@text/mesh';
+import { labelWords, wordsOf } from './labels';
 
 // The client widens the tuple `blamed`, which no page reads.
-type Site = Omit<Api['SiteOverview'], 'blamed'>;
-type Mesh = Pick<Api['MeshOverview'], 'agreed'> & { sites: Site[] };
-export type SiteState = keyof typeof t.states;
+export type Site = Omit<Api['ListedSite'], 'blamed'>;
 
-export const watchSites = () => resource(() => body(api.GET('/mesh/sites')), { topics: ['mesh'], every: 5_000 });
+export const loadSites = async (selector?: string): Promise<Site[]> =>
+  (await body(api.GET('/mesh/site-list', { params: { query: { site: selector } } }))).sites;
+export const watchSites = () => resource(() => loadSites(), { topics: ['mesh', 'replication'], every: 5_000 });
 export const watchLinks = () => resource(() => body(api.GET('/mesh/links')), { topics: ['mesh'], every: 5_000 });
 export const watchProblems = () =>
   resource(() => body(api.GET('/mesh/problems')), { topics: ['mesh', 'jobs'], every: 5_000 });
 
-export const isMember = (site: Site) => site.standing === 'in' || site.standing === 'suspended';
-export const isAway = (site: Site) => isMember(site) && !!site.absence && !site.absence.unreported;
+export const isMember = ({ state }: Site) => state !== 'removed' && state !== 'expired';
 
-/** Seconds since a site is known to have been in sync with another. */
-export function lagOf(site: Site, mesh: Mesh): number | undefined {
-  if (site.here) return mesh.agreed ?? undefined;
-  // A site of version 0.3 tells only what the other last reported.
-  return site.lag ?? (site.fresh ? site.status?.lag : undefined);
-}
+/** Every `NAME=VALUE` that one of the sites has. */
+export const labelsOf = (sites: Site[]) => [...new Set(sites.flatMap(({ labels }) => labelWords(labels)))].sort(byName);
+
+/** The worst first. */
+export const TONES: Tone[] = ['error', 'warning', 'neutral', 'info', 'good'];
+export const STATE_TONES = {
+  expired: 'error',
+  offline: 'warning',
+  unknown: 'neutral',
+  online: 'good',
+  removed: 'neutral',
+} as const;
+export const REPLICATION_TONES = {
+  failing: 'error',
+  behind: 'warning',
+  unknown: 'neutral',
+  complete: 'good',
+  none: 'neutral',
+} as const;
 
 export interface JudgedSite extends Site {
-  state: SiteState;
-  /** That of its worst problem, as on the home page. */
+  /** The worst of its state and its problems. */
   tone: Tone;
-  lag: number | undefined;
-  problems: Api['MeshProblem'][];
+  /** The titles of its problems, except those that its state tells. */
+  troubles: string[];
+  closed?: Api['Acknowledgement'];
 }
 
-/** The sites with their states, the worst first. */
-export function judged(mesh: Mesh, all: Api['MeshProblem'][] = []): JudgedSite[] {
-  const bySite = Map.groupBy(all, ({ site }) => site);
-  const rank = ({ tone, state }: JudgedSite) =>
-    state === 'ended' ? 9 : ['error', 'warning', 'neutral', 'good'].indexOf(tone);
-  return mesh.sites
-    .map((site) => {
-      const problems = site.standing === 'ended' ? [] : (bySite.get(site.site) ?? []);
-      const state = stateOf(site, problems);
-      return { ...site, problems, lag: lagOf(site, mesh), state, tone: toneOf(state, problems) };
-    })
-    .sort((a, b) => rank(a) - rank(b));
+/** The sites with their problems, the worst first. */
+export function judged(sites: Site[], found?: Api['MeshProblems']): JudgedSite[] {
+  const rank = ({ tone, state }: JudgedSite) => (state === 'removed' ? TONES.length : TONES.indexOf(tone));
+  return sites
+    .map((site) => judge(site, site.state === 'removed' ? undefined : found))
+    .sort((a, b) => rank(a) - rank(b) || byName(a.site, b.site));
 }
 
-function stateOf(site: Site, problems: Api['MeshProblem'][]): SiteState {
-  if (site.standing === 'ended' || site.standing === 'lapsed' || site.standing === 'suspended') return site.standing;
-  if (site.absence) return isAway(site) ? 'away' : 'unheard';
-  if (problems.some(({ kind }) => kind === 'cut_off')) return 'cutOff';
-  if (problems.some(({ kind }) => kind === 'site_lagging')) return 'lagging';
-  return problems.some(({ severity }) => severity !== 'notice') ? 'troubled' : 'healthy';
+function judge(site: Site, found?: Api['MeshProblems']): JudgedSite {
+  const closed = found?.closed_sites?.find((it) => it.site === site.site)?.acknowledged;
+  // Only the groups name all their sites: the list of problems is cut.
+  const groups =
+    found?.groups?.filter(({ sites, severity }) => severity !== 'notice' && sites.includes(site.site)) ?? [];
+  const severities = groups.map(
+    (group) => (found!.problems.find((it) => it.kind === group.kind && it.site === site.site) ?? group).severity,
+  );
+  const tones: string[] = closed && site.state === 'offline' ? ['neutral'] : [STATE_TONES[site.state], ...severities];
+  const troubles = groups
+    .filter(({ kind }) => kind !== 'site_away' && kind !== 'site_unknown')
+    .map(({ title }) => title);
+  return { ...site, closed, troubles, tone: TONES.find((tone) => tones.includes(tone))! };
 }
 
-function toneOf(state: SiteState, problems: Api['MeshProblem'][]): Tone {
-  if (problems.some(({ severity }) => severity === 'error')) return 'error';
-  if (state === 'healthy') return 'good';
-  return state === 'ended' || state === 'unheard' ? 'neutral' : 'warning';
+/** The sites that match the filters in the address. A searched word is `NAME=VALUE`, `NAME!=VALUE`, or any part of a name or label. */
+export function filtered(sites: JudgedSite[]): JudgedSite[] {
+  const [state, replication, version] = ['state', 'replication', 'version'].map(address.value);
+  const words = wordsOf(address.value('q').toLowerCase().replaceAll('&', ' '));
+  return sites.filter((site) => {
+    const own = [site.site, ...labelWords(site.labels)].map((word) => word.toLowerCase());
+    const matches = (word: string) => {
+      if (word.includes('!=')) return !own.includes(word.replace('!=', '='));
+      return /=./.test(word) ? own.includes(word) : own.some((it) => it.includes(word.replace(/^\*|\*$/g, '')));
+    };
+    return (
+      (state ? site.state === state || (state === 'closed' && site.closed) : site.state !== 'removed') &&
+      (!replication || site.replication.state === replication) &&
+      (!version || (site.version ?? 'unknown') === version) &&
+      words.every(matches)
+    );
+  });
+}
+
+/** The query that narrows the filter to one more site label. */
+export const withLabel = (label: string) => ({
+  q: [...new Set([...wordsOf(address.value('q')), label])].join(' '),
+  page: '',
+});
+
+/** Visits sites three at a time, which leaves the browser connections for the rest of the page. */
+export async function eachSite(names: string[], visit: (name: string) => Promise<unknown>) {
+  const queue = names.values();
+  const work = async () => {
+    for (const name of queue) await visit(name);
+  };
+  await Promise.all([work(), work(), work()]);
 }
 
 /** From this share of lost packets on, a link is shown as lossy. */

@@ -5,17 +5,19 @@
   import { resource } from '@/frame/resource.svelte';
   import { projectRights } from '@/frame/rights.svelte';
   import { link } from '@/frame/router.svelte';
+  import { session } from '@/frame/session.svelte';
   import { Badge, Load, Meter, Page, Tabs } from '@/parts';
   import t from '@text/projects';
   import ProjectAudit from '../access/ProjectAudit.svelte';
   import ProjectMembers from '../access/ProjectMembers.svelte';
   import ProjectRobots from '../access/ProjectRobots.svelte';
+  import Policies from '../replication/Policies.svelte';
   import Allowlist from '../security/Allowlist.svelte';
   import Exceptions from '../security/Exceptions.svelte';
   import ExportFindings from '../security/ExportFindings.svelte';
   import FindingSearch from '../security/FindingSearch.svelte';
   import Gates from '../security/Gates.svelte';
-  import HeldTags from '../security/HeldTags.svelte';
+  import PendingTags from '../security/PendingTags.svelte';
   import Signers from '../security/Signers.svelte';
   import LabelList from './LabelList.svelte';
   import { isCache, isPublic, loadProject, projectPath } from './project';
@@ -60,16 +62,22 @@
       <Tabs
         tabs={{
           repositories: t.tabs.repositories,
+          replication: session.isAdmin && t.tabs.replication,
           findings: may('artifact-addition', 'read') && t.tabs.findings,
           gates: may('metadata', 'read') && t.tabs.gates,
           signers: may('metadata', 'read') && t.tabs.signers,
           retention: !isCache(project) && may('tag-retention', 'list') && t.tabs.retention,
           members: may('member', 'list') && t.tabs.members,
           robots: may('robot', 'list') && t.tabs.robots,
+          settings: may('project', 'update') && t.tabs.settings,
           labels: may('label', 'list') && t.tabs.labels,
           webhooks: may('notification-policy', 'list') && t.tabs.webhooks,
           audit: may('log', 'list') && t.tabs.audit,
-          settings: may('project', 'update') && t.tabs.settings,
+        }}
+        sections={{
+          [t.sections.security]: ['findings', 'gates', 'signers'],
+          [t.sections.access]: ['members', 'robots', 'audit'],
+          [t.sections.settings]: ['settings', 'labels', 'webhooks'],
         }}
       >
         {#snippet children(tab)}
@@ -79,7 +87,7 @@
             </FindingSearch>
           {:else if tab === 'gates'}
             <Gates {project} {may} />
-            <HeldTags project={name} {may} />
+            <PendingTags project={name} {may} />
             <Exceptions project={name} {may} />
             {#if project.metadata?.prevent_vul === 'true'}<Allowlist
                 {project}
@@ -87,6 +95,8 @@
               />{/if}
           {:else if tab === 'signers'}
             <Signers {project} {may} />
+          {:else if tab === 'replication'}
+            <Policies project={name} />
           {:else if tab === 'retention'}
             <Retention {project} {may} />
           {:else if tab === 'members'}
@@ -102,7 +112,7 @@
           {:else if tab === 'settings'}
             <Settings {project} limit={quota?.limit ?? -1} {may} />
           {:else}
-            {#if may('artifact', 'list')}<HeldTags project={name} {may} />{/if}
+            {#if may('artifact', 'list')}<PendingTags project={name} {may} />{/if}
             <Repositories {project} {may} />
           {/if}
         {/snippet}

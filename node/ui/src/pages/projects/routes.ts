@@ -8,13 +8,13 @@ export default [
     path: '/projects',
     audience: 'anybody',
     load: () => import('./Projects.svelte'),
-    menu: { label: t.projects, icon: Boxes, group: 'images', order: 1 },
+    menu: { label: t.projects, icon: Boxes, order: 4 },
   },
   { path: '/projects/:project', audience: 'anybody', load: () => import('./Project.svelte'), under: '/projects' },
   {
     path: '/labels',
     audience: 'admin',
     load: () => import('./Labels.svelte'),
-    menu: { label: t.labels, icon: Tag, group: 'images', order: 5 },
+    menu: { label: t.labels, icon: Tag, group: 'administration', order: 2 },
   },
 ] satisfies PageRoute[];

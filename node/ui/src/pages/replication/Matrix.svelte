@@ -1,4 +1,4 @@
-<!-- Which image is wanted and held at which site. A cell opens the reasons. -->
+<!-- The images of policies with their rollouts, and their state at each of a few sites. A cell opens the reasons. -->
 <script lang="ts">
   import { api, body, type Api } from '@/api/client';
   import { bytes } from '@/frame/format';
@@ -7,7 +7,11 @@
   import { address, changedLink, setQuery } from '@/frame/router.svelte';
   import { Card, Empty, Field, Load, Status, Table, Time } from '@/parts';
   import words from '@text/replication';
+  import rollouts from '@text/rollouts';
   import { imageName } from './policies';
+  import RolloutBar from './rollouts/RolloutBar.svelte';
+  import RolloutDialog from './rollouts/RolloutDialog.svelte';
+  import { watchRecent } from './rollouts/rollouts';
   import WhyHeld from './WhyHeld.svelte';
 
   const t = words.matrix;
@@ -25,19 +29,20 @@
     unwanted: undefined,
   } as const;
   /** As many as a table can name on a phone. */
-  const SITES = 8;
+  const SITES = 7;
 
   const value = (name: string) => address.value(name) || undefined;
-  const offset = $derived(Math.max(0, parseInt(address.value('from')) || 0));
+  const recent = watchRecent(() => 20);
   const matrix = resource(
     () => {
       const filters = { policy: value('policy'), repository: value('repository'), site: value('sites') };
-      const query = { ...filters, after: value('after'), site_offset: offset, limit: 25 };
+      const query = { ...filters, after: value('after'), limit: 25 };
       return body(api.GET('/mesh/placement/matrix', { params: { query: query as never } }));
     },
     { topics: ['replication', 'access', 'images'], every: 15_000 },
   );
   const filters = $state({ repository: address.value('repository'), sites: address.value('sites') });
+  let opened = $state.raw<Api['MatrixImage']>();
   let asked = $state<{ image: Api['MatrixImage']; site: string }>();
 
   function kindOf(cell: Api['MatrixCell']): keyof typeof TONES {
@@ -51,7 +56,7 @@
 
   function onsubmit(event: SubmitEvent) {
     event.preventDefault();
-    setQuery({ ...filters, after: '', from: '' });
+    setQuery({ ...filters, after: '' });
   }
 </script>
 
@@ -63,15 +68,29 @@
   </form>
   <Load from={matrix}>
     {#snippet children({ sites, images, total_sites, next })}
-      {const shown = $derived(sites.slice(0, SITES))}
+      {const shown = $derived(total_sites > SITES ? [] : sites)}
+      {#if total_sites > SITES}<p class="muted small">{t.narrow(SITES, total_sites)}</p>{/if}
       {#if images.length}
-        <Table label={words.tabs.images} columns={[words.image, ...shown.map(({ site }) => site)]} rows={images}>
+        <Table
+          label={words.tabs.images}
+          columns={[words.image, rollouts.title, ...shown.map(({ site }) => site)]}
+          rows={images}
+        >
           {#snippet row(image)}
             <td>
               <a href={artifactLink(image.repository, image.digest)}>
                 {imageName(image.repository, image.tags[0], image.digest)}
               </a>
               <div class="muted small">{[...image.tags.slice(1), bytes(image.bytes)].join(', ')}</div>
+            </td>
+            {const rollout = $derived(
+              recent.data?.find((it) => it.digest === image.digest && it.repository === image.repository),
+            )}
+            {const onclick = () => (opened = image)}
+            <td>
+              {#if rollout}<RolloutBar {rollout} {onclick} />{:else}<button class="small" {onclick}>
+                  {rollouts.show}
+                </button>{/if}
             </td>
             {#each shown as { site }, index (index)}
               {const kind = $derived(kindOf(image.cells[index]))}
@@ -91,20 +110,17 @@
       {:else}
         <Empty text={t.none} />
       {/if}
-      {#if next || value('after') || total_sites > SITES}
+      {#if next || value('after')}
         <div class="row">
           {#if value('after')}<a class="button small" href={changedLink({ after: '' })}>{t.first}</a>{/if}
           {#if next}<a class="button small" href={changedLink({ after: next })}>{t.later}</a>{/if}
-          {#if offset}<a class="button small" href={changedLink({ from: offset - SITES })}>{t.earlierSites}</a>{/if}
-          {#if offset + SITES < total_sites}
-            <a class="button small" href={changedLink({ from: offset + SITES })}>{t.laterSites}</a>
-          {/if}
         </div>
       {/if}
     {/snippet}
   </Load>
 </Card>
 
+{#if opened}<RolloutDialog {...opened} tag={opened.tags[0]} onclose={() => (opened = undefined)} />{/if}
 {#if asked}<WhyHeld {...asked} onclose={() => (asked = undefined)} />{/if}
 
 <style>

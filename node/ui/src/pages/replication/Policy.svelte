@@ -1,7 +1,7 @@
 <!-- One policy: what it says, how far its sites are, and its history. -->
 <script lang="ts">
   import { api, body } from '@/api/client';
-  import { attempt, confirm, messageOf } from '@/frame/feedback.svelte';
+  import { attempt, confirm } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
   import { go, link } from '@/frame/router.svelte';
   import { Badge, Card, Load, Page } from '@/parts';
@@ -72,7 +72,7 @@
           <dd>{project ?? t.allProjects}</dd>
           {#each ['selects', 'places', 'moves'] as const as part (part)}
             <dt>{t.policies[part]}</dt>
-            <dd>{messageOf(policy[part])}</dd>
+            <dd>{policy[part]}</dd>
           {/each}
         </dl>
       </Card>
@@ -82,7 +82,7 @@
         </Load>
       </Card>
       <PolicyHistory id={policy.id} name={policy.name} {project} />
-      {#if isEditing}<PolicyDialog {policy} onclose={() => (isEditing = false)} />{/if}
+      {#if isEditing}<PolicyDialog {policy} {project} onclose={() => (isEditing = false)} />{/if}
     {/snippet}
   </Load>
 </Page>

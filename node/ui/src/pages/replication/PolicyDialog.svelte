@@ -1,24 +1,35 @@
-<!-- Creates a policy, or changes one. It can be saved once its preview is shown. -->
+<!-- Creates a policy or changes one, in steps. It is saved from its preview. -->
 <script lang="ts">
   import { untrack } from 'svelte';
-  import { api, body, type Api } from '@/api/client';
+  import { allPages, api, body, type Api } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
-  import { Check, Dialog, Field, Form, Select } from '@/parts';
+  import { resource } from '@/frame/resource.svelte';
+  import { Check, Dialog, Field, Form, Load, Notice, Select } from '@/parts';
   import common from '@text/frame';
   import words from '@text/replication';
+  import { isMember, loadSites } from '../mesh/sites';
   import { scopeOf } from '../projects/labels';
-  import { loadProject } from '../projects/project';
+  import { isCache } from '../projects/project';
   import { changedFields, optionsOf } from '../security/security';
-  import { formOf, requestOf, type TextField } from './form';
+  import Chips from './Chips.svelte';
+  import { formOf, listOf, requestOf, type TextField } from './form';
   import Plan from './Plan.svelte';
   import { policyPath } from './policies';
+  import SiteSelector from './SiteSelector.svelte';
+  import Windows from './Windows.svelte';
 
-  let { policy, onclose }: { policy?: Api['PolicyInfo']; onclose: () => void } = $props();
+  let {
+    policy,
+    project: given = '',
+    onclose,
+  }: { policy?: Api['PolicyInfo']; project?: string; onclose: () => void } = $props();
 
   const t = words.form;
   const old = untrack(() => policy);
   const initial = formOf(old);
+  const STEPS = ['images', 'sites', 'transfer', 'preview'] as const;
   const FILTERS = [
+    'newest',
     'except_tags',
     'versions',
     'labels',
@@ -27,77 +38,153 @@
     'pushed_within',
     'pulled_within',
   ] as const;
+  const ZONES = [...new Set(['', initial.time_zone, ...Intl.supportedValuesOf('timeZone')])];
+
   const form = $state({ ...initial });
-  let project = $state('');
-  let previewed = $state.raw<{ typed: string; plan: Api['PolicyPlan'] }>();
+  let projectName = $state(untrack(() => given));
+  let step = $state<(typeof STEPS)[number]>('images');
+  let previewed = $state.raw<{ request: Api['PolicyReq']; plan: Api['PolicyPlan'] }>();
 
-  const isMeshWide = $derived(old ? !old.project_id : !project.trim());
-  const typed = $derived(JSON.stringify([form, project]));
-  const plan = $derived(previewed?.typed === typed ? previewed.plan : undefined);
+  const projects = resource(() => allPages((query) => api.GET('/projects', { params: { query } })), {
+    immutable: true,
+  });
+  const members = resource(async () => (await loadSites()).filter(isMember), { immutable: true });
+  const project = $derived(projects.data?.find(({ name }) => name === projectName));
+  const ofCache = $derived(!!project && isCache(project));
+  /** A change needs no walk through all steps. */
+  const next = $derived(old ? 'preview' : STEPS[STEPS.indexOf(step) + 1]);
 
-  async function request(): Promise<Api['PolicyReq']> {
+  function requested(): Api['PolicyReq'] {
     if (old) return changedFields(requestOf(initial), requestOf(form));
-    if (isMeshWide) return { ...requestOf(form), ...scopeOf() };
-    const { project_id } = await loadProject(project.trim()).catch((error) =>
-      Promise.reject([403, 404].includes(error.status) ? new Error(t.noProject(project)) : error),
-    );
-    return { ...requestOf(form), projects: [], ...scopeOf(project_id) };
+    return { ...requestOf(form, ofCache), ...(project && { projects: [] }), ...scopeOf(project?.project_id) };
   }
 
-  async function preview() {
-    const asked = typed;
-    const answer = api.POST('/mesh/placement/plan', { body: { id: old?.id, policy: await request() } });
-    previewed = { typed: asked, plan: await body(answer) };
+  async function advance() {
+    if (next !== 'preview') return void (step = next);
+    const request = requested();
+    const plan = await body(api.POST('/mesh/placement/plan', { body: { id: old?.id, policy: request } }));
+    [previewed, step] = [{ request, plan }, 'preview'];
   }
 
   async function save() {
-    if (old) await api.PUT('/mesh/policies/{policy_id}', { params: policyPath(old.id), body: await request() });
-    else await api.POST('/mesh/policies', { body: await request() });
+    if (old) await api.PUT('/mesh/policies/{policy_id}', { params: policyPath(old.id), body: previewed!.request });
+    else await api.POST('/mesh/policies', { body: previewed!.request });
     notify(words.saved(form.name));
     onclose();
   }
 </script>
 
 {#snippet fields(names: readonly TextField[])}
-  {#each names as name (name)}<Field
-      label={t.fields[name][0]}
-      hint={t.fields[name][1]}
-      bind:value={form[name]}
-    />{/each}
+  {#each names as name (name)}
+    <Field label={t.fields[name][0]} hint={t.fields[name][1]} bind:value={form[name]} />
+  {/each}
 {/snippet}
 
-<Dialog title={old ? words.edit(old.name) : words.policies.create} wide {onclose}>
-  <Form submit={plan ? common.save : t.preview} action={plan ? save : preview} oncancel={onclose}>
-    <div class="pairs">
-      <Field label={words.name} hint={words.nameHint} required maxlength={64} bind:value={form.name} />
-      {#if !old}<Field label={t.project} hint={t.projectHint} bind:value={project} />{/if}
-      <Field label={words.description} maxlength={1024} bind:value={form.description} />
-    </div>
-    <h3>{t.what}</h3>
-    <div class="pairs">
-      {#if isMeshWide}{@render fields(['projects'])}{/if}
-      {@render fields(['repositories', 'tags', 'newest'])}
-    </div>
-    <details open={initial.untagged || FILTERS.some((name) => initial[name])}>
+{#snippet images()}
+  <div class="pairs">
+    <Field label={words.name} hint={words.nameHint} required autofocus maxlength={64} bind:value={form.name} />
+    <Load from={projects}>
+      {#snippet children(all)}
+        <Select
+          label={t.project}
+          hint={projectName ? undefined : t.projectHint}
+          disabled={!!old || !!given}
+          options={[
+            { value: '', label: words.allProjects },
+            ...all.map((it) => ({ value: it.name, label: isCache(it) ? t.cache(it.name) : it.name })),
+          ]}
+          bind:value={projectName}
+        />
+      {/snippet}
+    </Load>
+    {#if ofCache}
+      {#each ['repositories', 'tags'] as const as name (name)}
+        <Field label={t.fields[name][0]} hint={t.cacheHints[name]} required bind:value={form[name]} />
+      {/each}
+      {@render fields(['platforms'])}
+    {:else}
+      {@render fields(projectName ? ['repositories', 'tags'] : ['repositories', 'tags', 'projects'])}
+    {/if}
+    <Field label={words.description} maxlength={1024} bind:value={form.description} />
+  </div>
+  {#if ofCache}
+    <Notice tone="info">{t.cacheText}</Notice>
+  {:else}
+    <details open={untrack(() => form.untagged || FILTERS.some((name) => form[name]))}>
       <summary>{t.more}</summary>
       <div class="pairs">
         {@render fields(FILTERS)}
         <Check label={t.untagged} bind:checked={form.untagged} />
       </div>
     </details>
-    <h3>{t.where}</h3>
-    <div class="pairs">
-      {@render fields(['sites', 'min_copies', 'allowed_regions'])}
-      <Check label={t.prune} hint={t.pruneHint} bind:checked={form.prune} />
+  {/if}
+{/snippet}
+
+{#snippet places()}
+  <Load from={members}>
+    {#snippet children(sites)}
+      <SiteSelector {sites} bind:text={form.sites} />
+      {#if !ofCache}
+        {const regions = $derived(sites.flatMap(({ labels }) => labels.region ?? []).sort())}
+        <div class="pairs">
+          {@render fields(['min_copies'])}
+          <Chips
+            label={t.fields.allowed_regions[0]}
+            hint={regions.length ? t.fields.allowed_regions[1] : t.noRegions}
+            values={regions}
+            bind:chosen={
+              () => listOf('allowed_regions', form.allowed_regions), (all) => (form.allowed_regions = all.join(' '))
+            }
+          />
+        </div>
+        <Check label={t.prune} hint={t.pruneHint} bind:checked={form.prune} />
+      {/if}
+    {/snippet}
+  </Load>
+{/snippet}
+
+{#snippet transfer()}
+  <div class="pairs">
+    <Select
+      label={t.mode}
+      options={optionsOf(t.modes).filter(({ value }) => !ofCache || value !== 'on-pull')}
+      bind:value={form.mode}
+    />
+    {@render fields(ofCache ? ['priority'] : ['priority', 'rate', 'monthly_bytes'])}
+    {#if form.mode === 'scheduled'}{@render fields(['schedule'])}{/if}
+    <Windows bind:text={form.windows} />
+    <Select
+      label={t.fields.time_zone[0]}
+      hint={t.fields.time_zone[1]}
+      options={ZONES.map((value) => ({ value, label: value || t.defaultZone }))}
+      bind:value={form.time_zone}
+    />
+  </div>
+  <Check label={t.disabled} hint={t.disabledHint} bind:checked={form.disabled} />
+{/snippet}
+
+<Dialog title={old ? words.edit(old.name) : words.policies.create} wide {onclose}>
+  <Form
+    submit={step === 'preview' ? common.save : next === 'preview' ? t.steps.preview : t.next}
+    action={step === 'preview' ? save : advance}
+    disabled={!!projectName && !project}
+    oncancel={onclose}
+  >
+    <div class="steps">
+      {#each STEPS as name, index (name)}
+        <button
+          type="button"
+          aria-current={name === step ? 'step' : undefined}
+          disabled={name === 'preview' && step !== name}
+          onclick={({ currentTarget }) => currentTarget.form!.reportValidity() && (step = name)}
+        >
+          {index + 1}. {t.steps[name]}
+        </button>
+      {/each}
     </div>
-    <h3>{t.how}</h3>
-    <div class="pairs">
-      <Select label={t.mode} options={optionsOf(t.modes)} bind:value={form.mode} />
-      {#if form.mode === 'scheduled'}{@render fields(['schedule'])}{/if}
-      {@render fields(['priority', 'windows', 'time_zone', 'rate', 'monthly_bytes'])}
-      <Check label={t.disabled} hint={t.disabledHint} bind:checked={form.disabled} />
-    </div>
-    {#if plan}<Plan {plan} />{/if}
+    {#if step === 'preview'}<Plan plan={previewed!.plan} />{:else}{@render { images, sites: places, transfer }[
+        step
+      ]()}{/if}
   </Form>
 </Dialog>
 
@@ -107,5 +194,22 @@
     grid-template-columns: repeat(auto-fill, minmax(min(100%, 17rem), 1fr));
     align-items: start;
     gap: 1rem;
+  }
+  .steps {
+    display: flex;
+    gap: 0.35rem;
+  }
+  .steps button {
+    flex: 1;
+    justify-content: start;
+    padding: 0;
+    border: 0;
+    border-top: 3px solid var(--line);
+    border-radius: 0;
+    color: var(--muted);
+  }
+  .steps button[aria-current] {
+    border-color: var(--accent);
+    color: var(--accent);
   }
 </style>

@@ -37,9 +37,12 @@ function textOf(field: TextField, policy?: Api['PolicyInfo']): string {
   return String(value);
 }
 
+export const listOf = (field: TextField, text: string) =>
+  text.split(LISTS[field]![0]).flatMap((word) => word.trim() || []);
+
 function valueOf(field: TextField, typed: string) {
-  const [text, list] = [typed.trim(), LISTS[field]];
-  if (list) return text.split(list[0]).flatMap((word) => word.trim() || []);
+  const text = typed.trim();
+  if (LISTS[field]) return listOf(field, text);
   if (!NUMBERS.includes(field)) return text;
   if (!/^\d*$/.test(text)) throw new Error(t.form.notNumber(t.form.fields[field][0]));
   return Number(text);
@@ -55,8 +58,26 @@ export const formOf = (policy?: Api['PolicyInfo']) => ({
   disabled: policy?.disabled ?? false,
 });
 
-export function requestOf(form: ReturnType<typeof formOf>): Api['PolicyReq'] {
+/** The fields that the form hides for a proxy cache. They may have been filled in before it was chosen. */
+const NOT_FOR_CACHES = [
+  'newest',
+  'except_tags',
+  'versions',
+  'labels',
+  'media_types',
+  'pushed_within',
+  'pulled_within',
+  'untagged',
+  'min_copies',
+  'allowed_regions',
+  'prune',
+  'rate',
+  'monthly_bytes',
+];
+
+export function requestOf(form: ReturnType<typeof formOf>, ofCache = false): Api['PolicyReq'] {
   const texts = { ...form, schedule: form.mode === 'scheduled' ? form.schedule : '' };
   const values = Object.fromEntries(FIELDS.map((field) => [field, valueOf(field, texts[field])]));
-  return { ...form, ...values } as unknown as Api['PolicyReq'];
+  const entries = Object.entries({ ...form, ...values });
+  return Object.fromEntries(entries.filter(([field]) => !ofCache || !NOT_FOR_CACHES.includes(field)));
 }

@@ -7,7 +7,7 @@ export default [
     path: '/replication',
     audience: 'admin',
     load: () => import('./Replication.svelte'),
-    menu: { label: t.replication, icon: Repeat, group: 'mesh', order: 1.5 },
+    menu: { label: t.replication, icon: Repeat, order: 3 },
   },
   {
     path: '/replication/policies/:id',

@@ -6,7 +6,7 @@
   import { Card, Empty, PagedTable, type PageQuery } from '@/parts';
   import common from '@text/frame';
   import words from '@text/security';
-  import DenyDialog from './DenyDialog.svelte';
+  import BlockDialog from './BlockDialog.svelte';
   import { DECISIONS, liftDenial } from './security';
 
   const t = words.denials;
@@ -44,4 +44,4 @@
   </PagedTable>
 </Card>
 
-{#if isDenying}<DenyDialog onclose={() => (isDenying = false)} />{/if}
+{#if isDenying}<BlockDialog onclose={() => (isDenying = false)} />{/if}

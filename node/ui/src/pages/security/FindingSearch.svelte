@@ -12,7 +12,7 @@
   import { projectPath } from '../projects/project';
   import FindingCells from './FindingCells.svelte';
   import FindingFilters from './FindingFilters.svelte';
-  import { SEVERITIES } from './security';
+  import { SEVERITIES, SEVERITY_TONES } from './security';
 
   let { project, actions }: { project?: string; actions?: Snippet } = $props();
 
@@ -47,7 +47,12 @@
     {#if all.scanned_cnt || all.total_vuls}
       <div class="figures">
         {#each ['critical', 'high', 'medium', 'low'] as const as severity (severity)}
-          <Figure label={words.severities[severity]} value={count(all[`${severity}_cnt`])} href={only({ severity })} />
+          <Figure
+            label={words.severities[severity]}
+            value={count(all[`${severity}_cnt`])}
+            href={only({ severity })}
+            tone={all[`${severity}_cnt`] ? SEVERITY_TONES[severity] : undefined}
+          />
         {/each}
         <Figure
           label={t.fixable}

@@ -1,7 +1,7 @@
 <!-- The gates of a project with those of the mesh above it, or without a project the mesh's own. -->
 <script lang="ts">
   import { api, type Api } from '@/api/client';
-  import { confirm, messageOf } from '@/frame/feedback.svelte';
+  import { confirm } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
   import type { May } from '@/frame/rights.svelte';
   import { link } from '@/frame/router.svelte';
@@ -52,7 +52,7 @@
         {#if gate.description}<div class="muted small">{gate.description}</div>{/if}
       </td>
       <td><Status tone={entry(TONES, gate.mode) ?? 'neutral'}>{entry(t.modes, gate.mode) ?? gate.mode}</Status></td>
-      <td>{messageOf(gate.summary)}</td>
+      <td>{t.summary(gate)}</td>
       <td class="end">
         <div class="row">
           <a class="button small" aria-label={words.dryRun.named(gate.name)} href={dryRunLink(gate)}>

@@ -7,7 +7,7 @@ export default [
     path: '/security',
     audience: 'admin',
     load: () => import('./Security.svelte'),
-    menu: { label: t.security, icon: ShieldCheck, group: 'images', order: 2.5 },
+    menu: { label: t.security, icon: ShieldCheck, order: 7 },
   },
   { path: '/security/dry-run', audience: 'admin', load: () => import('./DryRunPage.svelte'), under: '/security' },
   {

@@ -32,8 +32,8 @@ export function severityOf(word: string): Severity {
 /** Cuts the digests and fingerprints in a text of the node. */
 export const shortened = (text: string) => text.replace(/\b(sha\d+:[\da-f]{12})[\da-f]{52,}/gi, '$1…');
 
-/** A text of the node as a sentence. One that begins with a digest gets no capital. */
-export const asSentence = (text: string) => shortened(/^sha\d+:/.test(text) ? text : messageOf(text));
+/** A text of the node as a sentence. */
+export const asSentence = (text: string) => shortened(messageOf(text));
 
 /** The options of a Select, from labels by value. */
 export const optionsOf = (labels: Record<string, string>) =>

@@ -7,7 +7,7 @@ export default [
     path: '/upstreams',
     audience: 'admin',
     load: () => import('./Upstreams.svelte'),
-    menu: { label: t.upstreams, icon: CloudDownload, group: 'images', order: 2 },
+    menu: { label: t.upstreams, icon: CloudDownload, order: 6 },
   },
   { path: '/upstreams/:id', audience: 'admin', load: () => import('./Upstream.svelte'), under: '/upstreams' },
 ] satisfies PageRoute[];

@@ -76,7 +76,7 @@ export default {
     whereSignsIn: (name: string) => `Where ${name} signs in`,
     sites: 'Sites and labels',
     sitesHint:
-      'Authorities always let the user sign in. With nothing ticked, so do the sites that hold one of the user’s projects, unless the user is an administrator.',
+      'Authorities always let the user sign in. With nothing ticked, so do the sites that store one of the user’s projects, unless the user is an administrator.',
     sitesWarning:
       'These sites store the hash of the password, and a stolen site exposes it, so name few. Removing one signs the user out everywhere.',
     labelled: (label: string) => `All sites with ${label}`,
@@ -221,7 +221,7 @@ export default {
     steps: 'Rules, in the order in which they were checked',
     rule: 'Rule',
     finding: 'Finding',
-    next: 'What to do next',
+    next: 'Next step',
     members: (project: string) => `Members of ${project}`,
     robots: (project: string) => `Robots of ${project}`,
     openRobot: 'Open the robot',
@@ -229,8 +229,8 @@ export default {
   },
 
   quotas: {
-    lead: 'How much each project may store. A push that would pass the limit is refused.',
-    off: 'Quotas are switched off, so these limits have no effect.',
+    lead: 'How much each project may store. A push that would pass the limit is denied.',
+    off: 'Quotas are disabled, so these limits have no effect.',
     none: 'There are no projects yet.',
     used: 'Used',
     limit: 'Limit',

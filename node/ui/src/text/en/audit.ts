@@ -15,7 +15,7 @@ export default {
   to: 'To',
   any: 'Any',
   done: 'Done',
-  refused: 'Refused',
+  refused: 'Denied',
   clear: 'Clear filters',
   none: 'Nothing has been logged yet.',
   /** By the names that the API has for them. */

@@ -8,12 +8,12 @@ export default {
   notHandedOver: (count: number) => `${images(count)} could not be handed over. Only the site has a copy.`,
   unreachable: (count: number) =>
     'The site is offline, and may have pushes that no other site has received.' +
-    (count ? ` No site that answers has a copy of ${images(count)}.` : ''),
+    (count ? ` No online site has a copy of ${images(count)}.` : ''),
   unchecked: 'The authority is too old to check for last copies.',
   offline: (sites: string[]) => `Offline, so their copies do not count: ${sites.join(', ')}.`,
   andMore: (count: number) => `and ${count} more`,
-  force: 'Retire it anyway, and lose what only it has',
-  handOverAndRetire: 'Hand over and retire',
+  force: 'Remove it anyway, and lose what only it has',
+  handOverAndRemove: 'Hand over and remove',
   progress: (done: number, total: number) => `${done} of ${images(total)} handed over`,
   stopped: 'The hand-over was stopped.',
 };

@@ -10,7 +10,7 @@ export function counted(number: number, one: string, many = `${one}s`): string {
 export default {
   locale,
   product: 'Portolan',
-  groups: { top: '', images: 'Images', mesh: 'Mesh', access: 'Access', operations: 'Operations' },
+  groups: { access: 'Access', maintenance: 'Maintenance', administration: 'Administration' },
   skip: 'Skip to content',
   menu: 'Menu',
   breadcrumbs: 'You are here',
@@ -31,7 +31,7 @@ export default {
     'The node printed the password of admin at its first start. To set a new one, run this on its machine:',
   lostPassword: 'Trouble signing in?',
   whereToSignIn:
-    'People sign in at the sites that hold their projects, and administrators only at authorities. To allow another site, run this at an authority:',
+    'People sign in at the sites that store their projects, and administrators only at authorities. To allow another site, run this at an authority:',
   unencrypted: 'This connection is not encrypted. Others on the network can read your password.',
   visitor: 'Visitor',
   account: 'Your account',
@@ -56,8 +56,8 @@ export default {
   live: { connecting: 'Connecting', streaming: 'Live', polling: 'Live (polling)', unreachable: 'No connection' },
   unreachable: (time: string) => `This node does not answer. What you see is as of ${time}. Trying again…`,
   cutOff: (since: string) =>
-    `This site is cut off from the mesh. What it shows of other sites is as of ${since}. Pulls of stored images and pushes go on here; changes that need an authority fail until it is back.`,
-  readOnly: 'The registry is read-only. Pulls work, but pushes and changes are refused.',
+    `This site is offline: it reaches no other site. What it shows of other sites is as of ${since}. Pulls of stored images and pushes go on here; changes that need an authority fail until it is back.`,
+  readOnly: 'The registry is read-only. Pulls work, but pushes and changes are denied.',
   asOf: (time: string, why: string) => `As of ${time}. ${why}`,
   noAnswer: 'The node did not answer.',
   noAnswerToChange: 'The node did not answer. Check whether the change was made before you repeat it.',
@@ -85,6 +85,8 @@ export default {
   undone: 'Undone.',
   dismiss: 'Dismiss',
   actions: 'Actions',
+  unknown: 'Unknown',
+  andMore: (names: string, more: number) => `${names} and ${more.toLocaleString(locale)} more`,
   copy: 'Copy',
   copied: 'Copied',
   yes: 'Yes',

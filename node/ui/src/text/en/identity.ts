@@ -45,8 +45,18 @@ export default {
     create: 'Add a directory',
     refresh: 'Read all people now',
     lastRefresh: 'All people read',
-    refreshed: ({ read, changed, refused, failed }: Record<'read' | 'changed' | 'refused' | 'failed', number>) =>
-      `Read ${counted(read, 'account')}: ${changed} changed, ${refused} refused by the directory.` +
+    refreshed: ({
+      read,
+      changed,
+      refused,
+      failed,
+    }: {
+      read: number;
+      changed: number;
+      refused: number;
+      failed: number;
+    }) =>
+      `Read ${counted(read, 'account')}: ${changed} changed, ${refused} denied by the directory.` +
       (failed ? ` ${failed} failed; the node’s log has the reasons.` : ''),
     fields: {
       name,
@@ -132,7 +142,7 @@ export default {
       claims: ['Claims', 'One NAME=VALUE on each line, such as repository_id=123. All must match exactly.'],
       robot: ['Robot', 'An existing robot, as NAME or PROJECT+NAME.'],
       keys: ['Key set of the issuer', 'As JWKS, for an issuer that authorities can’t reach. Empty: they fetch it.'],
-      disabled: ['Refuse its tokens'],
+      disabled: ['Disabled'],
     },
   },
 
@@ -172,13 +182,13 @@ export default {
     token: 'Token',
     run: 'Test the token',
     accepted: (robot: string) => `The token signs in as ${robot}.`,
-    refused: 'The token is refused.',
+    refused: 'The token is denied.',
     claims: 'Its claims, as a trust names them',
     unverifiedClaims: 'Its claims, as a trust names them. They are not verified.',
-    verdicts: 'Verdicts',
+    verdicts: 'Results',
     trust: 'Trust',
     accepts: 'Accepts',
-    refuses: 'Refuses',
+    refuses: 'Denies',
     noTrust: 'No trust applies to it.',
   },
 };

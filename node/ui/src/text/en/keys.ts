@@ -1,7 +1,7 @@
 // The words about people's access keys.
 export default {
   title: 'Access keys',
-  lead: 'A key is a password for docker login and other tools. It also works at a site that is cut off, and ends with your account.',
+  lead: 'A key is a password for docker login and other tools. It also works at a site that is offline, and ends with your account.',
   leadOfOthers: 'A key is a password for docker login and other tools. People create their keys themselves.',
   none: 'There are no access keys.',
   create: 'New access key',

@@ -6,7 +6,7 @@ export default {
   upstreams: 'Upstreams',
   security: 'Security',
   conflicts: 'Conflicts',
-  deleted: 'Deleted',
+  deleted: 'Recycle bin',
   labels: 'Labels',
   sites: 'Sites',
   replication: 'Replication',
@@ -20,7 +20,7 @@ export default {
   audit: 'Audit log',
   jobs: 'Jobs',
   storage: 'Storage',
-  configuration: 'Configuration',
+  configuration: 'Node configuration',
   settings: 'Settings',
   api: 'API',
 };

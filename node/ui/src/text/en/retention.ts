@@ -43,8 +43,8 @@ export default {
     all: 'All that it selects',
     newest: 'The last pushed images',
     last_pulled: 'The last pulled images',
-    pushed_within: 'What was pushed lately',
-    pulled_within: 'What any site pulled lately',
+    pushed_within: 'Recently pushed images',
+    pulled_within: 'Images recently pulled at any site',
     nothing: 'Nothing',
   },
   count: 'Images in each repository',
@@ -56,7 +56,7 @@ export default {
 
   dryRun: {
     title: 'Dry run',
-    lead: 'What a run would do now. It asks every site for its pulls, and deletes nothing.',
+    lead: 'The result of a run now. It asks every site for its pulls, and deletes nothing.',
     start: 'Start dry run',
     summary: (deleted: number, images: number, tags: number) =>
       `A run would delete ${deleted} of ${counted(images, 'image')}, with ${counted(tags, 'tag')}.`,
@@ -66,7 +66,7 @@ export default {
     image: 'Image',
     pushed: 'Pushed',
     result: 'Result',
-    why: 'Why',
+    why: 'Reason',
     keep: 'Keep',
     delete: 'Delete',
     none: 'There is no image to list.',
@@ -83,7 +83,7 @@ export default {
     scheduleHint: 'off, hourly, daily, weekly, or cron fields in UTC: 0 30 2 * * *',
     without: 'Go on without these sites',
     withoutHint:
-      'While a site does not answer, nothing is deleted. Name sites or labels (tier=ship) whose pulls may be ignored then, separated by commas.',
+      'While a site is offline, nothing is deleted. Name sites or site labels (tier=ship) whose pulls may be ignored then, separated by commas.',
     started: 'Started',
     by: 'By',
     state: 'State',
@@ -96,7 +96,7 @@ export default {
     logOf: (id: number) => `Log of run ${id}`,
     stop: 'Stop',
     stopText: 'What the run has deleted stays deleted.',
-    when: 'When',
+    when: 'Time',
     task: (repository: string, kept: number, total: number) => `${repository}: kept ${kept} of ${total}`,
     repository: 'Repository',
     noLog: 'This run found no repository, or is not among the last ten.',

@@ -1,11 +1,12 @@
-// The words of signatures, scans, gates and denials.
+// The words of signatures, scans, gates and blocked images.
+import type { Api } from '@/api/client';
 import { counted } from './frame';
 
 const all = new Intl.ListFormat('en-GB');
 
 export default {
-  lead: 'What is known of the images in all projects, and which of them may be pulled.',
-  tabs: { findings: 'Findings', gates: 'Gates', signers: 'Signers', denied: 'Denied images', scanners: 'Scanners' },
+  lead: 'Scan results, signers and gates of all projects.',
+  tabs: { findings: 'Findings', gates: 'Gates', signers: 'Signers', denied: 'Blocked images', scanners: 'Scanners' },
   projects: 'Projects',
   name: 'Name',
   nameHint: 'Letters, digits and - _ .',
@@ -18,15 +19,15 @@ export default {
   edit: (name: string) => `Edit ${name}`,
   remove: (name: string) => `Delete ${name}`,
   saved: (name: string) => `${name} saved.`,
-  outcomes: { allowed: 'Allowed', warned: 'Warning', refused: 'Refused' },
+  outcomes: { allowed: 'Allowed', warned: 'Warning', refused: 'Denied' },
 
   admission: {
     title: 'May it be pulled?',
-    refused: (site: string) => `Pulls of this image are refused at ${site}.`,
+    refused: (site: string) => `Pulls of this image are denied at ${site}.`,
     warned: (site: string) => `Pulls of this image are allowed at ${site}, with a warning.`,
     passes: (site: string, gates: string[]) =>
       `Pulls of this image are allowed at ${site}. It passes the ${gates.length > 1 ? 'gates' : 'gate'} ${all.format(gates)}.`,
-    ungated: (site: string) => `No gate or denial applies to this image at ${site}.`,
+    ungated: (site: string) => `No gate or block applies to this image at ${site}.`,
     here: 'this site',
     pushers: 'For accounts that may only pull. A gate may still serve accounts that may push.',
     why: 'See why',
@@ -34,7 +35,7 @@ export default {
     floor: (name: string) => `Gate ${name}, for all projects`,
     except: 'Make an exception',
     exceptNamed: (what: string) => `Make an exception: ${what}`,
-    denials: 'Denied images',
+    denials: 'Blocked images',
   },
 
   signatures: {
@@ -126,7 +127,7 @@ export default {
     scannedNote: (total: number) => `of ${counted(total, 'artifact')}`,
     notJudged: (images: number) => `${counted(images, 'image')} could not be fully judged, and may have more findings.`,
     noneScanned: 'No image has been scanned yet. That does not mean that they are clean.',
-    scanOne: 'Scan one image, or switch on scanning in the settings of a project',
+    scanOne: 'Scan one image, or enable scanning in the settings of a project',
     none: 'The scanned images have no findings.',
   },
 
@@ -159,24 +160,36 @@ export default {
 
   gates: {
     title: 'Gates',
-    lead: 'A gate names rules that an image must meet to be pulled. Each site enforces it by itself, also when it is cut off.',
+    lead: 'A gate names rules that an image must meet to be pulled. Each site enforces it by itself, also when it is offline.',
     meshLead: 'These apply in every project, beside its own gates. Only administrators can make exceptions from them.',
     floor: 'Gates for all projects',
     floorLead: 'The administrators of the registry have set these. They apply here too.',
     switches: (names: string[]) =>
-      `These settings of Harbor’s API are on in this project, and refuse pulls as a gate does: ${all.format(names)}.`,
-    none: 'There is no gate yet. A new gate only warns, until you have seen what it would refuse and enforce it.',
+      `These settings of Harbor’s API are on in this project, and deny pulls as a gate does: ${all.format(names)}.`,
+    none: 'There is no gate yet. A new gate only warns, until you have seen what it would block and enforce it.',
     create: 'New gate',
     mode: 'Mode',
-    modes: { off: 'Off', warn: 'Warns', enforce: 'Enforced' },
+    modes: { off: 'Disabled', warn: 'Warns', enforce: 'Enforced' },
     modeChoices: {
-      off: 'Off: do nothing',
+      off: 'Disabled: do nothing',
       warn: 'Warn: serve the image, with a warning',
-      enforce: 'Enforce: refuse it',
+      enforce: 'Enforce: block it',
     },
-    modeHint: 'Choose Enforce in the list of gates, which first shows what would be refused.',
+    modeHint: 'Choose Enforce in the list of gates, which first shows what would be blocked.',
     isEnforced: 'This gate is enforced, so a change acts at once. To try it first, set the mode to Warn.',
     rules: 'Rules',
+    summary({ repositories, signed, severity, fixable, grace, scanned_at, hold }: Api['GateInfo']) {
+      const kind = { critical: 'critical ', unknown: '' }[severity] ?? `${severity} or worse `;
+      const age = parseInt(grace) ? ` older than ${grace}` : '';
+      const rules = [
+        signed.length > 0 && `be signed by ${signed.join(' or ')}`,
+        severity !== 'off' && `have no ${fixable ? 'fixable ' : ''}${kind}CVE${age}`,
+        severity !== 'off' && scanned_at.length > 0 && `be scanned at ${scanned_at.join(' or ')}`,
+      ].filter((rule) => rule !== false);
+      if (!rules.length) return 'No rules.';
+      const subject = repositories.length ? `In ${repositories.join(', ')}: must` : 'Must';
+      return `${subject} ${all.format(rules)}.${hold ? ' Tags are pending until then.' : ''}`;
+    },
     signedBy: 'The image must be signed by one of',
     noSigners: 'No signer is trusted for images yet. Add one under Signers to ask for signatures.',
     revoked: (name: string) => `${name} (revoked)`,
@@ -197,11 +210,11 @@ export default {
     unknowns: { deny: 'Breaks the rule', allow: 'Is served, with a warning' },
     repositories: 'Repositories',
     repositoriesHint: 'Patterns without the project, such as web/** or till. Empty: all.',
-    hold: 'Hold a pushed tag until its image passes',
+    hold: 'Keep a pushed tag pending until its image passes',
     holdHint: 'While the gate is enforced. Until then the tag names its old image.',
-    bindPushers: 'Refuse also accounts that may push',
+    bindPushers: 'Deny also accounts that may push',
     bindPushersHint: 'They can still read the manifest, to sign it.',
-    maxAge: 'Greatest age of the scanner’s database',
+    maxAge: 'Maximum age of the scanner’s database',
     maxAgeHint: 'Such as 30d. With an older one, an image counts as not scanned. Empty: any age.',
     wait: 'Time that a first pull waits for a scan',
     waitHint: 'At most 60s.',
@@ -210,36 +223,35 @@ export default {
     needsRule: 'A gate needs a rule. Choose a signer, a severity, or both.',
     enforce: 'Enforce',
     enforceNamed: (name: string) => `Enforce ${name}`,
-    enforceText: 'Once it is enforced, every site refuses pulls of the images that break its rules.',
+    enforceText: 'Once it is enforced, every site denies pulls of the images that break its rules.',
     enforced: (name: string) => `The gate ${name} is enforced.`,
-    removeText: 'Its rules no longer apply at any site. Images that it refuses can then be pulled.',
+    removeText: 'Its rules no longer apply at any site. Images that it blocks can then be pulled.',
   },
   dryRun: {
     title: 'Dry run',
     named: (gate: string) => `Dry run of ${gate}`,
-    lead: 'What a site would refuse now if this were enforced. Nothing is changed.',
+    lead: 'The images that a site would block now if this were enforced. Nothing is changed.',
     again: 'Run again',
     running: (checked: number) => `Checking… ${counted(checked, 'image')} so far.`,
     refuses: (site: string, refused: number, checked: number) =>
-      `${site} would refuse ${refused.toLocaleString('en-GB')} of ${counted(checked, 'image')}.`,
-    passes: (site: string, checked: number) => `${site} would refuse none of ${counted(checked, 'image')}.`,
+      `${site} would block ${refused.toLocaleString('en-GB')} of ${counted(checked, 'image')}.`,
+    passes: (site: string, checked: number) => `${site} would block none of ${counted(checked, 'image')}.`,
     warns: (warned: number) => `${counted(warned, 'image')} would be served with a warning.`,
-    unavailable: (number: number) =>
-      `${counted(number, 'image')} could not be checked: no site that holds them can be reached.`,
-    absent: (number: number) => `The site does not hold ${counted(number, 'project')}.`,
+    unavailable: (number: number) => `${counted(number, 'image')} could not be checked: no online site stores them.`,
+    absent: (number: number) => `The site does not store ${counted(number, 'project')}.`,
     noGate: 'The site knows no such gate. If it is new, it may not have arrived there yet.',
     failed: (why: string) => `The dry run did not finish. ${why}`,
     cut: (shown: number) => `Only the first ${shown.toLocaleString('en-GB')} images are listed.`,
     outcome: 'Outcome',
-    why: 'Why',
+    why: 'Reason',
     pulled: 'Last pull',
   },
   held: {
-    title: 'Tags that wait',
+    title: 'Pending tags',
     lead: 'These were pushed, and appear by themselves once their images pass the gates.',
     tag: 'Tag',
     pushed: 'Pushed',
-    waitsFor: 'Why it waits',
+    waitsFor: 'Reason',
     passes: 'It passes now, and is about to appear.',
     drop: 'Discard',
     dropNamed: (name: string) => `Discard ${name}`,
@@ -250,7 +262,7 @@ export default {
     lead: 'An exception lifts one rule for some images. It names a reason, and it ends.',
     none: 'There are no exceptions.',
     create: 'New exception',
-    rule: 'What is excepted',
+    rule: 'Exception for',
     excepts: 'Excepts',
     rules: {
       finding: 'A vulnerability',
@@ -262,7 +274,7 @@ export default {
     cveHint: 'Such as CVE-2026-1234.',
     package: 'Only in this package',
     optional: 'Optional.',
-    where: 'Where',
+    where: 'Scope',
     repository: 'Repositories',
     repositoryHint: 'A pattern without the project, such as web/** or till. ** stands for all.',
     digest: 'Only the image with this digest',
@@ -304,7 +316,7 @@ export default {
     revoked: 'Revoked',
     revoke: 'Revoke',
     revokeNamed: (name: string) => `Revoke ${name}`,
-    revokeText: 'None of its signatures counts any more, at any site. Gates refuse the images that only it has signed.',
+    revokeText: 'None of its signatures counts any more, at any site. Gates block the images that only it has signed.',
     wasRevoked: (name: string) => `${name} is revoked.`,
     restore: 'Trust again',
     restoreNamed: (name: string) => `Trust again: ${name}`,
@@ -313,19 +325,20 @@ export default {
   },
 
   denials: {
-    title: 'Denied images',
+    title: 'Blocked images',
     lead: 'No site serves these digests, in any project or cache, whatever the gates say.',
-    none: 'No image is denied.',
-    create: 'Deny a digest',
-    open: 'Deny this image',
-    submit: 'Deny',
-    text: 'Every site that can be reached stops serving it within seconds, in all projects and caches. Containers that run go on.',
+    none: 'No image is blocked.',
+    create: 'Block a digest',
+    open: 'Block this image',
+    openArtifact: 'Block this artifact',
+    submit: 'Block',
+    text: 'Every online site stops serving it within seconds, in all projects and caches. Containers that run go on.',
     digestHint: 'Of an image or of a layer, such as sha256:…',
-    reasonHint: 'Everybody whose pull is refused reads it.',
-    done: (digest: string) => `${digest} is denied.`,
-    lift: 'Lift',
-    liftNamed: (digest: string) => `Lift the denial of ${digest}`,
-    liftText: 'All sites serve it again, unless a gate refuses it.',
+    reasonHint: 'Everybody whose pull is denied reads it.',
+    done: (digest: string) => `${digest} is blocked.`,
+    lift: 'Unblock',
+    liftNamed: (digest: string) => `Unblock ${digest}`,
+    liftText: 'All sites serve it again, unless a gate blocks it.',
   },
 
   scanners: {
@@ -363,10 +376,10 @@ export default {
     keptAt: (site: string) => `It is kept only at ${site}.`,
     kept: 'Leave it empty to keep the stored one.',
     insecure: 'Do not verify its certificate',
-    disabled: 'Switched off',
+    disabled: 'Disabled',
     isDefault: 'Default',
     makeDefault: 'Use it for projects that choose no scanner',
-    healths: { healthy: 'Answers', unhealthy: 'Does not answer', unknown: 'Not asked yet' },
+    healths: { healthy: 'Online', unhealthy: 'Offline', unknown: 'Unknown' },
     test: 'Test',
     testNamed: (name: string) => `Test ${name}`,
     answers: (name: string) => `${name} answers.`,

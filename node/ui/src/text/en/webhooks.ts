@@ -17,7 +17,7 @@ export default {
   name: 'Name',
   events: 'Events',
   state: 'State',
-  states: { ok: 'Working', failing: 'Failing', off: 'Off', elsewhere: 'Sent elsewhere' } as Record<string, string>,
+  states: { ok: 'Working', failing: 'Failing', off: 'Disabled', elsewhere: 'Sent elsewhere' } as Record<string, string>,
   waiting: (count: number) => (count === 1 ? '1 event waits' : `${count} events wait`),
 
   url: 'URL',

@@ -1,145 +1,127 @@
-<!-- The map: drag to move it, point at a site to see its links, click to open it. -->
+<!-- The sites by region and uplink, in the order of their names. Pointing at one, or its focus, shows its links. -->
 <script lang="ts">
-  import Maximize from '@lucide/svelte/icons/maximize';
-  import Minus from '@lucide/svelte/icons/minus';
-  import Plus from '@lucide/svelte/icons/plus';
-  import { untrack } from 'svelte';
-  import { prefersReducedMotion } from 'svelte/motion';
-  import { devicePixelRatio } from 'svelte/reactivity/window';
   import type { Api } from '@/api/client';
-  import { colours } from '@/frame/appearance.svelte';
+  import { byName, bytes, milliseconds, percent } from '@/frame/format';
   import { siteLink } from '@/frame/links';
-  import { go } from '@/frame/router.svelte';
   import t from '@text/mesh';
-  import type { JudgedSite } from '../sites';
-  import { COLOURS, draw, type View } from './draw';
-  import { bounds, Layout, type Member, type Point } from './layout';
+  import { LOSSY, watchLinks, type JudgedSite } from '../sites';
+  import Marker from './Marker.svelte';
 
-  let { sites, links }: { sites: JudgedSite[]; links: Api['MeshLink'][] } = $props();
+  type Link = Api['MeshLink'];
+  let { sites }: { sites: JudgedSite[] } = $props();
 
-  const MARGIN = 95;
-  let width = $state(0);
-  let height = $state(0);
+  /** More lines than these are a tangle. */
+  const MOST_LINES = 12;
+  const MOST_MEASURED = 10;
+  const found = watchLinks();
   let chosen = $state<string>();
-  /** Set once the user has moved the map. Until then it shows all sites. */
-  let ownView = $state.raw<View>();
-  let drag: { from: Point; view: View; hasMoved: boolean } | undefined;
+  let width = $state(0);
+  let centres = $state.raw(new Map<string, { x: number; y: number }>());
 
-  // As text, so that the layout is made anew only when a site comes, goes or moves to another group.
-  const members = $derived(
-    JSON.stringify(
-      sites
-        .map(({ site, labels }): Member => ({ name: site, region: labels.region ?? '', uplink: labels.uplink ?? '' }))
-        .sort((a, b) => (a.name < b.name ? -1 : 1)),
+  const groupsOf = (sites: JudgedSite[], label: string) =>
+    [...Map.groupBy(sites, ({ labels }) => labels[label] ?? '')].sort(([a], [b]) => byName(a, b));
+  const regions = $derived(
+    groupsOf(
+      sites.toSorted((a, b) => byName(a.site, b.site)),
+      'region',
     ),
   );
-  const isLarge = $derived(sites.length > 12);
-  const aspect = $derived(width <= 700 ? 1 : isLarge ? 1.7 : 3);
-  const layout = $derived(new Layout(JSON.parse(members), aspect));
-  const byName = $derived(new Map(sites.map((site) => [site.site, site])));
+  const longest = $derived(Math.max(...sites.map(({ site }) => site.length)));
 
-  function currentView(): View {
-    if (ownView) return ownView;
-    const { left, top, right, bottom } = bounds(layout.places);
-    const scale = Math.min(
-      1,
-      (width - 24) / (right - left + 2 * MARGIN - 20),
-      (height - 30) / (bottom - top + 2 * MARGIN - 40),
+  const isLossy = (link: Link) => (link.loss ?? 0) >= LOSSY;
+  const rateOf = (link: Link) => link.sent_per_second + link.received_per_second;
+  const links = $derived(found.data?.links.filter(({ from, to }) => centres.has(from) && centres.has(to)) ?? []);
+  const own = $derived(links.filter(({ from, to }) => from === chosen || to === chosen));
+  const drawn = $derived(
+    chosen ? own : links.length <= MOST_LINES ? links : links.filter(isLossy).slice(0, MOST_LINES),
+  );
+
+  function measure(map: HTMLElement) {
+    void [width, regions];
+    const origin = map.getBoundingClientRect();
+    centres = new Map(
+      [...map.querySelectorAll('a')].map((site) => {
+        const { x, y, width, height } = site.firstElementChild!.getBoundingClientRect();
+        return [site.dataset.site!, { x: x + width / 2 - origin.x, y: y + height / 2 - origin.y }];
+      }),
     );
-    return { scale, x: (width - (left + right) * scale) / 2, y: (height + 10 - (top + bottom) * scale) / 2 };
   }
 
-  function zoom(factor: number, { x, y }: Point = { x: width / 2, y: height / 2 }) {
-    const view = currentView();
-    const scale = Math.min(2.5, Math.max(0.03, view.scale * factor));
-    ownView = { scale, x: x - ((x - view.x) * scale) / view.scale, y: y - ((y - view.y) * scale) / view.scale };
+  /** A straight line would run through the sites between its ends, and seem to connect them. */
+  function curve({ from, to }: Link): string {
+    const [a, b] = [centres.get(from)!, centres.get(to)!].sort((a, b) => a.x - b.x);
+    const bend = 3.4 / Math.sqrt(Math.hypot(b.x - a.x, b.y - a.y) || 1);
+    return `M${a.x} ${a.y}Q${(a.x + b.x) / 2 + (b.y - a.y) * bend} ${(a.y + b.y) / 2 - (b.x - a.x) * bend} ${b.x} ${b.y}`;
   }
 
-  function siteAt({ offsetX, offsetY }: MouseEvent): string | undefined {
-    const { x, y, scale } = currentView();
-    return layout.find({ x: (offsetX - x) / scale, y: (offsetY - y) / scale }, Math.max(30, 12 / scale))?.name;
-  }
-
-  function paint(canvas: HTMLCanvasElement) {
-    const pen = canvas.getContext('2d')!;
-    const look = { colours: colours(...COLOURS), font: getComputedStyle(canvas).fontFamily };
-    $effect(() => {
-      const scene = { ...look, layout, sites: byName, links, chosen, width, height };
-      const ratio = devicePixelRatio.current ?? 1;
-      const [pixelsWide, pixelsHigh] = [Math.round(width * ratio), Math.round(height * ratio)];
-      void ownView;
-      let frame = requestAnimationFrame(function render() {
-        const isMoving = scene.layout.step();
-        if (isMoving) frame = requestAnimationFrame(render);
-        if (isMoving && prefersReducedMotion.current) return;
-        if (canvas.width !== pixelsWide || canvas.height !== pixelsHigh)
-          [canvas.width, canvas.height] = [pixelsWide, pixelsHigh];
-        pen.setTransform(ratio, 0, 0, ratio, 0, 0);
-        pen.clearRect(0, 0, width, height);
-        draw(pen, { ...scene, view: untrack(currentView) });
-      });
-      return () => cancelAnimationFrame(frame);
-    });
-  }
-
-  function onpointerdown(event: PointerEvent) {
-    drag = { from: { x: event.clientX, y: event.clientY }, view: currentView(), hasMoved: false };
-  }
-
-  function onpointermove(event: PointerEvent) {
-    if (!drag || !event.buttons) return void (chosen = siteAt(event));
-    const [x, y] = [event.clientX - drag.from.x, event.clientY - drag.from.y];
-    drag.hasMoved ||= Math.hypot(x, y) > 4;
-    if (drag.hasMoved) ownView = { ...drag.view, x: drag.view.x + x, y: drag.view.y + y };
-  }
-
-  function onclick(event: MouseEvent) {
-    const site = drag?.hasMoved ? undefined : siteAt(event);
-    if (site) go(siteLink(site));
-  }
-
-  // The wheel alone scrolls the page. A pinch on a touchpad comes with the control key.
-  function onwheel(event: WheelEvent) {
-    if (!event.ctrlKey && !event.metaKey) return;
-    event.preventDefault();
-    zoom(Math.exp(-event.deltaY / 300), { x: event.offsetX, y: event.offsetY });
-  }
+  const figures = (link: Link) =>
+    [
+      t.paths[link.path],
+      link.round_trip_micros != null && milliseconds(link.round_trip_micros / 1000),
+      t.rate(bytes(rateOf(link))),
+      isLossy(link) && t.lost(percent(link.loss!)),
+    ]
+      .filter(Boolean)
+      .join(' · ');
 </script>
 
-<section aria-label={t.map}>
+<section aria-label={t.mapLabel(sites.length, links.length)}>
   <div
-    class={['view', { large: isLarge }]}
-    role="img"
-    aria-label={t.mapLabel(sites.length, links.length)}
+    class={['map', { roomy: sites.length <= 8 }]}
+    style:--name="{Math.min(longest, 16) + 1}ch"
     bind:clientWidth={width}
-    bind:clientHeight={height}
+    {@attach measure}
   >
-    <canvas
-      class={{ pointing: chosen }}
-      {onpointerdown}
-      {onpointermove}
-      {onclick}
-      {onwheel}
-      onpointerleave={() => (chosen = undefined)}
-      {@attach paint}
-    ></canvas>
+    <svg class={['links', { chosen }]} aria-hidden="true">
+      {#each drawn as link, index (index)}<path class={[link.path, { lossy: isLossy(link) }]} d={curve(link)} />{/each}
+    </svg>
+    {#each regions as [region, members] (region)}
+      <div class="region" style:--count={members.length}>
+        <div class="row spread">
+          <strong>{region || t.noRegion}</strong>
+          <span class="muted">
+            {t.online(members.filter(({ state }) => state === 'online').length, members.length)}
+          </span>
+        </div>
+        <div class="sites">
+          {#each groupsOf(members, 'uplink') as [uplink, group] (uplink)}
+            {const isShared = $derived(uplink && group.length > 1)}
+            <div class={isShared ? 'uplink' : 'apart'} title={isShared ? t.uplinkGroup(uplink) : undefined}>
+              {#each group as { site, node, state, tone, authority, troubles } (node)}
+                <a
+                  href={siteLink(site)}
+                  aria-label="{site}: {[t.states[state], ...troubles].join(', ')}"
+                  data-site={site}
+                  data-tone={tone}
+                  onpointerenter={() => (chosen = site)}
+                  onpointerleave={() => (chosen = undefined)}
+                  onfocus={() => (chosen = site)}
+                  onblur={() => (chosen = undefined)}
+                >
+                  <Marker {tone} {authority} /><span>{site}</span>
+                </a>
+              {/each}
+            </div>
+          {/each}
+        </div>
+      </div>
+    {/each}
   </div>
-  <div class="row spread foot">
-    <div class="row legend muted small">
-      <span><i class="good"></i>{t.states.healthy}</span>
-      <span><i class="warning"></i>{t.warning}</span>
-      <span><i class="error"></i>{t.error}</span>
-      <span><i class="authority"></i>{t.authority}</span>
-      <span><i class="line"></i>{t.paths.quic}</span>
-      <span><i class="line tcp"></i>{t.paths.tcp}</span>
-      <span><i class="line relay"></i>{t.paths.relay}</span>
-      <span><i class="line lossy"></i>{t.lossy}</span>
-    </div>
-    <div class="row tight">
-      <button class="icon" aria-label={t.zoomIn} title={t.zoomIn} onclick={() => zoom(1.5)}><Plus /></button>
-      <button class="icon" aria-label={t.zoomOut} title={t.zoomOut} onclick={() => zoom(1 / 1.5)}><Minus /></button>
-      <button class="icon" aria-label={t.fit} title={t.fit} onclick={() => (ownView = undefined)}><Maximize /></button>
-    </div>
+  <div class="row foot muted">
+    {#each ['good', 'warning', 'error', 'neutral'] as const as tone (tone)}
+      <span class="row tight"><Marker {tone} />{t.legend[tone]}</span>
+    {/each}
+    <span class="row tight"><Marker authority />{t.authority}</span>
+    {#if links.some(isLossy)}<span class="row tight"><i></i>{t.lossy}</span>{/if}
+    <span class="hint">{t.mapHint}</span>
+    {#if chosen}
+      <div class="row measured" role="status">
+        <strong>{t.linksOf(chosen, own.length)}</strong>
+        {#each own.toSorted((a, b) => rateOf(b) - rateOf(a)).slice(0, MOST_MEASURED) as link, index (index)}
+          <span><strong>{link.from === chosen ? link.to : link.from}</strong> {figures(link)}</span>
+        {/each}
+      </div>
+    {/if}
   </div>
 </section>
 
@@ -148,63 +130,116 @@
     border: 1px solid var(--line);
     border-radius: var(--radius);
     background: var(--surface);
+    font-size: 0.75rem;
   }
-  .view {
-    height: 23rem;
+  .map {
+    --marker: 1.35rem;
+    position: relative;
+    display: flex;
+    flex-wrap: wrap;
+    gap: 0.5rem;
+    padding: 0.5rem 0.5rem 0;
   }
-  .large {
-    height: min(36rem, 70vh);
+  .region {
+    /* Wide enough for three rows. */
+    flex: var(--count) 1 max(9rem, var(--name) * var(--count) / 3 + 2rem);
+    min-width: 0;
+    padding: 0.4rem 0.6rem;
+    border-radius: 6px;
+    background: var(--sunken);
+    overflow-wrap: anywhere;
   }
-  canvas {
-    display: block;
+  .sites,
+  .uplink {
+    display: flex;
+    flex-wrap: wrap;
+  }
+  .roomy {
+    --marker: 1.75rem;
+  }
+  .roomy .sites {
+    justify-content: space-around;
+    padding: min(2.5rem, 3vw) 0 0.5rem;
+  }
+  .apart {
+    display: contents;
+  }
+  .uplink {
+    border-radius: 8px;
+    outline: 1px dashed var(--edge);
+    outline-offset: -2px;
+  }
+  a {
+    position: relative;
+    display: grid;
+    justify-items: center;
+    width: max(var(--name), 3rem);
+    padding: 0.25rem 0;
+    color: inherit;
+  }
+  a:not([data-tone='good']) {
+    color: var(--tone);
+    font-weight: 600;
+  }
+  a span {
+    max-width: 100%;
+    overflow: hidden;
+    background: var(--sunken);
+    text-overflow: ellipsis;
+    white-space: nowrap;
+  }
+  .links {
+    position: absolute;
+    inset: 0;
     width: 100%;
     height: 100%;
-    cursor: grab;
-    touch-action: pan-y;
+    overflow: visible;
+    fill: none;
+    stroke: var(--edge);
+    pointer-events: none;
   }
-  .pointing {
-    cursor: pointer;
-  }
-  .foot {
-    padding: 0.35rem 0.5rem 0.35rem 1rem;
-    border-top: 1px solid var(--line);
-  }
-  .legend {
-    gap: 0.1rem 1rem;
-  }
-  i {
-    display: inline-block;
-    width: 0.65rem;
-    height: 0.65rem;
-    margin-right: 0.35rem;
-  }
-  .good {
-    border-radius: 50%;
-    background: var(--good);
-  }
-  .warning {
-    clip-path: polygon(50% 0, 100% 100%, 0 100%);
-    background: var(--warning);
-  }
-  .error {
-    background: var(--error);
-  }
-  .authority {
-    border: 1.5px solid var(--accent);
-    border-radius: 50%;
-  }
-  .line {
-    width: 1.1rem;
-    height: 0.35rem;
-    border-top: 2px solid var(--edge);
+  .chosen {
+    stroke: var(--accent);
+    stroke-width: 1.5;
   }
   .tcp {
-    border-top-style: dashed;
+    stroke-dasharray: 6 4;
   }
   .relay {
-    border-top-style: dotted;
+    stroke-dasharray: 2 3;
   }
   .lossy {
-    border-color: var(--warning);
+    stroke: var(--warning);
+  }
+  i {
+    width: 1rem;
+    border-top: 2px solid var(--warning);
+  }
+  .foot,
+  .measured {
+    position: relative;
+    gap: 0.1rem 1rem;
+    padding: 0.45rem 1rem;
+  }
+  .hint {
+    margin-left: auto;
+  }
+  .measured {
+    position: absolute;
+    inset: 0 -1px auto;
+    z-index: 2;
+    min-height: 100%;
+    border: 1px solid var(--line);
+    border-top: 0;
+    border-radius: 0 0 var(--radius) var(--radius);
+    background: var(--surface);
+  }
+  .measured strong {
+    color: var(--text);
+  }
+  @media (hover: none) {
+    .hint {
+      display: none;
+    }
   }
 </style>

@@ -1,4 +1,4 @@
-<!-- Retires a site: lists the images that only it has, and hands them over first. -->
+<!-- Removes a site: lists the images that only it has, and hands them over first. -->
 <script lang="ts">
   import { onDestroy } from 'svelte';
   import { api, ApiError, at, body, type Api } from '@/api/client';
@@ -41,21 +41,21 @@
     return (job.result as { remaining: Api['LastCopies'] }).remaining;
   }
 
-  async function retire() {
+  async function remove() {
     if (handsOver) {
       remaining = await handOver(found!.checked_by).finally(() => (progress = undefined));
       if (remaining.refusal || !isOpen) return;
     }
     await api.POST('/mesh/endings', { body: { site: name, how: 'retired', force: (force && !isOld) || undefined } });
-    notify(mesh.retired(name));
+    notify(mesh.removed(name));
     onclose();
   }
 </script>
 
-<Dialog title={mesh.retireTitle(name)} wide {onclose}>
+<Dialog title={mesh.removeTitle(name)} wide {onclose}>
   <Form
-    submit={handsOver ? t.handOverAndRetire : mesh.retire}
-    action={retire}
+    submit={handsOver ? t.handOverAndRemove : mesh.remove}
+    action={remove}
     danger
     disabled={typed.trim() !== name || !isReady}
     oncancel={onclose}

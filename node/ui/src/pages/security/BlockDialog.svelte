@@ -1,4 +1,4 @@
-<!-- Denies the given digest at all sites, or one that the user types. -->
+<!-- Blocks the given digest at all sites, or one that the user types. -->
 <script lang="ts">
   import { api } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
@@ -13,14 +13,14 @@
   let typed = $state('');
   let reason = $state('');
 
-  async function deny() {
+  async function block() {
     const denied_digest = digest ?? typed.trim();
     await api.PUT('/mesh/denials/{denied_digest}', { params: { path: { denied_digest } }, body: { reason } });
     notify(t.done(shortDigest(denied_digest)), () => liftDenial(denied_digest));
   }
 </script>
 
-<FormDialog title={digest ? t.open : t.create} submit={t.submit} danger action={deny} {onclose}>
+<FormDialog title={digest ? t.open : t.create} submit={t.submit} danger action={block} {onclose}>
   <p>{t.text}</p>
   {#if digest}
     <code>{digest}</code>

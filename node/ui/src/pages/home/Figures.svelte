@@ -1,0 +1,102 @@
+<!-- The mesh in a row of numbers. -->
+<script lang="ts">
+  import { api, body, type Api } from '@/api/client';
+  import { byName, bytes, count } from '@/frame/format';
+  import { resource } from '@/frame/resource.svelte';
+  import { link } from '@/frame/router.svelte';
+  import { Figure } from '@/parts';
+  import common from '@text/frame';
+  import t from '@text/home';
+  import mesh from '@text/mesh';
+  import type { Site } from '../mesh/sites';
+  import { askedSites, loadTotals } from './totals';
+
+  let { sites, node }: { sites: Site[]; node: Pick<Api['NodeStatus'], 'counts' | 'disk'> } = $props();
+
+  const summary = resource(() => body(api.GET('/mesh/summary')), { topics: ['images'] });
+  const upstreams = resource(() => body(api.GET('/mesh/upstreams')), { topics: ['node'] });
+  // As text, so that a new list with the same sites starts no load.
+  const asked = $derived(JSON.stringify(askedSites(sites)));
+  const totals = resource(() => loadTotals(JSON.parse(asked)), { every: 30_000 });
+
+  const isMesh = $derived(sites.length > 1);
+  const states = $derived(sites.map(({ state }) => state));
+  const progress = $derived(sites.map(({ replication }) => replication.state).filter((state) => state !== 'none'));
+  const versions = $derived(sites.flatMap(({ version }) => version ?? []).sort(byName));
+  const tightest = $derived(
+    upstreams.data
+      ?.flatMap(({ name, rate_limit }) => (rate_limit ? { name, ...rate_limit } : []))
+      .sort((a, b) => a.remaining - b.remaining)[0],
+  );
+  const period = $derived(isMesh && totals.data ? t.lastDayAt(totals.data.sites, sites.length) : t.lastDay);
+
+  const share = (all: string[], good: string, total = all.length) =>
+    t.ofAll(count(all.filter((it) => it === good).length), count(total));
+  /** "2 offline, 1 unknown". */
+  const rest = (all: string[], good: string, names: Record<string, string>) =>
+    [...Map.groupBy(all, (state) => state)]
+      .flatMap(([state, { length }]) => (state === good ? [] : t.inState(length, names[state])))
+      .join(', ');
+</script>
+
+<div class="figures" aria-busy={!totals.data && !totals.error}>
+  <Figure
+    label={t.sites}
+    value={share(states, 'online')}
+    note={isMesh ? rest(states, 'online', mesh.states) || t.noneOffline : t.alone}
+    href={link('/mesh')}
+  />
+  {#if isMesh}
+    <Figure
+      label={t.upToDate}
+      value={progress.length ? share(progress, 'complete') : common.none}
+      note={progress.length ? rest(progress, 'complete', mesh.replicationStates) || t.noneBehind : t.noPolicy}
+      href={progress.length ? link('/mesh', { sort: 'replication' }) : link('/replication')}
+    />
+    {const newest = $derived(versions.at(-1) ?? common.unknown)}
+    <Figure
+      label={mesh.version}
+      value={newest}
+      note={t.atSites(share(versions, newest, sites.length))}
+      href={link('/mesh', { sort: 'version' })}
+    />
+  {/if}
+  <Figure
+    label={t.images}
+    value={summary.data ? count(summary.data.images) + (summary.data.more_images ? '+' : '') : common.none}
+    note={t.imagesNote}
+    href={link('/projects')}
+  />
+  {#if isMesh}
+    <Figure
+      label={t.betweenSites}
+      value={totals.data ? bytes(totals.data.traffic) : common.none}
+      note={period}
+      href={link('/mesh', { tab: 'links' })}
+    />
+  {:else}
+    <Figure
+      label={t.stored}
+      value={bytes(node.counts.bytes)}
+      note={t.free(bytes(node.disk.available))}
+      href={link('/storage')}
+    />
+  {/if}
+  <Figure
+    label={t.saved}
+    value={totals.data ? bytes(totals.data.saved) : common.none}
+    note={period}
+    href={isMesh ? link('/downloads', { tab: 'traffic' }) : link('/upstreams')}
+  />
+  {#if tightest && !isMesh}
+    <Figure label={t.limit} value={t.pullsLeft(tightest.remaining)} note={tightest.name} href={link('/upstreams')} />
+  {/if}
+</div>
+
+<style>
+  @media (40rem < width < 82rem) {
+    div {
+      grid-template-columns: repeat(3, 1fr);
+    }
+  }
+</style>

@@ -1,0 +1,76 @@
+<!-- The sites that lack an image, each with its reason, last contact and missing bytes. -->
+<script lang="ts">
+  import { messageOf } from '@/frame/feedback.svelte';
+  import { byName, bytes } from '@/frame/format';
+  import { siteLink } from '@/frame/links';
+  import { setQuery } from '@/frame/router.svelte';
+  import { session } from '@/frame/session.svelte';
+  import { Check, Dialog, Empty, Load, LocalTable, Prose, Status, Time } from '@/parts';
+  import common from '@text/frame';
+  import t from '@text/rollouts';
+  import { imageName } from '../policies';
+  import RolloutBar from './RolloutBar.svelte';
+  import { STATES, TONES, watchRollout } from './rollouts';
+
+  let {
+    repository,
+    tag,
+    digest,
+    onclose,
+  }: { repository: string; tag?: string | null; digest: string; onclose: () => void } = $props();
+
+  const image = $derived(`${repository}@${digest}`);
+  const found = watchRollout(() => image);
+  let withStored = $state(false);
+  const rows = $derived(
+    (found.data?.sites ?? [])
+      .filter(({ state }) => withStored || state !== 'stored')
+      .sort((a, b) => STATES.indexOf(b.state) - STATES.indexOf(a.state) || byName(a.site, b.site)),
+  );
+  const columns = Object.entries(t.columns).map(([key, label]) => ({ label, end: key === 'missing' }));
+
+  function close() {
+    setQuery({ 'rollout-q': '', 'rollout-page': '' });
+    onclose();
+  }
+</script>
+
+<Dialog title={t.of(imageName(repository, tag, digest))} wide onclose={close}>
+  <Load from={found}>
+    {#snippet children(rollout)}
+      <RolloutBar {rollout} />
+      <div class="row spread">
+        <p class="muted">
+          {!rollout.targeted ? t.untargeted : rollout.policies.length ? t.byPolicies(rollout.policies) : ''}
+        </p>
+        <Check label={t.withStored} bind:checked={withStored} />
+      </div>
+      <LocalTable
+        label={t.title}
+        name="rollout"
+        {columns}
+        {rows}
+        key={({ site }) => site}
+        search={rollout.total > 50 ? t.search : undefined}
+        searched={({ site }) => site}
+      >
+        {#snippet row({ site, state, reason, until, as_of, last_contact, missing_bytes })}
+          <td class="nowrap">
+            {#if session.isAdmin}<a href={siteLink(site)}>{site}</a>{:else}{site}{/if}
+          </td>
+          <td><Status tone={TONES[state]}>{t.states[state]}</Status></td>
+          <td>
+            <Prose text={messageOf(reason ?? '')} />
+            {#if until}<div class="muted small">{t.continues} <Time at={until} /></div>{/if}
+            {#if as_of}<div class="muted small">{t.lastReport} <Time at={as_of} /></div>{/if}
+          </td>
+          <td><Time at={last_contact} /></td>
+          <td class="end">
+            {state === 'stored' ? common.none : missing_bytes == null ? common.unknown : bytes(missing_bytes)}
+          </td>
+        {/snippet}
+        {#snippet empty()}{#if rollout.total}<Empty text={t.complete} />{/if}{/snippet}
+      </LocalTable>
+    {/snippet}
+  </Load>
+</Dialog>
