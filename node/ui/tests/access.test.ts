@@ -2,7 +2,7 @@
 import type { Locator, Page } from '@playwright/test';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, open, settled, test } from './kit';
+import { expect, follow, open, settled, test } from './kit';
 import { pushImage } from './kit/images';
 import { PASSWORD, type Site } from './kit/site';
 
@@ -86,7 +86,7 @@ test('a robot is made, refused, given the right to push, and ended', async ({ pa
   expect(await pulls(office, login, 'bakery/app')).toBe(true);
   expect(await pushes(office, login, 'bakery/app')).toBe(false);
 
-  await page.getByRole('link', { name: 'Check access' }).click();
+  await follow(page, 'Check access');
   await field(page, 'Image').fill(`${office.host}/bakery/app:1`);
   await field(page, 'Account').fill(name);
   await choose(page, 'Action', 'Push');
@@ -225,7 +225,7 @@ test('a group gets a role of our own, in the console of a shop', async ({ page, 
   await finish(page, 'Create');
   await expect(rowOf(page, 'milkers')).toContainText('dora');
 
-  await page.getByRole('link', { name: 'Roles' }).click();
+  await follow(page, 'Roles');
   await press(page, 'New role');
   await field(dialog, 'Name').fill('taster');
   await choose(dialog, 'Start from', 'Limited guest');
@@ -241,7 +241,7 @@ test('a group gets a role of our own, in the console of a shop', async ({ page, 
   await finish(page, 'Add member');
   expect([await pulls(office, login, 'dairy/app'), await pushes(office, login, 'dairy/app')]).toEqual([true, false]);
 
-  await page.getByRole('link', { name: 'Roles' }).click();
+  await follow(page, 'Roles');
   await press(page, 'Edit taster');
   await field(dialog, 'repository push').check();
   await finish(page, 'Save');
@@ -254,7 +254,7 @@ test('a group gets a role of our own, in the console of a shop', async ({ page, 
   await press(page, 'Delete milkers');
   await finish(page, 'Delete');
   expect(await pulls(office, login, 'dairy/app')).toBe(false);
-  await page.getByRole('link', { name: 'Roles' }).click();
+  await follow(page, 'Roles');
   await press(page, 'Delete taster');
   await finish(page, 'Delete');
   expect(await office.api('GET', '/mesh/roles?q=name=taster')).toEqual([]);
@@ -322,7 +322,7 @@ test('somebody without a role sees only their own account and rights', async ({ 
   await open(page, office, '/why?image=shop/till', 'ben');
   await expect(page.getByText('ben may not pull shop/till.')).toBeVisible();
   await expect(page.getByText('there is no project shop, or this account may not see it')).toBeVisible();
-  await expect(page.getByRole('list', { name: 'Access' }).getByRole('link')).toHaveText(['Check access']);
+  await expect(page.locator('ul[aria-label=Access] a')).toHaveText(['Check access']);
   await field(page, 'Account').fill('ana');
   // What is typed outlasts a refresh of the session.
   const refreshed = page.waitForResponse('**/mesh/session');
@@ -369,7 +369,7 @@ test('the audit log is filtered, live, and read from another site', async ({ pag
   const entry = rowOf(page, 'ledger/app').first();
   await expect(entry).toContainText(/admin\s*Delete.*Done/s);
 
-  await choose(page, 'Outcome', 'Refused');
+  await choose(page, 'Outcome', 'Denied');
   await expect(entry).toBeHidden();
   await choose(page, 'Outcome', 'Done');
   await field(page, 'From').fill('2020-01-01T00:00');
@@ -403,7 +403,7 @@ test('quotas and settings take effect, and a changed log is noticed', async ({ p
   await expect(rowOf(page, 'attic')).toContainText('1 MiB');
   await expect(pushLarge()).rejects.toThrow(/quota/i);
 
-  await page.getByRole('link', { name: 'Settings' }).click();
+  await follow(page, 'Settings');
   await field(page, 'Enforce quotas').uncheck();
   await choose(page, 'Who may create projects', 'Only administrators');
   await page.getByText('Events that are logged').click();
@@ -426,11 +426,11 @@ test('quotas and settings take effect, and a changed log is noticed', async ({ p
     expect(await pushes(site, `admin:${PASSWORD}`, 'attic/app')).toBe(!isReadOnly);
   }
 
-  await page.getByRole('link', { name: 'Quotas' }).click();
-  await expect(page.getByText('Quotas are switched off')).toBeVisible();
+  await follow(page, 'Quotas');
+  await expect(page.getByText('Quotas are disabled')).toBeVisible();
   await expect(rowOf(page, 'attic')).toContainText('Full');
 
-  await page.getByRole('link', { name: 'Audit log' }).click();
+  await follow(page, 'Audit log');
   await expect(rowOf(page, 'gus').first()).toBeVisible();
   const folder = join(site.folder, 'data/audit');
   const file = join(

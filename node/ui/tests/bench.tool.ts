@@ -1,8 +1,6 @@
 // Measures the console and prints Markdown: `PORTOLAN_BIN=../../target/release/portolan npm run bench`, on an idle machine.
-import type { Page } from '@playwright/test';
 import { readFileSync } from 'node:fs';
 import { expect, open, settled, test } from './kit';
-import { simulateFleet } from './kit/fleet';
 import { pushImage } from './kit/images';
 
 const ROUNDS = 9;
@@ -10,21 +8,6 @@ const ROUNDS = 9;
 function report(what: string, bar: string, values: number[], unit: string) {
   const sorted = values.toSorted((a, b) => a - b).map((value) => value.toFixed(1));
   console.log(`| ${what} | ${bar} | ${sorted[sorted.length >> 1]} ${unit} [${sorted[0]}–${sorted.at(-1)}] |`);
-}
-
-/** Times each animation frame of the page. The returned function takes the times since its last call, in milliseconds. */
-async function timeFrames(page: Page): Promise<() => Promise<number[]>> {
-  await page.addInitScript(() => {
-    const [request, times] = [requestAnimationFrame, [] as number[]];
-    Object.assign(window, { times, nextFrame: () => new Promise(request) });
-    window.requestAnimationFrame = (draw) =>
-      request((now) => {
-        const began = performance.now();
-        draw(now);
-        times.push(performance.now() - began);
-      });
-  });
-  return () => page.evaluate('times.splice(0)');
 }
 
 test('first load, and the way of an event to the screen', async ({ page, sample: { office } }) => {
@@ -64,28 +47,4 @@ test('first load, and the way of an event to the screen', async ({ page, sample:
   report('from the 201 of a push to the tag on screen', '≤ 1 s', delays, 'ms');
   report('anonymous memory that all this adds to the node', '≤ 8 MiB', [(await memory()) - before], 'MiB');
   console.log(`The node had ${before.toFixed(1)} MiB before.`);
-});
-
-test('the map of 500 sites and 2,000 links', async ({ page, nodes }) => {
-  await simulateFleet(page, 500, 4);
-  const takeFrames = await timeFrames(page);
-  await open(page, await nodes.first(), '/mesh');
-  const map = page.getByRole('img', { name: 'Map of 500 sites and 2,000 links' });
-  await expect(map).toBeVisible();
-  const { x, y, width, height } = (await map.boundingBox())!;
-  await takeFrames();
-  for (const action of ['while it settles', 'pointing at sites', 'dragging']) {
-    if (action === 'dragging') await page.mouse.down();
-    for (let frame = 0; frame < 150; frame++) {
-      const [across, down] = [200 * Math.sin(frame / 9), 200 * Math.cos(frame / 7)];
-      if (action !== 'while it settles') await page.mouse.move(x + width / 2 + across, y + height / 2 + down);
-      await page.evaluate('nextFrame()');
-    }
-    const frames = await takeFrames();
-    const above = `${frames.filter((time) => time > 8).length} of ${frames.length} frames above the bar`;
-    report(`scripting per frame of a map with 500 sites and 2,000 links, ${action} (${above})`, '≤ 8 ms', frames, 'ms');
-  }
-  await page.mouse.up();
-  await page.getByRole('button', { name: 'Show all sites' }).click();
-  await page.screenshot({ path: test.info().outputPath('fleet.png') });
 });

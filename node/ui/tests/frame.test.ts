@@ -1,6 +1,6 @@
 // Signing in, losing the session or the node, live updates, and the keyboard.
 import type { Locator, Page } from '@playwright/test';
-import { expect, open, settled, signIn, test } from './kit';
+import { expect, follow, open, settled, signIn, test } from './kit';
 import { pushImage } from './kit/images';
 import { PASSWORD } from './kit/site';
 
@@ -23,7 +23,7 @@ test('a newcomer gets from the bare address to a first push, in under 200 KB', a
   if (!process.env.CONSOLE_FILES) expect((await Promise.all(sizes)).reduce((a, b) => a + b)).toBeLessThan(200_000);
 
   await pushImage(site, 'library/alpine:latest');
-  await expect(page.getByRole('link', { name: /^Images/ })).toContainText('1 tag');
+  await expect(page.getByRole('link', { name: /^Images/ })).toContainText(/Images\s*1\s/);
 
   await page.getByRole('button', { name: 'Sign out' }).click();
   await expect(page.getByRole('heading', { name: 'Welcome' })).toBeVisible();
@@ -136,6 +136,6 @@ test('on a phone the menu is behind a button', async ({ page, sample }) => {
   await open(page, sample.office, '/nowhere');
   await expect(page.getByRole('heading', { name: 'Page not found' })).toBeVisible();
   await page.getByRole('button', { name: 'Menu' }).click();
-  await page.getByRole('link', { name: 'Storage' }).click();
-  await expect(page.getByRole('heading', { name: 'Room by project' })).toBeVisible();
+  await follow(page, 'Storage');
+  await expect(page.getByRole('heading', { name: 'Usage by project' })).toBeVisible();
 });

@@ -129,7 +129,7 @@ test('a directory is connected step by step, its group gets a role, and its peop
   directory.remove('ada');
   await page.goto(source);
   await press(page, 'Read all people now');
-  await expect(page.getByText(/Read 2 accounts: .* 1 refused/)).toBeVisible();
+  await expect(page.getByText(/Read 2 accounts: .* 1 denied/)).toBeVisible();
   await expect(secondPage.getByText('Your session has ended.')).toBeVisible();
   await open(page, office, '/users');
   await expect(row(page, 'ada@example.org')).toContainText(/ldap\/corp\s*Gone from the source/);
@@ -275,7 +275,7 @@ test('a workload trust is added, explains a token, is corrected and deleted', as
 
   await fill(main, { Token: `${token}\n` });
   await press(page, 'Test the token');
-  await expect(row(page, 'Refuses')).toContainText('repository_id');
+  await expect(row(page, 'Denies')).toContainText('repository_id');
   await press(page, 'Edit builds');
   await fill(dialog, { Claims: 'repository_id=7\nref=main' });
   await finish(page, 'Save');

@@ -3,7 +3,7 @@ import type { Page } from '@playwright/test';
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, open, settled, test } from './kit';
+import { expect, follow, open, settled, test } from './kit';
 import { attach, pull, pushBlob, pushImage, pushIndex, pushManifest, type Descriptor } from './kit/images';
 import type { Site } from './kit/site';
 
@@ -267,7 +267,7 @@ test('tags and images are changed, deleted and brought back', async ({ page, sam
   await page.getByRole('dialog').getByLabel('Name').fill('stable');
   await agree(page, 'Add tag');
   await expect(row(page, 'stable')).toBeVisible();
-  await press(page, 'Delete artifact');
+  await press(page, 'Delete this image');
   await agree(page, 'Delete');
   await expect(main.getByText('This repository has no tags.')).toBeVisible();
   expect(await live()).toBeNull();
@@ -310,7 +310,7 @@ test('a single node with 10,000 tags lists, searches, sorts and restores them', 
 
   const lost = await pushImage(site, 'library/lost:1');
   await site.api('DELETE', `/projects/library/repositories/lost/artifacts/${lost.digest}`);
-  await page.getByRole('link', { name: 'Deleted' }).click();
+  await follow(page, 'Recycle bin');
   await expect(main).toContainText('restore those by name');
   await press(page, 'Restore by name');
   await page.getByRole('dialog').getByLabel('Image').fill('library/lost:1');
@@ -324,15 +324,15 @@ test('an administrator finds who holds an image, and why the shop got it from th
   const table = (name: string) => page.getByRole('table', { name });
   await open(page, office, '/images/shop/till@1.5');
   await view(page, 'Sites and sources');
-  await expect(table('Where the last pull came from')).toContainText('A push to this site');
-  const holders = table('Who holds it').getByRole('row');
-  await expect(holders.filter({ hasText: shop.name })).toContainText('Holds it');
-  await expect(holders.filter({ hasText: plant.name })).toContainText('Does not hold it');
+  await expect(table('Sources of the last pull')).toContainText('A push to this site');
+  const holders = table('Copies').getByRole('row');
+  await expect(holders.filter({ hasText: shop.name })).toContainText('Stored');
+  await expect(holders.filter({ hasText: plant.name })).toContainText('Not stored');
 
   await page.getByRole('combobox', { name: 'Site' }).selectOption(shop.name);
   const { layers } = await shop.api('GET', '/mesh/projects/shop/repositories/till/artifacts/1.5/contents');
-  await expect(table('Where the last pull came from')).toContainText(`Site ${office.name}`);
-  await expect(table('Where the last pull came from')).toContainText(layers[0].origin.reason);
+  await expect(table('Sources of the last pull')).toContainText(`Site ${office.name}`);
+  await expect(table('Sources of the last pull')).toContainText(layers[0].origin.reason);
   await expect(table('Downloads').getByRole('row', { name: short(layers[0]) })).toContainText(office.name);
 });
 
@@ -368,7 +368,7 @@ test('a cut-off site is honest, and what it did meanwhile is settled afterwards'
   await expect(main.getByText('There are no conflicts.')).toBeVisible();
   for (const site of [office, shop]) await expect.poll(() => digestAt(site, 'library/app:live')).toBe(atShop.digest);
 
-  await page.getByRole('link', { name: 'Deleted' }).click();
+  await follow(page, 'Recycle bin');
   await expect(row(page, 'pushes that the delete had not seen')).toContainText('old/late:1');
   await press(page, 'Discard old');
   await agree(page, 'Discard');

@@ -3,7 +3,7 @@
 //   FRESH=1 PAGES='/ /mesh?tab=links' OUT=folder npm run look
 //
 // Optional: WIDTHS='1360 390', SCHEME=dark, AS=ana (or AS=visitor), SITE=shop, PRESS='Invite a site'.
-// A button for one page alone follows its address: /mesh#Invite.
+// Buttons for one page alone follow its address: /replication/policies/1#Edit#Sites.
 import { expect, open, settled, test } from './kit';
 import { addIdentity, addReplication, addSecurity } from './kit/sample';
 
@@ -16,8 +16,8 @@ test('look', async ({ page, sample }) => {
   await page.emulateMedia({ colorScheme: SCHEME === 'dark' ? 'dark' : 'light' });
   for (const path of PAGES.split(' ')) {
     await open(page, SITE === 'shop' ? sample.shop : sample.office, path, AS === 'visitor' ? null : AS);
-    const name = decodeURIComponent(path.split('#')[1] ?? PRESS ?? '');
-    if (name) await page.getByRole('button', { name }).first().click();
+    const names = decodeURIComponent(/#.*/.exec(path)?.[0] ?? PRESS ?? '');
+    for (const name of names.split('#').filter(Boolean)) await page.getByRole('button', { name }).first().click();
     for (const width of WIDTHS.split(' ').map(Number)) {
       await page.setViewportSize({ width, height: 860 });
       await settled(page);

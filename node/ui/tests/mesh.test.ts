@@ -21,19 +21,20 @@ test('three sites are cut and healed while the pages of both sides are open', as
   const ship = await nodes.join(office, 'ship', { labels: { region: 'sea' } });
   await nodes.join(office, 'shop', { labels: { region: 'north' } });
   await open(page, office, '/mesh');
-  await expect(page.getByRole('img', { name: /^Map of 3 sites and [23] links/ })).toBeVisible();
-  await expect(siteRow(page, 'ship')).toContainText('Healthy');
+  await expect(page.getByRole('region', { name: /^Map of 3 sites and [23] links/ })).toBeVisible();
+  await expect(siteRow(page, 'ship')).toContainText('Online');
 
   await open(aboard, ship, '/mesh');
 
   nodes.cut(ship);
   const noticed = { timeout: 120_000 };
   await expect(siteRow(page, 'ship')).toContainText('Offline', noticed);
-  await expect(aboard.getByText(/This site is cut off from the mesh/)).toBeVisible(noticed);
+  await expect(aboard.getByText(/This site is offline: it reaches no other site/)).toBeVisible(noticed);
   await pushImage(office, 'library/chart:2');
 
   // From the home page to the site, the cause and what it lacks.
   await page.getByRole('link', { name: 'Home' }).click();
+  await page.locator('summary', { hasText: 'ship is offline' }).click();
   const problem = page.getByRole('listitem').filter({ has: page.getByRole('link', { name: 'Open ship' }) });
   await expect(problem).toContainText(/began.*Advice:/s);
   await problem.getByRole('link', { name: 'Open ship' }).click();
@@ -46,14 +47,14 @@ test('three sites are cut and healed while the pages of both sides are open', as
   await expect(aboard.getByRole('alert')).toContainText(/can't be reached at the moment, so nothing was done/);
 
   nodes.heal(ship);
-  await expect(aboard.getByText(/This site is cut off from the mesh/)).toHaveCount(0, noticed);
+  await expect(aboard.getByText(/This site is offline: it reaches no other site/)).toHaveCount(0, noticed);
   await aboard.getByRole('button', { name: 'Create invitation' }).click();
   await expect(aboard.getByText(/^portolan mesh join /)).toBeVisible();
 
   await page.getByRole('button', { name: 'Fetch now: library/chart:2' }).click();
   await expect(page.getByText('The site stores every tagged image.')).toBeVisible();
   await page.getByRole('link', { name: 'Sites', exact: true }).first().click();
-  await expect(siteRow(page, 'ship')).toContainText('Healthy');
+  await expect(siteRow(page, 'ship')).toContainText('Online');
 });
 
 test('the page of a site asks it through the mesh, and links have figures', async ({ page, sample }) => {
@@ -69,7 +70,7 @@ test('the page of a site asks it through the mesh, and links have figures', asyn
   await expect(page.getByRole('definition').getByRole('link')).toHaveText(['library', 'plant']);
 });
 
-test('sites are invited, enrolled, labelled, retired and revoked', async ({ page, nodes }) => {
+test('sites are invited, enrolled, labelled, removed and revoked', async ({ page, nodes }) => {
   const office = await nodes.first();
   await pushImage(office, 'library/till:1');
   await open(page, office, '/mesh');
@@ -82,7 +83,7 @@ test('sites are invited, enrolled, labelled, retired and revoked', async ({ page
   const kiosk = nodes.machine('kiosk');
   await kiosk.run('mesh', 'join', await tokenShown(page));
   await kiosk.start();
-  await expect(siteRow(page, 'kiosk')).toContainText(/north\s*pier-4/);
+  await expect(siteRow(page, 'kiosk')).toContainText(/region=north\s*tier=small\s*uplink=pier-4/);
 
   await page.getByRole('link', { name: 'Joining' }).click();
   await page.getByRole('button', { name: 'Create an enrolment key' }).click();
@@ -93,8 +94,8 @@ test('sites are invited, enrolled, labelled, retired and revoked', async ({ page
   await page.getByLabel('Name of the site').fill('van-7');
   await page.getByRole('dialog').getByRole('button', { name: 'Approve' }).click();
   await joined;
-  await page.getByRole('button', { name: 'Withdraw' }).click();
-  await page.getByRole('dialog').getByRole('button', { name: 'Withdraw' }).click();
+  await page.getByRole('button', { name: 'Revoke' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Revoke' }).click();
   await expect(page.getByText('There are none.')).toBeVisible();
 
   await open(page, office, '/mesh/sites/van-7');
@@ -102,10 +103,10 @@ test('sites are invited, enrolled, labelled, retired and revoked', async ({ page
   await page.getByRole('textbox', { name: 'Labels' }).fill('metered=true');
   await page.getByRole('button', { name: 'Save' }).click();
   await expect(page.getByRole('definition').getByText('metered=true')).toBeVisible();
-  await page.getByRole('button', { name: 'Retire' }).click();
+  await page.getByRole('button', { name: 'Remove' }).click();
   await page.getByLabel('Type van-7 to confirm').fill('van-7');
-  await page.getByLabel('Retire it anyway').check({ timeout: 60_000 });
-  await page.getByRole('dialog').getByRole('button', { name: 'Retire' }).click();
+  await page.getByLabel('Remove it anyway').check({ timeout: 60_000 });
+  await page.getByRole('dialog').getByRole('button', { name: 'Remove' }).click();
   await expect(page.getByText('Removed', { exact: true })).toBeVisible();
 
   // A thief at the kiosk moves a tag.

@@ -8,7 +8,7 @@ test('upkeep is run and scheduled at another site', async ({ page, sample }) => 
   await page.getByRole('combobox', { name: 'Site' }).selectOption('shop-hamburg');
   // The shop stores the one image that it pulled.
   await expect(page.getByRole('row', { name: /^shop/ })).toContainText(/^shop\s*1\.3\sMiB/);
-  await page.getByRole('button', { name: 'Preview' }).click();
+  await page.getByRole('button', { name: 'Dry run' }).click();
   await expect(page.getByText(/A collection now would free/)).toBeVisible();
   await page.getByRole('button', { name: 'Run now: Scrub' }).click();
   await expect(page.getByText('Succeeded', { exact: true })).toBeVisible();

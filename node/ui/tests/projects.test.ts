@@ -1,5 +1,5 @@
 // Projects, caches and labels, as their users meet them.
-import { expect, open, test } from './kit';
+import { expect, follow, open, test } from './kit';
 import { pull, pushImage } from './kit/images';
 
 test('a visitor and a stranger see only public projects, and nothing to change', async ({ page, sample }) => {
@@ -68,7 +68,7 @@ test('a project is created, pushed to, changed, deleted and brought back', async
   await dialog.getByRole('button', { name: 'Delete project' }).click();
   await expect(page.getByText('Project kiosk deleted.')).toBeVisible();
   await expect(pull(office, 'kiosk/menu', '1')).rejects.toThrow();
-  await page.getByRole('link', { name: 'Deleted' }).click();
+  await follow(page, 'Recycle bin');
   await main.getByRole('button', { name: 'Restore kiosk', exact: true }).click();
   await expect(page.getByText('Project kiosk is back.')).toBeVisible();
   await pull(office, 'kiosk/menu', '1');

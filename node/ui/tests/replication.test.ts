@@ -24,9 +24,13 @@ test('a policy is previewed, saved, watched, given a budget and residency, and r
   await open(page, office, '/replication');
   await page.getByRole('button', { name: 'New policy' }).click();
   await dialog.getByLabel('Name', { exact: true }).fill('releases');
-  await dialog.getByLabel('Project', { exact: true }).fill('shop');
+  await dialog.getByLabel('Project', { exact: true }).selectOption('shop');
   await dialog.getByLabel('Tags', { exact: true }).fill('v*');
+  for (const button of ['Next', 'region=eu', 'tier=store', 'region=us']) await press(button);
+  await expect(dialog.getByLabel('Sites', { exact: true })).toHaveValue('region=eu&tier=store region=us&tier=store');
   await dialog.getByLabel('Sites', { exact: true }).fill('region=eu & tier=store');
+  await expect(dialog.getByRole('button', { pressed: true })).toHaveText(['region=eu', 'tier=store']);
+  await press('Next');
   await dialog.getByLabel('Rate for each site').fill('fast');
   await press('Preview');
   await expect(dialog.getByRole('alert')).toContainText(/rate/i);
@@ -41,9 +45,11 @@ test('a policy is previewed, saved, watched, given a budget and residency, and r
   // A change after the preview needs a new one.
   await page.getByRole('link', { name: 'releases' }).click();
   await page.getByRole('button', { name: 'Edit' }).click();
-  await dialog.getByLabel('Allowed regions').fill('eu');
+  await press('2. Sites');
+  await press('eu');
   await press('Preview');
   await expect(dialog.getByRole('button', { name: 'Save' })).toBeVisible();
+  await press('3. Transfer');
   await dialog.getByLabel('Monthly budget for each site').fill('1MB');
   await press('Preview');
   await press('Save');

@@ -1,41 +1,85 @@
 // Makes the pictures of the README and the manual, from a real mesh on the loopback: `npm run screenshots`.
+// It runs two hubs and forty shops. SHOPS=12 is for a small machine. Install the font Inter first (Debian: fonts-inter).
 import { writeFileSync } from 'node:fs';
 import { expect, open, settled, test } from './kit';
 import { pull, pushImage } from './kit/images';
-import { makeSample } from './kit/sample';
+import type { Site } from './kit/site';
+
+const SHOPS = Number(process.env.SHOPS ?? 40);
+const PATIENT = { timeout: 300_000 };
 
 test('screenshots', async ({ page, nodes }) => {
-  const { office, shop, plant } = await makeSample(nodes);
-  const [, , ferry] = [
-    await nodes.join(office, 'shop-kiel', { labels: { region: 'north', uplink: 'harbour-1' } }),
-    await nodes.join(office, 'hub-lisbon', { labels: { region: 'west' }, authority: true }),
-    await nodes.join(office, 'ferry-aurora', { labels: { region: 'at-sea' } }),
-  ];
+  test.setTimeout(1_200_000);
+  const [office, upstream] = await Promise.all([nodes.first(), nodes.first()]);
+  await office.api('POST', '/mesh/site-name', { site: office.name, name: 'hq' });
+  await office.api('POST', '/mesh/labels', { site: 'hq', labels: { region: 'north' } });
+  await office.api('POST', '/projects', { project_name: 'shop' });
+  await office.api('POST', '/registries', { name: 'public-hub', type: 'docker-registry', url: upstream.url });
+  await office.api('POST', '/projects', { project_name: 'hub', registries: ['public-hub'] });
+  await pushImage(upstream, 'library/nginx:1.27', { steps: [['ADD nginx.tar /', 2_000_000]] });
+  await office.api('POST', '/mesh/policies', {
+    name: 'releases',
+    projects: ['shop'],
+    sites: ['tier=store'],
+    scope: 'g',
+  });
+  await nodes.join(office, 'depot', { labels: { region: 'south' }, authority: true });
+  const shops: Site[] = [];
+  for (let number = 1; number <= SHOPS; number++) {
+    const labels = { region: number <= SHOPS / 2 ? 'north' : 'south', tier: 'store' };
+    const { token } = await office.api('POST', '/mesh/invitations', { site: `shop-${number}`, labels });
+    const shop = nodes.machine(`shop-${number}`);
+    await shop.run('mesh', 'join', token);
+    shops.push(await shop.start());
+  }
   writeFileSync(`${office.folder}/passphrase`, 'a passphrase for the pictures');
   await office.run('mesh', 'root', 'export', 'root.key', '--passphrase-file', 'passphrase', '--yes');
-  nodes.cut(ferry);
 
-  // Some traffic for the charts, for two minutes and until the ferry is missed.
-  const end = Date.now() + 120_000;
-  for (let round = 0; Date.now() < end; round++) {
-    if (round % 9 === 0) await pushImage(plant, `plant/press:build-${round}`, { steps: [[`COPY ${round}`, 400_000]] });
-    if (round % 9 === 4) await pull(office, 'plant/press', `build-${round - 4}`);
-    await pull(office, round % 3 ? 'shop/till' : 'hub/library/nginx', round % 3 ? '1.5' : '1.27');
-    await page.waitForTimeout(900 + 700 * Math.sin(round / 11));
+  /** Pushes a release, and pulls through the cache for the charts until so many shops store it. */
+  async function release(name: string, stored: number) {
+    const steps: [string, number][] = [
+      ['ADD debian-bookworm.tar /', 900_000],
+      ['RUN apt-get install -y libssl3 ca-certificates', 300_000],
+      [`COPY ${name.replace(':', '-')} /usr/bin/`, 1_200_000],
+    ];
+    await pushImage(office, `shop/${name}`, { steps });
+    const earliest = Date.now() + 30_000;
+    await expect(async () => {
+      await pull(office, 'hub/library/nginx', '1.27');
+      expect(Date.now()).toBeGreaterThan(earliest);
+      expect((await office.api('GET', '/mesh/rollouts')).rollouts[0].stored).toBe(stored);
+    }).toPass({ ...PATIENT, intervals: [300, 300, 500, 1_000, 2_000, 4_000] });
   }
+  const [closed, ...broken] = [0.15, 0.4, 0.8].map((share) => shops[Math.floor(SHOPS * share)]);
+  await release('till:1.4', SHOPS);
+  await release('scale:2.0', SHOPS);
+  await closed.stop();
+  await office.api('POST', '/mesh/closed-sites/close', {
+    sites: [closed.name],
+    until: Date.now() + 9 * 86_400_000,
+    note: 'Renovation',
+  });
+  await release('signage:3.2', SHOPS - 1);
+  await Promise.all(broken.map((shop) => shop.stop('SIGKILL')));
+  await release('till:1.5', SHOPS - 3);
+  await expect.poll(async () => (await office.api('GET', '/mesh/rollouts')).rollouts[0].offline, PATIENT).toBe(3);
 
   const save = async (name: string) => {
     await settled(page);
     await expect(page.locator('[data-live=streaming]')).toBeAttached();
-    await page.screenshot({ path: `../../docs/images/${name}.png` });
+    await page.screenshot({ path: `../../docs/images/${name}.png`, animations: 'disabled' });
   };
+  page.setDefaultTimeout(90_000);
   await open(page, office, '/');
-  await expect(page.getByRole('link', { name: 'Open ferry-aurora' })).toBeVisible();
+  await page.getByText('Sites offline').click();
+  await page.mouse.move(0, 0);
   await save('home');
+  await page.getByRole('button', { name: `${SHOPS - 3} of ${SHOPS} sites` }).click();
+  await save('rollout');
   await open(page, office, '/mesh');
-  await expect(page.getByRole('img', { name: /^Map of 6 sites and [1-9]/ })).toBeVisible();
+  for (const { name } of broken) await page.getByLabel(`Select ${name}`, { exact: true }).check();
   await save('sites');
   await page.emulateMedia({ colorScheme: 'dark' });
-  await open(page, shop, '/images/shop/till@1.5?tab=layers');
+  await open(page, office, '/images/shop/till@1.5?tab=layers');
   await save('image');
 });

@@ -80,11 +80,11 @@ test('a team tries a gate, enforces it, and a site that is cut off and has no sc
   await dialog.getByLabel('only findings that have a fix').check();
   await dialog.getByLabel('Grace').fill('14d');
   await dialog.getByText('More options').click();
-  await dialog.getByLabel('Hold a pushed tag').check();
+  await dialog.getByLabel('Keep a pushed tag pending').check();
   expect(await violations(page)).toEqual([]);
   await finish(page, 'Save');
   await expect(row(page, 'releases')).toContainText(
-    /Warns\s*Signed by ci; nothing critical and fixable older than 14d/,
+    /Warns\s*Must be signed by ci and have no fixable critical CVE older than 14d/,
   );
   const all = ['good', 'old', 'unsigned'].map((tag) => `release/till:${tag}`);
   await scanned(office, ...all);
@@ -97,14 +97,14 @@ test('a team tries a gate, enforces it, and a site that is cut off and has no sc
   await expect(async () => {
     await press(secondPage, 'Run again');
     await settled(secondPage);
-    expect(await secondPage.getByRole('main').innerText()).toContain('shop-kiel would refuse 1 of 3 images.');
+    expect(await secondPage.getByRole('main').innerText()).toContain('shop-kiel would block 1 of 3 images.');
   }).toPass(SCAN);
 
   await press(page, 'Enforce releases');
-  await expect(dialog).toContainText(/would refuse 1 of 3 images\.\s*1 image would be served with a warning/);
+  await expect(dialog).toContainText(/would block 1 of 3 images\.\s*1 image would be served with a warning/);
   await expect(dialog.getByRole('row')).toHaveText([
     /Image/,
-    /till:unsigned.*Refused.*not signed by ci/s,
+    /till:unsigned.*Denied.*not signed by ci/s,
     /till:old.*Warning.*CVE-2099-0001.*grace ends/s,
   ]);
   await finish(page, 'Enforce');
@@ -120,13 +120,13 @@ test('a team tries a gate, enforces it, and a site that is cut off and has no sc
   await view(secondPage, 'Signatures');
   await expect(row(secondPage, 'cosign')).toContainText(/Valid\s*ci/);
   await secondPage.goto(`${shop.url}/ui/images/release/till@unsigned`);
-  await expect(secondPage.getByText('Pulls of this image are refused at shop-kiel.')).toBeVisible();
+  await expect(secondPage.getByText('Pulls of this image are denied at shop-kiel.')).toBeVisible();
 
   // A new tag waits for its signature.
   const next = await pushScannable(office, 'clean', 'release/till:next');
   await expect(row(page, 'release/till:next')).toContainText('not signed by ci');
   await ci.sign('release/till', next);
-  await expect(main.getByText('Tags that wait')).toHaveCount(0, SCAN);
+  await expect(main.getByText('Pending tags')).toHaveCount(0, SCAN);
   await pulls(office, 'release/till:next', 'served');
 
   // Without the grace the finding counts, until it is excepted.
@@ -135,7 +135,7 @@ test('a team tries a gate, enforces it, and a site that is cut off and has no sc
   await finish(page, 'Save');
   await pulls(office, 'release/till:old', /CVE-2099-0001/);
   await page.goto(`${office.url}/ui/images/release/till@old`);
-  await expect(main).toContainText(/are refused at.*openssl 3\.1\.4-r5, fixed in 3\.1\.4-r6/s);
+  await expect(main).toContainText(/are denied at.*openssl 3\.1\.4-r5, fixed in 3\.1\.4-r6/s);
   await press(page, /^Make an exception/);
   await expect(dialog.getByLabel('Vulnerability', { exact: true })).toHaveValue('CVE-2099-0001');
   await dialog.getByLabel('Reason').fill('The till speaks no TLS');
@@ -204,15 +204,15 @@ test('an administrator sets up scanning, finds a vulnerability, and denies its i
   await expect(row(page, 'CVE-2099')).toHaveText([/0001/]);
   await main.getByRole('link', { name: 'shop/till:1' }).click();
 
-  await press(page, 'Deny this image');
+  await press(page, 'Block this image');
   await dialog.getByLabel('Reason').fill('Under attack');
-  await finish(page, 'Deny');
+  await finish(page, 'Block');
   await pulls(office, 'shop/till:1', /Under attack/);
   await main.getByRole('link', { name: 'See why' }).click();
-  await expect(main).toContainText('is denied: Under attack');
-  await main.getByRole('link', { name: 'Denied images' }).click();
-  await press(page, /^Lift the denial/);
-  await finish(page, 'Lift');
+  await expect(main).toContainText(/is (blocked|denied): Under attack/);
+  await main.getByRole('link', { name: 'Blocked images' }).click();
+  await press(page, /^Unblock/);
+  await finish(page, 'Unblock');
   await pulls(office, 'shop/till:1', 'served');
 
   // An image without advisories is not called clean.
@@ -253,7 +253,7 @@ test('an administrator sets up scanning, finds a vulnerability, and denies its i
   await dialog.getByLabel('Secret').fill('sesame');
   await finish(page, 'Save');
   await press(page, 'Test acme');
-  await expect(row(page, 'acme')).toContainText(/Answers\s*Acme 7/);
+  await expect(row(page, 'acme')).toContainText(/Online\s*Acme 7/);
 
   await open(page, office, '/projects/shop?tab=settings', 'ana');
   await main.getByLabel('Scan images when they arrive').check();
@@ -282,11 +282,11 @@ test('the dry run of a gate for all projects goes through every part of each', a
 
   await open(page, office, '/security?tab=gates');
   await page.getByRole('link', { name: 'Dry run of signed' }).click();
-  await expect(page.getByText('would refuse 202 of 202 images.')).toBeVisible();
+  await expect(page.getByText('would block 202 of 202 images.')).toBeVisible();
 
   // A project's administrator sees the gate, and can't change it.
   await open(page, office, '/projects/many?tab=gates', 'ana');
-  await expect(row(page, 'signed')).toContainText('Off');
+  await expect(row(page, 'signed')).toContainText('Disabled');
   await expect(row(page, 'signed').getByRole('button')).toHaveCount(0);
 });
 

@@ -1,44 +1,127 @@
-// A simulated mesh of many sites, given to the page in place of the node's own answers. Only the benchmark uses it.
+// A simulated mesh of many sites, given to the page in place of the node's own answers. Only the first site is a real node.
 import type { Page } from '@playwright/test';
+import type { components } from '../../src/api/schema';
 
-export async function simulateFleet(page: Page, size: number, linksEach: number) {
-  const name = (number: number) => `shop-${number % size}`;
-  const sites = Array.from({ length: size }, (_, number) => ({
-    site: name(number),
+type Api = components['schemas'];
+
+const REGIONS = ['north', 'south', 'west', 'east', 'coast', 'islands', 'alps', 'centre'];
+const IMAGE_BYTES = 9 * 2 ** 20;
+const minutesAgo = (minutes: number) => Date.now() - minutes * 60_000;
+
+/** Two hubs, then shops. Every thirteenth shop is offline, beginning with shop-3. */
+function siteOf(number: number, size: number): Api['ListedSite'] {
+  const shop = number - 1;
+  const isOffline = shop % 13 === 3;
+  const version = number % 9 === 8 ? '0.3.0' : '0.4.0';
+  return {
+    site: ['hq', 'hub'][number] ?? `shop-${shop}`,
     node: number.toString(16).padStart(64, '0'),
     here: number === 0,
     standing: 'in',
-    authority: number < 2,
-    labels: { region: `region-${number % 7}`, ...(number % 5 ? {} : { uplink: `line-${number % 140}` }) },
+    authority: shop < 1,
+    labels: { region: REGIONS[number % (size > 100 ? REGIONS.length : 2)], tier: shop < 1 ? 'hub' : 'store' },
     grant_ends: Date.now() + 1e10,
-    last_seen: number % 61 === 60 ? 4_000 : 1,
-    fresh: number % 61 !== 60,
-    absence: number % 61 === 60 ? { shut_down: false, unreported: false } : null,
+    last_contact: minutesAgo(isOffline ? 7 * number : 0),
+    fresh: !isOffline,
+    state: isOffline ? 'offline' : 'online',
+    version,
+    replication: {
+      state: shop < 1 ? 'none' : isOffline ? 'behind' : 'complete',
+      wanted: 4,
+      missing_images: Number(isOffline),
+      missing_bytes: isOffline ? IMAGE_BYTES : 0,
+    },
     status: {
-      version: '0.3.0',
-      disk_used: number * 1e8,
+      version,
+      disk_used: (20 + ((number * 7) % 60)) * 2 ** 30,
       disk_total: 2 ** 37,
       records: 9,
       tags: 9,
-      lag: number % 50,
+      lag: 1,
       last_error: '',
     },
+  };
+}
+
+function rolloutOf(tag: number, shops: Api['ListedSite'][]): Api['Rollout'] {
+  const sites = shops.map(({ site, state, last_contact }): Api['RolloutSite'] => ({
+    site,
+    site_state: state,
+    last_contact,
+    ...(state === 'offline' && tag === 4
+      ? { state, reason: 'the site is offline', missing_bytes: IMAGE_BYTES }
+      : { state: 'stored' }),
   }));
+  const offline = sites.filter(({ state }) => state === 'offline').length;
+  const image = {
+    repository: 'shop/till',
+    tag: `v${tag}`,
+    digest: `sha256:${`${tag}`.repeat(64)}`,
+    bytes: IMAGE_BYTES,
+  };
+  const counts = {
+    total: sites.length,
+    stored: sites.length - offline,
+    offline,
+    copying: 0,
+    waiting: 0,
+    failing: 0,
+    unknown: 0,
+  };
+  return {
+    ...image,
+    ...counts,
+    pushed: minutesAgo(4 + (4 - tag) * 3_000),
+    policies: ['releases'],
+    targeted: true,
+    sites,
+  };
+}
+
+function problemsOf(offline: Api['ListedSite'][]): Api['MeshProblems'] {
+  const common = { kind: 'site_away', severity: 'warning' } as const;
+  const problems = offline.slice(0, 20).map(({ site, last_contact: since }) => ({
+    ...common,
+    id: site,
+    site,
+    since,
+    summary: `${site} is offline.`,
+    advice: 'Check its power and its network.',
+  }));
+  const sites = offline.map(({ site }) => site);
+  const groups = [{ ...common, title: 'Sites offline', count: sites.length, acknowledged: 0, sites }];
+  return { problems, more: sites.length - problems.length, groups, closed_sites: [] };
+}
+
+export async function simulateFleet(page: Page, size: number) {
+  const sites = () => Array.from({ length: size }, (_, number) => siteOf(number, size));
   const links = () =>
-    sites.flatMap((_, number) =>
-      Array.from({ length: linksEach }, (_, turn) => ({
-        from: name(number),
-        to: name(number + 7 ** (turn + 1) + Math.floor(turn / 3)),
-        path: number % 10 ? 'quic' : 'tcp',
-        round_trip_micros: 9_000 + number * 90,
-        loss: number % 97 ? 0 : 0.03,
-        sent_per_second: number % 40 ? 300 : 2 ** 21,
-        received_per_second: Date.now() % 500,
-        measured: Date.now(),
-      })),
+    sites()
+      .filter(({ fresh }) => fresh)
+      .flatMap(({ site }, number, online) =>
+        [1, 7, 12, 18]
+          .filter((step) => step < size / 2)
+          .map((step): Api['MeshLink'] => ({
+            from: site,
+            to: online[(number + step) % online.length].site,
+            path: number % 10 ? 'quic' : 'tcp',
+            round_trip_micros: 9_000 + number * 90,
+            loss: 0,
+            sent_per_second: number % 40 ? 300 : 2 ** 21,
+            received_per_second: 200,
+            measured: Date.now(),
+          })),
+      );
+  const answers = {
+    'site-list': () => ({ total: size, sites: sites() }),
+    links: () => ({ links: links(), silent: [] }),
+    problems: () => problemsOf(sites().filter(({ fresh }) => !fresh)),
+    rollouts: () => ({ rollouts: [4, 3, 2, 1].map((tag) => rolloutOf(tag, sites().slice(2))) }),
+    'projects/shop/rollout': () => rolloutOf(4, sites().slice(2)),
+  };
+  for (const [path, answer] of Object.entries(answers))
+    await page.route(
+      ({ pathname }) => pathname === `/api/v2.0/mesh/${path}`,
+      (route) => route.fulfill({ json: answer() }),
     );
-  await page.route('**/mesh/sites', async (route) =>
-    route.fulfill({ json: { ...(await (await route.fetch()).json()), sites } }),
-  );
-  await page.route('**/mesh/links', (route) => route.fulfill({ json: { links: links(), silent: [] } }));
 }

@@ -112,3 +112,11 @@ export async function open(page: Page, site: Site, path: string, user: string | 
 export async function settled(page: Page) {
   await page.waitForFunction(() => document.querySelector('h1') && !document.querySelector('[aria-busy=true]'));
 }
+
+/** Follows an entry of the menu, and unfolds its group first if need be. */
+export async function follow(page: Page, name: string) {
+  const menu = page.getByRole('navigation', { name: 'Menu' });
+  const folded = menu.locator('details:not([open])', { has: page.getByText(name, { exact: true }) });
+  if (await folded.count()) await folded.locator('summary').click();
+  await menu.getByRole('link', { name, exact: true }).click();
+}

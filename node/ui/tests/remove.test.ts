@@ -1,8 +1,8 @@
-// Retiring a site that has the last copy of an image.
+// Removing a site that has the last copy of an image.
 import { expect, open, test } from './kit';
 import { pushImage } from './kit/images';
 
-test('a running site hands its last copies over, and an offline one is retired only by force', async ({
+test('a running site hands its last copies over, and an offline one is removed only by force', async ({
   page,
   nodes,
 }) => {
@@ -17,7 +17,7 @@ test('a running site hands its last copies over, and an offline one is retired o
   const dialog = page.getByRole('dialog');
   async function begin(name: string) {
     await open(page, office, `/mesh/sites/${name}`);
-    await page.getByRole('button', { name: 'Retire' }).click();
+    await page.getByRole('button', { name: 'Remove' }).click();
     await page.getByLabel(`Type ${name} to confirm`).fill(name);
     await expect(dialog.getByRole('listitem').filter({ hasText: `library/${name}:1` })).toBeVisible({
       timeout: 60_000,
@@ -26,13 +26,13 @@ test('a running site hands its last copies over, and an offline one is retired o
 
   await begin('van');
   await expect(dialog).toContainText('The site is offline');
-  await expect(dialog.getByRole('button', { name: 'Retire' })).toBeDisabled();
-  await dialog.getByLabel('Retire it anyway').check();
-  await dialog.getByRole('button', { name: 'Retire' }).click();
+  await expect(dialog.getByRole('button', { name: 'Remove' })).toBeDisabled();
+  await dialog.getByLabel('Remove it anyway').check();
+  await dialog.getByRole('button', { name: 'Remove' }).click();
   await expect(page.getByText('Removed', { exact: true })).toBeVisible();
 
   await begin('shop');
-  await dialog.getByRole('button', { name: 'Hand over and retire' }).click();
+  await dialog.getByRole('button', { name: 'Hand over and remove' }).click();
   await expect(page.getByText('Removed', { exact: true })).toBeVisible();
   expect(await office.run('mesh', 'image', 'library/shop:1', '--output', 'json')).toContain('"whole"');
 
