@@ -1,6 +1,6 @@
 // Measures the console and prints Markdown: `PORTOLAN_BIN=../../target/release/portolan npm run bench`, on an idle machine.
 import { readFileSync } from 'node:fs';
-import { expect, open, settled, test } from './kit';
+import { open, settled, test } from './kit';
 import { pushImage } from './kit/images';
 
 const ROUNDS = 9;

@@ -132,6 +132,12 @@ test('a selection is labelled and given work, with a result for each site, and s
     await expect(dialog.getByRole('alert')).toContainText('shop-2');
     await page.getByLabel('Name of the site').fill(name);
     await press(page, 'Rename');
+    if (old === 'shop-1') {
+      // The administrator may sign in there by its name.
+      await page.getByLabel('Rename it anyway').check();
+      await expect(dialog.getByRole('alert')).toContainText('admin');
+      await press(page, 'Rename');
+    }
     await expect(page.getByRole('heading', { level: 1 })).toHaveText(name);
     await expect(page.getByRole('heading', { name: 'Membership' })).toBeVisible();
   }

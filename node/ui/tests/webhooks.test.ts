@@ -63,3 +63,14 @@ test('the settings tell whether webhooks work, also before the first one exists'
   await open(page, site, '/settings');
   await expect(sends).not.toBeChecked();
 });
+
+test('an administrator subscribes to problems, and is warned of a forbidden address', async ({ page, nodes }) => {
+  await open(page, await nodes.first(), '/projects/library?tab=webhooks');
+  await page.getByRole('button', { name: 'New webhook' }).click();
+  await page.getByLabel('Name', { exact: true }).fill('pager');
+  await page.getByLabel('URL').fill(nodes.machine('pager').url);
+  await page.getByLabel('Mesh problem opened').check();
+  await page.getByRole('button', { name: 'Create' }).click();
+  await expect(page.getByRole('row', { name: /pager/ })).toContainText('Mesh problem opened');
+  await expect(page.getByRole('status').filter({ hasText: /private|loopback/i })).toBeVisible();
+});

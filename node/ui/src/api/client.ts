@@ -23,6 +23,8 @@ export class ApiError extends Error {
 export const observers = {
   changed: () => {},
   unauthorized: () => {},
+  /** A change was saved with a warning. */
+  warned: (_text: string) => {},
 };
 
 let csrfToken = '';
@@ -41,6 +43,8 @@ export async function send(request: Request): Promise<Response> {
   if (response.status === 401) observers.unauthorized();
   if (!response.ok) throw new ApiError(response.status, await reason(response));
   if (changes) observers.changed();
+  const warning = /^299 - "(.+)"$/.exec(response.headers.get('Warning') ?? '');
+  if (changes && warning) observers.warned(warning[1]);
   return response;
 }
 

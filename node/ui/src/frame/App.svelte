@@ -7,6 +7,7 @@
   import Banners from './Banners.svelte';
   import CurrentPage from './CurrentPage.svelte';
   import Feedback from './Feedback.svelte';
+  import { messageOf, warn } from './feedback.svelte';
   import { live } from './live.svelte';
   import Palette from './Palette.svelte';
   import { resource } from './resource.svelte';
@@ -22,6 +23,7 @@
 
   const sessionState = resource(() => session.refresh(), { topics: ['access', 'session'], every: 30_000 });
   observers.unauthorized = sessionState.reload;
+  observers.warned = (text) => warn(messageOf(text));
   observers.changed = () => live.reloadAll();
 
   $effect.pre(applyAppearance);

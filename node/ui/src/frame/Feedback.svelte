@@ -1,7 +1,7 @@
 <!-- Shows the messages and questions of `feedback.svelte.ts`. -->
 <script lang="ts">
   import X from '@lucide/svelte/icons/x';
-  import { Field, FormDialog, Status } from '@/parts';
+  import { Field, FormDialog, Prose, Status } from '@/parts';
   import t from '@text/frame';
   import { attempt, dismiss, feedback, type Toast } from './feedback.svelte';
   import { session } from './session.svelte';
@@ -37,7 +37,7 @@
 <div class="toasts" role="status">
   {#each feedback.toasts as toast (toast.id)}
     <div class="toast">
-      <Status tone={toast.tone} wraps>{toast.text}</Status>
+      <Status tone={toast.tone} wraps><Prose text={toast.text} /></Status>
       {#if toast.undo}<button class="small" onclick={() => undo(toast)}>{t.undo}</button>{/if}
       <button class="icon" aria-label={t.dismiss} onclick={() => dismiss(toast.id)}><X /></button>
     </div>

@@ -1,10 +1,9 @@
 <!-- One site: what is wrong there, what it lacks, and its removal. -->
 <script lang="ts">
-  import { api, body } from '@/api/client';
+  import { api } from '@/api/client';
   import { confirm, notify } from '@/frame/feedback.svelte';
   import { dayAndTime } from '@/frame/format';
-  import { siteLink } from '@/frame/links';
-  import { address, go, link } from '@/frame/router.svelte';
+  import { address, link } from '@/frame/router.svelte';
   import { session } from '@/frame/session.svelte';
   import { Badge, Empty, Field, FormDialog, Load, Notice, Page, Tabs } from '@/parts';
   import common from '@text/frame';
@@ -16,6 +15,7 @@
   import { labelWords, parseLabels } from './labels';
   import MissingImages from './MissingImages.svelte';
   import RemoveDialog from './RemoveDialog.svelte';
+  import RenameDialog from './RenameDialog.svelte';
   import RevokeDialog from './RevokeDialog.svelte';
   import SiteFacts from './SiteFacts.svelte';
   import { isMember, judged, watchProblems, watchSites } from './sites';
@@ -30,7 +30,7 @@
   const isReachable = $derived(!!site && isMember(site) && site.state !== 'offline');
 
   let labels = $state<string>();
-  let newName = $state<string>();
+  let isRenaming = $state(false);
   let isClosing = $state(false);
   let isRemoving = $state(false);
   let revoked = $state<string>();
@@ -40,12 +40,6 @@
     const removed = Object.fromEntries(Object.keys(site!.labels).map((label) => [label, '']));
     await api.POST('/mesh/labels', { body: { site: name, labels: { ...removed, ...parseLabels(labels!) } } });
     notify(t.labelsSaved);
-  }
-
-  async function rename() {
-    const renamed = await body(api.POST('/mesh/site-name', { body: { site: name, name: newName!.trim() } }));
-    notify(t.renamed(name, renamed.site));
-    go(siteLink(renamed.site), { replace: true });
   }
 
   function suspend() {
@@ -64,7 +58,7 @@
   {#snippet actions()}
     {#if site && site.standing !== 'ended' && (!site.here || site.authority)}
       <button onclick={() => (labels = labelWords(site.labels).join(' '))}>{t.editLabels}</button>
-      <button onclick={() => (newName = name)}>{t.rename}</button>
+      <button onclick={() => (isRenaming = true)}>{t.rename}</button>
       {#if session.info?.authority && !site.here && !site.closed}<button onclick={() => (isClosing = true)}>
           {words.close}
         </button>{/if}
@@ -124,12 +118,7 @@
     <Field label={t.labels} hint={t.labelsHint} bind:value={labels} />
   </FormDialog>
 {/if}
-{#if newName !== undefined}
-  <FormDialog title={t.renameTitle(name)} submit={t.rename} action={rename} onclose={() => (newName = undefined)}>
-    <Field label={t.siteName} hint={t.siteNameHint} required bind:value={newName} />
-    <p class="muted">{t.renameText}</p>
-  </FormDialog>
-{/if}
+{#if isRenaming}<RenameDialog site={name} onclose={() => (isRenaming = false)} />{/if}
 {#if isClosing}<AcknowledgeDialog sites={[name]} onclose={() => (isClosing = false)} />{/if}
 {#if isRemoving}<RemoveDialog {name} onclose={() => (isRemoving = false)} />{/if}
 {#if revoked}<RevokeDialog {name} target={revoked} onclose={() => (revoked = undefined)} />{/if}

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { untrack } from 'svelte';
   import { api, type Api } from '@/api/client';
+  import { session } from '@/frame/session.svelte';
   import { Check, Field, FormDialog, Select } from '@/parts';
   import common from '@text/frame';
   import t from '@text/webhooks';
@@ -20,7 +21,12 @@
   });
   const secrets = $state({ auth_header: was?.auth_header ?? '', signing_secret: was?.signing_secret ?? '' });
   const chosen = was?.event_types ?? ['PUSH_ARTIFACT'];
-  const types = $state(Object.keys(t.types).map((type) => ({ type, on: chosen.includes(type) })));
+  const isOffered = (type: string) => session.isAdmin || !type.startsWith('PROBLEM_') || chosen.includes(type);
+  const types = $state(
+    Object.keys(t.types)
+      .filter(isOffered)
+      .map((type) => ({ type, on: chosen.includes(type) })),
+  );
 
   async function save() {
     // A secret that is not there and stays empty is left out, so that a site which is no authority can forward the change.

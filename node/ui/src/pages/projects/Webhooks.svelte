@@ -1,11 +1,11 @@
 <!-- The webhooks of a project, and the log of one of them. -->
 <script lang="ts">
   import { allPages, api, body, type Api } from '@/api/client';
-  import { confirm, messageOf } from '@/frame/feedback.svelte';
+  import { confirm } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
   import type { May } from '@/frame/rights.svelte';
   import { address, setQuery } from '@/frame/router.svelte';
-  import { Card, Empty, Load, Notice, Prose, Status, Table } from '@/parts';
+  import { Card, Empty, Load, Notice, Status, Table } from '@/parts';
   import type { Tone } from '@/parts/types';
   import common from '@text/frame';
   import t from '@text/webhooks';
@@ -74,9 +74,6 @@
             <td class="wide">
               {name}
               <div class="muted">{originOf(webhook.url)}</div>
-              {#if webhook.warning}<Status tone="warning" wraps>
-                  <Prose text={messageOf(webhook.warning)} />
-                </Status>{/if}
             </td>
             <td>{webhook.event_types.map((type) => t.types[type] ?? type).join(', ')}</td>
             <td class="wide">

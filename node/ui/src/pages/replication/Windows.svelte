@@ -21,8 +21,8 @@
   }
 
   function change(index: number, part: keyof typeof CHOICES, value: string) {
-    const { days, from, to } = { ...partsOf(windows[index]), [part]: value };
-    text = windows.with(index, `${days} ${from}-${to}`).join('; ');
+    const parts = { ...partsOf(windows[index]), [part]: value };
+    text = windows.with(index, `${parts.days} ${parts.from}-${parts.to}`).join('; ');
   }
 </script>
 

@@ -14,7 +14,7 @@ export default {
   noPolicy: 'No replication policy',
   atSites: (share: string) => `At ${share} sites`,
   images: 'Images',
-  imagesNote: 'In all projects',
+  imagesNote: 'Without caches',
   stored: 'Stored here',
   free: (size: string) => `${size} free`,
   betweenSites: 'Traffic between sites',

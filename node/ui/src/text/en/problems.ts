@@ -37,7 +37,7 @@ export default {
   until: 'Until',
   hours: { 4: '4 hours', 24: '1 day', 168: '1 week', 720: '30 days' },
   note: 'Note',
-  noteHint: 'Optional, for the other administrators.',
+  noteHint: 'Optional. Every site of the mesh receives it.',
   saved: (isClosed: boolean, until: string) => `${isClosed ? 'Marked as closed' : 'Acknowledged'} until ${until}.`,
   by: (isClosed: boolean, user: string, until: string) =>
     `${isClosed ? 'Closed' : 'Acknowledged'} by ${user} until ${until}.`,

@@ -45,6 +45,8 @@ export default {
     QUOTA_WARNING: 'Quota nearly used up',
     REPLICATION: 'Image replicated',
     TAG_RETENTION: 'Retention finished',
+    PROBLEM_OPENED: 'Mesh problem opened',
+    PROBLEM_RESOLVED: 'Mesh problem resolved',
   } as Record<string, string>,
 
   event: 'Event',

@@ -19,8 +19,8 @@ export const STATES = Object.keys(TONES) as (keyof typeof TONES)[];
 export function watchRollout(image: () => string): Resource<Rollout> {
   const rollout: Resource<Rollout> = resource(
     () => {
-      const params = { path: { project_name_or_id: repositoryPath(image()).project_name }, query: { image: image() } };
-      return body(api.GET('/mesh/projects/{project_name_or_id}/rollout', { params }));
+      const params = { path: { project_name: repositoryPath(image()).project_name }, query: { image: image() } };
+      return body(api.GET('/mesh/projects/{project_name}/rollout', { params }));
     },
     // Bytes arrive at other sites without an event here.
     { topics: ['replication', 'mesh'], every: () => (rollout.data?.copying ? 3_000 : 30_000) },
