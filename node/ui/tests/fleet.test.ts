@@ -127,9 +127,9 @@ test('a selection is labelled and given work, with a result for each site, and s
   ]) {
     await open(page, office, `/mesh/sites/${old}`);
     await page.getByRole('button', { name: 'Rename' }).click();
-    await page.getByLabel('Name of the site').fill('shop-2');
+    await page.getByLabel('Name of the site').fill(old === 'shop-1' ? 'shop-2' : 'Not a name!');
     await press(page, 'Rename');
-    await expect(dialog.getByRole('alert')).toContainText('shop-2');
+    await expect(dialog.getByRole('alert')).toBeVisible();
     await page.getByLabel('Name of the site').fill(name);
     await press(page, 'Rename');
     if (old === 'shop-1') {

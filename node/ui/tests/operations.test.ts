@@ -66,7 +66,7 @@ test('traffic is shown by source, link and class', async ({ page, sample: { offi
 test('a relayed link is named as such', async ({ page, sample: { office } }) => {
   const link = {
     from: office.name,
-    to: 'ship',
+    to: 'plant-porto',
     path: 'relay',
     sent_per_second: 0,
     received_per_second: 0,
@@ -74,9 +74,11 @@ test('a relayed link is named as such', async ({ page, sample: { office } }) => 
   };
   await page.route('**/mesh/links', (route) => route.fulfill({ json: { links: [link], silent: [] } }));
   await open(page, office, '/mesh');
-  await expect(page.locator('.legend')).toContainText('Relay');
+  const map = page.getByRole('region', { name: /^Map of/ });
+  await map.getByRole('link', { name: 'plant-porto' }).hover();
+  await expect(map.getByRole('status')).toContainText('Relay');
   await open(page, office, '/mesh?tab=links');
-  await expect(page.getByRole('row', { name: /ship/ })).toContainText('Relay');
+  await expect(page.getByRole('row', { name: /plant-porto/ })).toContainText('Relay');
 });
 
 test('a job shows its log as it grows, and is stopped', async ({ page, sample: { office } }) => {

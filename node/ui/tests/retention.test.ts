@@ -38,7 +38,7 @@ test('rules are written, tried and run, and a release is made immutable', async 
   await expect(main.getByText('A run would delete'), 'a dry run of earlier rules').toHaveCount(0);
 
   await main.getByRole('button', { name: 'Schedule' }).click();
-  await dialog.getByLabel('When').fill('weekly');
+  await dialog.getByLabel('Schedule').fill('weekly');
   await save();
   await expect(main.getByText('Schedule: weekly.')).toBeVisible();
 

@@ -147,7 +147,7 @@ export default {
   lastSeen: 'Last contact',
   connection: 'Connection',
   notConnected: 'None to this site',
-  grantEnds: 'Admission expires',
+  grantEnds: 'Admitted until',
   nodeKey: 'Node key',
   node: 'Node',
   nodeLead: 'Asked now, through the mesh.',

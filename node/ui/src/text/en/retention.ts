@@ -96,7 +96,7 @@ export default {
     logOf: (id: number) => `Log of run ${id}`,
     stop: 'Stop',
     stopText: 'What the run has deleted stays deleted.',
-    when: 'Time',
+    when: 'Schedule',
     task: (repository: string, kept: number, total: number) => `${repository}: kept ${kept} of ${total}`,
     repository: 'Repository',
     noLog: 'This run found no repository, or is not among the last ten.',
