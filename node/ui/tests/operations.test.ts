@@ -55,11 +55,12 @@ test('traffic is shown by source, link and class', async ({ page, sample: { offi
     { peer: 'till', direction: 'sent', link: 'lan', class: 'pull', bytes: 2 << 20 },
     { peer: 'ship', direction: 'received', link: 'relay', class: 'replication', bytes: 1 << 20 },
   ];
-  const json = { counts, saved_on_uplink: 3 << 20, relayed: 5 << 20 };
+  const json = { counts, saved_on_uplink: 3 << 20, saved_by_deltas: 7 << 20, relayed: 5 << 20 };
   await page.route('**/mesh/node/traffic', (route) => route.fulfill({ json }));
   await expect(page.getByRole('row', { name: /^till/ })).toContainText(/LAN\s*Pull\s*3(\.0)?\sMiB\s*2(\.0)?\sMiB/);
   await expect(page.getByRole('row', { name: /^ship/ })).toContainText(/Relay\s*Replication\s*1(\.0)?\sMiB/);
   await expect(page.getByRole('main')).toContainText(/Saved on the uplink\s*3(\.0)?\sMiB\s*75\s?%/);
+  await expect(page.getByRole('main')).toContainText(/Saved by deltas\s*7\sMiB/);
   await expect(page.getByRole('main')).toContainText(/Relayed for other sites\s*5(\.0)?\sMiB/);
 });
 

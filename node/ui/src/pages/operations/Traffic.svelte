@@ -35,7 +35,7 @@
 </script>
 
 <Load from={traffic}>
-  {#snippet children({ saved_on_uplink, relayed })}
+  {#snippet children({ saved_on_uplink, saved_by_deltas, relayed })}
     <div class="figures">
       <Figure label={t.received} value={bytes(total('received'))} />
       <Figure
@@ -43,6 +43,7 @@
         value={bytes(saved_on_uplink)}
         note={saved_on_uplink ? t.savedNote(percent(saved_on_uplink / total('received'))) : undefined}
       />
+      {#if saved_by_deltas != null}<Figure label={t.savedByDeltas} value={bytes(saved_by_deltas)} />{/if}
       <Figure label={t.sentToSites} value={bytes(total('sent'))} />
       <Figure label={t.relayed} value={bytes(relayed)} />
     </div>

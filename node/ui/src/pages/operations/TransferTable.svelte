@@ -22,7 +22,7 @@
   search={searches ? t.searchDownloads : undefined}
   {searched}
 >
-  {#snippet row({ repository, image, kind, digest, origin, tried, outcome, error, size, millis, at })}
+  {#snippet row({ repository, image, kind, digest, origin, tried, outcome, error, size, saved_by_deltas, millis, at })}
     <td>
       <a href={repositoryLink(repository)}>{image?.includes('@') ? repository : (image ?? repository)}</a>
       <div class="muted small nowrap">{t.transferKinds[kind]} <code>{shortDigest(digest ?? '')}</code></div>
@@ -48,7 +48,10 @@
       <Status tone={tones[outcome]}>{t.outcomes[outcome]}</Status>
       <div class="muted small">{error ?? milliseconds(millis)}</div>
     </td>
-    <td class="end">{bytes(size)}</td>
+    <td class="end">
+      {bytes(size)}
+      {#if saved_by_deltas}<div class="muted small">{t.deltaNote(bytes(saved_by_deltas))}</div>{/if}
+    </td>
     <td><Time {at} /></td>
   {/snippet}
   {#snippet empty()}<Empty text={t.noDownloads} />{/snippet}

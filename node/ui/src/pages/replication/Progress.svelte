@@ -75,6 +75,7 @@
           text={words.of(bytes(at.month_bytes), bytes(policy.monthly_bytes))}
         />
       {:else}{bytes(at.month_bytes)}{/if}
+      {#if at.month_saved_bytes}<div class="muted small">{t.deltaNote(bytes(at.month_saved_bytes))}</div>{/if}
     </td>
   {/snippet}
   {#snippet empty()}<Empty text={onlyLagging ? t.nothing : words.policies.noSites} />{/snippet}

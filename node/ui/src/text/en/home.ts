@@ -38,7 +38,7 @@ export default {
     peer_sent_bytes: 'Sent',
     peer_bytes: 'Received',
     cache_saved_bytes: 'By the proxy cache',
-    uplink_saved_bytes: 'By sites on the LAN',
+    uplink_saved_bytes: 'By layer deltas and the LAN',
     pulls: 'Pulls',
     pushes: 'Pushes',
     errors: 'Errors',

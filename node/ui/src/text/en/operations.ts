@@ -126,6 +126,8 @@ export default {
   sentToSites: 'Sent to other sites',
   savedOnUplink: 'Saved on the uplink',
   savedNote: (share: string) => `${share} came over the LAN`,
+  savedByDeltas: 'Saved by deltas',
+  deltaNote: (size: string) => `${size} saved by deltas`,
   relayed: 'Relayed for other sites',
   trafficLinks: { lan: 'LAN', region: 'Region', remote: 'Remote', relay: 'Relay', upstream: 'Upstream' },
   trafficClasses: { pull: 'Pull', replication: 'Replication' },

@@ -69,6 +69,7 @@ export default {
     held: 'Images stored',
     lag: 'Lag',
     budget: 'This month',
+    deltaNote: (size: string) => `${size} saved by deltas`,
     continues: 'Continues',
     eta: (time: string) => `About ${time} left`,
     missing: 'Missing',
