@@ -8,7 +8,7 @@ test('upkeep is run and scheduled at another site', async ({ page, sample }) => 
   await page.getByRole('combobox', { name: 'Site' }).selectOption('shop-hamburg');
   // The shop stores the one image that it pulled.
   await expect(page.getByRole('row', { name: /^shop/ })).toContainText(/^shop\s*1\.3\sMiB/);
-  await page.getByRole('button', { name: 'Preview' }).click();
+  await page.getByRole('button', { name: 'Dry run' }).click();
   await expect(page.getByText(/A collection now would free/)).toBeVisible();
   await page.getByRole('button', { name: 'Run now: Scrub' }).click();
   await expect(page.getByText('Succeeded', { exact: true })).toBeVisible();
@@ -55,18 +55,19 @@ test('traffic is shown by source, link and class', async ({ page, sample: { offi
     { peer: 'till', direction: 'sent', link: 'lan', class: 'pull', bytes: 2 << 20 },
     { peer: 'ship', direction: 'received', link: 'relay', class: 'replication', bytes: 1 << 20 },
   ];
-  const json = { counts, saved_on_uplink: 3 << 20, relayed: 5 << 20 };
+  const json = { counts, saved_on_uplink: 3 << 20, saved_by_deltas: 7 << 20, relayed: 5 << 20 };
   await page.route('**/mesh/node/traffic', (route) => route.fulfill({ json }));
   await expect(page.getByRole('row', { name: /^till/ })).toContainText(/LAN\s*Pull\s*3(\.0)?\sMiB\s*2(\.0)?\sMiB/);
   await expect(page.getByRole('row', { name: /^ship/ })).toContainText(/Relay\s*Replication\s*1(\.0)?\sMiB/);
   await expect(page.getByRole('main')).toContainText(/Saved on the uplink\s*3(\.0)?\sMiB\s*75\s?%/);
+  await expect(page.getByRole('main')).toContainText(/Saved by deltas\s*7\sMiB/);
   await expect(page.getByRole('main')).toContainText(/Relayed for other sites\s*5(\.0)?\sMiB/);
 });
 
 test('a relayed link is named as such', async ({ page, sample: { office } }) => {
   const link = {
     from: office.name,
-    to: 'ship',
+    to: 'plant-porto',
     path: 'relay',
     sent_per_second: 0,
     received_per_second: 0,
@@ -74,9 +75,11 @@ test('a relayed link is named as such', async ({ page, sample: { office } }) => 
   };
   await page.route('**/mesh/links', (route) => route.fulfill({ json: { links: [link], silent: [] } }));
   await open(page, office, '/mesh');
-  await expect(page.locator('.legend')).toContainText('Relay');
+  const map = page.getByRole('region', { name: /^Map of/ });
+  await map.getByRole('link', { name: 'plant-porto' }).hover();
+  await expect(map.getByRole('status')).toContainText('Relay');
   await open(page, office, '/mesh?tab=links');
-  await expect(page.getByRole('row', { name: /ship/ })).toContainText('Relay');
+  await expect(page.getByRole('row', { name: /plant-porto/ })).toContainText('Relay');
 });
 
 test('a job shows its log as it grows, and is stopped', async ({ page, sample: { office } }) => {

@@ -17,7 +17,7 @@ export default {
   name: 'Name',
   events: 'Events',
   state: 'State',
-  states: { ok: 'Working', failing: 'Failing', off: 'Off', elsewhere: 'Sent elsewhere' } as Record<string, string>,
+  states: { ok: 'Working', failing: 'Failing', off: 'Disabled', elsewhere: 'Sent elsewhere' } as Record<string, string>,
   waiting: (count: number) => (count === 1 ? '1 event waits' : `${count} events wait`),
 
   url: 'URL',
@@ -45,6 +45,8 @@ export default {
     QUOTA_WARNING: 'Quota nearly used up',
     REPLICATION: 'Image replicated',
     TAG_RETENTION: 'Retention finished',
+    PROBLEM_OPENED: 'Mesh problem opened',
+    PROBLEM_RESOLVED: 'Mesh problem resolved',
   } as Record<string, string>,
 
   event: 'Event',
