@@ -146,7 +146,6 @@ fn a_policy_brings_a_cached_image_to_every_shop_keeps_it_and_follows_its_tag() {
     let (first, other) = (image(&upstream.admin(), APP, "1.27", MIB), image(&upstream.admin(), APP, "other", MIB));
     run(&hub, &format!("upstream create outside --url http://{} --private-address", upstream.registry().host));
     run(&hub, "project create cache --public --upstream outside --freshness ttl=2s");
-    run(&hub, "project set cache proxy_cache_bytes=1KiB");
     let create = "project policy cache create base --to tier=store --repository library/app";
     for (flags, cause) in [("--tag 1.*", "without wildcards"), ("--tag 1 --prune", "can't have"), ("--tag .1", "valid")]
     {
@@ -173,6 +172,8 @@ fn a_policy_brings_a_cached_image_to_every_shop_keeps_it_and_follows_its_tag() {
     near.web().get(&layer(&other)).expect(200);
     upstream.stop();
     far.stop();
+    assert!(blob_file(&near, &other.layers[0]).exists());
+    run(&hub, "project set cache proxy_cache_bytes=1KiB");
     wait::until("the eviction", SOON, || (!blob_file(&near, &other.layers[0]).exists()).then_some(()));
     assert!(near.web().get(&format!("/v2/cache/{APP}/manifests/1.27")).expect(200).text().contains(&second.digest));
     near.web().get(&layer(&second)).expect(200);
