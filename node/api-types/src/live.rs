@@ -111,7 +111,7 @@ pub struct SeriesPoints {
     /// Bytes of content sent to other sites.
     #[serde(default)]
     pub peer_sent_bytes: Vec<Option<u64>>,
-    /// Bytes received from sites behind the same uplink.
+    /// Bytes that came from sites behind the same uplink, or that layer deltas saved.
     #[serde(default)]
     pub uplink_saved_bytes: Vec<Option<u64>>,
 }

@@ -47,7 +47,7 @@ pub struct UnacknowledgeReq {
     pub problems: Vec<String>,
 }
 
-/// Acknowledges all present and future problems of sites.
+/// Acknowledges that sites are or will be offline, with the problems that follow from it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CloseSitesReq {
