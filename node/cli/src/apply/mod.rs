@@ -55,7 +55,7 @@ pub(super) struct Apply {
     /// Check the files and show the diff, but change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// With --dry-run, exit with 9 if the installation differs from the files.
+    /// With --dry-run, exit with 9 if the installation differs from the files. Add --strict to find all drift.
     #[arg(long, requires = "dry_run")]
     exit_code: bool,
     /// In each section that the files have, delete the items they omit, and report disabled rules.
@@ -95,6 +95,9 @@ impl Apply {
             let left = format!("Differences that stay: {}. See the warnings.\n", skipped.len());
             let text = diff + &diff::summary(&steps, false) + if skipped.is_empty() { "" } else { &left };
             session.terminal.answer(&text, &data)?;
+            if self.exit_code && !self.strict {
+                session.terminal.warn("only the fields in the files were compared: add --strict to find all drift");
+            }
             let differs = !(is_empty(&steps) && skipped.is_empty());
             return Ok(if self.exit_code && differs { Exit::Drift } else { Exit::Ok });
         }
