@@ -115,10 +115,10 @@ fn at_pull(why: &PullExplanation) -> String {
 
 fn downloaded(downloads: &ImageDownloads) -> String {
     let total = bytes(downloads.sources.iter().map(|source| source.bytes).sum());
-    let (since, saved) = (moment(downloads.since), bytes(downloads.saved_on_uplink));
+    let (since, lan) = (moment(downloads.since), bytes(downloads.saved_on_uplink));
     let deltas = super::bundle::saved_by_deltas(downloads.saved_by_deltas);
     let sources = listing(&SOURCES, &downloads.sources);
-    format!("\ndownloaded since {since}: {total}, of which {saved} saved on the uplink{deltas}\n{sources}")
+    format!("\ndownloaded since {since}: {total}, of which {lan} over the LAN{deltas}\n{sources}")
 }
 
 fn text(why: &Explanation) -> String {
@@ -157,7 +157,7 @@ mod tests {
         ]);
         why["downloads"] = json!({ "sources": sources, "saved_on_uplink": 3 << 20, "since": 0 });
         let text = at_pull(&answer_of(&why)).split_whitespace().collect::<Vec<_>>().join(" ");
-        let end = "4.0 MiB, of which 3.0 MiB saved on the uplink SOURCE LINK CLASS RECEIVED \
+        let end = "4.0 MiB, of which 3.0 MiB over the LAN SOURCE LINK CLASS RECEIVED \
             till LAN pull 3.0 MiB hub relay replication 1.0 MiB";
         assert!(text.ends_with(end), "{text}");
     }
