@@ -1,4 +1,4 @@
-//! `portolan policy plan|history|rollback`, the dry run of `create` and `edit`, and `portolan why held`.
+//! `portolan replication policy plan|history|rollback`, the dry run of `create` and `edit`, and `portolan why stored`.
 
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ impl PolicyCommand<'_> {
                 self.plan(session, &json!({ "id": self.policies.id(name)?, "policy": body()? }))
             }
             ("list", _) if self.project.is_none() => {
-                let hint = "Policies of the whole mesh only. For a project's: portolan project policy PROJECT list";
+                let hint = "Policies of the whole mesh only. For a project's: portolan replication policy list --project PROJECT";
                 session.terminal.progress(hint);
                 return Ok(None);
             }
@@ -193,7 +193,7 @@ fn image_name(repository: &str, tags: &[String], digest: &str) -> String {
 
 fn plan_text(plan: &PolicyPlan) -> String {
     if plan.policies.is_empty() {
-        return "there is no policy: see `portolan policy create --help`\n".to_owned();
+        return "there is no policy: see `portolan replication policy create --help`\n".to_owned();
     }
     let mut text = String::new();
     if !plan.sample.is_empty() {
@@ -232,7 +232,7 @@ const HOLDERS: [Field<WhyHeldAt>; 5] = [
     }),
 ];
 
-/// `portolan why held`.
+/// `portolan why stored`.
 pub(crate) fn why_held(session: &mut Session<'_>, image: &str, at: Option<&str>) -> Result<Exit, Failure> {
     let path = format!("{API}/mesh/placement/why?image={}&site={}", segment(image), segment(at.unwrap_or_default()));
     let why = session.connection()?.read::<WhyHeld>(&path)?;

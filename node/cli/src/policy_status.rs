@@ -1,4 +1,4 @@
-//! `portolan policy status` and `portolan policy run`: the sites' progress on the replication policies.
+//! `portolan replication policy status` and `run`: the sites' progress on the replication policies.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -113,8 +113,8 @@ pub(crate) fn run(
             (StatusCode::OK, _) => serde_json::from_slice::<Received<ReplicationStatus>>(&answer.body)
                 .map_err(|error| Failure::new(Code::Unexpected, format!("can't read the node's answer: {error}"))),
             (StatusCode::NOT_FOUND, Some(_)) => Err(node.refusal(&answer).next(match project {
-                Some(project) => format!("portolan project policy {} list", line(project)),
-                None => "portolan policy list; for a project's policy, portolan project policy PROJECT …".to_owned(),
+                Some(project) => format!("portolan replication policy list --project {}", line(project)),
+                None => "portolan replication policy list; for a project's policy, add --project PROJECT".to_owned(),
             })),
             _ => Err(node.refusal(&answer)),
         }
@@ -229,7 +229,7 @@ fn row(policy: &PolicyStatus, site: &PolicyAtSite) -> Vec<String> {
 
 fn text(status: &ReplicationStatus, is_done: &dyn Fn(&PolicyStatus, &PolicyAtSite) -> bool) -> String {
     if status.policies.is_empty() {
-        return "there are no replication policies: `portolan policy create --help` shows how to make one\n".into();
+        return "there are no replication policies: `portolan replication policy create --help` shows how to make one\n".into();
     }
     let all = || status.policies.iter().flat_map(|policy| policy.sites.iter().map(move |site| (policy, site)));
     let rows: Vec<_> = all().map(|(policy, site)| row(policy, site)).collect();

@@ -85,7 +85,7 @@ fn screen(
     ]);
     rows.extend(held_text(&status.held).lines().map(|line| row("deleted", line.into())));
     for name in &status.deleted_unseen {
-        rows.push(row("deleted", format!("project {name} was deleted with unseen pushes: portolan deleted list")));
+        rows.push(row("deleted", format!("project {name} was deleted with unseen pushes: portolan recycle-bin list")));
     }
     rows.extend(outage(&status.outage, now));
     if let Some(check) = https {

@@ -1,4 +1,4 @@
-//! `portolan wait`: waits until enough sites store a complete image.
+//! `portolan artifact wait`: waits until enough sites store a complete image.
 
 use std::time::Duration;
 

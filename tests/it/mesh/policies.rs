@@ -73,7 +73,7 @@ fn a_policy_is_checked_applied_and_rolled_back_by_system_administrators() {
         ("--mode|eager|--schedule|0 2 * * *", "needs the mode scheduled"),
         ("--window|nights", "nights"),
         ("--time-zone|Mars/Olympus", "Mars/Olympus"),
-        ("--in-project|vault", "portolan project policy vault create"),
+        ("--in-project|vault", "portolan replication policy create --project vault"),
         ("--in-project|cache", "create it in the project"),
     ] {
         refused(&node, &format!("policy|create|bad|{flags}"), because);

@@ -57,7 +57,7 @@ pub(super) fn with_flags(mut verb: Command) -> Command {
 pub(super) fn read(commands: &KindCommands, arguments: &ArgMatches, body: &mut Value) {
     for field in commands.fields {
         let value = match field.flag {
-            ENABLED => is_set(arguments, DISABLED).then(|| json!(false)),
+            ENABLED => is_set(arguments, DISABLED).then_some(Value::Bool(false)),
             SPEED => arguments.try_get_one::<u64>(RATE).ok().flatten().map(|rate| json!(rate.div_ceil(1024))),
             SCHEDULE => text(arguments, SCHEDULE).and_then(|typed| {
                 let known = SCHEDULES.iter().find(|(word, _)| word.eq_ignore_ascii_case(typed.trim_start_matches('@')));

@@ -35,8 +35,8 @@ pub(super) fn join(session: &mut Session<'_>, token: &str, with_data: bool) -> R
     let (data, listen) = (config.storage.data, config.mesh.listen);
     let mut text = format!("this machine is now the site {site}\n");
     text.push_str(match &listen {
-        Some(_) => "start it with portolan serve\n",
-        None => "start it with portolan serve; it uses port 7420 (UDP and TCP) unless mesh.listen is set\n",
+        Some(_) => "start it with portolan serve and the same --data or --config\n",
+        None => "start it with portolan serve and the same --data or --config; it uses port 7420 (UDP and TCP) unless mesh.listen is set\n",
     });
     if with_data {
         text.push_str("the node then migrates its data; to see the progress: portolan mesh migration\n");

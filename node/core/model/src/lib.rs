@@ -121,7 +121,7 @@ pub enum ModelError {
     )]
     NotHere,
     /// The project has repositories.
-    #[error("the project holds {0} repositories: delete them first")]
+    #[error("the project still has repositories ({0}): delete them first")]
     Full(u64),
     /// Another item depends on it.
     #[error("{0}")]

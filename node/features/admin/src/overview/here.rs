@@ -75,7 +75,7 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
                 .keyed(format!("{}/{}", trouble.project.as_deref().unwrap_or_default(), trouble.policy))
                 .since(trouble.since)
                 .because(&trouble.last_error)
-                .command_for("portolan policy status", &trouble.policy)
+                .command_for("portolan replication policy status", &trouble.policy)
         }
     })
 }

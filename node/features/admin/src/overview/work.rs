@@ -135,5 +135,5 @@ pub(super) fn unseen_pushes(project: &str) -> Problem {
     let summary = format!("The project {project} was deleted with pushes that the deleting site had not seen.");
     Problem::new(Kind::UnseenPushes, Warning, summary, "Look at those pushes, then restore the project or discard it.")
         .about(project)
-        .command("portolan deleted list")
+        .command("portolan recycle-bin list")
 }

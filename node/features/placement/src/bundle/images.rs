@@ -161,7 +161,9 @@ impl Placement {
                 rules.filter(|(rule, it)| is_called(rule, it, name)).map(|(rule, _)| rule.is_active()).collect()
             });
             if active.is_empty() {
-                let why = format!("no project has a replication policy called {name:?}: see `portolan policy list`");
+                let why = format!(
+                    "no project has a replication policy called {name:?}: see `portolan replication policy list`"
+                );
                 return Err(BundleError::Absent(why));
             }
             if !active.contains(&true) {

@@ -187,7 +187,7 @@ pub(super) fn check_place(
         if !project.settings.public {
             return Err(invalid(format!(
                 "{name} is private, and every site and account can read a mesh-wide policy. Create it in the project: \
-                 `portolan project policy {name} create …`"
+                 `portolan replication policy create --project {name} …`"
             )));
         }
     }
