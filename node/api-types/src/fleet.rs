@@ -99,7 +99,7 @@ impl From<SiteOverview> for ListedSite {
     }
 }
 
-/// The sums of a site's enabled replication policies. An image counts once for each policy that wants it.
+/// The sums of a site's enabled replication policies. In `wanted`, an image counts once for each policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteReplication {
     pub state: SiteReplicationState,

@@ -415,7 +415,7 @@ pub fn main(host: &CommandHost) -> ExitCode {
 /// Runs one command.
 pub fn run(cli: &Cli, host: &CommandHost, terminal: Terminal) -> Exit {
     let mut session = Session { host, global: &cli.global, terminal, warnings: NodeWarnings::default() };
-    let filters_by_site = matches!(&cli.command, Command::Rollout(it) if it.filters_by_site())
+    let filters_by_site = matches!(&cli.command, Command::Rollout(_))
         || matches!(&cli.command, Command::SupportBundle(it) if it.names_one_file())
         || matches!(&cli.command, Command::Mesh(mesh::Mesh::Sites(it)) if it.filters_by_site());
     let command = |session: &mut Session<'_>| dispatch(&cli.command, session);

@@ -51,20 +51,15 @@ pub(super) struct Rollout {
 }
 
 impl Rollout {
-    /// Whether `--site` chooses the sites to count, and not the one that answers.
-    pub(super) const fn filters_by_site(&self) -> bool {
-        self.image.is_some()
-    }
-
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let sites = segment(session.global.site.as_deref().unwrap_or_default());
+        let node = session.connection()?.at(None);
         let Some(image) = &self.image else {
-            let recent = session.connection()?.read::<RecentRollouts>(&format!("{API}/mesh/rollouts?limit=20"))?;
+            let recent = node.read::<RecentRollouts>(&format!("{API}/mesh/rollouts?limit=20&site={sites}"))?;
             let none = recent.rollouts.is_empty().then(|| "No replication policy sends an image to a site.\n".into());
             return session.print(&none.unwrap_or_else(|| listing(&RECENT, &recent.rollouts)), &recent);
         };
-        let sites = segment(session.global.site.as_deref().unwrap_or_default());
         let path = format!("{}&metered=true&site={sites}", crate::prefetch::path(image, "rollout")?);
-        let node = session.connection()?.at(None);
         let progress = if self.wait { self.poll(session, &node, &path)? } else { node.read(&path)? };
         session.terminal.answer(&text(&progress, self.all, session.host.clock.now()), &progress)?;
         Ok(if self.wait && progress.stored < self.needed(&progress) { Exit::Degraded } else { Exit::Ok })

@@ -24,8 +24,8 @@ pub(super) const ROUTES: &[Route] = routes! { |req|
         get("/mesh/projects/{project_name}/rollout", "placement", Handler, "The sites that store an image, and why the others do not. For accounts that may pull or read it; `site`, a selector, is for administrators. Metered sites are asked only with `metered`.")
             .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing), Param::flag("metered")]).gives(of::<Rollout>).list_queries();
     "listRollouts" => Box::pin(recent(req)).await,
-        get("/mesh/rollouts", "placement", Administrator, "The newest images that replication policies send to sites: 5 by default, at most 50. `repository` is a part of a name.")
-            .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::number("limit", Names::Nothing)]).gives(of::<RecentRollouts>).list_queries();
+        get("/mesh/rollouts", "placement", Administrator, "The newest images that replication policies send to sites: 5 by default, at most 50. `repository` is a part of a name, `site` a selector.")
+            .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::text("site", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<RecentRollouts>).list_queries();
     "listSites" => Box::pin(sites(req)).await,
         get("/mesh/site-list", "mesh", Administrator, "The sites with their versions and replication. `site` is a selector, and `version` a pattern, negated by a leading `!`. `sort` is name, state, version, last_contact, missing or disk, reversed by a leading `-`.")
             .with(&[Param::text("site", Names::Nothing), Param::text("state", Names::Nothing), Param::text("version", Names::Nothing), Param::text("replication", Names::Nothing), Param::text("sort", Names::Nothing)])
@@ -73,7 +73,9 @@ async fn rollout(req: &ApiRequest<'_>) -> Result<Response, Error> {
 
 async fn recent(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let query = req.call.query()?;
+    let sites = selector(query.one("site")?)?;
     let query = RolloutQuery {
+        sites: sites.as_ref(),
         project: given(query.one("project")?),
         repository: given(query.one("repository")?),
         limit: crate::placement::number("limit", given(query.one("limit")?))?,

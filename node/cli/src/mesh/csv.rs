@@ -38,7 +38,7 @@ pub(super) struct Table {
 impl Table {
     /// Whether another column may have been meant to limit the projects.
     pub(super) fn is_doubtful(&self) -> bool {
-        !self.has_projects && !(self.ignored.is_empty() && self.unusual_labels.is_empty())
+        !self.has_projects && self.ignored.len() + self.unusual_labels.len() > 0
     }
 }
 

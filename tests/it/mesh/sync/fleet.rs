@@ -58,7 +58,11 @@ fn a_rollout_counts_only_the_sites_that_are_known_to_store_the_image() {
     assert!(waiting["stored"] == 0 && waiting["sites"][1]["missing_bytes"].as_u64() >= Some(MIB as u64), "{waiting}");
     run(&hub, "project policy shop edit releases --mode eager");
     prints(&hub, "rollout shop/till:v1 --wait --timeout 2m", 0, "Stored at 2 of 2 sites.");
+    // An image that two policies want counts once.
+    run(&hub, "project policy shop create again --to tier=store");
+    run(&hub, "project policy shop status --wait --timeout 2m");
     until_shown(&hub, "rollout", "/rollouts/0/stored", 2);
+    until_shown(&hub, "mesh sites shop-10", "/0/version", env!("CARGO_PKG_VERSION"));
 
     stop(&hub, &mut far);
     let second = image(&hub.admin(), "shop/till", "v2", MIB);
@@ -66,6 +70,7 @@ fn a_rollout_counts_only_the_sites_that_are_known_to_store_the_image() {
     prints(&hub, "rollout shop/till:v2 --wait --timeout 0s", 7, "its node was shut down");
     prints(&hub, "rollout shop/till:v2 --wait --site hq,region=north", 0, "2 of 2 sites");
     prints(&hub, "rollout shop/till:v2 --site tier=stores", 1, "no site matches");
+    prints(&hub, "rollout --site shop-10", 0, "0 of 1 site, 1 offline");
     let row = &run(&hub, &format!("rollout shop/till@{}", second.digest))["sites"][0];
     assert!(row["last_contact"].is_u64() && row["missing_bytes"].as_u64() > Some(MIB as u64), "{row}");
 
@@ -88,7 +93,11 @@ fn a_rollout_counts_only_the_sites_that_are_known_to_store_the_image() {
         assert_eq!(names(&run(&hub, &format!("mesh sites {filter}"))), expected, "{filter}");
     }
 
+    let both_are_safe = "portolan_mesh_images{copies=\"several\"} 2";
+    wait::until("the copies", SOON, || hub.admin().get("/metrics").text().contains(both_are_safe).then_some(()));
+
     // The site has not reported on this version of the policy.
+    run(&hub, "project policy shop delete again --yes");
     run(&hub, "project policy shop edit releases --platform linux/arm64");
     assert_eq!(run(&hub, "rollout shop/till:v1")["sites"][0]["missing_bytes"], Value::Null);
     let listed = until_shown(&hub, "mesh sites shop-10", "/0/replication/state", "unknown");

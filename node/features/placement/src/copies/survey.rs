@@ -32,6 +32,9 @@ const BATCH_PARTS: usize = 4096;
 /// Sites that are asked at the same time.
 const AT_ONCE: usize = 16;
 
+/// Most sites that are asked for an image because a policy sends it there.
+const MAX_PLACED: usize = 4;
+
 /// An image with all its platforms and accessories.
 pub(super) struct ListedImage {
     pub(super) digest: Digest,
@@ -182,7 +185,8 @@ impl<'a> CopySurvey<'a> {
         }
     }
 
-    /// For each site, the parts of the images that it announces or has pushed. An authority may well have any.
+    /// For each site, the parts of the images that it announces, has pushed or gets by a policy. An authority may well
+    /// have any.
     async fn likely_parts(
         &self,
         batch: &ImageBatch,
@@ -192,6 +196,7 @@ impl<'a> CopySurvey<'a> {
         let mut likely = BTreeMap::<NodeKey, BTreeSet<Digest>>::new();
         let Some(member) = self.placement.site.member() else { return likely };
         let authorities: Vec<NodeKey> = holders.iter().copied().filter(|peer| self.roster.administers(peer)).collect();
+        let mut placed = Box::pin(self.placed_sites(&batch.repository)).await.unwrap_or_default();
         for image in &batch.images {
             if !image.parts.iter().any(|part| wanted.contains_key(&part.digest)) {
                 continue;
@@ -200,11 +205,33 @@ impl<'a> CopySurvey<'a> {
                 self.placement.transfers.pushers_of(&batch.repository, &image.digest).await.unwrap_or_default();
             let candidates = member.candidates(batch.scope, vec![image.digest]).await.into_iter();
             let hinted = candidates.filter(|(_, ground)| *ground == CandidateGround::Hint).map(|(peer, _)| peer);
-            for peer in hinted.chain(pushers).chain(authorities.iter().copied()) {
+            let placed = placed.remove(&image.digest).unwrap_or_default();
+            for peer in hinted.chain(pushers).chain(placed).chain(authorities.iter().copied()) {
                 likely.entry(peer).or_default().extend(image.parts.iter().map(|part| part.digest));
             }
         }
         likely
+    }
+
+    /// For each image, some of the unmetered sites to which policies send it. Their hints stay in their own regions.
+    async fn placed_sites(&self, name: &RepositoryName) -> Option<BTreeMap<Digest, BTreeSet<NodeKey>>> {
+        let (service, view) = (self.placement, self.placement.content.placement_view().await);
+        let project = service.model.read(|snapshot| snapshot.project(&name.project()).cloned())?;
+        if view.rules().of_project(&project).is_empty() {
+            return None;
+        }
+        let images = service.inventory(view.rules(), name).await.ok()?.images;
+        let mut open: BTreeSet<NodeKey> = self.peers.iter().copied().collect();
+        open.retain(|site| !self.offline.contains(site) && self.roster.place(site).is_some_and(|it| !it.is_metered));
+        let mut placed = BTreeMap::<Digest, BTreeSet<NodeKey>>::new();
+        view.for_project(&project).everywhere(name.path(), &images, service.clock.now(), |to| {
+            let Some(image) = images.get(to.image).filter(|_| !to.rule.depends_on_pulls()) else { return };
+            let sites = placed.entry(image.digest).or_default();
+            if sites.len() < MAX_PLACED && open.contains(&to.site.key) {
+                sites.insert(to.site.key);
+            }
+        });
+        Some(placed)
     }
 
     /// Queries sites concurrently and returns the parts that each has. A site that does not respond is marked offline.

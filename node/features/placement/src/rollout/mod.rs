@@ -41,6 +41,8 @@ pub struct RolloutQuery<'a> {
     pub project: Option<&'a str>,
     /// A substring of the repository's name.
     pub repository: Option<&'a str>,
+    /// The sites to count, in place of those that policies select.
+    pub sites: Option<&'a SiteFilter>,
     /// The maximum number of rollouts.
     pub limit: Option<usize>,
 }
@@ -109,7 +111,7 @@ impl Placement {
         }
         let (survey, mut rollouts) = (Survey::new(self, &view, Reach::Here, Some(permit)).await, Vec::new());
         for (project, release) in &newest {
-            let mut rollout = Box::pin(survey.rollout(project, release, None)).await?;
+            let mut rollout = Box::pin(survey.rollout(project, release, query.sites)).await?;
             rollout.sites.retain(|site| site.state != RolloutState::Stored);
             rollout.sites.truncate(NAMED);
             rollouts.extend(rollout.targeted.then_some(rollout));

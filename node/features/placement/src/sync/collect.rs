@@ -34,10 +34,14 @@ const VERSIONS_ROW: &str = "placement.versions";
 /// The version of this site.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The version in a site's own status, if that is recent.
+/// The version in a site's own status. The first status after a start may have none.
+fn stated_version(site: &SiteOverview) -> Option<String> {
+    site.status.as_ref().map(|status| status.version.clone()).filter(|version| !version.is_empty())
+}
+
+/// The same, if the status is recent.
 fn current_version(site: &SiteOverview) -> Option<String> {
-    let reported = site.status.as_ref().filter(|_| site.fresh).map(|status| status.version.clone());
-    if site.here { Some(VERSION.to_owned()) } else { reported }
+    if site.here { Some(VERSION.to_owned()) } else { stated_version(site).filter(|_| site.fresh) }
 }
 
 /// The last known version of each site, by node.
@@ -46,8 +50,7 @@ pub(crate) struct SiteVersions(BTreeMap<String, String>);
 
 impl SiteVersions {
     pub(crate) fn of(&self, site: &SiteOverview) -> Option<String> {
-        let earlier = self.0.get(&site.node).or(site.status.as_ref().map(|status| &status.version));
-        current_version(site).or_else(|| earlier.cloned())
+        current_version(site).or_else(|| self.0.get(&site.node).cloned()).or_else(|| stated_version(site))
     }
 }
 
@@ -69,7 +72,7 @@ impl Placement {
                 Box::pin(self.ask_sites(policies, None, Asked::Outdated(again), None)).await;
             }
             if is_authority && roster.count() > 1 {
-                Box::pin(self.collect_versions(&mut asked)).await;
+                Box::pin(self.collect_versions(&mut asked, is_watched)).await;
             }
             self.sync.collected.send_replace(Some(self.clock.monotonic()));
             self.clock.sleep(PAUSE).await;
@@ -81,7 +84,7 @@ impl Placement {
         let mut collected = self.sync.collected.subscribe();
         let is_recent = collected.borrow().is_some_and(|at| self.clock.monotonic() < at + PAUSE);
         self.sync.collect.notify_one();
-        if !is_recent && !self.model.placement_rules().is_empty() {
+        if !is_recent && self.site.records().present().count() > 1 {
             let round = async {
                 tokio::select! {
                     _ = collected.changed() => {}
@@ -97,15 +100,19 @@ impl Placement {
         SiteVersions(row.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default())
     }
 
-    /// Stores the versions of all sites. Those known only by reports of others are asked; `asked` has the times.
-    async fn collect_versions(&self, asked: &mut BTreeMap<NodeKey, Duration>) {
+    /// Stores the versions of all sites. Those without a recent status are asked; `asked` has the times.
+    async fn collect_versions(&self, asked: &mut BTreeMap<NodeKey, Duration>, is_watched: bool) {
         let (sites, before, now) = (self.site.shown().await.sites, self.site_versions().await, self.clock.monotonic());
         let mut versions: BTreeMap<_, _> =
             sites.iter().filter_map(|it| Some((it.node.clone(), before.of(it)?))).collect();
         let is_metered_here = sites.iter().any(|site| site.here && site.metered);
         let mut due = Vec::new();
-        for site in sites.iter().filter(|site| site.hearsay.is_some() && !site.metered && !is_metered_here) {
+        for site in sites.iter().filter(|site| site.is_online() && current_version(site).is_none()) {
             let is_same = versions.get(&site.node).is_some_and(|version| version == VERSION);
+            let is_metered = site.metered || is_metered_here;
+            if is_metered && (is_same || !is_watched) {
+                continue;
+            }
             let pause = if is_same { SAME_VERSION } else { OTHER_VERSION };
             due.extend(
                 site.node.parse::<NodeKey>().ok().filter(|it| asked.get(it).is_none_or(|at| now >= *at + pause)),

@@ -211,6 +211,8 @@ pub(super) struct Tally {
     pub(super) wanted: u64,
     pub(super) missing: u64,
     pub(super) bytes: u64,
+    /// The missing images that another policy of the site counts already, and their bytes.
+    pub(super) shared: (u64, u64),
     lag_seconds: u64,
     lagging: Vec<LaggingImage>,
 }
@@ -337,6 +339,7 @@ impl Placement {
                 let inventory = self.inventory(view.rules(), name).await?;
                 let placement = view.for_project(project);
                 for (site, lost) in silent {
+                    let mut counted = BTreeSet::new();
                     for to in placement.at_site(site, name.path(), &inventory.images, now) {
                         let Some(image) = inventory.images.get(to.image) else { continue };
                         let key = (scope_of(view, project.scope, to.rule), to.rule.policy().id);
@@ -355,6 +358,10 @@ impl Placement {
                                     parts.await?.parts.iter().map(|part| part.size).fold(0, u64::saturating_add)
                                 }
                             };
+                            let is_summed = !to.rule.depends_on_pulls() && reports.on(site, &key, to.rule).is_some();
+                            if is_summed && !counted.insert(to.image) {
+                                tally.shared = (tally.shared.0 + 1, tally.shared.1.saturating_add(pending_bytes));
+                            }
                             tally.add_missing(LaggingImage {
                                 repository: name.clone(),
                                 tag: image.tags.first().cloned(),

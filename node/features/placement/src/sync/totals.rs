@@ -18,8 +18,9 @@ const REST: u32 = 2;
 /// The last result, and the time until which it is reused.
 pub(super) type CachedTotals = (BTreeMap<NodeKey, SiteReplication>, Duration);
 
-/// The figures of one policy at one site. `tally` updates a report that is out of date.
-fn of_policy(report: &LastReport, tally: Option<&Tally>) -> SiteReplication {
+/// The figures of one policy at one site. `tally` updates a report that is out of date. `shared` are the
+/// missing images and bytes that another policy counts.
+fn of_policy(report: &LastReport, tally: Option<&Tally>, shared: (u64, u64)) -> SiteReplication {
     let figures = &report.figures;
     let (wanted, missing, bytes) = match tally {
         Some(tally) => (tally.wanted, tally.missing.max(tally.wanted.saturating_sub(figures.held)), tally.bytes),
@@ -34,6 +35,7 @@ fn of_policy(report: &LastReport, tally: Option<&Tally>) -> SiteReplication {
     } else {
         Summary::Complete
     };
+    let (missing, bytes) = (missing.saturating_sub(shared.0), bytes.saturating_sub(shared.1));
     SiteReplication { state, wanted, missing_images: Some(missing), missing_bytes: Some(bytes), as_of: Some(report.at) }
 }
 
@@ -79,7 +81,8 @@ impl Placement {
                     let is_outdated = report.is_some() && !reports.current.contains(&(site.key, *key));
                     // Only the site itself knows its pulls.
                     let needs_tally = is_outdated && !rule.depends_on_pulls();
-                    outdated.extend(needs_tally.then_some((site.key, None)));
+                    let is_behind = report.is_some_and(|it| it.figures.held < it.figures.wanted);
+                    outdated.extend((needs_tally || is_behind && policies.len() > 1).then_some((site.key, None)));
                     rows.push(((site.key, *key), report, needs_tally));
                 }
             }
@@ -87,9 +90,12 @@ impl Placement {
         let tallies = self.tally_in_time(&view, &outdated, &reports).await;
         let mut all: BTreeMap<_, _> = sites.into_iter().map(|site| (site, Vec::new())).collect();
         for (key, report, needs_tally) in rows {
+            let shared = tallies.as_ref().and_then(|all| all.get(&key)).map_or((0, 0), |tally| tally.shared);
             all.entry(key.0).or_default().push(match (report, &tallies) {
-                (Some(report), _) if !needs_tally => of_policy(report, None),
-                (Some(report), Some(all)) => of_policy(report, Some(all.get(&key).unwrap_or(&Tally::default()))),
+                (Some(report), _) if !needs_tally => of_policy(report, None, shared),
+                (Some(report), Some(all)) => {
+                    of_policy(report, Some(all.get(&key).unwrap_or(&Tally::default())), shared)
+                }
                 (None, _) | (_, None) => SiteReplication::default(),
             });
         }
