@@ -155,6 +155,8 @@ impl Running {
         let names = config.mesh.names().into_iter().map(|name| names::said(&name));
         let addresses: Vec<String> =
             names.chain(advertised(config).iter().map(ToString::to_string)).take(presence::MAX_ADDRESSES).collect();
+        // The first call waits for the disk, which `fields` can't.
+        drop(Box::pin(admin.quick_status()).await);
         let admin = Arc::clone(admin);
         let condition = Arc::new(move || fields(&admin, &addresses));
         let blobs = Arc::new(SiteBlobs {
@@ -247,7 +249,7 @@ fn beacon(config: &Config, endpoint: SocketAddr) -> Option<Beacon> {
 fn fields(admin: &admin::Admin, addresses: &[String]) -> presence::PresenceFields {
     use std::task::{Context, Poll, Waker};
     let mut fields = presence::PresenceFields { addresses: addresses.to_vec(), ..presence::PresenceFields::default() };
-    let mut status = std::pin::pin!(admin.local_status());
+    let mut status = std::pin::pin!(admin.quick_status());
     let Poll::Ready(Ok(status)) = status.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
         return fields;
     };

@@ -25,8 +25,14 @@ impl Admin {
 
     /// Returns the node's status, without the governance data.
     pub async fn local_status(&self) -> Result<Status, StoreError> {
-        let uptime = self.clock.monotonic().saturating_sub(self.started.1);
         let coming = if self.store.is_tight() { Some(self.store.coming().await?) } else { None };
+        let status = self.quick_status().await?;
+        Ok(Status { disk: DiskStatus { coming, ..status.disk }, ..status })
+    }
+
+    /// The same without the space that will be freed. Only the first call waits for the disk.
+    pub async fn quick_status(&self) -> Result<Status, StoreError> {
+        let uptime = self.clock.monotonic().saturating_sub(self.started.1);
         Ok(Status {
             version: env!("CARGO_PKG_VERSION").into(),
             started: self.started.0,
@@ -35,7 +41,7 @@ impl Admin {
             data: self.data.clone(),
             read_only: self.store.health().read_only().map(|fallen| fallen.cause.clone()),
             counts: self.store.meta().counts().await?,
-            disk: DiskStatus { coming, ..self.disk.status().map(disk_status).unwrap_or_default() },
+            disk: self.disk.status().map(disk_status).unwrap_or_default(),
             uploads: self.store.uploads().count(),
             gc: self.jobs.latest::<GcJob>().map(|(ended, outcome)| LastRun { ended, outcome }),
             scrub: self.jobs.latest::<ScrubJob>().map(|(ended, outcome)| LastRun { ended, outcome }),

@@ -38,6 +38,7 @@ fn fleet() -> [TestNode; 3] {
     let shop = |name, region| join(&hub, name, &["--label", "tier=store", "--label", region]);
     let (near, far) = (shop("shop-2", "region=north"), shop("shop-10", "Region=south"));
     knows_three(&hub);
+    assert_ne!(site(&hub, "shop-10").unwrap()["status"]["version"], "", "the first status is complete");
     [hub, near, far]
 }
 
