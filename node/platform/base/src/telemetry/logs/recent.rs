@@ -7,7 +7,6 @@ use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
 use crate::cost::Mutex;
-use crate::cost::Mutex;
 use crate::redact::redact;
 
 /// The bytes kept of warnings and errors, and again of other lines: a busy node must not push out its warnings.
