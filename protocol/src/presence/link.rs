@@ -289,7 +289,8 @@ impl Presence {
         let Some(link) = self.links.get_mut(peer) else { return };
         if link.takes_statuses() && now >= link.grants_from {
             link.grants_from = now + ANSWER_AFTER;
-            let is_told = |about: &Known| about.status().is_some() && !about.is_beyond;
+            // The last status of a lost site would make it seem online to a neighbour that has just restarted.
+            let is_told = |about: &Known| about.status().is_some() && !about.is_beyond && !about.is_lost();
             let held = self.known.iter().filter(|(site, about)| *site != peer && is_told(about));
             link.pending.extend(held.map(|(site, _)| *site));
         }
