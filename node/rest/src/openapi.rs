@@ -2,12 +2,13 @@
 //! `docs/reference/openapi.json`, which the node embeds.
 
 use api_types::errors::ErrorBody;
+use http::StatusCode;
 use schemars::Schema;
 use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::transform::RecursiveTransform;
 use serde_json::{Map, Value, json};
 
-use crate::route::{Answer, Holds, Listing, Need, PREFIX, Param, Route, of, status};
+use crate::route::{Answer, Holds, Listing, Need, PREFIX, Param, Route, of};
 use crate::table;
 
 /// An error response that operations share by reference.
@@ -144,6 +145,15 @@ fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
         operation["requestBody"] = json!({ "required": true, "content": { "application/json": { "schema": schema } } });
     }
     operation
+}
+
+/// The status of a successful response.
+pub(crate) fn status(route: &Route) -> StatusCode {
+    match (route.created, route.accepted) {
+        (true, _) => StatusCode::CREATED,
+        (false, true) => StatusCode::ACCEPTED,
+        (false, false) => StatusCode::OK,
+    }
 }
 
 fn path_parameter(name: &str) -> Value {

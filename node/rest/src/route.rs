@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::pin::Pin;
 
 use auth::policy::{Permission, Resource, Verb};
-use http::{HeaderMap, StatusCode};
+use http::HeaderMap;
 use resources::KindSpec;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use server::Response;
@@ -108,7 +108,6 @@ pub(crate) enum Reach {
 
 /// A parameter of the query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(test), expect(dead_code, reason = "some fields only describe the route in the OpenAPI document"))]
 pub(crate) struct Param {
     pub(crate) name: &'static str,
     pub(crate) holds: Holds,
@@ -229,7 +228,7 @@ pub(crate) struct RouteSpec {
     /// Whether success is 201 with `Location`, not 200.
     pub(crate) created: bool,
     /// Whether success is 202, because the work continues.
-    accepted: bool,
+    pub(crate) accepted: bool,
 }
 
 macro_rules! methods {
@@ -446,15 +445,6 @@ fn digits(text: &str) -> Option<i64> {
     let plain = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     // A leading zero would be a second spelling.
     if plain && !text.starts_with('0') { text.parse().ok() } else { None }
-}
-
-/// The status of a successful response.
-pub(crate) fn status(route: &Route) -> StatusCode {
-    match (route.created, route.accepted) {
-        (true, _) => StatusCode::CREATED,
-        (false, true) => StatusCode::ACCEPTED,
-        (false, false) => StatusCode::OK,
-    }
 }
 
 #[cfg(test)]
