@@ -88,6 +88,8 @@ fn a_password_comes_from_a_file_and_is_not_shown() {
     let header = basic("admin", "s3cret").unwrap();
     assert_eq!(header, "Basic YWRtaW46czNjcmV0");
     assert!(!format!("{header:?}").contains("YWRt"));
+    assert_eq!(password(&global).unwrap(), "s3cret", "it is read once");
+    let global = Global { password_file: Some(path), ..Global::default() };
     assert_eq!(password(&global).unwrap_err().code, Code::Unreadable);
 }
 
