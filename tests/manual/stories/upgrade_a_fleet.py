@@ -11,7 +11,7 @@ def waves(world: World) -> None:
         nodes.join(first, world.machine(name))
     version = first.json("portolan version -o json")["version"]
     first.type("mesh label").has("2 of 2 sites")
+    first.eventually(f"portolan mesh sites --version '!{version}' | grep 'No site matches'")
     first.type("mesh sites wave").has("shop-1", "shop-2", version)
     first.type("status --site").has("shop-2: ", "Succeeded for 2 of 2 sites")
     first.type("--sort state", fill={"NEW": "9.0.0"}).has("shop-1", "shop-2")
-    first.eventually(f"portolan mesh sites --version '!{version}' | grep 'No site matches'")
