@@ -72,5 +72,5 @@ test('an administrator subscribes to problems, and is warned of a forbidden addr
   await page.getByLabel('Mesh problem opened').check();
   await page.getByRole('button', { name: 'Create' }).click();
   await expect(page.getByRole('row', { name: /pager/ })).toContainText('Mesh problem opened');
-  await expect(page.getByRole('status').filter({ hasText: /private|loopback/i })).toBeVisible();
+  await expect(page.getByRole('status').filter({ hasText: 'No event will be delivered' })).toBeVisible();
 });
