@@ -19,7 +19,6 @@ test('screenshots', async ({ page, nodes }) => {
   await pushImage(upstream, 'library/nginx:1.27', { steps: [['ADD nginx.tar /', 2_000_000]] });
   await office.api('POST', '/mesh/policies', {
     name: 'releases',
-    projects: ['shop'],
     sites: ['tier=store'],
     scope: 'g',
   });
