@@ -307,8 +307,11 @@ mod tests {
             };
             route.body.into_iter().chain(answer).any(|schema| is_untyped(schema(&mut generator).as_value()))
         });
-        // The form of this document is defined by the OpenAPI specification.
-        assert_eq!(untyped.map(|route| route.path).collect::<Vec<_>>(), ["/mesh/openapi.json"]);
+        // The form of this document is defined by the OpenAPI specification. A dry run relays the answer of another route.
+        assert_eq!(
+            untyped.map(|route| route.path).collect::<Vec<_>>(),
+            ["/mesh/openapi.json", "/mesh/dry-runs/requests"]
+        );
     }
 
     #[test]
