@@ -141,7 +141,7 @@ fromat = 'json'
     let lease = errors.iter().find(|error| error.key.as_deref() == Some("gc.blob_lease")).unwrap();
     assert_eq!(lease.to_string(), "f:6:1: `gc.blob_lease`: must not be zero");
     let every = errors.iter().find(|error| error.key.as_deref() == Some("gc.every")).unwrap();
-    assert!(every.to_string().starts_with("f:5:1: `gc.every`: \"10 minutes\" is not a length of time"), "{every}");
+    assert!(every.to_string().starts_with("f:5:1: `gc.every`: \"ten minutes\" is not a length of time"), "{every}");
 }
 
 #[test]

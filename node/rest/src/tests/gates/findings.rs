@@ -29,7 +29,8 @@ async fn a_dry_run_and_a_warning_tell_what_the_refusal_then_says() {
 
     let objection = "blocked by the gate clean: it has CVE-2099-1 (critical) in openssl 3.1.4, fixed in 3.1.5";
     edge.amend(&gate, json!({ "mode": "warn" })).await;
-    assert!(edge.get_as(&till(), "shop/app", "old").await.header("warning").unwrap().contains(objection));
+    let warning = objection.replace("blocked by", "warning from");
+    assert!(edge.get_as(&till(), "shop/app", "old").await.header("warning").unwrap().contains(&warning));
     let names_gates = async || {
         let why = edge.order("GET", "/mesh/projects/shop/why-pull?image=shop/app:old", Value::Null).await.json();
         why["then"].as_str().unwrap().contains("portolan why denied shop/app:old")
