@@ -62,6 +62,9 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "getOpenapi",
     // It names projects only for a site that is limited to some: see `tests/it/mesh/console.rs`.
     "listSiteProjects",
+    // They follow enabled policies, and the example is disabled: see `tests/it/mesh/sync/fleet.rs`.
+    "listRollouts",
+    "listSites",
     "getSession",
     "getSeries",
     "getTraffic",
@@ -152,6 +155,9 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         ("since", _) => text(&["start"]),
         ("type", _) => text(&["push"]),
         ("gate", _) => text(&["example-gate"]),
+        ("state", _) => text(&["online"]),
+        ("version", _) => text(&["0.*"]),
+        ("replication", _) => text(&["complete"]),
         ("range", _) => text(&["hour"]),
         ("older_than", _) => text(&["1h"]),
         (other, _) => panic!("nothing private is planted for the parameter {other}"),
