@@ -148,7 +148,7 @@ fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
 }
 
 /// The status of a successful response.
-pub(crate) fn status(route: &Route) -> StatusCode {
+fn status(route: &Route) -> StatusCode {
     match (route.created, route.accepted) {
         (true, _) => StatusCode::CREATED,
         (false, true) => StatusCode::ACCEPTED,
