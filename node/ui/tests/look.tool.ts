@@ -3,7 +3,7 @@
 //   FRESH=1 PAGES='/ /mesh?tab=links' OUT=folder npm run look
 //
 // Optional: WIDTHS='1360 390', SCHEME=dark, AS=ana (or AS=visitor), SITE=shop, PRESS='Invite a site'.
-// Buttons for one page alone follow its address: /replication/policies/1#Edit#Sites.
+// Buttons for one page alone follow its address: /replication/policies/1#Edit#Transfer.
 import { expect, open, settled, test } from './kit';
 import { addIdentity, addReplication, addSecurity } from './kit/sample';
 

@@ -1,11 +1,11 @@
 // Makes the pictures of the README and the manual, from a real mesh on the loopback: `npm run screenshots`.
-// It runs two hubs and forty shops. SHOPS=12 is for a small machine. Install the font Inter first (Debian: fonts-inter).
+// It runs two hubs and twelve shops, or as many as SHOPS says. Install the font Inter first (Debian: fonts-inter).
 import { writeFileSync } from 'node:fs';
 import { expect, open, settled, test } from './kit';
 import { pull, pushImage } from './kit/images';
 import type { Site } from './kit/site';
 
-const SHOPS = Number(process.env.SHOPS ?? 40);
+const SHOPS = Number(process.env.SHOPS ?? 12);
 const PATIENT = { timeout: 300_000 };
 
 test('screenshots', async ({ page, nodes }) => {
