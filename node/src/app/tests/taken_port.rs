@@ -36,7 +36,7 @@ async fn a_site_whose_port_is_taken_serves_and_takes_part_when_it_is_free() {
     let node = Node::open(&config, &env, &mut None).await.unwrap();
     let part = MeshRuntime::take(node.runtime_config(&config)).await.expect("it starts all the same");
     assert!(node.handles.site.kept_out().unwrap().contains("change mesh.listen"));
-    let metrics = node.handles.metrics.scrape(Audience::Anybody).await.render();
+    let metrics = node.handles.metrics.scrape(telemetry::Audience::Anybody).await.render();
     assert!(metrics.contains("\nportolan_mesh_kept_out 1\n"));
     assert!(node.handles.site.member().is_none());
     drop(other);
