@@ -47,10 +47,14 @@ pub(crate) fn align(content: &[u8], reference: &[u8]) -> Vec<Run> {
 }
 
 fn slot(seed: &[u8; SEED_BYTES]) -> usize {
+    (hash(seed) >> (32 - INDEX_BITS)) as usize
+}
+
+pub(crate) fn hash(seed: &[u8; SEED_BYTES]) -> u32 {
     let mix = |hash: u64, word: &[u8; 8]| {
         (hash.rotate_left(23) ^ u64::from_le_bytes(*word)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     };
-    (seed.as_chunks().0.iter().fold(0, mix) >> (64 - INDEX_BITS)) as usize
+    (seed.as_chunks().0.iter().fold(0, mix) >> 32) as u32
 }
 
 #[inline]

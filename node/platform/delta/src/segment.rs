@@ -15,7 +15,7 @@ pub(crate) const MIN_MATCH: usize = 3;
 pub(crate) const MAX_MATCH: usize = 258;
 
 /// An LZ77 match: the `len` bytes at `at` repeat those `distance` before. Bytes outside of matches are literals.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Match {
     pub(crate) at: u32,
     pub(crate) len: u16,

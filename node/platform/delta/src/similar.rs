@@ -3,13 +3,17 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::io::BufRead as _;
 
+use crate::align::hash;
 use crate::recipe::MAX_REFERENCE_PAGES;
 
 /// Bound of the index: 16 MiB. A larger base is sampled more thinly.
 const MAX_SAMPLES: usize = 2 << 20;
 /// A sample that more pages have is boilerplate, and says nothing.
 const MAX_PAGES_PER_SAMPLE: usize = 16;
+/// The hash of the four bytes at which a sample is taken. Runs of zeros or spaces have another.
+const SAMPLE_MARK: u8 = 0x5b;
 /// Weight of a sample, which the pages that have it share.
 const WEIGHT: usize = 64;
 
@@ -80,16 +84,14 @@ impl PageIndex {
 
 /// Returns the distinct hashes of about one in 128 windows of 32 bytes. The content picks them, not the position.
 fn sample_hashes(content: &[u8], thinning: u32) -> Vec<u32> {
-    let mut hashes = Vec::new();
-    let mut rolling = 0_u64;
-    for &byte in content {
-        rolling = (rolling << 2).wrapping_add((u64::from(byte) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        if rolling >> 57 == 0 {
-            let hash = (rolling >> 25) as u32;
-            if hash & thinning == 0 && hashes.last() != Some(&hash) {
-                hashes.push(hash);
-            }
-        }
+    // A pass of its own, which the compiler turns into vector instructions.
+    let mark = |[a, b, c, d]: &[u8; 4]| (a.wrapping_mul(37) ^ b.wrapping_mul(11)).wrapping_add(c.wrapping_mul(101)) ^ d;
+    let marks: Vec<u8> = content.array_windows().map(|bytes| mark(bytes) & 0x7f).collect();
+    let (mut hashes, mut rest) = (Vec::new(), &marks[..]);
+    while rest.skip_until(SAMPLE_MARK).is_ok()
+        && let Some(window) = content[marks.len() - rest.len()..].first_chunk()
+    {
+        hashes.extend(Some(hash(window)).filter(|hash| hash & thinning == 0 && hashes.last() != Some(hash)));
     }
     hashes.sort_unstable();
     hashes.dedup();

@@ -22,7 +22,7 @@ pub(super) struct Code {
     /// Bits and their number, by symbol.
     words: Vec<(u16, u8)>,
     /// Symbol and its number of bits, by the next [`TABLE_BITS`] bits.
-    table: Vec<(u16, u8)>,
+    table: [(u16, u8); 1 << TABLE_BITS],
     /// Symbols in the order of their codes.
     sorted: Vec<u16>,
     /// Number of codes of each length.
@@ -35,7 +35,7 @@ impl Code {
             (0..).zip(lengths).filter(|(_, bits)| **bits > 0).map(|(symbol, _)| symbol).collect();
         sorted.sort_by_key(|&symbol| lengths[usize::from(symbol)]);
         let mut words = vec![(0, 0); lengths.len()];
-        let mut table = vec![(0, 0); 1 << TABLE_BITS];
+        let mut table = [(0, 0); 1 << TABLE_BITS];
         let mut counts = [0; MAX_CODE_BITS + 1];
         // The next free code, aligned to the top of 16 bits.
         let mut next = 0_u32;
@@ -53,7 +53,7 @@ impl Code {
     }
 
     /// Returns the symbol at the start of `input`, and its number of bits.
-    #[inline]
+    #[inline(always)]
     pub(super) fn read(&self, input: u64) -> Result<(usize, usize)> {
         match self.table[low_bits(input, TABLE_BITS)] {
             (_, 0) => self.read_long(input),
@@ -61,6 +61,7 @@ impl Code {
         }
     }
 
+    #[cold]
     fn read_long(&self, input: u64) -> Result<(usize, usize)> {
         let (mut rank, mut shorter) = (0, 0);
         for (bits, &count) in self.counts.iter().enumerate().skip(1) {

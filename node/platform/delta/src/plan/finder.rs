@@ -52,6 +52,11 @@ impl<'a> Finder<'a> {
         self.places[at] = Place::First;
     }
 
+    #[inline]
+    pub(super) fn mark_literals(&mut self, range: std::ops::Range<usize>) {
+        self.places[range].fill(Place::First);
+    }
+
     pub(super) fn place(&self, at: usize) -> Place {
         self.places[at]
     }

@@ -50,4 +50,14 @@ impl<'a> Hints<'a> {
         };
         (hint, at - run.start)
     }
+
+    /// Returns the base's next `count` matches at their positions in the content, if the run of the last hint has them all.
+    pub(super) fn stretch(&self, at: usize, count: usize) -> Option<impl Iterator<Item = Match> + Clone> {
+        let (run, next) = (self.runs.last()?, self.matches.get(self.cursor?..)?.get(..count)?);
+        let source = |at: usize| run.source + (at - run.start);
+        let moved = |found: &Match| Match { at: (found.start() - run.source + run.start) as u32, ..*found };
+        let is_within = next.first()?.start() >= source(at) && next.last()?.end() <= source(run.end);
+        // A match may reach into the next page of the base, which need not be the next one of the reference.
+        (is_within && next.is_sorted_by(|one, other| one.end() <= other.start())).then(|| next.iter().map(moved))
+    }
 }

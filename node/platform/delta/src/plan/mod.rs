@@ -15,6 +15,10 @@ pub(crate) use self::hints::Hints;
 use crate::segment::{MAX_MATCH, MIN_MATCH, Match, Segment, WINDOW};
 use crate::{DeltaError, Result};
 
+/// The hints in a row that must hold before a *stretch* of matches is coded as one decision, and its length.
+const STEADY: usize = 128;
+const STRETCH: usize = 48;
+
 /// A literal or a match.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Token {
@@ -72,6 +76,7 @@ impl<const BITS: usize> Table<BITS> {
 /// The encoder's habits, as learnt from the tokens so far.
 #[derive(Default)]
 pub(crate) struct Model {
+    follows_stretch: Table<4>,
     follows_hint: Table<11>,
     is_match: Table<14>,
     is_favourite: Table<14>,
@@ -89,7 +94,7 @@ impl Model {
         Ok(pass.coder.finish())
     }
 
-    /// Returns the matches of a segment that has its content. Whatever `plan` holds, they are valid for that content.
+    /// Returns the matches of a segment that has its content. Whatever `plan` holds, they lie within that content.
     pub(crate) fn decode(&mut self, plan: &[u8], segment: &Segment, hints: Hints<'_>) -> Result<Vec<Match>> {
         let mut matches = Vec::new();
         Pass::new(self, Decoder::new(plan), segment).run(segment, hints, |found| matches.push(found))?;
@@ -117,10 +122,23 @@ impl<'a, C: Coder> Pass<'a, C> {
     }
 
     fn run(&mut self, segment: &Segment, mut hints: Hints<'_>, mut on_match: impl FnMut(Match)) -> Result<()> {
-        let mut matches = segment.matches.iter().copied().peekable();
+        let (mut matches, mut next_stretch) = (&segment.matches[..], 0);
         while self.at < segment.data.len() {
-            let actual = matches.next_if(|found| found.start() == self.at).map_or(Token::LITERAL, Token::from);
             let (hint, unchanged) = hints.at(self.at - segment.start);
+            if self.streak >= STEADY
+                && self.at >= next_stretch
+                && let Some(stretch) = hints.stretch(self.at - segment.start, STRETCH)
+            {
+                let stretch = stretch.map(|found| Match { at: found.at + segment.start as u32, ..found });
+                next_stretch = stretch.clone().last().map_or(0, Match::end);
+                if self.follows_stretch(stretch.clone(), matches) {
+                    stretch.for_each(&mut on_match);
+                    matches = matches.get(STRETCH..).unwrap_or_default();
+                    continue;
+                }
+            }
+            let actual = matches.first().filter(|it| it.start() == self.at).map_or(Token::LITERAL, |&it| it.into());
+            matches = &matches[usize::from(actual.is_match())..];
             let token = match hint {
                 Hint::Start(token) if self.follows_hint(token, unchanged, actual) => {
                     self.streak += 1;
@@ -140,6 +158,21 @@ impl<'a, C: Coder> Pass<'a, C> {
             self.at += token.len;
         }
         Ok(())
+    }
+
+    /// Codes whether the next matches are those of the base, and if so moves to their end.
+    fn follows_stretch(&mut self, stretch: impl Iterator<Item = Match> + Clone, actual: &[Match]) -> bool {
+        let probability = self.model.follows_stretch.at([], [(magnitude(self.streak / STEADY), 4)]);
+        if !self.coder.code(probability, stretch.clone().eq(actual.iter().copied().take(STRETCH))) {
+            return false;
+        }
+        for found in stretch {
+            self.finder.mark_literals(self.at..found.start());
+            self.finder.mark(found.start(), found.len.into());
+            (self.at, self.previous) = (found.end(), found.into());
+        }
+        (self.literals, self.streak) = (0, self.streak + STRETCH);
+        true
     }
 
     /// Codes whether the token is that of the base. `unchanged` bytes before it are equal in both layers.
