@@ -116,13 +116,14 @@ async fn an_answer_that_ends_before_its_request_arrives_whole() {
     let (ours, theirs) = tokio::join!(dial(&one, two.key, &addresses, Lane::Blob), two.accept());
     let ours = ours.unwrap();
     for (asks, answers) in [(&ours.link, &theirs.link), (&theirs.link, &ours.link)] {
-        let (_unfinished, mut recv) = soon(asks.open(b"question")).await.unwrap();
+        let (unfinished, mut recv) = soon(asks.open(b"question")).await.unwrap();
         let mut exchange = soon(answers.accept()).await.unwrap();
         soon(exchange.send.send(Bytes::from_static(b"answer"))).await.unwrap();
         exchange.send.finish().await.unwrap();
         drop(exchange.recv);
         assert_eq!(soon(recv.next()).await.unwrap().unwrap(), "answer");
         assert_eq!(soon(recv.next()).await, Ok(None));
+        assert_eq!(unfinished.finish().await, Ok(()));
     }
 }
 

@@ -139,7 +139,7 @@ pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswe
         recv.span.text("portolan.digest", digest);
         recv.span.number("portolan.range.offset", request.offset);
         recv.span.number("portolan.range.length", request.length);
-        // This fails over TCP if the answer is already complete. Any other cause fails the read too.
+        // A failure that matters fails the read too.
         let _ = send.finish().await;
         // Tree nodes: fewer than the groups in the range, plus the paths to its two ends.
         let groups = length.min(MAX_RANGE).div_ceil(GROUP as u64);

@@ -100,7 +100,10 @@ impl Send {
         let stalled = terms.clock.sleep(STALL_TIME);
         match to {
             ToPeer::Quic(to) => to.finish().map_err(|_| StreamError::Reset),
-            ToPeer::Tcp(to) => to.finish(),
+            ToPeer::Tcp(to) => {
+                to.finish();
+                Ok(())
+            }
             ToPeer::Memory(to) => tokio::select! {
                 biased;
                 end = terms.ended() => Err(StreamError::Ended(end)),

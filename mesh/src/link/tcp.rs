@@ -163,8 +163,9 @@ impl ToPeer {
         Ok(())
     }
 
-    pub(super) fn finish(&mut self) -> Result<(), StreamError> {
-        self.to.send_data(Bytes::new(), true).map_err(|_| StreamError::Reset)
+    /// A peer that has answered may have closed the stream already. As in QUIC, only the read tells whether that is a fault.
+    pub(super) fn finish(&mut self) {
+        let _ = self.to.send_data(Bytes::new(), true);
     }
 
     pub(super) fn reset(&mut self) {

@@ -188,8 +188,7 @@ impl Delta {
         let request = Request { scope, repository, layer, size, bases, rate, class, offset, length };
         let (mut send, mut recv) = link.open(RECIPE_HEAD).await?;
         send.send(canonical::encode(&request).into()).await?;
-        // This fails over TCP if the answer is already complete. Any other cause fails the read too.
-        let _ = send.finish().await;
+        send.finish().await?;
         Ok((self.next_reply(&mut recv).await?.ok_or(PeerBlobError::Truncated)?.0, recv))
     }
 
