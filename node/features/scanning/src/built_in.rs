@@ -30,6 +30,9 @@ const AHEAD: Duration = Duration::from_secs(24 * 3600);
 /// The disk space that scans leave to pushes.
 const SPARE: u64 = 256 << 20;
 
+/// Scans yield the processor to pulls and pushes.
+const NICENESS: i32 = 10;
+
 /// The state of the built-in engine.
 #[derive(Debug, Default)]
 pub(super) struct BuiltInState {
@@ -68,7 +71,7 @@ impl BuiltInState {
 impl ScanSetup {
     pub(super) fn bounds(&self) -> ProcessBounds {
         let memory = self.config.memory_bound(base::os::memory_limit());
-        ProcessBounds { time: self.config.timeout.0, memory, disk: self.config.disk.0 }
+        ProcessBounds { time: self.config.timeout.0, memory, disk: self.config.disk.0, niceness: NICENESS }
     }
 }
 

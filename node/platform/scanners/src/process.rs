@@ -20,7 +20,6 @@ const LOOK: Duration = Duration::from_millis(100);
 const LOOKS_PER_DISK_LOOK: u32 = 20;
 
 const OPEN_FILES: u64 = 4096;
-const NICENESS: i32 = 10;
 
 /// The lines of output that are kept, and the longest one in bytes.
 const LINES: usize = 40;
@@ -73,6 +72,8 @@ pub struct ProcessBounds {
     pub memory: u64,
     /// Bytes of temporary files.
     pub disk: u64,
+    /// The scheduling priority, from 0 (normal) to 19.
+    pub niceness: i32,
 }
 
 /// Kills a process and its children, unless it was reaped, as its PID may then have been reused.
@@ -97,7 +98,7 @@ fn confine(process: Pid, bounds: ProcessBounds) {
         // It fails only if the process has ended, or has a lower limit already.
         let _ = prlimit(Some(process), resource, Rlimit { current: Some(most), maximum: Some(most) });
     }
-    let _ = setpriority_pgrp(Some(process), NICENESS);
+    let _ = setpriority_pgrp(Some(process), bounds.niceness);
     // When the machine runs out of memory, the scanner is killed rather than the node.
     let _ = fs::write(format!("/proc/{}/oom_score_adj", process.as_raw_nonzero()), "1000");
 }
@@ -229,7 +230,8 @@ mod tests {
     use super::*;
     use crate::ScannerFolder;
 
-    const WIDE: ProcessBounds = ProcessBounds { time: Duration::from_secs(120), memory: 1 << 30, disk: 1 << 30 };
+    const WIDE: ProcessBounds =
+        ProcessBounds { time: Duration::from_secs(120), memory: 1 << 30, disk: 1 << 30, niceness: 0 };
 
     async fn shell(script: &str, bounds: ProcessBounds) -> Result<Vec<String>, TrivyError> {
         let data = tempfile::tempdir().unwrap();

@@ -98,7 +98,8 @@ impl Trivy {
     /// [`TrivyError`]: it does not work, or is too old.
     pub async fn find(name: &str, folder: &ScannerFolder) -> Result<Option<Self>, TrivyError> {
         let Some(program) = locate(name) else { return Ok(None) };
-        let bounds = ProcessBounds { time: Duration::from_secs(120), memory: 1 << 30, disk: 1 << 20 };
+        // Requests wait for the answer, so it must not starve on a busy machine.
+        let bounds = ProcessBounds { time: Duration::from_secs(120), memory: 1 << 30, disk: 1 << 20, niceness: 0 };
         let printed = process::run(&program, &["--version"], &folder.work().await?, bounds, &|_| {}).await?;
         let version = printed.iter().find_map(|line| line.strip_prefix("Version: "));
         let version = version.ok_or_else(|| TrivyError::Failed("`--version` names no version".into()))?;
