@@ -233,7 +233,7 @@ fn a_caller_neither_loses_nor_gains_rights() {
 #[test]
 fn files_and_directories_are_merged_and_doubts_are_reported() {
     let node = TestNode::plain();
-    let hook = "{name: chat, url: 'http://127.0.0.1:9/in?token=4711', event_types: [push]}";
+    let hook = "{name: chat, url: 'http://127.0.0.1:9/in/token4711', event_types: [push]}";
     write(&node, "all/shop.YML", &format!("\u{feff}projects:\r\n- name: shop\r\n  webhooks: [{hook}]\r\n"));
     write(&node, "all/more/policy.toml", "[[projects]]\nname='shop'\npolicies=[{name='p', sites=['tier=stores']}]");
     write(&node, "all/.github/ci.yaml", "on: push");

@@ -80,9 +80,11 @@ fn leave_out(state: &mut State, settings: &Fields, here: &str) -> Vec<String> {
     warnings
 }
 
-/// Whether a URL has a query, or a part of its path that is long enough for a token.
+/// Whether a URL has a login, a query, or a path of anything but short lower-case words and versions such as `v2`.
 fn may_hold_token(url: &str) -> bool {
-    url.contains('?') || url.split('/').skip(3).any(|part| part.len() >= 20)
+    let is_word = |word: &str| word.len() <= 2 || word.len() <= 13 && word.bytes().all(|it| it.is_ascii_lowercase());
+    let is_plain = |part: &str| part.len() < 20 && part.split(['-', '_', '.']).all(is_word);
+    url.contains(['?', '#', '@']) || !url.split('/').skip(3).all(is_plain)
 }
 
 /// The key and the value with which a file writes a field of a plan. A dot joins an outer key to an inner one.
