@@ -168,8 +168,10 @@ pub struct PlannedSite {
     pub bytes: u64,
     /// The number of them that it does not hold whole; null if it was not asked or did not answer.
     pub missing_images: Option<u64>,
-    /// The bytes that it has to fetch.
+    /// The bytes that it has to fetch, as whole layers.
     pub missing_bytes: Option<u64>,
+    /// The share of its policies' bytes that deltas saved in the month of its last report; null if they saved none.
+    pub saved_percent: Option<u64>,
     /// The images of which it holds layers that it would drop.
     pub pruned_images: Option<u64>,
     /// The bytes that this would free.

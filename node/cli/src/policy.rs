@@ -174,7 +174,10 @@ const SITES: [Field<PlannedSite>; 5] = [
         let condition = if site.depends_on_pulls { ", if pulled there" } else { "" };
         format!("{}{condition}", amount(Some(site.images), Some(site.bytes)))
     }),
-    ("TO FETCH", |site| amount(site.missing_images, site.missing_bytes)),
+    ("TO FETCH", |site| {
+        let saved = site.saved_percent.map(|percent| format!("; deltas have saved {percent} %")).unwrap_or_default();
+        amount(site.missing_images, site.missing_bytes) + &saved
+    }),
     ("TO PRUNE", |site| amount(site.pruned_images, site.pruned_bytes)),
 ];
 

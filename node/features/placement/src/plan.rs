@@ -322,8 +322,10 @@ impl<'a> Planner<'a> {
         let sites: Vec<_> = sites.collect();
         let asked = sites.iter().map(|(site, _)| site.key).filter(|site| !offline || site == view.me()).collect();
         let held = self.ledger.ask(placement, asked, question).await?;
+        let reports = placement.last_reports(sites.iter().map(|(site, _)| site.key).collect()).await;
         for (site, share) in sites {
-            plan.sites.push(self.planned_site(site, share, held.get(&site.key)));
+            let saved_percent = reports.saved_percent(&site.key);
+            plan.sites.push(PlannedSite { saved_percent, ..self.planned_site(site, share, held.get(&site.key)) });
             base::workers::yield_now().await;
         }
         let planned = self.forms.iter().filter(|form| form.is_planned);

@@ -129,6 +129,14 @@ impl LastReports {
         self.sites.get(site)?.get(key)
     }
 
+    /// The share of a site's replication that deltas have saved, if any.
+    pub(crate) fn saved_percent(&self, site: &NodeKey) -> Option<u64> {
+        let figures = self.sites.get(site)?.values().map(|report| &report.figures);
+        let saved: u128 = figures.clone().map(|it| u128::from(it.month_saved_bytes)).sum();
+        let moved: u128 = figures.map(|it| u128::from(it.month_bytes)).sum();
+        (saved > 0).then(|| (saved * 100 / (saved + moved)) as u64)
+    }
+
     /// The report on the present version of a rule.
     pub(super) fn on(&self, site: &NodeKey, key: &PolicyKey, rule: &PlacementRule) -> Option<&LastReport> {
         self.get(site, key).filter(|last| last.updated == rule.policy().updated)
@@ -231,7 +239,7 @@ fn row_name(site: &NodeKey) -> String {
 
 impl Placement {
     /// A row that can't be read counts as no report.
-    pub(super) async fn last_reports(&self, sites: Vec<NodeKey>) -> LastReports {
+    pub(crate) async fn last_reports(&self, sites: Vec<NodeKey>) -> LastReports {
         let mut reports = LastReports::default();
         for site in sites {
             let row = self.store.meta().local(row_name(&site)).await.ok().flatten();
