@@ -9,8 +9,11 @@ stages=(setup fmt docs deny build lint conformance clients harbor end_to_end fuz
 declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=2400 [end_to_end]=3000 [units]=1500 [conformance]=1200 [clients]=1500
     [harbor]=1500 [console]=1800 [manual]=1200 [install]=1200 [fuzz]=1200 [lint]=2400 [simulate]=3600 [examples]=3600)
 
+# The priority that a node gives its scanner. Beside tests of a higher one, scans would starve.
+niceness=10
+
 everything() {
-    in_background 0 setup fmt docs deny
+    in_background "$niceness" setup fmt docs deny
     # On a bare machine the build needs the C compiler from setup.
     command -v cc >/dev/null || wait
     in_order build lint
@@ -18,7 +21,7 @@ everything() {
     # These have no deadlines inside, so they take the processor time that the other tests leave while they wait.
     in_background 19 simulate examples
     # These have networks of their own, or let the system choose their ports, so they can't take those of the end-to-end tests.
-    in_background 0 console manual install units
+    in_background "$niceness" console manual install units
     in_order conformance clients harbor end_to_end fuzz
     wait
 }

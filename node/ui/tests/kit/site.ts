@@ -11,7 +11,7 @@ const BINARY = resolve(process.env.PORTOLAN_BIN ?? '../../target/debug/portolan'
 
 // The tests have a network of their own, so only their workers have to keep apart.
 // Browsers refuse some ports below 10,100.
-let nextPort = 11_000 + 200 * Number(process.env.TEST_WORKER_INDEX ?? 0);
+let nextPort = 11_000 + 1000 * (Number(process.env.TEST_WORKER_INDEX ?? 0) % 20);
 
 export class Site {
   readonly port = nextPort++;

@@ -39,7 +39,7 @@ fn the_rest_of_a_pull_waits_for_the_window_and_outlives_a_crash() {
     run(hub, "policy edit nights --window 00:00-24:00 --monthly-bytes 1GB");
     until_stored(shop, &app);
     sites.until_complete();
-    assert_eq!(run(hub, "policy status nights")["policies"][0]["sites"][0]["month_bytes"], LAYER);
+    assert_eq!(run(hub, "policy status nights --wait --timeout 2m")["policies"][0]["sites"][0]["month_bytes"], LAYER);
     assert!(!stores(shop, &lazy.layers[0]) && !stores(shop, &read.layers[0]));
 }
 

@@ -7,7 +7,6 @@ use tests::{push, tools, traces, upgrade, wait};
 
 use super::kit::*;
 use super::uplink::{UPSTREAM, Upstream};
-use crate::mesh::said;
 use crate::net::{Site, agree};
 
 /// Most bytes on a link for an upgrade of one file.
@@ -107,10 +106,12 @@ fn pulls_and_policies_move_what_changed() {
     let fourth = version("library/app", 4);
     fourth.publish(&two.hub, &[]);
     fourth.await_at(&two.shop);
-    let status = said(&two.hub.node, &["policy", "status", "small"]);
+    let status = run(&two.hub.node, "policy status small --wait --timeout 2m");
     let figure =
         |name: &str| status["policies"][0]["sites"][0][name].as_u64().unwrap_or_else(|| panic!("{status}")) as usize;
     assert!(figure("month_bytes") < DELTA && figure("month_saved_bytes") > SIZE - DELTA, "{status}");
+    let plan = run(&two.hub.node, "policy plan small");
+    assert!(plan["sites"][0]["saved_percent"].as_u64() > Some(80), "{plan}");
 }
 
 #[test]
@@ -173,9 +174,10 @@ fn a_recipe_is_made_once_and_passed_on() {
     let Two { network, mut hub, shop } = Two::new(73);
     let lan = network.lan(slow());
     let tills = ["one", "two"].map(|name| Site::joined(&hub, name, lan.host(), &["--label", "uplink=pier"]));
-    let late = Site::joined(&hub, "late", network.host(slow()), &["--label", "metered=true"]);
+    let late = Site::joined(&hub, "late", network.host(slow()), &[]);
     let (all, [old, new]) = ([&shop, &tills[0], &tills[1], &late], [1, 2].map(|it| version("library/app", it)));
     connect(&[&[&hub], &all[..]].concat());
+    set_metered(&hub, &late);
     run(&hub.node, "policy create all --to shop --to one --to two --monthly-bytes 1GiB");
     release(&old, &hub, &all);
     pull(&old, &late);

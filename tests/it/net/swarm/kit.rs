@@ -57,6 +57,12 @@ pub(super) fn connect(sites: &[&Site]) {
     }
 }
 
+/// Labels a site after [`connect`]. A site that joins as metered hears of others only every ten minutes.
+pub(super) fn set_metered(authority: &Site, site: &Site) {
+    run(&authority.node, &format!("mesh label {} metered=true", site.name));
+    agree(&[authority, site]);
+}
+
 /// Runs `act`, and returns the bytes that went one way on a link meanwhile.
 pub(super) fn carried(link: &Link, way: Way, act: impl FnOnce()) -> usize {
     let before = link.counts(way).bytes;

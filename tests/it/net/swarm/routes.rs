@@ -79,10 +79,11 @@ fn a_busy_source_refers_to_other_receivers_but_not_to_a_metered_one() {
     }
     let network = Network::new(63);
     let origin = Site::first(network.host(Shape::line(3, 10)));
-    let ship = Site::joined(&origin, "ship", network.host(line()), &["--label", "metered=true"]);
+    let ship = Site::joined(&origin, "ship", network.host(line()), &[]);
     let [one, two, three] = ["one", "two", "three"].map(|name| Site::joined(&origin, name, network.host(line()), &[]));
     let (shops, layer) = ([&one, &two, &three], Layer::new("library/app"));
     connect(&[&origin, &ship, &one, &two, &three]);
+    set_metered(&origin, &ship);
     layer.publish(&origin, &[&ship, &one, &two, &three]);
 
     // The metered site is ahead of the others, which would make it the best one to follow.
