@@ -40,7 +40,7 @@ groups:
           summary: '{{ or $labels.site "The mesh" }} has a problem: {{ $labels.kind }}.'
           command: "portolan problem show {{ $labels.kind }}{{ with $labels.site }} --site {{ . }}{{ end }}"
       - alert: PortolanWarning
-        expr: site:portolan_open_problems:max{severity="warning", kind!="site_away"}
+        expr: site:portolan_open_problems:max{severity="warning", kind!~"site_away|images_in_use"}
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -63,6 +63,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.site }} is online, but has lacked images for a day."
+      - alert: PortolanImagesInUseNeedUplink
+        expr: site:portolan_open_problems:max{kind="images_in_use"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some images in use at {{ $labels.site }} can't be pulled without the uplink."
+          command: "portolan status --site {{ $labels.site }}"
       - alert: PortolanBackupOverdue
         expr: |
           time() - max by (mesh) (

@@ -4,6 +4,7 @@ use protocol::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::in_use::SiteInUse;
 use super::sites::{SiteOverview, SiteState};
 
 /// The progress of one image across the sites. The six numbers of sites add up to `total`.
@@ -90,12 +91,15 @@ pub struct ListedSite {
     /// The last known version of Portolan.
     pub version: Option<String>,
     pub replication: SiteReplication,
+    /// Null if no figures have arrived. Only authorities receive those of other sites.
+    #[serde(default)]
+    pub in_use: Option<SiteInUse>,
 }
 
 impl From<SiteOverview> for ListedSite {
     fn from(overview: SiteOverview) -> Self {
         let version = overview.status.as_ref().map(|status| status.version.clone());
-        Self { state: overview.state(), version, replication: SiteReplication::default(), overview }
+        Self { state: overview.state(), version, replication: SiteReplication::default(), in_use: None, overview }
     }
 }
 

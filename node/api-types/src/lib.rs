@@ -22,6 +22,7 @@ pub mod history;
 pub mod https;
 pub mod identity;
 pub mod images;
+pub mod in_use;
 pub mod inspect;
 pub mod job_service;
 pub mod jobs;

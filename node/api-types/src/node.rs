@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::copies::CopyCounts;
 use crate::deleted::HoldTotals;
 use crate::images::OutageStatus;
+use crate::in_use::ImageSets;
 use crate::replication_status::ReplicationTrouble;
 use crate::scanning::ScanningStatus;
 
@@ -80,6 +81,9 @@ pub struct NodeStatus {
     pub catching_up: bool,
     #[serde(default)]
     pub outage: OutageStatus,
+    /// Null if nothing reports its images to this site.
+    #[serde(default)]
+    pub in_use: Option<ImageSets>,
 }
 
 /// The HTTP proxies of a node, without their logins.

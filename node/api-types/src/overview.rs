@@ -180,6 +180,10 @@ problem_kinds! {
     Replication = "replication", "Replication behind", local: true;
     /// This site serves earlier versions of tags, because it can't fetch the newest.
     StaleTags = "stale_tags", "Stale tags", local: true;
+    /// Images that are in use at a site can't be pulled there without the uplink.
+    ImagesInUse = "images_in_use", "Images in use that need the uplink", local: false;
+    /// The reports of a site's images in use have stopped.
+    StaleImageSet = "stale_image_set", "Stale reports of images in use", local: false;
     /// An upstream registry fails.
     UpstreamUnhealthy = "upstream_unhealthy", "Failing upstreams", local: true;
     /// An upstream registry limits this site's requests.

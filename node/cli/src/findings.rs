@@ -12,6 +12,7 @@ use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::format::count;
 use super::plain::line;
+use super::security::usage;
 use super::transport::{API, artifact, image, segment};
 use super::typed::Field;
 
@@ -120,7 +121,11 @@ impl Findings {
             has_gaps = true;
         }
         let none = if has_gaps { "no findings in what could be judged\n" } else { "no findings\n" };
-        if items.is_empty() { session.print(none, &items) } else { session.print_list(&COLUMNS, &items) }
+        if items.is_empty() {
+            return session.print(none, &items);
+        }
+        let in_use = usage::ask(session, &node, project);
+        usage::print_list(session, in_use, &COLUMNS, &items, |item| &item.digest)
     }
 
     fn terms(&self) -> impl Iterator<Item = String> {

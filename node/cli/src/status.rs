@@ -2,6 +2,7 @@
 
 use api_types::Received;
 use api_types::images::{IncompleteImage, OutageStatus};
+use api_types::in_use::{ImageSets, InUseState};
 use api_types::node::{LastRun, NodeStatus};
 use protocol::Timestamp;
 use serde_json::json;
@@ -87,6 +88,7 @@ fn screen(
     for name in &status.deleted_unseen {
         rows.push(row("deleted", format!("project {name} was deleted with unseen pushes: portolan recycle-bin list")));
     }
+    rows.extend(status.in_use.iter().flat_map(|sets| in_use(sets, now)));
     rows.extend(outage(&status.outage, now));
     if let Some(check) = https {
         rows.push(row(check.name, check.cause.clone()));
@@ -100,6 +102,25 @@ fn screen(
     }
     // Add colours last, because a cell would escape them.
     columns(&rows).replacen(health, &terminal.word(tone, health), 1)
+}
+
+/// The figure of the images in use, the stale sets, and the first few images that need the uplink.
+fn in_use(ImageSets { figures, sets }: &ImageSets, now: Timestamp) -> Vec<Vec<String>> {
+    const SHOWN: usize = 10;
+    let mut rows = vec![row("in use", figures.to_string())];
+    for set in sets.iter().filter(|set| set.figures.stale) {
+        rows.push(row("", format!("the set {} was last reported {}", set.name, ago(now, set.reported))));
+    }
+    let mut images: Vec<_> = sets.iter().flat_map(|set| &set.images).collect();
+    images.sort_by_key(|image| (image.state, image.image.clone()));
+    images.dedup_by(|one, other| one.image == other.image);
+    for image in images.iter().take(SHOWN) {
+        let reason = image.reason.as_deref().filter(|_| image.state != InUseState::Fetching);
+        rows.push(row("", format!("{}: {}", image.image, reason.unwrap_or("being fetched"))));
+    }
+    let more = figures.total.saturating_sub(figures.pullable).saturating_sub(SHOWN as u64);
+    rows.extend((more > 0).then(|| row("", format!("and {more} more: portolan keep"))));
+    rows
 }
 
 /// Stale tags and incomplete images: a count of each, and the first few.

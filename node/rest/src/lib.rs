@@ -27,6 +27,7 @@ mod governed;
 mod harbor_operations;
 mod icons;
 mod identity;
+mod in_use;
 mod inspect;
 mod job_service;
 mod jobs;

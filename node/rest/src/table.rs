@@ -86,6 +86,7 @@ pub(crate) fn all() -> &'static [Route] {
             crate::security::ROUTES,
             crate::placement::ROUTES,
             crate::fleet::ROUTES,
+            crate::in_use::ROUTES,
             crate::retention::ROUTES,
             &governed::routes(),
         ]

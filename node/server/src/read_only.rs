@@ -33,7 +33,9 @@ pub const ALLOWED: &[&str] = &[
     // Maintenance of this site's disk. Garbage collection deletes no untagged manifests in this mode.
     "collectGarbage",
     "confirmBundle",
+    "deleteImageSet",
     "releaseDeleted",
+    "replaceImageSet",
     "scrubNode",
     "snapshotNode",
     // Stopping work.

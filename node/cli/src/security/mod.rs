@@ -1,6 +1,7 @@
 //! The commands for signatures, pending tags and blocked images; and the dry run of gates.
 
 pub(crate) mod dry_run;
+pub(crate) mod usage;
 
 use api_types::Received;
 use api_types::security::{CheckedSignature, DeniedDigest, HeldTagInfo, ImageAdmission, SignatureStatus};
@@ -125,7 +126,17 @@ impl Block {
         let digest = digest_of(&node, what)?;
         node.put(&format!("{API}/mesh/denials/{digest}"), &json!({ "reason": self.reason }))?;
         let text = format!("{digest} is blocked. Offline sites serve it until they reconnect: portolan mesh sites");
-        session.done(&text, &json!({ "digest": digest, "denied": true }))
+        let (mut lines, mut data) = (vec![text], json!({ "digest": digest, "denied": true }));
+        if let Some(mut in_use) = usage::ask(session, &node, None) {
+            let sites = in_use.sites.remove(&digest.to_string()).unwrap_or_default();
+            if !sites.is_empty() {
+                lines
+                    .push(format!("It is in use at {}. Machines that have it can still run it.", usage::names(&sites)));
+            }
+            data["in_use"] =
+                json!({ "sites": sites, "unknown_sites": in_use.unknown.len() + in_use.without_reports.len() });
+        }
+        session.done_in_lines(&lines, &data)
     }
 }
 
@@ -138,5 +149,7 @@ pub(crate) fn unblock(session: &mut Session<'_>, what: &str) -> Result<Exit, Fai
 
 pub(crate) fn blocked(session: &mut Session<'_>) -> Result<Exit, Failure> {
     let node = session.connection()?;
-    session.print_list(&BLOCKED, &node.read_all(&format!("{API}/mesh/denials"))?)
+    let items = node.read_all::<DeniedDigest>(&format!("{API}/mesh/denials"))?;
+    let in_use = if items.is_empty() { None } else { usage::ask(session, &node, None) };
+    usage::print_list(session, in_use, &BLOCKED, &items, |item| &item.digest)
 }

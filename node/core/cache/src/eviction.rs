@@ -7,7 +7,7 @@ use std::time::Duration;
 use auth::policy::rights::matches;
 use model::ProxySettings;
 use protocol::record::ScopeId;
-use protocol::{RepositoryName, Tag};
+use protocol::{Digest, RepositoryName, Tag};
 use storage::store::StoreError;
 
 use crate::index::Victim;
@@ -72,14 +72,17 @@ impl Inner {
         let lapsing = self.index().lapsing(now.plus(AGAIN), TURN);
         // The content of a deleted project is dropped by the eviction.
         for lapsing in lapsing.into_iter().filter(|lapsing| self.proxied(&lapsing.project).is_some()) {
-            let mut is_here = false;
+            let (mut is_here, was_arriving) = (false, self.is_arriving(&lapsing.digest));
             for repository in &lapsing.repositories {
                 let whose = (repository, lapsing.project);
                 is_here |= self.parts.store.keep_cached(whose, &lapsing.digest, until, self.act()).await?;
             }
             if is_here {
                 self.index().kept(&lapsing.project, &lapsing.digest, until);
-            } else if self.parts.fetch.running() == 0 {
+            } else if was_arriving || self.is_arriving(&lapsing.digest) {
+                // The next pass extends its lease, even if nothing else changes.
+                self.changes.fetch_add(1, Ordering::Relaxed);
+            } else {
                 // It never arrived, or was removed.
                 self.index().gone(&lapsing.project, &lapsing.digest);
             }
@@ -94,9 +97,14 @@ impl Inner {
     }
 
     async fn make_room(&self) {
+        if self.awaits_in_use.load(Ordering::SeqCst) {
+            return;
+        }
+        self.has_new_pins.store(false, Ordering::SeqCst);
         let projects = self.index().projects();
         for project in &projects {
             let Some(proxied) = self.proxied(project) else {
+                self.index().end_use(project);
                 let all = self.index().over(project, 0, |_, _| false);
                 self.let_go(all).await;
                 self.index().forget(project);
@@ -166,6 +174,12 @@ impl Inner {
 
     async fn let_go(&self, victims: Vec<Victim>) {
         for Victim { project, digest, repositories } in victims {
+            let is_cache = || self.proxied(&project).is_some();
+            if self.has_new_pins.load(Ordering::SeqCst) && is_cache() {
+                return;
+            } else if self.is_arriving(&digest) && is_cache() {
+                continue;
+            }
             for repository in &repositories {
                 match self.parts.store.drop_cached((repository, project), &digest).await {
                     Ok(freed) => drop(self.numbers.evicted.fetch_add(freed, Ordering::Relaxed)),
@@ -175,8 +189,15 @@ impl Inner {
                     }
                 }
             }
-            self.record(|index, _| index.gone(&project, &digest));
+            if !self.is_arriving(&digest) {
+                self.record(|index, _| index.gone(&project, &digest));
+            }
         }
+    }
+
+    /// Whether a blob has to stay in the index. It enters when its download begins, and reaches the store only at the end.
+    pub(super) fn is_arriving(&self, digest: &Digest) -> bool {
+        self.parts.fetch.is_downloading(digest)
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod history;
 pub(crate) mod images;
+mod in_use;
 pub(crate) mod limits;
 mod pairs;
 
@@ -66,6 +67,9 @@ struct Rack {
     /// Stored apart from the rest, where 0.3.0 does not look.
     #[serde(skip)]
     histories: TagHistories,
+    /// The manifests of the images in use at this site.
+    #[serde(skip)]
+    in_use: BTreeSet<Digest>,
     /// The manifests that reference each part, with the size that each states.
     #[serde(skip)]
     named_by: Pairs<Digest, Digest, u64>,
@@ -224,10 +228,15 @@ impl Rack {
         }
     }
 
-    /// Returns the manifests of the pinned tags, with all their parts.
+    /// Returns the manifests of the pinned tags and of the images in use, with all their parts.
     fn pinned(&self, is_pinned: impl Fn(&RepositoryName, &Tag) -> bool) -> BTreeSet<Digest> {
         let tags = self.tags.iter().filter(|((repository, tag), _)| is_pinned(repository, tag));
-        self.with_parts(tags.flat_map(|(name, digest)| self.earlier(name).iter().chain([digest])).copied().collect())
+        let versions = tags.flat_map(|(name, digest)| self.earlier(name).iter().chain([digest]));
+        let mut pinned = self.with_parts(versions.copied().collect());
+        if !self.in_use.is_empty() {
+            pinned.extend(self.parts_in_use());
+        }
+        pinned
     }
 }
 
@@ -393,7 +402,7 @@ impl CacheIndex {
     pub(super) fn gone(&mut self, project: &ScopeId, digest: &Digest) {
         if let Some(rack) = self.0.get_mut(project) {
             rack.remove(digest);
-            if rack.items.is_empty() {
+            if rack.items.is_empty() && rack.in_use.is_empty() {
                 self.0.remove(project);
             }
         }

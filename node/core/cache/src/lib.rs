@@ -16,6 +16,7 @@ mod credential_bindings;
 mod eviction;
 mod exposure;
 mod freshness;
+mod in_use;
 mod index;
 mod listing;
 mod lists;
@@ -206,6 +207,10 @@ struct Inner {
     absent: Mutex<BTreeMap<Key, (Duration, CacheError)>>,
     manifests: SingleFlight<Key, Result<manifests::Brought, CacheError>>,
     index: Mutex<CacheIndex>,
+    /// Whether the images in use are not known yet, so that nothing may be evicted.
+    awaits_in_use: AtomicBool,
+    /// Whether images came into use during this pass of eviction, which may have chosen them already.
+    has_new_pins: AtomicBool,
     /// Counts changes of the index.
     changes: AtomicU64,
     /// Whether the index has unsaved manifests.
@@ -349,6 +354,8 @@ impl ProxyCache {
             absent: Mutex::default(),
             manifests: SingleFlight::default(),
             index: Mutex::new(index),
+            awaits_in_use: AtomicBool::default(),
+            has_new_pins: AtomicBool::default(),
             changes: AtomicU64::default(),
             unwritten: AtomicBool::default(),
             write_at: AtomicU64::default(),

@@ -112,8 +112,11 @@ impl ProxyCache {
             let going = inner.index().going((scope, &name), image);
             had |= !going.is_empty();
             for digest in going {
+                let was_arriving = inner.is_arriving(&digest);
                 freed += inner.parts.store.drop_cached((&name, scope), &digest).await?;
-                inner.record(|index, _| index.left((scope, &name), &digest));
+                if !was_arriving && !inner.is_arriving(&digest) {
+                    inner.record(|index, _| index.left((scope, &name), &digest));
+                }
             }
         }
         Ok(had.then_some(freed))

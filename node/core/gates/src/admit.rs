@@ -219,7 +219,7 @@ impl Gates {
 
     /// Requests the missing scans. Returns how long a pull may still wait for them: only the first pulls of an image
     /// wait, and none that is refused for another reason.
-    fn ask_for_verdicts(&self, at: &GuardedRepository, objections: &[Objection]) -> Option<Duration> {
+    pub(super) fn ask_for_verdicts(&self, at: &GuardedRepository, objections: &[Objection]) -> Option<Duration> {
         let is_unscanned = |objection: &Objection| matches!(objection.cause, Cause::Gate(_, GateObjection::Unscanned));
         let (hints, now, mut longest) = (&self.state.hints, self.clock.monotonic(), Duration::ZERO);
         for objection in objections.iter().filter(|objection| is_unscanned(objection)) {

@@ -6,6 +6,7 @@
 //! Sites hand blobs to each other without asking the gates, so each site enforces them for its own clients.
 
 mod admit;
+mod ahead;
 mod content;
 mod denials;
 mod evaluate;

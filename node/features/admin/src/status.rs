@@ -60,6 +60,7 @@ impl Admin {
             silent_proxy: None,
             outbound_proxy: None,
             catching_up: false,
+            in_use: None,
             outage: Default::default(),
         })
     }
@@ -76,7 +77,9 @@ impl Admin {
         let (held, deleted_unseen) = (self.store.on_hold().await?, self.lifecycle.deleted_unseen().await?);
         let (catching_up, outage, copies) =
             (self.site.is_catching_up(), self.registry.outage_status(), self.placement.copy_counts());
-        let status = Status { held, deleted_unseen, catching_up, outage, copies, ..self.local_status().await? };
+        self.placement.review_images_in_use().await?;
+        let in_use = self.placement.images_in_use().await?;
+        let status = Status { held, deleted_unseen, catching_up, outage, in_use, copies, ..self.local_status().await? };
         Ok(Status { out_of_mesh, other_sites, contested_ids, made_twice, unscanned, scanning, ..status })
     }
 

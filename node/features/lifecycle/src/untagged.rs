@@ -5,8 +5,8 @@
 //! grace period as a blob.
 //!
 //! In a mesh such a delete loses to a tag that another site set concurrently. So signatures and other attachments of
-//! the deleted image stay for the period of a hold. An image that a site still serves in place of its tag's newest
-//! version stays.
+//! the deleted image stay for the period of a hold. An image stays if a site uses it, or serves it in place of its
+//! tag's newest version.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -90,7 +90,7 @@ impl Lifecycle {
         act: &AuditContext,
         stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<u64, InternalError> {
-        let (mut along, mut left, mut fallbacks, mut deleted) = (Along::new(), None, None, 0);
+        let (mut along, mut left, mut needed, mut deleted) = (Along::new(), None, None, 0);
         let Some(placed) = Box::pin(self.placement.untagged_placed(repository)).await else {
             tracing::warn!(%repository, "untagged manifests stay: the images that policies select can't be listed");
             return Ok(0);
@@ -117,16 +117,16 @@ impl Lifecycle {
                     }
                     goes = goes && !placed.contains(digest) && !self.gates.is_awaited(repository, digest);
                     goes = goes && !self.waits_for_subject(repository, digest, late).await?;
-                    if goes && fallbacks.is_none() {
-                        match Box::pin(self.placement.fallbacks_at_sites(repository)).await {
-                            Ok(found) => fallbacks = Some(found),
+                    if goes && needed.is_none() {
+                        match Box::pin(self.needed_at_sites(repository)).await {
+                            Ok(found) => needed = Some(found),
                             Err(error) => {
                                 tracing::warn!(%repository, %error, "untagged manifests stay: sites may still serve them");
                                 return Ok(deleted);
                             }
                         }
                     }
-                    goes = goes && !fallbacks.as_ref().is_some_and(|found| found.contains(digest));
+                    goes = goes && !needed.as_ref().is_some_and(|found| found.contains(digest));
                     if goes && (dry_run || self.delete_one(repository, (digest, *pushed), &mut along, act).await?) {
                         deleted += 1;
                     }

@@ -3,6 +3,7 @@
 //! [`protocol::placement`] decides from the policies and the `inventory`; `plan`, `matrix` and `explain` show the result.
 //! `sync` fetches what is missing, and `prune` drops what is unwanted. `copies` counts the sites that hold an image.
 //! `rollout` and `site_list` show the progress by image and by site. `bundle` carries images without a connection.
+//! `in_use` keeps the images that run at this site.
 //!
 //! A site marks blobs before it asks others to keep them, and promises none that it has marked. So two sites never both
 //! prune the last copy.
@@ -13,6 +14,7 @@ mod explain;
 mod fallbacks;
 mod history;
 mod holders;
+mod in_use;
 mod inventory;
 mod ledger;
 mod matrix;
@@ -38,6 +40,7 @@ use base::workers::TaskScope;
 use base::workers::slots::WorkSlots;
 use cache::ProxyCache;
 use content::Content;
+use gates::Gates;
 use jobs::Jobs;
 use model::Model;
 use projects::Projects;
@@ -55,6 +58,7 @@ pub use bundle::BundleError;
 pub use bundle::format::BundleRefusal;
 pub use bundle::reader::BundleCheck;
 pub use holders::{ANSWER, Lack, Parts, has_parts};
+pub use in_use::KeptVersion;
 pub use matrix::MatrixQuery;
 pub use policy_kind::{PolicyChange, PolicyKind};
 pub use rollout::{RolloutOptions, RolloutQuery};
@@ -80,6 +84,7 @@ pub struct Placement {
     resources: Arc<Resources>,
     projects: Arc<Projects>,
     content: Arc<Content>,
+    gates: Arc<Gates>,
     registry: Arc<Registry>,
     metrics: Arc<metrics::PlacementMetrics>,
     clock: Arc<dyn Clock>,
@@ -92,6 +97,7 @@ pub struct Placement {
     pruning: Arc<prune::PruneState>,
     copies: Arc<copies::CopiesState>,
     bundles: Arc<bundle::BundleState>,
+    in_use: Arc<in_use::InUse>,
 }
 
 impl Placement {
@@ -110,6 +116,7 @@ impl Placement {
             resources: Arc::clone(&node.resources),
             projects: Arc::clone(&core.projects),
             content: Arc::clone(&core.content),
+            gates: Arc::clone(&core.gates),
             registry: Arc::clone(&core.registry),
             metrics: Arc::default(),
             clock: Arc::clone(&node.clock),
@@ -120,12 +127,14 @@ impl Placement {
             pruning: Arc::default(),
             copies: Arc::default(),
             bundles: Arc::default(),
+            in_use: Arc::new(in_use::InUse::new(&node.config)),
         })
     }
 
     /// Adds the service's background work and peer protocols to a node.
     pub fn register(self: &Arc<Self>, node: &mut Registrations) {
         node.metrics(self);
+        self.register_in_use(node);
         node.job::<ReplicateJob>(self);
         node.job::<prefetch::PrefetchJob>(self);
         node.job::<prune::PruneJob>(self);

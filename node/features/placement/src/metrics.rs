@@ -42,6 +42,16 @@ impl MetricSource for Placement {
             ]
         });
         out.gauges("portolan_mesh_images", "Images of the mesh by number of copies; at authorities", ["copies"], rows);
+        let in_use = self.in_use_figures();
+        out.gauge(
+            "portolan_images_in_use",
+            "Images in use here; absent if none are reported",
+            in_use.map(|it| it.total),
+        );
+        let help = "Images in use that can be pulled without the uplink";
+        out.gauge("portolan_images_in_use_pullable", help, in_use.map(|it| it.pullable));
+        let help = "1 if the reports of a set of images in use have stopped";
+        out.gauge("portolan_image_sets_stale", help, in_use.map(|it| u64::from(it.stale)));
         if out.is_for_operator() {
             // Only authorities collect the reports of other sites.
             each_site(&if self.site.administers() { Box::pin(self.site_list()).await } else { Vec::new() }, out);
@@ -58,4 +68,10 @@ fn each_site(sites: &[ListedSite], out: &mut Scrape) {
     out.gauges("portolan_mesh_site_missing_images", help, ["site"], rows);
     let rows = each().filter_map(|(name, it)| Some(([name], it.replication.missing_bytes?)));
     out.gauges("portolan_mesh_site_missing_bytes", "Bytes of the site's missing images", ["site"], rows);
+    let current = || each().filter_map(|(name, it)| Some(([name], it.in_use?.figures))).filter(|(_, it)| !it.stale);
+    let help = "Images in use at the site; at authorities, and absent if unknown or stale";
+    out.gauges("portolan_mesh_site_images_in_use", help, ["site"], current().map(|(site, it)| (site, it.total)));
+    let help = "Images in use that can be pulled at the site without its uplink";
+    let rows = current().map(|(site, it)| (site, it.pullable));
+    out.gauges("portolan_mesh_site_images_in_use_pullable", help, ["site"], rows);
 }

@@ -86,8 +86,11 @@ impl Placement {
     /// All sites that ever joined, by name. No site is asked.
     pub async fn site_list(&self) -> Vec<ListedSite> {
         let (totals, versions) = (self.site_totals().await, self.site_versions().await);
-        let mut sites: Vec<_> = self.site.shown().await.sites.into_iter().map(ListedSite::from).collect();
+        let shown = self.site.shown().await.sites;
+        let in_use = self.in_use_at(&shown).await.unwrap_or_default();
+        let mut sites: Vec<_> = shown.into_iter().map(ListedSite::from).collect();
         for site in &mut sites {
+            site.in_use = in_use.get(&site.overview.node).copied();
             site.version = versions.of(&site.overview);
             site.replication =
                 site.overview.node.parse().ok().and_then(|it| totals.get(&it).copied()).unwrap_or_default();

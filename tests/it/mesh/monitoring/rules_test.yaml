@@ -83,6 +83,19 @@ tests:
         exp_alerts:
           - exp_labels: {mesh: m, site: slow, severity: warning}
             exp_annotations: {summary: "slow is online, but has lacked images for a day."}
+  - name: images in use have one alert of their own
+    interval: 1m
+    input_series:
+      - {series: 'portolan_node_info{instance="hq", site="hq", mesh="m", role="authority"}', values: '1x30'}
+      - {series: 'portolan_problems{instance="hq", site="shop", kind="images_in_use", severity="warning", state="open"}', values: '1x30'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: PortolanImagesInUseNeedUplink, exp_alerts: []}
+      - {eval_time: 20m, alertname: PortolanWarning, exp_alerts: []}
+      - eval_time: 20m
+        alertname: PortolanImagesInUseNeedUplink
+        exp_alerts:
+          - exp_labels: {mesh: m, site: shop, kind: images_in_use, severity: warning}
+            exp_annotations: {summary: "Some images in use at shop can't be pulled without the uplink.", command: "portolan status --site shop"}
   - name: a back-up becomes 8 days old after ten minutes
     interval: 1m
     input_series:

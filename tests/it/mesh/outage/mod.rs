@@ -3,6 +3,7 @@
 mod completion;
 mod failures;
 mod fallback;
+mod in_use;
 mod table;
 
 use std::path::PathBuf;

@@ -279,7 +279,7 @@ impl Registry {
     }
 
     /// Fetches the manifests of an image that are not here, and returns its parts.
-    pub(super) async fn fetch_manifests(
+    pub async fn fetch_manifests(
         &self,
         name: &RepositoryName,
         cache: Option<&ProxiedRepository>,

@@ -317,11 +317,7 @@ impl Registry {
     }
 
     /// Returns a tag's digest according to the records, or to the upstream's last response.
-    pub(super) async fn newest_version(
-        &self,
-        name: &RepositoryName,
-        tag: &Tag,
-    ) -> Result<Option<Digest>, ArtifactError> {
+    pub async fn newest_version(&self, name: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, ArtifactError> {
         let pushed =
             self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await.map_err(InternalError::from)?;
         match self.cache.proxied(name).filter(|_| pushed.is_none()) {

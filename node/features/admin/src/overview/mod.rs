@@ -7,6 +7,7 @@
 pub(crate) mod acknowledgements;
 mod copies;
 mod here;
+mod in_use;
 mod missing;
 mod newest;
 mod problem;
@@ -88,6 +89,16 @@ impl Admin {
         found.extend(local.into_iter().map(|problem| problem.at(&mesh.site)));
         found.extend(self.site.conflict_summary().await?.as_ref().map(work::conflicts));
         found.extend(status.deleted_unseen.iter().map(|project| work::unseen_pushes(project)));
+        if let Some(own) = self.placement.images_in_use().await? {
+            found.extend(in_use::problems(&mesh.site, own.figures, &own.sets));
+        }
+        let received = self.placement.in_use_at(&mesh.sites).await?;
+        // An offline site has a problem of its own.
+        for site in mesh.sites.iter().filter(|site| !site.here && site.is_online()) {
+            found.extend(
+                received.get(&site.node).into_iter().flat_map(|it| in_use::problems(&site.site, it.figures, &[])),
+            );
+        }
         let counts = self.placement.copy_counts();
         found.extend(counts.iter().flat_map(copies::problems));
         let mut problems: Vec<_> = found.into_iter().map(|problem| problem.identified(&self.problem_salt)).collect();

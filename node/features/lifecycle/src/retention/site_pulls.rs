@@ -100,11 +100,30 @@ async fn read_ages(store: &Store, project: &ProjectName, within: u64, now: Times
 }
 
 impl Lifecycle {
-    async fn pulls_here(&self, project: &ProjectName, within: u64) -> Result<Vec<Ages>, InternalError> {
+    /// The pulls at this site. An image counts as pulled for as long as it is in use.
+    async fn pulls_here(&self, project: &ProjectEntry, within: u64) -> Result<Vec<Ages>, InternalError> {
         self.placement.record_pulls().await?;
-        let (store, project, now) = (Arc::clone(&self.store), project.clone(), self.clock.now());
-        let read = move || async move { read_ages(&store, &project, within, now).await };
-        Ok(self.scope.drive("read the pulls of a project", read).await??)
+        let (store, name, now) = (Arc::clone(&self.store), project.name.clone(), self.clock.now());
+        let read = move || async move { read_ages(&store, &name, within, now).await };
+        let mut pulls = self.scope.drive("read the pulls of a project", read).await??;
+        self.placement.review_images_in_use().await?;
+        for kept in self.placement.kept_versions(project.scope).await? {
+            pulls.push((kept.repository, vec![(kept.digest, now.since(kept.left.unwrap_or(now)).as_secs())]));
+        }
+        Ok(pulls)
+    }
+
+    /// The manifests that some site uses, or serves in place of a tag's newest version. The error says why they are unknown.
+    pub(crate) async fn needed_at_sites(&self, name: &RepositoryName) -> Result<BTreeSet<Digest>, String> {
+        let project = self.model.read(|snapshot| snapshot.project(&name.project()).cloned());
+        let Some(project) = project else { return Ok(BTreeSet::new()) };
+        let (mut needed, unknown) = self.placement.kept_at_sites(&project).await.map_err(|error| error.to_string())?;
+        let (without, roster) = (sites_done_without(&project), self.site.records().present());
+        if let Some(site) = unknown.iter().find(|site| without.is_empty() || !roster.is_one_of(site, &without)) {
+            return Err(format!("{} has images in use, and does not answer", self.site.name_of(site)));
+        }
+        needed.extend(Box::pin(self.placement.fallbacks_at_sites(name)).await.map_err(|error| error.to_string())?);
+        Ok(needed)
     }
 
     /// A hash that is equal at sites with the same retention rules for a project.
@@ -136,7 +155,7 @@ impl Lifecycle {
             pulls.add(answer, self.clock.now());
             pulls.disagreeing.extend(silent.remove(&site).filter(|_| theirs != rules && roster.administers(&site)));
         }
-        pulls.add(self.pulls_here(&project.name, question.within).await?, self.clock.now());
+        pulls.add(self.pulls_here(project, question.within).await?, self.clock.now());
         let without = sites_done_without(project);
         for (site, name) in silent {
             let is_passed_over = !without.is_empty() && roster.is_one_of(&site, &without);
@@ -212,7 +231,7 @@ impl Lifecycle {
         };
         let pulls = {
             let _turn = self.pull_reports.acquire().await.map_err(io::Error::other)?;
-            self.pulls_here(&project.name, within).await.map_err(io::Error::other)?
+            self.pulls_here(&project, within).await.map_err(io::Error::other)?
         };
         for frame in pulls.into_iter().map(Frame::Pulls).chain([Frame::End(self.retention_fingerprint(&project))]) {
             send.send(canonical::encode(&frame).into()).await.map_err(io::Error::other)?;

@@ -60,6 +60,12 @@ impl Placement {
         let mut manifests = self.stored_blobs(name, larger_than).await.map_err(InternalError::from)?;
         if !is_forbidden && !manifests.is_empty() {
             let mut needed = self.needed_parts(view, &placement, name, unused_for).await?;
+            for kept in self.kept_versions(project.scope).await.map_err(InternalError::from)? {
+                if kept.repository == *name {
+                    let image = self.content.image_parts(name, kept.digest, &BTreeSet::new()).await?;
+                    needed.extend(image.parts.iter().map(|part| part.digest));
+                }
+            }
             for (manifest, blobs) in &manifests {
                 // A platform or a referrer may have been pulled by its digest alone.
                 let listed = self.store.meta().artifact(name, &Reference::Digest(*manifest)).await;
@@ -71,7 +77,8 @@ impl Placement {
             manifests.values_mut().for_each(|blobs| blobs.retain(|blob| !needed.contains(blob)));
             manifests.retain(|_, blobs| !blobs.is_empty());
         }
-        let copies = placement.rules_of(path).map(|rule| rule.policy().min_copies as usize).fold(1, usize::max);
+        let copies = placement.rules_of(path).map(|rule| rule.policy().min_copies as usize);
+        let copies = copies.fold(projects::push_copies(&project.settings), usize::max);
         let (scope, repository, policy) = (project.scope, name.clone(), rule.policy().name.clone());
         Ok((!manifests.is_empty()).then_some(UnwantedBlobs { scope, repository, policy, copies, manifests }))
     }

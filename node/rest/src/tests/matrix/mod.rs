@@ -176,7 +176,7 @@ fn value_of(route: &Route, variable: &str, object: Object, world: &World) -> Str
         "job_type" | "pool_id" => if object == Object::Absent { "absent" } else { "all" }.to_owned(),
         "gc_id" | "key_id" => "999999".to_owned(),
         "digest" => world.digest.to_string(),
-        "search_name" => "mine".to_owned(),
+        "search_name" | "set_name" => "mine".to_owned(),
         "preheat_instance_name" => "absent".to_owned(),
         "preheat_policy_name" => "example-policy".to_owned(),
         "job" => "scrub-999999".to_owned(),

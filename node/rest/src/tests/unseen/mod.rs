@@ -187,7 +187,7 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
             "job_type" | "pool_id" => vec!["all".to_owned()],
             "gc_id" | "key_id" => vec!["1".to_owned()],
             "digest" => vec![world.blob.to_string()],
-            "search_name" | "preheat_instance_name" => vec!["vault".to_owned()],
+            "search_name" | "set_name" | "preheat_instance_name" => vec!["vault".to_owned()],
             "preheat_policy_name" => vec![SAID[5].to_owned()],
             _ if route.tag == "preheat" => vec!["999999".to_owned()],
             "job" => vec!["import-1".to_owned()],

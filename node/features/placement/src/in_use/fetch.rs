@@ -1,0 +1,132 @@
+//! Fetches the missing parts of images in use, and the signatures that their gates need. State: [`FetchQueue`], which the
+//! reviews fill.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use api_types::replication_status::ReplicationState;
+use cache::ProxiedRepository;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use protocol::{Digest, Reference};
+
+use super::names::Version;
+use super::review::{Target, summary};
+use crate::Placement;
+
+/// Images that are fetched at once.
+const AT_ONCE: usize = 4;
+
+/// The pause after an attempt doubles from the first to the longest.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(120);
+
+#[derive(Debug, Default)]
+struct Attempts {
+    count: u32,
+    /// The monotonic time of the next one.
+    due: Duration,
+    is_running: bool,
+    outcome: Option<Result<(), String>>,
+}
+
+/// The images that lacked something at their last review.
+#[derive(Debug, Default)]
+pub(super) struct FetchQueue(BTreeMap<Target, Attempts>);
+
+impl FetchQueue {
+    pub(super) fn replace<'a>(&mut self, targets: impl Iterator<Item = &'a Target>) {
+        let mut before = std::mem::take(&mut self.0);
+        for target in targets {
+            self.0.entry(target.clone()).or_insert_with(|| before.remove(target).unwrap_or_default());
+        }
+    }
+
+    /// The outcome of the last attempt; `None` if none has ended.
+    pub(super) fn outcome(&self, target: &Target) -> Option<Result<(), String>> {
+        self.0.get(target)?.outcome.clone()
+    }
+
+    /// Takes the due image that was tried least often.
+    fn take(&mut self, now: Duration) -> Option<Target> {
+        let due = self.0.iter_mut().filter(|(_, it)| !it.is_running && it.due <= now);
+        let (target, attempts) = due.min_by_key(|(_, it)| (it.count, it.due))?;
+        attempts.is_running = true;
+        Some(target.clone())
+    }
+
+    /// Ends an attempt. Returns whether it succeeded, or failed in a new way.
+    fn settle(&mut self, target: &Target, outcome: Result<(), String>, now: Duration) -> bool {
+        let Some(last) = self.0.get_mut(target) else { return false };
+        let is_news = outcome.is_ok() || last.outcome.as_ref() != Some(&outcome);
+        let due = now + FIRST_PAUSE.saturating_mul(1 << last.count.min(10)).min(LONGEST_PAUSE);
+        *last = Attempts { count: last.count.saturating_add(1), due, is_running: false, outcome: Some(outcome) };
+        is_news
+    }
+}
+
+impl Placement {
+    /// Works off the queue, for as long as the node runs.
+    pub(super) async fn fetch_images_in_use(&self) {
+        let next = || self.in_use.fetches.lock().take(self.clock.monotonic());
+        let mut running = FuturesUnordered::new();
+        loop {
+            while running.len() < AT_ONCE
+                && let Some(target) = next()
+            {
+                running.push(self.attempt_fetch(target));
+            }
+            let is_waiting = !self.in_use.fetches.lock().0.is_empty();
+            tokio::select! {
+                Some(()) = running.next() => {}
+                () = self.in_use.fetch.notified() => {}
+                () = self.clock.sleep(FIRST_PAUSE), if is_waiting => {}
+            }
+        }
+    }
+
+    async fn attempt_fetch(&self, target: Target) {
+        let outcome = Box::pin(self.fetch_target(&target)).await;
+        if self.in_use.fetches.lock().settle(&target, outcome, self.clock.monotonic()) {
+            self.in_use.review.notify_one();
+        }
+    }
+
+    /// Fetches no more than a pull could: the filters of a cache, and its limit to prefetched images, apply.
+    async fn fetch_target(&self, target: &Target) -> Result<(), String> {
+        let Target { scope, repository: name, version, platforms } = target;
+        let cache = self.cache.proxied(name).map(ProxiedRepository::uncounted);
+        if let (Some(cache), Version::Tag(tag)) = (&cache, version) {
+            let reference = Reference::Tag(tag.clone());
+            Box::pin(self.cache.manifest(cache, &reference, false)).await.map_err(|error| error.summary())?;
+        }
+        for digest in self.versions_of(target).await.map_err(|error| summary(&error))? {
+            match &cache {
+                _ if self.gates.is_denied(&digest) => continue,
+                Some(cache) => Box::pin(self.fetch_into_cache(cache, digest, target)).await?,
+                None => Box::pin(self.fetch_pulled_image(name, digest, platforms)).await?,
+            }
+            for part in self.content.pull_parts(name, digest, platforms).await.map_err(|error| summary(&error))?.parts {
+                if part.is_manifest {
+                    let prepared = Box::pin(self.gates.prepare_pull(*scope, name, &part.digest)).await;
+                    prepared.map_err(|error| error.summary())?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn fetch_into_cache(&self, cache: &ProxiedRepository, image: Digest, target: &Target) -> Result<(), String> {
+        // The tag may have been resolved just now, after the last review.
+        self.cache.add_image_in_use(cache, image);
+        let parts = Box::pin(self.registry.fetch_manifests(&target.repository, Some(cache), image, &target.platforms));
+        let missing: Vec<_> = parts.await.map_err(|error| summary(&error))?.missing().copied().collect();
+        if missing.iter().map(|part| part.size).fold(0, u64::saturating_add) > self.disk.spare() {
+            return Err(ReplicationState::DiskFull.words().into());
+        }
+        for part in missing {
+            Box::pin(self.cache.fetch_blob(cache, &part.digest)).await.map_err(|error| error.summary())?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,127 @@
+//! Images in use: the named sets that clusters and hosts report to their site.
+//!
+//! - `sets` stores the reports, and `names` maps their names to repositories.
+//! - `review` compares a set with the disk and the gates, and `fetch` gets the parts that are missing.
+//! - `sites` sends this site's figures to the authorities, and asks other sites for their images.
+//!
+//! Eviction, pruning and retention all spare one list: the [`KeptVersion`]s of the sets.
+//!
+//! State: [`InUse`]. Each set is a local value, and no record is written.
+
+mod fetch;
+mod names;
+mod review;
+mod sets;
+mod sites;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_types::live::ChangeTopic;
+use base::config::Config;
+use base::cost::Mutex;
+use protocol::record::ScopeId;
+use protocol::{Digest, RepositoryName, Timestamp};
+use serde::{Deserialize, Serialize};
+use storage::meta::MetaError;
+use tokio::sync::Notify;
+use wiring::Registrations;
+
+use self::review::ReviewedSet;
+use crate::Placement;
+
+/// The interval between routine reviews.
+const REVIEW: Duration = Duration::from_secs(30);
+
+/// The shortest pause after a review. It is also several times as long as the review took.
+const PAUSE: Duration = Duration::from_millis(500);
+
+type Sets = BTreeMap<String, Arc<ReviewedSet>>;
+
+/// A manifest or an index that a set protects.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct KeptVersion {
+    scope: ScopeId,
+    /// Its repository.
+    pub repository: RepositoryName,
+    /// Its digest.
+    pub digest: Digest,
+    /// The time when it left the set; `None` while it is in use.
+    pub left: Option<Timestamp>,
+}
+
+#[derive(Debug)]
+pub(crate) struct InUse {
+    own_hosts: Vec<String>,
+    /// `None` until the stored sets have been read.
+    sets: Mutex<Option<Sets>>,
+    /// Held from reading a set until its successor is in place.
+    turn: tokio::sync::Mutex<()>,
+    fetches: Mutex<fetch::FetchQueue>,
+    review: Notify,
+    fetch: Notify,
+    send: Notify,
+}
+
+impl InUse {
+    pub(crate) fn new(config: &Config) -> Self {
+        let (sets, turn, fetches, review, fetch, send) = Default::default();
+        Self { own_hosts: names::own_hosts(config), sets, turn, fetches, review, fetch, send }
+    }
+
+    /// The sets as of their last reviews.
+    fn sets(&self) -> Sets {
+        self.sets.lock().clone().unwrap_or_default()
+    }
+}
+
+impl Placement {
+    pub(crate) fn register_in_use(self: &Arc<Self>, node: &mut Registrations) {
+        self.cache.await_images_in_use();
+        node.protocol(sites::HEAD, self, async |this, peer, exchange| this.answer_about_use(peer, exchange).await);
+        node.worker("images in use", self, async |this| this.follow_sets().await);
+        node.worker("downloads of images in use", self, async |this| this.fetch_images_in_use().await);
+        node.worker("figures of images in use", self, async |this| this.send_figures().await);
+    }
+
+    /// The versions in a project that this site's sets protect now.
+    pub async fn kept_versions(&self, project: ScopeId) -> Result<Vec<KeptVersion>, MetaError> {
+        let sets = self.loaded_sets().await?;
+        Ok(sets.values().flat_map(|set| &set.stored.kept).filter(|it| it.scope == project).cloned().collect())
+    }
+
+    /// Reviews the sets routinely, after downloads, and when projects, rights or gates change.
+    async fn follow_sets(&self) {
+        let mut model = self.model.changes();
+        loop {
+            let began = self.clock.monotonic();
+            if let Err(error) = self.review_images_in_use().await {
+                tracing::warn!(%error, "the images in use can't be read, so no cache is evicted");
+            }
+            self.clock.sleep(PAUSE.max(self.clock.monotonic().saturating_sub(began) * 4).min(REVIEW)).await;
+            tokio::select! {
+                Ok(()) = model.changed() => {}
+                () = self.in_use.review.notified() => {}
+                () = self.clock.sleep(REVIEW) => {}
+            }
+        }
+    }
+
+    /// Puts new sets in force. The caller holds the turn.
+    fn publish_sets(&self, sets: Sets) {
+        let mut pins = BTreeMap::<ScopeId, BTreeSet<Digest>>::new();
+        for version in sets.values().flat_map(|set| &set.stored.kept) {
+            pins.entry(version.scope).or_default().insert(version.digest);
+        }
+        self.cache.set_images_in_use(pins);
+        self.in_use.fetches.lock().replace(sets.values().flat_map(|set| &set.to_fetch));
+        self.in_use.fetch.notify_one();
+        let before = self.in_use_figures();
+        *self.in_use.sets.lock() = Some(sets);
+        if before != self.in_use_figures() {
+            self.audit.announce(ChangeTopic::Mesh);
+        }
+        self.in_use.send.notify_one();
+    }
+}

@@ -1,0 +1,122 @@
+//! Maps the name that a pod has to the repository that serves it here.
+
+use std::fmt;
+
+use auth::PrincipalKind;
+use auth::policy::{AccessTarget, PULL, rights};
+use base::config::Config;
+use protocol::record::ScopeId;
+use protocol::{Digest, RepositoryName, Tag};
+
+use crate::Placement;
+
+const DOCKER_HUB: &str = "docker.io";
+
+/// The part of a name that a runtime asks for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Version {
+    Tag(Tag),
+    Digest(Digest),
+}
+
+/// An image's name, completed as runtimes do.
+#[derive(Debug)]
+pub(super) struct ImageName {
+    host: String,
+    path: String,
+    pub(super) version: Version,
+}
+
+impl ImageName {
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let (name, digest) = text.split_once('@').map_or((text, None), |(name, digest)| (name, Some(digest)));
+        let (name, tag) = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((name, "latest"));
+        let is_host = |first: &str| first == "localhost" || first.contains(['.', ':']);
+        let (host, path) = name.split_once('/').filter(|(first, _)| is_host(first)).unwrap_or((DOCKER_HUB, name));
+        let host = if host == "index.docker.io" { DOCKER_HUB.to_owned() } else { host.to_ascii_lowercase() };
+        let with_library = path.parse::<RepositoryName>().ok()?;
+        let path = if host == DOCKER_HUB { with_library.to_string() } else { path.to_owned() };
+        let version = match digest {
+            Some(digest) => Version::Digest(digest.parse().ok()?),
+            None => Version::Tag(tag.parse().ok()?),
+        };
+        Some(Self { host, path, version })
+    }
+}
+
+impl fmt::Display for ImageName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.version {
+            Version::Tag(tag) => write!(f, "{}/{}:{tag}", self.host, self.path),
+            Version::Digest(digest) => write!(f, "{}/{}@{digest}", self.host, self.path),
+        }
+    }
+}
+
+/// The hosts that mean this node, as far as its configuration tells.
+pub(super) fn own_hosts(config: &Config) -> Vec<String> {
+    let http = &config.http;
+    let port = http.listen.rsplit(':').next().unwrap_or_default();
+    let certified = http.names.iter().chain(http.acme.iter().map(|acme| &acme.names));
+    let certified: Vec<&str> = certified.flat_map(|names| names.split(',')).map(str::trim).collect();
+    let public = http.public_url.as_deref().and_then(|url| url.split('/').nth(2));
+    let with_port = certified.iter().copied().chain(["localhost", "127.0.0.1"]).map(|name| format!("{name}:{port}"));
+    let exact = http.alias_hosts().chain(public).chain([http.listen.as_str()]).chain(certified.iter().copied());
+    exact.map(str::to_owned).chain(with_port).collect()
+}
+
+impl Placement {
+    /// Finds the repository of a name, or else gives the reason. One that the reporter may not pull from looks absent.
+    pub(super) fn repository_of(
+        &self,
+        ImageName { host, path, .. }: &ImageName,
+        more_hosts: &[String],
+        reporter: PrincipalKind,
+    ) -> Result<(ScopeId, RepositoryName), String> {
+        let find = |name: &str| {
+            let name: RepositoryName = name.parse().ok()?;
+            let scope = self.model.read(|snapshot| {
+                rights::because_of_any_name(snapshot, reporter, PULL, AccessTarget::Repository(&name))?;
+                Some(snapshot.project(&name.project())?.scope)
+            })?;
+            Some((scope, self.gates.recorded_name(&name)))
+        };
+        let limit = if reporter == PrincipalKind::Operator { "" } else { " that the reporter may pull from" };
+        if self.in_use.own_hosts.iter().chain(more_hosts).any(|own| own.eq_ignore_ascii_case(host)) {
+            return find(path).ok_or_else(|| format!("this site has no such project{limit}"));
+        }
+        let mut caches = self.registry.proxy_projects_for(host);
+        // A runtime first asks without credentials.
+        caches.sort_by_key(|cache| !cache.open);
+        let found = caches.iter().find_map(|cache| find(&format!("{}/{path}", cache.project)));
+        found.ok_or_else(|| format!("{host} is no alias of this site, and has no proxy cache{limit}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_completed_as_runtimes_do() {
+        let digest = Digest::sha256(b"").to_string();
+        for (name, full) in [
+            ("nginx", "docker.io/library/nginx:latest"),
+            ("nginx:1.27", "docker.io/library/nginx:1.27"),
+            ("index.docker.io/nginx:1", "docker.io/library/nginx:1"),
+            ("grafana/loki:3", "docker.io/grafana/loki:3"),
+            ("registry.k8s.io/pause:3.10", "registry.k8s.io/pause:3.10"),
+            ("localhost/app", "localhost/app:latest"),
+            ("Host:5000/a/b", "host:5000/a/b:latest"),
+            ("[::1]:5000/a:1", "[::1]:5000/a:1"),
+            ("nginx:1@DIGEST", "docker.io/library/nginx@DIGEST"),
+            ("nginx@sha256:12", ""),
+            ("nginx:", ""),
+            ("a.test/../b", ""),
+            ("", ""),
+        ] {
+            let parsed = ImageName::parse(&name.replace("DIGEST", &digest)).map(|name| name.to_string());
+            assert_eq!(parsed.unwrap_or_default(), full.replace("DIGEST", &digest), "{name}");
+        }
+    }
+}

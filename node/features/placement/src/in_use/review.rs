@@ -1,0 +1,236 @@
+//! Compares a set with the disk and the gates. It asks no other site and no upstream.
+//!
+//! A runtime asks for the name in the pod, so that name decides an image's state. The version that runs under it is kept
+//! and fetched too.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use api_types::in_use::{ImageInUse, InUseState, MAX_IMAGES};
+use content::{ArtifactError, ImageParts, ManifestError};
+use protocol::record::ScopeId;
+use protocol::{Digest, RepositoryName, Timestamp};
+
+use super::KeptVersion;
+use super::names::{ImageName, Version};
+use super::sets::StoredSet;
+use crate::Placement;
+
+/// The time for which a version stays after it has left its set.
+const ROLLBACK: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// An image as the machines of a set pull it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Target {
+    pub(super) scope: ScopeId,
+    pub(super) repository: RepositoryName,
+    pub(super) version: Version,
+    pub(super) platforms: BTreeSet<String>,
+}
+
+/// The digests that are in use in one project.
+#[derive(Debug, Default)]
+pub(super) struct UsedDigests {
+    pub(super) manifests: BTreeSet<Digest>,
+    pub(super) blobs: BTreeSet<Digest>,
+}
+
+/// A set with the result of its last review.
+#[derive(Debug)]
+pub(super) struct ReviewedSet {
+    pub(super) stored: StoredSet,
+    /// By their full names.
+    pub(super) images: BTreeMap<String, ImageInUse>,
+    /// `None` has the images that no repository serves.
+    pub(super) used: BTreeMap<Option<ScopeId>, UsedDigests>,
+    pub(super) to_fetch: BTreeSet<Target>,
+}
+
+/// The state of one target.
+#[derive(Debug, Default)]
+struct Verdict {
+    /// The versions of [`Placement::versions_of`], with their parts.
+    versions: Vec<(Digest, ImageParts)>,
+    /// The reason why a pull without the uplink fails.
+    obstacle: Option<String>,
+    needs_fetch: bool,
+}
+
+/// The text of an error for a reporter. Causes can name hosts and files, so they are only logged.
+pub(super) fn summary(error: &ArtifactError) -> String {
+    tracing::debug!(%error, "an image in use is not available");
+    if let ArtifactError::Manifest(error) = error {
+        error.summary()
+    } else if let ArtifactError::Internal(_) = error {
+        "the store of this site failed".into()
+    } else {
+        error.to_string()
+    }
+}
+
+/// The versions in use, and then those that have left lately.
+fn with_rollbacks(in_use: BTreeSet<KeptVersion>, before: &[KeptVersion], now: Timestamp) -> Vec<KeptVersion> {
+    let mut left = before.to_vec();
+    left.retain_mut(|version| {
+        let since = version.left.take().unwrap_or(now);
+        let stays = !in_use.contains(&*version) && now.since(since) < ROLLBACK;
+        version.left = Some(since);
+        stays
+    });
+    left.sort_by_key(|version| Reverse(version.left));
+    in_use.into_iter().chain(left.into_iter().take(MAX_IMAGES)).collect()
+}
+
+impl Placement {
+    pub(super) async fn review(&self, stored: StoredSet) -> ReviewedSet {
+        let mut named = BTreeMap::<String, (String, BTreeSet<Digest>)>::new();
+        for entry in &stored.report.images {
+            let full = ImageName::parse(&entry.image).map_or_else(|| entry.image.clone(), |name| name.to_string());
+            named.entry(full).or_insert_with(|| (entry.image.clone(), BTreeSet::new())).1.extend(entry.digest);
+        }
+        let (images, used, to_fetch) = Default::default();
+        let (mut set, mut in_use) = (ReviewedSet { stored, images, used, to_fetch }, BTreeSet::new());
+        for (full, (image, running)) in named {
+            let (repository, (state, reason)) = match self.target_of(&image, &set.stored) {
+                Ok(target) => {
+                    let outcome = self.review_image(&target, &running, &mut set, &mut in_use).await;
+                    (Some(target.repository.to_string()), outcome)
+                }
+                Err(reason) => {
+                    set.used.entry(None).or_default().manifests.extend(running);
+                    (None, (InUseState::Unavailable, Some(reason)))
+                }
+            };
+            set.images.insert(full, ImageInUse { image, repository, state, reason });
+            tokio::task::coop::consume_budget().await;
+        }
+        let kept = with_rollbacks(in_use, &set.stored.kept, self.clock.now());
+        if kept != set.stored.kept {
+            (set.stored.kept, set.stored.saved) = (kept, None);
+        }
+        set
+    }
+
+    fn target_of(&self, image: &str, set: &StoredSet) -> Result<Target, String> {
+        let name = ImageName::parse(image).ok_or("this is not a valid name of an image")?;
+        let (scope, repository) = self.repository_of(&name, &set.report.hosts, set.rights())?;
+        let platforms = set.report.platforms.iter().cloned().collect();
+        Ok(Target { scope, repository, version: name.version, platforms })
+    }
+
+    /// Adds the versions of one name to the set and to `in_use`. Returns its state, with the reason.
+    async fn review_image(
+        &self,
+        target: &Target,
+        running: &BTreeSet<Digest>,
+        set: &mut ReviewedSet,
+        in_use: &mut BTreeSet<KeptVersion>,
+    ) -> (InUseState, Option<String>) {
+        // Read first, so that a download that ends meanwhile does not look like a failed one.
+        let attempt = self.in_use.fetches.lock().outcome(target);
+        let Verdict { mut versions, obstacle, needs_fetch } = self.judge(target).await;
+        set.to_fetch.extend(needs_fetch.then(|| target.clone()));
+        for digest in running {
+            if versions.iter().all(|(known, _)| known != digest) {
+                let target = Target { version: Version::Digest(*digest), ..target.clone() };
+                let mut verdict = self.judge(&target).await;
+                versions.push(verdict.versions.pop().unwrap_or_else(|| (*digest, ImageParts::default())));
+                set.to_fetch.extend(verdict.needs_fetch.then_some(target));
+            }
+        }
+        let used = set.used.entry(Some(target.scope)).or_default();
+        for (digest, image) in versions {
+            in_use.insert(KeptVersion {
+                scope: target.scope,
+                repository: target.repository.clone(),
+                digest,
+                left: None,
+            });
+            if running.is_empty() || running.contains(&digest) {
+                used.manifests.insert(digest);
+                for part in image.parts {
+                    let digests = if part.is_manifest { &mut used.manifests } else { &mut used.blobs };
+                    digests.insert(part.digest);
+                }
+            }
+        }
+        match (obstacle, attempt) {
+            (None, _) => (InUseState::Pullable, None),
+            (Some(obstacle), None) if needs_fetch => (InUseState::Fetching, Some(obstacle)),
+            (Some(obstacle), Some(Err(why))) if needs_fetch => {
+                (InUseState::Unavailable, Some(format!("{obstacle}: {why}")))
+            }
+            (obstacle, _) => (InUseState::Unavailable, obstacle),
+        }
+    }
+
+    /// The newest version of a target, and then the one that is served in its place during an outage.
+    pub(super) async fn versions_of(&self, target: &Target) -> Result<Vec<Digest>, ArtifactError> {
+        let tag = match &target.version {
+            Version::Digest(digest) => return Ok(vec![*digest]),
+            Version::Tag(tag) => tag,
+        };
+        let Some(newest) = self.registry.newest_version(&target.repository, tag).await? else { return Ok(Vec::new()) };
+        let fallback = Box::pin(self.registry.fallback_for(&target.repository, tag, newest)).await?;
+        Ok([newest].into_iter().chain(fallback.map(|fallback| fallback.digest)).collect())
+    }
+
+    async fn judge(&self, target: &Target) -> Verdict {
+        let mut verdict = Verdict::default();
+        let obstacle = Box::pin(self.find_obstacle(target, &mut verdict)).await;
+        Verdict { obstacle: obstacle.unwrap_or_else(|error| Some(summary(&error))), ..verdict }
+    }
+
+    /// Follows the steps of a pull without the uplink, and fills in the rest of the verdict on the way.
+    async fn find_obstacle(&self, target: &Target, verdict: &mut Verdict) -> Result<Option<String>, ArtifactError> {
+        let Target { scope, repository: name, version, platforms } = target;
+        for digest in self.versions_of(target).await? {
+            let image = self.content.pull_parts(name, digest, platforms).await?;
+            verdict.versions.push((digest, image));
+        }
+        self.projects.check_region(name).map_err(ManifestError::from)?;
+        if let Some(cache) = self.cache.proxied(name) {
+            cache.check_included().map_err(ManifestError::from)?;
+            for (_, image) in &verdict.versions {
+                for part in &image.parts {
+                    if part.is_here {
+                        let size = (!part.is_manifest).then_some(part.size);
+                        self.cache.index_stored(&cache, &part.digest, size).await.map_err(ManifestError::from)?;
+                    }
+                }
+            }
+            let is_deleted = matches!(version, Version::Tag(tag) if self.cache.is_tag_deleted(&cache, tag));
+            if is_deleted || verdict.versions.is_empty() {
+                verdict.needs_fetch = true;
+                return Ok(Some(if is_deleted { "the upstream has deleted the tag" } else { "not stored" }.into()));
+            }
+        }
+        let is_blocked = |image: &ImageParts| image.parts.iter().any(|part| self.gates.is_denied(&part.digest));
+        let is_wanted = |image: &ImageParts| image.missing().next().is_some() && !is_blocked(image);
+        verdict.needs_fetch = verdict.versions.iter().any(|(_, image)| is_wanted(image));
+        let Some((_, served)) = verdict.versions.last().filter(|(_, image)| !image.parts.is_empty()) else {
+            return Ok(Some("the repository has no such image".into()));
+        };
+        let missing = served.missing().count();
+        if is_blocked(served) {
+            return Ok(Some("the image is blocked".into()));
+        } else if missing > 0 {
+            return Ok(Some(if served.is_known() { "partly stored" } else { "not stored" }.into()));
+        } else if !served.unpushed.is_empty() {
+            return Ok(Some("its index names an image that was never pushed".into()));
+        } else if !platforms.is_empty() && served.unmatched == *platforms {
+            // An image for only some of the platforms runs only on those machines, with or without the uplink.
+            return Ok(served.platform_warning());
+        }
+        for part in &served.parts {
+            if part.is_manifest
+                && let Some(refusal) = Box::pin(self.gates.refusal_here(*scope, name, &part.digest)).await?
+            {
+                verdict.needs_fetch = true;
+                return Ok(Some(refusal));
+            }
+        }
+        Ok(None)
+    }
+}

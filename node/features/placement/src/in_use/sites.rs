@@ -1,0 +1,293 @@
+//! Images in use across the mesh. A site with sets sends its figures to the authorities, without names. Digests are asked
+//! for when they are needed, and a site tells only those of projects that the other may hold.
+//!
+//! State: a local value for each site that has sent figures, and one that says that this site has sent some.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::time::Duration;
+
+use api_types::in_use::{ImageUsage, InUseFigures, SiteInUse};
+use api_types::live::ChangeTopic;
+use api_types::sites::{SiteOverview, SiteState};
+use auth::policy::{AdminPermit, ProjectPermit};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use mesh::link::Exchange;
+use model::ProjectEntry;
+use protocol::Digest;
+use protocol::identity::NodeKey;
+use protocol::placement::PlacedSite;
+use protocol::record::ScopeId;
+use protocol::roster::Roster as _;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use storage::meta::MetaError;
+
+use crate::Placement;
+
+pub(super) const HEAD: &[u8] = b"in-use/1";
+
+const PREFIX: &str = "site-in-use ";
+const HAS_SENT: &str = "sent-in-use";
+
+/// Figures are sent at most this often, and repeated at this interval. They are stale after three intervals.
+const PAUSE: Duration = Duration::from_secs(2);
+const REPEAT: Duration = Duration::from_secs(600);
+
+/// Sites asked concurrently, the timeout for one, and the time after which no further one is asked.
+const AT_ONCE: usize = 32;
+const ANSWER: Duration = Duration::from_secs(6);
+const ROUND: Duration = Duration::from_secs(15);
+
+/// The most digests and bytes of a frame, the most bytes of an answer, and the most digests of all answers.
+const IN_FRAME: usize = 400;
+const MAX_FRAME: usize = 64 * 1024;
+const MAX_ANSWER: u64 = 8 << 20;
+const MAX_DIGESTS: usize = 500_000;
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Request {
+    /// The sender's figures; `None` once it has no sets.
+    Figures(Option<InUseFigures>),
+    /// Asks for the manifests and blocked layers in use, in one project or in all. A block may not have arrived yet.
+    InUse { project: Option<ScopeId>, blocked: BTreeSet<Digest> },
+    /// Asks for the versions that the sets protect.
+    Kept(ScopeId),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Reports {
+    Absent,
+    Current,
+    Stale,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Frame {
+    Digests(Vec<Digest>),
+    End(Reports),
+}
+
+type Answer = (BTreeSet<Digest>, Reports);
+
+impl Placement {
+    /// The figures of these sites, by node. Only an authority has those of others.
+    pub async fn in_use_at(&self, sites: &[SiteOverview]) -> Result<BTreeMap<String, SiteInUse>, MetaError> {
+        let (received, now) = (self.received_figures().await?, self.clock.now());
+        let of = |site: &SiteOverview| {
+            if site.here {
+                return Some(SiteInUse { figures: self.in_use_figures()?, as_of: now });
+            }
+            let mut last = *received.get(&site.node).filter(|_| site.state() != SiteState::Removed)?;
+            last.figures.stale |= !site.is_online() || now.since(last.as_of) > 3 * REPEAT;
+            Some(last)
+        };
+        Ok(sites.iter().filter_map(|site| Some((site.node.clone(), of(site)?))).collect())
+    }
+
+    /// The sites at which any image is in use.
+    pub async fn image_usage(&self, _permit: &AdminPermit) -> Result<ImageUsage, MetaError> {
+        let sites = self.content.placement_view().await.sites().to_vec();
+        self.usage_at(sites, None).await
+    }
+
+    /// The sites at which the images of a project are in use.
+    pub async fn image_usage_in(&self, permit: &ProjectPermit) -> Result<ImageUsage, MetaError> {
+        let sites = self.content.placement_view().await.sites_for(permit.project()).cloned().collect();
+        self.usage_at(sites, Some(permit.project().scope)).await
+    }
+
+    /// The versions in a project that any site's sets protect, and the sites with sets that did not answer.
+    pub async fn kept_at_sites(&self, project: &ProjectEntry) -> Result<(BTreeSet<Digest>, Vec<NodeKey>), MetaError> {
+        let mut sites: Vec<_> = self.content.placement_view().await.sites_for(project).map(|site| site.key).collect();
+        let (received, request) = (self.received_figures().await?, Request::Kept(project.scope));
+        let (mut kept, _) = self.use_here(&request, &|_| true).await?;
+        let answers = Box::pin(self.ask_about_use(sites.clone(), &request)).await;
+        sites.retain(|site| !answers.contains_key(site) && received.contains_key(&site.to_string()));
+        kept.extend(answers.into_values().flat_map(|(digests, _)| digests));
+        Ok((kept, sites))
+    }
+
+    async fn usage_at(&self, sites: Vec<PlacedSite>, project: Option<ScopeId>) -> Result<ImageUsage, MetaError> {
+        let blocked = self.model.read(|snapshot| snapshot.security().denied().keys().take(IN_FRAME).copied().collect());
+        let (received, request) = (self.received_figures().await?, Request::InUse { project, blocked });
+        let has_sent = |site: &NodeKey| received.contains_key(&site.to_string());
+        let may_have_sets = |site: &NodeKey| has_sent(site) || !self.site.administers();
+        let asked = sites.iter().map(|site| site.key).filter(may_have_sets).collect();
+        let mut answers = Box::pin(self.ask_about_use(asked, &request)).await;
+        let own = self.use_here(&request, &|_| true).await?;
+        answers.insert(self.site.records().present().me(), own);
+        let mut usage = ImageUsage::default();
+        for PlacedSite { key, name, .. } in sites {
+            match answers.remove(&key) {
+                None if may_have_sets(&key) => {
+                    usage.reporting += u64::from(has_sent(&key));
+                    usage.unknown.push(name);
+                }
+                None | Some((_, Reports::Absent)) => usage.without_reports.push(name),
+                Some((digests, reports)) => {
+                    usage.reporting += 1;
+                    for digest in digests {
+                        usage.sites.entry(digest.to_string()).or_default().push(name.clone());
+                    }
+                    usage.unknown.extend((reports == Reports::Stale).then_some(name));
+                }
+            }
+        }
+        Ok(usage)
+    }
+
+    async fn received_figures(&self) -> Result<BTreeMap<String, SiteInUse>, MetaError> {
+        let rows = self.store.meta().locals(PREFIX.into()).await?;
+        Ok(rows.into_iter().filter_map(|(node, row)| Some((node, serde_json::from_slice(&row).ok()?))).collect())
+    }
+
+    /// Keeps the authorities informed, for as long as the node runs. A site that never had sets sends nothing.
+    pub(super) async fn send_figures(&self) {
+        let mut sent = BTreeMap::new();
+        loop {
+            tokio::select! {
+                () = self.in_use.send.notified() => {}
+                () = self.clock.sleep(REPEAT) => {}
+            }
+            if let Err(error) = Box::pin(self.send_due_figures(&mut sent)).await {
+                tracing::debug!(%error, "the figures of images in use were not sent");
+            }
+            self.clock.sleep(PAUSE).await;
+        }
+    }
+
+    /// `sent` has the figures that each authority has confirmed, with the monotonic time.
+    async fn send_due_figures(
+        &self,
+        sent: &mut BTreeMap<NodeKey, (Option<InUseFigures>, Duration)>,
+    ) -> Result<(), MetaError> {
+        self.loaded_sets().await?;
+        let (meta, figures, now) = (self.store.meta(), self.in_use_figures(), self.clock.monotonic());
+        if meta.local(HAS_SENT.into()).await?.is_none() {
+            if figures.is_none() {
+                return Ok(());
+            }
+            meta.put_locals(vec![(HAS_SENT.into(), Some(vec![1]))]).await?;
+        }
+        let roster = self.site.records().present();
+        let mut due = roster.keys().to_vec();
+        due.retain(|site| *site != roster.me() && roster.administers(site));
+        due.retain(|site| sent.get(site).is_none_or(|(last, at)| *last != figures || now >= *at + REPEAT));
+        let (count, request) = (due.len(), Request::Figures(figures));
+        let answers = Box::pin(self.ask_about_use(due, &request)).await;
+        if figures.is_none() && answers.len() == count {
+            meta.put_locals(vec![(HAS_SENT.into(), None)]).await?;
+        }
+        sent.extend(answers.into_keys().map(|site| (site, (figures, now))));
+        Ok(())
+    }
+
+    /// The complete answers of those other sites that are not known to be offline.
+    async fn ask_about_use(&self, mut sites: Vec<NodeKey>, request: &Request) -> BTreeMap<NodeKey, Answer> {
+        let shown = if sites.is_empty() { Vec::new() } else { self.site.shown().await.sites };
+        let reachable: BTreeSet<String> =
+            shown.into_iter().filter(|site| !site.here && site.may_answer()).map(|site| site.node).collect();
+        sites.retain(|site| reachable.contains(&site.to_string()));
+        let (mut answers, mut running, mut digests) = (BTreeMap::new(), FuturesUnordered::new(), 0);
+        let until = self.clock.monotonic() + ROUND;
+        loop {
+            while running.len() < AT_ONCE
+                && digests < MAX_DIGESTS
+                && self.clock.monotonic() < until
+                && let Some(site) = sites.pop()
+            {
+                running.push(self.ask_one_about_use(site, request));
+            }
+            match running.next().await {
+                Some(Some((site, answer))) => {
+                    digests += answer.0.len();
+                    answers.insert(site, answer);
+                }
+                Some(None) => {}
+                None => return answers,
+            }
+        }
+    }
+
+    async fn ask_one_about_use(&self, site: NodeKey, request: &Request) -> Option<(NodeKey, Answer)> {
+        let exchange = async {
+            let member = self.site.member()?;
+            let (mut send, mut recv) = member.open(site, HEAD).await.ok()?;
+            recv.allow(MAX_ANSWER);
+            send.send(json!(request).to_string().into()).await.ok()?;
+            send.finish().await.ok()?;
+            let mut digests = BTreeSet::<Digest>::new();
+            loop {
+                let frame = recv.next_within(MAX_FRAME).await.ok()??;
+                match serde_json::from_slice::<Frame>(&frame).ok()? {
+                    Frame::Digests(more) => digests.extend(more),
+                    Frame::End(reports) => return Some((site, (digests, reports))),
+                }
+            }
+        };
+        tokio::select! {
+            answer = Box::pin(exchange) => answer,
+            () = self.clock.sleep(ANSWER) => None,
+        }
+    }
+
+    /// This site's answer, for the projects that `is_shown` admits.
+    async fn use_here(
+        &self,
+        request: &Request,
+        is_shown: &(dyn Fn(Option<ScopeId>) -> bool + Sync),
+    ) -> Result<Answer, MetaError> {
+        let (sets, mut digests) = (self.loaded_sets().await?, BTreeSet::<Digest>::new());
+        match request {
+            Request::Kept(project) if is_shown(Some(*project)) => {
+                digests.extend(self.kept_versions(*project).await?.iter().map(|version| version.digest));
+            }
+            Request::Figures(_) | Request::Kept(_) => {}
+            Request::InUse { project, blocked } => {
+                for (scope, used) in sets.values().flat_map(|set| &set.used) {
+                    if (project.is_none() || project == scope) && is_shown(*scope) {
+                        digests.extend(&used.manifests);
+                        digests
+                            .extend(used.blobs.iter().filter(|it| blocked.contains(*it) || self.gates.is_denied(it)));
+                    }
+                }
+            }
+        }
+        let is_stale = sets.values().any(|set| set.stored.is_stale(self.clock.now()));
+        let reports = if is_stale { Reports::Stale } else { Reports::Current };
+        Ok((digests, if sets.is_empty() { Reports::Absent } else { reports }))
+    }
+
+    pub(super) async fn answer_about_use(
+        &self,
+        peer: NodeKey,
+        Exchange { mut send, mut recv, .. }: Exchange,
+    ) -> io::Result<()> {
+        recv.allow(2 * MAX_FRAME as u64);
+        let frame = tokio::select! {
+            frame = recv.next_within(MAX_FRAME) => frame.map_err(io::Error::other)?,
+            () = self.clock.sleep(ANSWER) => None,
+        };
+        let request = frame.and_then(|frame| serde_json::from_slice::<Request>(&frame).ok());
+        let request = request.ok_or(io::ErrorKind::InvalidData)?;
+        if let Request::Figures(figures) = &request {
+            let row =
+                figures.and_then(|figures| serde_json::to_vec(&SiteInUse { figures, as_of: self.clock.now() }).ok());
+            let row = (format!("{PREFIX}{peer}"), row);
+            self.store.meta().put_locals(vec![row]).await.map_err(io::Error::other)?;
+            self.audit.announce(ChangeTopic::Mesh);
+        }
+        let roster = self.site.records().present();
+        let is_shown = |scope: Option<ScopeId>| scope.map_or(roster.holds_all(&peer), |it| roster.may_hold(&peer, &it));
+        let (digests, reports) = self.use_here(&request, &is_shown).await.map_err(io::Error::other)?;
+        let mut frames: Vec<_> =
+            Vec::from_iter(digests).chunks(IN_FRAME).map(|it| Frame::Digests(it.to_vec())).collect();
+        frames.push(Frame::End(reports));
+        for frame in frames {
+            send.send(json!(frame).to_string().into()).await.map_err(io::Error::other)?;
+        }
+        send.finish().await.map_err(io::Error::other)
+    }
+}

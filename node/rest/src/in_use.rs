@@ -1,0 +1,73 @@
+//! Images in use: the sets of this site, and the sites at which images run.
+
+use api_types::in_use::{ImageSet, ImageSetReq, ImageSets, ImageUsage};
+use auth::PrincipalKind;
+use auth::policy::{Resource, Verb};
+use server::Response;
+
+use crate::error::Error;
+use crate::forwarding;
+use crate::request::ApiRequest;
+use crate::route::{NO_PROJECT, Need, Route, delete, get, of, on_project, on_system, put, routes};
+
+/// A set takes disk space at a site, so the right to pull is not enough. Harbor calls the target of a prefetch an instance.
+const REPORTER: Need = on_system(Resource::PreheatInstance, Verb::Update);
+
+/// The most bytes of a report.
+const MAX_REPORT: usize = 2 << 20;
+
+#[rustfmt::skip]
+pub(super) const ROUTES: &[Route] = routes! { |req|
+    "listImageSets" => Box::pin(list(req)).await,
+        get("/mesh/node/image-sets", "mesh", REPORTER, "The sets of images in use at this site. A robot sees only its own.")
+            .gives(of::<ImageSets>);
+    "getImageSet" => Box::pin(read(req)).await,
+        get("/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "The images of a set, and whether each can be pulled without the uplink.")
+            .gives(of::<ImageSet>);
+    "replaceImageSet" => Box::pin(replace(req)).await,
+        put("/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "Reports the images in use. The site fetches and keeps those that the caller may pull.")
+            .takes(of::<ImageSetReq>, NO_PROJECT).gives(of::<ImageSet>);
+    "deleteImageSet" => Box::pin(remove(req)).await,
+        delete("/mesh/node/image-sets/{set_name}", "mesh", REPORTER, "Deletes a set, and ends the protection of its images.");
+    "getImageUsage" => Box::pin(usage(req)).await,
+        get("/mesh/image-usage", "mesh", Need::Administrator, "The sites at which images are in use.")
+            .gives(of::<ImageUsage>);
+    "getProjectImageUsage" => Box::pin(project_usage(req)).await,
+        get("/mesh/projects/{project_name}/image-usage", "mesh", on_project(Resource::Log, Verb::List), "The sites at which the images of a project are in use.")
+            .gives(of::<ImageUsage>);
+};
+
+fn set_name<'a>(req: &'a ApiRequest<'_>) -> &'a str {
+    req.matched.param("set_name").unwrap_or_default()
+}
+
+async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&req.call.services().placement.image_sets(req.system()?).await?)
+}
+
+async fn read(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    ApiRequest::json(&req.call.services().placement.image_set(req.system()?, set_name(req)).await?)
+}
+
+async fn replace(req: &mut ApiRequest<'_>) -> Result<Response, Error> {
+    let report: ImageSetReq = req.read_within(MAX_REPORT).await?;
+    // Neither the local socket nor a forwarding site is an address that machines pull from.
+    let is_direct = req.principal().kind() != PrincipalKind::Operator && req.call.through().is_none();
+    let (placement, host) = (&req.call.services().placement, req.call.host().filter(|_| is_direct));
+    ApiRequest::json(&placement.replace_image_set(req.system()?, set_name(req), (report, host), &req.call.id).await?)
+}
+
+async fn remove(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    req.call.services().placement.delete_image_set(req.system()?, set_name(req), &req.call.id).await?;
+    Ok(ApiRequest::done())
+}
+
+async fn usage(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let _turn = forwarding::turn_to_ask_all(req.call).await?;
+    ApiRequest::json(&req.call.services().placement.image_usage(req.administrator()?).await?)
+}
+
+async fn project_usage(req: &ApiRequest<'_>) -> Result<Response, Error> {
+    let _turn = forwarding::turn_to_ask_all(req.call).await?;
+    ApiRequest::json(&req.call.services().placement.image_usage_in(req.project()?).await?)
+}
