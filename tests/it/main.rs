@@ -26,6 +26,7 @@ mod harbor;
 mod import;
 mod jobs;
 mod layer_codec;
+mod machines;
 mod mesh;
 mod mesh_accounts;
 mod net;

@@ -133,7 +133,16 @@ pub struct GeneralInfo {
     pub notification_enable: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oidc_provider_name: Option<String>,
+    /// Portolan only: the hosts of `http.aliases`, for which runtimes can use this node as a mirror.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub aliases: Vec<String>,
 }
+
+/// The request header with which a runtime offers to log in at a mirror.
+pub const LOGIN_HEADER: &str = "portolan-login";
+
+/// The request header with the URL at which a runtime reaches the node, and wants to get its token.
+pub const NODE_URL_HEADER: &str = "portolan-node-url";
 
 /// The health of the node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -30,9 +30,12 @@ mod governed;
 mod group;
 mod help;
 mod identity;
+mod image_name;
 mod import;
 mod job;
+mod keep;
 mod key;
+mod kubernetes;
 mod login;
 mod maintenance;
 mod member;
@@ -49,6 +52,7 @@ mod quota;
 mod readable;
 mod record;
 pub mod reference;
+mod repeat;
 mod replication;
 mod retention;
 mod robot;
@@ -226,6 +230,7 @@ enum Command {
     Project(project::Project),
     /// Download images from upstreams or other sites ahead of the first pull.
     Prefetch(prefetch::Prefetch),
+    Keep(keep::Keep),
     /// Search projects, repositories and artifacts.
     Search(find::Find),
     /// Scan images for vulnerabilities, or show their scans.
@@ -447,6 +452,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Bundle(bundle) => bundle.run(session),
         Command::Project(project) => project.run(session),
         Command::Prefetch(prefetch) => prefetch.run(session),
+        Command::Keep(keep) => keep.run(session),
         Command::Search(find) => find.run(session),
         Command::Scan(scan) => scan.run(session),
         Command::Job(job) => job.run(session),

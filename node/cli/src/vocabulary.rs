@@ -6,7 +6,7 @@
 pub(crate) const GROUPS: [(&str, &str); 9] = [
     ("Node", "serve status doctor config support-bundle version completions"),
     ("Images", "project repository artifact tag label search"),
-    ("Sites", "mesh rollout problem replication prefetch bundle conflicts"),
+    ("Sites", "mesh rollout problem replication prefetch keep bundle conflicts"),
     ("Registries", "upstream mirror import"),
     ("Security", "gate signer exception scan scanner immutable why"),
     ("Access", "login logout user group robot key member grant role identity"),

@@ -84,9 +84,10 @@ fn new(entry: &AuditEntry) -> AuditLogExt {
         AuditOutcome::Done => String::new(),
         AuditOutcome::Refused(code) => format!(", refused: {code}"),
     };
-    // A gate's objection.
-    let objection = told.after.as_ref().and_then(|after| after.get("objection")?.as_str());
-    let ending = objection.map_or_else(|| ending.clone(), |text| format!("{ending} ({text})"));
+    // A gate's objection, or the subject of a workload's token.
+    let key = if told.operation == Operation::Login { "subject" } else { "objection" };
+    let remark = told.after.as_ref().and_then(|after| after.get(key)?.as_str());
+    let ending = remark.map_or_else(|| ending.clone(), |text| format!("{ending} ({text})"));
     let may_repeat =
         told.operation == Operation::Pull || told.outcome != AuditOutcome::Done || told.operation == Operation::Login;
     let count = told.after.as_ref().filter(|_| may_repeat).and_then(|after| after.get("count")?.as_u64());

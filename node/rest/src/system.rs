@@ -79,6 +79,7 @@ pub(super) fn info(call: &ApiContext) -> Result<Response, Error> {
         self_registration: flag("self_registration").map(|is_on| is_on && call.services().site.administers()),
         banner_message: text("banner_message"),
         oidc_provider_name: text("oidc_name"),
+        aliases: call.app.parts.settings.config.http.alias_hosts().map(str::to_owned).collect(),
         ..GeneralInfo::default()
     };
     if !call.principal.is_anonymous() && call.principal.scope_allows_administration() {

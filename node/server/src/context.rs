@@ -369,6 +369,14 @@ impl RequestContext {
         }
     }
 
+    /// The base URL of the token service. A runtime may name it, because the public URL can lead to another site.
+    pub(super) fn login_base(&self) -> String {
+        let named = self.header(api_types::system::NODE_URL_HEADER).filter(|url| {
+            url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).is_some_and(challenge::is_host)
+        });
+        named.map_or_else(|| self.base(), str::to_owned)
+    }
+
     /// The base URL, if it is known: a forwarded request does not carry it.
     pub fn known_base(&self) -> Option<String> {
         (self.through().is_none() || self.app.parts.settings.public_url.is_some()).then(|| self.base())

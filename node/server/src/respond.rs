@@ -159,7 +159,7 @@ fn render(call: &RequestContext, error: &Error) -> Response {
     }
     // A browser answers a Basic challenge with a dialog of its own, and then remembers the password.
     let challenge = error.challenge().filter(|challenge| !(challenge.is_basic() && call.is_from_page()));
-    if let Some(challenge) = challenge.and_then(|challenge| challenge.header(&call.base())) {
+    if let Some(challenge) = challenge.and_then(|challenge| challenge.header(&call.login_base())) {
         headers.insert(WWW_AUTHENTICATE, challenge);
     }
     response

@@ -36,8 +36,10 @@ async fn get(call: &mut RequestContext) -> Result<Response, Error> {
         return Err(Error::unauthorized(Challenge::administration(), "a token can't be used to get another: log in"));
     }
     call.identify(Challenge::administration).await?;
-    if matches!(call.credentials(), Ok(ClientCredentials::Basic { .. } | ClientCredentials::Bearer(_))) {
-        call.audit().log_login(&call.principal.actor(), &call.id);
+    if let Ok(ClientCredentials::Basic { password: secret, .. } | ClientCredentials::Bearer(secret)) =
+        call.credentials()
+    {
+        log_login(call, &call.principal, &secret);
     }
     let scopes = scopes(call.query()?.all("scope"));
     issue(call, &call.principal, call.credentials().ok(), &scopes).await
@@ -60,10 +62,18 @@ async fn post(call: &RequestContext, body: &mut Receiving) -> Result<Response, E
     let checked = call.check(name, password).await;
     let principal =
         checked.map_err(|error| call.login_error(error, &ClientSecret::new(password), Challenge::administration()))?;
-    call.audit().log_login(&principal.actor(), &call.id);
+    log_login(call, &principal, &ClientSecret::new(password));
     let shown = ClientCredentials::Basic { name: name.to_owned(), password: ClientSecret::new(password) };
     let scopes = scopes(form.all("scope"));
     issue(call, &principal, Some(shown), &scopes).await
+}
+
+/// Audits the login with a secret that was accepted.
+fn log_login(call: &RequestContext, principal: &Principal, secret: &ClientSecret) {
+    match secret.subject() {
+        Some(subject) => call.audit().log_workload_login(&principal.actor(), &subject, &call.id),
+        None => call.audit().log_login(&principal.actor(), &call.id),
+    }
 }
 
 async fn issue(

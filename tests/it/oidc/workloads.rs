@@ -36,6 +36,8 @@ fn a_token_logs_in_as_its_robot_only_with_the_issuers_key_our_audience_and_the_e
     assert!(pulls(&node, login["username"].as_str().unwrap(), login["password"].as_str().unwrap()));
     node.web().signed_in("any", &pod).send("POST", "/v2/team/app/blobs/uploads/", &[], &[]).expect(403);
     node.web().send("GET", "/service/token", &[("Authorization", &format!("Bearer {pod}"))], &[]).expect(200);
+    let logins = || said(&node, &["audit", "list"]).to_string();
+    wait::until("the pod in the audit log", SOON, || logins().contains("serviceaccount:shop:till").then_some(()));
 
     let refused = |token: String, why: &str| {
         assert!(!pulls(&node, "any", &token), "{why}");

@@ -357,12 +357,15 @@ fn listener(facts: &Facts) -> Check {
     let (is_secure, listen) = running.map_or((http.is_secure(), &*http.listen), |(scheme, at)| (scheme == "https", at));
     let cause = format!("{listen} {}", if is_secure { "with TLS" } else { "without TLS" });
     if !is_secure && !is_loopback(listen) {
+        if let Some(url) = http.public_url.as_ref().filter(|url| url.starts_with("https://")) {
+            return Check::ok("listener", format!("{cause}, behind {url}"));
+        }
         let effect = "passwords travel in clear text, unless a reverse proxy adds TLS";
         return Check::warn(
             "listener",
             cause,
             effect,
-            "set http.acme.names, http.names, or http.tls.cert and http.tls.key",
+            "set http.acme.names, http.names, or http.tls.cert and http.tls.key; behind a proxy, http.public_url",
         );
     }
     Check::ok("listener", cause)

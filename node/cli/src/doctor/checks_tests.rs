@@ -194,6 +194,11 @@ fn the_configuration() {
     assert_eq!(found(|f| f.config_errors = vec!["a".into(), "b".into()]), [("config", State::Fail)]);
     let open = |f: &mut Facts| f.config.http.listen = "0.0.0.0:5000".into();
     assert_eq!(found(open), [("listener", State::Warn)]);
+    let behind_an_ingress = |f: &mut Facts| {
+        open(f);
+        f.config.http.public_url = Some("https://registry.example.org".into());
+    };
+    assert_eq!(found(behind_an_ingress), []);
     let tls = |f: &mut Facts| {
         f.config.http.listen = "0.0.0.0:5000".into();
         f.config.http.tls = Some(TlsConfig { cert: "c".into(), key: "k".into() });

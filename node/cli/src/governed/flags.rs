@@ -9,7 +9,7 @@ use resources::{FieldInput, FieldSpec, KindCommands, KindSpec, OperationSpec, re
 use serde_json::{Value, json};
 
 use super::uniform;
-use crate::connection::unreadable;
+use crate::connection::file_or_stdin;
 use crate::failure::Failure;
 use crate::security::dry_run;
 use crate::{quota, role, secret};
@@ -182,7 +182,7 @@ pub(super) fn read(field: &FieldSpec, arguments: &ArgMatches, creates: bool, bod
 }
 
 fn file_text(path: &Path) -> Result<String, Failure> {
-    base::config::text::read(path, MAX_TEXT).map_err(|error| unreadable(path, &error))
+    file_or_stdin(path, MAX_TEXT)
 }
 
 /// The URL of a registry, from its address as other tools take it.

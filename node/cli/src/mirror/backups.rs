@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 const BEFORE: &str = "before-portolan";
 /// The suffix of a copy of what was written, used to detect later edits.
 const OURS: &str = "portolan";
+/// The suffix of that copy during a change, so that an interrupted change is not taken for an edit.
+const NEXT: &str = "portolan-next";
 
 /// A file to be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,9 +25,19 @@ fn beside(path: &Path, end: &str) -> PathBuf {
     name.into()
 }
 
+/// Whether a file has the content of its copy with this suffix.
+fn equals(path: &Path, end: &str) -> bool {
+    fs::read(path).is_ok_and(|now| fs::read(beside(path, end)).is_ok_and(|copy| copy == now))
+}
+
 /// Whether a file is unchanged since we wrote it.
-fn is_ours(path: &Path) -> bool {
-    fs::read(path).ok().is_some_and(|now| fs::read(beside(path, OURS)).is_ok_and(|ours| ours == now))
+pub(super) fn is_ours(path: &Path) -> bool {
+    equals(path, OURS) || equals(path, NEXT)
+}
+
+/// Whether somebody changed a file after we wrote it, other than by restoring the original.
+pub(super) fn is_edited(path: &Path) -> bool {
+    was_written(path) && path.exists() && !is_ours(path) && !equals(path, BEFORE)
 }
 
 /// Whether a file was written here, even if somebody changed it since.
@@ -39,7 +51,7 @@ pub(super) fn was_written(path: &Path) -> bool {
 /// The file exists but can't be read.
 pub(super) fn standing_without_ours(path: &Path) -> io::Result<Option<String>> {
     let before = beside(path, BEFORE);
-    match fs::read_to_string(if is_ours(path) { &before } else { path }) {
+    match fs::read_to_string(if is_ours(path) || !path.exists() { &before } else { path }) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
@@ -52,17 +64,28 @@ pub(super) fn standing_without_ours(path: &Path) -> io::Result<Option<String>> {
 /// Any I/O error.
 pub(super) fn put(file: &Written) -> io::Result<()> {
     let Written { path, text } = file;
+    settle(path)?;
+    if is_ours(path) && fs::read(path).is_ok_and(|now| now == text.as_bytes()) {
+        return Ok(());
+    }
     if let Some(directory) = path.parent() {
         fs::create_dir_all(directory)?;
     }
-    let had = fs::metadata(path).ok().map(|about| about.permissions());
-    if had.is_some() && !is_ours(path) {
+    let had = fs::metadata(path).or_else(|_| fs::metadata(beside(path, BEFORE))).ok().map(|about| about.permissions());
+    if path.exists() && !is_ours(path) {
         fs::copy(path, beside(path, BEFORE))?;
+        fs::File::open(beside(path, BEFORE))?.sync_all()?;
     }
-    write(&beside(path, OURS), text, had.as_ref())?;
+    write(&beside(path, NEXT), text, had.as_ref())?;
     let part = beside(path, "part");
     write(&part, text, had.as_ref())?;
-    fs::rename(&part, path)
+    fs::rename(&part, path)?;
+    settle(path)
+}
+
+/// Completes a change whose file is in place.
+fn settle(path: &Path) -> io::Result<()> {
+    if equals(path, NEXT) { fs::rename(beside(path, NEXT), beside(path, OURS)) } else { Ok(()) }
 }
 
 /// Writes the file with permissions no wider than the old file's (`had`): it may contain passwords.
@@ -76,7 +99,8 @@ fn write(path: &Path, text: &str, had: Option<&Permissions>) -> io::Result<()> {
     if let Some(had) = had {
         file.set_permissions(had.clone())?;
     }
-    file.write_all(text.as_bytes())
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
 }
 
 /// Restores the original. Returns whether we had written the file.
@@ -85,13 +109,13 @@ fn write(path: &Path, text: &str, had: Option<&Permissions>) -> io::Result<()> {
 /// An I/O error, or the file was edited since.
 pub(super) fn take_back(path: &Path) -> io::Result<bool> {
     let (before, ours) = (beside(path, BEFORE), beside(path, OURS));
-    let Ok(written) = fs::read(&ours) else { return Ok(false) };
-    match fs::read(path) {
-        Ok(now) if now != written => {
-            let why = format!("the file was edited after setup; the original is in {}", before.display());
-            return Err(io::Error::other(why));
-        }
-        Ok(_) | Err(_) => {}
+    settle(path)?;
+    if !was_written(path) {
+        return Ok(false);
+    }
+    if is_edited(path) {
+        let why = format!("the file was edited after setup; the original is in {}", before.display());
+        return Err(io::Error::other(why));
     }
     if before.exists() {
         fs::rename(&before, path)?;

@@ -1,10 +1,93 @@
 //! containerd's `hosts.toml` of one registry: the node comes first, and what was set up before goes on working.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use api_types::system::{LOGIN_HEADER, NODE_URL_HEADER};
+
+use super::backups::{Written, standing_without_ours};
+use super::registries::{Mirrored, Source};
+use super::{CONTAINERD_HOSTS, Node, OURS, wrong};
+use crate::connection::unreadable;
+use crate::failure::Failure;
+
+/// The capabilities of a mirror, and of a node under its own name.
+const PULL: &str = r#"["pull", "resolve"]"#;
+const PUSH: &str = r#"["pull", "resolve", "push"]"#;
+
+/// The file of a registry.
+pub(super) fn path(root: &Path, registry: &str) -> PathBuf {
+    root.join(CONTAINERD_HOSTS).join(registry).join("hosts.toml")
+}
+
+/// The files of the mirrored registries, and then those of the nodes' own names.
+pub(super) fn files(root: &Path, nodes: &[Node], all: &[Mirrored]) -> Vec<Result<Written, Failure>> {
+    let own = nodes.iter().map(|node| {
+        // After a 404 containerd asks `server` too. Without the CA it would report a bad certificate, not the missing image.
+        let path = path(root, node.host());
+        let before = original(&path, &node.url, node.ca.as_ref())?;
+        checked(path, with_first_host(&before, &node.url, &settings(node, PUSH, false, "  ")))
+    });
+    all.iter().map(|one| mirror(root, nodes, one)).chain(own).collect()
+}
+
+/// The file of a mirrored registry. containerd tries its hosts in order, also after a refusal, and `server` last.
+pub(super) fn mirror(root: &Path, nodes: &[Node], one: &Mirrored) -> Result<Written, Failure> {
+    let (path, logs_in) = (path(root, &one.registry), one.source == Source::PrivateCache);
+    let of_host = |node: &Node| settings(node, PULL, logs_in, "  ");
+    if let Some((last, others)) = nodes.split_last().filter(|_| !one.falls_back) {
+        // Without the table `host`, versions such as 1.6 ignore the whole file.
+        let mut text = format!("{OURS}\nserver = {:?}\n{}\n[host]\n", last.url, settings(last, PULL, logs_in, ""));
+        text.extend(others.iter().map(|node| format!("\n[host.{:?}]\n{}", node.url, of_host(node))));
+        return checked(path, text);
+    }
+    // An alias names another site, whose certificate may have the same CA.
+    let ca = nodes.iter().find_map(|node| node.ca.as_ref()).filter(|_| one.source == Source::Alias);
+    let before = original(&path, &one.server, ca)?;
+    checked(path, nodes.iter().rfold(before, |text, node| with_first_host(&text, &node.url, &of_host(node))))
+}
+
+/// Whether a file from [`mirror`] leads to the registry itself.
+pub(super) fn falls_back(text: &str) -> bool {
+    !(text.starts_with(OURS) && text.contains("\n[host]\n"))
+}
+
+/// The file without our changes, or else a new one for `server`.
+fn original(path: &Path, server: &str, ca: Option<&Written>) -> Result<String, Failure> {
+    let before = standing_without_ours(path).map_err(|error| unreadable(path, &error))?;
+    let certificates = || certificates_in(path.parent().unwrap_or(path), ca.map(|ca| &*ca.path));
+    Ok(before.unwrap_or_else(|| format!("{OURS}\nserver = {server:?}\n{}", certificates())))
+}
+
+/// Refuses a text that containerd would ignore.
+fn checked(path: PathBuf, text: String) -> Result<Written, Failure> {
+    match text.parse::<toml::Table>() {
+        Ok(_) => Ok(Written { path, text }),
+        Err(error) => Err(wrong(&path, &format!("the result is not valid TOML: {}", error.message()))),
+    }
+}
+
+/// The lines about one node.
+fn settings(node: &Node, capabilities: &str, logs_in: bool, indent: &str) -> String {
+    let mut text = format!("{indent}capabilities = {capabilities}\n");
+    text.extend(node.ca.iter().map(|ca| format!("{indent}ca = {:?}\n", ca.path.display().to_string())));
+    let mut headers = Vec::new();
+    if node.is_direct {
+        // Versions before 2.1 ignore the timeout.
+        text += &format!("{indent}dial_timeout = \"2s\"\n");
+        headers.push(format!("{NODE_URL_HEADER} = {:?}", node.url.trim_end_matches('/')));
+    }
+    if logs_in {
+        headers.push(format!("{LOGIN_HEADER} = \"true\""));
+    }
+    if !headers.is_empty() {
+        text += &format!("{indent}header = {{ {} }}\n", headers.join(", "));
+    }
+    text
+}
 
 /// Returns the certificate settings of a new file for the certificates in its folder, which containerd discovers only
 /// while there is no such file. `also` is one more CA to trust.
-pub(super) fn certificates_in(folder: &Path, also: Option<&Path>) -> String {
+fn certificates_in(folder: &Path, also: Option<&Path>) -> String {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let mut names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
     names.sort_unstable();
@@ -20,7 +103,7 @@ pub(super) fn certificates_in(folder: &Path, also: Option<&Path>) -> String {
 }
 
 /// The file with a table for `url` before all others, in place of the one it had for `url`.
-pub(super) fn with_first_host(text: &str, url: &str, settings: &str) -> String {
+fn with_first_host(text: &str, url: &str, settings: &str) -> String {
     let (mut head, mut others, mut table) = (String::new(), String::new(), None);
     for line in text.lines() {
         // The heading of a table is a document by itself; a line of a list is not.

@@ -2,15 +2,14 @@
 
 use std::path::Path;
 
-use super::{CONTAINERD_HOSTS, DAEMON, K3S, REGISTRIES, backups};
+use super::{DAEMON, K3S, REGISTRIES, backups, containerd};
 
 /// The runtimes below `root` that `mirror setup` left with a way around the node, for any of these registries.
 pub(crate) fn runtimes_that_fall_back(root: &Path, registries: &[String]) -> Vec<&'static str> {
-    let says = |path: &Path, words: &str| {
-        backups::was_written(path) && std::fs::read_to_string(path).is_ok_and(|text| text.contains(words))
-    };
+    let written = |path: &Path| std::fs::read_to_string(path).ok().filter(|_| backups::was_written(path));
+    let says = |path: &Path, words: &str| written(path).is_some_and(|text| text.contains(words));
     let falls_back = |runtime: &str, registry: &str| match runtime {
-        "containerd" => says(&root.join(CONTAINERD_HOSTS).join(registry).join("hosts.toml"), "[host."),
+        "containerd" => written(&containerd::path(root, registry)).is_some_and(|text| containerd::falls_back(&text)),
         "podman" => says(&root.join(REGISTRIES), &format!("location = {registry:?}\n\n[[registry.mirror]]")),
         "k3s" => says(&root.join(K3S), registry),
         _ => registry == "docker.io" && says(&root.join(DAEMON), "registry-mirrors"),

@@ -8,23 +8,32 @@ use super::Node;
 
 const MIRRORS: &str = "mirrors";
 
-/// Adds the node as a mirror of these registries and as a registry of its own. The error is a message for the user.
-pub(super) fn with_node(text: &str, node: &Node, registries: &[&str]) -> Result<String, String> {
+/// Adds the nodes as mirrors of these registries and as registries of their own. The error is a message for the user.
+pub(super) fn with_nodes(text: &str, nodes: &[Node], registries: &[&str]) -> Result<String, String> {
     let before = Value::Object(read(text)?);
-    let (url, host) = (&node.url, node.host());
-    if let Some(registry) = registries.iter().find(|registry| before[MIRRORS].get(**registry).is_some()) {
-        return Err(format!("the file already has a mirror of {registry}: add {url:?} to its endpoints by hand"));
+    let urls: Vec<Value> = nodes.iter().map(|node| json!(node.url)).collect();
+    let has_nodes = |endpoints: &Vec<Value>| urls.iter().all(|url| endpoints.contains(url));
+    let (mut text, endpoints) = (text.to_owned(), json!(urls));
+    for &registry in registries {
+        match before[MIRRORS].get(registry) {
+            None => text = with_value(&text, &[MIRRORS, registry, "endpoint"], &endpoints)?,
+            Some(mirror) if mirror["endpoint"].as_array().is_some_and(has_nodes) => {}
+            Some(_) => {
+                return Err(format!("the file already has a mirror of {registry}: add {endpoints} to it by hand"));
+            }
+        }
     }
-    // k3s speaks plain HTTP only to what an endpoint names.
-    let own = (node.is_plain() && before[MIRRORS].get(host).is_none()).then_some(host);
-    let mut text = text.to_owned();
-    for registry in registries.iter().copied().chain(own) {
-        text = with_value(&text, &[MIRRORS, registry, "endpoint"], &json!([url]))?;
+    for node in nodes {
+        let host = node.host();
+        // k3s speaks plain HTTP only to what an endpoint names.
+        if node.is_plain() && before[MIRRORS].get(host).is_none() {
+            text = with_value(&text, &[MIRRORS, host, "endpoint"], &json!([node.url]))?;
+        }
+        if let Some(ca) = &node.ca {
+            text = with_value(&text, &["configs", host, "tls", "ca_file"], &json!(ca.path.display().to_string()))?;
+        }
     }
-    match &node.ca {
-        Some(ca) => with_value(&text, &["configs", host, "tls", "ca_file"], &json!(ca.path.display().to_string())),
-        None => Ok(text),
-    }
+    Ok(text)
 }
 
 /// The text with one more value. The result is parsed again: it has to differ by that value alone.
@@ -104,7 +113,7 @@ mod tests {
     const NODE: &str = "http://127.0.0.1:5000";
 
     fn with_mirrors(text: &str, url: &str, registries: &[&str]) -> Result<String, String> {
-        with_node(text, &Node { url: url.into(), ca: None }, registries)
+        with_nodes(text, &[Node { url: url.into(), ca: None, is_direct: false }], registries)
     }
 
     #[test]
@@ -117,7 +126,7 @@ mod tests {
             "configs:\n  'reg.example:5000':\n    tls:\n      cert_file: /client.crt\n\n# end\n",
             "configs:\n  \"reg.example:5000\": {tls: {ca_file: /etc/portolan/ca.crt}}\n",
         ] {
-            let text = with_node(own, &node, &["docker.io"]).unwrap();
+            let text = with_nodes(own, &node, &["docker.io"]).unwrap();
             assert_eq!(read(&text).unwrap()["configs"]["reg.example:5000"]["tls"]["ca_file"], "/etc/portolan/ca.crt");
             let mut lines = text.lines();
             assert!(own.lines().all(|own| lines.any(|line| line == own)), "{text}");
@@ -126,7 +135,7 @@ mod tests {
             ("configs:\n  reg.example:5000:\n    tls: {ca_file: /other.crt}\n", "/other.crt"),
             ("configs: {other.example: {}}\n", "uncommon"),
         ] {
-            let refused = with_node(own, &node, &[]).unwrap_err();
+            let refused = with_nodes(own, &node, &[]).unwrap_err();
             assert!(refused.contains(why) && refused.contains("ca_file"), "{refused}");
         }
     }

@@ -5,18 +5,19 @@
 mod backups;
 mod containerd;
 mod fallback;
+mod follow;
 mod k3s;
+mod print;
+mod registries;
 #[cfg(test)]
 mod tests;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
-use api_types::project::Project;
 use base::config::text;
 use clap::{Args, Subcommand, ValueEnum};
-use model::{namespace_of, origin};
-use protocol::ProjectName;
 use serde_json::{Value, json};
 
 use super::Session;
@@ -24,8 +25,9 @@ use super::connection::{Connection, greet, unreadable, url_of};
 use super::discovery::Place;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::transport::API;
 use backups::{Written, put, standing_without_ours, take_back};
+use follow::{Essential, Survey};
+use registries::{Mirrored, merged, offered_by};
 
 pub(crate) use fallback::runtimes_that_fall_back;
 
@@ -73,6 +75,13 @@ pub(super) enum Mirror {
     Setup(Setup),
     /// Undo the changes of `setup`.
     Remove(Where),
+    /// Print the mirror settings for Talos, Bottlerocket or OpenShift.
+    Print(print::Print),
+    /// Exit with 0 if `setup --follow` has written all files. For a readiness probe.
+    Ready {
+        /// The file of --ready-file.
+        file: PathBuf,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -88,9 +97,10 @@ pub(super) struct Where {
 pub(super) struct Setup {
     #[command(flatten)]
     at: Where,
-    /// URL at which the runtime reaches the node. Default: --server, or the listen address of this machine's node.
+    /// URL at which the runtime reaches the node. Repeat it for several sites, in the order to try. Default: --server,
+    /// or the listen address of this machine's node.
     #[arg(long, value_name = "URL")]
-    node: Option<String>,
+    node: Vec<String>,
     /// Set up the node's own images even if it caches no other registry.
     #[arg(long)]
     own_images: bool,
@@ -98,6 +108,25 @@ pub(super) struct Setup {
     /// project enforces a gate. For containerd, podman and CRI-O.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     fallback: Option<bool>,
+    /// Also mirror this registry from a private cache, with the pod's pull secret and by default without a fallback. For
+    /// containerd.
+    #[arg(long, value_name = "REGISTRY", value_parser = Mirrored::private)]
+    private: Vec<Mirrored>,
+    /// Keep running, and update the files when caches, aliases or gates change. For containerd.
+    #[arg(long)]
+    follow: bool,
+    /// Time between two updates.
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::repeat::interval, requires = "follow")]
+    interval: Duration,
+    /// An image that the node needs to start. Its registry has a fallback whenever no node serves this image.
+    #[arg(long, value_name = "IMAGE", value_parser = Essential::parse, requires = "follow")]
+    essential: Vec<Essential>,
+    /// Create this file once all files are written.
+    #[arg(long, value_name = "FILE", requires = "follow")]
+    ready_file: Option<PathBuf>,
+    /// The DaemonSet of this pod. If it is deleted when the command stops, the files are removed.
+    #[arg(long, alias = "daemonset", value_name = "NAME", requires = "follow")]
+    daemon_set: Option<String>,
 }
 
 /// The node as a runtime reaches it.
@@ -107,6 +136,8 @@ struct Node {
     url: String,
     /// The CA file to trust, if the system's roots do not cover the node.
     ca: Option<Written>,
+    /// Whether containerd also logs in at this URL, and not at the node's public one, which may lead to another site.
+    is_direct: bool,
 }
 
 impl Node {
@@ -120,21 +151,12 @@ impl Node {
     }
 }
 
-/// A registry that the node proxies.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Standing {
-    /// Its name in runtimes: `docker.io`.
-    registry: String,
-    /// Its own URL; `None` if the runtime must not fall back to it.
-    server: Option<String>,
-    /// Its proxy project.
-    project: String,
-}
-
 impl Mirror {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         match self {
             Self::Setup(setup) => setup.run(session),
+            Self::Print(print) => print.run(session),
+            Self::Ready { file } => follow::ready(file),
             Self::Remove(at) => {
                 let gone = at.remove()?;
                 if gone.is_empty() {
@@ -168,14 +190,20 @@ impl Runtime {
 
 impl Setup {
     fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        let is_docker = self.at.runtime == Runtime::Docker;
-        let standing = if is_docker { Vec::new() } else { standing(&self.asked(session)?, self.fallback)? };
-        if standing.is_empty() && !is_docker && !self.own_images {
-            let cause = "no public project of this node caches a public upstream";
-            return Err(Failure::new(Code::NotFound, cause).next(
-                "portolan upstream create --preset dockerhub --public, then portolan project create hub --public \
-                 --upstream dockerhub; or --own-images",
-            ));
+        self.check()?;
+        let (is_docker, is_direct) = (self.at.runtime == Runtime::Docker, self.follow || self.node.len() > 1);
+        let mut offers = if is_docker || is_direct { Vec::new() } else { offered_by(&asked(session)?)? };
+        let urls = if self.node.is_empty() { vec![self.url(session)?] } else { self.node.clone() };
+        let nodes = nodes_at(&urls, is_direct, session)?;
+        if self.follow {
+            return self.keep_following(&nodes, session);
+        }
+        if is_direct && !is_docker {
+            offers = Survey::of(&nodes, session)?.offers;
+        }
+        let mirrored = merged(&[self.private.clone(), offers].concat(), &nodes, self.fallback);
+        if mirrored.is_empty() && !is_docker && !self.own_images {
+            return Err(nothing_to_mirror("; or --own-images"));
         }
         if is_docker && self.fallback == Some(false) {
             let cause = "the Docker daemon always falls back to Docker Hub";
@@ -183,35 +211,32 @@ impl Setup {
                 Failure::new(Code::Usage, cause).next("block Docker Hub in the firewall, or pull by the node's name")
             );
         }
-        if self.at.runtime == Runtime::K3s && standing.iter().any(|one| one.server.is_none()) {
+        if self.at.runtime == Runtime::K3s && mirrored.iter().any(|one| !one.falls_back) {
             session
                 .terminal
                 .warn("start k3s with --disable-default-registry-endpoint, or it pulls what this node refuses");
         }
-        let ca = session.global.ca.as_deref().map(certificates).transpose()?;
-        let files = self.at.files(&Node { url: self.url(session)?, ca }, &standing)?;
+        let files = self.at.files(&nodes, &mirrored)?;
         let paths: Vec<PathBuf> = files.iter().map(|file| file.path.clone()).collect();
         files.iter().try_for_each(|file| put(file).map_err(|error| unreadable(&file.path, &error)))?;
         session.done_in_lines(&listed(&paths, self.at.runtime), &json!({ "written": paths }))
     }
 
-    /// Connects to the node, anonymously if possible, so that setting up a machine needs no password.
-    fn asked(&self, session: &Session<'_>) -> Result<Connection, Failure> {
-        let global = session.global;
-        match session.server() {
-            Some(url) if global.user.is_none() && global.password_file.is_none() => {
-                Connection::anonymous(&url_of(&url, global)?, global.ca.as_deref())
-            }
-            Some(_) | None => session.connection(),
+    /// Rejects flags that do not go together.
+    fn check(&self) -> Result<(), Failure> {
+        if self.at.runtime != Runtime::Containerd && (self.follow || !self.private.is_empty()) {
+            return Err(Failure::new(Code::Usage, "--follow and --private work only with containerd"));
         }
+        let is_essential = |one: &&Mirrored| self.essential.iter().any(|image| image.home.registry == one.registry);
+        if let Some(one) = self.private.iter().find(is_essential).filter(|_| self.fallback != Some(true)) {
+            let cause = format!("{} needs a fallback for an essential image, and would see pull secrets", one.registry);
+            return Err(Failure::new(Code::Usage, cause).next("take that image from another registry, or --fallback"));
+        }
+        Ok(())
     }
 
-    /// Returns the URL at which the runtime reaches the node.
+    /// Returns the default of `--node`.
     fn url(&self, session: &mut Session<'_>) -> Result<String, Failure> {
-        if let Some(node) = &self.node {
-            // A URL is taken as it is: behind a proxy it may have a path.
-            return if node.contains("://") { Ok(node.clone()) } else { url_of(node, session.global) };
-        }
         match (session.place()?, self.at.runtime == Runtime::Docker) {
             (Place::There(server), false) => url_of(&server, session.global),
             (Place::There(server), true) => {
@@ -239,6 +264,54 @@ impl Setup {
             }),
         }
     }
+}
+
+/// Connects to the node, anonymously if possible, so that setting up a machine needs no password.
+fn asked(session: &Session<'_>) -> Result<Connection, Failure> {
+    let global = session.global;
+    match session.server() {
+        Some(url) if global.user.is_none() && global.password_file.is_none() => {
+            Connection::anonymous(&url_of(&url, global)?, global.ca.as_deref())
+        }
+        Some(_) | None => session.connection(),
+    }
+}
+
+/// The nodes at these addresses, each once.
+fn nodes_at(addresses: &[String], is_direct: bool, session: &Session<'_>) -> Result<Vec<Node>, Failure> {
+    let ca = session.global.ca.as_deref().map(certificates).transpose()?;
+    let mut nodes = Vec::new();
+    for address in addresses {
+        // A URL is taken as it is: behind a proxy it may have a path.
+        let url = if address.contains("://") { address.clone() } else { url_of(address, session.global)? };
+        let node = Node { url, ca: ca.clone(), is_direct };
+        if !nodes.contains(&node) {
+            nodes.push(node);
+        }
+    }
+    Ok(nodes)
+}
+
+fn nothing_to_mirror(more_advice: &str) -> Failure {
+    Failure::new(Code::NotFound, "no public project of this node caches a public upstream").next(format!(
+        "portolan upstream create --preset dockerhub --public, then portolan project create hub --public --upstream \
+         dockerhub{more_advice}"
+    ))
+}
+
+/// Fails with the first failure, and the causes of the others as its details.
+fn all_succeeded(failures: Vec<Failure>) -> Result<(), Failure> {
+    let mut failures = failures.into_iter();
+    let Some(mut first) = failures.next() else { return Ok(()) };
+    first.details.extend(failures.map(|failure| failure.cause));
+    Err(first)
+}
+
+/// Restores the originals, and returns the affected files. One that fails does not stop the others.
+fn take_all_back(mut paths: Vec<PathBuf>) -> Result<Vec<PathBuf>, Failure> {
+    let mut failures = Vec::new();
+    paths.retain(|path| take_back(path).map_err(|error| failures.push(unreadable(path, &error))) == Ok(true));
+    all_succeeded(failures).map(|()| paths)
 }
 
 /// The file of `--ca`. One with a private key is refused: its copy is readable for everyone.
@@ -283,47 +356,25 @@ fn reached(url: &str) -> String {
     url.replace("://0.0.0.0:", "://127.0.0.1:").replace("://[::]:", "://[::1]:")
 }
 
-/// Returns the registries that anyone may pull through the node, each with its first proxy project.
-fn standing(node: &Connection, fallback: Option<bool>) -> Result<Vec<Standing>, Failure> {
-    let mut all: Vec<Standing> = Vec::new();
-    for project in &node.read_all::<Project>(&format!("{API}/projects?public=true"))? {
-        let Some(url) = project.mirror_of.as_deref().filter(|url| !url.is_empty()) else { continue };
-        // Both go into paths and settings of this machine.
-        let checked = origin(url).ok().filter(|url| !namespace_of(url).starts_with('.'));
-        let Some(url) = checked.filter(|_| project.name.parse::<ProjectName>().is_ok()) else {
-            let cause = format!("the node names {url:?} as the registry of {:?}, which is not valid", project.name);
-            return Err(Failure::new(Code::Unexpected, cause));
-        };
-        let registry = namespace_of(&url).to_owned();
-        if all.iter().all(|one| one.registry != registry) {
-            let server = if registry == "docker.io" { "https://registry-1.docker.io".into() } else { url };
-            let server = fallback.unwrap_or(project.gated != Some(true)).then_some(server);
-            all.push(Standing { registry, server, project: project.name.clone() });
-        }
-    }
-    Ok(all)
-}
-
 impl Where {
-    fn files(&self, node: &Node, standing: &[Standing]) -> Result<Vec<Written>, Failure> {
+    fn files(&self, nodes: &[Node], mirrored: &[Mirrored]) -> Result<Vec<Written>, Failure> {
         Ok(match self.runtime {
             Runtime::Containerd => {
-                let mirrors = standing.iter().map(|one| self.hosts(node, one));
-                mirrors.chain([self.own(node)]).collect::<Result<_, _>>()?
+                containerd::files(&self.root, nodes, mirrored).into_iter().collect::<Result<_, _>>()?
             }
             Runtime::Podman | Runtime::Crio => {
-                // podman falls back to Docker's directory for a host, and a new one of its own would hide the files there.
-                let has = |hosts: &str| self.root.join(hosts).join(node.host()).is_dir();
-                let ca = if has(DOCKER_HOSTS) && !has(PODMAN_HOSTS) {
-                    self.ca_copy(DOCKER_HOSTS, PODMAN_CA, node)
-                } else {
-                    self.ca_copy(PODMAN_HOSTS, PODMAN_CA, node)
-                };
-                ca.into_iter().chain([self.registries(node, standing)]).collect()
+                let authorities = nodes.iter().filter_map(|node| {
+                    // podman falls back to Docker's directory for a host, and a new one of its own would hide the files there.
+                    let has = |hosts: &str| self.root.join(hosts).join(node.host()).is_dir();
+                    let hosts = if has(DOCKER_HOSTS) && !has(PODMAN_HOSTS) { DOCKER_HOSTS } else { PODMAN_HOSTS };
+                    self.ca_copy(hosts, PODMAN_CA, node)
+                });
+                authorities.chain([self.registries(nodes, mirrored)]).collect()
             }
-            Runtime::K3s => vec![self.k3s(node, standing)?],
+            Runtime::K3s => vec![self.k3s(nodes, mirrored)?],
             Runtime::Docker => {
-                self.ca_copy(DOCKER_HOSTS, DOCKER_CA, node).into_iter().chain([self.docker(node)?]).collect()
+                let authorities = nodes.iter().filter_map(|node| self.ca_copy(DOCKER_HOSTS, DOCKER_CA, node));
+                authorities.chain([self.docker(nodes)?]).collect()
             }
         })
     }
@@ -335,84 +386,46 @@ impl Where {
     }
 
     /// Returns the daemon's configuration file, with its existing settings preserved.
-    fn docker(&self, node: &Node) -> Result<Written, Failure> {
+    fn docker(&self, nodes: &[Node]) -> Result<Written, Failure> {
         let path = self.root.join(DAEMON);
         let text = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
-        let text = daemon(text.as_deref().unwrap_or("{}"), &node.url).map_err(|cause| wrong(&path, &cause))?;
+        let text = text.unwrap_or_else(|| "{}".into());
+        let text = nodes.iter().try_rfold(text, |text, node| daemon(&text, &node.url));
+        let text = text.map_err(|cause| wrong(&path, &cause))?;
         Ok(Written { path, text })
     }
 
     /// k3s has one file for all registries.
-    fn k3s(&self, node: &Node, standing: &[Standing]) -> Result<Written, Failure> {
+    fn k3s(&self, nodes: &[Node], mirrored: &[Mirrored]) -> Result<Written, Failure> {
         let path = self.root.join(K3S);
         let text = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
         let text = text.unwrap_or_else(|| format!("{OURS}\n"));
-        let registries: Vec<&str> = standing.iter().map(|one| one.registry.as_str()).collect();
-        let text = k3s::with_node(&text, node, &registries).map_err(|cause| wrong(&path, &cause))?;
+        let registries: Vec<&str> = mirrored.iter().map(|one| one.registry.as_str()).collect();
+        let text = k3s::with_nodes(&text, nodes, &registries).map_err(|cause| wrong(&path, &cause))?;
         Ok(Written { path, text })
     }
 
-    /// containerd names the registry in the `ns` parameter.
-    fn hosts(&self, node: &Node, one: &Standing) -> Result<Written, Failure> {
-        const MAY: &str = "\"pull\", \"resolve\"";
-        if let Some(server) = &one.server {
-            return self.host(&one.registry, server, node, MAY);
-        }
-        // After any refusal containerd tries the next host, and `server` last. So the node is the only one. Without the
-        // empty table, versions such as 1.6 ignore the whole file.
-        let ca = node.ca.as_ref().map(|ca| format!("ca = {:?}\n", ca.path.display().to_string())).unwrap_or_default();
-        let path = self.root.join(CONTAINERD_HOSTS).join(&one.registry).join("hosts.toml");
-        Ok(Written { path, text: format!("{OURS}\nserver = {:?}\ncapabilities = [{MAY}]\n{ca}\n[host]\n", node.url) })
-    }
-
-    /// Returns the file for the node's own images: its URL and the CA to trust.
-    fn own(&self, node: &Node) -> Result<Written, Failure> {
-        self.host(node.host(), &node.url, node, "\"pull\", \"resolve\", \"push\"")
-    }
-
-    fn host(&self, registry: &str, server: &str, node: &Node, may: &str) -> Result<Written, Failure> {
-        let ca = node.ca.as_ref().map(|ca| format!("  ca = {:?}\n", ca.path.display().to_string())).unwrap_or_default();
-        let folder = self.root.join(CONTAINERD_HOSTS).join(registry);
-        let path = folder.join("hosts.toml");
-        let before = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
-        // After a 404 containerd asks `server` too. Without the CA it would report a bad certificate, not the missing image.
-        let of_server = node.ca.as_ref().filter(|_| server == node.url).map(|ca| &*ca.path);
-        let new = || format!("{OURS}\nserver = {server:?}\n{}", containerd::certificates_in(&folder, of_server));
-        let settings = format!("  capabilities = [{may}]\n{ca}");
-        Ok(Written { path, text: containerd::with_first_host(&before.unwrap_or_else(new), &node.url, &settings) })
-    }
-
-    /// podman puts the project before the name.
-    fn registries(&self, node: &Node, standing: &[Standing]) -> Written {
-        let host = node.host();
+    /// podman asks a registry's mirrors, and then its `location`.
+    fn registries(&self, nodes: &[Node], mirrored: &[Mirrored]) -> Written {
         let mut text = format!("{OURS}\n");
-        for Standing { registry, project, server } in standing {
-            let head = if server.is_some() {
-                format!("location = {registry:?}\n\n[[registry.mirror]]")
-            } else {
-                format!("prefix = {registry:?}")
+        for one in mirrored {
+            let place = |node: &Node| format!("location = {:?}\ninsecure = {}\n", one.location(node), node.is_plain());
+            let (head, mirrors) = match nodes.split_last().filter(|_| !one.falls_back) {
+                Some((last, others)) => (format!("prefix = {:?}\n{}", one.registry, place(last)), others),
+                None => (format!("location = {:?}\n", one.registry), nodes),
             };
-            let location = format!("{host}/{project}");
-            text.push_str(&format!(
-                "\n[[registry]]\n{head}\nlocation = {location:?}\ninsecure = {}\n",
-                node.is_plain()
-            ));
+            text += &format!("\n[[registry]]\n{head}");
+            text.extend(mirrors.iter().map(|node| format!("\n[[registry.mirror]]\n{}", place(node))));
         }
-        if node.is_plain() {
-            text.push_str(&format!("\n[[registry]]\nlocation = {host:?}\ninsecure = true\n"));
+        for node in nodes.iter().filter(|node| node.is_plain()) {
+            text += &format!("\n[[registry]]\nlocation = {:?}\ninsecure = true\n", node.host());
         }
         Written { path: self.root.join(REGISTRIES), text }
     }
 
     /// Reverts what `setup` wrote, and returns the affected files.
     fn remove(&self) -> Result<Vec<PathBuf>, Failure> {
-        let mut gone = Vec::new();
-        for path in self.written().map_err(|error| unreadable(&self.root, &error))? {
-            if take_back(&path).map_err(|error| unreadable(&path, &error))? {
-                gone.push(path);
-            }
-        }
-        Ok(gone)
+        take_all_back(self.written().map_err(|error| unreadable(&self.root, &error))?)
     }
 
     /// Files that `setup` may have written.

@@ -4,23 +4,23 @@ use base::os::scratch::Scratch;
 
 use super::*;
 
-fn hub() -> Standing {
-    Standing {
-        registry: "docker.io".into(),
-        server: Some("https://registry-1.docker.io".into()),
-        project: "hub".into(),
-    }
+fn cache(registry: &str, project: &str) -> Mirrored {
+    Mirrored { source: registries::Source::Cache(project.into()), ..Mirrored::named(registry).unwrap() }
 }
 
-fn node() -> Node {
-    Node { url: "http://127.0.0.1:5000".into(), ca: None }
+fn hub() -> Mirrored {
+    cache("docker.io", "hub")
+}
+
+fn node() -> [Node; 1] {
+    [Node { url: "http://127.0.0.1:5000".into(), ca: None, is_direct: false }]
 }
 
 const PEM: &str = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
 
-pub(super) fn secure_node() -> Node {
+pub(super) fn secure_node() -> [Node; 1] {
     let ca = Written { path: "/etc/portolan/ca.crt".into(), text: PEM.into() };
-    Node { url: "https://reg.example:5000".into(), ca: Some(ca) }
+    [Node { url: "https://reg.example:5000".into(), ca: Some(ca), is_direct: false }]
 }
 
 fn at(runtime: Runtime, dir: &Scratch) -> Where {
@@ -127,7 +127,7 @@ fn understands(runtime: Runtime, text: &str) -> Result<(), String> {
 #[test]
 fn each_runtime_is_told_in_its_own_way_and_forgets_it_again() {
     let dir = Scratch::new();
-    let quay = Standing { registry: "quay.io".into(), server: Some("https://quay.io".into()), project: "quay".into() };
+    let quay = cache("quay.io", "quay");
     for (runtime, path, says) in [
         (Runtime::Containerd, "etc/containerd/certs.d/docker.io/hosts.toml", "[host.\"http://127.0.0.1:5000\"]"),
         (Runtime::Podman, "etc/containers/registries.conf.d/50-portolan.conf", "location = \"127.0.0.1:5000/hub\""),
@@ -267,7 +267,8 @@ fn a_file_that_somebody_changed_is_left_alone() {
 fn a_node_cannot_choose_where_files_are_written() {
     let read = |name: &str, url: &str| {
         let projects = json!([{ "name": name, "mirror_of": url }]).to_string();
-        standing(&crate::connection::tests::canned(&[(200, &projects)]).0, None).map(|all| all[0].registry.clone())
+        let (node, _) = crate::connection::tests::canned(&[(200, "{}"), (200, &projects)]);
+        offered_by(&node).map(|all| all[0].registry.clone())
     };
     assert_eq!(read("quay", "https://quay.io:8443").unwrap(), "quay.io:8443");
     for url in ["https:///etc/cron.d", "https://..", "https://.", "https://a/../..", "/etc", "../x", "https://a\nb"] {

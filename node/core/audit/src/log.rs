@@ -92,6 +92,12 @@ impl AuditTrail {
         self.record(actor, request, event);
     }
 
+    /// Logs the login of a workload with the subject of its token, such as a namespace and a service account.
+    pub fn log_workload_login(&self, actor: &Actor, subject: &str, request: &Arc<str>) {
+        let event = AuditEvent::done(Operation::Login, AuditResource::User, actor.name.as_ref());
+        self.record(actor, request, AuditEvent { after: Some(json!({ "subject": subject })), ..event });
+    }
+
     /// Logs a wrong password under the claimed name. The name is arbitrary input, and attempts may repeat.
     pub fn log_failed_login(&self, name: &str, actor: &Actor, request: &Arc<str>) {
         let name: Arc<str> = name.chars().take(CLAIMED).collect::<String>().into();

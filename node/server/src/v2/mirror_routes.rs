@@ -1,15 +1,17 @@
 //! Routes reads of another registry's content to a proxy project that the caller may use.
 //!
-//! Container runtimes send no credentials to mirrors. Anonymous clients therefore get content only if both the project
-//! and the upstream are marked public. Content without a proxy project is reported as not found, and the client falls
-//! back to that registry.
+//! Anonymous clients get content only if both the project and the upstream are marked public. Other content is reported
+//! as not found, and the client falls back to that registry. A challenge would make a runtime show the secret that it has
+//! for that registry, so only a runtime that offers to log in gets one.
 
+use api_types::system::LOGIN_HEADER;
 use auth::RepositoryAction;
 use http::header::LINK;
 use http::{HeaderName, HeaderValue, Method};
 use registry::ProxyProject;
 
 use super::route::Route;
+use crate::challenge::Challenge;
 use crate::context::RequestContext;
 use crate::error::Error;
 use crate::{Response, Surface, query};
@@ -100,7 +102,12 @@ impl Elsewhere {
 }
 
 /// Returns the response for a caller that can get no content of that registry here.
-pub(super) fn nothing(route: &Route) -> Result<Response, Error> {
+pub(super) fn nothing(call: &RequestContext, route: &Route) -> Result<Response, Error> {
+    let can_log_in = call.principal.is_anonymous() && call.origin.surface == Surface::Main;
+    if can_log_in && call.header(LOGIN_HEADER) == Some("true") {
+        // The answer is the same for every registry. It asks for a password, since a token's scope would name the project.
+        return Err(Error::unauthorized(Challenge::administration(), "log in with an account of this node"));
+    }
     let code = match route {
         Route::Manifest { .. } => "MANIFEST_UNKNOWN",
         Route::Blob { .. } => "BLOB_UNKNOWN",

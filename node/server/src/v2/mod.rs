@@ -64,7 +64,7 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
         return (label, Err(error));
     }
     let Some(mirror) = mirror else { return (label, handle(call, &route, body).await) };
-    let Some(within) = mirror.route(call, &route) else { return (label, mirror_routes::nothing(&route)) };
+    let Some(within) = mirror.route(call, &route) else { return (label, mirror_routes::nothing(call, &route)) };
     let answer = handle(call, &within, body).await;
     (label, answer.map(|answer| mirror.named(answer)))
 }

@@ -33,6 +33,13 @@ impl ClientSecret {
         Jwt::resembles(self.reveal())
     }
 
+    /// The subject that the token of a workload claims, shortened for a log. The signature is not checked here.
+    #[must_use]
+    pub fn subject(&self) -> Option<String> {
+        let token = Jwt::parse(self.reveal()).ok().filter(|_| self.is_jwt())?;
+        token.claims.text("sub").map(crate::jwt::quoted)
+    }
+
     /// Whether it has the form of a generated access key.
     #[must_use]
     pub fn is_access_key(&self) -> bool {
