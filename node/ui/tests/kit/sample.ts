@@ -133,6 +133,10 @@ export async function addSecurity({ office, upstream }: Sample, text?: string) {
     reason: say('The kiosk has no shell'),
   });
   await office.api('PUT', `/mesh/denials/${denied.digest}`, { reason: say('Holds a leaked key') });
+  const names = ['release/kiosk:1.0', 'shop/till:1.5', 'plant/press:6'].map((name) => `${office.host}/${name}`);
+  const images = [...names, say('quay.io/prometheus/node-exporter:v1.8.2')].map((image) => ({ image }));
+  await office.api('PUT', '/mesh/node/image-sets/cluster', { images, platforms: ['linux/amd64'] });
+  await office.api('PUT', '/mesh/node/image-sets/build-host', { images: [images[1]], interval_seconds: 1 });
   await pushScannable(office, 'clean', 'release/kiosk:1.2');
   await scanned(office, 'release/kiosk:1.0', 'release/kiosk:1.1', 'release/backup:7');
   await office.api('POST', '/scanners', {

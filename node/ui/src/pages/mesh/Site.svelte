@@ -12,6 +12,7 @@
   import AcknowledgeDialog, { reopen } from '../home/AcknowledgeDialog.svelte';
   import Activity from '../home/Activity.svelte';
   import Problems from '../home/Problems.svelte';
+  import ImagesInUse from './inUse/ImagesInUse.svelte';
   import { labelWords, parseLabels } from './labels';
   import MissingImages from './MissingImages.svelte';
   import RemoveDialog from './RemoveDialog.svelte';
@@ -88,6 +89,7 @@
         keep={['node']}
         tabs={{
           ...t.siteTabs,
+          use: isMember(site) && t.siteTabs.use,
           missing: isMember(site) && t.siteTabs.missing,
           activity: isReachable && t.siteTabs.activity,
         }}
@@ -100,6 +102,8 @@
               <Notice tone={site.tone}>{site.troubles.join(', ')}</Notice>
             {/if}
             <SiteFacts {site} {isReachable} />
+          {:else if tab === 'use'}
+            <ImagesInUse {site} {isReachable} />
           {:else if tab === 'missing'}
             <MissingImages site={name} />
           {:else}

@@ -8,7 +8,9 @@
   import { link } from '@/frame/router.svelte';
   import { Badge, Card, Load, Meter, Time } from '@/parts';
   import common from '@text/frame';
+  import inUse from '@text/inUse';
   import t from '@text/mesh';
+  import InUseFigure from './inUse/InUseFigure.svelte';
   import { labelWords } from './labels';
   import LinkTable from './LinkTable.svelte';
   import SiteReplication from './SiteReplication.svelte';
@@ -52,6 +54,10 @@
       {/if}
       <dt>{t.replication}</dt>
       <dd><SiteReplication {site} /></dd>
+      {#if site.in_use}
+        <dt>{inUse.title}</dt>
+        <dd><InUseFigure {site} /></dd>
+      {/if}
       <dt>{t.version}</dt>
       <dd>{site.version ?? common.unknown}</dd>
       <dt>{t.lag}</dt>

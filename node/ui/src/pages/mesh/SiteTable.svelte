@@ -5,7 +5,9 @@
   import { siteLink } from '@/frame/links';
   import { Badge, Card, Empty, LocalTable, Meter, Status, Time } from '@/parts';
   import common from '@text/frame';
+  import inUse from '@text/inUse';
   import t from '@text/mesh';
+  import InUseFigure from './inUse/InUseFigure.svelte';
   import { labelWords } from './labels';
   import SiteActions from './SiteActions.svelte';
   import SiteReplication from './SiteReplication.svelte';
@@ -13,18 +15,21 @@
 
   let { sites, compact }: { sites: JudgedSite[]; compact: boolean } = $props();
 
-  const columns = [
+  const hasReports = $derived(sites.some((site) => site.in_use));
+  const columns = $derived([
     { label: t.site, sort: 'name' },
     { label: t.state, sort: 'state' },
     { label: t.replication, sort: 'replication' },
+    ...(hasReports ? [{ label: inUse.title, sort: 'use' }] : []),
     { label: t.lastSeen, sort: 'contact' },
     { label: t.version, sort: 'version' },
     { label: t.disk, sort: 'disk' },
-  ];
+  ]);
   const sortBy: Record<string, (site: JudgedSite) => string | number> = {
     name: ({ site }) => site,
     state: ({ state }) => Object.keys(STATE_TONES).indexOf(state),
     replication: ({ replication }) => Object.keys(REPLICATION_TONES).indexOf(replication.state),
+    use: ({ in_use }) => (in_use ? in_use.figures.pullable - in_use.figures.total : 1),
     contact: ({ state, last_contact }) => (state === 'online' ? Number.MAX_VALUE : (last_contact ?? 0)),
     version: ({ version }) => version ?? '',
     disk: ({ status }) => (status?.disk_total ? status.disk_used / status.disk_total : -1),
@@ -85,6 +90,7 @@
           {#if compact}
             <div class="brief">
               {@render stateOf(site)}
+              {#if site.in_use}<div class="small"><InUseFigure {site} /></div>{/if}
               {#if !['complete', 'none'].includes(site.replication.state)}
                 <div class="muted small">{t.replication}: {t.replicationStates[site.replication.state]}</div>
               {/if}
@@ -95,6 +101,7 @@
       {#if !compact}
         <td>{@render stateOf(site)}</td>
         <td><SiteReplication {site} /></td>
+        {#if hasReports}<td><InUseFigure {site} /></td>{/if}
         <td>
           {#if site.here}{common.none}{:else}<Time at={site.last_contact} otherwise={common.never} />{/if}
         </td>

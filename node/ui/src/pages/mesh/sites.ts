@@ -41,7 +41,7 @@ export const REPLICATION_TONES = {
 export interface JudgedSite extends Site {
   /** The worst of its state and its problems. */
   tone: Tone;
-  /** The titles of its problems, except those that its state tells. */
+  /** The titles of its problems, except those that its state or its figure of images in use tells. */
   troubles: string[];
   closed?: Api['Acknowledgement'];
 }
@@ -64,7 +64,7 @@ function judge(site: Site, found?: Api['MeshProblems']): JudgedSite {
   );
   const tones: string[] = closed && site.state === 'offline' ? ['neutral'] : [STATE_TONES[site.state], ...severities];
   const troubles = groups
-    .filter(({ kind }) => kind !== 'site_away' && kind !== 'site_unknown')
+    .filter(({ kind }) => !['site_away', 'site_unknown', 'images_in_use', 'stale_image_set'].includes(kind))
     .map(({ title }) => title);
   return { ...site, closed, troubles, tone: TONES.find((tone) => tones.includes(tone))! };
 }

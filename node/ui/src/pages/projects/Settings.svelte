@@ -23,16 +23,20 @@
     home: project.metadata?.tag_home ?? '',
     fallsBack: project.metadata?.tag_fallback !== 'false',
     completes: project.metadata?.complete_pulls !== 'false',
+    copies: Number(project.metadata?.push_copies || 1),
     quota: limit,
   }));
   const mesh = resource(async () => (session.isAdmin ? body(api.GET('/mesh/sites')) : null));
   const sites = $derived(mesh.data?.sites.filter(({ standing }) => standing !== 'ended').map(({ site }) => site));
 
   async function save() {
-    const { isPublic, home, fallsBack, completes, quota } = form.changed;
-    if ([isPublic, home, fallsBack, completes].some((value) => value !== undefined)) {
+    const { isPublic, home, fallsBack, completes, copies, quota } = form.changed;
+    if ([isPublic, home, fallsBack, completes, copies].some((value) => value !== undefined)) {
       const switches = { tag_fallback: fallsBack?.toString(), complete_pulls: completes?.toString() };
-      const change = { public: isPublic, metadata: { tag_home: home?.trim(), ...switches } };
+      const change = {
+        public: isPublic,
+        metadata: { tag_home: home?.trim(), push_copies: copies?.toString(), ...switches },
+      };
       await api.PUT('/projects/{project_name_or_id}', { params: projectPath(project.name), body: change });
     }
     if (quota !== undefined) {
@@ -80,6 +84,15 @@
           {#key limit}<QuotaField label={t.quota} bind:limit={form.fields.quota} />{/key}
         {/if}
         {#if !isCache(project)}
+          <Field
+            label={t.settings.copies}
+            hint={t.settings.copiesHint}
+            type="number"
+            min={1}
+            max={8}
+            required
+            bind:value={form.fields.copies}
+          />
           <Field
             label={t.settings.tagHome}
             hint={t.settings.tagHomeHint}

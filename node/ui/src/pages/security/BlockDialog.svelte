@@ -5,11 +5,15 @@
   import { shortDigest } from '@/frame/format';
   import { Field, FormDialog } from '@/parts';
   import words from '@text/security';
+  import InUseAt from '../mesh/inUse/InUseAt.svelte';
+  import { watchUsage } from '../mesh/inUse/usage';
+  import UsageGaps from '../mesh/inUse/UsageGaps.svelte';
   import { liftDenial } from './security';
 
   let { digest, onclose }: { digest?: string; onclose: () => void } = $props();
 
   const t = words.denials;
+  const usage = watchUsage();
   let typed = $state('');
   let reason = $state('');
 
@@ -27,5 +31,6 @@
   {:else}
     <Field label={words.digest} hint={t.digestHint} required pattern="\s*\w+:\w+\s*" bind:value={typed} />
   {/if}
+  {#if digest}<InUseAt {usage} {digest} /><UsageGaps {usage} />{/if}
   <Field label={words.reason} hint={t.reasonHint} required bind:value={reason} />
 </FormDialog>

@@ -6,10 +6,14 @@
   import { Card, Empty, PagedTable, type PageQuery } from '@/parts';
   import common from '@text/frame';
   import words from '@text/security';
+  import InUseAt from '../mesh/inUse/InUseAt.svelte';
+  import { watchUsage } from '../mesh/inUse/usage';
+  import UsageGaps from '../mesh/inUse/UsageGaps.svelte';
   import BlockDialog from './BlockDialog.svelte';
   import { DECISIONS, liftDenial } from './security';
 
   const t = words.denials;
+  const usage = watchUsage();
   let isDenying = $state(false);
 
   const lift = (digest: string) =>
@@ -23,6 +27,7 @@
 
 <Card title={t.title} lead={t.lead}>
   {#snippet actions()}<button class="primary" onclick={() => (isDenying = true)}>{t.create}</button>{/snippet}
+  <UsageGaps {usage} />
   <PagedTable
     label={t.title}
     columns={[words.digest, words.reason, { label: common.actions, end: true, hidden: true }]}
@@ -32,7 +37,7 @@
     key={({ digest }) => digest}
   >
     {#snippet row({ digest, reason })}
-      <td><code>{digest}</code></td>
+      <td><code>{digest}</code><InUseAt {usage} {digest} /></td>
       <td>{reason}</td>
       <td class="end">
         <button class="small" aria-label={t.liftNamed(shortDigest(digest))} onclick={() => lift(digest)}>

@@ -9,6 +9,9 @@
   import { Card, Command, Empty, Figure, Load, Notice, PagedTable, Time, type PageQuery } from '@/parts';
   import common from '@text/frame';
   import words from '@text/security';
+  import InUseAt from '../mesh/inUse/InUseAt.svelte';
+  import { watchUsage } from '../mesh/inUse/usage';
+  import UsageGaps from '../mesh/inUse/UsageGaps.svelte';
   import { projectPath } from '../projects/project';
   import FindingCells from './FindingCells.svelte';
   import FindingFilters from './FindingFilters.svelte';
@@ -23,6 +26,7 @@
   const severity = $derived(SEVERITIES.find((name) => name === address.value('severity')));
   const onlyFixable = $derived(!!address.value('fixable'));
 
+  const usage = watchUsage(() => project);
   const summary = resource(
     () =>
       project
@@ -64,6 +68,7 @@
       </div>
       {#if all.not_judged_cnt}<Notice tone="warning">{t.notJudged(all.not_judged_cnt)}</Notice>{/if}
       {#if all.unlisted_cnt}<Notice tone="info">{words.scan.unlisted(all.unlisted_cnt)}</Notice>{/if}
+      <UsageGaps {usage} />
       <Card>
         <PagedTable
           label={t.title}
@@ -93,6 +98,7 @@
               <a href={artifactLink(item.repository_name, item.digest, { tab: 'findings' })}>
                 {item.repository_name}{item.tags.length ? `:${item.tags[0]}` : `@${shortDigest(item.digest)}`}
               </a>
+              <InUseAt {usage} digest={item.digest} />
             </td>
             <td><Time at={item.first_seen} /></td>
           {/snippet}

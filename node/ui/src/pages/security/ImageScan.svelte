@@ -5,6 +5,9 @@
   import { Card, Load, Notice, Time } from '@/parts';
   import words from '@text/security';
   import type { Place } from '../images/image';
+  import InUseAt from '../mesh/inUse/InUseAt.svelte';
+  import { watchUsage } from '../mesh/inUse/usage';
+  import UsageGaps from '../mesh/inUse/UsageGaps.svelte';
   import ScanLog from './ScanLog.svelte';
   import { isUnderWay, loadScan, startScan, stopScan } from './scans';
   import { DECISIONS, ifAllowed } from './security';
@@ -17,6 +20,7 @@
   const TONES = { Pending: 'info', Running: 'info', Error: 'error', Stopped: 'neutral' } as const;
   const repository = $derived(place.repository);
   const found = resource(async () => (await ifAllowed(loadScan(repository, digest))) ?? null, DECISIONS);
+  const usage = watchUsage(() => repository.split('/')[0]);
   let showsLog = $state(false);
 </script>
 
@@ -39,6 +43,8 @@
         </button>
       {/if}
     {/snippet}
+    <InUseAt {usage} {digest} />
+    <UsageGaps {usage} />
     <Load from={found}>
       {#snippet children(scan)}
         {#if scan?.status && scan.status !== 'Success'}

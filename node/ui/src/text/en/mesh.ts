@@ -140,7 +140,7 @@ export default {
   withdrawText: 'Its token stops working. Sites that have joined stay.',
 
   noSuchSite: 'No site has this name.',
-  siteTabs: { overview: 'Overview', missing: 'Missing images', activity: 'Activity' },
+  siteTabs: { overview: 'Overview', use: 'Images in use', missing: 'Missing images', activity: 'Activity' },
   membership: 'Membership',
   receives: 'Projects',
   allProjects: 'All, also future ones',

@@ -21,6 +21,7 @@ export default {
     storage: 'the storage',
     scanners: 'the scanners',
     identity: 'the identity sources',
+    inUse: 'the images in use',
     sites: 'the list',
   },
   leftOut: (number: number) => `${counted(number, 'more problem')} not listed.`,

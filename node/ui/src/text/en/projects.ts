@@ -85,6 +85,8 @@ export default {
     completes: 'Complete pulled images',
     completesHint:
       'A site fetches the layers that a client already had, so that any machine can pull the image offline.',
+    copies: 'Copies before a push is acknowledged',
+    copiesHint: 'A push succeeds only when this many sites store the image. With 1, the site that takes it is enough.',
     tagHome: 'Tag home',
     tagHomeHint:
       'The only site that sets tags. That prevents conflicts, but pushes fail while it is offline. Leave it empty to let every site set tags.',
