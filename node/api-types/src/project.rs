@@ -143,6 +143,9 @@ pub struct ProjectMetadata {
     /// Portolan only: sites whose silence does not stop retention: names or `LABEL=VALUE`, separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention_without_sites: Option<String>,
+    /// Portolan only: the number of sites, 1 to 8, that must store an image before its push is acknowledged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub push_copies: Option<String>,
 }
 
 /// The number of repositories and members of a project, and its quota.

@@ -188,7 +188,7 @@ impl Content {
     }
 
     /// Fetches a manifest's blobs and children from other sites. Returns whether all of them are now here.
-    pub(super) async fn fetch(
+    pub async fn fetch(
         &self,
         repository: &RepositoryName,
         blobs: &[Digest],

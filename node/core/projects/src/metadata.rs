@@ -26,12 +26,17 @@ pub const RETENTION_WITHOUT_SITES: &str = "retention_without_sites";
 pub const TAG_FALLBACK: &str = "tag_fallback";
 /// Whether a site fetches the layers that a client's pull left out. On unless `false`.
 pub const COMPLETE_PULLS: &str = "complete_pulls";
+/// The number of sites that must store an image before its push is acknowledged.
+pub const PUSH_COPIES: &str = "push_copies";
 /// Whether a mirror's request whose name begins with this proxy project names the project. Unset: only for Docker Hub.
 pub const IN_PATH: &str = "proxy_cache_in_path";
 /// The key of the ignored vulnerabilities, stored as JSON. It has its own route and is not a metadata name.
 pub const ALLOWLIST: &str = "cve_allowlist";
 /// The key of the id of the project's scanner. It is not a metadata name either.
 pub const SCANNER: &str = "scanner_id";
+
+/// The highest value of [`PUSH_COPIES`].
+const MAX_COPIES: i32 = 8;
 
 /// The valid values of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +46,8 @@ enum Holds {
     Number,
     /// A count, or -1 for no limit.
     Count,
+    /// A number of copies.
+    Copies,
     /// A setting that only proxy projects have.
     OfProxy,
     /// The name of a site.
@@ -51,7 +58,8 @@ enum Holds {
     Schedule,
 }
 
-const NAMES: [(&str, Holds); 28] = [
+const NAMES: [(&str, Holds); 29] = [
+    (PUSH_COPIES, Holds::Copies),
     (TAG_FALLBACK, Holds::Flag),
     (COMPLETE_PULLS, Holds::Flag),
     (IN_PATH, Holds::Flag),
@@ -87,6 +95,12 @@ pub fn names() -> impl Iterator<Item = (&'static str, bool)> {
     NAMES.into_iter().map(|(name, holds)| (name, holds == Holds::Flag))
 }
 
+/// The value of [`PUSH_COPIES`]; 1 if it is unset.
+#[must_use]
+pub fn push_copies(settings: &ProjectSettings) -> usize {
+    settings.metadata.get(PUSH_COPIES).and_then(|text| text.parse::<usize>().ok()).unwrap_or(1).max(1)
+}
+
 fn flag(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
@@ -112,6 +126,11 @@ pub fn normal(name: &str, value: &str) -> Result<String, ModelError> {
         }
         Holds::Number => number().map(|number| number.to_string()),
         Holds::Count => number().filter(|number| *number > 0 || *number == -1).map(|number| number.to_string()),
+        Holds::Copies => {
+            let copies = number().filter(|copies| (1..=MAX_COPIES).contains(copies)).map(|copies| copies.to_string());
+            return copies
+                .ok_or_else(|| ModelError::Invalid(format!("{name} must be a number from 1 to {MAX_COPIES}")));
+        }
         Holds::OfProxy => return ProxySettings::normal(name, value),
         Holds::Schedule => return crate::retention_schedule::normal_schedule(value),
         Holds::Sites => {
@@ -263,6 +282,8 @@ mod tests {
             ("proxy_speed_kb", "2147483648"),
             ("proxy_cache_filter_pattern", "[a-z"),
             ("proxy_upstreams", "1"),
+            ("push_copies", "0"),
+            ("push_copies", "9"),
             ("bananas", "5"),
             ("owner", "eve"),
         ] {
@@ -286,8 +307,9 @@ mod tests {
         ("proxy_cache_bytes", "1GiB"),
     ];
 
-    /// Read by pulls, retention, gates and scanning, whose tests switch them.
-    const TESTED_ELSEWHERE: [&str; 13] = [
+    /// Read by pushes, pulls, retention, gates and scanning, whose tests switch them.
+    const TESTED_ELSEWHERE: [&str; 14] = [
+        PUSH_COPIES,
         IN_PATH,
         TAG_FALLBACK,
         COMPLETE_PULLS,

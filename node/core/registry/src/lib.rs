@@ -5,6 +5,7 @@
 //!
 //! A manifest has at most 4 MiB and 20,000 descriptors, and an index at most 1,024 children. None of these is configurable.
 
+mod copies;
 mod damage;
 mod delete;
 mod metrics;
@@ -37,6 +38,7 @@ use transfer::Transfers;
 use wiring::{Handles, Registrations};
 
 pub use content::{ArtifactError, BlobError, CopyError, ManifestError, PullRefusal, ReadableBlob, TagError};
+pub use copies::CopiesError;
 pub use pull::ProxyProject;
 pub use push::{ManifestPush, PushedManifest};
 pub use replication_origin::{ChangeCameBack, FIRST_HAND, marked, of_actor, of_upstream};
@@ -69,6 +71,7 @@ impl Core {
         content.register(registrations);
         gates.register(registrations);
         registrations.metrics(&registry);
+        registrations.worker("copies of pushes", &registry, async |registry| registry.follow_owed_copies().await);
         (Self { projects, content, gates, registry }, unscanned)
     }
 }
@@ -95,6 +98,7 @@ pub struct Registry {
     pulls: Arc<pull_counts::PullLog>,
     outage: Arc<outage::OutageState>,
     damage: Arc<damage::DamageState>,
+    owed: Arc<copies::OwedCopies>,
 }
 
 impl Registry {
@@ -120,6 +124,7 @@ impl Registry {
             pulls: Arc::default(),
             outage: Arc::new(outage::OutageState::new(&*node.entropy)),
             damage: Arc::new(damage::DamageState::new(node)),
+            owed: Arc::default(),
         })
     }
 }

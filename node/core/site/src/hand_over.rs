@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use mesh::link::Exchange;
 use protocol::identity::NodeKey;
-use protocol::record::ScopeId;
+use protocol::record::{RecordId, ScopeId};
 use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName, canonical};
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,10 @@ use crate::membership::Site;
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"hand-over/1";
 
-/// The longest request or reply, in bytes.
+/// The longest request, in bytes: it has room for a record of each manifest of the largest image.
+const MAX_REQUEST: usize = 256 * 1024;
+
+/// The longest reply, in bytes.
 const MAX_FRAME: usize = 4096;
 
 /// Most characters of a reason.
@@ -48,6 +51,9 @@ pub struct HandOverRequest {
     pub image: Digest,
     /// The site to fetch the missing parts from first; `None`: fetch nothing.
     pub source: Option<NodeKey>,
+    /// For the copy of a push: the records that the site must hold too. Referrers are left out then, because each is a
+    /// push of its own.
+    pub records: Vec<RecordId>,
 }
 
 /// `Ok` if the image is whole at the site; otherwise the reason.
@@ -111,9 +117,9 @@ impl Site {
 /// Answers a peer. The work ends when the peer hangs up.
 pub async fn serve(keeper: &dyn CopyKeeper, site: &Site, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
     let Exchange { mut send, mut recv, .. } = exchange;
-    recv.allow(2 * MAX_FRAME as u64);
+    recv.allow(2 * MAX_REQUEST as u64);
     let frame = tokio::select! {
-        frame = recv.next_within(MAX_FRAME) => frame.map_err(io::Error::other)?,
+        frame = recv.next_within(MAX_REQUEST) => frame.map_err(io::Error::other)?,
         () = site.clock().sleep(ANSWER) => None,
     };
     let request = frame.and_then(|bytes| canonical::decode::<HandOverRequest>(&bytes).ok());
@@ -128,7 +134,10 @@ pub async fn serve(keeper: &dyn CopyKeeper, site: &Site, peer: NodeKey, exchange
         Err("it does not share the project with the asking site".to_owned())
     } else if request.source.is_some_and(|source| source != peer && !site.is_authority_over(&peer, &source)) {
         Err("only an authority hands over the images of another site".to_owned())
-    } else if request.source.is_some() && is_metered && !roster.administers(&peer) {
+    } else if request.source.is_some_and(|source| !roster.shares_uplink(&source))
+        && is_metered
+        && !roster.administers(&peer)
+    {
         Err("it is metered, and fetches only at the request of an authority".to_owned())
     } else {
         let received = Arc::new(AtomicU64::new(0));

@@ -12,7 +12,7 @@
 //! - [`home`]: tags of projects that have a home;
 //! - [`residency`]: the regions in which the bytes of a repository may be;
 //! - [`keep`]: promises to keep what another site prunes;
-//! - [`hand_over`]: having another site fetch the last copies of a departing one;
+//! - [`hand_over`]: having another site fetch a push, or the last copies of a departing site;
 //! - [`root`]: requests that the root key must sign;
 //! - [`services`]: what this node does for peers beyond records.
 

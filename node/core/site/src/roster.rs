@@ -162,6 +162,13 @@ impl SiteRoster {
         self.trust.grant(&self.sites.get(site)?.grant)
     }
 
+    /// Whether a site has the same label `uplink` as this one, so that traffic between them stays on their LAN.
+    #[must_use]
+    pub fn shares_uplink(&self, site: &NodeKey) -> bool {
+        let [own, other] = [&self.me, site].map(|site| self.sites.get(site).and_then(|it| it.place.uplink.as_ref()));
+        own.is_some() && own == other
+    }
+
     /// Whether a site may administer the mesh.
     #[must_use]
     pub fn administers(&self, site: &NodeKey) -> bool {

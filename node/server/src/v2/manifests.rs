@@ -1,7 +1,7 @@
 //! `…/manifests/<reference>`: resolve, publish, delete.
 
 use auth::RepositoryAction;
-use auth::policy::{DeleteRight, PullRight, PushRight};
+use auth::policy::{DeleteRight, Permit, PullRight, PushRight};
 use bytes::Bytes;
 use cache::CachedManifest;
 use client::SourceTime;
@@ -9,7 +9,7 @@ use http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, LOCATION, USER_A
 use http::{HeaderName, HeaderValue, StatusCode};
 use protocol::manifest::MAX_BYTES;
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
-use registry::{ManifestError, PushedManifest};
+use registry::{CopiesError, ManifestError, PushedManifest};
 use transfer::FetchError;
 
 use super::{bare, location, matches_if_none_match, not_modified, set, set_digest};
@@ -17,7 +17,7 @@ use crate::body::{Body, Receiving};
 use crate::challenge::Challenge;
 use crate::context::RequestContext;
 use crate::error::Error;
-use crate::{Response, budget, list_queries};
+use crate::{Response, Surface, budget, list_queries};
 
 const OCI_SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
 const OCI_TAG: HeaderName = HeaderName::from_static("oci-tag");
@@ -65,6 +65,9 @@ pub(super) async fn get(
         CachedManifest::Here(manifest) => manifest,
         CachedManifest::Described { digest, media_type, size } => return Ok(described(&digest, &media_type, size)),
     };
+    if may_precede_push(call, &permit) && call.registry().may_lack_copies(&permit) {
+        Box::pin(check_copies(call, &permit, reference, manifest.digest)).await?;
+    }
     if matches_if_none_match(call, &manifest.digest) {
         let mut response = not_modified(&manifest.digest, CACHE);
         response.headers_mut().extend(warnings.into_iter().flatten().map(|warning| (WARNING, warning)));
@@ -89,6 +92,33 @@ pub(super) async fn get(
     }
     call.app.metrics().manifests_served.inc();
     Ok(response)
+}
+
+/// Whether the client may skip its push if this request succeeds. Runtimes name a registry in the query, use the mirror's
+/// listener, or have a token for pulls only.
+fn may_precede_push(call: &RequestContext, permit: &Permit<PullRight>) -> bool {
+    let is_direct = call.head.uri.query().is_none() && !matches!(call.origin.surface, Surface::Mirror(_));
+    let has_no_token = !call.has_credentials || call.principal.is_interactive();
+    call.is_head() && (permit.is_for_push() || (is_direct && has_no_token))
+}
+
+/// Hides a manifest that lacks copies from a client that would take it as pushed. Its `PUT` then waits for them.
+async fn check_copies(
+    call: &RequestContext,
+    permit: &Permit<PullRight>,
+    reference: &Reference,
+    digest: Digest,
+) -> Result<(), Error> {
+    let (registry, name) = (call.registry(), permit.repository());
+    if !permit.is_for_push() && !registry.owes_copies(permit, &digest).await.map_err(Error::internal)? {
+        return Ok(());
+    }
+    if !call.has_credentials {
+        // In a public project, containerd and ORAS reveal a push only by the token that they fetch now.
+        return Err(Error::unauthorized(Challenge::repository(name, RepositoryAction::Pull), "a token is needed"));
+    }
+    let Ok(permit) = call.authorizer().permit::<PushRight>(&call.principal, name) else { return Ok(()) };
+    if registry.has_copies(&permit, reference, digest).await { Ok(()) } else { Err(ManifestError::Unknown.into()) }
 }
 
 /// Returns true for the clients that Harbor's switches let read a refused manifest, if their account may push.
@@ -146,9 +176,27 @@ pub(super) async fn put(
     let tenant = list_queries::tenant(call);
     let body = body.collect(length, "a manifest", (&call.app.collected, tenant)).await?;
     let push = registry::ManifestPush { reference: reference.clone(), tags, media_type, body, source_time };
+    let (permit, pushed) = publish_in_turn(call, name, push).await?;
+    call.registry().await_copies(&permit, &pushed).await.map_err(|error| match &error {
+        // Docker hides the text of a 503, and does not repeat the request.
+        CopiesError::TooFew { .. } if super::blobs::is_docker(call) => {
+            Error::new(StatusCode::FAILED_DEPENDENCY, "UNAVAILABLE", error.to_string())
+        }
+        CopiesError::TooFew { .. } => Error::unavailable(5, error.to_string()),
+        CopiesError::Unlisted(_) | CopiesError::Internal(_) => Error::internal(&error),
+    })?;
+    Ok(created(name, &pushed))
+}
+
+async fn publish_in_turn(
+    call: &RequestContext,
+    name: &RepositoryName,
+    push: registry::ManifestPush,
+) -> Result<(Permit<PushRight>, PushedManifest), Error> {
     if push.body.len() < LARGE {
         return publish(call, name, push).await;
     }
+    let tenant = list_queries::tenant(call);
     let turn = call.app.large_pushes.take(tenant).await.map_err(|full| Error::too_many(2, full.to_string()))?;
     let (own, name) = (call.clone(), name.clone());
     let work = move || async move {
@@ -162,10 +210,10 @@ async fn publish(
     call: &RequestContext,
     name: &RepositoryName,
     push: registry::ManifestPush,
-) -> Result<Response, Error> {
+) -> Result<(Permit<PushRight>, PushedManifest), Error> {
     let permit = call.registry().replicated(call.permit_after_body(name)?, origin(call))?;
     let pushed = call.registry().push_manifest(&permit, push, &call.id).await?;
-    Ok(created(name, &pushed))
+    Ok((permit, pushed))
 }
 
 fn created(name: &RepositoryName, pushed: &PushedManifest) -> Response {

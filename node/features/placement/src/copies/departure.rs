@@ -177,7 +177,7 @@ impl Placement {
         let (holders, mut parts) = (survey.holders(&batch.scope, &batch.repository), BTreeSet::new());
         'images: for image in &batch.images {
             let (scope, repository) = (batch.scope, batch.repository.clone());
-            let request = HandOverRequest { scope, repository, image: image.digest, source: None };
+            let request = HandOverRequest { scope, repository, image: image.digest, source: None, records: Vec::new() };
             let at_stake: Vec<Digest> =
                 image.parts.iter().filter(|it| it.is_here == is_leaving).map(|it| it.digest).collect();
             for peer in &holders {

@@ -100,8 +100,13 @@ impl HandOver<'_> {
     /// does.
     async fn image(&mut self, image: &EndangeredImage, (done, total): (u64, u64)) -> Result<String, String> {
         let (placement, repository) = (self.placement, image.repository.clone());
-        let request =
-            HandOverRequest { scope: image.scope, repository, image: image.shown.digest, source: Some(self.source) };
+        let request = HandOverRequest {
+            scope: image.scope,
+            repository,
+            image: image.shown.digest,
+            source: Some(self.source),
+            records: Vec::new(),
+        };
         let (mut refusals, mut silent) = (Vec::new(), Vec::new());
         for peer in self.receivers(image).await {
             let (site, received) = (placement.site.name_of(&peer), Arc::new(AtomicU64::new(0)));

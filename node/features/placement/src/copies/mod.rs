@@ -7,7 +7,7 @@
 //! - `count`: the background count for `status`, `doctor`, the list of problems and the metrics;
 //! - `departure`: the last copies of a site, and the refusal to let it go;
 //! - `hand_over`: the job that moves them to other sites;
-//! - `receive`: the receiver's side of that.
+//! - `receive`: the receiver's side of that, and of a push that waits for copies.
 //!
 //! State: [`CopiesState`].
 

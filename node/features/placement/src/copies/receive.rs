@@ -14,11 +14,11 @@ use transfer::{DownloadPace, FetchError, SourceFuture};
 
 use crate::Placement;
 
-/// The time allowed for the records of a just-pushed image to arrive, and the interval between checks.
+/// The time allowed for the records of a just-pushed image to arrive, and the first and longest interval between checks.
 const RECORDS_ARRIVE: Duration = Duration::from_secs(10);
-const LOOK: Duration = Duration::from_millis(200);
+const LOOK: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
 
-/// Fetches at full speed, from the departing site first. Unlike a pull, it yields the link to waiting clients.
+/// Fetches at full speed, from the source first. Unlike a pull, it yields the link to waiting clients.
 #[derive(Debug)]
 struct HandOverPace {
     source: NodeKey,
@@ -56,9 +56,10 @@ impl Placement {
         let _turn = self.copies.receiving.acquire().await.map_err(|closed| closed.to_string())?;
         let mut parts = self.requested_parts(&request).await?;
         if let Some(source) = request.source {
-            let end = self.clock.monotonic() + RECORDS_ARRIVE;
+            let (end, mut pause) = (self.clock.monotonic() + RECORDS_ARRIVE, LOOK.0);
             while parts.parts.is_empty() && self.clock.monotonic() < end {
-                self.clock.sleep(LOOK).await;
+                self.clock.sleep(pause).await;
+                pause = (pause * 2).min(LOOK.1);
                 parts = self.requested_parts(&request).await?;
             }
             let (pace, mut tried) = (Arc::new(HandOverPace { source, received }), BTreeSet::new());
@@ -83,7 +84,17 @@ impl Placement {
             return Ok(ImageParts::default());
         }
         self.projects.check_region(name).map_err(|refusal| refusal.to_string())?;
-        self.content.image_parts(name, request.image, &BTreeSet::new()).await.map_err(|error| error.to_string())
+        let held = self.store.meta().held_records(request.records.clone()).await.map_err(|error| error.to_string())?;
+        // The answer must not tell whether this site has a record of another project.
+        let held = held.iter().filter(|held| held.record.scope() == request.scope).count();
+        let parts = if request.records.is_empty() {
+            self.content.image_parts(name, request.image, &BTreeSet::new()).await
+        } else if held == request.records.len() {
+            self.content.pull_parts(name, request.image, &BTreeSet::new()).await
+        } else {
+            Ok(ImageParts::default())
+        };
+        parts.map_err(|error| error.to_string())
     }
 
     /// Fetches the missing parts that were not tried yet, and returns whether there were any. A part that no site has does

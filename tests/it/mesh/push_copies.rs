@@ -1,0 +1,126 @@
+//! Pushes that wait for copies at other sites.
+
+use serde_json::json;
+use tests::image::digest_of;
+use tests::web::Answer;
+
+use super::prune::{in_step, prune, run, stores};
+use super::*;
+
+const APP: &str = "library/app";
+
+/// Uploads the blobs of an image. Returns its manifest, and its layer, which is too large to travel with the manifest.
+fn upload(node: &TestNode, seed: u8) -> (Value, Vec<u8>) {
+    let layer = vec![seed; 100_000];
+    push::blob(&node.admin(), APP, b"{}");
+    push::blob(&node.admin(), APP, &layer);
+    (push::image_manifest(b"{}", &[&layer]), layer)
+}
+
+fn put(node: &TestNode, reference: &str, manifest: &Value) -> Answer {
+    push::manifest(&node.admin(), APP, reference, manifest.to_string().as_bytes())
+}
+
+fn acknowledged(node: &TestNode, reference: &str, manifest: &Value) {
+    wait::until("the acknowledgement", SOON, || (put(node, reference, manifest).status == 201).then_some(()));
+}
+
+fn join(hub: &TestNode, name: &str, terms: &str) -> TestNode {
+    TestNode::with(setup(Some(invite(hub, name, &Vec::from_iter(terms.split(' '))))))
+}
+
+/// The status of a `HEAD` of the tag `1`, with a token for these actions.
+fn head(node: &TestNode, actions: &str) -> u16 {
+    let token = node.admin().get(&format!("/service/token?service=portolan&scope=repository:{APP}:{actions}")).json();
+    let bearer = format!("Bearer {}", token["token"].as_str().unwrap());
+    node.web().send("HEAD", &format!("/v2/{APP}/manifests/1"), &[("Authorization", &bearer)], &[]).status
+}
+
+#[test]
+fn an_acknowledged_index_and_its_referrer_outlive_their_site() {
+    let mut brief = setup(None);
+    brief.config.push_str("[gc]\nexists_lease = \"1ms\"\n");
+    let mut hub = TestNode::with(brief);
+    run(&hub, "mesh rename hub");
+    run(&hub, "mesh label hub uplink=pier");
+    let far = join(&hub, "far", "--authority");
+    let mut near = join(&hub, "near", "--label uplink=pier --label metered=true");
+    // The platform is older than the setting, so only the index can bring it along.
+    let (platform, layer) = upload(&hub, 1);
+    let bytes = platform.to_string().into_bytes();
+    put(&hub, &digest_of(&bytes), &platform).expect(201);
+    run(&hub, "project edit library --set push_copies=2");
+    // On a busy machine the near site may be too slow for one push.
+    let prefers_near = (10..20).any(|seed| {
+        let (image, layer) = upload(&hub, seed);
+        acknowledged(&hub, "probe", &image);
+        stores(&near, &layer) && !stores(&far, &layer)
+    });
+    assert!(prefers_near);
+    drop(far);
+    let index = push::index(&[&bytes]);
+    acknowledged(&hub, "1", &index);
+
+    run(&hub, "policy create lean --to hub --tag none --prune");
+    assert!(prune(&hub)["too_few_copies"].as_u64() > Some(0) && stores(&hub, &layer), "one other copy is not enough");
+
+    let (mut referrer, signature) = upload(&hub, 2);
+    referrer["subject"] = push::descriptor(push::INDEX, index.to_string().as_bytes());
+    acknowledged(&hub, &digest_of(referrer.to_string().as_bytes()), &referrer);
+    acknowledged(&hub, "2", &index);
+    near.kill9();
+    hub.kill9();
+    near.restart();
+    run(&near, "gc --now");
+    assert!(stores(&near, &layer) && stores(&near, &signature));
+    let get = |path: String| near.web().get(&format!("/v2/{APP}/{path}")).expect(200).json();
+    assert_eq!(get("manifests/2".into()), index);
+    assert_eq!(get(format!("manifests/{}", digest_of(&bytes))), platform);
+    let referrers = get(format!("referrers/{}", digest_of(index.to_string().as_bytes())));
+    assert_eq!(referrers["manifests"][0]["digest"], json!(digest_of(referrer.to_string().as_bytes())));
+}
+
+#[test]
+fn a_push_without_its_copies_is_refused_and_finished_later() {
+    let mut hub = TestNode::with(setup(None));
+    run(&hub, "mesh rename hub");
+    run(&hub, "mesh label hub region=eu");
+    run(&hub, "policy create home --project library --to hub --allowed-region eu");
+    run(&hub, "project edit library --set push_copies=2");
+    let _stranger = join(&hub, "stranger", "--label region=eu --project other");
+    let shop = join(&hub, "shop", "--label region=us");
+    let (image, layer) = upload(&hub, 1);
+    for unfit in ["region=us", "region=eu metered=true"] {
+        run(&hub, &format!("mesh label shop {unfit}"));
+        in_step(&hub, &shop);
+        let refusal = put(&hub, "1", &image).expect(503);
+        assert_eq!(refusal.header("Retry-After"), "5");
+        let text = refusal.text();
+        assert!(text.contains("at 1 of the 2 sites") && text.contains("only 1 may store it"), "{unfit}: {text}");
+    }
+    hub.kill9();
+    hub.restart();
+    let anonymous = || hub.web().send("HEAD", &format!("/v2/{APP}/manifests/1"), &[], &[]).status;
+    assert_eq!((head(&hub, "pull,push"), head(&hub, "pull"), anonymous()), (404, 200, 401));
+    assert!(!stores(&shop, &layer));
+
+    run(&hub, "mesh label shop metered=");
+    wait::until("the copy, without a client", SOON, || (anonymous() == 200).then_some(()));
+    assert!(stores(&shop, &layer));
+    wait::until("a push that may be skipped", SOON, || (head(&hub, "pull,push") == 200).then_some(()));
+}
+
+#[test]
+fn a_retry_finishes_a_push_whose_copy_came_too_late() {
+    let hub = TestNode::with(setup(None));
+    let mut shop = join(&hub, "shop", "--label tier=shop");
+    run(&hub, "project edit library --set push_copies=2");
+    shop.kill9();
+    let (image, layer) = upload(&hub, 1);
+    let text = put(&hub, "1", &image).expect(503).text();
+    assert!(text.contains("(shop: ") && text.contains("push again"), "{text}");
+    shop.restart();
+    acknowledged(&hub, "1", &image);
+    assert!(stores(&shop, &layer));
+    assert_eq!(tags(&shop, APP), ["1"]);
+}
