@@ -9,6 +9,7 @@ mod diff;
 mod dry_run;
 mod export;
 mod file;
+mod follow;
 mod import_config;
 mod import_rules;
 mod items;
@@ -67,6 +68,9 @@ pub(super) struct Apply {
     /// Apply only this project of the files, and touch nothing outside it. Repeatable.
     #[arg(long, value_name = "PROJECT")]
     project: Vec<String>,
+    /// Keep running, and apply the files again when they change. Needs --yes, and shows no new secrets.
+    #[arg(long, conflicts_with = "dry_run")]
+    follow: bool,
 }
 
 /// A plan, ready to be shown.
@@ -81,7 +85,10 @@ struct Prepared {
 
 impl Apply {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        let mut desired = self.desired()?;
+        if self.follow {
+            return follow::run(self, session);
+        }
+        let mut desired = self.desired(&file::load(&self.file)?)?;
         let mut node = session.connection()?;
         let Prepared { steps, skipped, warnings, is_checked } = self.prepare(session, &mut node, &mut desired)?;
         for warning in skipped.iter().chain(&warnings) {
@@ -130,8 +137,8 @@ impl Apply {
         self.prune || self.strict
     }
 
-    fn desired(&self) -> Result<Desired, Failure> {
-        let mut desired = file::read(&file::load(&self.file)?)?;
+    fn desired(&self, sources: &[file::Source]) -> Result<Desired, Failure> {
+        let mut desired = file::read(sources)?;
         // An export that failed leaves an empty file.
         if desired.things.is_empty() && (self.strict || (self.exit_code && desired.covers.is_empty())) {
             return Err(Failure::new(Code::Usage, "the file is empty. Nothing was changed"));
