@@ -5,6 +5,8 @@
 //! flush events to the audit log, close storage. A second signal aborts without waiting.
 
 mod data_directory;
+mod entry;
+mod founding;
 mod mesh_runtime;
 mod metrics;
 mod opened_storage;
@@ -218,11 +220,10 @@ async fn run(config: &Config, env: &Environment) -> Result<(), ServeError> {
 
 async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -> Result<(), ServeError> {
     let mut signals = Signals::listen().map_err(ServeError::Process)?;
-    tokio::select! {
-        // This may have to wait for a user.
-        taken = take_up_invitation(config, env) => taken?,
+    let entry = tokio::select! {
+        entry = Box::pin(entry::Entry::make(config, env)) => entry?,
         () = signals.next() => return Ok(()),
-    }
+    };
     let proxy = config.proxy.outbound().unwrap_or_default();
     for cause in proxy.iter().flat_map(|proxy| &proxy.ignored) {
         tracing::warn!(cause, "a proxy variable is ignored");
@@ -243,7 +244,7 @@ async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -
     if let Some(source) = server.certificate() {
         node.services.site.serves_https(source);
     }
-    sites::warn_of_another_mesh(config, node.handles.store.meta().membership().root);
+    entry.report_to(&node.handles.site);
     let env = &node.env;
     let server = server.with_socket(&config.storage.data.join(cli::SOCKET))?;
     let bound = server.bound().clone();
@@ -276,21 +277,6 @@ fn addresses(bound: &BoundAddresses) -> Vec<String> {
     let scheme = if bound.tls { "https" } else { "http" };
     let telemetry = bound.telemetry.map(|address| format!("http://{address}"));
     std::iter::once(format!("{scheme}://{}", bound.main)).chain(telemetry).collect()
-}
-
-/// Accepts the configured invitation at the first start.
-async fn take_up_invitation(config: &Config, env: &Environment) -> Result<(), ServeError> {
-    let Some(token) = config.mesh.join.as_deref().filter(|token| !token.is_empty()) else { return Ok(()) };
-    let data = &config.storage.data;
-    let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
-    if env.fs.file_len(&data.join(METADATA)).map_err(unusable)?.is_some() || identity::is_in_a_mesh(&*env.fs, data)? {
-        // It was accepted at an earlier start.
-        return Ok(());
-    }
-    let tell = &mut |line: &str| tracing::info!("{line}");
-    let site = sites::take_up(config, env, token, tell).await?;
-    tracing::info!(site, "the invitation was accepted");
-    Ok(())
 }
 
 /// A node, opened and not yet listening.

@@ -29,6 +29,18 @@ pub enum MeshStart {
     /// The invitation can't be read.
     #[error(transparent)]
     Token(#[from] InvitationTokenError),
+    /// The configured invitation is for a peer group, and has no part for this node.
+    #[error("mesh.join invites {0} sites: this node must be among the first {0} of mesh.peers")]
+    NoPosition(usize),
+    /// The configured invitation was refused.
+    #[error(
+        "the invitation is not valid: it is wrong, expired, or used by another machine. If this site has lost its data, \
+         set mesh.join to the token of `portolan mesh replace SITE`"
+    )]
+    Spent,
+    /// The secret of the peer group.
+    #[error("mesh.secret_file {0} can't be used: {1}")]
+    Secret(String, String),
     /// The data directory already holds data.
     #[error(
         "{0} already holds a node's data: bring the data along (--with-data), or join with an empty directory \
@@ -63,9 +75,9 @@ pub enum MeshStart {
     Records(#[from] io::Error),
 }
 
-/// Admission that rejects every peer: a newcomer only makes outgoing connections.
+/// Admission that rejects every peer: a newcomer has none yet.
 #[derive(Debug)]
-struct Shut(MeshId);
+pub(super) struct Shut(pub(super) MeshId);
 
 impl Admission for Shut {
     fn mesh(&self) -> MeshId {
@@ -102,7 +114,8 @@ pub fn join_mesh(
     joined
 }
 
-fn knows_something(config: &Config, env: &Environment) -> Result<bool, ServeError> {
+/// Whether the data directory has metadata.
+pub(super) fn knows_something(config: &Config, env: &Environment) -> Result<bool, ServeError> {
     let data = &config.storage.data;
     let len = env.fs.file_len(&data.join(METADATA));
     Ok(len.map_err(|error| ServeError::Data(data.display().to_string(), error))?.is_some())
@@ -172,17 +185,6 @@ pub(super) async fn take_up_with_data(
     let _lock = opened_storage::lock(&*env.fs, data)?;
     pre_join::complete(config, env)?;
     Ok(site)
-}
-
-/// Warns that a configured invitation to another mesh is ignored: only a new node accepts one.
-pub(super) fn warn_of_another_mesh(config: &Config, root: NodeKey) {
-    let token = config.mesh.join.as_deref().and_then(|token| token.parse::<InvitationToken>().ok());
-    if token.is_some_and(|token| token.root != root) {
-        tracing::warn!(
-            "mesh.join is ignored because it is an invitation to another mesh: to move there with this node's \
-             data, stop the node and run `portolan mesh join TOKEN --with-data`"
-        );
-    }
 }
 
 /// Whether the node belongs to a mesh in which others have grants, too.

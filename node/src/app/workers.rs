@@ -55,6 +55,9 @@ impl Node {
         node.worker("images told to other sites", transfers, async |transfers| transfers.announce_holdings().await);
         node.worker("first reconciliation", site, async move |site| site.follow_catch_up(&model).await);
         node.worker("names of sites", site, async move |site| site.follow_names(&RealNetwork, &names).await);
+        if let Ok(Some(group)) = config.mesh.peer_group() {
+            node.worker("peer group", site, async move |site| site.follow_peers(&RealNetwork, &group.others).await);
+        }
         node.worker("arrival of records", site, async |site| site.mark_arrivals().await);
         node.worker("grant", site, async |site| site.keep_grant().await);
         node.worker("right to HTTPS certificates", site, async |site| site.keep_certified().await);

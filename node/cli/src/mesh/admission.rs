@@ -10,7 +10,7 @@ use api_types::membership::{
 };
 use api_types::request_body;
 use api_types::sites::NamedSite;
-use base::config::Period;
+use base::config::{MAX_PEERS, Period};
 use clap::Args;
 use protocol::Timestamp;
 use serde::Serialize;
@@ -51,6 +51,10 @@ pub(crate) struct Invite {
     /// Make the site an authority, which may admit other sites and administer the whole mesh.
     #[arg(long)]
     authority: bool,
+    /// Invite a peer group with one token for mesh.join: the sites SITE-0, SITE-1 and so on, with the label uplink=SITE.
+    #[arg(long, value_name = "NUMBER", conflicts_with = "from")]
+    #[arg(value_parser = clap::value_parser!(u8).range(2..=MAX_PEERS as i64))]
+    count: Option<u8>,
     #[command(flatten)]
     open: Open,
 }
@@ -156,10 +160,21 @@ impl Invite {
     }
 
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        match &self.from {
-            Some(file) => self.run_batch(session, file),
-            None => print_token(session, "invitations", &self.request()?),
+        match (&self.from, self.count) {
+            (Some(file), _) => self.run_batch(session, file),
+            (None, Some(count)) => self.run_group(session, count),
+            (None, None) => print_token(session, "invitations", &self.request()?),
         }
+    }
+
+    fn run_group(&self, session: &mut Session<'_>, count: u8) -> Result<Exit, Failure> {
+        let mut group = self.request()?;
+        group.labels.entry("uplink".into()).or_insert_with(|| group.site.clone());
+        let sites = (0..count).map(|at| InviteReq { site: format!("{}-{at}", group.site), ..group.clone() }).collect();
+        let path = format!("{API}/mesh/invitations/batch");
+        let batch = session.connection()?.call::<InviteBatch>(&path, &InviteBatchReq { sites }, SHORT)?;
+        let token = Vec::from_iter(batch.invitations.iter().map(|one| one.token.as_str())).join(",");
+        session.done(&line(&token), &json!({ "token": token }))
     }
 
     fn run_batch(&self, session: &mut Session<'_>, file: &Path) -> Result<Exit, Failure> {
@@ -259,6 +274,7 @@ mod tests {
         Invite {
             site: Some("shop-1".into()),
             from: None,
+            count: None,
             labels: vec!["region=north".into()],
             projects: vec!["shop*".into()],
             authority: false,

@@ -14,6 +14,7 @@ pub mod conflicts;
 mod delete_right;
 pub mod editing;
 pub mod enrolment;
+pub mod founders;
 mod ids;
 mod inviting;
 pub mod leaving;
@@ -160,6 +161,8 @@ pub struct Site {
     /// The addresses that this site's name resolves to, if it has one.
     named: Mutex<Vec<PeerAddress>>,
     member: OnceLock<Arc<MeshMember>>,
+    /// The peer group that founded the mesh, if this site belongs to it.
+    founders: OnceLock<founders::Founders>,
     /// The source of the main listener's certificate, if it has TLS.
     https: OnceLock<Arc<dyn tls::CertificateSource>>,
     /// The reason that it has not joined the mesh, although it should.
@@ -208,6 +211,7 @@ impl Site {
             advertised,
             named: Mutex::default(),
             member: OnceLock::new(),
+            founders: OnceLock::new(),
             https: OnceLock::new(),
             kept_out: Mutex::default(),
             exchanges: OnceLock::new(),

@@ -155,6 +155,17 @@ impl IdentityFiles {
         self.folder().key(ROOT)
     }
 
+    /// Stores the root key on this machine, durably.
+    pub fn keep_root(&self, root: &NodeSecret) -> Result<(), IdentityError> {
+        self.put(ROOT.file, &key_text(ROOT.heading, root))
+    }
+
+    /// The public root key of the mesh that the node is in, or has decided to join.
+    pub fn mesh_root(&self) -> Result<Option<NodeKey>, IdentityError> {
+        let pending = decided(&*self.fs, &self.data, &self.entropy)?;
+        Ok(pending.or(self.folder().mesh()?).map(|membership| membership.root))
+    }
+
     /// Removes the root key from this machine, after it was exported and the copy read back.
     ///
     /// # Errors
@@ -211,16 +222,6 @@ impl IdentityFiles {
     fn put(&self, file: &str, text: &str) -> Result<(), IdentityError> {
         self.folder().put(file, text)
     }
-}
-
-/// Whether the node has a membership file.
-///
-/// # Errors
-/// [`IdentityError::Disk`].
-pub fn is_in_a_mesh(fs: &dyn FileSystem, data: &Path) -> Result<bool, IdentityError> {
-    let path = data.join(FOLDER).join(MESH);
-    let len = fs.file_len(&path).map_err(|error| IdentityError::Disk(path.display().to_string(), error))?;
-    Ok(len.is_some())
 }
 
 /// The key of a node that is about to join a mesh, made when there is none.
@@ -642,7 +643,7 @@ mod tests {
                 assert_eq!(newcomer(None, &disk, dir.root(), &entropy).unwrap().key(), secret.key(), "cut {cut}");
                 join().unwrap();
             }
-            assert!(is_in_a_mesh(&disk, dir.root()).unwrap());
+            assert!(disk.file_len(&dir.root().join(FOLDER).join(MESH)).unwrap().is_some());
         }
     }
 

@@ -20,6 +20,9 @@ const NAMES: &str = "mesh.names";
 /// The interval between checks for missing sites.
 const LOOK: Duration = Duration::from_secs(30);
 
+/// The interval between checks for missing sites of the peer group.
+const LOOK_FOR_PEERS: Duration = Duration::from_secs(2);
+
 /// The timeout of a lookup.
 const WITHIN: Duration = Duration::from_secs(5);
 
@@ -53,7 +56,44 @@ async fn meant(network: &dyn Network, name: &str, port: u16) -> Vec<PeerAddress>
     at.flat_map(|at| [PeerAddress::Quic(at), PeerAddress::Tcp(at)]).collect()
 }
 
+/// Resolves `NAME:PORT` or `ADDRESS:PORT`.
+pub async fn resolve(network: &dyn Network, peer: &str) -> Vec<PeerAddress> {
+    let word = said(peer);
+    match (peer.parse::<SocketAddr>(), named(&word)) {
+        (Ok(at), _) => vec![PeerAddress::Quic(at), PeerAddress::Tcp(at)],
+        (Err(_), Some((name, port))) => meant(network, name, port).await,
+        (Err(_), None) => Vec::new(),
+    }
+}
+
 impl Site {
+    /// Keeps links to the other sites of the peer group, for as long as it is polled. All may have new addresses at once.
+    pub async fn follow_peers(&self, network: &dyn Network, peers: &[String]) {
+        loop {
+            self.clock.sleep(LOOK_FOR_PEERS).await;
+            let Some(member) = self.member() else { continue };
+            let Some(picture) = member.picture().await else { continue };
+            // The search for all missing sites reports a failure.
+            let names = self.saved_names(&picture).await.unwrap_or_default();
+            for site in &picture.sites {
+                let peer = match names.get(&site.key) {
+                    Some(names) => peers.iter().find(|peer| names.contains(&said(peer))),
+                    // It may have moved before this site learned its name.
+                    None if self.founders_with(&site.key).is_some() => {
+                        peers.get(self.random() as usize % peers.len().max(1))
+                    }
+                    None => None,
+                };
+                let Some(peer) = peer.filter(|_| site.link.is_none()) else { continue };
+                member.is_at(site.key, self.in_time(resolve(network, peer)).await).await;
+                tokio::select! {
+                    _ = Box::pin(member.link(site.key)) => {}
+                    () = self.clock.sleep(WITHIN) => {}
+                }
+            }
+        }
+    }
+
     /// Looks up the names of sites that are missing, and this site's own for its invitations, for as long as it is polled.
     pub async fn follow_names(&self, network: &dyn Network, own: &[String]) {
         loop {
@@ -80,9 +120,8 @@ impl Site {
         }
     }
 
-    async fn look_up(&self, network: &dyn Network) -> Result<(), MetaError> {
-        let Some(member) = self.member() else { return Ok(()) };
-        let Some(picture) = member.picture().await else { return Ok(()) };
+    /// Saves the names that sites advertise now, and returns all that are known.
+    async fn saved_names(&self, picture: &MeshSnapshot) -> Result<BTreeMap<NodeKey, Vec<String>>, MetaError> {
         let meta = self.store.meta();
         let kept = meta.setting(NAMES).await?;
         let mut names: BTreeMap<NodeKey, Vec<String>> =
@@ -90,10 +129,17 @@ impl Site {
         let roster = self.records.present();
         let before = names.clone();
         names.retain(|site, _| roster.place(site).is_some());
-        learn(&mut names, &picture);
+        learn(&mut names, picture);
         if names != before {
             meta.put_setting(NAMES, postcard::to_allocvec(&names).unwrap_or_default()).await?;
         }
+        Ok(names)
+    }
+
+    async fn look_up(&self, network: &dyn Network) -> Result<(), MetaError> {
+        let Some(member) = self.member() else { return Ok(()) };
+        let Some(picture) = member.picture().await else { return Ok(()) };
+        let names = self.saved_names(&picture).await?;
         let is_cut_off = picture.sites.iter().all(|site| site.link.is_none());
         let is_missing =
             |site: &&SitePresence| site.link.is_none() && (is_cut_off || !site.fresh) && names.contains_key(&site.key);

@@ -159,6 +159,9 @@ impl Site {
             sites,
             congestion_control: None,
         };
+        // This site's own status may be minutes old, and a site without others has missed nothing.
+        let own_lag = if shown.has_other_sites() { agreed } else { Some(0) };
+        shown.sites.iter_mut().filter(|site| site.here).for_each(|site| site.lag = own_lag.or(site.lag));
         // A site that left knows that it did.
         let me = self.store.meta().author();
         if trust.handshake(&me, now, false) == Handshake::Refused || has_left(self.store.meta()).await.unwrap_or(false)

@@ -45,13 +45,7 @@ impl Site {
         })?;
         check_readable(&trust, &last)?;
         let grant = trust.grant(&last).ok_or_else(|| MeshError::NoSite(asked.site.clone()))?;
-        let answers = node == self.store.meta().author()
-            || (is_in
-                && tokio::select! {
-                    ping = self.ping(&asked.site) => ping.is_ok(),
-                    () = self.clock.sleep(ANSWER) => false,
-                });
-        if answers {
+        if is_in && self.is_running(node).await {
             return Err(MeshError::Invalid(format!(
                 "the site {} is running, and may have the only copy of some images: if it is to go all the same, stop \
                  it or run `portolan mesh remove` first",
@@ -86,6 +80,16 @@ impl Site {
         inviting::check(&site, &labels, &projects, authority)?;
         self.reached_at(asked.addresses.clone())?;
         Ok((SiteToInvite { site, labels, projects, authority, may_delete, ..asked }, is_in.then_some(node)))
+    }
+
+    /// Whether a supposedly lost node is this one, or answers.
+    pub(super) async fn is_running(&self, node: NodeKey) -> bool {
+        let key = node.to_string();
+        node == self.store.meta().author()
+            || tokio::select! {
+                ping = self.ping(&key) => ping.is_ok(),
+                () = self.clock.sleep(ANSWER) => false,
+            }
     }
 
     /// Withdraws the unused invitation of a site, if there is one.

@@ -55,7 +55,8 @@ impl Site {
     pub fn removable(&self, site: &str) -> Result<NodeKey, MeshError> {
         let (own, trust) = (self.issues()?, self.records.trust());
         let node = self.node_of(&trust, site)?;
-        if trust.is_above(&own, &node) { Ok(node) } else { Err(self.not_below(&trust, &node)) }
+        let may = trust.is_above(&own, &node) || self.founders_with(&node).is_some();
+        if may { Ok(node) } else { Err(self.not_below(&trust, &node)) }
     }
 
     /// Revokes a site.
@@ -68,13 +69,14 @@ impl Site {
             trust.compromised_since(&node).filter(|_| ending != SiteEndReason::Retired).map(|at| at.0)
         };
         let earlier_since = stolen_since(&trust);
-        match ending {
-            SiteEndReason::Retired => {
+        match (ending, self.founders_with(&node)) {
+            (SiteEndReason::Retired, Some(founders)) => self.remove_founder(founders, node, act).await?,
+            (SiteEndReason::Retired, None) => {
                 let retired = Revocation::new(Target::Node(node), RevocationVerdict::Retired { farewell: None });
                 let told = told(Operation::Delete, site, Some(json!({ "ended": "retired" })));
                 self.write_revocations(node, vec![retired], &act, Some(told)).await?;
             }
-            SiteEndReason::Compromised { since } => {
+            (SiteEndReason::Compromised { since }, _) => {
                 self.declare_compromised(site, self.order(&trust, site, since, VerdictSigner::ThisSite)?, &act).await?;
             }
         }

@@ -157,7 +157,7 @@ impl Site {
         Ok(words)
     }
 
-    async fn ends(&self, node: NodeKey, revocation: &Revocation) -> Result<RootStatement, MeshError> {
+    pub(super) async fn ends(&self, node: NodeKey, revocation: &Revocation) -> Result<RootStatement, MeshError> {
         let value = revocation.to_bytes();
         let prev = self.heads(RecordKind::REVOCATION, &node).await?;
         Ok(RootStatement { kind: RecordKind::REVOCATION, key: RecordKey::hash(&node.0), value, prev })

@@ -78,6 +78,15 @@ impl Site {
         if trust.grants_of(&newcomer).next().is_some() && trust.lasting(&newcomer).is_none() {
             return Err(JoinRefusal::Ended);
         }
+        if let Some(founders) = self.founders.get()
+            && let Some(position) = founders.proven(secret, newcomer, self.store.meta().author())
+        {
+            // It does not know yet which names and ids are taken.
+            if self.is_catching_up() {
+                return Err(JoinRefusal::NotNow);
+            }
+            return Box::pin(self.admit_founder(founders, position, newcomer, reads)).await.map_err(not_now);
+        }
         let mut invitations = self.invitations().await.map_err(not_now)?;
         let Some(at) = invitation::shown(&invitations, secret, &newcomer, now) else {
             let outcome = self.enrolled(newcomer, reads, secret, from, now).await;
@@ -127,14 +136,17 @@ impl Site {
     ) -> Result<RecordId, MeshError> {
         let is_old = reads < FormatLevel::NUMBERED_FIELDS;
         if !is_old {
-            let key = LevelStatement::join_key(&grant.node, &self.store.meta().author());
-            let (topic, value) = (self.topic(RecordKind::LEVEL, &key), LevelStatement::at_join(reads).to_bytes());
-            self.store
-                .meta()
-                .write_trust_record(topic, Some(value), self.store.due(), self.own_context("join"), None)
-                .await?;
+            self.write_join_level(&grant.node, reads).await?;
         }
         self.write_grant(&limited(grant, may_delete, is_old), Operation::Create).await
+    }
+
+    /// Records the level that a newcomer reads.
+    pub(super) async fn write_join_level(&self, node: &NodeKey, reads: FormatLevel) -> Result<(), MetaError> {
+        let meta = self.store.meta();
+        let key = LevelStatement::join_key(node, &meta.author());
+        let (topic, value) = (self.topic(RecordKind::LEVEL, &key), LevelStatement::at_join(reads).to_bytes());
+        meta.write_trust_record(topic, Some(value), self.store.due(), self.own_context("join"), None).await.map(drop)
     }
 
     pub(super) async fn admission(&self, grant: RecordId) -> Result<Admission, MeshError> {
@@ -147,6 +159,10 @@ impl Site {
     async fn others(&self) -> Result<FallbackSites, MetaError> {
         let Some(member) = self.member() else { return Ok(FallbackSites::default()) };
         let (trust, mut others, mut known) = (self.records.trust(), FallbackSites::default(), BTreeSet::new());
+        if self.founders.get().is_some() {
+            // A peer's grant comes from the root, so its chain does not introduce this site.
+            others.grants.extend(self.store.meta().membership().chain.iter().map(EncodedRecord::of));
+        }
         let mut room = join::MAX_ANSWER / 2;
         for (site, at) in member.some_there(join::MAX_OTHERS).await {
             let path = trust.lasting(&site).map(|grant| trust.path(&grant)).unwrap_or_default();

@@ -149,6 +149,11 @@ impl Check<'_> {
             let hint = Some("for example 192.168.7.20, this machine's address on the LAN");
             self.refuse("mesh.discover", format!("{text:?} is neither \"off\" nor an IPv4 address"), hint);
         }
+        match config.mesh.peer_group() {
+            Err(fault) => self.refuse("mesh.peers", fault, None),
+            Ok(None) if config.mesh.secret_file.is_some() => self.refuse("mesh.secret_file", "needs mesh.peers", None),
+            Ok(_) => {}
+        }
         match config.mesh.addresses() {
             Err(text) => self.refuse(
                 "mesh.advertise",

@@ -11,6 +11,7 @@ mod in_force;
 pub mod keys;
 pub mod load;
 pub mod origin;
+mod peers;
 pub mod read;
 pub mod reference;
 mod scan;
@@ -31,6 +32,7 @@ pub use acme::AcmeConfig;
 pub use check::is_loopback;
 pub use host::{HostPattern, NoHost};
 pub use in_force::KeyOrigins;
+pub use peers::{MAX_PEERS, PeerGroup};
 pub use scan::ScanConfig;
 pub use units::{ByteSize, Period};
 
@@ -98,6 +100,16 @@ pub struct Mesh {
     /// `portolan mesh join`.
     #[schemars(example = "portolan-join-1.…")]
     pub join: Option<String>,
+    /// Accept `mesh.join` also if this node has data, and migrate its projects and accounts into that mesh.
+    pub join_with_data: bool,
+    /// The 2 to 8 sites that start together, such as the pods of a StatefulSet: the same list at each, with every site
+    /// spelled as in its `mesh.advertise`. They enter one mesh by `mesh.join`, or else by `mesh.secret_file`.
+    #[schemars(example = "203.0.113.7:7420,203.0.113.8:7420", transform = keys::or_list)]
+    pub peers: Option<String>,
+    /// A file with at least 32 random characters, with which the `mesh.peers` found a mesh and admit each other. The mesh's
+    /// root key follows from it, so it must never change.
+    #[schemars(example = "/etc/portolan/mesh-secret")]
+    pub secret_file: Option<PathBuf>,
     /// The manifests and image configurations of other sites that this site stores in advance. The others are fetched
     /// on request.
     pub manifests: KeptManifests,

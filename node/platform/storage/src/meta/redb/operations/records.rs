@@ -37,6 +37,11 @@ impl MetaStore {
         Box::pin(self.queue.write(weight, move |writing| writing.ingest(&received, due)))
     }
 
+    /// Emits the event of a change whose record the root has signed.
+    pub fn emit(&self, act: AuditContext, what: EventDetail) -> MetaFuture<'_, ()> {
+        self.write(move |writing| writing.emit(&act, what.clone()))
+    }
+
     /// Writes a trust record as this node and evaluates it at once. It follows all heads of its topic, and without a
     /// value it ends them. Content that is then no longer alive is removed as by [`MetaStore::delete_manifest`]. Emits
     /// the event `tell`, if given.
