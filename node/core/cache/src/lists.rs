@@ -103,14 +103,18 @@ impl ProxyCache {
 }
 
 impl Inner {
-    async fn remember(&self, proxied: &ProxiedRepository, tag: &Tag, digest: Digest, bytes: Bytes) {
-        let last = self.last(proxied, tag).await.ok().flatten();
-        if bytes.len() > MAX_BYTES || last.is_some_and(|last| last.digest == digest) {
+    /// Caches a list. A record of it is not enough: another site may have written that, or the list was evicted since.
+    pub(super) async fn remember(&self, proxied: &ProxiedRepository, tag: &Tag, digest: Digest, bytes: Bytes) {
+        let is_recorded = self.last(proxied, tag).await.ok().flatten().is_some_and(|last| last.digest == digest);
+        let is_cached = self.index().lists(proxied.whose(), &digest);
+        if bytes.len() > MAX_BYTES || (is_recorded && is_cached) {
             return;
         }
         self.cache(proxied, &digest, &bytes, &ManifestKind::Index.media_type()).await;
         self.checked(proxied, tag, digest);
-        self.observe(proxied, tag, digest).await;
+        if !is_recorded {
+            self.observe(proxied, tag, digest).await;
+        }
     }
 
     async fn remembered(
@@ -125,6 +129,7 @@ impl Inner {
             None => None,
         };
         let Some(here) = here else { return Err(error.into()) };
+        self.record(|index, _| index.tag(proxied.whose(), tag, here.digest));
         let index = self.parse(here.bytes, here.media_type).await.ok_or(CacheError::Upstream(error))?;
         Ok(index.children().iter().cloned().map(referrer).collect())
     }

@@ -11,6 +11,7 @@ use model::Freshness;
 use protocol::record::governed::ObservedTag;
 use protocol::record::value::Value;
 use protocol::record::{RecordKey, RecordKind};
+use protocol::selection::attachment_subject;
 use protocol::view::Topic;
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use storage::meta::StoredManifest;
@@ -57,6 +58,10 @@ impl ProxyCache {
             let fetched = inner.fetch(proxied, &reference, None).await?;
             return Ok(inner.bindings(proxied, fetched, None).await?.into());
         };
+        // Only its tag ties such a signature to an image in use, and a crash may have left that out of the index.
+        if attachment_subject(tag.as_str()).is_some() && !inner.index().is_tag_deleted(proxied.whose(), tag) {
+            inner.record(|index, _| index.tag(proxied.whose(), tag, copy.digest));
+        }
         match freshness::plan(proxied.settings.freshness, known) {
             freshness::Plan::Serve | freshness::Plan::Nothing => {}
             freshness::Plan::ServeAndAsk if !inner.is_due(proxied, tag) => {}

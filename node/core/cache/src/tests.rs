@@ -156,6 +156,15 @@ async fn an_upstream_that_is_away_is_not_asked_at_every_pull() {
     assert_eq!(hub.evil.asked().len(), 2);
 }
 
+#[tokio::test]
+async fn a_list_of_referrers_is_cached_although_a_record_names_it_already() {
+    let hub = Hub::new("local-first", |_| Vec::new()).await;
+    let tag: Tag = format!("sha256-{}", known().hex()).parse().unwrap();
+    hub.mirror.0.observe(&hub.place, &tag, known()).await;
+    hub.mirror.0.remember(&hub.place, &tag, known(), MANIFEST.into()).await;
+    assert!(hub.mirror.shown(&hub.place.repository, &known()).await.unwrap().is_some());
+}
+
 /// Returns an index with unique bytes.
 fn another(name: &str) -> String {
     MANIFEST.replace("\"manifests\"", &format!("\"annotations\":{{\"name\":\"{name}\"}},\"manifests\""))
