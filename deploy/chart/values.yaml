@@ -1,7 +1,7 @@
-# Required: image.repository, admin.existingSecret, and one of ingress, tls, config.http.acme and plainHttp.
+# Required: image.repository, and one of ingress, tls, config.http.acme and plainHttp.
 
 image:
-  # Where you pushed the image. Not this node: it could not start again.
+  # Where you pushed the image. Not this installation: it could not start again.
   repository: ""
   # Empty: the chart's version. A digest wins over the tag.
   tag: ""
@@ -10,8 +10,15 @@ image:
 # For example [{name: my-registry}].
 imagePullSecrets: []
 
-# The Secret with the password of the user admin, which is set at every start. A site that joins a mesh needs none.
+# 2 or 3: a StatefulSet of so many sites, each with its own machine and volume. Choose between one and several at the start.
+sites: 1
+# The site, counted from 0, behind the Service and the Ingress. It takes the pushes.
+primarySite: 0
+
+# The Secret with the password of the user admin, which the site that founded the mesh sets at every start.
+# A site that joins a mesh needs none.
 admin:
+  # Empty: the chart makes NAME-admin, with a random password.
   existingSecret: ""
   key: password
 
@@ -36,6 +43,7 @@ tls:
 # No TLS at all: for a network you trust, or behind a proxy of your own.
 plainHttp: false
 
+# Also takes clusterIP, externalTrafficPolicy, loadBalancerClass, loadBalancerIP and loadBalancerSourceRanges; so does mesh.service.
 service:
   type: ClusterIP
   port: 5000
@@ -57,25 +65,52 @@ mesh:
   join:
     existingSecret: ""
     key: token
+  # Several sites that join no mesh derive their root key from this Secret's key `secret`: 32 or more random characters,
+  # which must never change. Empty: the chart makes NAME-mesh.
+  existingSecret: ""
 
-# The claim outlives `helm uninstall`.
+# Claims outlive `helm uninstall`.
 persistence:
   size: 50Gi
   # Empty: the cluster's default.
   storageClass: ""
   existingClaim: ""
 
-# A DaemonSet makes each machine's containerd pull public images through this node.
+# A DaemonSet makes each machine's containerd pull through the sites.
 containerd:
   enabled: false
-  # The node as the machines reach it. They do not resolve the names of Services.
+  # The node port of the first site. The others take the next ones.
+  nodePort: 30500
+  # The host at which a machine finds these ports. Empty: its own address. If the node ends TLS, a name in its certificate.
+  host: ""
+  # In place of node ports, for one site: its URL as the machines reach it. They do not resolve the names of Services.
   url: ""
-  # A CA certificate on each machine, if that URL's certificate is not from a public authority.
+  # A CA certificate on each machine, if the node's certificate is not from a public authority.
   caFile: ""
   # containerd's config_path.
   configPath: /etc/containerd/certs.d
-  pauseImage: registry.k8s.io/pause:3.10
+  # containerd's sandbox image, which no pod names. Empty: it is looked for among the machines' images.
+  pauseImage: ""
+  # Registries whose cache is private. A pod's pull secret for such a registry holds a robot of Portolan.
+  privateRegistries: []
+  nodeSelector: {}
   tolerations: [{operator: Exists}]
+  resources:
+    requests: {cpu: 5m, memory: 16Mi}
+
+# A second container reports the cluster's images, so that each site stores them. It may list pods, workloads and machines.
+keep:
+  # true, false, or auto: with containerd.enabled.
+  enabled: auto
+  # More images to keep.
+  images: []
+
+# Public caches, which everyone who reaches the node can use: a list of hosts, and of names from `portolan upstream presets`.
+# auto: dockerhub, k8s, ghcr, quay, gcr, mcr and ecr-public if the machines use node ports and the site joins no mesh.
+caches: auto
+
+# A file for `portolan apply`, for example {projects: [{name: shop}]}. It creates and changes, and deletes nothing.
+apply: {}
 
 # For the Prometheus operator.
 serviceMonitor:
@@ -94,13 +129,13 @@ grafanaDashboard:
   labels: {grafana_dashboard: "1"}
 
 # Other keys of docs/configuration.md, for example {proxy: {cache: 20GiB}}.
-config:
-  http:
-    # The next pod starts only when this one has ended.
-    drain: 2s
+config: {}
 
 resources:
   requests: {cpu: 100m, memory: 128Mi}
+# Of the containers `keep` and `apply`.
+sidecarResources:
+  requests: {cpu: 5m, memory: 32Mi}
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -110,10 +145,21 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 podAnnotations: {}
+podLabels: {}
+nameOverride: ""
+fullnameOverride: ""
+# The node uses the namespace's default account unless `keep` is on, or a name or annotations are given.
+serviceAccount:
+  create: true
+  name: ""
+  annotations: {}
+# Empty: with containerd.enabled, a class of the chart's own, just below those of the system.
 priorityClassName: ""
 nodeSelector: {}
 tolerations: []
+# A podAntiAffinity here replaces the rule of one site per machine.
 affinity: {}
+topologySpreadConstraints: []
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

@@ -17,7 +17,11 @@ CHART = f"{os.environ['DIST']}/portolan-{os.environ['VERSION']}.tgz"
 KUBERNETES = ["1.30", "1.34", "1.37"]
 BASE = "--set=image.repository=example.org/portolan,admin.existingSecret=admin"
 ACCEPTED = [
-    "--values=manual.yaml",
+    f"{BASE},plainHttp=true",
+    f"{BASE},plainHttp=true,fullnameOverride=a,podLabels.a=b,serviceAccount.annotations.a=b,priorityClassName=mine"
+    ",service.type=NodePort,service.clusterIP=10.43.0.9,service.externalTrafficPolicy=Local"
+    ",containerd.enabled=true,containerd.nodeSelector.a=b,containerd.privateRegistries={a.example.org},keep.images={a}",
+    f"{BASE},tls.existingSecret=tls,sites=2,primarySite=1,mesh.existingSecret=a,containerd.enabled=true,containerd.host=a",
     f"{BASE},config.http.acme.names=a.example.org,service.type=LoadBalancer,service.port=443",
     f"{BASE},config.http.acme.names=a.example.org,config.http.acme.http_listen=0.0.0.0:5080",
     f"{BASE},plainHttp=true,service.type=NodePort,service.nodePort=30500,persistence.existingClaim=mine,nodeSelector.a=b",
@@ -30,12 +34,17 @@ REFUSED = {
     "config.proxy.cahce=1GiB": "cahce",
     "config.limits.page=many": "page",
     "image.repository=": "image.repository",
-    "admin.existingSecret=": "admin.existingSecret",
     "plainHttp=false": "exactly one",
     "tls.existingSecret=tls": "exactly one",
     "plainHttp=false,ingress.enabled=true": "ingress.host",
     "mesh.enabled=true": "mesh.advertise",
-    "containerd.enabled=true": "containerd.url",
+    "plainHttp=false,tls.existingSecret=tls,containerd.enabled=true": "containerd.host",
+    "sites=2,containerd.enabled=true,containerd.url=https://a": "containerd.url",
+    "sites=2,persistence.existingClaim=mine": "existingClaim",
+    "sites=2,mesh.enabled=true": "mesh.enabled",
+    "sites=2,primarySite=2": "primarySite",
+    "caches=dockerhub": "caches",
+    "keep.enabled=true,serviceAccount.create=false": "serviceAccount.name",
     "service.nodePort=30500": "type NodePort",
 }
 
@@ -54,6 +63,24 @@ def outline(schema: Json, definitions: Json) -> Json:
     return {"type": schema["type"][0] if isinstance(schema["type"], list) else schema["type"]}
 
 
+def shape(item: Any) -> str:
+    """The keys and types of an object. Validation is slow, and gives the same for objects of one shape."""
+    if isinstance(item, dict):
+        return f"{item.get('kind')}({','.join(f'{key}:{shape(value)}' for key, value in item.items())})"
+    return f"[{','.join(sorted(set(map(shape, item))))}]" if isinstance(item, list) else type(item).__name__
+
+
+def pods(release: list[Json]) -> list[Json]:
+    """The pods of a release, with the label that a StatefulSet adds."""
+    found = []
+    for item in (item for item in release if "template" in item.get("spec", {})):
+        for number in range(item["spec"].get("replicas", 1)):
+            name, template = f"{item['metadata']['name']}-{number}", item["spec"]["template"]
+            added = {"statefulset.kubernetes.io/pod-name": name} if item["kind"] == "StatefulSet" else {}
+            found.append({"name": name, "labels": template["metadata"]["labels"] | added, **template["spec"]})
+    return found
+
+
 class Chart(unittest.TestCase):
     rendered: list[list[Json]]
     printed: list[Json]
@@ -64,8 +91,16 @@ class Chart(unittest.TestCase):
         blocks = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
         manifests = [block for block in blocks if block.startswith("apiVersion:")]
         cls.printed = [item for block in manifests for item in yaml.safe_load_all(block)]
-        Path("manual.yaml").write_text("".join(block for block in blocks if block not in manifests))
-        texts = [subprocess.check_output(["helm", "template", "portolan", CHART, values]) for values in ACCEPTED]
+        # The values of the page's first command, alone and under each of its blocks.
+        first: Json = {}
+        for key, value in re.findall(r"([\w.]+)=([^,\s]+)", page.split("```")[1]):
+            section, _, name = key.rpartition(".")
+            (first.setdefault(section, {}) if section else first)[name] = yaml.safe_load(value)
+        files = [json.dumps(first), *(block for block in blocks if block not in manifests)]
+        for number, text in enumerate(files):
+            Path(f"{number}.yaml").write_text(text)
+        cases = [*ACCEPTED, *(f"--values=0.yaml,{number}.yaml" for number in range(len(files)))]
+        texts = [subprocess.check_output(["helm", "template", "portolan", CHART, values]) for values in cases]
         cls.rendered = [list(yaml.safe_load_all(text)) for text in texts]
 
     def kinds(self, kind: str) -> list[Json]:
@@ -78,38 +113,55 @@ class Chart(unittest.TestCase):
             subprocess.check_call(["helm", "lint", "--strict", "--quiet", CHART, values])
 
     def test_schemas_of_kubernetes(self) -> None:
-        for item in {json.dumps(item): item for release in [*self.rendered, self.printed] for item in release}.values():
+        for item in {shape(item): item for release in [*self.rendered, self.printed] for item in release}.values():
             if item["kind"] not in ("ServiceMonitor", "PrometheusRule"):  # not Kubernetes' own kinds
                 for version in KUBERNETES:
                     self.assertEqual(kubernetes_validate.validate(item, version, strict=True), version)
 
-    def test_the_node_accepts_its_configuration(self) -> None:
-        for deployment in self.kinds("Deployment"):
-            variables = deployment["spec"]["template"]["spec"]["containers"][0]["env"]
-            env = {variable["name"]: variable["value"] for variable in variables if "value" in variable}
-            subprocess.check_output([PORTOLAN, "config", "show"], env=env)
+    def test_the_binary_accepts_variables_and_arguments(self) -> None:
+        commands = set()
+        for pod in (pod for release in self.rendered for pod in pods(release)):
+            for container in pod["containers"]:
+                commands.add(tuple(container["args"]))
+                if container["args"] == ["serve"]:
+                    text = json.dumps({one["name"]: one.get("value", "secret") for one in container["env"]})
+                    env = json.loads(text.replace("$(POD_NAME)", pod["name"]).replace("$(POD_IP)", "10.42.0.2"))
+                    subprocess.check_output([PORTOLAN, "config", "validate"], env=env)
+        for command in commands:
+            subprocess.check_output([PORTOLAN, *(word.replace("$(HOST_IP)", "10.0.0.2") for word in command), "--help"])
 
-    def test_ports_lead_to_the_node(self) -> None:
+    def test_services_lead_to_ports_of_sites_and_clients_to_one_site(self) -> None:
         for release in self.rendered:
-            node = next(item for item in release if item["kind"] == "Deployment")["spec"]["template"]
-            declared = node["spec"]["containers"][0]["ports"]
-            ports = [(port[key], port.get("protocol")) for port in declared for key in ("name", "containerPort")]
-            for service in (item for item in release if item["kind"] == "Service"):
-                for port in service["spec"]["ports"]:
+            for service in (item["spec"] for item in release if item["kind"] == "Service"):
+                selected = [pod for pod in pods(release) if service["selector"].items() <= pod["labels"].items()]
+                self.assertEqual({pod["containers"][0]["name"] for pod in selected}, {"portolan"})
+                declared = selected[0]["containers"][0]["ports"]
+                ports = [(port[key], port.get("protocol")) for port in declared for key in ("name", "containerPort")]
+                for port in service["ports"]:
                     self.assertIn((port["targetPort"], port.get("protocol")), ports)
+                    self.assertTrue(port["name"] != "registry" or len(selected) == 1)
         names = [port["name"] for service in self.kinds("Service") for port in service["spec"]["ports"]]
         self.assertIn("acme-http", names)
 
-    def test_selectors_lead_to_the_node(self) -> None:
-        node, daemon = (self.kinds(kind)[0]["spec"]["template"] for kind in ["Deployment", "DaemonSet"])
+    def test_only_the_telemetry_port_is_scraped(self) -> None:
         monitor, scraped = self.kinds("ServiceMonitor")[0]["spec"], set()
         for service in self.kinds("Service"):
-            selector = service["spec"]["selector"].items()
-            self.assertEqual([selector <= pod["metadata"]["labels"].items() for pod in [node, daemon]], [True, False])
-            for port in service["spec"]["ports"]:
-                if monitor["selector"]["matchLabels"].items() <= service["metadata"]["labels"].items():
-                    scraped.add(port["name"])
+            if monitor["selector"]["matchLabels"].items() <= service["metadata"]["labels"].items():
+                scraped |= {port["name"] for port in service["spec"]["ports"]}
         self.assertEqual(scraped, {monitor["endpoints"][0]["port"]})
+
+    def test_roles_only_read_and_never_secrets(self) -> None:
+        for rule in (rule for kind in ("Role", "ClusterRole") for role in self.kinds(kind) for rule in role["rules"]):
+            self.assertLessEqual(set(rule["verbs"]), {"get", "list"})
+            self.assertFalse({"*", "secrets", "configmaps"} & set(rule["resources"]))
+
+    def test_a_plain_installation_stays_in_its_namespace(self) -> None:
+        self.assertEqual({item["kind"] for item in self.rendered[0]}, {"Deployment", "Service", "PersistentVolumeClaim", "Job"})
+
+    def test_every_image_is_checked_before_an_upgrade_or_rollback(self) -> None:
+        for release, job in zip(self.rendered, self.kinds("Job"), strict=True):
+            self.assertEqual(job["metadata"]["annotations"]["helm.sh/hook"], "pre-upgrade,pre-rollback")
+            self.assertEqual(len({container["image"] for pod in pods(release) for container in pod["containers"]}), 1)
 
     def test_rules_and_dashboard_are_the_tested_files(self) -> None:
         folder = REPO / "deploy/chart/monitoring"
@@ -126,7 +178,7 @@ class Chart(unittest.TestCase):
     def test_refusals(self) -> None:
         for values, words in REFUSED.items():
             with self.subTest(values):
-                command = ["helm", "template", CHART, f"{BASE},plainHttp=true", f"--set={values}"]
+                command = ["helm", "template", "portolan", CHART, f"{BASE},plainHttp=true", f"--set={values}"]
                 result = subprocess.run(command, capture_output=True, text=True, check=False)
                 self.assertNotEqual(result.returncode, 0)
                 self.assertIn(words, result.stderr)

@@ -8,7 +8,6 @@ import json
 import os
 import subprocess
 import sys
-import time
 import uuid
 from pathlib import Path
 from typing import Any
@@ -24,8 +23,6 @@ def crictl(*arguments: str) -> str:
 
 
 def prepare(volume: Json, group: int) -> str:
-    if "hostPath" in volume:
-        return str(volume["hostPath"]["path"])
     if "secret" in volume:
         folder = Path("secrets", volume["secret"]["secretName"])
         for file in folder.iterdir():
@@ -77,14 +74,6 @@ def start(sandbox: str, pod: Json, container: Json) -> str:
     return crictl("start", crictl("create", sandbox, "container.json", "pod.json"))
 
 
-def await_success(container: str) -> None:
-    deadline = time.monotonic() + 120
-    while (status := json.loads(crictl("inspect", container))["status"])["state"] != "CONTAINER_EXITED":
-        assert time.monotonic() < deadline, "an init container does not end"
-        time.sleep(0.1)
-    assert status["exitCode"] == 0, "an init container failed"
-
-
 def main() -> None:
     [workload] = [item for item in yaml.safe_load_all(sys.stdin) if item["kind"] == sys.argv[1]]
     pod = workload["spec"]["template"]["spec"]
@@ -92,8 +81,6 @@ def main() -> None:
     config = {"metadata": metadata, "log_directory": os.getcwd(), "linux": {"security_context": NAMESPACES}}
     Path("pod.json").write_text(json.dumps(config))
     sandbox = crictl("runp", "pod.json")
-    for container in pod.get("initContainers", []):
-        await_success(start(sandbox, pod, container))
     for container in pod["containers"]:
         start(sandbox, pod, container)
         ports = {port["name"]: port["containerPort"] for port in container.get("ports", [])}

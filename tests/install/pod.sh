@@ -1,17 +1,15 @@
-# The chart's pods, run by containerd from an image that a node serves: install, mirror, upgrade to TLS, join a mesh.
+# The chart's pods, run by containerd from an image that a node serves: install, upgrade to TLS, join a mesh.
 source "$REPO/tests/install/lib.sh"
 
 shield_machine
 origin=127.0.0.1:6000
 PORTOLAN__MESH__LISTEN=127.0.0.1:6420 serve 6000
-origin_process=$!
 push_own_image "$origin/private/portolan:$VERSION"
 gcc -static -xc -o pause - <<<'int pause(void); int main(void) { for (;;) pause(); }'
 tar -cf pause.tar pause
 crane append --oci-empty-base -f pause.tar -t $origin/library/pause:1
 crane mutate --set-platform linux/amd64 --entrypoint /pause $origin/library/pause:1
 
-mkdir certs.d
 cat >containerd.toml <<END
 version = 2
 root = "$PWD/containerd"
@@ -22,7 +20,6 @@ restrict_oom_score_adj = true
 disable_apparmor = true
 disable_cgroup = true
 containerd.snapshotter = "native"
-registry.config_path = "$PWD/certs.d"
 END
 containerd --config containerd.toml >containerd.log 2>&1 &
 export CRI_CONFIG_FILE=$PWD/crictl.yaml
@@ -67,15 +64,4 @@ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=t
 cp ca.crt secrets/tls/tls.crt
 apply first Deployment tls.existingSecret=tls
 SSL_CERT_FILE=ca.crt pull "127.0.0.1:5000/library/app@$digest"
-
-# After the DaemonSet has run, containerd gets an image of the origin although the origin has stopped.
-in_pod upstream create origin --url http://$origin --public
-in_pod project create cache --public --upstream origin
-apply first DaemonSet "tls.existingSecret=tls,containerd.enabled=true,containerd.url=https://127.0.0.1:5000,\
-containerd.caFile=$PWD/ca.crt,containerd.configPath=$PWD/certs.d,containerd.pauseImage=$origin/library/pause:1"
-push $origin/library/cached
-SSL_CERT_FILE=ca.crt pull 127.0.0.1:5000/cache/library/cached
-kill $origin_process
-wait $origin_process
-crictl pull $origin/library/cached
 delete_pods

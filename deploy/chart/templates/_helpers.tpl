@@ -1,9 +1,46 @@
+{{/* `helm upgrade --reuse-values` brings an older chart's defaults, so a value that 0.3 lacks may be absent. */}}
+
 {{/* Leaves room for the longest suffix within the 63 characters of a name. */}}
 {{- define "portolan.name" -}}
-{{ ternary .Release.Name (printf "%s-portolan" .Release.Name) (contains "portolan" .Release.Name) | trunc 52 | trimSuffix "-" }}
+{{- $chart := .Values.nameOverride | default "portolan" }}
+{{- $name := ternary .Release.Name (printf "%s-%s" .Release.Name $chart) (contains $chart .Release.Name) }}
+{{- .Values.fullnameOverride | default $name | trunc 52 | trimSuffix "-" }}
 {{- end }}
 
-{{/* Both take (list $ COMPONENT). A selector cannot change in an upgrade, so it names no version. */}}
+{{/* The name of objects that belong to no namespace. */}}
+{{- define "portolan.clusterName" -}}
+{{ include "portolan.name" . }}.{{ .Release.Namespace }}
+{{- end }}
+
+{{/* The number of sites if there are several, or else nothing. */}}
+{{- define "portolan.several" -}}
+{{ if gt (int .Values.sites) 1 }}{{ .Values.sites }}{{ end }}
+{{- end }}
+
+{{/* Not empty if the machines reach the sites by node ports. */}}
+{{- define "portolan.byNodePorts" -}}
+{{ if and .Values.containerd.enabled (not .Values.containerd.url) }}true{{ end }}
+{{- end }}
+
+{{/* Not empty if the images in use are reported. */}}
+{{- define "portolan.keeps" -}}
+{{- $enabled := (.Values.keep).enabled }}
+{{- if ternary $enabled .Values.containerd.enabled (kindIs "bool" $enabled) }}true{{ end }}
+{{- end }}
+
+{{/* The node's service account. Nothing stands for the namespace's default, which may carry pull secrets. */}}
+{{- define "portolan.account" -}}
+{{- $account := .Values.serviceAccount | default dict }}
+{{- if or $account.name $account.annotations (include "portolan.keeps" .) }}
+{{- $account.name | default (include "portolan.name" .) }}
+{{- end }}
+{{- end }}
+
+{{- define "portolan.priorityClass" -}}
+{{ .Values.priorityClassName | default (ternary (include "portolan.clusterName" .) "" .Values.containerd.enabled) }}
+{{- end }}
+
+{{/* These three take (list $ COMPONENT). A selector cannot change in an upgrade, so it names no version. */}}
 {{- define "portolan.selector" -}}
 app.kubernetes.io/name: portolan
 app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
@@ -16,58 +53,51 @@ app.kubernetes.io/version: {{ (first .).Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ (first .).Release.Service }}
 {{- end }}
 
+{{- define "portolan.podLabels" -}}
+{{ merge (include "portolan.labels" . | fromYaml) ((first .).Values.podLabels | default dict) | toJson }}
+{{- end }}
+
+{{/* Takes (list $ NUMBER). Tokens and uploads are valid at one site only, so no Service for clients selects two. */}}
+{{- define "portolan.siteSelector" -}}
+{{ include "portolan.selector" (list (first .) "node") }}
+{{- if include "portolan.several" (first .) }}
+statefulset.kubernetes.io/pod-name: {{ include "portolan.name" (first .) }}-{{ last . }}
+{{- end }}
+{{- end }}
+
 {{- define "portolan.image" -}}
 {{ required "set image.repository to where you pushed the image" .Values.image.repository }}
 {{- with .Values.image.digest }}@{{ . }}{{ else }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}
 
-{{- define "portolan.confined" -}}
-allowPrivilegeEscalation: false
-readOnlyRootFilesystem: true
-capabilities: {drop: [ALL]}
+{{/* The fields that all containers share. */}}
+{{- define "portolan.container" -}}
+image: {{ include "portolan.image" . | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 {{- end }}
 
-{{/* The node's keys that follow from the chart's values. */}}
-{{- define "portolan.config" -}}
-{{- $acme := dig "http" "acme" "" (.config | default dict) }}
-{{- if ne 1 (list .ingress.enabled .tls.existingSecret .tls.names $acme .plainHttp | compact | len) }}
-{{- fail "set exactly one of ingress.enabled, tls.existingSecret, tls.names, config.http.acme and plainHttp" }}
-{{- end -}}
-storage:
-  {{- /* The top of a volume is open to its fsGroup; the node keeps its keys in a private folder below. */}}
-  data: /var/lib/portolan/data
-http:
-  {{- if .tls.existingSecret }}
-  tls: {cert: /tls/tls.crt, key: /tls/tls.key}
-  {{- else if .tls.names }}
-  names: {{ join "," .tls.names | quote }}
-  {{- else if not $acme }}
-  plain: true
-  {{- end }}
-  {{- if .ingress.enabled }}
-  public_url: https://{{ required "set ingress.host" .ingress.host }}
-  {{- end }}
-  listen: 0.0.0.0:5000
-  telemetry_listen: 0.0.0.0:5001
-mesh:
-  discover: "off"
-  {{- if .mesh.enabled }}
-  listen: 0.0.0.0:7420
-  advertise: {{ join "," .mesh.advertise | required "set mesh.advertise to where other sites reach this one" | quote }}
-  {{- end }}
+{{/* The fields that are not empty. */}}
+{{- define "portolan.fields" -}}
+{{- range $key, $value := . }}
+{{- if $value }}
+{{ $key }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
 {{- end }}
 
-{{/* Takes (list PREFIX KEYS). As variables, changed keys replace the pod. A JSON scalar is a TOML value, too. */}}
-{{- define "portolan.variables" -}}
-{{- range $key, $value := last . }}
-{{- $name := printf "%s__%s" (first $) (upper $key) }}
-{{- if kindIs "map" $value }}
-{{- include "portolan.variables" (list $name $value) }}
-{{- else }}
-- name: {{ $name }}
-  value: {{ toJson $value | quote }}
+{{- define "portolan.service" -}}
+{{ include "portolan.fields" (omit . "port" "nodePort" "annotations") | trim }}
 {{- end }}
+
+{{- define "portolan.claim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .Values.persistence.storageClass }}
+storageClassName: {{ quote . }}
 {{- end }}
+resources:
+  requests: {storage: {{ .Values.persistence.size }}}
 {{- end }}
 
 {{- define "portolan.port" -}}

@@ -1,4 +1,4 @@
-{{- if not .Values.persistence.existingClaim }}
+{{- if not (or .Values.persistence.existingClaim (include "portolan.several" .)) }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -6,11 +6,5 @@ metadata:
   labels: {{- include "portolan.labels" (list . "node") | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
-spec:
-  accessModes: [ReadWriteOnce]
-  {{- with .Values.persistence.storageClass }}
-  storageClassName: {{ quote . }}
-  {{- end }}
-  resources:
-    requests: {storage: {{ .Values.persistence.size }}}
+spec: {{- include "portolan.claim" . | nindent 2 }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- if .Values.prometheusRule.enabled }}
+{{- if (.Values.prometheusRule).enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
@@ -6,7 +6,7 @@ metadata:
   labels: {{ mergeOverwrite (include "portolan.labels" (list . "telemetry") | fromYaml) .Values.prometheusRule.labels | toJson }}
 spec: {{- .Files.Get "monitoring/rules.yaml" | nindent 2 }}
 {{- end }}
-{{- if .Values.grafanaDashboard.enabled }}
+{{- if (.Values.grafanaDashboard).enabled }}
 ---
 apiVersion: v1
 kind: ConfigMap

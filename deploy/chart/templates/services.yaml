@@ -1,4 +1,6 @@
-{{- $config := mergeOverwrite (include "portolan.config" .Values | fromYaml) (.Values.config | default dict) -}}
+{{- $config := include "portolan.config" . | fromYaml }}
+{{- $sites := int (.Values.sites | default 1) }}
+{{- if ge (int .Values.primarySite) $sites }}{{ fail "primarySite counts from 0, and must be less than sites" }}{{ end -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -6,8 +8,8 @@ metadata:
   labels: {{- include "portolan.labels" (list . "node") | nindent 4 }}
   annotations: {{ toJson .Values.service.annotations }}
 spec:
-  type: {{ .Values.service.type }}
-  selector: {{- include "portolan.selector" (list . "node") | nindent 4 }}
+  {{- include "portolan.service" .Values.service | nindent 2 }}
+  selector: {{- include "portolan.siteSelector" (list . (int .Values.primarySite)) | nindent 4 }}
   ports:
     - name: registry
       targetPort: registry
@@ -27,6 +29,38 @@ spec:
   selector: {{- include "portolan.selector" (list . "node") | nindent 4 }}
   ports:
     - {name: telemetry, port: 5001, targetPort: telemetry}
+{{- if include "portolan.byNodePorts" . }}
+{{- range until $sites }}
+---
+# The machines' way to one site. It depends on neither the cluster's DNS nor an Ingress controller, which need images too.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "portolan.name" $ }}-mirror-{{ . }}
+  labels: {{- include "portolan.labels" (list $ "mirror") | nindent 4 }}
+spec:
+  type: NodePort
+  selector: {{- include "portolan.siteSelector" (list $ .) | nindent 4 }}
+  ports:
+    - {name: registry, port: 5000, targetPort: registry, nodePort: {{ add (required "set containerd.nodePort" $.Values.containerd.nodePort) . }}}
+{{- end }}
+{{- end }}
+{{- if include "portolan.several" . }}
+---
+# The sites' names for each other. They are needed before any site is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "portolan.name" . }}-sites
+  labels: {{- include "portolan.labels" (list . "mesh") | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "portolan.selector" (list . "node") | nindent 4 }}
+  ports:
+    - {name: mesh-udp, port: 7420, targetPort: 7420, protocol: UDP}
+    - {name: mesh-tcp, port: 7420, targetPort: 7420, protocol: TCP}
+{{- end }}
 {{- if .Values.mesh.enabled }}
 ---
 apiVersion: v1
@@ -36,7 +70,7 @@ metadata:
   labels: {{- include "portolan.labels" (list . "mesh") | nindent 4 }}
   annotations: {{ toJson .Values.mesh.service.annotations }}
 spec:
-  type: {{ .Values.mesh.service.type }}
+  {{- include "portolan.service" .Values.mesh.service | nindent 2 }}
   # A site that has joined gets ready only once other sites have reached it.
   publishNotReadyAddresses: true
   selector: {{- include "portolan.selector" (list . "node") | nindent 4 }}

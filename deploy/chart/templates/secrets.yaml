@@ -1,0 +1,26 @@
+{{- /* Takes (list $ SUFFIX KEY). The value is drawn once, and outlives the release as the volumes do. */}}
+{{- define "portolan.secret" }}
+{{- $root := first . }}
+{{- $name := printf "%s-%s" (include "portolan.name" $root) (index . 1) }}
+{{- /* A password needs a capital, a lower-case letter and a digit. */}}
+{{- $new := printf "Pw1%s" (randAlphaNum 40) | b64enc }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}
+  labels: {{- include "portolan.labels" (list $root "node") | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep
+data:
+  {{ last . | quote }}: {{ lookup "v1" "Secret" $root.Release.Namespace $name | dig "data" (last .) $new | quote }}
+{{- end }}
+
+{{- if not .Values.mesh.join.existingSecret }}
+{{- if not .Values.admin.existingSecret }}
+{{- include "portolan.secret" (list . "admin" .Values.admin.key) }}
+{{- end }}
+{{- if and (include "portolan.several" .) (not .Values.mesh.existingSecret) }}
+{{- include "portolan.secret" (list . "mesh" "secret") }}
+{{- end }}
+{{- end }}
