@@ -172,3 +172,9 @@ fn a_recipe_of_version_1_is_still_read() {
     let rebuilt = decode(base, include_bytes!("../fuzz/corpus/recipe/buildah"), LIMITS).unwrap();
     assert!(rebuilt == include_bytes!("../fuzz/corpus/layer/buildah"));
 }
+
+#[test]
+fn a_file_that_the_base_has_many_times_is_found() {
+    let [base, layer] = [1, 2].map(|time| archive(&[(8, 40_000); 20], time));
+    assert!(round_trip(&base, &layer).len() < 4_000);
+}

@@ -85,7 +85,7 @@ pub fn encode(
     loop {
         layer.fill(&mut segment)?;
         segment.check_size(limits)?;
-        let pages = index.pages_like(segment.content());
+        let pages = index.pages_like(&segment);
         output.write(&codec.encode(&segment, &pages, &mut base)?)?;
         if !segment.advance() {
             return Ok(());

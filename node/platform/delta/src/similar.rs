@@ -6,11 +6,13 @@ use std::collections::BTreeSet;
 use std::io::BufRead as _;
 
 use crate::align::hash;
+use crate::base::PAGE_BYTES;
 use crate::recipe::MAX_REFERENCE_PAGES;
+use crate::segment::Segment;
 
 /// Bound of the index: 16 MiB. A larger base is sampled more thinly.
 const MAX_SAMPLES: usize = 2 << 20;
-/// A sample that more pages have is boilerplate, and says nothing.
+/// A sample that more pages have is looked up only at the nearest of them.
 const MAX_PAGES_PER_SAMPLE: usize = 16;
 /// The hash of the four bytes at which a sample is taken. Runs of zeros or spaces have another.
 const SAMPLE_MARK: u8 = 0x5b;
@@ -58,9 +60,11 @@ pub(crate) struct PageIndex {
 }
 
 impl PageIndex {
-    /// Returns the pages that share most with `content`, in their order.
-    pub(crate) fn pages_like(&self, content: &[u8]) -> Vec<u32> {
-        let shared: Vec<_> = sample_hashes(content, self.thinning).into_iter().map(|hash| self.find(hash)).collect();
+    /// Returns the pages that share most with a segment, in their order.
+    pub(crate) fn pages_like(&self, segment: &Segment) -> Vec<u32> {
+        let middle = (segment.offset + segment.content().len() as u64 / 2) / PAGE_BYTES as u64;
+        let hashes = sample_hashes(segment.content(), self.thinning);
+        let shared: Vec<_> = hashes.into_iter().map(|hash| self.find(hash, middle)).collect();
         let mut scores = vec![0; self.pages];
         for &samples in &shared {
             samples.iter().for_each(|sample| scores[sample.page as usize] += WEIGHT / samples.len());
@@ -75,10 +79,15 @@ impl PageIndex {
         pages
     }
 
-    fn find(&self, hash: u32) -> &[Sample] {
+    fn find(&self, hash: u32, near: u64) -> &[Sample] {
         let from = &self.samples[self.samples.partition_point(|sample| sample.hash < hash)..];
         let count = from.iter().take(MAX_PAGES_PER_SAMPLE + 1).take_while(|sample| sample.hash == hash).count();
-        if count > MAX_PAGES_PER_SAMPLE { &[] } else { &from[..count] }
+        if count <= MAX_PAGES_PER_SAMPLE {
+            return &from[..count];
+        }
+        let after = from.partition_point(|sample| sample.hash == hash && u64::from(sample.page) < near);
+        let around = from[after.saturating_sub(1)..].iter().take(2).filter(|sample| sample.hash == hash);
+        around.min_by_key(|sample| near.abs_diff(sample.page.into())).map_or(&[], std::slice::from_ref)
     }
 }
 

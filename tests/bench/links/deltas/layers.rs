@@ -1,6 +1,7 @@
 //! Layers of real packages, as real tools push them. Each is made once, and kept with the test tools in `pairs/`.
 
 use std::fs::{self, File};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -82,16 +83,19 @@ pub(super) fn floor(content: &str, version: &str) -> u64 {
     fs::metadata(patch).expect("the patch").len()
 }
 
-/// A layer with at least `mib` MiB of tar: copies of the Debian content, each in a folder of its own.
+/// A layer with at least `mib` MiB of tar: copies of the Debian content, each in its own folder and with its own bytes.
 pub(super) fn large(version: &str, mib: u64) -> PathBuf {
     cached(&format!("large-{mib}.{version}.gz"), |file| {
         let pigz = Command::new("pigz").arg("-1n").stdin(Stdio::piped()).stdout(create(file)).spawn();
         let (mut pigz, one) = (pigz.expect("pigz"), fs::read(tar("debian", version)).expect("the tar"));
         let mut all = tar::Builder::new(pigz.stdin.take().expect("a pipe"));
         for copy in 0..(mib << 20).div_ceil(one.len() as u64) {
-            for entry in tar::Archive::new(&one[..]).entries().expect("entries").flatten() {
+            for mut entry in tar::Archive::new(&one[..]).entries().expect("entries").flatten() {
                 let path = Path::new(&format!("copy-{copy}")).join(entry.path().expect("a path"));
-                all.append_data(&mut entry.header().clone(), path, entry).expect("pigz reads");
+                let mut bytes = Vec::new();
+                entry.read_to_end(&mut bytes).expect("a file");
+                bytes.iter_mut().for_each(|byte| *byte ^= copy as u8);
+                all.append_data(&mut entry.header().clone(), path, &bytes[..]).expect("pigz reads");
             }
         }
         drop(all);
