@@ -112,6 +112,10 @@ caches: auto
 # A file for `portolan apply`, for example {projects: [{name: shop}]}. It creates and changes, and deletes nothing.
 apply: {}
 
+# Before an upgrade or a rollback, a Job tries the image and the configuration.
+check:
+  enabled: true
+
 # For the Prometheus operator.
 serviceMonitor:
   enabled: false

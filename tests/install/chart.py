@@ -43,6 +43,7 @@ REFUSED = {
     "sites=2,persistence.existingClaim=mine": "existingClaim",
     "sites=2,mesh.enabled=true": "mesh.enabled",
     "sites=2,primarySite=2": "primarySite",
+    "containerd.enabled=true,containerd.privateRegistries={example.org}": "no fallback",
     "caches=dockerhub": "caches",
     "keep.enabled=true,serviceAccount.create=false": "serviceAccount.name",
     "service.nodePort=30500": "type NodePort",

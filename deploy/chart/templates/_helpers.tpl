@@ -36,6 +36,11 @@
 {{- end }}
 {{- end }}
 
+{{/* The chart's accounts pull as the namespace's default account does, under which the check runs. */}}
+{{- define "portolan.defaultPullSecrets" -}}
+{{ include "portolan.fields" (pick (lookup "v1" "ServiceAccount" .Release.Namespace "default") "imagePullSecrets") }}
+{{- end }}
+
 {{- define "portolan.priorityClass" -}}
 {{ .Values.priorityClassName | default (ternary (include "portolan.clusterName" .) "" .Values.containerd.enabled) }}
 {{- end }}

@@ -7,6 +7,7 @@ metadata:
   name: {{ quote $account }}
   labels: {{- include "portolan.labels" (list . "node") | nindent 4 }}
   annotations: {{ $values.annotations | default dict | toJson }}
+{{- include "portolan.defaultPullSecrets" . }}
 {{- else if and $account (not $values.name) }}
 {{- fail "set serviceAccount.name, or let the chart create the account" }}
 {{- end }}

@@ -1,4 +1,5 @@
-{{- $name := include "portolan.name" . -}}
+{{- if dig "enabled" true (.Values.check | default dict) }}
+{{- $name := include "portolan.name" . }}
 # The new image must start and accept the new configuration while the old node still serves. The Job runs before the
 # release changes, so it can rely on nothing that the chart makes.
 apiVersion: batch/v1
@@ -24,7 +25,9 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext: {{ toJson .Values.podSecurityContext }}
-      {{- include "portolan.fields" (pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName") | trim | nindent 6 }}
+      {{- include "portolan.fields" (pick .Values "imagePullSecrets" "nodeSelector" "priorityClassName") | trim | nindent 6 }}
+      {{- $cordoned := dict "key" "node.kubernetes.io/unschedulable" "operator" "Exists" }}
+      tolerations: {{ append (.Values.tolerations | default list) $cordoned | toJson }}
       affinity:
         {{- with (.Values.affinity).nodeAffinity }}
         nodeAffinity: {{ toJson . }}
@@ -49,3 +52,4 @@ spec:
           resources:
             requests: {cpu: 5m, memory: 16Mi}
             limits: {{ (.Values.resources).limits | default dict | toJson }}
+{{- end }}

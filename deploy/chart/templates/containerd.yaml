@@ -13,6 +13,13 @@
 {{- else if include "portolan.several" . }}
 {{- fail "containerd.url is for one site: the machines reach several by node ports" }}
 {{- end }}
+{{- $essential := list (include "portolan.image" .) $values.pauseImage | compact }}
+{{- range $essential }}
+{{- $registry := regexFind "^([^/]*[.:][^/]*|localhost)/" . | trimSuffix "/" | default "docker.io" }}
+{{- if has $registry ($values.privateRegistries | default list) }}
+{{- fail (printf "containerd.privateRegistries can't have %s: it would have no fallback, and Portolan needs %s to start" $registry .) }}
+{{- end }}
+{{- end }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -47,7 +54,6 @@ spec:
             - --follow
             - --daemon-set={{ $name }}
             - --ready-file=/run/portolan/ready
-            {{- $essential := list (include "portolan.image" .) $values.pauseImage }}
             {{- range $flag, $all := dict "node" $urls "ca" (list $values.caFile) "essential" $essential "private" $values.privateRegistries }}
             {{- range $all | default list | compact }}
             - {{ printf "--%s=%s" $flag . | quote }}
@@ -79,6 +85,7 @@ kind: ServiceAccount
 metadata:
   name: {{ $name }}
   labels: {{- include "portolan.labels" (list . "containerd") | nindent 4 }}
+{{- include "portolan.defaultPullSecrets" . }}
 ---
 # A pod that is stopped asks whether its DaemonSet still exists. If not, it removes its machine's files.
 apiVersion: rbac.authorization.k8s.io/v1

@@ -22,5 +22,7 @@ data:
 {{- end }}
 {{- if and (include "portolan.several" .) (not .Values.mesh.existingSecret) }}
 {{- include "portolan.secret" (list . "mesh" "secret") }}
+# A tool that renders without the cluster draws a new value, which must not replace the root key.
+immutable: true
 {{- end }}
 {{- end }}

@@ -28,6 +28,7 @@ kubectl drain machine1 --pod-selector app
 kubectl create job tonight --from cronjob/nightly
 kubectl wait pod -l app --field-selector spec.nodeName=machine2 --for condition=Ready --timeout 3m
 kubectl wait job/tonight --for condition=Complete --timeout 3m
+IMAGE=$UP/app:$TAG printed pull-test
 kubectl uncordon machine1 machine3
 shown 'no uplink: pods from before the installation move, and a CronJob runs for the first time'
 

@@ -15,7 +15,10 @@ helm install portolan released/deploy/chart -f values.yaml --wait
 log_in
 image=$(push site "$OWN/library/app:$TAG")
 
+kubectl patch serviceaccount default -p '{"imagePullSecrets": [{"name": "inherited"}]}'
 printed image.tag
+same "$(kubectl get serviceaccount portolan{,-containerd} -o jsonpath='{..imagePullSecrets[*].name}')" 'inherited inherited'
+kubectl patch serviceaccount default -p '{"imagePullSecrets": null}'
 eventually answers
 crane pull "$image" image.tar
 same "$(portolan project list -o json | jq -r '.[].name')" library

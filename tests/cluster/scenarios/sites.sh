@@ -11,7 +11,6 @@ shown 'one command gives three sites, caches and mirrors'
 
 push outside "$UP/app:$TAG"
 layer=$(crane manifest "$UP/app:$TAG" | jq -r '.layers[-1].digest')
-kubectl create deployment app --image "$UP/app:$TAG" --replicas 0
 portolan project create shop
 printed push_copies
 pull_secret shop $OWN
@@ -22,8 +21,14 @@ block 'caches:' >values.yaml
 start_pulls machine1 "$OWN/shop/till:$TAG" "$ROBOT"
 VERSION=$TAG printed image.tag -f values.yaml
 kubectl rollout status statefulset/portolan --timeout 3m
+eventually answers
+push site "$OWN/shop/till:$TAG-upgraded"
 stop_pulls 'an upgrade'
 
+# Sites that have not found each other's new addresses yet would each fetch for themselves.
+for site in 0 1 2; do SITE=portolan-$site eventually says '3 of 3 sites online' portolan mesh status; done
+kubectl create deployment app --image "$UP/app:$TAG" --replicas 0
+for site in 0 1 2; do SITE=portolan-$site eventually says "app:$TAG +pullable" portolan keep cluster; done
 for site in 0 1 2; do SITE=portolan-$site eventually all_kept 3; done
 same "$(grep -c "\"GET /v2/library/app/blobs/$layer" "$CLUSTER/log/upstream.log")" 1
 shown 'each site stores the images in use; a layer crossed the uplink once'
