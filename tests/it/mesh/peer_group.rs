@@ -121,3 +121,14 @@ fn one_invitation_admits_a_group_and_a_node_with_data_only_if_asked() {
     fs::remove_dir_all(empty.data()).unwrap();
     assert!(!empty.try_launch() && empty.log().contains("portolan mesh replace"), "{}", empty.log());
 }
+
+#[test]
+fn a_follower_does_not_reopen_what_was_made_private() {
+    let node = TestNode::plain();
+    let file = node.data().with_extension("yaml");
+    node.cli(&["project", "create", "closed"]).expect_success();
+    fs::write(&file, "projects: [{name: closed, public: true}, {name: new, public: true}]").unwrap();
+    let _follower = follow(&node, &file, "closed is left as it is");
+    let public = node.web().get("/api/v2.0/projects").expect(200).text();
+    assert!(public.contains(r#""new""#) && !public.contains("closed"), "{public}");
+}

@@ -6,6 +6,7 @@ use api_types::sites::{MeshOverview, SiteOverview};
 use bytes::Bytes;
 
 use super::file::{self, Source};
+use super::plan::{Act, Step};
 use super::{Apply, Prepared, diff};
 use crate::connection::{Connection, SHORT};
 use crate::exit::Exit;
@@ -43,6 +44,12 @@ pub(super) fn run(apply: &Apply, session: &mut Session<'_>) -> Result<Exit, Fail
 fn place(site: &SiteOverview) -> Option<((&str, &str), u8)> {
     let (stem, position) = site.site.rsplit_once('-')?;
     Some(((site.labels.get("uplink")?.as_str(), stem), position.parse().ok()?))
+}
+
+/// Whether a step makes something public. A mere restart must not reopen what an administrator has closed.
+fn publishes(step: &Step) -> bool {
+    let Act::Change(changes) = &step.act else { return false };
+    changes.iter().any(|it| it.field == "public" && (it.to == "true" || it.to.as_bool() == Some(true)))
 }
 
 impl Follower<'_> {
@@ -86,7 +93,10 @@ impl Follower<'_> {
 
     fn attempt(&self, session: &Session<'_>, node: &mut Connection, sources: &[Source]) -> Outcome {
         let (mut desired, mut secrets) = (self.apply.desired(sources)?, Vec::new());
-        let Prepared { steps, skipped, warnings, .. } = self.apply.prepare(session, node, &mut desired)?;
+        let Prepared { mut steps, mut skipped, warnings, .. } = self.apply.prepare(session, node, &mut desired)?;
+        for step in steps.extract_if(.., |step| publishes(step)) {
+            skipped.push(format!("{} is left as it is: --follow makes nothing public that is private", step.key));
+        }
         self.apply.carry_out(node, &desired, &steps, &mut secrets)?;
         let diff = diff::text(&diff::masked(&steps), &|_, text| text.to_owned()) + &diff::summary(&steps, true);
         let warnings = skipped.iter().chain(&warnings).map(|text| format!("warning: {text}"));
