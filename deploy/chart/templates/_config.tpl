@@ -88,7 +88,12 @@ mesh:
 {{- if kindIs "string" $caches }}
 {{- $caches = list }}
 {{- if and (include "portolan.byNodePorts" .) (not .Values.mesh.join.existingSecret) }}
-{{- $caches = list "dockerhub" "k8s" "ghcr" "quay" "gcr" "mcr" "ecr-public" }}
+{{- $presets := dict "dockerhub" "docker.io" "k8s" "registry.k8s.io" "ghcr" "ghcr.io" "quay" "quay.io" "gcr" "gcr.io" "mcr" "mcr.microsoft.com" "ecr-public" "public.ecr.aws" }}
+{{- range $preset, $host := $presets }}
+{{- if not (has $host ($.Values.containerd.privateRegistries | default list)) }}
+{{- $caches = append $caches $preset }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- with $caches }}

@@ -25,9 +25,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext: {{ toJson .Values.podSecurityContext }}
-      {{- include "portolan.fields" (pick .Values "imagePullSecrets" "nodeSelector" "priorityClassName") | trim | nindent 6 }}
-      {{- $cordoned := dict "key" "node.kubernetes.io/unschedulable" "operator" "Exists" }}
-      tolerations: {{ append (.Values.tolerations | default list) $cordoned | toJson }}
+      {{- include "portolan.fields" (pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName") | trim | nindent 6 }}
       affinity:
         {{- with (.Values.affinity).nodeAffinity }}
         nodeAffinity: {{ toJson . }}

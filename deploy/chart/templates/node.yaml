@@ -106,6 +106,9 @@ spec:
             {{- range append ((.Values.keep).images | default list) .Values.containerd.pauseImage | compact }}
             - {{ printf "--image=%s" . | quote }}
             {{- end }}
+            {{- range .Values.containerd.privateRegistries }}
+            - {{ printf "--private=%s" . | quote }}
+            {{- end }}
           resources: {{ .Values.sidecarResources | default dict | toJson }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/portolan}

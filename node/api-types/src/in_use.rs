@@ -24,6 +24,9 @@ pub struct ImageSetReq {
     /// Further names under which the machines reach this node, as `HOST[:PORT]`.
     #[serde(default)]
     pub hosts: Vec<String>,
+    /// The registries for which the machines log in at this node. A private cache counts only for these.
+    #[serde(default)]
+    pub private_registries: Vec<String>,
     /// The time until the next report. The set is stale after three times as long. Null for a fixed list.
     pub interval_seconds: Option<u32>,
 }

@@ -30,7 +30,6 @@ mod governed;
 mod group;
 mod help;
 mod identity;
-mod image_name;
 mod import;
 mod job;
 mod keep;

@@ -1,10 +1,10 @@
 //! The images in use in a Kubernetes cluster: those of its pods, of the templates of its workloads, and the pause image.
 
+use model::ImageName;
 use serde_json::Value;
 
 use super::Inventory;
 use crate::failure::Failure;
-use crate::image_name::ImageName;
 use crate::kubernetes::Cluster;
 
 const REPLICA_SETS: &str = "/apis/apps/v1/replicasets";

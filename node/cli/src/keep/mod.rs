@@ -14,13 +14,13 @@ use api_types::{Received, request_body};
 use base::config::Period;
 use clap::{ArgGroup, Args};
 use http::Method;
+use model::ImageName;
 use serde_json::json;
 
 use crate::connection::{SHORT, decode, file_or_stdin};
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
 use crate::format::moment;
-use crate::image_name::ImageName;
 use crate::transport::{API, segment};
 use crate::typed::{Field, listing, or_empty, yes_no};
 use crate::{Session, repeat};
@@ -81,6 +81,9 @@ pub(super) struct Keep {
     /// A further host under which images name this node. Repeatable.
     #[arg(long, value_name = "HOST", requires = "source")]
     host: Vec<String>,
+    /// A registry that the machines mirror from a private cache, as with `mirror setup --private`. Repeatable.
+    #[arg(long, value_name = "REGISTRY", requires = "source")]
+    private: Vec<String>,
     /// Keep running, and report again and again.
     #[arg(long, requires = "source", conflicts_with_all = ["dry_run", "wait"])]
     follow: bool,
@@ -203,6 +206,7 @@ impl Keep {
             images: found.images.into_iter().collect(),
             platforms: found.platforms.into_iter().collect(),
             hosts: self.host.clone(),
+            private_registries: self.private.clone(),
             interval_seconds: u32::try_from(self.interval.as_secs()).ok().filter(|_| self.follow),
         })
     }

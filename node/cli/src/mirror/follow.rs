@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request};
+use model::ImageName;
 
 use super::backups::{Written, is_edited, is_ours, put};
 use super::registries::{Mirrored, merged, offered_by};
@@ -16,7 +17,6 @@ use super::{Node, Runtime, Setup, asked, containerd, listed};
 use crate::connection::{Connection, destination, unreadable};
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
-use crate::image_name::ImageName;
 use crate::kubernetes::Cluster;
 use crate::transport::segment;
 use crate::{Session, repeat};
@@ -102,6 +102,8 @@ impl Setup {
         if session.server().is_none() {
             nodes.iter().try_for_each(|node| destination(&node.url).map(drop))?;
         }
+        // The file outlives a container.
+        drop(self.ready_file.as_ref().map(fs::remove_file));
         repeat::until_stopped(session, self.interval, |session| {
             let survey = match Survey::of(nodes, session) {
                 Ok(survey) => survey,

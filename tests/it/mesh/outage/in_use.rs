@@ -185,6 +185,15 @@ fn a_full_cache_keeps_an_image_until_a_week_after_its_use() {
         wait::until("the version that left", SOON, || (stores(&node, &first.layers[0]) == is_kept).then_some(()));
         assert!(stores(&node, &second.layers[0]));
     }
+
+    // A private cache helps only machines that log in for its registry.
+    run(&node, "project edit cache --public=false");
+    for registries in [vec![], vec![host(&upstream)]] {
+        let mut report = report("2");
+        report["private_registries"] = json!(registries);
+        put(&node.admin(), "cluster", &report).expect(200);
+        until_pullable(&node.admin(), "cluster", registries.len());
+    }
 }
 
 #[test]
@@ -240,5 +249,5 @@ fn a_robot_learns_and_keeps_only_what_it_may_pull_and_bad_reports_change_nothing
     }
     until_pullable(&robot, "host", 1);
     run(&node, "robot disable host");
-    until_pullable(&node.admin(), "host", 0);
+    assert_eq!(until_pullable(&node.admin(), "host", 0)["kept_for_rollback"], 0, "the image still runs");
 }

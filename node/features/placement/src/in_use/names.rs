@@ -2,15 +2,15 @@
 
 use std::fmt;
 
+use api_types::in_use::ImageSetReq;
 use auth::PrincipalKind;
 use auth::policy::{AccessTarget, PULL, rights};
 use base::config::Config;
+use model::ImageName;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Tag};
 
 use crate::Placement;
-
-const DOCKER_HUB: &str = "docker.io";
 
 /// The part of a name that a runtime asks for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,30 +21,26 @@ pub(super) enum Version {
 
 /// An image's name, completed as runtimes do.
 #[derive(Debug)]
-pub(super) struct ImageName {
+pub(super) struct ValidName {
     host: String,
     path: String,
     pub(super) version: Version,
 }
 
-impl ImageName {
+impl ValidName {
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let (name, digest) = text.split_once('@').map_or((text, None), |(name, digest)| (name, Some(digest)));
-        let (name, tag) = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((name, "latest"));
-        let is_host = |first: &str| first == "localhost" || first.contains(['.', ':']);
-        let (host, path) = name.split_once('/').filter(|(first, _)| is_host(first)).unwrap_or((DOCKER_HUB, name));
-        let host = if host == "index.docker.io" { DOCKER_HUB.to_owned() } else { host.to_ascii_lowercase() };
-        let with_library = path.parse::<RepositoryName>().ok()?;
-        let path = if host == DOCKER_HUB { with_library.to_string() } else { path.to_owned() };
-        let version = match digest {
-            Some(digest) => Version::Digest(digest.parse().ok()?),
-            None => Version::Tag(tag.parse().ok()?),
+        let ImageName { registry, repository: path, reference } = ImageName::split(text);
+        path.parse::<RepositoryName>().ok()?;
+        let version = if text.contains('@') {
+            Version::Digest(reference.parse().ok()?)
+        } else {
+            Version::Tag(reference.parse().ok()?)
         };
-        Some(Self { host, path, version })
+        Some(Self { host: registry.to_ascii_lowercase(), path, version })
     }
 }
 
-impl fmt::Display for ImageName {
+impl fmt::Display for ValidName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.version {
             Version::Tag(tag) => write!(f, "{}/{}:{tag}", self.host, self.path),
@@ -69,8 +65,8 @@ impl Placement {
     /// Finds the repository of a name, or else gives the reason. One that the reporter may not pull from looks absent.
     pub(super) fn repository_of(
         &self,
-        ImageName { host, path, .. }: &ImageName,
-        more_hosts: &[String],
+        ValidName { host, path, .. }: &ValidName,
+        report: &ImageSetReq,
         reporter: PrincipalKind,
     ) -> Result<(ScopeId, RepositoryName), String> {
         let find = |name: &str| {
@@ -82,14 +78,18 @@ impl Placement {
             Some((scope, self.gates.recorded_name(&name)))
         };
         let limit = if reporter == PrincipalKind::Operator { "" } else { " that the reporter may pull from" };
-        if self.in_use.own_hosts.iter().chain(more_hosts).any(|own| own.eq_ignore_ascii_case(host)) {
+        if self.in_use.own_hosts.iter().chain(&report.hosts).any(|own| own.eq_ignore_ascii_case(host)) {
             return find(path).ok_or_else(|| format!("this site has no such project{limit}"));
         }
         let mut caches = self.registry.proxy_projects_for(host);
         // A runtime first asks without credentials.
         caches.sort_by_key(|cache| !cache.open);
-        let found = caches.iter().find_map(|cache| find(&format!("{}/{path}", cache.project)));
-        found.ok_or_else(|| format!("{host} is no alias of this site, and has no proxy cache{limit}"))
+        let logs_in = report.private_registries.iter().any(|it| it.eq_ignore_ascii_case(host));
+        match caches.iter().find_map(|cache| Some((cache.open, find(&format!("{}/{path}", cache.project))?))) {
+            Some((is_open, found)) if is_open || logs_in => Ok(found),
+            Some(_) => Err(format!("the cache of {host} is private, and the report does not name it with --private")),
+            None => Err(format!("{host} is no alias of this site, and has no proxy cache{limit}")),
+        }
     }
 }
 
@@ -115,7 +115,7 @@ mod tests {
             ("a.test/../b", ""),
             ("", ""),
         ] {
-            let parsed = ImageName::parse(&name.replace("DIGEST", &digest)).map(|name| name.to_string());
+            let parsed = ValidName::parse(&name.replace("DIGEST", &digest)).map(|name| name.to_string());
             assert_eq!(parsed.unwrap_or_default(), full.replace("DIGEST", &digest), "{name}");
         }
     }

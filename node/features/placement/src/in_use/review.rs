@@ -13,7 +13,7 @@ use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Timestamp};
 
 use super::KeptVersion;
-use super::names::{ImageName, Version};
+use super::names::{ValidName, Version};
 use super::sets::StoredSet;
 use crate::Placement;
 
@@ -86,7 +86,7 @@ impl Placement {
     pub(super) async fn review(&self, stored: StoredSet) -> ReviewedSet {
         let mut named = BTreeMap::<String, (String, BTreeSet<Digest>)>::new();
         for entry in &stored.report.images {
-            let full = ImageName::parse(&entry.image).map_or_else(|| entry.image.clone(), |name| name.to_string());
+            let full = ValidName::parse(&entry.image).map_or_else(|| entry.image.clone(), |name| name.to_string());
             named.entry(full).or_insert_with(|| (entry.image.clone(), BTreeSet::new())).1.extend(entry.digest);
         }
         let (images, used, to_fetch) = Default::default();
@@ -98,6 +98,10 @@ impl Placement {
                     (Some(target.repository.to_string()), outcome)
                 }
                 Err(reason) => {
+                    // The image still runs when its alias or the reporter's right has gone.
+                    let path = model::ImageName::split(&image).repository;
+                    let is_meant = |it: &&KeptVersion| it.left.is_none() && it.repository.as_str().ends_with(&path);
+                    in_use.extend(set.stored.kept.iter().filter(is_meant).cloned());
                     set.used.entry(None).or_default().manifests.extend(running);
                     (None, (InUseState::Unavailable, Some(reason)))
                 }
@@ -113,8 +117,8 @@ impl Placement {
     }
 
     fn target_of(&self, image: &str, set: &StoredSet) -> Result<Target, String> {
-        let name = ImageName::parse(image).ok_or("this is not a valid name of an image")?;
-        let (scope, repository) = self.repository_of(&name, &set.report.hosts, set.rights())?;
+        let name = ValidName::parse(image).ok_or("this is not a valid name of an image")?;
+        let (scope, repository) = self.repository_of(&name, &set.report, set.rights())?;
         let platforms = set.report.platforms.iter().cloned().collect();
         Ok(Target { scope, repository, version: name.version, platforms })
     }

@@ -85,8 +85,11 @@ fn checked(name: &str, mut report: ImageSetReq) -> Result<ImageSetReq, String> {
         return Err(format!("a set has at most {MAX_IMAGES} images"));
     } else if report.platforms.len() > MAX_PLATFORMS || !report.platforms.iter().all(is_platform) {
         return Err(format!("platforms: give at most {MAX_PLATFORMS}, each as OS/ARCHITECTURE[/VARIANT]"));
-    } else if report.hosts.len() > MAX_HOSTS || !report.hosts.iter().all(|host| is_word(host, 260, "._-:[]")) {
-        return Err(format!("hosts: give at most {MAX_HOSTS}, each as HOST[:PORT]"));
+    } else if [&report.hosts, &report.private_registries]
+        .iter()
+        .any(|hosts| hosts.len() > MAX_HOSTS || !hosts.iter().all(|host| is_word(host, 260, "._-:[]")))
+    {
+        return Err(format!("hosts and private_registries: give at most {MAX_HOSTS}, each as HOST[:PORT]"));
     } else if report.interval_seconds == Some(0) {
         return Err("interval_seconds must be above 0".into());
     }

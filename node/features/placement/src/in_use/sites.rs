@@ -66,10 +66,17 @@ enum Reports {
 #[derive(Debug, Serialize, Deserialize)]
 enum Frame {
     Digests(Vec<Digest>),
+    Reporters(Vec<String>),
     End(Reports),
 }
 
-type Answer = (BTreeSet<Digest>, Reports);
+/// A site's answer.
+struct Answer {
+    digests: BTreeSet<Digest>,
+    /// For [`Request::Kept`], the nodes that it knows to have sets. Only authorities get their figures.
+    reporters: BTreeSet<String>,
+    reports: Reports,
+}
 
 impl Placement {
     /// The figures of these sites, by node. Only an authority has those of others.
@@ -101,12 +108,13 @@ impl Placement {
     /// The versions in a project that any site's sets protect, and the sites with sets that did not answer.
     pub async fn kept_at_sites(&self, project: &ProjectEntry) -> Result<(BTreeSet<Digest>, Vec<NodeKey>), MetaError> {
         let mut sites: Vec<_> = self.content.placement_view().await.sites_for(project).map(|site| site.key).collect();
-        let (received, request) = (self.received_figures().await?, Request::Kept(project.scope));
-        let (mut kept, _) = self.use_here(&request, &|_| true).await?;
-        let answers = Box::pin(self.ask_about_use(sites.clone(), &request)).await;
-        sites.retain(|site| !answers.contains_key(site) && received.contains_key(&site.to_string()));
-        kept.extend(answers.into_values().flat_map(|(digests, _)| digests));
-        Ok((kept, sites))
+        let request = Request::Kept(project.scope);
+        let own = self.use_here(&request, &|_| true).await?;
+        let mut answers = Box::pin(self.ask_about_use(sites.clone(), &request)).await;
+        answers.insert(self.site.records().present().me(), own);
+        let reporters: BTreeSet<_> = answers.values().flat_map(|answer| &answer.reporters).collect();
+        sites.retain(|site| !answers.contains_key(site) && reporters.contains(&site.to_string()));
+        Ok((answers.into_values().flat_map(|answer| answer.digests).collect(), sites))
     }
 
     async fn usage_at(&self, sites: Vec<PlacedSite>, project: Option<ScopeId>) -> Result<ImageUsage, MetaError> {
@@ -125,8 +133,8 @@ impl Placement {
                     usage.reporting += u64::from(has_sent(&key));
                     usage.unknown.push(name);
                 }
-                None | Some((_, Reports::Absent)) => usage.without_reports.push(name),
-                Some((digests, reports)) => {
+                None | Some(Answer { reports: Reports::Absent, .. }) => usage.without_reports.push(name),
+                Some(Answer { digests, reports, .. }) => {
                     usage.reporting += 1;
                     for digest in digests {
                         usage.sites.entry(digest.to_string()).or_default().push(name.clone());
@@ -202,7 +210,7 @@ impl Placement {
             }
             match running.next().await {
                 Some(Some((site, answer))) => {
-                    digests += answer.0.len();
+                    digests += answer.digests.len() + answer.reporters.len();
                     answers.insert(site, answer);
                 }
                 Some(None) => {}
@@ -218,12 +226,13 @@ impl Placement {
             recv.allow(MAX_ANSWER);
             send.send(json!(request).to_string().into()).await.ok()?;
             send.finish().await.ok()?;
-            let mut digests = BTreeSet::<Digest>::new();
+            let (mut digests, mut reporters) = (BTreeSet::new(), BTreeSet::new());
             loop {
                 let frame = recv.next_within(MAX_FRAME).await.ok()??;
                 match serde_json::from_slice::<Frame>(&frame).ok()? {
                     Frame::Digests(more) => digests.extend(more),
-                    Frame::End(reports) => return Some((site, (digests, reports))),
+                    Frame::Reporters(more) => reporters.extend(more),
+                    Frame::End(reports) => return Some((site, Answer { digests, reporters, reports })),
                 }
             }
         };
@@ -240,13 +249,18 @@ impl Placement {
         is_shown: &(dyn Fn(Option<ScopeId>) -> bool + Sync),
     ) -> Result<Answer, MetaError> {
         let (sets, mut digests) = (self.loaded_sets().await?, BTreeSet::<Digest>::new());
+        let mut is_stale = sets.values().any(|set| set.stored.is_stale(self.clock.now()));
+        let mut reporters = BTreeSet::new();
         match request {
             Request::Kept(project) if is_shown(Some(*project)) => {
                 digests.extend(self.kept_versions(*project).await?.iter().map(|version| version.digest));
+                reporters.extend(self.received_figures().await?.into_keys());
             }
             Request::Figures(_) | Request::Kept(_) => {}
             Request::InUse { project, blocked } => {
                 for (scope, used) in sets.values().flat_map(|set| &set.used) {
+                    // An image whose name leads to no project may be one of this project.
+                    is_stale |= project.is_some() && scope.is_none() && !used.manifests.is_empty();
                     if (project.is_none() || project == scope) && is_shown(*scope) {
                         digests.extend(&used.manifests);
                         digests
@@ -255,9 +269,8 @@ impl Placement {
                 }
             }
         }
-        let is_stale = sets.values().any(|set| set.stored.is_stale(self.clock.now()));
         let reports = if is_stale { Reports::Stale } else { Reports::Current };
-        Ok((digests, if sets.is_empty() { Reports::Absent } else { reports }))
+        Ok(Answer { digests, reporters, reports: if sets.is_empty() { Reports::Absent } else { reports } })
     }
 
     pub(super) async fn answer_about_use(
@@ -281,9 +294,11 @@ impl Placement {
         }
         let roster = self.site.records().present();
         let is_shown = |scope: Option<ScopeId>| scope.map_or(roster.holds_all(&peer), |it| roster.may_hold(&peer, &it));
-        let (digests, reports) = self.use_here(&request, &is_shown).await.map_err(io::Error::other)?;
+        let Answer { digests, reporters, reports } =
+            self.use_here(&request, &is_shown).await.map_err(io::Error::other)?;
         let mut frames: Vec<_> =
             Vec::from_iter(digests).chunks(IN_FRAME).map(|it| Frame::Digests(it.to_vec())).collect();
+        frames.extend(Vec::from_iter(reporters).chunks(IN_FRAME).map(|it| Frame::Reporters(it.to_vec())));
         frames.push(Frame::End(reports));
         for frame in frames {
             send.send(json!(frame).to_string().into()).await.map_err(io::Error::other)?;

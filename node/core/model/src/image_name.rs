@@ -1,18 +1,22 @@
 //! Names of images as container runtimes read them.
 
-use model::namespace_of;
+use crate::namespace_of;
 
 /// The parts of a name, with the runtimes' defaults. They are not validated.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct ImageName<'a> {
-    pub(crate) registry: &'a str,
-    pub(crate) repository: String,
+pub struct ImageName<'a> {
+    /// The host and port, or `docker.io`.
+    pub registry: &'a str,
+    /// The path at that registry.
+    pub repository: String,
     /// The digest, or else the tag.
-    pub(crate) reference: &'a str,
+    pub reference: &'a str,
 }
 
 impl<'a> ImageName<'a> {
-    pub(crate) fn split(name: &'a str) -> Self {
+    /// Splits a name as a pod or a container has it.
+    #[must_use]
+    pub fn split(name: &'a str) -> Self {
         let with_host = name.split_once('/').filter(|(host, _)| host.contains(['.', ':']) || *host == "localhost");
         let (registry, rest) = with_host.map_or(("docker.io", name), |(host, rest)| (namespace_of(host), rest));
         let (tagged, digest) = rest.split_once('@').map_or((rest, None), |(tagged, digest)| (tagged, Some(digest)));
