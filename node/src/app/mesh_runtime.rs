@@ -25,7 +25,7 @@ use super::sites::MeshStart;
 use super::*;
 
 /// The retry interval for a port that is in use.
-const TRY_AGAIN: Duration = Duration::from_secs(10);
+const TRY_AGAIN: Duration = Duration::from_secs(2);
 
 /// The dependencies of the mesh runtime.
 #[derive(Clone)]

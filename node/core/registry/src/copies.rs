@@ -67,7 +67,7 @@ pub enum CopiesError {
     /// Too few sites have confirmed their copy.
     #[error(
         "the image is stored at {stored} of the {needed} sites that the project's push_copies requires ({cause}). \
-         Copying goes on: push again to finish"
+         {advice}"
     )]
     TooFew {
         /// The sites that have it, including this one.
@@ -76,6 +76,8 @@ pub enum CopiesError {
         needed: usize,
         /// The state of the other sites.
         cause: String,
+        /// The next step for the user.
+        advice: &'static str,
     },
     /// The parts of the image can't be listed.
     #[error(transparent)]
@@ -204,8 +206,8 @@ impl Copying<'_> {
         tags.map(|tag| (rows_of(self.repository, &self.image) + tag, value.clone())).collect()
     }
 
-    fn too_few(&self, cause: String) -> CopiesError {
-        CopiesError::TooFew { stored: self.stored, needed: self.needed, cause }
+    fn too_few(&self, cause: String, advice: &'static str) -> CopiesError {
+        CopiesError::TooFew { stored: self.stored, needed: self.needed, cause, advice }
     }
 
     async fn within(&mut self, limit: Duration) -> Result<(), CopiesError> {
@@ -215,7 +217,7 @@ impl Copying<'_> {
             () = late => {}
         }
         let states = self.states.iter().take(MAX_NAMED).map(|(site, state)| format!("{site}: {state}"));
-        Err(self.too_few(Vec::from_iter(states).join("; ")))
+        Err(self.too_few(Vec::from_iter(states).join("; "), "Copying goes on: push again to finish"))
     }
 
     async fn until_stored(&mut self) -> Result<(), CopiesError> {
@@ -223,7 +225,8 @@ impl Copying<'_> {
             let sites = self.receivers().await;
             if sites.len() + 1 < self.needed {
                 let rule = "a site must hold the project, lie in an allowed region and not be metered";
-                return Err(self.too_few(format!("only {} may store it: {rule}", sites.len() + 1)));
+                let cause = format!("only {} may store it: {rule}", sites.len() + 1);
+                return Err(self.too_few(cause, "Add a site or lower the setting, and push again"));
             }
             if self.has_tags().await? && self.attempt(sites).await? {
                 return Ok(());
