@@ -130,6 +130,8 @@ impl World {
         assert_eq!(edge.order("POST", "/mesh/jobs", job).await.status, 200);
         let schedule = json!({ "when": "off", "parameters": { "image": "vault/plan:v1" } });
         assert_eq!(edge.order("PUT", "/mesh/job-schedules/prefetch", schedule).await.status, 200);
+        let set = json!({ "images": [{ "image": "own.test/vault/plan:v1", "digest": digest }], "hosts": ["own.test"] });
+        assert_eq!(edge.order("PUT", "/mesh/node/image-sets/vault", set).await.status, 200);
         let person = |who| basic_of(who, super::super::requests::PILOT);
         let outsiders = vec![
             Outsider { who: "nobody", by: By::Headers(String::new()) },
@@ -173,6 +175,7 @@ impl World {
     /// Deletes the data that a member of a part may not see.
     pub(super) async fn empty_the_vault(&self) {
         let paths = [
+            "/mesh/node/image-sets/vault".to_owned(),
             "/projects/vault/repositories/plan".to_owned(),
             denial(),
             format!("/labels/{}", self.id("label_id")),
