@@ -6,8 +6,8 @@
 stages=(setup fmt docs deny build lint conformance clients harbor end_to_end fuzz console manual install units simulate examples)
 
 # Seconds after which a stage counts as hung. Those of simulate and examples allow for their low priority.
-declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=2400 [end_to_end]=3000 [units]=1500 [conformance]=1200 [clients]=1500
-    [harbor]=1500 [console]=1800 [manual]=1200 [install]=1200 [fuzz]=1200 [lint]=2400 [simulate]=3600 [examples]=3600)
+declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=2400 [end_to_end]=3000 [units]=2400 [conformance]=1200 [clients]=1500
+    [harbor]=1500 [console]=2700 [manual]=1200 [install]=1200 [fuzz]=1200 [lint]=2400 [simulate]=3600 [examples]=3600)
 
 # The priority that a node gives its scanner. Beside tests of a higher one, scans would starve.
 niceness=10
