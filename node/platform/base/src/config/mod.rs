@@ -102,7 +102,7 @@ pub struct Mesh {
     pub join: Option<String>,
     /// Accept `mesh.join` also if this node has data, and migrate its projects and accounts into that mesh.
     pub join_with_data: bool,
-    /// The 2 to 8 sites that start together, such as the pods of a StatefulSet: the same list at each, with every site
+    /// The 2 to 8 sites that start together, such as pods, written with commas: the same list at each, with every site
     /// spelled as in its `mesh.advertise`. They enter one mesh by `mesh.join`, or else by `mesh.secret_file`.
     #[schemars(example = "203.0.113.7:7420,203.0.113.8:7420", transform = keys::or_list)]
     pub peers: Option<String>,
