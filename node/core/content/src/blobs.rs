@@ -6,10 +6,14 @@ use protocol::{Digest, RepositoryName};
 use storage::blobs::OpenBlob;
 use storage::error::InternalError;
 use storage::meta::BlobRow;
+use storage::store::ObjectProgress;
 use transfer::{DownloadReader, FetchError};
 
 use crate::Content;
 use crate::errors::PullRefusal;
+
+/// A blob from the bucket is read as it arrives if it is longer than this. A shorter one is verified first.
+const STREAMED_ABOVE: u64 = 512 << 10;
 
 /// A failure to read or delete a blob.
 #[derive(Debug, thiserror::Error)]
@@ -130,8 +134,8 @@ impl Content {
         if let Some(proxied) = proxied {
             return Box::pin(self.cached_blob(&proxied, digest)).await;
         }
-        let why = match self.open_blob_of(permit.repository(), digest).await {
-            Ok(open) => return Ok(ReadableBlob::Local(open)),
+        let why = match self.read_stored(permit.repository(), digest).await {
+            Ok(found) => return Ok(found),
             Err(why @ (BlobError::Unknown | BlobError::Damaged)) => why,
             Err(error) => return Err(error),
         };
@@ -147,15 +151,36 @@ impl Content {
         }
     }
 
-    /// Opens a blob on this disk. One whose file does not match its row is marked as damaged.
+    /// Returns a signed URL of a blob in the bucket, without checking gates; `None` if the node has to serve it.
+    pub async fn blob_url(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Option<String>, BlobError> {
+        // A proxy cache applies its patterns and counts its hits as it serves.
+        if self.cache.proxied(permit.repository()).is_some() || self.blob_here(permit.repository(), digest).await.is_err() {
+            return Ok(None);
+        }
+        let url = self.store.signed_url(digest).await.map_err(InternalError::from)?;
+        Ok(self.if_permitted(permit, url).await?.flatten())
+    }
+
+    /// Opens a blob that this site stores, once all of it is on the disk.
     pub async fn open_blob_of(&self, repository: &RepositoryName, digest: &Digest) -> Result<OpenBlob, BlobError> {
+        match self.read_stored(repository, digest).await? {
+            ReadableBlob::Local(open) | ReadableBlob::Cached(open) => Ok(open),
+            ReadableBlob::Downloading(download) => Ok(Box::pin(download.whole()).await?),
+        }
+    }
+
+    /// Opens a blob on this disk or in the bucket. One that neither has whole is marked as damaged.
+    pub(super) async fn read_stored(&self, repository: &RepositoryName, digest: &Digest) -> Result<ReadableBlob, BlobError> {
         // Retry once if it was collected or pushed again between the two reads.
         for _ in 0..2 {
             let blob = self.blob_here(repository, digest).await?;
             let found = self.store.open(digest).map_err(InternalError::from)?;
             match found {
-                Some(open) if open.size == blob.size => return Ok(open),
+                Some(open) if open.size == blob.size => return Ok(ReadableBlob::Local(open)),
                 Some(_) | None => {}
+            }
+            if let Some(found) = Box::pin(self.read_object(repository, &blob)).await? {
+                return Ok(found);
             }
             if Box::pin(self.quarantine_blob(digest)).await? {
                 let found = found.map(|open| open.size);
@@ -166,11 +191,31 @@ impl Content {
         Err(BlobError::Unknown)
     }
 
+    /// Reads a blob from the bucket; `None` if it has no object.
+    async fn read_object(&self, repository: &RepositoryName, blob: &Blob) -> Result<Option<ReadableBlob>, BlobError> {
+        let Some(mut download) = self.store.download(&blob.digest).await.map_err(InternalError::from)? else { return Ok(None) };
+        let is_streamed = blob.size > STREAMED_ABOVE;
+        let is_enough: fn(&ObjectProgress) -> bool = if is_streamed {
+            |progress| !matches!(progress, ObjectProgress::Waiting)
+        } else {
+            |progress| matches!(progress, ObjectProgress::Verified(_))
+        };
+        let Some(open) = download.wait(is_enough).await.map_err(InternalError::from)? else {
+            // It may have been collected meanwhile.
+            return self.blob_here(repository, &blob.digest).await.and(Err(BlobError::Damaged));
+        };
+        Ok(Some(if is_streamed {
+            ReadableBlob::Downloading(self.transfers.follow_object(repository.clone(), (blob.digest, blob.size), download))
+        } else {
+            ReadableBlob::Local(open)
+        }))
+    }
+
     /// Marks the blob as damaged, so that HEAD agrees with GET and the next push uploads it again. Completes even if
     /// the reader disconnects. A read-only store can't record it, but the result is the same.
     async fn quarantine_blob(&self, digest: &Digest) -> Result<bool, BlobError> {
         let (store, digest) = (std::sync::Arc::clone(&self.store), *digest);
-        if store.health().read_only().is_some() {
+        if store.health().read_only().is_some() || store.meta().is_follower() {
             return Ok(true);
         }
         let work = async move { store.take_out_if_not_whole(&digest).await };

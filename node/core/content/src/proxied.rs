@@ -34,8 +34,12 @@ impl Content {
     pub async fn cached_blob(&self, proxied: &ProxiedRepository, digest: &Digest) -> Result<ReadableBlob, BlobError> {
         self.check_included(proxied, digest).await?;
         for name in proxied.repositories() {
-            match self.open_blob_of(name, digest).await {
-                Ok(open) => {
+            match self.read_stored(name, digest).await {
+                Ok(ReadableBlob::Downloading(from_bucket)) => {
+                    self.cache.hit(proxied, digest, from_bucket.size());
+                    return Ok(ReadableBlob::Downloading(from_bucket));
+                }
+                Ok(ReadableBlob::Local(open) | ReadableBlob::Cached(open)) => {
                     self.cache.hit(proxied, digest, open.size);
                     return Ok(ReadableBlob::Cached(open));
                 }

@@ -186,6 +186,18 @@ impl Registry {
         found
     }
 
+    /// Whether clients are sent to the bucket for blobs.
+    #[must_use]
+    pub fn redirects(&self) -> bool {
+        self.store.redirects()
+    }
+
+    /// Returns a signed URL of a blob that the gates admit; `None` if the node has to serve it.
+    pub async fn blob_url(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Option<String>, BlobError> {
+        self.gates.admit_blob(permit, digest).await?;
+        Ok(self.content.blob_url(permit, digest).await?.inspect(|_| self.watch_blob(permit, digest)))
+    }
+
     /// Finds a blob without opening it (HEAD). A blob that a read would fetch counts as present.
     pub async fn blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.gates.admit_blob(permit, digest).await?;

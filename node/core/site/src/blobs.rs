@@ -133,13 +133,13 @@ impl BlobSource for SiteBlobs {
     }
 
     fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes> {
-        Box::pin(async move { self.part(self.store.open(digest).map_err(io::Error::other)?, offset, limit).await })
+        Box::pin(async move { self.part(self.store.load_and_keep(digest).await.map_err(io::Error::other)?, offset, limit).await })
     }
 
     fn read_tree<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes> {
         Box::pin(async move {
+            let blob = self.store.load_and_keep(digest).await.map_err(io::Error::other)?;
             let open = self.store.open_tree(digest).map_err(io::Error::other)?;
-            let blob = self.store.open(digest).map_err(io::Error::other)?;
             if blob.is_some_and(|blob| blob.size <= GROUP as u64 || outboard_len(blob.size) <= offset) {
                 return Ok(Bytes::new());
             }

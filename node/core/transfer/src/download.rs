@@ -187,7 +187,7 @@ impl Inner {
         }
         let row = store.meta().blob(&wanted.repository, &wanted.digest).await.map_err(StoreError::from)?;
         let Some(row) = row.filter(|row| row.quarantined.is_none()) else { return Ok(None) };
-        Ok(store.open(&wanted.digest)?.filter(|open| open.size == row.size))
+        Ok(store.load(&wanted.digest).await?.filter(|open| open.size == row.size))
     }
 
     /// Resumes the session that an earlier download left, or starts a new one.

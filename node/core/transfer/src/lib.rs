@@ -18,6 +18,7 @@ mod candidates;
 mod deltas;
 mod download;
 mod follower;
+mod from_bucket;
 mod helpers;
 mod holdings;
 mod manifests;

@@ -11,6 +11,7 @@ mod gc;
 mod gc_view;
 mod late_records;
 mod metrics;
+mod move_blobs;
 mod retention;
 mod retention_rule_kind;
 mod scrub;
@@ -74,6 +75,8 @@ pub struct Lifecycle {
     snapshots: Snapshots,
     /// Most bytes a scrub reads in a second.
     scrub_rate: u64,
+    /// The age at which overwritten and deleted versions are cut.
+    history_window: std::time::Duration,
     /// Peers' queries about pulls are processed one at a time.
     pull_reports: Arc<Semaphore>,
 }
@@ -108,6 +111,7 @@ impl Lifecycle {
             scope: node.scope.clone(),
             snapshots,
             scrub_rate: node.config.scrub.rate.0,
+            history_window: node.config.gc.history.0,
             pull_reports: Arc::new(Semaphore::new(1)),
         })
     }
@@ -119,8 +123,11 @@ impl Lifecycle {
         node.job::<delete_untagged::DeleteUntaggedJob>(self);
         node.job::<GcJob>(self);
         node.job::<ScrubJob>(self);
+        node.job::<move_blobs::MoveToBucketJob>(self);
+        node.job::<move_blobs::MoveToDiskJob>(self);
         node.job::<snapshot::SnapshotJob>(self);
         node.job::<AuditPurgeJob>(self);
+        node.worker("history", self, async |this| this.site.end_history(this.history_window, &this.scope).await);
         node.protocol(PULLS_HEAD, self, async |this, peer, exchange| this.answer_with_pulls(peer, exchange).await);
     }
 }

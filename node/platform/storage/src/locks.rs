@@ -34,6 +34,14 @@ impl DigestLocks {
         held.guard = Some(lock.lock_owned().await);
         held
     }
+
+    /// Takes the digest's lock if it is free.
+    #[must_use]
+    pub fn try_lock(&self, digest: &Digest) -> Option<DigestLock> {
+        let mut locks = self.0.lock();
+        let guard = Arc::clone(locks.entry(*digest).or_default()).try_lock_owned().ok()?;
+        Some(DigestLock { locks: Arc::clone(&self.0), digest: *digest, lock: None, guard: Some(guard) })
+    }
 }
 
 impl Drop for DigestLock {

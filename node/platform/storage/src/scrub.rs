@@ -3,6 +3,8 @@
 //! It makes two passes in digest order: over the rows, reading each one's bytes, and over the files, looking up each
 //! one's row. The position is stored with the metadata, so a stopped or crashed scrub resumes and loses at most one
 //! page of work. Reads may hit the page cache; a scrub slower than the cache's turnover reads the disk.
+//!
+//! A blob without a sound file is read from the bucket. For one with a sound file, the bucket only confirms its object.
 
 use std::io;
 use std::sync::Arc;
@@ -151,9 +153,17 @@ impl Scrub {
             (self.report, self.unreadable) = before;
             outcome = self.read(digest, row).await?;
         }
+        let is_in_bucket = self.store.object(digest).await?.is_some();
         match outcome {
             Outcome::Stopped => return Ok(false),
+            Outcome::Good if is_in_bucket && !self.store.meta().is_follower() => self.store.repair_object(digest).await?,
             Outcome::Good => {}
+            Outcome::Damaged(damage) if is_in_bucket => {
+                self.report = before.0;
+                self.quarantine_blob(digest, row, damage).await?;
+                return Box::pin(self.read_object(digest)).await;
+            }
+            Outcome::Absent if is_in_bucket => return Box::pin(self.read_object(digest)).await,
             Outcome::Damaged(damage) => {
                 self.report.quarantined += u64::from(self.quarantine_blob(digest, row, damage).await?);
             }
@@ -161,6 +171,30 @@ impl Scrub {
                 self.report.missing += u64::from(self.quarantine_blob(digest, row, Damage::Length).await?)
             }
         }
+        Ok(true)
+    }
+
+    /// Checks a blob in the bucket. Returns `false` if the scope stops.
+    async fn read_object(&mut self, digest: &Digest) -> Result<bool, StoreError> {
+        let Some((objects, object)) = self.store.object(digest).await? else { return Ok(true) };
+        // Like a file, it gets a second reading.
+        for _ in 0..2 {
+            let is_sound = tokio::select! {
+                is_sound = objects.verify(digest, &object, self.rate) => is_sound?,
+                () = self.scope.stopping() => return Ok(false),
+            };
+            if is_sound {
+                self.report.blobs += 1;
+                self.report.bytes += object.size;
+                self.progress.send_replace(self.report.blobs);
+                return Ok(true);
+            }
+        }
+        if objects.mark_lost(*digest, object).await {
+            objects.note_lost(digest).await;
+        }
+        // The blob may have been collected or pushed again meanwhile.
+        self.report.quarantined += u64::from(self.store.meta().object(digest).await? == Some(object));
         Ok(true)
     }
 
@@ -231,7 +265,7 @@ impl Scrub {
 
     /// One page of files; the position after it, or `None` when the scope stops.
     async fn files(&mut self, after: Option<Digest>) -> Result<Option<Position>, StoreError> {
-        let (page, more) = self.store.blobs().list(after, PAGE).await?;
+        let (page, more) = self.store.list_stored(after, PAGE).await?;
         if !page.is_empty() && self.store.meta().counts().await?.blobs == 0 {
             // Not a single row: the metadata is lost, not every file an orphan.
             tracing::error!("there are blobs and no metadata at all: run `portolan rebuild-index`");

@@ -2,7 +2,7 @@
 //!
 //! Order of durability: staged bytes are synced before they are renamed, the rename is synced before a row points at
 //! it, and a row is removed before its file. The digest's lock serializes commit and collection, so the later one sees
-//! the result of the earlier.
+//! the result of the earlier. With a bucket, the upload of the object comes first (`objects`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +21,7 @@ use super::locks::DigestLocks;
 use super::meta::{AuditContext, BlobRow, LinkBlob, MetaError, MetaStore, PublishManifest, PublishOutcome};
 use super::uploads::{StagingError, Uploads};
 
+pub use self::objects::{BlobLocation, BucketUsage, MoveReport, ObjectDownload, ObjectProgress, OpenBucketBlobs};
 pub use super::verify::SmallBlobRead;
 pub use api_types::node::{GcReport, ReclaimableSpace as Coming, TrashContents as InTrash};
 
@@ -59,7 +60,7 @@ pub struct Leases {
 }
 
 /// The engines a store is made of.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Backends {
     /// The metadata engine.
     pub meta: Arc<MetaStore>,
@@ -104,7 +105,8 @@ pub struct Store {
     hold_watch: Mutex<holds::HoldWatch>,
     /// See [`Store::spare`].
     spared: Mutex<SparedBlobs>,
-    damaged: damaged::DamagedBlobs,
+    damaged: Arc<damaged::DamagedBlobs>,
+    objects: Option<Arc<objects::BucketBlobs>>,
 }
 
 /// Blobs that are kept without a row, because rows for them are still to come.
@@ -131,7 +133,7 @@ fn nothing_written<T>(outcome: &Result<T, MetaError>, written: impl FnOnce(&T) -
             | MetaError::Immutable(_)
             | MetaError::OverQuota { .. },
         ) => true,
-        Err(MetaError::ReadOnly(_) | MetaError::Damaged(_) | MetaError::Engine(_)) => false,
+        Err(MetaError::ReadOnly(_) | MetaError::Unavailable(_) | MetaError::Damaged(_) | MetaError::Engine(_)) => false,
     }
 }
 
@@ -149,6 +151,7 @@ impl Store {
             hold_watch,
             spared: Mutex::new(SparedBlobs::Nothing),
             damaged: Default::default(),
+            objects: None,
         }
     }
 
@@ -168,8 +171,16 @@ impl Store {
     }
 
     /// Removes bytes no row points at, unless they are spared; whether it did. The caller holds the digest's lock.
-    async fn remove(&self, digest: &Digest) -> Result<bool, BlobStoreError> {
-        if self.is_spared(digest).await { Ok(false) } else { self.engines.blobs.remove(digest).await }
+    async fn remove(&self, digest: &Digest) -> Result<bool, StoreError> {
+        if self.is_spared(digest).await { Ok(false) } else { self.trash(digest).await }
+    }
+
+    /// Moves a blob's object, or else its file, to the trash. Returns whether it had either.
+    async fn trash(&self, digest: &Digest) -> Result<bool, StoreError> {
+        match self.object(digest).await? {
+            Some((objects, _)) => objects.trash(digest).await,
+            None => Ok(self.engines.blobs.remove(digest).await?),
+        }
     }
 
     /// The metadata engine.
@@ -212,14 +223,15 @@ impl Store {
     /// Bytes that caches must evict so that uploads are not refused soon.
     #[must_use]
     pub fn short_of_room(&self) -> u64 {
-        self.engines.room.short_by()
+        if self.is_working_copy() { 0 } else { self.engines.room.short_by() }
     }
 
-    /// Opens the bytes of a blob; `None` when they are not here.
+    /// Opens the file of a blob; `None` when this disk has none. [`Store::load`] also looks in the bucket.
     ///
     /// # Errors
     /// [`StoreError::Blobs`] when the disk fails.
     pub fn open(&self, digest: &Digest) -> Result<Option<OpenBlob>, StoreError> {
+        self.touch(digest, Duration::ZERO);
         Ok(self.engines.blobs.open(digest)?)
     }
 
@@ -237,7 +249,10 @@ impl Store {
     /// [`StoreError::Blobs`] when it can't be opened, or the task was lost. Unreadable bytes are
     /// [`SmallBlobRead::Damaged`].
     pub async fn read_small(&self, digest: &Digest, most: u64, scope: &TaskScope) -> Result<SmallBlobRead, StoreError> {
-        let Some(blob) = self.open(digest)? else { return Ok(SmallBlobRead::Absent) };
+        if self.object(digest).await?.is_some_and(|(_, object)| object.size > most) {
+            return Ok(SmallBlobRead::TooLarge);
+        }
+        let Some(blob) = self.load(digest).await? else { return Ok(SmallBlobRead::Absent) };
         Ok(SmallBlobRead::read(blob, digest, most, scope).await.map_err(BlobStoreError::from)?)
     }
 
@@ -259,15 +274,19 @@ impl Store {
     /// Returns the disk space that is about to be freed.
     pub async fn coming(&self) -> Result<Coming, StoreError> {
         let waiting = self.meta().waiting(self.clock.now(), LOOKED_AT).await?;
-        let Trash { files, bytes, newest } = self.engines.blobs.in_trash().await?;
+        let mut trash = self.engines.blobs.in_trash().await?;
+        if let Some(objects) = &self.objects {
+            objects.count_trash(&mut trash).await?;
+        }
+        let Trash { files, bytes, newest } = trash;
         let until = newest.map(|newest| newest.plus(self.leases.trash));
         Ok(Coming { waiting, trash: InTrash { blobs: files, bytes, until } })
     }
 
-    /// Whether uploads are refused for lack of space, or are about to be.
+    /// Whether uploads are refused for lack of space, or are about to be, and only deleting content helps.
     #[must_use]
     pub fn is_tight(&self) -> bool {
-        self.engines.room.is_tight()
+        !self.is_working_copy() && self.engines.room.is_tight()
     }
 
     /// The time at which a blob pushed now may be collected, unless a manifest references it by then.
@@ -388,11 +407,16 @@ impl Store {
         }
     }
 
-    /// Commits staged bytes to the blob store. An existing file is kept only if it has a row and is not quarantined.
-    /// The caller holds the digest's lock.
+    /// Commits staged bytes to the bucket and the disk. An existing copy is kept only if it has a row and is not
+    /// quarantined. The caller holds the digest's lock.
     async fn place(&self, staged: StagedBlob) -> Result<(), StoreError> {
         let vouched = self.meta().held(staged.digest()).await?.is_some_and(|row| row.quarantined.is_none());
-        Ok(self.engines.blobs.commit(staged, !vouched).await?)
+        let Some(objects) = &self.objects else { return Ok(self.engines.blobs.commit(staged, !vouched).await?) };
+        let (digest, size, file) = (*staged.digest(), staged.size(), staged.open().map_err(BlobStoreError::from)?);
+        Box::pin(objects.upload(digest, OpenBlob { file, size }, !vouched)).await?;
+        self.engines.blobs.commit(staged, !vouched).await?;
+        objects.track(digest, size);
+        Ok(())
     }
 
     /// Publishes a manifest: its bytes first, then everything that follows from it in one transaction.
@@ -444,61 +468,14 @@ impl Store {
         Ok(self.link(LinkBlob { repository, project, digest: *digest, size, root, lease, act, quota: None }).await?)
     }
 
-    /// Quarantines a damaged blob, the row first, so that it is not served while the file moves. `row` is the row under
-    /// which the damage was seen. It is checked again under the digest's lock, so a blob pushed again meanwhile stays.
-    /// Returns whether it was quarantined.
-    pub(crate) async fn quarantine(
-        &self,
-        digest: &Digest,
-        row: &BlobRow,
-        damage: Damage,
-        act: AuditContext,
-    ) -> Result<bool, StoreError> {
-        let _lock = self.locks.lock(digest).await;
-        if self.meta().held(digest).await?.as_ref() != Some(row) || row.quarantined.is_some() {
-            return Ok(false);
-        }
-        let still = match damage {
-            Damage::Length => !self.is_whole(digest, row)?,
-            // A push keeps an existing file that has a row and the right length, so these are still the bytes that were
-            // read.
-            Damage::Content => true,
-        };
-        if still {
-            self.meta().quarantine(digest, act).await?;
-            self.engines.blobs.quarantine(digest).await?;
-            self.record_damaged(*digest);
-        }
-        Ok(still)
-    }
-
-    /// Quarantines a blob that a reader found missing or of the wrong length. Returns whether that was still the case.
-    pub async fn take_out_if_not_whole(&self, digest: &Digest) -> Result<bool, StoreError> {
-        let Some(row) = self.meta().held(digest).await? else { return Ok(false) };
-        let act =
-            AuditContext { actor: "portolan".into(), at: self.now(), request: "read".into(), via: Default::default() };
-        self.quarantine(digest, &row, Damage::Length, act).await
-    }
-
-    fn is_whole(&self, digest: &Digest, row: &BlobRow) -> Result<bool, StoreError> {
-        Ok(self.engines.blobs.open_afresh(digest)?.is_some_and(|open| open.size == row.size))
-    }
-
-    /// For a rebuild: restores a row's missing or incomplete bytes from the trash, and quarantines any current file.
-    /// Returns whether the trash had a copy of the right length.
-    pub(crate) async fn revive(&self, digest: &Digest, row: &BlobRow) -> Result<bool, StoreError> {
-        let _lock = self.locks.lock(digest).await;
-        self.engines.blobs.quarantine(digest).await?;
-        Ok(self.engines.blobs.revive(digest).await? && self.is_whole(digest, row)?)
-    }
-
-    /// Links bytes found on the disk, for a rebuild or a migration; `false` when they are not there or the project is not. Their
+    /// Links stored bytes, for a rebuild or a migration; `false` when they are not there or the project is not. Their
     /// digest was checked, and their name was listed, so it survives a power cut.
     pub async fn adopt(&self, link: LinkBlob) -> Result<bool, StoreError> {
         let _lock = self.locks.lock(&link.digest).await;
-        if self.engines.blobs.open(&link.digest)?.is_none() {
+        if self.stored_size(&link.digest).await?.is_none() {
             return Ok(false);
         }
+        self.upload_file(&link.digest).await?;
         Ok(self.meta().link_blob(link).await?)
     }
 
@@ -508,7 +485,7 @@ impl Store {
         if self.meta().held(digest).await?.is_some() {
             return Ok(false);
         }
-        Ok(self.remove(digest).await?)
+        self.remove(digest).await
     }
 }
 
@@ -518,6 +495,7 @@ mod collection;
 mod collection_tests;
 mod damaged;
 mod holds;
+mod objects;
 mod reported_blobs;
 mod second_chance;
 #[cfg(test)]

@@ -170,6 +170,7 @@ impl From<MetaError> for Error {
         match &error {
             MetaError::ReadOnly(cause) => Self::read_only(cause),
             MetaError::Full => Self::full(&error),
+            MetaError::Unavailable(cause) => Self::unavailable(1, cause.clone()),
             MetaError::Busy => Self::unavailable(1, "too many writes are waiting; try again shortly"),
             MetaError::Content(refusal) if refusal.is_for_authority() => {
                 Self::new(StatusCode::FORBIDDEN, "DENIED", error.to_string()).for_authority()
@@ -190,6 +191,7 @@ impl From<BlobStoreError> for Error {
         match &error {
             BlobStoreError::ReadOnly(cause) => Self::read_only(cause),
             BlobStoreError::Full => Self::full(&error),
+            BlobStoreError::Bucket(cause) => Self::unavailable(5, cause.clone()),
             BlobStoreError::Io(_) => Self::internal(&error),
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use auth::policy::{DeleteRight, PullRight, PushRight};
 use http::StatusCode;
-use http::header::{IF_RANGE, LOCATION, RANGE, USER_AGENT};
+use http::header::{CACHE_CONTROL, IF_RANGE, LOCATION, RANGE, USER_AGENT};
 use protocol::tree::GROUP;
 use protocol::{Digest, Reference, RepositoryName};
 use registry::{BlobError, ReadableBlob};
@@ -24,6 +24,13 @@ use crate::sendfile::CachedPart;
 
 pub(super) async fn get(call: &RequestContext, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?;
+    // A refusal is answered and logged below.
+    if call.registry().redirects()
+        && !matches_if_none_match(call, digest)
+        && let Ok(Some(url)) = Box::pin(call.registry().blob_url(&permit, digest)).await
+    {
+        return Ok(redirect(call, digest, url));
+    }
     let mut found = call.registry().read_blob(&permit, digest).await;
     if matches!(&found, Ok(ReadableBlob::Local(open) | ReadableBlob::Cached(open)) if open.size > GROUP as u64)
         && call.header(RANGE).is_none()
@@ -66,6 +73,16 @@ pub(super) async fn get(call: &RequestContext, name: &RepositoryName, digest: &D
     }
     call.app.metrics().blobs_served.inc();
     Ok(response)
+}
+
+fn redirect(call: &RequestContext, digest: &Digest, url: String) -> Response {
+    let mut response = bare(StatusCode::TEMPORARY_REDIRECT);
+    set(&mut response, LOCATION, url);
+    // The URL is a credential.
+    set(&mut response, CACHE_CONTROL, "no-store".to_owned());
+    set_digest(&mut response, digest);
+    call.app.metrics().blobs_served.inc();
+    response
 }
 
 pub(super) fn is_docker(call: &RequestContext) -> bool {
@@ -145,7 +162,7 @@ pub(super) async fn head(call: &RequestContext, name: &RepositoryName, digest: &
 
 /// A read-only store can't retain a blob for a push, which would fail anyway. Reads continue.
 const fn is_read_only(error: &BlobError) -> bool {
-    matches!(error, BlobError::Internal(InternalError::Store(StoreError::Meta(MetaError::ReadOnly(_)))))
+    matches!(error, BlobError::Internal(InternalError::Store(StoreError::Meta(MetaError::ReadOnly(_) | MetaError::Unavailable(_)))))
 }
 
 pub(super) async fn delete(call: &RequestContext, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {

@@ -47,6 +47,9 @@ impl Base {
     }
 }
 
+/// The likeliest bases are downloaded from the bucket, up to this many. The others count only if they are on the disk.
+const FROM_BUCKET: usize = 2;
+
 /// The first file names of a layer; none unless it is a tar, plain or with gzip. Blocks on the disk.
 fn file_names(store: &Store, layer: &Digest, most: usize) -> BTreeSet<Vec<u8>> {
     let (Ok(Some(blob)), mut magic) = (store.open(layer), [0; 2]) else { return BTreeSet::new() };
@@ -75,7 +78,12 @@ impl Transfers {
             blobs.retain(|(digest, row)| *digest != layer && row.quarantined.is_none() && factor(row) <= MAX_FACTOR);
             blobs.sort_by_cached_key(|(_, row)| (factor(row).log(SAME_SIZE) as u32, Reverse(row.committed)));
             let bases = blobs.iter().map(|(digest, row)| Base::new(*digest, row, &layer)).filter(is_usable);
-            let tars = bases.take(2 * MAX_BASES).filter(|base| !file_names(&store, &base.digest, 1).is_empty());
+            let bases: Vec<Base> = bases.take(2 * MAX_BASES).collect();
+            for base in bases.iter().take(FROM_BUCKET) {
+                // A base that can't be loaded has no file names.
+                drop(store.load_and_keep(&base.digest).await);
+            }
+            let tars = bases.into_iter().filter(|base| !file_names(&store, &base.digest, 1).is_empty());
             io::Result::Ok(tars.take(MAX_BASES).collect())
         };
         self.0.parts.scope.drive("bases of a layer", search).await.map_err(io::Error::other)?
@@ -84,6 +92,7 @@ impl Transfers {
     /// The first of the bases that share nearly the most file names with a stored layer; `None` if that is no tar.
     pub(super) async fn best_base(&self, layer: Digest, bases: Vec<Base>) -> Option<Base> {
         let store = Arc::clone(&self.0.parts.store);
+        store.load_and_keep(&layer).await.ok()?;
         let compare = move || {
             let names = Some(file_names(&store, &layer, SAMPLE_NAMES)).filter(|names| !names.is_empty())?;
             let shared = |base: &Base| file_names(&store, &base.digest, SAMPLE_NAMES).intersection(&names).count();

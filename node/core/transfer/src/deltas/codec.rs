@@ -133,8 +133,8 @@ impl Transfers {
     pub(super) fn encode(&self, layer: Digest, recipe: Arc<Recipe>) {
         let this = self.clone();
         self.0.parts.scope.spawn("recipe of a layer", async move {
-            let growing = Arc::clone(&recipe);
-            let made = this.in_turn(&this.0.deltas.encoder, move |this| this.write_recipe(&layer, &growing)).await;
+            let (growing, runtime) = (Arc::clone(&recipe), Handle::current());
+            let made = this.in_turn(&this.0.deltas.encoder, move |this| this.write_recipe(&layer, &growing, &runtime)).await;
             let (base, size, bytes) = (recipe.base, recipe.size, recipe.len());
             recipe.end(match made {
                 Ok(Stage::Complete) => {
@@ -182,8 +182,8 @@ impl Transfers {
         done.await.map_err(io::Error::other)?
     }
 
-    fn open_stored(&self, digest: &Digest) -> io::Result<OpenBlob> {
-        let open = self.0.parts.store.open(digest).map_err(io::Error::other)?;
+    fn open_stored(&self, digest: &Digest, runtime: &Handle) -> io::Result<OpenBlob> {
+        let open = runtime.block_on(self.0.parts.store.load_and_keep(digest)).map_err(io::Error::other)?;
         open.ok_or_else(|| io::Error::other(format!("{digest} is not stored here")))
     }
 
@@ -198,10 +198,10 @@ impl Transfers {
 
     /// Releases bytes only while they are fewer than those that they stand for, so a recipe that is given up halfway
     /// has cost the link nothing.
-    fn write_recipe(&self, layer: &Digest, recipe: &Recipe) -> io::Result<Stage> {
+    fn write_recipe(&self, layer: &Digest, recipe: &Recipe, runtime: &Handle) -> io::Result<Stage> {
         let (store, clock, size) = (&self.0.parts.store, &self.0.parts.clock, recipe.size);
         let (old, new, scratch) =
-            (self.open_stored(&recipe.base)?, self.open_stored(layer)?, store.uploads().temporary()?);
+            (self.open_stored(&recipe.base, runtime)?, self.open_stored(layer, runtime)?, store.uploads().temporary()?);
         let tree = store.open_tree(layer).map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?;
         let deadline = clock.monotonic() + ENCODE_TIME + Duration::from_secs(size / SLOWEST_ENCODER);
         let running = |_| self.check_running(clock.monotonic() < deadline);
@@ -241,7 +241,7 @@ impl Transfers {
         out: &mpsc::Sender<io::Result<RebuiltPiece>>,
         runtime: &Handle,
     ) -> io::Result<()> {
-        let (old, scratch) = (self.open_stored(&recipe.base)?, self.0.parts.store.uploads().temporary()?);
+        let (old, scratch) = (self.open_stored(&recipe.base, runtime)?, self.0.parts.store.uploads().temporary()?);
         let (size, running) = (recipe.size, |_| self.check_running(!out.is_closed()));
         let arrived = |at: u64| {
             runtime.block_on(async {

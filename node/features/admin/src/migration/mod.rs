@@ -82,6 +82,8 @@ struct Progress {
 #[derive(Debug)]
 pub struct Migration {
     parts: OpenMigration,
+    /// Set once the objects of the earlier metadata have rows in the new one.
+    inherited: tokio::sync::OnceCell<()>,
     /// The pre-join model, read once. It never changes.
     before: tokio::sync::OnceCell<ModelBeforeJoin>,
     shown: Mutex<MigrationStatus>,
@@ -106,7 +108,7 @@ impl Migration {
         }
         let shown = MigrationStatus { pending: true, ..MigrationStatus::default() };
         let (before, turn) = (tokio::sync::OnceCell::new(), tokio::sync::Mutex::default());
-        Arc::new(Self { parts, before, shown: Mutex::new(shown), turn })
+        Arc::new(Self { parts, before, inherited: tokio::sync::OnceCell::new(), shown: Mutex::new(shown), turn })
     }
 
     /// Migrates until everything is done, for as long as it is polled.
@@ -137,6 +139,9 @@ impl Migration {
         let _turn = self.turn.lock().await;
         if !self.now().pending {
             return Ok(true);
+        }
+        if let Ok(earlier) = &self.parts.earlier {
+            self.inherited.get_or_try_init(|| self.parts.store.inherit_objects(earlier)).await?;
         }
         let waits = match &self.parts.earlier {
             Ok(_) => self.is_early().await,

@@ -140,7 +140,7 @@ impl Placement {
         let pinned = meta.pinned_blobs(name, manifest).await?;
         for blob in blobs {
             let size = self.content.blob_size(name, blob).await?.filter(|_| pinned.binary_search(blob).is_ok());
-            if size.is_none() || self.store.open(blob)?.map(|file| file.size) != size {
+            if size.is_none() || self.store.confirmed_size(blob).await? != size {
                 return Ok(false);
             }
             tokio::task::coop::consume_budget().await;

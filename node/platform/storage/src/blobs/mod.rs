@@ -10,6 +10,7 @@ pub mod contract;
 pub mod files;
 mod handles;
 pub mod memory;
+pub mod object;
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -37,6 +38,9 @@ pub enum BlobStoreError {
     /// The disk failed in another way.
     #[error("the disk failed: {0}")]
     Io(#[from] io::Error),
+    /// The bucket failed, or is not the right one.
+    #[error("{0}")]
+    Bucket(String),
 }
 
 /// An open blob. Stays readable when the blob is removed meanwhile.
@@ -78,7 +82,7 @@ pub struct Trash {
 }
 
 impl Trash {
-    fn add(&mut self, time: protocol::Timestamp, bytes: u64) {
+    pub(crate) fn add(&mut self, time: protocol::Timestamp, bytes: u64) {
         self.files += 1;
         self.bytes += bytes;
         self.newest = self.newest.max(Some(time));

@@ -71,7 +71,10 @@ impl Store {
         if self.is_spared(digest).await {
             return Ok(0);
         }
-        self.engines.blobs.discard(digest).await?;
+        match self.object(digest).await? {
+            Some((objects, _)) => objects.trash(digest).await?,
+            None => self.engines.blobs.discard(digest).await?,
+        };
         Ok(size)
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::join_all;
 use protocol::{Digest, Timestamp};
 
 use super::{GcMode, GcReport, Store, StoreError};
@@ -12,10 +13,13 @@ use crate::meta::{Candidate, GcDecision, MetaError};
 /// Candidates examined between two clock readings.
 const GC_BATCH: usize = 256;
 
+/// Candidates collected at once with a bucket, where each takes two writes. They share their transactions.
+const AT_ONCE: usize = 128;
+
 impl Store {
     /// Evaluates every due candidate and removes unneeded content. Runs concurrently with pushes and pulls, at a cost
     /// proportional to the garbage. A dry run only reports, and evaluates each candidate alone, so bytes that two
-    /// repositories release at once are reported only as links. `stop` is polled before each candidate, and ends the
+    /// repositories release at once are reported only as links. `stop` is polled between candidates, and ends the
     /// run with a partial report.
     ///
     /// # Errors
@@ -48,32 +52,23 @@ impl Store {
                 self.make_room();
             }
             let batch = self.meta().candidates(due, after.take(), GC_BATCH).await?;
-            for candidate in &batch {
+            for group in batch.chunks(if self.objects.is_some() { AT_ONCE } else { 1 }) {
                 if stop() {
                     return Ok(report);
                 }
-                if dry_run && !foreseen.insert((candidate.digest, candidate.link.clone())) {
-                    continue;
-                }
-                report.examined += 1;
-                let verdict = match haste {
-                    GcMode::Dry => self.meta().evaluate(candidate, now).await.map_err(StoreError::from),
-                    GcMode::None | GcMode::Now => self.collect_one(candidate, now, doubt).await,
-                };
-                match verdict {
-                    Ok(GcDecision::Needed) => {}
-                    Ok(GcDecision::Leased(_)) => report.leased += 1,
-                    Ok(GcDecision::Unlink) => report.unlinked += 1,
-                    Ok(GcDecision::Free { size }) => {
-                        report.freed += 1;
-                        report.freed_bytes += size;
+                let is_new = |it: &&Candidate| !dry_run || foreseen.insert((it.digest, it.link.clone()));
+                let work: Vec<_> = group.iter().filter(is_new).map(|it| self.examine(it, haste, now, doubt)).collect();
+                for verdict in join_all(work).await {
+                    report.examined += 1;
+                    match verdict? {
+                        GcDecision::Needed => {}
+                        GcDecision::Leased(_) => report.leased += 1,
+                        GcDecision::Unlink => report.unlinked += 1,
+                        GcDecision::Free { size } => {
+                            report.freed += 1;
+                            report.freed_bytes += size;
+                        }
                     }
-                    // It stays a candidate, and does not affect the following ones.
-                    Err(StoreError::Meta(MetaError::Damaged(what))) => {
-                        tracing::error!(digest = %candidate.digest, %what,
-                            "a garbage candidate can't be checked and is kept");
-                    }
-                    Err(error) => return Err(error),
                 }
             }
             if batch.len() < GC_BATCH {
@@ -85,9 +80,32 @@ impl Store {
             self.empty_trash(&mut report, in_haste).await?;
         }
         self.end_holds(haste, doubt, &mut report, &stop).await?;
+        if let Some(objects) = self.objects.as_ref().filter(|_| !dry_run) {
+            let ttl = (haste != GcMode::Now).then_some(self.leases.trash);
+            let (count, bytes) = Box::pin(objects.empty_trash(ttl, &stop)).await?;
+            report.trash_removed += count;
+            report.trash_bytes += bytes;
+        }
         report.held = self.on_hold().await?;
         report.coming = self.coming().await?;
         Ok(report)
+    }
+
+    /// Collects a candidate, or evaluates it in a dry run. One with damaged rows stays, and does not affect the others.
+    async fn examine(
+        &self,
+        candidate: &Candidate,
+        mode: GcMode,
+        now: Timestamp,
+        doubt: Option<Duration>,
+    ) -> Result<GcDecision, StoreError> {
+        let verdict = match mode {
+            GcMode::Dry => self.meta().evaluate(candidate, now).await.map_err(StoreError::from),
+            GcMode::None | GcMode::Now => self.collect_one(candidate, now, doubt).await,
+        };
+        let Err(StoreError::Meta(MetaError::Damaged(what))) = &verdict else { return verdict };
+        tracing::error!(digest = %candidate.digest, %what, "a garbage candidate can't be checked and is kept");
+        Ok(GcDecision::Needed)
     }
 
     /// Drops this site's copy of blobs that other sites keep; bytes that nothing else holds go to the trash. A blob
@@ -145,7 +163,7 @@ impl Store {
             if self.is_spared(&candidate.digest).await {
                 return Ok(GcDecision::Unlink);
             }
-            self.engines.blobs.remove(&candidate.digest).await?;
+            self.trash(&candidate.digest).await?;
         }
         Ok(verdict)
     }

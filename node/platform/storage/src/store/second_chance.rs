@@ -32,6 +32,7 @@ impl Store {
                 continue;
             }
             if self.find_claimed(&claim, scope).await? {
+                self.upload_file(&digest).await?;
                 let (repository, project, lease) = (repository.clone(), Some(into), self.due());
                 self.link(LinkBlob { repository, project, digest, size, root, lease, act: act.clone(), quota: None })
                     .await?;
@@ -67,10 +68,15 @@ impl Store {
 
     async fn revive_manifest(&self, manifest: &Digest) -> Result<(), StoreError> {
         let _lock = self.locks.lock(manifest).await;
-        if self.engines.blobs.open(manifest)?.is_none() {
-            self.engines.blobs.revive(manifest).await?;
-        }
-        Ok(())
+        self.put_back(manifest).await.map(drop)
+    }
+
+    /// Restores a blob's object or file from the trash, and returns whether it has either then. The caller holds the
+    /// digest's lock.
+    async fn put_back(&self, digest: &Digest) -> Result<bool, StoreError> {
+        let has_object = self.objects.is_some() && self.meta().revive_object(*digest).await?;
+        // After a rebuild from an older snapshot, a file can be in its place without a row.
+        Ok(has_object || self.open(digest)?.is_some() || self.engines.blobs.revive(digest).await?)
     }
 
     /// Returns the blob claims of a manifest's heads and of the versions before its delete.
@@ -93,11 +99,9 @@ impl Store {
     /// digest's lock. Bytes without a trusted row are verified first, so knowing only a digest gives no access.
     async fn find_claimed(&self, claim: &BlobClaim, scope: &TaskScope) -> Result<bool, StoreError> {
         let BlobClaim { digest, size, root: Some(root) } = *claim else { return Ok(false) };
-        // After a rebuild from an older snapshot, a file can be in its place without a row.
-        let is_in_place = self.open(&digest)?.is_some();
         let found = match self.meta().held(&digest).await? {
             Some(row) => Some((row.size, row.root)).filter(|_| row.quarantined.is_none()),
-            None if is_in_place || self.engines.blobs.revive(&digest).await? => match self.open(&digest)? {
+            None if self.put_back(&digest).await? => match self.load(&digest).await? {
                 Some(blob) => {
                     let read = Reading::new(blob, &digest).verified(scope).await.map_err(BlobStoreError::from)?;
                     read.map(|found| (found.size, found.root))

@@ -165,9 +165,9 @@ impl UploadFile {
         Ok(())
     }
 
-    /// Waits for the disk when the upload is too far ahead of it.
+    /// Waits for the disk when the upload is too far ahead of it. No client waits for the sync of a copy.
     pub(super) fn keep_pace(mut self) -> Result<Self, StagingError> {
-        if self.pace.is_due(self.offset) {
+        if self.pace.is_due(self.offset) && self.claim.original.is_none() {
             let began = self.claim.home.clock.monotonic();
             if let Err(error) = self.data.sync() {
                 return Err(self.sync_failed(error));
@@ -180,19 +180,20 @@ impl UploadFile {
     fn absorb(&mut self, bytes: &[u8]) -> Result<(), StagingError> {
         // The digest takes as long as all the rest, so a second thread computes that of a long batch.
         let mut hash = self.hash.clone();
+        let hashed: &[u8] = if self.claim.original.is_some() { &[] } else { bytes };
         self.hash = std::thread::scope(|scope| {
             let beside = move || {
-                hash.update(bytes);
+                hash.update(hashed);
                 hash
             };
-            let beside = (bytes.len() >= LONG).then(|| std::thread::Builder::new().spawn_scoped(scope, beside).ok());
+            let beside = (hashed.len() >= LONG).then(|| std::thread::Builder::new().spawn_scoped(scope, beside).ok());
             for (piece, at) in bytes.chunks(READ).zip((self.offset..).step_by(READ)) {
                 self.data.write_all_at(piece, at).map_err(StagingError::disk)?;
                 self.tree.update(piece, &mut self.nodes);
             }
             Ok::<_, StagingError>(beside.flatten().and_then(|thread| thread.join().ok()).unwrap_or_else(|| {
                 let mut hash = self.hash.clone();
-                hash.update(bytes);
+                hash.update(hashed);
                 hash
             }))
         })?;
@@ -273,8 +274,10 @@ impl UploadFile {
 
     /// Returns the digest of all bytes written. An algorithm other than the running one costs a second pass.
     pub(super) fn digest(&self, algorithm: Algorithm) -> Result<Digest, StagingError> {
-        if algorithm == self.hash.algorithm() {
-            return Ok(self.hash.clone().finish());
+        match self.claim.original.as_deref() {
+            None if algorithm == self.hash.algorithm() => return Ok(self.hash.clone().finish()),
+            Some((digest, root)) if self.tree.clone().finish(&mut Vec::new()) == *root => return Ok(*digest),
+            None | Some(_) => {}
         }
         let mut hash = Hasher::new(algorithm);
         read_all(&*self.data, 0, self.offset, |bytes| {

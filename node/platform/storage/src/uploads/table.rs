@@ -17,7 +17,7 @@ use std::time::Duration;
 use base::cost::Mutex;
 use base::workers::TaskScope;
 use protocol::io::{Access, Clock, Entropy, EntryKind, File, FileSystem};
-use protocol::{Algorithm, Timestamp};
+use protocol::{Algorithm, ContentRoot, Digest, Timestamp};
 use tokio::sync::{Notify, oneshot};
 
 use super::record::{Origin, Record};
@@ -417,6 +417,8 @@ impl Entry {
 #[derive(Debug)]
 pub(super) struct Claim {
     pub(super) home: Arc<Home>,
+    /// The stored blob of which this is a copy. Bytes with its root have its digest, so that is not computed again.
+    pub(super) original: Option<Box<(Digest, ContentRoot)>>,
     id: UploadId,
     turn: u64,
     once: bool,
@@ -438,6 +440,7 @@ impl Claim {
             id: record.info.id.clone(),
             turn,
             once,
+            original: None,
             whole: once,
             every: CHECKPOINT,
             touched: false,

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
-use protocol::Digest;
 use protocol::io::File;
+use protocol::{ContentRoot, Digest};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::file::UploadFile;
@@ -43,6 +43,8 @@ type Burst = Pin<Box<dyn Future<Output = Result<(Box<UploadFile>, Batch), Stagin
 pub struct Writer {
     home: Arc<Home>,
     turn: u64,
+    /// The most bytes that the blob may have.
+    limit: u64,
     info: SessionInfo,
     state: WriterState,
     batch: Batch,
@@ -83,6 +85,7 @@ impl Writer {
             full: if claim.home.count() > CROWD { SHORT_BATCH } else { BATCH },
             home: Arc::clone(&claim.home),
             turn: claim.turn(),
+            limit: claim.home.limits.max_blob,
             info: record.info.clone(),
             state: WriterState::Closed(claim, record),
             batch: Batch::new(),
@@ -99,6 +102,16 @@ impl Writer {
         match &mut self.state {
             WriterState::Closed(claim, _) => claim.take_whole(),
             WriterState::Open(_) | WriterState::Writing(_) | WriterState::Gone => {}
+        }
+        self
+    }
+
+    /// Makes this single-request upload the copy of a stored blob, whose size is allowed whatever the limit is now.
+    /// `root` must come from the blob's row. Call it before the first byte.
+    pub(crate) fn copy_of(mut self, digest: Digest, size: u64, root: Option<ContentRoot>) -> Self {
+        self.limit = size;
+        if let WriterState::Closed(claim, _) = &mut self.state {
+            claim.original = root.map(|root| Box::new((digest, root)));
         }
         self
     }
@@ -182,7 +195,7 @@ impl Writer {
     /// [`StagingError::TooLarge`], or an I/O error from earlier bytes.
     pub async fn append(&mut self, mut bytes: Bytes) -> Result<(), StagingError> {
         self.home.check_health()?;
-        let limit = self.home.limits.max_blob;
+        let limit = self.limit;
         if self.info.offset.saturating_add(bytes.len() as u64) > limit {
             return Err(StagingError::TooLarge { limit });
         }

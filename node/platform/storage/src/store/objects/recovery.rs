@@ -1,0 +1,77 @@
+//! Brings rows and objects together again: after a loss, or after joining a mesh.
+
+use std::collections::HashSet;
+
+use protocol::Digest;
+
+use super::PAGE;
+use crate::blobs::object::{FOLDER, StoredObject};
+use crate::blobs::Listed;
+use crate::meta::MetaStore;
+use crate::store::{Store, StoreError};
+
+impl Store {
+    /// Lists up to `limit` blobs that have a file or an object, in digest order, and whether more follow.
+    pub async fn list_stored(&self, after: Option<Digest>, limit: usize) -> Result<(Vec<Listed>, bool), StoreError> {
+        let (mut page, more_files) = self.engines.blobs.list(after, limit).await?;
+        let objects = self.meta().objects(after, limit).await?;
+        page.extend(objects.items.iter().map(|(digest, object)| Listed { digest: *digest, size: object.size }));
+        page.sort_unstable();
+        page.dedup_by_key(|listed| listed.digest);
+        let more = more_files || objects.more || page.len() > limit;
+        page.truncate(limit);
+        Ok((page, more))
+    }
+
+    /// Corrects the rows of objects from a listing of the bucket, for a rebuild of a store that nobody else uses.
+    /// Returns the number of this site's objects that had no row.
+    pub async fn find_objects(&self) -> Result<u64, StoreError> {
+        self.check_bucket().await?;
+        let Some(objects) = &self.objects else { return Ok(0) };
+        let (meta, site, mut listing) = (self.meta(), objects.site(), objects.options.bucket.list(FOLDER));
+        if let Some((_, object)) = meta.objects(None, 1).await?.items.pop() {
+            Box::pin(objects.check_marker(&object)).await?;
+        }
+        let (mut confirmed, mut unknown) = (HashSet::new(), Vec::new());
+        while let Some(listed) = listing.next().await? {
+            let Some((digest, object)) = StoredObject::parse(&listed.name, listed.size) else { continue };
+            if meta.object(&digest).await? == Some(object) {
+                confirmed.insert(object.random);
+            } else if object.site == site {
+                unknown.push((digest, object));
+            }
+        }
+        let mut page = meta.objects(None, PAGE).await?.items;
+        while let Some(&(last, _)) = page.last() {
+            page.retain(|(_, object)| !confirmed.contains(&object.random));
+            meta.remove_objects(page).await?;
+            page = meta.objects(Some(last), PAGE).await?.items;
+        }
+        let mut adopted = 0;
+        for batch in unknown.chunks(PAGE) {
+            adopted += meta.adopt_objects(batch.to_vec()).await?;
+        }
+        Ok(adopted)
+    }
+
+    /// Takes over the objects of the metadata that this node had before it joined a mesh.
+    pub async fn inherit_objects(&self, earlier: &MetaStore) -> Result<(), StoreError> {
+        let mut used = earlier.objects(None, PAGE).await?.items;
+        while let Some(&(last, _)) = used.last() {
+            self.meta().adopt_objects(used).await?;
+            used = earlier.objects(Some(last), PAGE).await?.items;
+        }
+        let mut unused = earlier.unused_objects(None).await?;
+        while let Some(&last) = unused.last() {
+            self.meta().add_unused(unused).await?;
+            unused = earlier.unused_objects(Some(last)).await?;
+        }
+        self.check_bucket().await
+    }
+
+    /// Replaces a blob's lost object from its file, which the caller has verified.
+    pub(crate) async fn repair_object(&self, digest: &Digest) -> Result<(), StoreError> {
+        let _lock = self.locks.lock(digest).await;
+        self.upload_file(digest).await
+    }
+}
