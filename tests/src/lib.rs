@@ -13,6 +13,7 @@
 pub mod clients;
 pub mod containerd;
 pub mod dockerd;
+pub mod engines;
 pub mod image;
 pub mod net;
 pub mod node;

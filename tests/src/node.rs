@@ -33,6 +33,9 @@ const READY: Duration = Duration::from_secs(60);
 /// The timeout after SIGTERM, longer than the node's own drain deadline.
 const DRAIN: Duration = Duration::from_secs(60);
 
+/// The prefixes of the variables that a command needs to find the node's data.
+const STORAGE_VARIABLES: [&str; 4] = ["AWS_", "PORTOLAN__STORAGE__BUCKET", "PORTOLAN__STORAGE__KEY", "PORTOLAN__CLUSTER__"];
+
 /// A test's deviations from a plain node.
 #[derive(Debug, Default, Clone)]
 pub struct Setup {
@@ -56,6 +59,19 @@ pub struct Setup {
     pub skew: i64,
     /// The port of a telemetry listener, for a node that is ready before it has a certificate.
     pub telemetry: Option<u16>,
+}
+
+impl Setup {
+    /// Sets a variable of the node's environment.
+    pub fn set(&mut self, name: &str, value: &str) {
+        self.unset(name);
+        self.environment.push((name.to_owned(), value.to_owned()));
+    }
+
+    /// Removes a variable that was set.
+    pub fn unset(&mut self, name: &str) {
+        self.environment.retain(|(other, _)| other != name);
+    }
 }
 
 /// A client's view of a registry: its address, its CA and its network.
@@ -185,6 +201,12 @@ impl TestNode {
         self.daemon.as_mut().expect("the node runs").signal(Signal::Stop);
     }
 
+    /// Whether the node is paused.
+    pub fn is_paused(&self) -> bool {
+        let stat = self.daemon.as_ref().and_then(|daemon| fs::read_to_string(format!("/proc/{}/stat", daemon.id())).ok());
+        stat.is_some_and(|stat| stat.contains(") T "))
+    }
+
     /// Lets a paused node go on.
     pub fn resume(&mut self) {
         self.daemon.as_mut().expect("the node runs").signal(Signal::Continue);
@@ -244,7 +266,9 @@ impl TestNode {
         let arguments: Vec<String> =
             arguments.iter().copied().chain(["--data", data.as_str()]).map(String::from).collect();
         let program = self.setup.program.clone().unwrap_or_else(binary);
-        net::within(self.setup.space.as_ref(), || process::run(&program, &arguments, &[], None))
+        let mut environment = self.setup.environment.clone();
+        environment.retain(|(name, _)| STORAGE_VARIABLES.iter().any(|prefix| name.starts_with(prefix)));
+        net::within(self.setup.space.as_ref(), || process::run(&program, &arguments, &environment, None))
     }
 
     fn launch(&mut self) {

@@ -30,6 +30,8 @@ pub enum Signal {
     Term,
     /// Kills at once, without cleanup.
     Kill,
+    /// Has PostgreSQL end at once, with its children.
+    Quit,
     /// Requests a reload of the configuration.
     Hangup,
     /// Pauses the process.
@@ -43,6 +45,7 @@ impl Signal {
         match self {
             Self::Term => "TERM",
             Self::Kill => "KILL",
+            Self::Quit => "QUIT",
             Self::Hangup => "HUP",
             Self::Stop => "STOP",
             Self::Continue => "CONT",
@@ -77,7 +80,7 @@ impl Daemon {
         let mut command = Command::new(tools::require("setpriv"));
         // Do not inherit the node settings of a developer's shell.
         for (inherited, _) in env::vars_os() {
-            if inherited.to_string_lossy().starts_with("PORTOLAN_")
+            if ["PORTOLAN_", "AWS_", "PG"].iter().any(|prefix| inherited.to_string_lossy().starts_with(prefix))
                 || PROXY_VARIABLES.iter().any(|name| inherited == *name)
             {
                 command.env_remove(inherited);
@@ -136,7 +139,7 @@ impl Daemon {
         match signal {
             Signal::Kill => self.child.kill().expect("the child can be killed"),
             // The standard library can only kill; the others take the command.
-            Signal::Term | Signal::Hangup | Signal::Stop | Signal::Continue => {
+            Signal::Term | Signal::Quit | Signal::Hangup | Signal::Stop | Signal::Continue => {
                 let sent = Command::new("kill").args([&format!("-{}", signal.name()), &self.id().to_string()]).status();
                 assert!(sent.is_ok_and(|status| status.success()), "{} did not get {signal:?}", self.name);
             }
@@ -152,9 +155,9 @@ impl Daemon {
 
 impl Drop for Daemon {
     fn drop(&mut self) {
-        let asked = self.farewell == Signal::Term && self.is_running();
+        let asked = self.farewell != Signal::Kill && self.is_running();
         if asked {
-            let _ = Command::new("kill").args(["-TERM", &self.id().to_string()]).status();
+            let _ = Command::new("kill").args([format!("-{}", self.farewell.name()), self.id().to_string()]).status();
             let _ = wait::within(GRACE, || self.child.try_wait().ok().flatten());
         }
         let _ = self.child.kill();

@@ -70,7 +70,7 @@ impl Space {
 
     /// Has `nft` read rules in it, and returns its output.
     #[track_caller]
-    pub(super) fn rules(&self, rules: &str) -> String {
+    pub(crate) fn rules(&self, rules: &str) -> String {
         self.inside(|| process::output("nft", &[rules]))
     }
 
