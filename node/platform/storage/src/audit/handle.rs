@@ -113,7 +113,12 @@ impl Audit {
         let moved = log.drain(self.meta()).await;
         self.failing.store(moved.is_err(), Ordering::Relaxed);
         let moved = moved?;
-        self.index.lock().await.catch_up(log.head().seq)?;
+        let mut index = self.index.lock().await;
+        if log.was_rewritten {
+            index.discard()?;
+            log.was_rewritten = false;
+        }
+        index.catch_up(log.head().seq)?;
         self.last.store(log.head().seq, Ordering::Release);
         Ok(moved)
     }

@@ -8,6 +8,10 @@
 //! If it has complete lines, they are saved as `<first position>.torn-<offset>`, because the cause may be tampering and
 //! not a crash; the anchor shows which. If the log ends before its anchor, a `break_audit` entry is appended, which
 //! [`super::verify()`] reports from then on.
+//!
+//! In a cluster the files are also stored in the metadata, before their head is anchored (`replication`).
+
+mod replication;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -94,6 +98,10 @@ pub struct AuditLog {
     latest: Timestamp,
     /// The head as anchored in the metadata. `None` until it is first read.
     anchored: Option<Head>,
+    /// The term for which a cluster's leader has restored the files.
+    term: Option<u64>,
+    /// Whether a restore changed lines that the index may know.
+    pub(super) was_rewritten: bool,
 }
 
 #[derive(Debug)]
@@ -121,14 +129,22 @@ impl AuditLog {
             last: 0,
             latest: Timestamp(0),
             anchored: None,
+            term: None,
+            was_rewritten: false,
         };
+        log.find_end()?;
+        Ok(log)
+    }
+
+    fn find_end(&mut self) -> Result<(), AuditError> {
+        (self.open, self.head, self.last, self.anchored) = (None, Head::default(), 0, None);
         // Newest first: the last file may have been made just before a crash and hold nothing.
-        for segment in segments(&*log.fs, &log.dir)?.iter().rev() {
-            if log.recover(segment)? {
+        for segment in segments(&*self.fs, &self.dir)?.iter().rev() {
+            if self.recover(segment)? {
                 break;
             }
         }
-        Ok(log)
+        Ok(())
     }
 
     /// The position of the last event of the store in the log; 0 when there is none.
@@ -149,11 +165,15 @@ impl AuditLog {
         &self.sink
     }
 
-    /// Moves pending items from the outbox and the sink into the log, and returns the number of entries written.
+    /// Moves pending items from the outbox and the sink into the log, and returns the number of entries written. A
+    /// follower only updates its files.
     ///
     /// # Errors
     /// [`AuditError`]; unwritten items stay queued.
     pub async fn drain(&mut self, meta: &MetaStore) -> Result<u64, AuditError> {
+        if meta.is_replica() && !self.follow_or_lead(meta)? {
+            return Ok(0);
+        }
         self.settle(meta).await?;
         let mut moved = 0;
         loop {
@@ -178,6 +198,7 @@ impl AuditLog {
                     return Err(error);
                 }
             }
+            self.replicate(meta).await?;
             // Either write may be durable without the other: an anchor is a lower bound, and redelivered events are
             // skipped.
             let forgotten = async {
@@ -206,7 +227,8 @@ impl AuditLog {
             None => Head::default(),
             Some(bytes) => serde_json::from_slice(&bytes).unwrap_or_default(),
         };
-        if known.seq > self.head.seq || (known.seq == self.head.seq && known.chain != self.head.chain) {
+        self.leave_cluster(meta, known).await?;
+        if self.lacks(known) {
             tracing::error!(known = known.seq, found = self.head.seq, "the audit log was cut or changed");
             let told = AuditEvent {
                 before: Some(json!({ "known": known, "found": self.head })),
@@ -225,9 +247,15 @@ impl AuditLog {
         self.anchor(meta).await
     }
 
+    /// Whether the log ends before `known`, or there with another chain value.
+    fn lacks(&self, known: Head) -> bool {
+        known.seq > self.head.seq || (known.seq == self.head.seq && known.chain != self.head.chain)
+    }
+
     /// Stores the head in the metadata.
     pub(super) async fn anchor(&mut self, meta: &MetaStore) -> Result<(), AuditError> {
         if self.anchored != Some(self.head) {
+            self.replicate(meta).await?;
             put_head(meta, self.head).await?;
             self.anchored = Some(self.head);
         }

@@ -197,6 +197,7 @@ impl AuditLog {
             }
         }
         self.fs.sync_dir(&self.dir)?;
+        self.replicate(meta).await?;
         Ok(report)
     }
 

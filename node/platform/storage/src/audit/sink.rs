@@ -260,6 +260,12 @@ impl AuditSink {
         taken
     }
 
+    /// Dequeues the entries that are due at `now`, for a follower to send to its leader.
+    pub fn take_for_leader(&self, now: Timestamp, limit: usize) -> Vec<AuditDraft> {
+        self.report_repeated(now);
+        self.take(limit)
+    }
+
     /// Requeues entries that could not be written.
     pub(super) fn give_back(&self, drafts: Vec<AuditDraft>) {
         let mut queue = self.queue();

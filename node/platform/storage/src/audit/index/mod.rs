@@ -208,10 +208,18 @@ impl AuditIndex {
         Ok(database)
     }
 
+    /// Removes the index. The next [`AuditIndex::catch_up`] rebuilds it.
+    pub(super) fn discard(&mut self) -> Result<(), AuditError> {
+        self.database = None;
+        if self.fs.file_len(&self.path())?.is_some() {
+            self.fs.remove_file(&self.path())?;
+        }
+        Ok(())
+    }
+
     /// Discards the index and creates an empty one.
     fn begin_again(&mut self, fresh: u64) -> Result<Arc<Database>, AuditError> {
-        self.database = None;
-        self.fs.remove_file(&self.path())?;
+        self.discard()?;
         let database = self.open()?;
         let write = begin_write(&database)?;
         put_cursor(&write, Cursor { fresh, ..Cursor::default() })?;

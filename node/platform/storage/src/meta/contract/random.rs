@@ -341,6 +341,34 @@ async fn repository_state(meta: &MetaStore, name: &str, told_all: &mut Vec<Strin
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { cases: 12, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn replicas_have_the_same_rows_and_answers_whichever_leads(steps in prop::collection::vec(step(), 1..80)) {
+        use crate::meta::redb::replica_tests::{MemoryLog, rows};
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        runtime.block_on(async {
+            let (log, mut leader, mut follower) = MemoryLog::with_replicas(&MemoryDisk::default());
+            apply(&leader, &Step::Project(0), 0).await;
+            for (now, step) in (1..).zip(&steps) {
+                apply(&leader, step, now).await;
+                if now % 4 == 0 {
+                    log.catch_up(&follower);
+                    assert!(rows(&leader) == rows(&follower), "after {step:?}");
+                    assert_eq!(state(&leader).await, state(&follower).await);
+                }
+                if now % 10 == 0 {
+                    leader.demote(String::new());
+                    log.promote(&follower);
+                    std::mem::swap(&mut leader, &mut follower);
+                }
+            }
+            assert_eq!(check::rows_follow_records(&leader).await.unwrap().differences, [""; 0]);
+        });
+    }
+}
+
+proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]

@@ -7,8 +7,12 @@
 //! After a failed write or sync the store is read-only until the node restarts ([`crate::Health`]): writes are refused,
 //! and reads continue on the committed state. A write that finds the disk full fails only its group.
 
+pub(crate) mod audit_files;
 pub(crate) mod backend;
+mod changes;
+mod checkpoint;
 mod claims;
+mod compact;
 mod copy;
 mod derived;
 mod entries;
@@ -17,6 +21,7 @@ mod failure;
 mod fill;
 #[cfg(test)]
 mod fill_tests;
+mod history;
 mod holds;
 mod ingest;
 mod intents;
@@ -34,6 +39,9 @@ mod reads;
 mod records;
 mod referring;
 mod remote;
+mod replica;
+#[cfg(test)]
+pub(crate) mod replica_tests;
 mod row_cache;
 mod set;
 mod shared;
@@ -60,14 +68,19 @@ use protocol::record::FormatLevel;
 use protocol::trust::MeshTrust;
 
 use self::failure::Failure;
+use self::replica::StartAs;
 use self::shared::Shared;
 use self::tables::{FORMAT, FORMAT_SETTING, OLDEST_FORMAT, PROGRAM_SETTING, View};
 use self::writer::Queue;
 use super::{AuditContext, Author, MetaError, MetaFuture};
 use crate::Health;
 
+pub(crate) use copy::{CopiedBlob, forget_bucket};
 pub use copy::{MetadataCopy, mark_as_copy};
+pub use checkpoint::Checkpoint;
 pub use fill::Fill;
+pub use replica::{ClusterLog, LogPosition, NewestMark, ReplicaState};
+pub use history::{CutPlan, HistoryCounts, HistoryFill, HistoryStep, OldRecords, SuspectCuts};
 pub use snapshot::{MetadataSnapshot, SnapshotFolder};
 pub use writer::COMMIT_ROOM;
 
@@ -103,6 +116,8 @@ pub struct MetaStore {
     shared: Arc<Shared>,
     queue: Queue,
     fs: Arc<dyn FileSystem>,
+    /// The directory of the file.
+    dir: Arc<Path>,
     sync: bool,
     #[cfg(any(test, feature = "testing"))]
     faults: testing::Faults,
@@ -125,18 +140,34 @@ impl MetaStore {
     /// # Errors
     /// As [`MetaStore::open`].
     pub fn open_after(options: OpenMetaStore, last_event: u64) -> Result<Self, MetaError> {
+        let mark = NewestMark::at(&options.fs, backend::parent(&options.path));
+        let meta = Self::open_as(options, last_event, StartAs::Lone { is_newest: mark.is_set()? })?;
+        mark.clear()?;
+        Ok(meta)
+    }
+
+    /// Like [`MetaStore::open_after`], for a node of a cluster. It refuses writes until [`MetaStore::promote`].
+    ///
+    /// # Errors
+    /// As [`MetaStore::open`].
+    pub fn open_replica(options: OpenMetaStore, last_event: u64) -> Result<Self, MetaError> {
+        Self::open_as(options, last_event, StartAs::Replica)
+    }
+
+    fn open_as(options: OpenMetaStore, last_event: u64, start: StartAs) -> Result<Self, MetaError> {
         let OpenMetaStore { fs, path, cache, sync, health, author, scope } = options;
         if fs.file_len(&path).map_err(|error| opening(&path, &error))?.is_none() {
             make(&*fs, &path, sync, &author)?;
         }
         let file = backend::open_file(&*fs, &path, sync).map_err(|error| opening(&path, &error))?;
-        let shared = Arc::new(Shared::open(file, sync, cache, health, author, last_event)?);
+        let shared = Arc::new(Shared::open(file, sync, cache, health, author, last_event, start)?);
         let queue = writer::start(Arc::clone(&shared), Arc::clone(&fs), path.clone(), scope)
             .map_err(|error| opening(&path, &error))?;
         Ok(Self {
             shared,
             queue,
             fs,
+            dir: backend::parent(&path).into(),
             sync,
             #[cfg(any(test, feature = "testing"))]
             faults: testing::Faults::default(),
@@ -196,7 +227,7 @@ fn make(fs: &dyn FileSystem, path: &Path, sync: bool, author: &Author) -> Result
         .set_cache_size(NEW_CACHE)
         .create_with_backend(backend::OnDisk::new(file, sync))
         .map_err(Failure::from)?;
-    prepare(&database, author, 0)?;
+    prepare(&database, author, 0, StartAs::Lone { is_newest: false })?;
     // Closing also syncs.
     database.close().map_err(Failure::from)?;
     fs.rename_no_replace(&new, path).map_err(failed)?;
@@ -206,22 +237,54 @@ fn make(fs: &dyn FileSystem, path: &Path, sync: bool, author: &Author) -> Result
     Ok(())
 }
 
-/// Checks format and author, or creates the tables of a new database. Events continue after `last_event`. Returns the
-/// trust state.
-fn prepare(database: &redb::Database, author: &Author, last_event: u64) -> Result<Arc<MeshTrust>, MetaError> {
+/// Makes a database ready for use. Returns the trust state, and its position if it goes on following a log.
+fn prepare(
+    database: &redb::Database,
+    author: &Author,
+    last_event: u64,
+    start: StartAs,
+) -> Result<(Arc<MeshTrust>, Option<LogPosition>), MetaError> {
     let transaction = shared::begin_write(database)?;
     let nobody = Arc::new(MeshTrust::from_records(author.membership().root, std::iter::empty()));
     let mut writing = writing::Writing::begin(&transaction, author, nobody)?;
+    if let Some(position) = writing.resume_log(start)? {
+        // Only the log changes these rows: a leader brings them up to date.
+        check_author(&mut writing)?;
+        writing.trust_again()?;
+        writing.trust.levels(author.key()).check_start()?;
+        return Ok((Arc::clone(&writing.trust), Some(position)));
+    }
+    bring_up_to_date(&mut writing, &transaction, last_event)?;
+    let ended = writing.end()?;
+    let done = if ended.changed {
+        transaction.commit().map_err(Failure::from)
+    } else {
+        transaction.abort().map_err(Failure::from)
+    };
+    done?;
+    Ok((ended.trust, None))
+}
+
+/// Checks format and author, and writes the rows that this version expects. Events continue after `last_event`.
+fn bring_up_to_date(
+    writing: &mut writing::Writing<'_>,
+    transaction: &redb::WriteTransaction,
+    last_event: u64,
+) -> Result<(), MetaError> {
+    let author = writing.author;
     let found = writing.tables.settings.raw(FORMAT_SETTING.as_bytes()).map_err(MetaError::from)?;
     let format = found.as_deref().map(check_format).transpose()?;
     if format != Some(FORMAT) {
         writing.tables.settings.put_raw(FORMAT_SETTING.as_bytes(), FORMAT.to_string().as_bytes())?;
     }
-    check_author(&mut writing)?;
+    check_author(writing)?;
     writing.trust_again()?;
     writing.trust.levels(author.key()).check_start()?;
     if format.is_some_and(|format| format < FORMAT) {
-        writing.upgrade(&transaction)?;
+        writing.index_late_arrivals()?;
+    }
+    if format == Some(OLDEST_FORMAT) {
+        writing.upgrade(transaction)?;
     }
     writing.ensure_remote_index()?;
     // Store the proof of this node's grant before it writes under that grant.
@@ -239,14 +302,7 @@ fn prepare(database: &redb::Database, author: &Author, last_event: u64) -> Resul
         writing.author_state = writing.author.take_up(writing.author_state.last);
     }
     writing.raise_events(last_event.saturating_add(1));
-    let ended = writing.end()?;
-    let done = if ended.changed {
-        transaction.commit().map_err(Failure::from)
-    } else {
-        transaction.abort().map_err(Failure::from)
-    };
-    done?;
-    Ok(ended.trust)
+    Ok(())
 }
 
 /// Rejects metadata that another node wrote, since this node can't continue its records.

@@ -15,8 +15,10 @@ use tokio::sync::watch;
 
 use super::backend::{End, Fate, Frozen, OnDisk};
 use super::failure::Failure;
+use super::replica::{Replica, StartAs};
 use super::row_cache::RowCache;
 use super::tables::View;
+use super::writing::Ended;
 use crate::health::Health;
 use crate::meta::{Author, MetaError};
 
@@ -36,6 +38,7 @@ pub(super) struct Shared {
     pub(super) images: base::cost::Mutex<crate::meta::ImageChanges>,
     /// Counts commits that changed something.
     pub(super) commits: watch::Sender<u64>,
+    pub(super) replica: Replica,
 }
 
 #[derive(Debug)]
@@ -66,9 +69,17 @@ impl Shared {
         health: Health,
         author: Author,
         last_event: u64,
+        start: StartAs,
     ) -> Result<Self, MetaError> {
-        let open = Open::on_disk(Arc::clone(&file), sync, cache).map_err(Failure::from)?;
-        let trust = RwLock::new(super::prepare(&open.database, &author, last_event)?);
+        let mut open = Open::on_disk(Arc::clone(&file), sync, cache).map_err(Failure::from)?;
+        let (trust, position) = super::prepare(&open.database, &author, last_event, start)?;
+        match super::compact::if_mostly_free(&mut open.database, file.len().unwrap_or_default()) {
+            Err(_) if open.fate.end() == Some(End::NoRoom) => {
+                tracing::warn!("the disk is too full to compact the metadata");
+                open = Open::on_disk(Arc::clone(&file), sync, cache).map_err(Failure::from)?;
+            }
+            outcome => outcome?,
+        }
         let commits = watch::Sender::new(0);
         Ok(Self {
             open: RwLock::new(open),
@@ -79,8 +90,9 @@ impl Shared {
             rows: RowCache::new(cache),
             health,
             author,
-            trust,
+            trust: RwLock::new(trust),
             commits,
+            replica: Replica::new(start, position),
         })
     }
 
@@ -118,6 +130,17 @@ impl Shared {
     /// Begins a write transaction with two-phase commit and quick repair.
     pub(super) fn begin_write(&self) -> Result<WriteTransaction, Failure> {
         begin_write(&self.opened().database)
+    }
+
+    /// Commits a transaction, and updates the state in memory.
+    pub(super) fn commit(&self, transaction: WriteTransaction, ended: Ended) -> Result<(), Failure> {
+        let committing = self.rows.begin_commit(ended.changed_keys);
+        transaction.commit()?;
+        drop(committing);
+        self.put_trust(ended.trust);
+        self.images.lock().merge(ended.images);
+        self.commits.send_modify(|commits| *commits += 1);
+        Ok(())
     }
 
     /// Handles an engine failure, once all write transactions are gone. Returns `true` if the disk was only full and

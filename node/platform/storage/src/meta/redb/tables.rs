@@ -19,6 +19,7 @@ use redb::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::changes;
 use super::failure::Failure;
 use super::row_cache::{ChangedKeys, PullTable};
 use crate::meta::{Listing, ListingRange, rows};
@@ -59,6 +60,31 @@ macro_rules! tables {
             /// The keys that were written or removed in the tables whose rows are kept in memory.
             pub(super) fn take_changed_keys(&mut self) -> Vec<(PullTable, ChangedKeys)> {
                 [$(self.$field.changed_keys.take()),+].into_iter().flatten().collect()
+            }
+
+            /// The table with this name in the file.
+            pub(super) fn by_name(&mut self, name: &[u8]) -> Option<&mut Rows<Writable<'t>>> {
+                match text(name)? {
+                    $($name => Some(&mut self.$field),)+
+                    _ => None,
+                }
+            }
+
+            /// Marks all rows that are kept in memory as changed.
+            pub(super) fn change_all_keys(&mut self) {
+                $($(self.$field.changed_keys = Some((PullTable::$kept, ChangedKeys::All));)?)+
+            }
+
+            /// Captures all further changes, for a cluster's log.
+            pub(super) fn capture(&mut self) {
+                $(self.$field.captured = Some(Vec::new());)+
+            }
+
+            /// The captured changes, as [`changes::apply`] reads them.
+            pub(super) fn take_captured(&mut self) -> Vec<u8> {
+                let mut all = Vec::new();
+                $(self.$field.move_captured(&mut all);)+
+                all
             }
 
             /// Whether a row was written or removed.
@@ -167,6 +193,10 @@ tables! {
     links = "links_2", Links;
     /// Digest → [`rows::HeldRow`].
     held = "held_1", Held;
+    /// Digest → [`crate::blobs::object::StoredObject`].
+    objects = "objects_1";
+    /// Digest and the random part of the object's name → [`crate::blobs::object::UnusedObject`].
+    unused_objects = "objects_unused_1";
     /// [`holder`] → nothing: which repositories hold bytes, and as what.
     holders = "holders_2";
     /// [`referrer`] → [`crate::meta::Referrer`].
@@ -175,6 +205,10 @@ tables! {
     candidates = "candidates_2";
     /// [`position`] → [`crate::meta::Event`].
     outbox = "outbox_2";
+    /// In a cluster: first [`position`] of a file of the audit log → its length, eight bytes.
+    audit_files = "audit_files_1";
+    /// The same position and a block's number → its bytes, compressed (`audit_files.rs`).
+    audit_blocks = "audit_blocks_1";
     /// The claims of a project's records on content that is not stored here (`claims.rs`).
     claims = "content_claims_1";
     /// [`item`] of a stored manifest whose layers are elsewhere → the number of its record.
@@ -191,6 +225,22 @@ tables! {
     delete_hold_pins = "delete_hold_pins_1";
     /// The hold key of a manifest, and the digest of an index on hold that names it → nothing.
     delete_hold_children = "delete_hold_children_1";
+    /// The state and the open work of [`super::history`].
+    history = "history_1";
+    /// Scope and cut → the stamp since which it has counted, if it does.
+    cuts = "cuts_1";
+    /// Cut → its value.
+    cut_values = "cut_values_1";
+    /// Scope, day and cut → the first and the last time of that day that the cut names.
+    cut_days = "cut_days_1";
+    /// Record → [`super::history::Mark`].
+    cut_marks = "cut_marks_1";
+    /// Stamp → a record that a cut dropped then.
+    aside = "records_aside_1";
+    /// Record number → its arrival number, unless that is the next number.
+    late_arrivals = "record_late_arrivals_1";
+    /// [`item`] of a live manifest → the last time that a tag left it, by the versions that cuts removed.
+    untagged_times = "manifest_untagged_times_1";
     /// [`TOTALS`] → [`rows::Totals`].
     totals = "totals_1";
 }
@@ -203,12 +253,14 @@ pub(super) const AUTHOR: &str = "author_1";
 pub(super) const PEN: &[u8] = b"pen";
 /// The key of the last time issued, the only part of the write position that copies include.
 pub(super) const CLOCK: &[u8] = b"clock";
+/// The key of a replica's [`super::LogPosition`], in the author's table. It counts only beside a [`PEN`].
+pub(super) const LOG: &[u8] = b"log";
 /// The key of the row with the author's public key.
 pub(super) const KEY: &[u8] = b"key";
 /// The setting that holds the format of these tables.
 pub(super) const FORMAT_SETTING: &str = "meta.format";
 /// The format this program writes: the set of tables and what their keys mean.
-pub(super) const FORMAT: u32 = 8;
+pub(super) const FORMAT: u32 = 9;
 /// The setting that holds the version of the program that opened these tables last.
 pub(super) const PROGRAM_SETTING: &str = "meta.program";
 /// The oldest readable format, which the first release wrote. It is upgraded on open ([`super::upgrade`]).
@@ -458,11 +510,13 @@ pub(super) struct Rows<T> {
     changed: bool,
     /// Set in a write transaction, for a table whose rows are kept in memory.
     changed_keys: Option<(PullTable, ChangedKeys)>,
+    /// Set in a write transaction of a cluster's leader.
+    captured: Option<Vec<u8>>,
 }
 
 impl<T> Rows<T> {
     const fn new(table: T, name: &'static str) -> Self {
-        Self { table, name, changed: false, changed_keys: None }
+        Self { table, name, changed: false, changed_keys: None, captured: None }
     }
 
     /// The error for a row that can't be read.
@@ -628,6 +682,19 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
 }
 
 impl Rows<Writable<'_>> {
+    fn capture(&mut self, operation: u8, key: &[u8], value: &[u8]) {
+        if let Some(captured) = &mut self.captured {
+            changes::push(captured, operation, key, value);
+        }
+    }
+
+    fn move_captured(&mut self, all: &mut Vec<u8>) {
+        if let Some(captured) = self.captured.take().filter(|captured| !captured.is_empty()) {
+            changes::push(all, changes::TABLE, self.name.as_bytes(), &[]);
+            all.extend(captured);
+        }
+    }
+
     fn record_change(&mut self, key: &[u8]) {
         self.changed = true;
         if let Some((_, keys)) = &mut self.changed_keys {
@@ -652,6 +719,7 @@ impl Rows<Writable<'_>> {
     /// Writes bytes as they are.
     pub(super) fn put_raw(&mut self, key: &[u8], value: &[u8]) -> Result<(), Failure> {
         self.record_change(key);
+        self.capture(changes::PUT, key, value);
         self.table.insert(key, value)?;
         Ok(())
     }
@@ -665,6 +733,7 @@ impl Rows<Writable<'_>> {
     pub(super) fn remove(&mut self, key: &[u8]) -> Result<bool, Failure> {
         let there = self.table.remove(key)?.is_some();
         if there {
+            self.capture(changes::REMOVE, key, &[]);
             self.record_change(key);
         }
         Ok(there)
@@ -686,7 +755,12 @@ impl Rows<Writable<'_>> {
             rows.push((key.to_vec(), value.to_vec()));
             false
         })?;
-        rows.iter().try_for_each(|(key, value)| self.put_raw(key, value))
+        self.changed = true;
+        self.capture(changes::REWRITE_FROM, first, &[]);
+        for (key, value) in &rows {
+            self.table.insert(key.as_slice(), value.as_slice())?;
+        }
+        Ok(())
     }
 
     /// Removes every row up to and including a key.
@@ -697,6 +771,7 @@ impl Rows<Writable<'_>> {
             false
         })?;
         self.changed |= removed;
+        self.capture(changes::REMOVE_THROUGH, key, &[]);
         if let Some((_, keys)) = &mut self.changed_keys {
             *keys = ChangedKeys::All;
         }

@@ -1,6 +1,6 @@
 //! The writer thread, which takes intents from a bounded queue and commits many per transaction.
 //!
-//! Owns the queue and every write transaction. An intent is atomic, and its caller gets the result only after the
+//! Owns the queue and the transactions of intents. An intent is atomic, and its caller gets the result only after the
 //! transaction is durable. A crash loses only unacknowledged intents.
 
 use std::path::PathBuf;
@@ -11,6 +11,7 @@ use protocol::io::FileSystem;
 use tokio::sync::{mpsc, oneshot};
 
 use super::failure::Failure;
+use super::replica::ClusterLog;
 use super::shared::Shared;
 use super::writing::Writing;
 use crate::meta::MetaError;
@@ -174,10 +175,17 @@ impl Writer {
         if let Some(why) = self.shared.health.read_only() {
             return Err(MetaError::ReadOnly(why.cause.clone()));
         }
+        // Checked before the turn too, which a follower holds for long while it installs a checkpoint.
+        self.shared.replica.check_writable()?;
         if !self.has_room(group) {
             return Err(MetaError::Full);
         }
-        self.commit(group).map_err(|failure| {
+        let log = self.shared.replica.turn();
+        self.shared.replica.check_writable()?;
+        self.commit(group, log.as_deref()).map_err(|failure| {
+            if log.is_some() {
+                return self.shared.fail_replica(failure);
+            }
             let full = failure.is_full();
             if self.shared.fail(&failure) || full {
                 return MetaError::Full;
@@ -195,10 +203,13 @@ impl Writer {
 
     /// Applies the group in one transaction and commits it. An intent that is refused or hits a damaged row fails
     /// alone: the transaction is aborted, with that intent's writes, and the others are applied again.
-    fn commit(&self, group: &mut Vec<Box<dyn Job>>) -> Result<(), Failure> {
+    fn commit(&self, group: &mut Vec<Box<dyn Job>>, log: Option<&dyn ClusterLog>) -> Result<(), Failure> {
         while !group.is_empty() {
             let transaction = self.shared.begin_write()?;
             let mut writing = Writing::begin(&transaction, &self.shared.author, self.shared.trust())?;
+            if log.is_some() {
+                writing.tables.capture();
+            }
             let mut bad = None;
             for (at, job) in group.iter_mut().enumerate() {
                 match job.apply(&mut writing) {
@@ -212,17 +223,14 @@ impl Writer {
             }
             let Some((at, failure)) = bad else {
                 let ended = writing.end()?;
+                if let Some(log) = log {
+                    return self.shared.commit_through(log, transaction, ended);
+                }
                 if !ended.changed {
                     // Nothing to make durable, so no sync to wait for.
                     return Ok(transaction.abort()?);
                 }
-                let committing = self.shared.rows.begin_commit(ended.changed_keys);
-                transaction.commit()?;
-                drop(committing);
-                self.shared.put_trust(ended.trust);
-                self.shared.images.lock().merge(ended.images);
-                self.shared.commits.send_modify(|commits| *commits += 1);
-                return Ok(());
+                return self.shared.commit(transaction, ended);
             };
             drop(writing);
             transaction.abort()?;

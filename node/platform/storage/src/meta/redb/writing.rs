@@ -44,6 +44,8 @@ pub(super) struct Writing<'t> {
 pub(super) struct Ended {
     /// Whether there is anything to commit.
     pub(super) changed: bool,
+    /// The changed rows, after [`Tables::capture`].
+    pub(super) captured: Vec<u8>,
     pub(super) changed_keys: Vec<(PullTable, ChangedKeys)>,
     pub(super) images: crate::meta::ImageChanges,
     /// The new trust state.
@@ -89,7 +91,8 @@ impl<'t> Writing<'t> {
             self.tables.author.put(CLOCK, &self.author_state.last)?;
         }
         let changed_keys = self.tables.take_changed_keys();
-        Ok(Ended { changed: self.tables.changed(), changed_keys, images: self.images, trust: self.trust })
+        let captured = self.tables.take_captured();
+        Ok(Ended { changed: self.tables.changed(), captured, changed_keys, images: self.images, trust: self.trust })
     }
 
     /// Creates a repository's rows on its first push.
