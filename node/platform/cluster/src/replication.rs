@@ -1,0 +1,160 @@
+//! A node's main loop: it follows the log, takes the lease when that is free, and leads until it loses the lease.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use storage::meta::redb::LogPosition;
+use storage::meta::{MetaError, MetaStore};
+
+use crate::connection::{Connection, within};
+use crate::entries::{Appender, NextEntries};
+use crate::lease::LogRow;
+use crate::{Ambition, ClusterError, LEASE, Node, RETRY, Role, TICK, position};
+
+/// Poll interval of a follower. A read that needs newer entries wakes it earlier.
+const POLL: Duration = Duration::from_millis(100);
+
+/// The folder for snapshots of rows that the database has lost, and the number that it keeps.
+const REWOUND: (&str, usize) = ("snapshots.rewound", 2);
+
+/// The state of the loop.
+pub(crate) struct Replication {
+    node: Arc<Node>,
+    meta: MetaStore,
+    connection: Connection,
+    has_joined: bool,
+    /// The position that was last found missing from the log.
+    rewound: Option<LogPosition>,
+}
+
+impl Replication {
+    pub(crate) fn new(node: &Arc<Node>, meta: MetaStore) -> Self {
+        Self { node: Arc::clone(node), meta, connection: node.database.connection(), has_joined: false, rewound: None }
+    }
+
+    /// Runs until the node stops. `term` is the outcome of the first step.
+    pub(crate) async fn run(mut self, mut term: Result<Option<u64>, ClusterError>) {
+        let node = Arc::clone(&self.node);
+        loop {
+            match term {
+                Ok(Some(term)) => self.lead(term).await,
+                Ok(None) => drop(within(&*node.clock, POLL, node.wake_follower.notified()).await),
+                Err(ClusterError::Database(_)) => node.clock.sleep(RETRY).await,
+                Err(_) => node.clock.sleep(TICK).await,
+            }
+            if node.scope.is_stopping() {
+                return;
+            }
+            term = self.step().await;
+        }
+    }
+
+    /// Catches up, and tries to lead. Returns the term if this node is the leader now.
+    pub(crate) async fn step(&mut self) -> Result<Option<u64>, ClusterError> {
+        let outcome = Box::pin(self.follow()).await;
+        self.node.report(outcome.as_ref().err());
+        outcome
+    }
+
+    async fn follow(&mut self) -> Result<Option<u64>, ClusterError> {
+        let node = Arc::clone(&self.node);
+        if !self.has_joined {
+            Box::pin(node.join(&mut self.connection, &self.meta)).await?;
+            self.has_joined = true;
+        }
+        let site = node.read_site(&mut self.connection).await?;
+        let log = site.log.ok_or(ClusterError::NoLog)?;
+        let is_free = site.leader.is_none();
+        node.barrier.database_answered();
+        // A lease under this node's address is that of its previous process.
+        node.set_role(Role::Follower { leader: site.leader.filter(|leader| leader.address != node.address) });
+        self.meta.check_disk()?;
+        self.catch_up(&log).await?;
+        if !is_free || *node.ambition.borrow() != Ambition::Lead {
+            return Ok(None);
+        }
+        let Some(term) = node.acquire(&mut self.connection, position(&self.meta), LEASE).await? else { return Ok(None) };
+        let (meta, appender) = (&self.meta, Box::new(Appender::new(&node, term)));
+        let promotion = async {
+            node.sync_files(meta).await?;
+            node.blocking("promote", meta, move |_, meta| Ok(meta.promote(term, appender)?)).await
+        };
+        if let Err(error) = node.with_lease(&mut self.connection, term, promotion).await {
+            node.release(&mut self.connection, term).await;
+            return Err(error);
+        }
+        node.set_role(Role::Leader { term });
+        Ok(Some(term))
+    }
+
+    /// Applies the log up to its head, or further.
+    async fn catch_up(&mut self, log: &LogRow) -> Result<(), ClusterError> {
+        let mut own = self.node.check_log(log, position(&self.meta))?;
+        if own.seq >= log.head.seq && own != log.head {
+            own = self.rewind(own, log).await?;
+        }
+        while own.seq < log.head.seq && !self.node.scope.is_stopping() {
+            own = match self.node.entries_after(&mut self.connection, own).await? {
+                NextEntries::Found(entries, last) => {
+                    let apply = move |_: &Node, meta: &MetaStore| Ok(meta.apply(own, &entries, last)?);
+                    self.node.blocking("apply the log", &self.meta, apply).await?;
+                    last
+                }
+                NextEntries::Truncated if own.seq < log.checkpoint.seq => {
+                    self.node.install_checkpoint(&self.meta, log.checkpoint).await?;
+                    log.checkpoint
+                }
+                NextEntries::Diverged if own != log.checkpoint => self.rewind(own, log).await?,
+                NextEntries::Truncated | NextEntries::Diverged => {
+                    return Err(ClusterError::Damaged(format!("entry {}", own.seq + 1)));
+                }
+            };
+        }
+        Ok(())
+    }
+
+    /// Goes back to the checkpoint, because the database has lost entries that this node has applied.
+    async fn rewind(&mut self, own: LogPosition, log: &LogRow) -> Result<LogPosition, ClusterError> {
+        if self.rewound.replace(own) != Some(own) {
+            let saved = self.node.blocking("save the lost rows", &self.meta, |node, meta| {
+                let dir = node.files.data.join(REWOUND.0);
+                node.files.fs.create_dir_all(&dir)?;
+                Ok(meta.snapshot(&dir, node.clock.now(), REWOUND.1)?)
+            });
+            let saved = saved.await.map_or_else(|error| format!("no: {error}"), |()| REWOUND.0.to_owned());
+            tracing::error!(applied = own.seq, %saved, "the database has lost acknowledged writes: going back to its state");
+            self.node.observed.lock().rewinds += 1;
+        }
+        self.node.install_checkpoint(&self.meta, log.checkpoint).await?;
+        Ok(log.checkpoint)
+    }
+
+    /// Keeps the lease until the term ends, and steps down.
+    async fn lead(&mut self, term: u64) {
+        let (node, meta) = (&self.node, &self.meta);
+        let (mut state, mut ambition) = (meta.replica_state(), node.ambition.subscribe());
+        let disk_fails = async {
+            loop {
+                // With a full disk it goes on, since a node frees space by deletes.
+                if let Err(error @ MetaError::ReadOnly(_)) = meta.check_disk() {
+                    return error;
+                }
+                node.clock.sleep(TICK).await;
+            }
+        };
+        let cause = tokio::select! {
+            error = node.keep_lease(&mut self.connection, term) => error.to_string(),
+            error = disk_fails => error.to_string(),
+            _ = state.wait_for(|state| state.term.is_none()) => node.cause(),
+            _ = ambition.wait_for(|ambition| *ambition == Ambition::Follow) => ClusterError::Stopping.to_string(),
+        };
+        tracing::info!(term, %cause, "giving up the lease");
+        let demoted = node.blocking("demote", meta, move |_, meta| {
+            meta.demote(cause);
+            Ok(())
+        });
+        let _ = demoted.await;
+        node.set_role(Role::Follower { leader: None });
+        node.release(&mut self.connection, term).await;
+    }
+}

@@ -1,0 +1,97 @@
+//! TLS to PostgreSQL, with the degrees of verification that `sslmode` names.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use base::os::trusted_certificates::believing;
+use protocol::io::FileSystem;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+
+use crate::settings::DatabaseSettings;
+
+/// The checks of the server's certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verification {
+    None,
+    Issuer,
+    IssuerAndName,
+}
+
+pub(crate) fn client_config(settings: &DatabaseSettings, fs: &dyn FileSystem) -> Result<ClientConfig, String> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let mut roots = RootCertStore::empty();
+    let issuer = match (settings.verification, &settings.roots) {
+        (Verification::None, _) => None,
+        (_, Some(path)) => {
+            let verifier = read_certificates(fs, path).and_then(|given| believing(roots, given, Arc::clone(&provider)));
+            Some(verifier.map_err(|why| format!("sslrootcert {path}: {why}"))?)
+        }
+        (_, None) => {
+            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            Some(believing(roots, Vec::new(), Arc::clone(&provider))?)
+        }
+    };
+    let checks_name = settings.verification == Verification::IssuerAndName;
+    let verifier = Verifier { issuer, checks_name, algorithms: provider.signature_verification_algorithms };
+    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let builder = builder.map_err(|error| error.to_string())?;
+    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
+}
+
+fn read_certificates(fs: &dyn FileSystem, path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let pem = crate::files::read(fs, Path::new(path)).map_err(|error| error.to_string())?.ok_or("no such file")?;
+    CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>().map_err(|error| error.to_string())
+}
+
+#[derive(Debug)]
+struct Verifier {
+    issuer: Option<Arc<dyn ServerCertVerifier>>,
+    checks_name: bool,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let Some(issuer) = &self.issuer else { return Ok(ServerCertVerified::assertion()) };
+        match issuer.verify_server_cert(certificate, intermediates, name, ocsp, now) {
+            // The name is checked after the chain.
+            Err(Error::InvalidCertificate(
+                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+            )) if !self.checks_name => Ok(ServerCertVerified::assertion()),
+            outcome => outcome,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

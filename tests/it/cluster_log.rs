@@ -1,0 +1,184 @@
+//! The log of a site with several nodes, in a real PostgreSQL: truncation, lost and forged entries, the state that a new
+//! leader needs, and the starts that a node refuses.
+
+use std::fs;
+use std::time::Duration;
+
+use tests::engines::{Cluster, DATABASE_PASSWORD};
+use tests::node::TestNode;
+use tests::tls::Authority;
+use tests::{process, push, wait};
+
+const PATIENCE: Duration = Duration::from_secs(90);
+const DATABASE: &str = "PORTOLAN__CLUSTER__DATABASE";
+const REPOSITORY: &str = "library/confidential";
+
+fn push_tag(site: &Cluster, tag: &str) {
+    push::image(&site.nodes[site.leader()].admin(), REPOSITORY, tag, tag);
+}
+
+fn has_tag(node: &TestNode, tag: &str) -> bool {
+    node.admin().get(&format!("/v2/{REPOSITORY}/manifests/{tag}")).status == 200
+}
+
+fn await_log(node: &TestNode, text: &str) {
+    let found = wait::within(PATIENCE, || node.log().contains(text).then_some(()));
+    assert!(found.is_some(), "no {text:?} in:\n{}", node.log());
+}
+
+fn await_sql(site: &Cluster, condition: &str) {
+    wait::until(condition, PATIENCE, || (site.database.sql(&format!("select {condition}")) == "t").then_some(()));
+}
+
+#[track_caller]
+fn assert_refuses(node: &mut TestNode, why: &str) {
+    assert!(!node.try_launch(), "it starts, in spite of {why:?}");
+    let log = node.log();
+    assert!(log.lines().rev().take(3).any(|line| line.contains(why)) && !log.contains(DATABASE_PASSWORD), "{log}");
+}
+
+#[track_caller]
+fn assert_whole(node: &TestNode, tags: &[&str]) {
+    for tag in tags {
+        assert!(has_tag(node, tag), "{tag} is lost");
+        wait::until("the push in the audit log", PATIENCE, || {
+            node.admin().get("/api/v2.0/audit-logs?page_size=100&q=operation%3Dcreate").text().contains(tag).then_some(())
+        });
+    }
+    node.cli(&["audit", "verify"]).expect_success();
+}
+
+#[test]
+fn a_site_stays_whole_through_truncation_a_new_leader_and_a_new_log() {
+    let Some(mut site) = Cluster::start(2) else { return };
+    let tags = ["tag-one", "tag-two", "tag-three"];
+    push_tag(&site, tags[0]);
+    let readable = "select count(*) from portolan_log where position('confidential' in body) > 0";
+    assert_eq!(site.database.sql(readable), "0");
+
+    // Two checkpoints truncate the entries that a stopped follower needs.
+    site.nodes[1].stop();
+    for tag in &tags[1..] {
+        push_tag(&site, tag);
+        site.database.sql("update portolan_site set log_bytes = 1e12");
+        await_sql(&site, "log_bytes < 1e12 from portolan_site");
+    }
+    assert_eq!(site.database.sql("select count(*) from portolan_log where seq = 1"), "0");
+    let url = site.database.url();
+    site.nodes[1].setup_mut().unset(DATABASE);
+    assert_refuses(&mut site.nodes[1], "may lack writes");
+    site.nodes[1].setup_mut().set(DATABASE, &url);
+    site.nodes[1].restart();
+    site.nodes[0].stop();
+    assert_eq!(site.leader(), 1);
+    assert_whole(&site.nodes[1], &tags);
+    for (file, is_shared) in [("mesh", true), ("ca", true), ("root.key", false)] {
+        let [first, second] = [0, 1].map(|node| fs::read(site.nodes[node].data().join("identity").join(file)).ok());
+        assert!(first.is_some() && second == first.filter(|_| is_shared), "{file}");
+    }
+
+    // The last node leaves the log, which then no longer fits its directory.
+    let last = &mut site.nodes[1];
+    last.stop();
+    last.setup_mut().unset(DATABASE);
+    last.restart();
+    assert_whole(last, &tags);
+    last.stop();
+    last.setup_mut().set(DATABASE, &url);
+    assert_refuses(last, "has not followed");
+
+    site.database.sql("drop owned by portolan");
+    assert_refuses(&mut site.nodes[0], "the database is empty");
+    site.nodes[1].restart();
+    assert_refuses(&mut site.nodes[0], "has not followed");
+    fs::remove_dir_all(site.nodes[0].data()).unwrap();
+    site.nodes[0].restart();
+    site.nodes[1].stop();
+    assert_eq!(site.leader(), 0);
+    assert_whole(&site.nodes[0], &tags);
+}
+
+#[test]
+fn lost_and_changed_entries_are_noticed() {
+    let Some(mut site) = Cluster::start(2) else { return };
+    push_tag(&site, "tag-kept");
+    // A copy of the server that misses the last commits, as an asynchronous standby does.
+    let (data, standby) = (site.database.data(), site.database.data().with_extension("standby"));
+    site.database.crash();
+    process::output("cp", &["-a", &data.to_string_lossy(), &standby.to_string_lossy()]);
+    site.database.restart();
+    push_tag(&site, "tag-lost");
+    let seq = site.database.sql("select seq from portolan_site");
+    await_sql(&site, &format!("min(applied) >= {seq} from portolan_nodes"));
+    site.database.crash();
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&standby, &data).unwrap();
+    site.database.restart();
+    for node in &site.nodes {
+        await_log(node, "the database has lost acknowledged writes");
+        assert_eq!(fs::read_dir(node.data().join("snapshots.rewound")).unwrap().count(), 1);
+    }
+    push_tag(&site, "tag-later");
+    for node in &site.nodes {
+        assert!(has_tag(node, "tag-later") && !has_tag(node, "tag-lost"));
+    }
+    let (leader, follower) = (site.leader(), site.follower());
+    assert_whole(&site.nodes[leader], &["tag-kept", "tag-later"]);
+
+    // A body that the site has sealed, in the place of another.
+    site.nodes[follower].stop();
+    push_tag(&site, "tag-last");
+    site.database.sql(
+        "update portolan_log set body = (select body from portolan_log where seq = 1) \
+         where seq = (select seq from portolan_site)",
+    );
+    site.nodes[follower].restart();
+    await_log(&site.nodes[follower], "the log in the database is damaged");
+    assert!(has_tag(&site.nodes[follower], "tag-last"), "a follower that is behind asks the leader");
+}
+
+#[test]
+#[ignore = "starts a node a dozen times"]
+fn a_node_checks_its_database() {
+    let Some(mut site) = Cluster::start(1) else { return };
+    site.nodes[0].stop();
+    for (change, undo, why) in [
+        ("update portolan_site set format = format + 1", "update portolan_site set format = format - 1", "has format"),
+        ("update portolan_site set site_key = reverse(site_key)", "update portolan_site set site_key = reverse(site_key)", "storage.key"),
+        ("alter system set fsync = off", "alter system reset fsync", "fsync = off"),
+    ] {
+        site.database.sql(change);
+        site.database.restart();
+        assert_refuses(&mut site.nodes[0], why);
+        site.database.sql(undo);
+    }
+
+    let (authority, stranger) = (Authority::vouching_for(&[]), Authority::new());
+    for file in [authority.certificate(), authority.key()] {
+        process::output("install", &["-o", "nobody", "-m", "600", &file.to_string_lossy(), &site.database.data().to_string_lossy()]);
+    }
+    site.database.sql("alter system set ssl = on");
+    site.database.restart();
+    let [ours, theirs] = [&authority, &stranger].map(|authority| format!("&sslrootcert={}", authority.root().display()));
+    for (hosts, mode, roots, connects) in [
+        ("127.0.0.1", "prefer", "", true),
+        ("127.0.0.1:1,127.0.0.1", "verify-full", ours.as_str(), true),
+        ("localhost", "verify-ca", ours.as_str(), true),
+        ("localhost", "verify-full", ours.as_str(), false),
+        ("127.0.0.1", "require", theirs.as_str(), false),
+        ("127.0.0.1", "verify-full", "", false),
+    ] {
+        let url = format!("postgres://portolan@{hosts}:{}/postgres?sslmode={mode}{roots}", site.database.port());
+        site.nodes[0].setup_mut().set(DATABASE, &url);
+        site.nodes[0].setup_mut().set("PGPASSWORD", DATABASE_PASSWORD);
+        site.nodes[0].restart();
+        let upload = site.nodes[0].admin().send("POST", &format!("/v2/{REPOSITORY}/blobs/uploads/"), &[], &[]);
+        if connects {
+            upload.expect(202);
+            await_sql(&site, "bool_and(ssl) from pg_stat_ssl join pg_stat_activity using (pid) where usename = 'portolan'");
+        } else {
+            assert!(upload.expect(503).text().contains("certificate"), "{url}");
+        }
+        site.nodes[0].stop();
+    }
+}
