@@ -155,6 +155,11 @@ impl IdentityFiles {
         self.folder().key(ROOT)
     }
 
+    /// The stored membership.
+    pub fn membership(&self) -> Result<Option<MeshMembership>, IdentityError> {
+        self.folder().mesh()
+    }
+
     /// Stores the root key on this machine, durably.
     pub fn keep_root(&self, root: &NodeSecret) -> Result<(), IdentityError> {
         self.put(ROOT.file, &key_text(ROOT.heading, root))
@@ -221,6 +226,16 @@ impl IdentityFiles {
 
     fn put(&self, file: &str, text: &str) -> Result<(), IdentityError> {
         self.folder().put(file, text)
+    }
+}
+
+/// The key that the nodes of a site share. It is created in a directory that is in no mesh yet.
+pub fn site_key(key: Option<&Path>, files: &IdentityFiles) -> Result<NodeSecret, IdentityError> {
+    let folder = Folder { fs: &*files.fs, data: &files.data, entropy: &*files.entropy };
+    match folder.node_key(key)? {
+        Some(secret) => Ok(secret),
+        None if folder.mesh()?.is_some() => Err(IdentityError::Missing(folder.path(NODE.file).display().to_string())),
+        None => folder.make_key(NODE),
     }
 }
 
@@ -406,7 +421,7 @@ impl Folder<'_> {
         let shown = || path.display().to_string();
         let bytes = read(self.fs, path).map_err(|error| IdentityError::Disk(shown(), error))?;
         let bytes = bytes.ok_or_else(|| IdentityError::NoKey(shown()))?;
-        parse_key(NODE.heading, &bytes).map(Some).ok_or_else(|| IdentityError::Damaged(shown()))
+        parse_key(NODE.heading, &bytes).or_else(|| parse_seed(&bytes)).map(Some).ok_or_else(|| IdentityError::Damaged(shown()))
     }
 
     fn mesh(&self) -> Result<Option<MeshMembership>, IdentityError> {
@@ -479,6 +494,12 @@ fn read(fs: &dyn FileSystem, path: &Path) -> io::Result<Option<Vec<u8>>> {
 fn key_text(heading: &str, secret: &NodeSecret) -> String {
     // A node key prints 32 bytes as hexadecimal digits, whatever they are.
     format!("{heading}\nseed {}\nkey {}\n", NodeKey(secret.seed()), secret.key())
+}
+
+/// A key that an operator made for a new site: 64 hex digits, as from `openssl rand -hex 32`.
+fn parse_seed(bytes: &[u8]) -> Option<NodeSecret> {
+    let seed: NodeKey = std::str::from_utf8(bytes).ok()?.trim().parse().ok()?;
+    Some(NodeSecret::from_seed(seed.0))
 }
 
 fn parse_key(heading: &str, bytes: &[u8]) -> Option<NodeSecret> {
@@ -581,6 +602,17 @@ mod tests {
         assert!(matches!(open(&other.path("identity/node.key")).unwrap_err(), IdentityError::Damaged(_)));
         std::fs::write(&sealed, "nothing").unwrap();
         assert!(matches!(open(&sealed).unwrap_err(), IdentityError::Damaged(_)));
+    }
+
+    #[test]
+    fn a_new_site_takes_its_key_from_64_hex_digits() {
+        let (dir, entropy): (_, Arc<dyn Entropy>) = (Scratch::new(), Arc::new(RealEntropy));
+        let file = dir.path("site.key");
+        for (length, key) in [(31, None), (32, Some(NodeSecret::from_seed([0xab; 32]).key()))] {
+            std::fs::write(&file, "ab".repeat(length) + "\n").unwrap();
+            let opened = open_by(Some(&file), &RealDisk, dir.root(), &entropy, Timestamp(1000), false);
+            assert_eq!(opened.ok().map(|author| author.key()), key);
+        }
     }
 
     #[test]
