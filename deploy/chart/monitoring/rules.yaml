@@ -79,6 +79,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: No authority was backed up in the last 8 days.
+      - alert: PortolanLeaderUnstable
+        expr: |
+          max by (mesh, site) (
+            changes(portolan_cluster_term[30m]) * on (job, instance) group_left (mesh, site) portolan_node_info) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader of {{ $labels.site }} keeps changing. Check its database, and the load of its nodes."
       - alert: PortolanServerErrors
         expr: |
           (sum by (job, instance) (rate(portolan_http_requests_total{status="5xx", route!="telemetry"}[5m]))

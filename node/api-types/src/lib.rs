@@ -45,6 +45,7 @@ pub mod search;
 pub mod security;
 pub mod settings;
 pub mod sites;
+pub mod storage;
 pub mod system;
 pub mod traffic;
 pub mod users;

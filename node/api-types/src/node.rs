@@ -13,12 +13,14 @@ use crate::images::OutageStatus;
 use crate::in_use::ImageSets;
 use crate::replication_status::ReplicationTrouble;
 use crate::scanning::ScanningStatus;
+use crate::storage::{BucketStatus, ClusterStatus, HistoryStatus};
 
 // How the ailments begin that a site tells others. Other versions read them, so they stay as they are.
 pub(crate) const READ_ONLY: &str = "read-only: ";
 pub(crate) const REFUSES_UPLOADS: &str = "refuses uploads: ";
 pub(crate) const REPLICATION: &str = "replication lags: ";
 pub(crate) const LAST_RUN: &str = "the last ";
+pub(crate) const NO_BUCKET: &str = "can't use its bucket";
 
 /// The status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -84,6 +86,15 @@ pub struct NodeStatus {
     /// Null if nothing reports its images to this site.
     #[serde(default)]
     pub in_use: Option<ImageSets>,
+    /// Null without `cluster.database`.
+    #[serde(default)]
+    pub cluster: Option<ClusterStatus>,
+    /// Null without `storage.bucket`.
+    #[serde(default)]
+    pub bucket: Option<BucketStatus>,
+    /// Null from nodes before 0.4.0.
+    #[serde(default)]
+    pub history: Option<HistoryStatus>,
 }
 
 /// The HTTP proxies of a node, without their logins.
@@ -105,6 +116,11 @@ impl NodeStatus {
         let mut faults = Vec::new();
         faults.extend(self.read_only.as_deref().map(NodeFault::ReadOnly));
         faults.extend(self.disk.refusing_uploads.as_deref().map(NodeFault::RefusesUploads));
+        faults.extend(self.cluster.as_ref().and_then(|cluster| match cluster.database.failure {
+            Some(_) => Some(NodeFault::NoDatabase),
+            None => cluster.leader.is_none().then_some(NodeFault::NoLeader),
+        }));
+        faults.extend(self.bucket.iter().filter(|bucket| bucket.failure.is_some()).map(|_| NodeFault::NoBucket));
         faults.extend(self.out_of_mesh.as_deref().map(NodeFault::OutOfMesh));
         faults.extend(self.catching_up.then_some(NodeFault::CatchingUp));
         faults.extend(self.contested_ids.iter().map(|ids| NodeFault::DuplicateId(ids)));
@@ -128,9 +144,13 @@ impl NodeStatus {
             NodeFault::ScrubFailed(..) => Some(format!("{LAST_RUN}scrub failed")),
             NodeFault::GcFailed(..) => Some(format!("{LAST_RUN}garbage collection failed")),
             NodeFault::Replication(trouble) => Some(format!("{REPLICATION}{}", trouble.state.words())),
-            NodeFault::OutOfMesh(_) | NodeFault::CatchingUp | NodeFault::DuplicateId(_) | NodeFault::MadeTwice(_) => {
-                None
-            }
+            NodeFault::NoBucket => Some(NO_BUCKET.into()),
+            NodeFault::NoDatabase
+            | NodeFault::NoLeader
+            | NodeFault::OutOfMesh(_)
+            | NodeFault::CatchingUp
+            | NodeFault::DuplicateId(_)
+            | NodeFault::MadeTwice(_) => None,
         })
     }
 }
@@ -140,6 +160,9 @@ impl NodeStatus {
 pub enum NodeFault<'a> {
     ReadOnly(&'a str),
     RefusesUploads(&'a str),
+    NoDatabase,
+    NoLeader,
+    NoBucket,
     OutOfMesh(&'a str),
     CatchingUp,
     DuplicateId(&'a str),
@@ -156,6 +179,9 @@ impl fmt::Display for NodeFault<'_> {
         match self {
             Self::ReadOnly(cause) => write!(f, "refuses writes: {cause}"),
             Self::RefusesUploads(cause) => write!(f, "refuses uploads: {cause}"),
+            Self::NoDatabase => f.write_str("can't use its database"),
+            Self::NoLeader => f.write_str("has no leader"),
+            Self::NoBucket => f.write_str(NO_BUCKET),
             Self::OutOfMesh(cause) => write!(f, "is not taking part in its mesh: {cause}"),
             Self::CatchingUp => f.write_str("has not received its mesh's records yet, and answers clients with 503"),
             Self::DuplicateId(ids) => {

@@ -2,6 +2,7 @@
 
 pub mod acknowledgements;
 pub mod rules;
+pub mod storage_rules;
 
 use protocol::{Digest, RepositoryName, Timestamp};
 use schemars::JsonSchema;
@@ -144,6 +145,14 @@ problem_kinds! {
     ReadOnly = "read_only", "Read-only storage", local: false;
     /// A site's disk is full or nearly full.
     Disk = "disk", "Low disk space", local: false;
+    /// This site's database is unavailable, or has lost changes.
+    Database = "database", "Database", local: true;
+    /// This site's bucket is unavailable, or lacks blobs.
+    Bucket = "bucket", "Bucket", local: true;
+    /// This site has no leader, or one of its nodes is offline or lags.
+    Cluster = "cluster", "Nodes of the site", local: true;
+    /// A cut removed live images, or an absent authority delays cuts.
+    History = "history", "History of records", local: true;
     /// A site can't be reached.
     SiteAway = "site_away", "Sites offline", local: false;
     /// No report on some sites has arrived yet.
@@ -202,6 +211,8 @@ problem_kinds! {
     Authorities = "authorities", "Authorities", local: false;
     /// Sites with an old version hold the level of the mesh back.
     OldVersion = "old_version", "Sites to upgrade", local: false;
+    /// A setting of this site or of its database puts data at risk.
+    UnsafeSetting = "unsafe_setting", "Unsafe settings", local: true;
     /// The root key is still on this machine.
     RootKey = "root_key", "Root key not exported", local: true;
 }

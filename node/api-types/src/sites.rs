@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::https::CertificateStatus;
-use super::node::{LAST_RUN, READ_ONLY, REFUSES_UPLOADS, REPLICATION};
+use super::node::{LAST_RUN, NO_BUCKET, READ_ONLY, REFUSES_UPLOADS, REPLICATION};
 
 /// The mesh as this site sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -249,7 +249,7 @@ impl SiteReport {
 
     /// Whether the last error comes from [`NodeStatus::problem`](super::node::NodeStatus::problem).
     pub fn repeats_node_status(&self) -> bool {
-        [READ_ONLY, REFUSES_UPLOADS, LAST_RUN, REPLICATION].iter().any(|start| self.last_error.starts_with(start))
+        [READ_ONLY, REFUSES_UPLOADS, LAST_RUN, REPLICATION, NO_BUCKET].iter().any(|start| self.last_error.starts_with(start))
     }
 }
 

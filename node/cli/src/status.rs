@@ -4,6 +4,7 @@ use api_types::Received;
 use api_types::images::{IncompleteImage, OutageStatus};
 use api_types::in_use::{ImageSets, InUseState};
 use api_types::node::{LastRun, NodeStatus};
+use api_types::sites::MeshOverview;
 use protocol::Timestamp;
 use serde_json::json;
 
@@ -35,7 +36,7 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
     } else if site.https.as_ref().is_some_and(|https| https.problem.is_some()) {
         wrong.push("can't renew its HTTPS certificate".into());
     }
-    let mut text = screen(&status, https.as_ref(), (&wrong, site.cut_off().is_some()), now, &session.terminal);
+    let mut text = screen(&status, https.as_ref(), (&wrong, &site.typed), now, &session.terminal);
     let groups = super::problem::ask(&connection).map(|all| all.typed.groups).unwrap_or_default();
     let (all, acknowledged) = groups.iter().fold((0, 0), |sum, it| (sum.0 + it.count, sum.1 + it.acknowledged));
     if all > 0 {
@@ -58,11 +59,11 @@ pub(super) fn degraded(status: &NodeStatus) -> Vec<String> {
 fn screen(
     status: &NodeStatus,
     https: Option<&Check>,
-    (wrong, is_cut_off): (&[String], bool),
+    (wrong, mesh): (&[String], &MeshOverview),
     now: Timestamp,
     terminal: &Terminal,
 ) -> String {
-    let (tone, health) = match (wrong.is_empty(), is_cut_off) {
+    let (tone, health) = match (wrong.is_empty(), mesh.cut_off().is_some()) {
         (true, false) => (Tone::Good, "ok"),
         (true, true) => (Tone::Doubtful, "running, but cut off from all other sites"),
         (false, _) => (Tone::Bad, "degraded"),
@@ -84,6 +85,7 @@ fn screen(
         row("scrub", last(status.scrub.as_ref(), now, scrub_text)),
         row("snapshot", status.snapshot.map_or_else(|| "none yet".into(), |at| ago(now, at))),
     ]);
+    rows.extend(super::doctor::storage::rows(status, mesh.has_other_sites(), now));
     rows.extend(held_text(&status.held).lines().map(|line| row("deleted", line.into())));
     for name in &status.deleted_unseen {
         rows.push(row("deleted", format!("project {name} was deleted with unseen pushes: portolan recycle-bin list")));
@@ -212,7 +214,8 @@ mod tests {
     #[test]
     fn one_screen_says_it_all() {
         let (terminal, ..) = captured(Format::Table, false);
-        let shown = screen(&healthy(), None, (&[], false), Timestamp(7_200_000), &terminal);
+        let mesh = MeshOverview::default();
+        let shown = screen(&healthy(), None, (&[], &mesh), Timestamp(7_200_000), &terminal);
         let expected = "\
 node      ok
 version   0.1.0, up 2h
@@ -227,7 +230,7 @@ snapshot  60m ago
 ";
         assert_eq!(shown, expected);
         let away = NodeStatus { other_sites: vec!["shop-2 is offline, last contact 4 min ago".into()], ..healthy() };
-        let shown = screen(&away, None, (&degraded(&away), false), Timestamp(0), &terminal);
+        let shown = screen(&away, None, (&degraded(&away), &mesh), Timestamp(0), &terminal);
         assert!(
             shown.starts_with("node      ok")
                 && shown.ends_with("mesh      shop-2 is offline, last contact 4 min ago\n"),
@@ -235,7 +238,7 @@ snapshot  60m ago
         );
         let status = NodeStatus { unscanned: 2, ..healthy() };
         assert!(
-            screen(&status, None, (&[], false), Timestamp(0), &terminal)
+            screen(&status, None, (&[], &mesh), Timestamp(0), &terminal)
                 .contains("scans     2 projects ask for scans, and no site scans")
         );
     }

@@ -52,8 +52,7 @@ pub(super) fn get_openapi() -> Result<Response, Error> {
 
 /// Reports whether each component is healthy, without revealing more to anonymous callers.
 pub(super) fn health(call: &ApiContext) -> Result<Response, Error> {
-    let parts = &call.app.parts;
-    let (full, audit) = call.services().admin.condition();
+    let [metadata, uploads, audit] = call.services().admin.condition();
     let component = |name: &str, wrong: Option<&str>| ComponentHealthStatus {
         name: name.into(),
         status: if wrong.is_some() { "unhealthy".into() } else { "healthy".into() },
@@ -61,9 +60,9 @@ pub(super) fn health(call: &ApiContext) -> Result<Response, Error> {
     };
     let components = vec![
         component("core", call.app.readiness().not_ready()),
-        component("database", parts.health.read_only().map(|_| "the store is read-only")),
-        component("registry", full.then_some("there is no room for uploads")),
-        component("audit", audit.then_some("the audit log can't be written")),
+        component("database", metadata),
+        component("registry", uploads),
+        component("audit", audit),
     ];
     let well = components.iter().all(|component| component.error.is_none());
     ApiRequest::json(&OverallHealthStatus { status: if well { "healthy" } else { "unhealthy" }.into(), components })

@@ -110,9 +110,9 @@ fn a_killed_shop_raises_its_alert(count: u32, interval: &str, is_victim: fn(&Val
             prometheus.until(target["expr"].as_str().unwrap(), SOON);
         }
     }
-    // The rules' own tests make up their series.
+    // The rules' own tests make up their series. Those of a cluster are read by the story of `several-nodes.md`.
     let words = RULES.split(|c: char| !c.is_ascii_alphanumeric() && !"_:".contains(c));
-    for metric in words.filter(|word| word.starts_with("portolan_")) {
+    for metric in words.filter(|word| word.starts_with("portolan_") && !word.starts_with("portolan_cluster")) {
         prometheus.until(metric, SOON);
     }
     let rules = prometheus.web.get("/api/v1/rules").json();

@@ -110,13 +110,15 @@ pub fn all(facts: &Facts) -> Vec<Check> {
     let limits = facts.mesh.iter().flat_map(|mesh| &mesh.sites).filter_map(super::record_limits::check);
     let limits = limits.chain(facts.node.iter().flat_map(|status| crate::scan::checks(status, facts.now)));
     let limits = limits.chain(facts.node.iter().flat_map(|status| super::copies::checks(status, facts.now)));
+    let in_mesh = shared(facts).is_some();
+    let limits = limits.chain(facts.node.iter().flat_map(|status| super::storage::checks(status, in_mesh, facts.now)));
     let outbound = facts.node.iter().filter_map(|status| status.outbound_proxy.as_ref());
     let limits = limits.chain(outbound.map(super::outbound_proxy::check));
     let limits = limits.chain(facts.falling_back.iter().map(super::fallback::check));
     let limits = limits.chain(facts.failing_sources.iter().map(super::sources::check));
     let limits = limits.chain(shared(facts).map(super::links::check));
     let reachability = facts.reachability.iter();
-    let limits = limits.chain(reachability.flat_map(|test| super::reachability::checks(test, shared(facts).is_some())));
+    let limits = limits.chain(reachability.flat_map(|test| super::reachability::checks(test, in_mesh)));
     if let Some(url) = &facts.login {
         // The disk and the ports of this machine say nothing about that node.
         let remote: [fn(&Facts) -> Check; 8] = [config, ballast, node, ready, health, other_sites, authorities, grant];
@@ -416,6 +418,10 @@ fn shared(facts: &Facts) -> Option<&MeshOverview> {
 fn other_sites(facts: &Facts) -> Check {
     let name = "other sites";
     let Some(mesh) = shared(facts) else { return Check::ok(name, "this is the only site") };
+    if facts.node.iter().flat_map(|status| &status.cluster).any(|cluster| cluster.leader.is_none()) {
+        let effect = "only the leader exchanges records with other sites";
+        return Check::warn(name, "unknown, because no leader answers", effect, "see cluster and database");
+    }
     if mesh.notes.is_empty() {
         return Check::ok(name, "no site is offline");
     }

@@ -14,6 +14,7 @@ pub mod probe;
 mod reachability;
 mod record_limits;
 mod sources;
+pub(crate) mod storage;
 
 use serde_json::json;
 

@@ -15,6 +15,7 @@ mod delete_right;
 pub mod editing;
 pub mod enrolment;
 pub mod founders;
+pub mod history;
 mod ids;
 mod inviting;
 pub mod leaving;
@@ -175,6 +176,8 @@ pub struct Site {
     renewing: tokio::sync::Mutex<()>,
     /// Held while a departure is checked, which reads all records.
     checking_farewell: tokio::sync::Mutex<()>,
+    /// Held while records are set aside or restored, and by a reader that must see each of them once.
+    moving_records: tokio::sync::Mutex<()>,
     /// Triggers an immediate check of its own grant.
     look: Notify,
     /// The counts of invalid secrets, by address.
@@ -218,6 +221,7 @@ impl Site {
             turn: tokio::sync::Mutex::default(),
             renewing: tokio::sync::Mutex::default(),
             checking_farewell: tokio::sync::Mutex::default(),
+            moving_records: tokio::sync::Mutex::default(),
             look: Notify::new(),
             tries: Mutex::default(),
             leaves: AtomicBool::default(),
@@ -253,6 +257,11 @@ impl Site {
     #[must_use]
     pub fn kept_out(&self) -> Option<String> {
         self.kept_out.lock().clone()
+    }
+
+    /// Whether another node of the cluster acts for this site.
+    pub(crate) fn is_follower(&self) -> bool {
+        self.store.meta().is_follower()
     }
 
     /// The running member, if the node takes part.

@@ -9,11 +9,16 @@ use crate::Site;
 impl MetricSource for Site {
     async fn collect(&self, out: &mut Scrape) {
         let mesh = self.shown().await;
-        totals(&mesh, out);
-        each_site(&mesh, out);
+        // A follower has no links, and would report all other sites as offline.
+        let role = if self.is_follower() {
+            "follower"
+        } else {
+            totals(&mesh, out);
+            each_site(&mesh, out);
+            if self.administers() { "authority" } else { "member" }
+        };
         let is_out = u64::from(self.kept_out().is_some());
         out.gauge("portolan_mesh_kept_out", "1 while this site should take part in the mesh but does not", is_out);
-        let role = if self.administers() { "authority" } else { "member" };
         let values = [mesh.site.as_str(), mesh.root.get(..8).unwrap_or_default(), role, env!("CARGO_PKG_VERSION")];
         let labels = ["site", "mesh", "role", "version"];
         out.gauges("portolan_node_info", "Always 1; the labels describe the scraped node", labels, [(values, 1)]);

@@ -22,6 +22,7 @@ mod site_names;
 mod sites;
 mod statistics;
 mod status;
+mod storage_status;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
@@ -105,12 +106,16 @@ pub struct Admin {
     webhooks: Arc<Webhooks>,
     metrics: Arc<Metrics>,
     has_harbor_metrics: bool,
+    cluster: Option<cluster::Cluster>,
+    history_window: Duration,
+    delete_hold: Duration,
     /// Hides the names in the IDs of problems.
     problem_salt: [u8; 32],
     clock: Arc<dyn Clock>,
     scope: TaskScope,
     snapshots: Snapshots,
     migration: Option<Arc<Migration>>,
+    backups: Arc<backups::BackupParts>,
     duplicates: Arc<DuplicateProjects>,
     live: Arc<live::LiveState>,
     /// The wall-clock and the monotonic time of the start.
@@ -143,12 +148,20 @@ impl Admin {
             lifecycle: parts.lifecycle,
             webhooks: parts.webhooks,
             has_harbor_metrics: node.config.http.harbor_metrics,
+            cluster: node.cluster.clone(),
+            history_window: node.config.gc.history.0,
+            delete_hold: node.config.gc.delete_hold.0,
             problem_salt: blake3::derive_key("portolan problem ids 1", &parts.secret.seed()),
             metrics: Arc::clone(&node.metrics),
             clock: Arc::clone(&node.clock),
             scope: node.scope.clone(),
             snapshots: parts.snapshots,
             migration: parts.migration,
+            backups: Arc::new(backups::BackupParts {
+                config: Arc::clone(&node.config),
+                secret: parts.secret.clone(),
+                entropy: Arc::clone(&node.entropy),
+            }),
             duplicates: DuplicateProjects::new(
                 Arc::clone(&node.store),
                 Arc::clone(&node.model),
@@ -167,6 +180,7 @@ impl Admin {
     pub fn register(self: &Arc<Self>, node: &mut Registrations) {
         node.metrics(self);
         node.job::<import_job::ImportJob>(self);
+        node.job::<backups::BackupJob>(self);
         if let Some(migration) = &self.migration {
             node.worker("what was before this node joined", migration, Migration::follow);
         }

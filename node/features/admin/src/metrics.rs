@@ -1,6 +1,7 @@
 //! The metrics of the store, of back-ups and of problems.
 
 mod harbor;
+mod storage;
 
 use api_types::node::NodeStatus;
 use api_types::overview::{MeshProblem, ProblemKind};
@@ -13,6 +14,7 @@ impl MetricSource for Admin {
     async fn collect(&self, out: &mut Scrape) {
         if let Ok(status) = self.local_status().await {
             store(&status, out);
+            self.collect_storage(&status, out).await;
         }
         if let Ok(last) = self.last_backups().await {
             let (at, help) = (last.succeeded.map_or(0, Timestamp::as_secs), "End of the last good back-up; 0 if none");

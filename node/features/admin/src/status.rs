@@ -27,10 +27,11 @@ impl Admin {
     pub async fn local_status(&self) -> Result<Status, StoreError> {
         let coming = if self.store.is_tight() { Some(self.store.coming().await?) } else { None };
         let status = self.quick_status().await?;
-        Ok(Status { disk: DiskStatus { coming, ..status.disk }, ..status })
+        let history = Some(Box::pin(self.history_status()).await?);
+        Ok(Status { disk: DiskStatus { coming, ..status.disk }, history, ..status })
     }
 
-    /// The same without the space that will be freed. Only the first call waits for the disk.
+    /// The same without the history and the space that will be freed. Only the first call waits for the disk.
     pub async fn quick_status(&self) -> Result<Status, StoreError> {
         let uptime = self.clock.monotonic().saturating_sub(self.started.1);
         Ok(Status {
@@ -62,11 +63,18 @@ impl Admin {
             catching_up: false,
             in_use: None,
             outage: Default::default(),
+            cluster: self.cluster_status(),
+            bucket: self.bucket_status().await?,
+            history: None,
         })
     }
 
     /// Returns the node's status.
     pub async fn status(&self, _permit: &AdminPermit) -> Result<Status, InternalError> {
+        // Only the leader takes part in the mesh, scans and replicates.
+        if self.store.meta().is_follower() {
+            return Ok(self.local_status().await?);
+        }
         let contested = self.model.read(model::ModelSnapshot::contested);
         let contested_ids = contested.iter().map(ToString::to_string).collect();
         let (shown, made_twice) = (self.site.shown().await, self.duplicates.waiting());
@@ -121,6 +129,8 @@ mod tests {
             status.damaged_blobs = damaged;
             assert_eq!(status.problem().unwrap(), problem);
         }
+        status.bucket = Some(api_types::storage::BucketStatus { failure: Some(failed.into()), ..Default::default() });
+        assert_eq!(status.problem().unwrap(), "can't use its bucket");
         status.disk.refusing_uploads = Some("97% used".into());
         assert_eq!(status.problem().unwrap(), "refuses uploads: 97% used");
         status.read_only = Some("sync failed".into());

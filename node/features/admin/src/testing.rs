@@ -35,6 +35,9 @@ pub fn healthy() -> Status {
         catching_up: false,
         in_use: None,
         outage: Default::default(),
+        cluster: None,
+        bucket: None,
+        history: None,
     }
 }
 

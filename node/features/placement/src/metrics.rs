@@ -53,8 +53,9 @@ impl MetricSource for Placement {
         let help = "1 if the reports of a set of images in use have stopped";
         out.gauge("portolan_image_sets_stale", help, in_use.map(|it| u64::from(it.stale)));
         if out.is_for_operator() {
-            // Only authorities collect the reports of other sites.
-            each_site(&if self.site.administers() { Box::pin(self.site_list()).await } else { Vec::new() }, out);
+            // Only the leader of an authority collects the reports of other sites.
+            let has_reports = self.site.administers() && !self.store.meta().is_follower();
+            each_site(&if has_reports { Box::pin(self.site_list()).await } else { Vec::new() }, out);
         }
     }
 }

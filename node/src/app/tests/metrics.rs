@@ -15,7 +15,7 @@ All metrics of [`/metrics`](api.md#health-livez-readyz-metrics-label-telemetry).
 ";
 
 /// Headings, with the prefixes of their metrics and a note. A metric is in the first section that takes it.
-const SECTIONS: [(&str, &[&str], &str); 7] = [
+const SECTIONS: [(&str, &[&str], &str); 10] = [
     ("Problems", &["portolan_problems"], ""),
     (
         "Mesh",
@@ -24,6 +24,14 @@ const SECTIONS: [(&str, &[&str], &str); 7] = [
          Metered sites are not polled, so their versions and missing images may be unknown or old.\n\
          `peer` is `(others)` beyond 256. `link` is `lan` (same site label `uplink`), `region`, `remote`, `relay` or `upstream`.\n\n",
     ),
+    (
+        "Cluster",
+        &["portolan_cluster"],
+        "Only at a site of [several nodes](../how-to/several-nodes.md). Scrape each node, not the balancer. A follower has the\n\
+         role `follower` in `portolan_node_info`, and leaves the mesh and its problems to the leader.\n\n",
+    ),
+    ("Bucket", &["portolan_bucket"], "Only with [object storage](../how-to/object-storage.md).\n\n"),
+    ("History", &["portolan_history"], "See [history](../concepts/history.md).\n\n"),
     ("Replication", &["portolan_replication"], ""),
     ("Certificates", &["portolan_https"], "`source` is `mesh`, `acme` or `files`.\n\n"),
     ("Proxy caches", &["portolan_proxy"], ""),

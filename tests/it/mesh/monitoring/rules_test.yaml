@@ -122,3 +122,17 @@ tests:
         exp_alerts:
           - exp_labels: {instance: hq, mesh: m, site: hq, severity: warning}
             exp_annotations: {summary: "hq fails 10% of its requests."}
+  - name: a rolling upgrade changes the leader a few times, and a slow database all the time
+    interval: 1m
+    input_series:
+      - {series: 'portolan_node_info{instance="a", site="hq", mesh="m", role="authority"}', values: '1x30'}
+      - {series: 'portolan_node_info{instance="b", site="hq", mesh="m", role="follower"}', values: '1x30'}
+      - {series: 'portolan_cluster_term{instance="a"}', values: '1+1x30'}
+      - {series: 'portolan_cluster_term{instance="b"}', values: '1+1x30'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: PortolanLeaderUnstable, exp_alerts: []}
+      - eval_time: 10m
+        alertname: PortolanLeaderUnstable
+        exp_alerts:
+          - exp_labels: {mesh: m, site: hq, severity: warning}
+            exp_annotations: {summary: "The leader of hq keeps changing. Check its database, and the load of its nodes."}

@@ -50,12 +50,8 @@ impl Admin {
     }
 
     fn harbor_system(&self, out: &mut Scrape) {
-        let (is_full, is_audit_failing) = self.condition();
-        let parts = [
-            ("core", !is_audit_failing),
-            ("database", self.store.health().read_only().is_none()),
-            ("registry", !is_full),
-        ];
+        let [metadata, uploads, audit] = self.condition().map(|fault| fault.is_none());
+        let parts = [("core", audit), ("database", metadata), ("registry", uploads)];
         let help = "1 while audit log (core), metadata (database) and uploads (registry) can be written";
         out.gauges("harbor_up", help, ["component"], parts.map(|(name, is_up)| ([name], is_up.into())));
         out.gauge("harbor_health", "1 while all components are up", u64::from(parts.iter().all(|part| part.1)));

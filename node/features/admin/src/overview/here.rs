@@ -3,18 +3,20 @@
 use api_types::https::CertificateStatus;
 use api_types::node::{NodeFault, NodeStatus};
 use api_types::overview::ProblemSeverity::{Error, Warning};
+use api_types::overview::storage_rules::{self, StorageFinding};
 use api_types::overview::{ProblemKind as Kind, rules};
 use api_types::sites::MeshOverview;
 use protocol::Timestamp;
 use site::period;
 
-use super::problem::Problem;
+use super::problem::{Problem, sentence};
 
 pub(super) fn problems(status: &NodeStatus, mesh: &MeshOverview, now: Timestamp) -> Vec<Problem> {
     let site = &mesh.site;
     let used = rules::percent_used(status.disk.available, status.disk.total);
     let mut found: Vec<Problem> = status.faults().into_iter().filter_map(|one| fault(one, site)).collect();
     found.extend(disk(site, used, status.disk.refusing_uploads.as_deref()));
+    found.extend(storage_rules::findings(status, mesh.has_other_sites()).into_iter().map(storage_problem));
     if status.outage.stale_tags > 0 {
         let summary = format!("{site} serves earlier versions of tags, because it can't fetch the newest.");
         let advice = "Check the uplink. The site fetches the newest versions when it is back.";
@@ -37,8 +39,8 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
     };
     Some(match fault {
         NodeFault::ReadOnly(cause) => read_only(site, cause),
-        // Reported by `disk`.
-        NodeFault::RefusesUploads(_) => return None,
+        // Reported by `disk` and `storage_problem`.
+        NodeFault::RefusesUploads(_) | NodeFault::NoDatabase | NodeFault::NoLeader | NodeFault::NoBucket => return None,
         NodeFault::OutOfMesh(cause) => {
             let advice =
                 "It serves its stored images, but exchanges nothing with other sites. Check it on its machine.";
@@ -78,6 +80,11 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
                 .command_for("portolan replication policy status", &trouble.policy)
         }
     })
+}
+
+fn storage_problem(found: StorageFinding) -> Problem {
+    let advice = format!("{} {}", sentence(&found.effect), sentence(&found.fix));
+    Problem::new(found.kind, found.severity, sentence(&found.summary), advice).keyed(found.summary).because(found.detail)
 }
 
 pub(super) fn read_only(site: &str, cause: &str) -> Problem {

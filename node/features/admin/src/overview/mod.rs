@@ -50,6 +50,12 @@ impl Admin {
 
     pub(crate) async fn find_problems(&self) -> Result<FoundProblems, InternalError> {
         let (mesh, now) = (self.site.shown().await, self.clock.now());
+        // A follower knows only of its own machine, the database and the bucket.
+        if self.store.meta().is_follower() {
+            let status = Status { gc: None, scrub: None, ..self.quick_status().await? };
+            let problems = self.identify_problems(here::problems(&status, &mesh, now), &[]);
+            return Ok(FoundProblems { problems, mesh, ..FoundProblems::default() });
+        }
         let status = Status {
             out_of_mesh: self.site.kept_out().or_else(|| taken_out(&mesh)),
             contested_ids: self.model.read(ModelSnapshot::contested).iter().map(ToString::to_string).collect(),
@@ -65,8 +71,7 @@ impl Admin {
             Err(_) => Vec::new(),
         };
         let links = self.site.own_links(&mesh).await;
-        let acknowledgements = self.model.read(Acknowledgements::read);
-        let closed = acknowledgements.closed_sites(&mesh, now);
+        let closed = self.model.read(Acknowledgements::read).closed_sites(&mesh, now);
         let mut found = here::problems(&status, &mesh, now);
         found.extend(sites::problems(&sites::SiteFacts {
             mesh: &mesh,
@@ -101,11 +106,18 @@ impl Admin {
         }
         let counts = self.placement.copy_counts();
         found.extend(counts.iter().flat_map(copies::problems));
+        let problems = self.identify_problems(found, &closed);
+        Ok(FoundProblems { problems, closed_sites: closed, mesh, has_counted_copies: counts.is_some() })
+    }
+
+    /// Gives each problem its ID and its acknowledgement.
+    fn identify_problems(&self, found: Vec<problem::Problem>, closed: &[ClosedSite]) -> Vec<MeshProblem> {
+        let (acknowledgements, now) = (self.model.read(Acknowledgements::read), self.clock.now());
         let mut problems: Vec<_> = found.into_iter().map(|problem| problem.identified(&self.problem_salt)).collect();
         for problem in &mut problems {
-            problem.acknowledged = acknowledgements.covering(problem, &closed, now);
+            problem.acknowledged = acknowledgements.covering(problem, closed, now);
         }
-        Ok(FoundProblems { problems, closed_sites: closed, mesh, has_counted_copies: counts.is_some() })
+        problems
     }
 
     /// The projects that a site receives.

@@ -16,8 +16,8 @@ pub type Level = Gauge<u64, AtomicU64>;
 type Labels = Vec<(&'static str, String)>;
 
 /// The labels whose values are fixed words.
-const PUBLIC_LABELS: [&str; 9] =
-    ["copies", "method", "outcome", "path", "route", "source", "standing", "state", "status"];
+const PUBLIC_LABELS: [&str; 10] =
+    ["copies", "method", "operation", "outcome", "path", "route", "source", "standing", "state", "status"];
 
 /// The encoder refuses a higher gauge, which would end the whole scrape. Some values come from other sites.
 const MAX_GAUGE: u64 = i64::MAX.unsigned_abs();
@@ -109,8 +109,11 @@ impl Scrape {
     }
 
     /// Adds a counter. Its name gets the suffix `_total`.
-    pub fn counter(&mut self, name: &'static str, help: &'static str, value: u64) {
-        self.add(name, help, &[], ConstCounter::new(value));
+    pub fn counter(&mut self, name: &'static str, help: &'static str, value: impl Into<Option<u64>>) {
+        match value.into() {
+            Some(value) => self.add(name, help, &[], ConstCounter::new(value)),
+            None => self.add(name, help, &[], Family::<Labels, Counter>::default()),
+        }
     }
 
     /// Adds a gauge with labels. Rows with the same label values add up.
