@@ -177,20 +177,20 @@ async fn callback(current: CurrentRequest) -> Result<Response, Error> {
         }
     };
     let mut response = match outcome.inspect_err(|error| record_refusal(call, error)) {
-        Ok(admitted) => welcome(call, admitted, &back_to)?,
+        Ok(admitted) => welcome(call, admitted, &back_to).await?,
         Err(error) => failure_page(error),
     };
     response.headers_mut().append(SET_COOKIE, login_cookie(call, state, "", 0)?);
     Ok(response)
 }
 
-fn welcome(
+async fn welcome(
     call: &ApiContext,
     ProviderLogin { principal, key, warning }: ProviderLogin,
     back_to: &str,
 ) -> Result<Response, Error> {
     let principal = principal.from(call.client.address);
-    let response = session::start(call, &principal, key.as_ref().map(|key| (&**principal.name(), key)))?;
+    let response = session::start(call, &principal, key.as_ref().map(|key| (&**principal.name(), key))).await?;
     match warning {
         Some(warning) => Ok(page(response, "You are logged in without your groups", &warning, ("Continue", back_to))),
         None => redirect(response, back_to),

@@ -55,12 +55,12 @@ async fn log_in(mut current: CurrentRequest) -> Result<Response, Error> {
             Error::authentication(other, Challenge::administration())
         }
     })?;
-    start(call, &principal, Some((name, &ClientSecret::new(password))))
+    start(call, &principal, Some((name, &ClientSecret::new(password)))).await
 }
 
 /// Begins the session of a user who has just logged in. `login`: the name and secret with which this site can forward
 /// their changes to an authority.
-pub(super) fn start(
+pub(super) async fn start(
     call: &ApiContext,
     principal: &Principal,
     login: Option<(&str, &ClientSecret)>,
@@ -71,7 +71,7 @@ pub(super) fn start(
     if let Some((name, secret)) = login.filter(|_| !site.administers() || site.deletes_only_its_own()) {
         call.authenticator().carry_in_session(&mut session, name, secret);
     }
-    end_old(call);
+    end_old(call).await?;
     call.services().audit.log_login(&principal.actor(), &call.id);
     let mut response = cookie(call, session.reveal(), None)?;
     if let Ok(token) = HeaderValue::try_from(call.authenticator().second_token(&session)) {
@@ -90,7 +90,7 @@ pub(super) async fn end(call: &mut ApiContext) -> Result<Response, Error> {
     if matches!(call.credentials(), Ok(ClientCredentials::Session(_))) {
         call.identify(Challenge::administration).await?;
     }
-    end_old(call);
+    end_old(call).await?;
     if !call.principal.is_anonymous() {
         call.services().audit.log_logout(&call.principal.actor(), &call.id);
     }
@@ -101,11 +101,12 @@ fn refused() -> Error {
     Error::new(StatusCode::UNAUTHORIZED, "UNAUTHORIZED", "wrong name or password")
 }
 
-/// Ends the session in the request's cookie.
-fn end_old(call: &ApiContext) {
+/// Ends the session in the request's cookie, and stores the sessions for the site's next leader.
+async fn end_old(call: &ApiContext) -> Result<(), Error> {
     if let Ok(ClientCredentials::Session(old)) = call.credentials() {
         call.authenticator().end_session(&old);
     }
+    Ok(call.authenticator().save_sessions().await?)
 }
 
 /// Returns `Secure` if the client speaks HTTPS, whatever the public URL says. Behind a proxy that does not report the

@@ -6,6 +6,7 @@
 
 mod by_password;
 mod carried;
+mod clustered;
 pub(crate) mod delegated;
 mod lasting;
 mod vouched;
@@ -116,6 +117,10 @@ pub struct Authenticator {
     /// Encrypts the passwords that tokens and cookies carry.
     carrier: Sealer,
     sessions: Sessions,
+    /// The offset of the sessions' times from the monotonic clock. Stored sessions count from 1970.
+    session_epoch: Duration,
+    /// Set in a site with several nodes.
+    stored_sessions: Option<clustered::StoredSessions>,
     checked_key: Key,
     checked: Mutex<Checked>,
     backoff: Mutex<Backoff>,
@@ -136,14 +141,22 @@ impl Authenticator {
         parts: OpenAuth,
         password: Option<ClientSecret>,
     ) -> Result<(Self, Option<ClientSecret>), AuthError> {
+        let this = Self::with_keys(parts).await?;
+        let made_up = this.open_admin(password).await?;
+        Ok((this, made_up))
+    }
+
+    async fn with_keys(parts: OpenAuth) -> Result<Self, AuthError> {
         let tokens = Self::open_token_key(&parts).await?;
         let (checked_key, session_key) = (Self::random_key(&parts)?, Self::random_key(&parts)?);
         let mut seed = [0; 32];
         parts.entropy.fill(&mut seed);
-        let this = Self {
+        Ok(Self {
             carrier: Sealer::of(&NodeSecret::from_seed(seed)),
             tokens: Reader::new(tokens),
             sessions: Sessions::new(session_key),
+            session_epoch: Duration::ZERO,
+            stored_sessions: None,
             checked_key,
             checked: Mutex::default(),
             backoff: Mutex::default(),
@@ -153,9 +166,7 @@ impl Authenticator {
             outside: None,
             unknown_keys: UnknownIssuerKeys::default(),
             parts,
-        };
-        let made_up = this.open_admin(password).await?;
-        Ok((this, made_up))
+        })
     }
 
     async fn open_admin(&self, set: Option<ClientSecret>) -> Result<Option<ClientSecret>, AuthError> {
@@ -300,8 +311,12 @@ impl Authenticator {
         Duration::from_secs(u64::try_from(minutes.unwrap_or(SESSION_MINUTES)).unwrap_or_default().saturating_mul(60))
     }
 
+    fn session_time(&self) -> Duration {
+        self.session_epoch + self.parts.clock.monotonic()
+    }
+
     fn by_session(&self, id: &ClientSecret) -> Result<Principal, AuthError> {
-        let (model, now, idle) = (&self.parts.model, self.parts.clock.monotonic(), self.session_timeout());
+        let (model, now, idle) = (&self.parts.model, self.session_time(), self.session_timeout());
         let (user, stamp) = self.sessions.find(&carried::session_name(id), idle, now).ok_or(AuthError::Invalid)?;
         let found = model.read(|snapshot| {
             let user = live_user(snapshot, user).filter(|user| user.stamp() == stamp)?;
@@ -415,7 +430,7 @@ impl Authenticator {
         if !by_password.contains(&principal.via.credential) || !self.is_unchanged(principal) {
             return None;
         }
-        Some(self.sessions.begin(id, principal.generation, &*self.parts.entropy, self.parts.clock.monotonic()))
+        Some(self.sessions.begin(id, principal.generation, &*self.parts.entropy, self.session_time()))
     }
 
     /// Ends a session.

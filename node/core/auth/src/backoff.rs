@@ -113,6 +113,12 @@ impl Backoff {
         Ok(())
     }
 
+    /// The number of recent guesses at an account, from all addresses.
+    pub(super) fn guesses(&self, account: &str, now: Duration) -> u32 {
+        let entry = self.counts.get(&Key::Account(short(account)));
+        entry.filter(|entry| now.saturating_sub(entry.last) <= FORGOTTEN).map_or(0, |entry| entry.count)
+    }
+
     /// Whether so many guesses came too early from this address that a known password gets no faster answer there.
     pub(super) fn is_flooded(&self, account: &str, address: Option<IpAddr>, now: Duration) -> bool {
         let key = Key::Early(short(account), address);

@@ -20,7 +20,7 @@ use crate::{ClientCredentials, ClientSecret};
 pub(super) const BEARER: &str = "scanner$adapter";
 
 /// The prefix of a pass's secret.
-const PREFIX: &str = "scan.";
+pub(super) const PREFIX: &str = "scan.";
 
 /// The access that a pass allows.
 #[derive(Debug, PartialEq, Eq)]

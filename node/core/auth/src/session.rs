@@ -1,9 +1,9 @@
-//! Browser sessions. State: one bounded table per node, in memory, so a restart logs everyone out.
+//! Browser sessions. State: one bounded table per node, in memory, so the restart of a lone node logs everyone out.
 //!
 //! A session id is 256 random bits in a cookie; the table holds their hash. Mutating requests also need a CSRF token,
 //! derived from the session id, which a page of another origin can't read.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use base::cost::Mutex;
@@ -21,7 +21,7 @@ const MOST_OF_ONE: usize = 20;
 /// The maximum lifetime of a session, even if it is active.
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
 struct Session {
     user: u32,
     generation: u64,
@@ -103,6 +103,19 @@ impl Sessions {
     /// Whether a session is still valid. This does not count as a use.
     pub(super) fn is_open(&self, id: &ClientSecret, idle: Duration, now: Duration) -> bool {
         self.table().get(&name_of(id)).is_some_and(|session| !session.is_over(idle, now))
+    }
+
+    /// Encodes the open sessions, by name.
+    pub(super) fn rows(&self, idle: Duration, now: Duration) -> BTreeMap<String, Vec<u8>> {
+        let open = self.table().clone().into_iter().filter(|(_, session)| !session.is_over(idle, now));
+        open.filter_map(|entry| Some((hex(&entry.0), postcard::to_stdvec(&entry).ok()?))).collect()
+    }
+
+    /// Adds sessions that another node has encoded. Its clock may have been ahead.
+    pub(super) fn load<'a>(&self, rows: impl Iterator<Item = &'a Vec<u8>>, now: Duration) {
+        for (name, session) in rows.filter_map(|row| postcard::from_bytes::<([u8; 32], Session)>(row).ok()) {
+            self.table().insert(name, Session { made: session.made.min(now), used: session.used.min(now), ..session });
+        }
     }
 
     /// Ends a session.

@@ -2,7 +2,7 @@
 //!
 //! Registry clients delete with a token and browsers have a session, but an authority accepts a forwarded change only
 //! with the password. So the token or cookie carries it, encrypted under a key that exists only in this process. The
-//! site keeps no copy.
+//! site keeps no copy. Several nodes of one site derive that key from the site's key.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};

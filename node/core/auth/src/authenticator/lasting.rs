@@ -28,7 +28,7 @@ impl Authenticator {
     /// Whether the account is unchanged and its session still open. This check does not keep a session alive.
     #[must_use]
     pub fn still_holds(&self, caller: &CheckedCaller) -> bool {
-        let is_open = |name| self.sessions.is_open(name, self.session_timeout(), self.parts.clock.monotonic());
+        let is_open = |name| self.sessions.is_open(name, self.session_timeout(), self.session_time());
         self.is_unchanged(&caller.principal) && caller.session.as_ref().is_none_or(is_open)
     }
 }
