@@ -30,6 +30,7 @@ use crate::budget::{MemoryBudget, MemoryShare};
 use crate::buffer_pool::{Block, Blocks};
 use crate::error::Error;
 use crate::following::Following;
+use crate::nodes::link::ForwardedBody;
 use crate::sendfile::{CachedPart, PartQueue};
 use crate::traffic::Exchange;
 
@@ -59,6 +60,9 @@ pub enum BodyError {
     /// The body of a routed answer failed.
     #[error(transparent)]
     Routed(#[from] axum::Error),
+    /// The connection to the leader broke.
+    #[error("the answer of the site's leader broke off: {0}")]
+    Forwarded(#[from] hyper::Error),
 }
 
 /// The source of a request's bytes.
@@ -232,6 +236,7 @@ enum Kind {
     File(Box<FileBody>),
     Following(Box<Following>),
     Routed(axum::body::Body),
+    Forwarded(Box<ForwardedBody>),
 }
 
 impl Body {
@@ -291,6 +296,16 @@ impl Body {
         Self { kind: Kind::Routed(body), exchange: None, share: None }
     }
 
+    /// The body of the leader's answer.
+    pub(crate) fn forwarded(body: ForwardedBody) -> Self {
+        Self { kind: Kind::Forwarded(Box::new(body)), exchange: None, share: None }
+    }
+
+    /// Whether the leader sends it.
+    pub(crate) const fn is_forwarded(&self) -> bool {
+        matches!(self.kind, Kind::Forwarded(_))
+    }
+
     /// Counts a body in memory as unread until the connection has sent it.
     pub(super) fn counted(self, share: MemoryShare) -> Self {
         Self { share: Some(Box::new(share)), ..self }
@@ -312,6 +327,7 @@ impl Body {
             Kind::File(body) => body.left,
             Kind::Following(body) => body.left(),
             Kind::Routed(body) => http_body::Body::size_hint(body).lower(),
+            Kind::Forwarded(body) => http_body::Body::size_hint(body).lower(),
         }
     }
 
@@ -321,10 +337,10 @@ impl Body {
         self.len() == 0
     }
 
-    /// Whether it is read from a file while it is sent.
+    /// Whether it is read from a file, or from the leader, while it is sent.
     #[must_use]
     pub const fn is_file(&self) -> bool {
-        matches!(self.kind, Kind::File(_) | Kind::Following(_))
+        matches!(self.kind, Kind::File(_) | Kind::Forwarded(_) | Kind::Following(_))
     }
 }
 
@@ -359,6 +375,13 @@ impl http_body::Body for Body {
             Kind::Routed(body) => {
                 ready!(Pin::new(body).poll_frame(cx)).map(|frame| Ok(frame?.into_data().unwrap_or_default()))
             }
+            Kind::Forwarded(body) => {
+                let polled = Pin::new(body).poll_frame(cx);
+                if let (Poll::Pending, Some(exchange)) = (&polled, &self.exchange) {
+                    exchange.owes();
+                }
+                ready!(polled).map(|frame| Ok(frame?.into_data().unwrap_or_default()))
+            }
             Kind::Cached(part, queue) => part.take().map(|part| Ok(queue.push(part))),
             Kind::File(body) => ready!(body.poll_next(cx)),
             Kind::Following(body) => {
@@ -389,6 +412,9 @@ impl http_body::Body for Body {
     }
 
     fn size_hint(&self) -> SizeHint {
+        if let Kind::Forwarded(body) = &self.kind {
+            return body.size_hint();
+        }
         if let Kind::Routed(body) = &self.kind { body.size_hint() } else { SizeHint::with_exact(self.len()) }
     }
 }

@@ -22,7 +22,7 @@ const X_FORWARDED_PROTO: &str = "x-forwarded-proto";
 const X_REAL_IP: &str = "x-real-ip";
 
 /// The other end of a connection: a client, or the last proxy in front of one.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Peer(SocketAddr);
 
 impl Peer {

@@ -41,7 +41,7 @@ pub(super) async fn answer(call: &mut RequestContext) -> Result<Response, Error>
     }
     Ok(match call.path() {
         "/metrics" => metrics(call).await,
-        "/readyz" => ready(call),
+        "/readyz" => with_role(call, ready(call)),
         _ => text(StatusCode::OK, "alive\n"),
     })
 }
@@ -55,6 +55,15 @@ fn ready(call: &RequestContext) -> Response {
     }
     let read_only = call.app.parts.health.read_only().is_some();
     text(StatusCode::OK, if read_only { "ready, read-only\n" } else { "ready\n" })
+}
+
+/// Names the role also while the node is not ready: `portolan backup` must never take a follower for a lone node.
+fn with_role(call: &RequestContext, mut response: Response) -> Response {
+    if let Some(router) = call.app.router.get() {
+        let role = if router.leads() { "leader" } else { "follower" };
+        response.headers_mut().insert("portolan-role", HeaderValue::from_static(role));
+    }
+    response
 }
 
 fn text(status: StatusCode, body: &'static str) -> Response {

@@ -18,6 +18,7 @@ pub mod error;
 mod following;
 mod health;
 pub mod list_queries;
+pub mod nodes;
 mod operator;
 mod page;
 pub mod query;
@@ -199,6 +200,8 @@ pub struct AppState {
     silent_proxy: OnceLock<IpAddr>,
     /// The source of the main listener's certificate, once it serves with TLS.
     pub certificate: OnceLock<Arc<dyn ::tls::CertificateSource>>,
+    /// The router, in a site with several nodes.
+    pub router: OnceLock<nodes::NodeRouter>,
 }
 
 impl AppState {
@@ -221,7 +224,16 @@ impl AppState {
             waiting_list_queries: WorkSlots::new(list_queries::ASIDE),
             silent_proxy: OnceLock::new(),
             certificate: OnceLock::new(),
+            router: OnceLock::new(),
         })
+    }
+
+    /// Ends the traces of pulls that have become idle, until the scope stops.
+    pub fn end_idle_traces(self: &Arc<Self>, scope: &TaskScope) {
+        if spans::is_on() {
+            let (app, stop) = (Arc::clone(self), scope.clone());
+            scope.spawn("ends of traced pulls", async move { app.pulls.end_idle(&**app.clock(), &stop).await });
+        }
     }
 
     /// The passes of scanners that it accepts.
@@ -277,7 +289,7 @@ impl AppState {
 }
 
 /// The routes that a listener serves.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Surface {
     /// Everything.
     Main,

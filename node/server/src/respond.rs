@@ -13,7 +13,7 @@ use crate::trace::RequestTrace;
 use crate::traffic::Exchange;
 use crate::{AppState, Origin, Response, Surface, acme, health, refusals, v2};
 
-const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+pub(crate) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Bytes of a path in a log line. The longest repository name with a digest fits.
 const MAX_LOGGED_PATH: usize = 512;
 const NOSNIFF: HeaderName = HeaderName::from_static("x-content-type-options");
@@ -119,6 +119,18 @@ async fn route(call: &mut RequestContext, body: &mut Receiving) -> (&'static str
         let here = call.origin.surface == Surface::Telemetry || !elsewhere;
         return ("telemetry", if here { Box::pin(health::answer(call)).await } else { Err(Error::no_route()) });
     }
+    if call.app.router.get().is_some() && call.origin.surface != Surface::Telemetry {
+        let app = Arc::clone(&call.app);
+        if let Some(router) = app.router.get() {
+            return router.answer(call, body).await;
+        }
+    }
+    route_here(call, body).await
+}
+
+/// As [`route`], for a request that is no probe and that this node answers.
+pub(crate) async fn route_here(call: &mut RequestContext, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
+    let path = call.path();
     match call.origin.surface {
         Surface::Acme => return ("acme", acme::answer(call)),
         Surface::Telemetry => return ("unknown", Err(Error::no_route())),
@@ -176,7 +188,7 @@ fn log(call: &RequestContext, response: &Response, took: Duration) {
     let reads = matches!(*call.method(), Method::GET | Method::HEAD);
     if response.status().is_server_error() {
         tracing::warn!(request, who, client, method, path, status, ms, "answered");
-    } else if reads || is_anonymous_refusal {
+    } else if reads || is_anonymous_refusal || response.body().is_forwarded() {
         tracing::debug!(request, who, client, method, path, status, ms, "answered");
     } else {
         tracing::info!(request, who, client, method, path, status, ms, "answered");

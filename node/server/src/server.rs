@@ -21,12 +21,14 @@ use rustls::ServerConfig;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener};
+use tokio::sync::watch;
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 
 use crate::body::Source;
 use crate::client::Peer;
 use crate::connection_limits::{Intake, NoSlot, Place};
 use crate::counted::Counted;
+use crate::nodes::{NodeTls, inbound};
 use crate::respond::respond;
 use crate::sendfile::{PartQueue, SendfileStream};
 use crate::tls::TlsError;
@@ -112,6 +114,8 @@ enum Listener {
         tls: Option<Arc<ServerConfig>>,
         surface: Surface,
     },
+    /// For the other nodes of this site.
+    Nodes(TcpSocket, NodeTls),
     Unix(UnixListener),
 }
 
@@ -193,6 +197,13 @@ impl Server {
         Ok(self)
     }
 
+    /// Also binds `address` for the site's other nodes, and returns it with the port that the system chose.
+    pub async fn bind_nodes(&mut self, address: &str, tls: NodeTls, limits: &LimitsConfig) -> Result<SocketAddr, BindError> {
+        let ((socket, local), most) = (take(address).await?, limits.connections as usize);
+        self.listeners.push((Listener::Nodes(socket, tls), Intake::new(most, most)));
+        Ok(local)
+    }
+
     /// The bound addresses, with the ports the system chose.
     #[must_use]
     pub const fn bound(&self) -> &BoundAddresses {
@@ -216,13 +227,30 @@ impl Server {
     /// # Errors
     /// [`BindError`]: another program began listening on an address first.
     pub fn serve(self, app: &Arc<AppState>, scope: &TaskScope) -> Result<(), BindError> {
+        app.end_idle_traces(scope);
+        let (draining, stop) = (Arc::clone(app), scope.clone());
+        scope.spawn("tell that we drain", async move {
+            stop.stopping().await;
+            draining.readiness().draining();
+        });
+        self.listen(&Apps::Fixed(Arc::clone(app)), scope)
+    }
+
+    /// As [`Server::serve`], in a site with several nodes. Each request goes to the newest of `apps`.
+    pub fn serve_cluster(self, apps: watch::Receiver<Arc<AppState>>, scope: &TaskScope) -> Result<(), BindError> {
+        self.listen(&Apps::Changing(apps), scope)
+    }
+
+    fn listen(self, apps: &Apps, scope: &TaskScope) -> Result<(), BindError> {
         let telemetry_elsewhere = self.bound.telemetry.is_some();
-        if let Some(certificate) = self.certificate {
-            let _ = app.certificate.set(certificate);
-        }
+        let listen = |socket: TcpSocket| {
+            let address = socket.local_addr().map(|address| address.to_string()).unwrap_or_default();
+            socket.listen(BACKLOG).map_err(|source| BindError::Address { address, source })
+        };
         for (listener, intake) in self.listeners {
             let admission = ListenerState {
-                app: Arc::clone(app),
+                apps: apps.clone(),
+                nodes: None,
                 scope: scope.clone(),
                 intake,
                 times: self.times,
@@ -231,24 +259,19 @@ impl Server {
             };
             match listener {
                 Listener::Tcp { socket, tls, surface } => {
-                    let address = socket.local_addr().map(|address| address.to_string()).unwrap_or_default();
-                    let listener = socket.listen(BACKLOG).map_err(|source| BindError::Address { address, source })?;
+                    let listener = listen(socket)?;
                     scope.spawn("accept", async move { admission.tcp(listener, tls, surface).await });
+                }
+                Listener::Nodes(socket, nodes) => {
+                    let (listener, tls) = (listen(socket)?, Some(Arc::clone(&nodes.server)));
+                    let admission = ListenerState { nodes: Some(nodes), peers: None, ..admission };
+                    scope.spawn("accept nodes", async move { admission.tcp(listener, tls, Surface::Main).await });
                 }
                 Listener::Unix(listener) => {
                     scope.spawn("accept operator", async move { admission.unix(listener).await })
                 }
             }
         }
-        if spans::is_on() {
-            let (app, stop) = (Arc::clone(app), scope.clone());
-            scope.spawn("ends of traced pulls", async move { app.pulls.end_idle(&**app.clock(), &stop).await });
-        }
-        let (app, stop) = (Arc::clone(app), scope.clone());
-        scope.spawn("tell that we drain", async move {
-            stop.stopping().await;
-            app.readiness().draining();
-        });
         Ok(())
     }
 }
@@ -279,10 +302,28 @@ fn operator_socket(path: &Path) -> Result<UnixListener, BindError> {
     operator::bind(path).map_err(|source| BindError::Address { address: path.display().to_string(), source })
 }
 
+/// The services behind the listeners. A change of the node's role replaces them, also for open connections.
+#[derive(Clone)]
+enum Apps {
+    Fixed(Arc<AppState>),
+    Changing(watch::Receiver<Arc<AppState>>),
+}
+
+impl Apps {
+    fn get(&self) -> Arc<AppState> {
+        match self {
+            Self::Fixed(app) => Arc::clone(app),
+            Self::Changing(apps) => Arc::clone(&apps.borrow()),
+        }
+    }
+}
+
 /// One listener being served.
 #[derive(Clone)]
 struct ListenerState {
-    app: Arc<AppState>,
+    apps: Apps,
+    /// Set for the listener of the site's other nodes.
+    nodes: Option<NodeTls>,
     scope: TaskScope,
     intake: Intake,
     times: Times,
@@ -306,7 +347,7 @@ impl ListenerState {
                 }
             };
             // A proxy's connections belong to many clients, and the proxy must limit them.
-            let one = Some(peer.ip()).filter(|peer| !self.app.parts.settings.proxies.have(*peer));
+            let one = Some(peer.ip()).filter(|peer| !self.apps.get().parts.settings.proxies.have(*peer));
             let origin = self.origin(surface.clone(), tls.is_some(), local, Some(Peer::new(peer)));
             let Some(place) = self.place(one, &origin).await else { continue };
             let (admission, tls) = (self.clone(), tls.clone());
@@ -337,7 +378,7 @@ impl ListenerState {
     /// `None`: close the connection. While this waits, later ones stay in the kernel's queue.
     async fn place(&self, address: Option<IpAddr>, origin: &Origin) -> Option<Place> {
         loop {
-            match self.intake.place(address, &origin.traffic, self.app.clock().monotonic()) {
+            match self.intake.place(address, &origin.traffic, self.apps.get().clock().monotonic()) {
                 Ok(place) => return Some(place),
                 Err(NoSlot::Refused) => break,
                 Err(NoSlot::Wait) => tokio::select! {
@@ -346,7 +387,7 @@ impl ListenerState {
                 },
             }
         }
-        self.app.metrics().refused("address_limit");
+        self.apps.get().metrics().refused("address_limit");
         tracing::debug!(peer = ?origin.peer, "too many connections from this address");
         None
     }
@@ -355,11 +396,11 @@ impl ListenerState {
     /// listener continues.
     async fn recover(&self, error: &io::Error) {
         tracing::warn!(%error, "a connection could not be accepted");
-        self.app.clock().sleep(Duration::from_millis(100)).await;
+        self.apps.get().clock().sleep(Duration::from_millis(100)).await;
     }
 
     fn origin(&self, surface: Surface, tls: bool, local: Option<SocketAddr>, peer: Option<Peer>) -> Arc<Origin> {
-        let traffic = Traffic::new(Arc::clone(self.app.clock()));
+        let traffic = Traffic::new(Arc::clone(self.apps.get().clock()));
         Arc::new(Origin {
             surface,
             tls,
@@ -386,7 +427,7 @@ impl ListenerState {
         };
         let shaking = async {
             let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-            if let Some(proof) = self.app.challenges().and_then(|open| open.tls(&begun.client_hello())) {
+            if let Some(proof) = self.apps.get().challenges().and_then(|open| open.tls(&begun.client_hello())) {
                 // For TLS-ALPN-01 the handshake is the whole answer.
                 let _ = Box::pin(async { begun.into_stream(proof).await?.shutdown().await }).await;
                 return Ok(None);
@@ -401,22 +442,25 @@ impl ListenerState {
         };
         let shaken = tokio::select! {
             shaken = tokio::time::timeout(self.times.head, shaking) => shaken,
-            () = place.evicted() => return self.app.metrics().refused("evicted"),
+            () = place.evicted() => return self.apps.get().metrics().refused("evicted"),
             () = self.scope.stopping() => return,
         };
         match shaken {
             // A challenge was answered, or the mesh has taken the connection over.
             Ok(Ok(None)) => {}
+            Ok(Ok(Some(stream))) if self.nodes.as_ref().is_some_and(|nodes| !nodes.admits(stream.get_ref().1)) => {
+                self.apps.get().metrics().refused("handshake");
+            }
             Ok(Ok(Some(stream))) => {
                 let h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
                 self.http(stream, Some(h2), origin, place).await;
             }
             Ok(Err(error)) => {
-                self.app.metrics().refused("handshake");
+                self.apps.get().metrics().refused("handshake");
                 tracing::debug!(peer = ?origin.peer, %error, "a TLS handshake failed");
             }
             Err(_) => {
-                self.app.metrics().refused("handshake");
+                self.apps.get().metrics().refused("handshake");
                 tracing::debug!(peer = ?origin.peer, "a TLS handshake took too long");
             }
         }
@@ -427,14 +471,20 @@ impl ListenerState {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let metrics = Arc::clone(self.app.metrics());
+        let metrics = Arc::clone(self.apps.get().metrics());
         metrics.connections.inc();
         let builder = builder(self.times, h2, place.is_extra, Streams(self.scope.clone()));
         let stream = TokioIo::new(Counted::new(stream, Arc::clone(&origin.traffic)));
-        let (app, of) = (Arc::clone(&self.app), Arc::clone(&origin));
+        let (apps, of, is_of_node) = (self.apps.clone(), Arc::clone(&origin), self.nodes.is_some());
         let service = service_fn(move |request: Request<Incoming>| {
-            let (app, of) = (Arc::clone(&app), Arc::clone(&of));
-            async move { Ok::<_, std::convert::Infallible>(respond(app, of, request.map(Source::Wire)).await) }
+            let (app, of) = (apps.get(), Arc::clone(&of));
+            async move {
+                Ok::<_, std::convert::Infallible>(if is_of_node {
+                    inbound::answer(app, of, request.map(Source::Wire)).await
+                } else {
+                    respond(app, of, request.map(Source::Wire)).await
+                })
+            }
         });
         let mut connection = Box::pin(builder.serve_connection(stream, service));
         let ended = tokio::select! {
@@ -464,11 +514,11 @@ impl ListenerState {
         let limit = match why {
             End::Stopping => self.times.drain,
             End::Idle => {
-                self.app.metrics().refused("idle");
+                self.apps.get().metrics().refused("idle");
                 Duration::from_secs(1)
             }
             End::Stalled => {
-                self.app.metrics().refused("stalled");
+                self.apps.get().metrics().refused("stalled");
                 return Err("the client stopped reading the response".into());
             }
         };

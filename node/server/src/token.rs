@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::query::Query;
 
 /// Maximum size of a form body, in bytes.
-const MAX_FORM: usize = 16 * 1024;
+pub(crate) const MAX_FORM: usize = 16 * 1024;
 
 /// Answers a request for a token.
 pub async fn answer(call: &mut RequestContext, body: &mut Receiving) -> Result<Response, Error> {

@@ -26,6 +26,7 @@ mod placed;
 mod platforms;
 mod prefetch;
 mod service_clients;
+mod shared_index;
 mod shares;
 mod single_flight;
 mod source;
@@ -71,6 +72,7 @@ pub use clients::LocalUpstreamSettings;
 pub use index::images::Image;
 pub use manifests::{CachedManifest, Served, read};
 pub use platforms::{listed_platforms, select_children};
+pub use shared_index::SharedIndex;
 pub use single_flight::SingleFlight;
 pub use tags::Plan;
 pub use upstream_kind::UpstreamKind;
@@ -169,6 +171,18 @@ pub struct OpenProxyCache {
     pub most: Option<u64>,
     /// The file that stores the cache index.
     pub note: StateFile,
+}
+
+impl OpenProxyCache {
+    fn decode_index(&self, bytes: &[u8]) -> CacheIndex {
+        let scope =
+            |name: &ProjectName| self.model.read(|snapshot| snapshot.project(name).map(|project| project.scope));
+        let is_pinned = |project: &ScopeId, repository: &RepositoryName, tag: &Tag| {
+            let proxied = self.model.read(|snapshot| snapshot.project_of(project)?.proxied.clone());
+            proxied.is_some_and(|proxied| eviction::pinned(&proxied)(repository, tag))
+        };
+        CacheIndex::from_bytes(bytes, scope, is_pinned)
+    }
 }
 
 /// The proxy cache of a node. Cheap to clone.
@@ -335,13 +349,7 @@ impl ProxyCache {
             tracing::warn!(%error, "the cache index can't be read; it is rebuilt as content is pulled");
             None
         });
-        let scope =
-            |name: &ProjectName| parts.model.read(|snapshot| snapshot.project(name).map(|project| project.scope));
-        let is_pinned = |project: &ScopeId, repository: &RepositoryName, tag: &Tag| {
-            let proxied = parts.model.read(|snapshot| snapshot.project_of(project)?.proxied.clone());
-            proxied.is_some_and(|proxied| eviction::pinned(&proxied)(repository, tag))
-        };
-        let index = index.as_deref().map(|bytes| CacheIndex::from_bytes(bytes, scope, is_pinned)).unwrap_or_default();
+        let index = index.as_deref().map(|bytes| parts.decode_index(bytes)).unwrap_or_default();
         Self(Arc::new(Inner {
             bindings: CredentialBindings::open(&parts.note),
             parts,

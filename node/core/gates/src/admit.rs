@@ -100,6 +100,18 @@ impl Gates {
         self.guarded(permit).is_some_and(|at| at.gates().any(|gate| at.rules.gates[gate].gate.mode != GateMode::Off))
     }
 
+    /// Whether a gate or a denial can apply in the permit's project.
+    pub fn is_guarded(&self, permit: &Permit<PullRight>) -> bool {
+        self.guarded(permit).is_some()
+    }
+
+    /// Whether a gate objects to a stored manifest, by the signatures and verdicts that are here now.
+    pub async fn objects_to(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<bool, ManifestError> {
+        let Some(at) = self.guarded(permit) else { return Ok(false) };
+        let Some(facts) = self.facts(&at, digest, None).await? else { return Ok(false) };
+        Ok(!self.evaluate(&at, &facts, Question::Pull).await?.is_empty())
+    }
+
     /// Admits a manifest for the permit's holder, with a warning if an objecting gate does not bind the holder. Returns
     /// false if `reserve` grants no memory for evaluating it.
     pub async fn admit_manifest<Share>(

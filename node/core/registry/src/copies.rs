@@ -139,6 +139,16 @@ impl Registry {
             && self.copies_needed(permit.repository()).is_some()
     }
 
+    /// Whether a `HEAD` of an image at a follower depends on its copies at other sites.
+    pub(crate) async fn copies_need_leader(&self, permit: &Permit<PullRight>, image: &Digest) -> bool {
+        if self.copies_needed(permit.repository()).is_none() {
+            return false;
+        }
+        // A follower runs no worker that would find the rows.
+        self.owed.is_used.store(true, Ordering::Relaxed);
+        permit.is_for_push() || self.owes_copies(permit, image).await.unwrap_or(true)
+    }
+
     /// Whether an image was pushed to this site, and still lacks copies.
     pub async fn owes_copies(&self, permit: &Permit<PullRight>, image: &Digest) -> Result<bool, CopiesError> {
         Ok(!self.store.meta().locals(rows_of(permit.repository(), image)).await?.is_empty())

@@ -8,6 +8,7 @@
 mod copies;
 mod damage;
 mod delete;
+mod follower;
 mod metrics;
 mod outage;
 mod pull;
@@ -39,6 +40,7 @@ use wiring::{Handles, Registrations};
 
 pub use content::{ArtifactError, BlobError, CopyError, ManifestError, PullRefusal, ReadableBlob, TagError};
 pub use copies::CopiesError;
+pub use follower::FollowerReport;
 pub use pull::ProxyProject;
 pub use push::{ManifestPush, PushedManifest};
 pub use replication_origin::{ChangeCameBack, FIRST_HAND, marked, of_actor, of_upstream};

@@ -20,6 +20,9 @@ const BATCH: usize = 2048;
 
 type Key = (RepositoryName, Digest, Option<Tag>);
 
+/// The number of pulls by one reference, and the time of the last.
+pub(super) type Counted = (Key, (u64, Timestamp));
+
 /// The pulls since the last batch.
 #[derive(Debug, Default)]
 pub(super) struct PullLog {
@@ -37,7 +40,17 @@ impl PullLog {
         self.add((repository.clone(), digest, tag), 1, at);
     }
 
-    fn add(&self, key: Key, count: u64, at: Timestamp) {
+    /// Removes and returns all counts.
+    pub(super) fn take(&self) -> Vec<Counted> {
+        let dropped = self.dropped.swap(0, Ordering::Relaxed);
+        if dropped > 0 {
+            tracing::warn!(dropped, "some pulls were not counted: too many different manifests were pulled at once");
+        }
+        let counted = std::mem::take(&mut *self.counted.lock());
+        counted.into_iter().collect()
+    }
+
+    pub(super) fn add(&self, key: Key, count: u64, at: Timestamp) {
         let mut counted = self.counted.lock();
         if counted.len() >= MAX_COUNTED && !counted.contains_key(&key) {
             self.dropped.fetch_add(count, Ordering::Relaxed);
@@ -59,14 +72,9 @@ impl PullLog {
     /// # Errors
     /// [`MetaError`] of the first batch that failed.
     pub(super) async fn flush(&self, meta: &MetaStore) -> Result<BTreeSet<RepositoryName>, MetaError> {
-        let dropped = self.dropped.swap(0, Ordering::Relaxed);
-        if dropped > 0 {
-            tracing::warn!(dropped, "some pulls were not counted: too many different manifests were pulled at once");
-        }
-        let counted = std::mem::take(&mut *self.counted.lock());
         let pulled =
             |((repository, digest, tag), (count, last))| ManifestPulls { repository, digest, tag, count, last };
-        let mut waiting: Vec<ManifestPulls> = counted.into_iter().map(pulled).collect();
+        let mut waiting: Vec<ManifestPulls> = self.take().into_iter().map(pulled).collect();
         // In the order of the rows, so that each page is written once.
         waiting.sort_unstable_by(|a, b| (&a.repository, &a.digest).cmp(&(&b.repository, &b.digest)));
         let repositories = waiting.iter().map(|pulls| pulls.repository.clone()).collect();

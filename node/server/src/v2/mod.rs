@@ -63,10 +63,20 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
     if let Err(error) = call.identify(help).await {
         return (label, Err(error));
     }
-    let Some(mirror) = mirror else { return (label, handle(call, &route, body).await) };
-    let Some(within) = mirror.route(call, &route) else { return (label, mirror_routes::nothing(call, &route)) };
-    let answer = handle(call, &within, body).await;
-    (label, answer.map(|answer| mirror.named(answer)))
+    let route = match mirror.as_ref().map(|mirror| mirror.route(call, &route)) {
+        Some(Some(within)) => within,
+        Some(None) => return (label, mirror_routes::nothing(call, &route)),
+        None => route,
+    };
+    let answer = match call.app.router.get().filter(|router| action == RepositoryAction::Pull && !router.leads()) {
+        Some(follower) => follower.pull(call, &route, body).await,
+        None => handle(call, &route, body).await,
+    };
+    match (answer, mirror) {
+        (Ok(answer), _) if answer.body().is_forwarded() => (crate::nodes::routing::FORWARDED, Ok(answer)),
+        (Ok(answer), Some(mirror)) => (label, Ok(mirror.named(answer))),
+        (answer, _) => (label, answer),
+    }
 }
 
 /// Rejects an unknown path at once. Syntax errors are reported only after the credentials are validated.
@@ -78,7 +88,7 @@ async fn refuse(call: &mut RequestContext, error: RouteError) -> Result<Response
 }
 
 /// All but pulls are boxed: each request moves this future, which is as large as its largest branch.
-async fn handle(call: &RequestContext, route: &Route, body: &mut Receiving) -> Result<Response, Error> {
+pub(crate) async fn handle(call: &RequestContext, route: &Route, body: &mut Receiving) -> Result<Response, Error> {
     let method = call.method().clone();
     match (route, method) {
         (Route::Base, Method::GET | Method::HEAD) => base::get(call),
@@ -123,7 +133,7 @@ fn record_refusal(
 }
 
 /// Builds a response without a body.
-fn bare(status: StatusCode) -> Response {
+pub(crate) fn bare(status: StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;
     response

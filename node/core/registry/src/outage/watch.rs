@@ -156,8 +156,23 @@ impl Registry {
         Ok(true)
     }
 
-    /// Records that a blob could not be served: an image that counts as complete may have lost a part.
-    pub(crate) fn recheck_images(&self) {
+    /// Whether a known image lacks its manifest at this site, or parts for the platforms in use.
+    pub(crate) async fn lacks_parts(&self, name: &RepositoryName, digest: Digest) -> Result<bool, ArtifactError> {
+        let Some(key) = self.outage.settled.miss((name, digest, "whole")) else { return Ok(false) };
+        let (meta, reference) = (self.store.meta(), protocol::Reference::Digest(digest));
+        if meta.manifest(name, &reference).await.map_err(InternalError::from)?.is_none() {
+            return Ok(meta.absent_manifest(name, &reference).await.map_err(InternalError::from)?.is_some());
+        }
+        let platforms = Box::pin(self.platforms_here(name)).await?;
+        let lacks_parts = self.content.pull_parts(name, digest, &platforms).await?.missing().next().is_some();
+        if !lacks_parts {
+            self.outage.settled.insert(key);
+        }
+        Ok(lacks_parts)
+    }
+
+    /// Forgets which images are complete, because one may have lost a part.
+    pub fn recheck_images(&self) {
         self.outage.settled.clear();
     }
 
