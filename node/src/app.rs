@@ -3,16 +3,22 @@
 //! Startup: bind the ports, lock the data directory, recover storage, load accounts and rules, then report ready.
 //! Shutdown: report not ready, accept no new connections, let running requests finish or time out, stop the workers,
 //! flush events to the audit log, close storage. A second signal aborts without waiting.
+//!
+//! The storage is opened once. In a site with several nodes, `roles` replaces the services above it when the leader changes.
 
+mod cluster_start;
 mod data_directory;
 mod entry;
 mod founding;
 mod mesh_runtime;
 mod metrics;
+mod node;
+mod node_storage;
 mod opened_storage;
 mod ports;
 mod pre_join;
 mod recovery;
+mod roles;
 mod seeds;
 mod sites;
 mod traces;
@@ -67,9 +73,12 @@ use storage::uploads::{OpenUploads, UploadLimits, Uploads};
 use tls::acme::{self, AcmeClient};
 use tokio::sync::mpsc;
 use transfer::{OpenTransfers, Transfers};
-use wiring::{Handles, Registrations};
+use wiring::{Handles, Registrations, Role};
 
 use mesh_runtime::{MeshRuntime, MeshRuntimeConfig};
+use node::Node;
+use node_storage::NodeStorage;
+use ports::Ports;
 use workers::{Drain, drain_audit};
 
 pub use opened_storage::OpenedStorage;
@@ -113,6 +122,9 @@ pub enum ServeError {
          rebuild-index`, which starts from the newest snapshot and the blobs"
     )]
     NoMetadata(String),
+    /// The disk lacks the metadata, and the bucket has it or may have it.
+    #[error("{0}")]
+    Recovery(String),
     /// Another node holds the data directory.
     #[error(
         "the data directory {0} is in use by a running node or a back-up: check with portolan status and the \
@@ -149,6 +161,15 @@ pub enum ServeError {
     /// The store.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The settings of the bucket.
+    #[error("storage.bucket: {0}")]
+    BucketSettings(String),
+    /// The site's database, or this node's place in it.
+    #[error(transparent)]
+    Cluster(#[from] cluster::ClusterError),
+    /// The other nodes could not be told how to reach this one.
+    #[error("this machine's address for the site's other nodes is not known: set cluster.advertise")]
+    NoAddress,
     /// A listener, or its certificate.
     #[error(transparent)]
     Listen(#[from] server::BindError),
@@ -220,57 +241,35 @@ async fn run(config: &Config, env: &Environment) -> Result<(), ServeError> {
 
 async fn live(config: &Config, env: &Environment, untold: &mut Option<String>) -> Result<(), ServeError> {
     let mut signals = Signals::listen().map_err(ServeError::Process)?;
+    if let Some(database) = &config.cluster.database {
+        return Box::pin(roles::live(config, database, env, untold, &mut signals)).await;
+    }
+    let enter = async {
+        recovery::refuse_lost_disk(config, env).await?;
+        entry::Entry::make(config, env).await
+    };
     let entry = tokio::select! {
-        entry = Box::pin(entry::Entry::make(config, env)) => entry?,
+        entry = Box::pin(enter) => entry?,
         () = signals.next() => return Ok(()),
     };
-    let proxy = config.proxy.outbound().unwrap_or_default();
-    for cause in proxy.iter().flat_map(|proxy| &proxy.ignored) {
-        tracing::warn!(cause, "a proxy variable is ignored");
-    }
-    let acme = config.http.acme.as_ref().map(|table| acme::AcmeSettings::read(table, proxy, &*env.fs)).transpose()?;
-    let certificates = Arc::new(ports::Awaited::default());
-    let server = ports::take(config, &env.clock, &certificates).await?;
+    let (server, ports) = Ports::take(config, env).await?;
     let node = Node::open(config, env, untold).await?;
-    let _export = traces::export(&node.handles);
-    let open = |settings| {
-        AcmeClient::open(settings, identity_files(config, env), Arc::clone(&node.env.clock), node.workers.clone())
-    };
-    let acme = acme.map(open).transpose()?;
-    match &acme {
-        Some(acme) => certificates.are(Arc::<AcmeClient>::clone(acme)),
-        None => certificates.are(Arc::<Certificates>::clone(node.services.site.certificates())),
-    }
-    if let Some(source) = server.certificate() {
-        node.services.site.serves_https(source);
-    }
+    // The lookup lives as long as the process, and must not keep the store open.
+    let site = Arc::downgrade(&node.handles.site);
+    let _export = traces::export(&node.handles, move || site.upgrade());
+    let acme = ports.attach(&node)?;
     entry.report_to(&node.handles.site);
-    let env = &node.env;
     let server = server.with_socket(&config.storage.data.join(cli::SOCKET))?;
-    let bound = server.bound().clone();
-    node.services.admin.listens_on(addresses(&bound));
     node.start_workers().await;
     let part = MeshRuntime::take(node.runtime_config(config)).await?;
-    let server = if config.mesh.https.is_some() { server.with_peers(part.peers()) } else { server };
+    ports.pass_peers_to(Some(&part));
     server.serve(&node.app, &node.requests)?;
-    if let Some(acme) = acme {
-        let mut registrations = node.registrations.lock();
-        registrations.worker("certificate by ACME", &acme, AcmeClient::keep_renewed);
-        registrations.workers.start();
-    }
+    node.keep_renewed(acme);
     node.app.readiness().ready();
-    node.announce(config, env, &bound);
+    node.announce(&ports.bound);
     *untold = None;
-    tracing::info!(listen = ?addresses(&bound), "ready");
     signals.next().await;
-    tracing::info!("stopping: running requests may finish; a second signal stops the node immediately");
-    tokio::select! {
-        outcome = node.stop(config, &part) => outcome,
-        () = signals.next() => {
-            tracing::warn!("stopped at once");
-            Err(ServeError::Aborted)
-        }
-    }
+    signals.unless_repeated(node.stop(config, &part)).await
 }
 
 fn addresses(bound: &BoundAddresses) -> Vec<String> {
@@ -279,284 +278,10 @@ fn addresses(bound: &BoundAddresses) -> Vec<String> {
     std::iter::once(format!("{scheme}://{}", bound.main)).chain(telemetry).collect()
 }
 
-/// A node, opened and not yet listening.
-struct Node {
-    app: Arc<AppState>,
-    handles: Handles,
-    services: Services,
-    /// The workers and peer protocols that have not been started.
-    registrations: Mutex<Registrations>,
-    /// Peers are served for as long as this is held.
-    protocols: OnceLock<Arc<PeerProtocols>>,
-    secret: NodeSecret,
-    /// The environment it was opened in, with the corrected clock.
-    env: Environment,
-    /// Requests and the tasks they start.
-    requests: TaskScope,
-    /// Periodic tasks.
-    workers: TaskScope,
-    /// The writer of the metadata.
-    engines: TaskScope,
-    password: AdminPassword,
-    first_start: bool,
-    _lock: Arc<dyn File>,
-}
-
-impl Node {
-    /// Opens a node. A generated password is put into `made` at once, so it survives any later failure.
-    async fn open(config: &Config, env: &Environment, made: &mut Option<String>) -> Result<Self, ServeError> {
-        let requests = TaskScope::new();
-        let time = Arc::new(CorrectedClock::new(Arc::clone(&env.clock)));
-        let env = &Environment { clock: Arc::<CorrectedClock>::clone(&time), ..env.clone() };
-        let first_start = env.fs.file_len(&config.storage.data.join(METADATA)).ok().flatten().is_none();
-        let data = &config.storage.data;
-        data_directory::make(&*env.fs, data)?;
-        let opened = OpenedStorage::open(config, env, &requests)?;
-        data_directory::warn_if_open(data);
-        let OpenedStorage { store, disk, snapshots, health, audit, engines, secret, _lock } = opened;
-        let model = Model::open(Arc::clone(&store), requests.clone()).await?;
-        let is_founder = store.meta().membership().is_founder();
-        if is_founder {
-            model.make_library(&*env.entropy).await?;
-        }
-        let (authenticator, password) = open_auth(config, env, (&store, &model), &requests).await?;
-        *made = password.as_ref().map(|password| password.reveal().to_owned());
-        let records = SiteRecords::open(Arc::clone(&store), Arc::clone(&model), Arc::clone(&env.clock)).await?;
-        let site = Site::new(OpenSite {
-            certificates: open_certificates(config, env, &store)?,
-            store: Arc::clone(&store),
-            records,
-            identity_files: identity_files(config, env),
-            time,
-            entropy: Arc::clone(&env.entropy),
-            advertised: mesh_runtime::advertised(config),
-        });
-        site.open_catch_up(first_start && !is_founder).await?;
-        let audit = Audit::new(AuditParts {
-            log: audit,
-            fs: Arc::clone(&env.fs),
-            dir: config.storage.data.join("audit"),
-            sync: config.storage.sync == config::Sync::On,
-            store: Arc::clone(&store),
-            clock: Arc::clone(&env.clock),
-            scope: requests.clone(),
-        });
-        let fetch = Transfers::new(OpenTransfers {
-            store: Arc::clone(&store),
-            model: Arc::clone(&model),
-            site: Arc::clone(&site),
-            scope: requests.clone(),
-            clock: Arc::clone(&env.clock),
-        });
-        let cache = open_cache(config, env, (&store, &model, &fetch), &requests).await?;
-        let migration = pre_join::open(config, env, &engines).transpose().map(|earlier| {
-            // The mesh has the current data, and serving that is better than not starting.
-            let earlier = earlier.map_err(|error| {
-                tracing::error!(%error, "this node's data from before it joined can't be read");
-                format!(
-                    "this node's data from before it joined can't be read: {error}. Restore earlier/meta.redb from \
-                     a copy and restart, or discard the data: portolan mesh migration --end"
-                )
-            });
-            let (fs, data) = (Arc::clone(&env.fs), data.clone());
-            Migration::new(OpenMigration {
-                earlier,
-                forget: Box::new(move || pre_join::forget(&*fs, &data)),
-                store: Arc::clone(&store),
-                model: Arc::clone(&model),
-                site: Arc::clone(&site),
-                secret: secret.clone(),
-                clock: Arc::clone(&env.clock),
-                entropy: Arc::clone(&env.entropy),
-                scope: requests.clone(),
-            })
-        });
-        let (clock, entropy) = (Arc::clone(&env.clock), Arc::clone(&env.entropy));
-        let audit = AuditTrail::new(audit, Arc::clone(&model), Arc::clone(&clock), &*entropy);
-        let resources = Resources::new(
-            Arc::clone(&store),
-            Arc::clone(&model),
-            Arc::clone(&site),
-            Arc::clone(&audit),
-            Arc::clone(&clock),
-            Arc::clone(&entropy),
-        );
-        let authenticator = Arc::new(authenticator.reaching(Arc::clone(&site), Arc::new(RealNetwork)));
-        let handles = Handles {
-            config: Arc::new(config.clone()),
-            jobs: Jobs::new(Arc::clone(&store), Arc::clone(&clock), requests.clone()),
-            metrics: Arc::new(Metrics::new()),
-            scope: requests.clone(),
-            store,
-            disk,
-            model,
-            site,
-            transfers: fetch,
-            cache,
-            audit,
-            resources,
-            clock,
-            entropy,
-        };
-        let workers = TaskScope::new();
-        let mut registrations =
-            Registrations::new(workers.clone(), Arc::clone(&env.clock), Arc::clone(&handles.metrics));
-        let parts = FeatureParts { authenticator: &authenticator, snapshots, migration, secret: secret.clone() };
-        let services = Services::new(&handles, parts, &mut registrations);
-        handles.metrics.add(metrics::Tasks([requests.clone(), workers.clone(), engines.clone()]));
-        services.admin.apply_settings();
-        services.admin.open_series(StateFile::at(Arc::clone(&env.fs), data, SERIES)).await;
-        services.scanning.open_scanning(config).await;
-        services.admin.open_jobs(std::mem::take(&mut registrations.jobs), config).await?;
-        let app = AppState::new(RestApi::new(services.clone()).http_parts(&handles, authenticator, health));
-        let password = password.map_or(AdminPassword::Given, |made| AdminPassword::Made(made.reveal().into()));
-        Ok(Self {
-            registrations: Mutex::new(registrations),
-            protocols: OnceLock::new(),
-            app,
-            handles,
-            services,
-            secret,
-            env: env.clone(),
-            requests,
-            workers,
-            engines,
-            password,
-            // A site that joined has the accounts of its mesh, and shows no welcome message.
-            first_start: first_start && is_founder,
-            _lock,
-        })
-    }
-
-    /// Returns the configuration of the mesh runtime.
-    fn runtime_config(&self, config: &Config) -> MeshRuntimeConfig {
-        MeshRuntimeConfig {
-            config: Arc::new(config.clone()),
-            env: self.env.clone(),
-            site: Arc::clone(&self.handles.site),
-            secret: self.secret.clone(),
-            admin: Arc::clone(&self.services.admin),
-            store: Arc::clone(&self.handles.store),
-            model: Arc::clone(&self.handles.model),
-            scope: self.requests.clone(),
-        }
-    }
-
-    /// Writes the address file for programs, and prints the address for users. A full disk does not prevent the start:
-    /// pulls still work, and deletes free space.
-    fn announce(&self, config: &Config, env: &Environment, bound: &BoundAddresses) {
-        let address = WelcomeAddress::of(config, bound.main, &host_name());
-        self.services.webhooks.listens_at(address.url.clone(), address.is_guess.then(|| address.registry.clone()));
-        let mut own = config.clone();
-        own.http.public_url = None;
-        self.services.scanning.open_to_adapters(AdapterAccess {
-            public_url: address.url.clone(),
-            internal_url: WelcomeAddress::of(&own, bound.main, &host_name()).url,
-            passes: self.app.scanner_passes(),
-        });
-        self.handles.store.make_room();
-        let main = format!("{}://{}", if bound.tls { "https" } else { "http" }, bound.main);
-        let cache = bound.mirror.map(|cache| format!("http://{cache}"));
-        for (name, url) in [(cli::ADDRESS, Some(main)), (cli::MIRROR_ADDRESS, cache)] {
-            let file = config.storage.data.join(name);
-            if let Err(error) = write_address(&*env.fs, &file, url.as_deref()) {
-                tracing::warn!(file = %file.display(), %error, "this node's address file can't be written");
-            }
-        }
-        let data = config.storage.data.display().to_string();
-        let text = match (&self.password, self.first_start) {
-            (AdminPassword::Made(_), _) | (AdminPassword::Given, true) => {
-                welcome::first_start(&address, &data, &self.password)
-            }
-            (AdminPassword::Given, false) => welcome::started(&address, &data),
-        };
-        cli::terminal::print_line(&text);
-    }
-
-    async fn stop(&self, config: &Config, part: &MeshRuntime) -> Result<(), ServeError> {
-        self.app.readiness().draining();
-        part.leave().await;
-        // The server closes remaining connections after its own timeout; the rest is for work that outlives its
-        // request.
-        let mut left = self.requests.stop(config.http.drain.0 + WORKERS_END).await;
-        left += self.workers.stop(WORKERS_END).await;
-        self.services.placement.save_pull_counts().await;
-        self.handles.cache.maintain(true).await;
-        self.services.admin.sample_series(self.app.metrics()).await;
-        let admin = Arc::clone(&self.services.admin);
-        let _ = TaskScope::new().run_blocking("write the series", move || admin.save_series()).await;
-        self.handles.audit.log().end_counting();
-        drain_audit(TaskScope::new(), Arc::clone(self.handles.audit.log()), Drain::IfAnyWaits).await;
-        left += self.engines.stop(WORKERS_END).await;
-        tracing::info!(left, "stopped");
-        if left == 0 { Ok(()) } else { Err(ServeError::Aborted) }
-    }
-}
-
 /// The files that hold this node's identity.
 fn identity_files(config: &Config, env: &Environment) -> IdentityFiles {
     let (fs, entropy) = (Arc::clone(&env.fs), Arc::clone(&env.entropy));
     IdentityFiles { fs, data: config.storage.data.clone(), entropy }
-}
-
-/// Opens the certificates that are presented to clients when the mesh's own CA vouches for this site.
-fn open_certificates(config: &Config, env: &Environment, store: &Store) -> Result<Arc<Certificates>, ServeError> {
-    let membership = store.meta().membership();
-    let begins = membership.is_founder().then(|| MeshId::of(&membership.root));
-    let (clock, entropy) = (Arc::clone(&env.clock), Arc::clone(&env.entropy));
-    // Invalid hosts were rejected with the configuration.
-    let names = config.http.hosts().unwrap_or_default();
-    Ok(Certificates::open(identity_files(config, env), names, begins, clock, entropy)?)
-}
-
-async fn open_auth(
-    config: &Config,
-    env: &Environment,
-    (store, model): (&Arc<Store>, &Arc<Model>),
-    tasks: &TaskScope,
-) -> Result<(Authenticator, Option<ClientSecret>), ServeError> {
-    // A Kubernetes Secret made from a file ends with a line break.
-    let set = std::env::var(PASSWORD_VARIABLE).ok().map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
-    let set = set.filter(|text| !text.is_empty()).map(ClientSecret::new);
-    let parts = OpenAuth {
-        store: Arc::clone(store),
-        model: Arc::clone(model),
-        clock: Arc::clone(&env.clock),
-        entropy: Arc::clone(&env.entropy),
-        tasks: tasks.clone(),
-        rules: AuthRules {
-            token_ttl: config.auth.token_ttl.0,
-            cache_ttl: config.auth.credential_cache.0,
-            password_checks: config.limits.password_checks as usize,
-        },
-    };
-    Ok(Authenticator::open(parts, set).await?)
-}
-
-/// Opens the proxy cache, with this node's local settings for upstreams.
-async fn open_cache(
-    config: &Config,
-    env: &Environment,
-    (store, model, fetch): (&Arc<Store>, &Arc<Model>, &Transfers),
-    scope: &TaskScope,
-) -> Result<ProxyCache, ServeError> {
-    let invalid = |error: String| ServeError::Process(io::Error::new(io::ErrorKind::InvalidInput, error));
-    let through = config.proxy.outbound().map_err(|error| invalid(format!("proxy.through {error}")))?;
-    let parts = OpenProxyCache {
-        store: Arc::clone(store),
-        model: Arc::clone(model),
-        fetch: fetch.clone(),
-        clock: Arc::clone(&env.clock),
-        entropy: Arc::clone(&env.entropy),
-        fs: Arc::clone(&env.fs),
-        network: Arc::new(RealNetwork),
-        scope: scope.clone(),
-        own: LocalUpstreamSettings { credentials: config.proxy.credentials.clone(), through },
-        most: Some(config.proxy.cache.0).filter(|most| *most > 0),
-        note: StateFile::at(Arc::clone(&env.fs), &config.storage.data, "caches"),
-    };
-    let opened = scope.run_blocking("read what the caches hold", move || ProxyCache::open(parts)).await;
-    opened.map_err(|lost| invalid(lost.to_string()))
 }
 
 fn host_name() -> String {
@@ -592,6 +317,18 @@ impl Signals {
             drop(signal(SignalKind::hangup())?);
         }
         Ok(Self(receiver))
+    }
+
+    /// Awaits the node's stop, or the next signal.
+    async fn unless_repeated(&mut self, stop: impl Future<Output = Result<(), ServeError>>) -> Result<(), ServeError> {
+        tracing::info!("stopping: running requests may finish; a second signal stops the node immediately");
+        tokio::select! {
+            outcome = stop => outcome,
+            () = self.next() => {
+                tracing::warn!("stopped at once");
+                Err(ServeError::Aborted)
+            }
+        }
     }
 
     async fn next(&mut self) {

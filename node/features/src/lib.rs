@@ -45,6 +45,8 @@ pub struct Services {
     pub replication: Arc<Replication>,
     pub lifecycle: Arc<Lifecycle>,
     pub admin: Arc<Admin>,
+    /// The owner of two sources of metrics. Open connections keep the metrics, which must not keep a former term alive.
+    _sources: Arc<dyn std::fmt::Debug + Send + Sync>,
 }
 
 /// The parts of a node that only single features need.
@@ -66,8 +68,9 @@ impl Services {
         let FeatureParts { authenticator, snapshots, migration, secret } = parts;
         registrations.metrics(&node.site);
         registrations.metrics(&node.jobs);
-        node.metrics.add(node.transfers.clone());
-        node.metrics.add(node.cache.clone());
+        let sources = (Arc::new(node.transfers.clone()), Arc::new(node.cache.clone()));
+        registrations.metrics(&sources.0);
+        registrations.metrics(&sources.1);
         let (core, unscanned) = Core::new(node, registrations);
         let artifacts = Artifacts::new(node, &core);
         let accounts = Accounts::new(node, authenticator);
@@ -113,6 +116,7 @@ impl Services {
             replication,
             lifecycle,
             admin,
+            _sources: Arc::new(sources),
         }
     }
 }

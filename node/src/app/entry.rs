@@ -45,6 +45,11 @@ impl Entry {
         Ok(Self { founders: Some(founders), problem: None })
     }
 
+    /// The outcome for one more set of services. A site with several nodes has no peer group.
+    pub(super) fn again(&self) -> Self {
+        Self { founders: None, problem: self.problem.clone() }
+    }
+
     /// Passes the outcome to the opened site.
     pub(super) fn report_to(self, site: &Site) {
         if let Some(founders) = self.founders {

@@ -99,6 +99,9 @@ impl MeshRuntime {
 
     /// Stops the mesh runtime. Nothing is accepted from peers afterwards.
     pub(super) async fn leave(&self) {
+        if self.tries.is_stopping() {
+            return;
+        }
         self.tries.stop(WORKERS_END).await;
         if let Some(taken) = self.taken.get() {
             taken.member.stop().await;
@@ -181,6 +184,8 @@ impl Running {
             tracing::warn!(%error, "the invitation's grants can't be stored now; other sites will send them again");
         }
         let damage = DamageChecks::new(Arc::clone(&blobs), Arc::clone(&env.clock), config.scrub.rate.0);
+        // The member reads all records, and is told of removals only once the site knows it.
+        let paused = site.pause_history().await;
         let member = MeshMember::start(MemberParts {
             secret: secret.clone(),
             mesh: MeshId::of(&store.meta().membership().root),
@@ -198,6 +203,7 @@ impl Running {
             member.map_port();
         }
         site.takes_part(Arc::clone(&member));
+        drop(paused);
         follow_rights(Arc::clone(&endpoint), Arc::clone(site), scope);
         tracing::info!(%listen, site = site.name(), "this node takes part in its mesh");
         Ok(Self { endpoint, member })

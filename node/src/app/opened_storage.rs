@@ -2,6 +2,10 @@
 //!
 //! Crash tests use this too, on a simulated disk.
 
+use bucket::{Bucket, BucketIo};
+use storage::snapshots::BucketSnapshots;
+use storage::store::OpenBucketBlobs;
+
 use super::*;
 
 /// The opened and recovered storage. Crash tests also start from it.
@@ -53,6 +57,7 @@ impl OpenedStorage {
         let Environment { fs, clock, entropy } = env;
         let data = &config.storage.data;
         let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
+        let bucket = open_bucket(config, env, scope)?;
         let lock = lock(&**fs, data)?;
         pre_join::complete(config, env)?;
         check_metadata(&**fs, data, absent)?;
@@ -73,7 +78,15 @@ impl OpenedStorage {
             author,
             scope: engines.clone(),
         };
-        let meta = Arc::new(MetaStore::open_after(options, audit.last())?);
+        let is_shared = config.cluster.database.is_some();
+        let meta = match absent {
+            Absent::MeansFresh if is_shared => MetaStore::open_replica(options, audit.last()),
+            Absent::MeansFresh | Absent::MadeAgain => MetaStore::open_after(options, audit.last()),
+        };
+        if let Err(MetaError::Unavailable(cause)) = meta {
+            return Err(unusable(io::Error::other(cause)));
+        }
+        let meta = Arc::new(meta?);
         let disk =
             DiskSpace::open(Arc::clone(fs), data.clone(), room_limits(config), Arc::clone(clock)).map_err(unusable)?;
         let blobs = FileBlobs::open(Arc::clone(fs), data, Arc::clone(clock), scope.clone(), health.clone());
@@ -89,7 +102,7 @@ impl OpenedStorage {
         })
         .map_err(unusable)?;
         let kept = config.storage.snapshots_kept as usize;
-        let snapshots = Snapshots::new(Arc::clone(&meta), Arc::clone(fs), data.join("snapshots"), kept, scope.clone());
+        let mut snapshots = Snapshots::new(Arc::clone(&meta), Arc::clone(fs), data.join("snapshots"), kept, scope.clone());
         let engines_of_store = Backends {
             meta,
             blobs: Arc::new(blobs.map_err(unusable)?),
@@ -97,12 +110,38 @@ impl OpenedStorage {
             health: health.clone(),
             room: disk.clone(),
         };
-        let store = Arc::new(Store::new(engines_of_store, leases(config), Arc::clone(clock)));
+        let mut store = Store::new(engines_of_store, leases(config), Arc::clone(clock));
+        if let Some(bucket) = bucket {
+            snapshots = snapshots.with_bucket(bucket_snapshots(bucket.clone(), &secret, identity_files(config, env), scope));
+            store = store.with_bucket(OpenBucketBlobs {
+                bucket,
+                working_copy: config.storage.working_copy.0,
+                redirect: config.storage.redirect,
+                is_shared,
+                entropy: Arc::clone(entropy),
+                // Downloads go on while the requests that read them drain.
+                scope: engines.clone(),
+            });
+        }
+        let store = Arc::new(store);
         if pre_join::is_there(&**fs, data).map_err(unusable)? {
             store.spare(SparedBlobs::All);
         }
         Ok(Self { store, disk, snapshots, health, audit, engines, secret, _lock: lock })
     }
+}
+
+/// Creates the client of `storage.bucket`, without a request.
+pub(super) fn open_bucket(config: &Config, env: &Environment, scope: &TaskScope) -> Result<Option<Bucket>, ServeError> {
+    let Some(url) = &config.storage.bucket else { return Ok(None) };
+    let proxy = config.proxy.outbound().unwrap_or_default();
+    let bucket = Bucket::open(url, BucketIo { clock: Arc::clone(&env.clock), proxy, scope: scope.clone() });
+    bucket.map(Some).map_err(|error| ServeError::BucketSettings(error.to_string()))
+}
+
+/// The snapshots in a bucket of the site with this key.
+pub(super) fn bucket_snapshots(bucket: Bucket, secret: &NodeSecret, files: IdentityFiles, scope: &TaskScope) -> BucketSnapshots {
+    BucketSnapshots::new(bucket, secret, files.fs, files.entropy, files.data, scope.clone())
 }
 
 /// Refuses to create new metadata beside existing content, unless that is requested.

@@ -8,10 +8,12 @@ use base::os::RealNetwork;
 use base::workers::{LostTask, TaskScope};
 use model::Model;
 use rest::forwarded_api::ForwardedApi;
+use server::nodes::LeaderClient;
 use site::accounts::{self, VerifierExchange};
 use site::{forward, logins};
 use storage::audit::Audit;
 use storage::{DiskSpace, Store};
+use tls::acme::AcmeClient;
 use wiring::{Handles, Registrations};
 
 use super::Node;
@@ -31,6 +33,9 @@ const CACHES_PERIOD: Duration = Duration::from_secs(3);
 /// The interval for removing expired sessions and maintaining the ballast.
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(30);
 
+/// The interval for updating a follower's files of the audit log.
+const AUDIT_COPY_PERIOD: Duration = Duration::from_secs(5);
+
 /// The timeout for draining events to the audit log; the rest wait for the next round.
 const AUDIT_LIMIT: Duration = Duration::from_secs(60);
 
@@ -44,6 +49,36 @@ impl Node {
         self.register_logins(node);
         self.register_periodic(node);
         self.handles.site.set_protocols(self.protocols.get_or_init(|| Arc::new(std::mem::take(&mut node.protocols))));
+        node.workers.start();
+    }
+
+    /// Starts the renewal of a certificate by ACME. The listeners must be serving.
+    pub(super) fn keep_renewed(&self, acme: Option<Arc<AcmeClient>>) {
+        if let Some(acme) = acme {
+            let mut node = self.registrations.lock();
+            node.worker("certificate by ACME", &acme, AcmeClient::keep_renewed);
+            node.workers.start();
+        }
+    }
+
+    /// Starts the workers of a follower, in place of the registered ones. None of them writes metadata.
+    pub(super) fn start_follower(&self, leader: &Arc<LeaderClient>) {
+        let Handles { store, disk, site, audit, clock, metrics, .. } = &self.handles;
+        let mut node = Registrations::new(self.workers.clone(), Arc::clone(clock), Arc::clone(metrics));
+        let (registry, leader) = (&self.services.registry, Arc::clone(leader));
+        node.worker("roster", site.records(), async |records| records.follow().await);
+        node.worker("index of the proxy cache", registry, async move |registry| leader.copy_cache_index(&registry).await);
+        node.periodic("settings", AUDIT_PERIOD, &self.services, async |services| {
+            services.admin.apply_settings();
+            if let Err(error) = services.site.open_catch_up(false).await {
+                tracing::warn!(%error, "whether this site has its mesh's records can't be read");
+            }
+        });
+        node.periodic("audit", AUDIT_COPY_PERIOD, &(self.workers.clone(), Arc::clone(audit.log())), async |(scope, log)| {
+            drain_audit(scope, log, Drain::Always).await;
+        });
+        node.periodic("complete images", HOUSEKEEPING_PERIOD, registry, async |registry| registry.recheck_images());
+        node.periodic("disk", HOUSEKEEPING_PERIOD, &(self.workers.clone(), disk.clone(), Arc::clone(store)), tidy_disk);
         node.workers.start();
     }
 
@@ -79,6 +114,13 @@ impl Node {
         node.protocol(logins::HEAD, &auth, |auth, peer, exchange| logins::serve(auth, peer, exchange));
         node.worker("directories", &auth, async |auth| auth.follow_directories().await);
         node.worker("checks of kept passwords", &auth, async |auth| auth.run_late_checks().await);
+        if self.handles.cluster.is_some() {
+            node.periodic("sessions", HOUSEKEEPING_PERIOD, &auth, async |auth| {
+                if let Err(error) = auth.save_sessions().await {
+                    tracing::warn!(%error, "the browser sessions could not be stored for the next leader");
+                }
+            });
+        }
     }
 
     fn register_periodic(&self, node: &mut Registrations) {
@@ -130,13 +172,17 @@ pub(super) async fn drain_audit(scope: TaskScope, audit: Arc<Audit>, when: Drain
 }
 
 async fn housekeeping((scope, disk, store, model): (TaskScope, DiskSpace, Arc<Store>, Arc<Model>)) {
-    if let Err(error) = store.uploads().expire().await {
-        tracing::warn!(%error, "expired upload sessions could not be removed");
-    }
+    tidy_disk((scope, disk, store)).await;
     match model.settle_ids().await {
         Ok(0) => {}
         Ok(settled) => tracing::warn!(settled, "duplicate ids were replaced by new ones"),
         Err(error) => tracing::warn!(%error, "duplicate ids could not be replaced"),
+    }
+}
+
+async fn tidy_disk((scope, disk, store): (TaskScope, DiskSpace, Arc<Store>)) {
+    if let Err(error) = store.uploads().expire().await {
+        tracing::warn!(%error, "expired upload sessions could not be removed");
     }
     if let Ok(Err(error)) = scope.run_blocking("ballast", move || disk.restore_ballast()).await {
         tracing::debug!(%error, "the ballast file is not in place");

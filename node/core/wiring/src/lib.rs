@@ -24,11 +24,24 @@ use site::services::PeerProtocols;
 use storage::{DiskSpace, Store};
 use transfer::Transfers;
 
+/// The role that a set of services is built for. A node builds a new set when its role changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// The node that writes, runs the jobs and workers, and takes part in the mesh. A lone node is one too.
+    Leader,
+    /// A node that only reads.
+    Follower,
+}
+
 /// The lower layers of a node.
 #[derive(Debug)]
 pub struct Handles {
     /// The configuration that the node was started with.
     pub config: Arc<Config>,
+    /// The role of these services.
+    pub role: Role,
+    /// The site's other nodes and their database; `None` at a lone node.
+    pub cluster: Option<cluster::Cluster>,
     /// Blobs and metadata.
     pub store: Arc<Store>,
     /// The free space of the data directory.
@@ -57,7 +70,7 @@ pub struct Handles {
     pub scope: TaskScope,
 }
 
-/// The jobs, workers and peer protocols of a node. Nothing runs until the node starts them.
+/// The jobs, workers and peer protocols of a node. Nothing runs until the node starts them, which a follower never does.
 #[derive(Debug)]
 pub struct Registrations {
     /// The kinds of jobs, for [`Jobs::open`].

@@ -225,6 +225,8 @@ impl Edge {
         config.projects.create = ProjectCreation::Push;
         let audit = AuditTrail::new(audit(&store, &dir, &scope), Arc::clone(&model), Arc::clone(&time), &*entropy);
         let handles = Handles {
+            role: wiring::Role::Leader,
+            cluster: None,
             config: Arc::new(config.clone()),
             disk: DiskSpace::open(fs, dir.root().into(), limits, Arc::clone(&clock)).unwrap(),
             model: Arc::clone(&model),

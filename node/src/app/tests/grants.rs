@@ -116,7 +116,7 @@ impl Running {
     }
 
     fn key(&self) -> protocol::identity::NodeKey {
-        self.node.secret.key()
+        self.node.storage.secret.key()
     }
 
     fn grant(&self) -> RecordId {

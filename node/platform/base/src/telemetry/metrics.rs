@@ -55,6 +55,7 @@ impl MetricConstructor<Histogram> for DurationBuckets {
     }
 }
 
+#[derive(Clone)]
 struct Durations(Family<RouteLabel, Histogram, DurationBuckets>);
 
 impl Default for Durations {
@@ -75,9 +76,11 @@ impl<S: MetricSource> AnySource for S {
 }
 
 /// All metrics of one node.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Metrics {
-    sources: Mutex<Vec<Arc<dyn AnySource>>>,
+    sources: Arc<Mutex<Vec<Arc<dyn AnySource>>>>,
+    /// The counts from before [`Metrics::without_sources`], which the totals leave out.
+    earlier: ClientTotals,
     requests: Family<RequestLabels, Counter>,
     durations: Durations,
     auth: Family<OutcomeLabel, Counter>,
@@ -126,6 +129,13 @@ impl Metrics {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Returns metrics that share the counters of the HTTP server, and have no other source yet.
+    #[must_use]
+    pub fn without_sources(&self) -> Self {
+        let shared = Self { sources: Arc::default(), earlier: ClientTotals::default(), ..self.clone() };
+        Self { earlier: shared.client_totals(), ..shared }
     }
 
     /// Adds a source to all later scrapes.
@@ -197,12 +207,12 @@ impl Metrics {
             self.requests.get(&labels).map_or(0, |counter| counter.get())
         };
         ClientTotals {
-            pulls: manifests("GET"),
-            pushes: manifests("PUT"),
-            errors: self.server_errors.get(),
-            served_bytes: self.content_out.get(),
-            received_bytes: self.content_in.get(),
-            cache_saved_bytes: self.cache_saved.get(),
+            pulls: manifests("GET") - self.earlier.pulls,
+            pushes: manifests("PUT") - self.earlier.pushes,
+            errors: self.server_errors.get() - self.earlier.errors,
+            served_bytes: self.content_out.get() - self.earlier.served_bytes,
+            received_bytes: self.content_in.get() - self.earlier.received_bytes,
+            cache_saved_bytes: self.cache_saved.get() - self.earlier.cache_saved_bytes,
         }
     }
 

@@ -39,7 +39,7 @@ const ATTEMPT: Duration = Duration::from_secs(600);
 
 /// The ACME client, which serves the stored certificate and renews it.
 pub struct AcmeClient {
-    settings: AcmeSettings,
+    settings: Arc<AcmeSettings>,
     identity_files: IdentityFiles,
     clock: Arc<dyn Clock>,
     scope: TaskScope,
@@ -68,7 +68,7 @@ impl AcmeClient {
     /// # Errors
     /// [`IdentityError::Disk`].
     pub fn open(
-        settings: AcmeSettings,
+        settings: Arc<AcmeSettings>,
         identity_files: IdentityFiles,
         clock: Arc<dyn Clock>,
         scope: TaskScope,

@@ -28,7 +28,7 @@ async fn a_grant_shown_in_a_hello_is_stored_only_if_an_authority_signed_it() {
             actor: "test",
             prev: Vec::new(),
         };
-        let record = draft.sign(&signer.node.secret).unwrap();
+        let record = draft.sign(&signer.node.storage.secret).unwrap();
         let (id, mut chain) = (record.id(), signer.node.handles.store.meta().membership().chain.clone());
         chain.push(StoredRecord { record, value: Some(value.as_slice().into()) });
         assert_eq!(matches!(admission.evaluate(guest, chain).await.unwrap(), HandshakeResult::Full(_)), counts);

@@ -1,0 +1,82 @@
+//! The parts of a node that last as long as its process, whatever its role.
+
+use cluster::Cluster;
+
+use super::*;
+
+/// The timeout for the last snapshot's way into the bucket.
+const LAST_SNAPSHOT: Duration = Duration::from_secs(20);
+
+/// The open storage of a running node.
+pub(super) struct NodeStorage {
+    pub(super) config: Arc<Config>,
+    /// The environment, with `time` as its clock.
+    pub(super) env: Environment,
+    pub(super) time: Arc<CorrectedClock>,
+    pub(super) store: Arc<Store>,
+    pub(super) disk: DiskSpace,
+    pub(super) snapshots: Snapshots,
+    pub(super) audit: Arc<Audit>,
+    pub(super) secret: NodeSecret,
+    pub(super) cluster: Option<Cluster>,
+    /// The counters of the HTTP server.
+    pub(super) metrics: Metrics,
+    /// Connections, and the work of the store.
+    pub(super) scope: TaskScope,
+    /// The writer of the metadata, and all else that stops last.
+    pub(super) engines: TaskScope,
+    _lock: Arc<dyn File>,
+}
+
+impl NodeStorage {
+    /// Opens the data directory. With a `cluster`, the metadata then follows the site's log.
+    pub(super) async fn open(config: &Config, env: &Environment, cluster: Option<Cluster>) -> Result<Arc<Self>, ServeError> {
+        let (scope, data) = (TaskScope::new(), &config.storage.data);
+        let time = Arc::new(CorrectedClock::new(Arc::clone(&env.clock)));
+        let env = Environment { clock: Arc::<CorrectedClock>::clone(&time), ..env.clone() };
+        data_directory::make(&*env.fs, data)?;
+        let OpenedStorage { store, disk, snapshots, audit, engines, secret, _lock, .. } =
+            OpenedStorage::open(config, &env, &scope)?;
+        data_directory::warn_if_open(data);
+        store.check_bucket().await?;
+        if let Some(cluster) = &cluster {
+            if pre_join::is_there(&*env.fs, data).map_err(ServeError::Process)? {
+                return Err(MeshStart::Migrating.into());
+            }
+            cluster.start(store.meta().clone()).await?;
+        }
+        let audit = Audit::new(AuditParts {
+            log: audit,
+            fs: Arc::clone(&env.fs),
+            dir: data.join("audit"),
+            sync: config.storage.sync == config::Sync::On,
+            store: Arc::clone(&store),
+            clock: Arc::clone(&env.clock),
+            scope: scope.clone(),
+        });
+        let mut local = Registrations::new(scope.clone(), Arc::clone(&env.clock), Arc::default());
+        local.worker("working copy of the bucket", &store, async |store| store.keep_working_copy().await);
+        local.workers.start();
+        let (config, metrics) = (Arc::new(config.clone()), Metrics::new());
+        Ok(Arc::new(Self { config, env, time, store, disk, snapshots, audit, secret, cluster, metrics, scope, engines, _lock }))
+    }
+
+    /// Puts a current snapshot into the bucket, if there is one.
+    pub(super) async fn publish_snapshot(&self) {
+        if self.store.bucket().is_none() {
+            return;
+        }
+        match tokio::time::timeout(LAST_SNAPSHOT, self.snapshots.publish(self.env.clock.now())).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(error)) => tracing::warn!(%error, "the bucket keeps an older snapshot of the metadata"),
+            Err(error) => tracing::warn!(%error, "the bucket keeps an older snapshot of the metadata"),
+        }
+    }
+
+    /// Stops the writer. `left` counts the tasks above it that did not end.
+    pub(super) async fn close(&self, left: usize) -> Result<(), ServeError> {
+        let left = left + self.engines.stop(WORKERS_END).await;
+        tracing::info!(left, "stopped");
+        if left == 0 { Ok(()) } else { Err(ServeError::Aborted) }
+    }
+}
