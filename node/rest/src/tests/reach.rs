@@ -61,7 +61,7 @@ const TABLE: &[(RecordKind, Reach)] = &[
     (RecordKind::ENDORSEMENT, Reach::Unsaid("stands in the scope it is about")),
     (RecordKind::SUSPENSION, Reach::Unsaid("has keys and places alone")),
     (RecordKind::FAREWELL, Reach::Unsaid("has places alone")),
-    (RecordKind::CUT, Reach::Unsaid("no version writes it")),
+    (RecordKind::CUT, Reach::Unsaid("has times and hashes alone, in the scope it is about")),
     (RecordKind::RECEIPT, Reach::Unsaid("has keys and places alone")),
     (RecordKind::LEVEL, Reach::Unsaid("has numbers alone")),
     (RecordKind::SITE, Reach::Unsaid("no version writes it")),

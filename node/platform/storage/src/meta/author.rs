@@ -230,7 +230,7 @@ impl Author {
         let actor = format!("{}{suffix}", shortened(&act.actor, MAX_ACTOR - suffix.len()));
         let draft = RecordDraft {
             scope: topic.scope,
-            time,
+            time: if topic.kind == RecordKind::CUT { protocol::cut::CUT_TIME } else { time },
             kind: topic.kind,
             key: topic.key,
             value,

@@ -130,6 +130,9 @@ impl Checking<'_> {
                 }
                 after = Some(at);
                 self.report.records += 1;
+                if self.meta.is_anchor(at.id).await? {
+                    of_scope.anchor(&held.record);
+                }
                 let taken = of_scope.insert(held.record, held.value);
                 taken.map_err(|error| MetaError::Damaged(format!("record {}: {error}", at.id)))?;
             }

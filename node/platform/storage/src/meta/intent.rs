@@ -340,4 +340,6 @@ pub struct Ingested {
     pub taken: Vec<RecordId>,
     /// Records that were skipped because no grant of their author is known yet.
     pub strangers: Vec<RecordId>,
+    /// Records that were skipped because a cut drops them.
+    pub dropped: Vec<RecordId>,
 }

@@ -297,6 +297,9 @@ impl Writing<'_> {
                 continue;
             }
             let (key, is_alive) = (tables::item(&at, &digest), is_own || self.is_named(&at, &digest)?);
+            if !is_alive {
+                self.tables.untagged_times.remove(&key)?;
+            }
             let is_here = self.tables.manifests.has(&key)?;
             self.follow_remote(&scope, &at, &digest, is_alive)?;
             let (item, changes) = ((scope, at.clone(), digest), if is_here { &mut over } else { &mut missing });
@@ -328,7 +331,7 @@ impl Writing<'_> {
     }
 
     /// Whether a tag or a live manifest names it.
-    fn is_named(&self, at: &StoredRepository, digest: &Digest) -> Result<bool, Failure> {
+    pub(super) fn is_named(&self, at: &StoredRepository, digest: &Digest) -> Result<bool, Failure> {
         let key = tables::item(at, digest);
         Ok(self.tables.tags_of.any(&key)? || self.tables.losers_of.any(&key)? || self.tables.parents.any(&key)?)
     }

@@ -7,12 +7,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use protocol::Timestamp;
+use protocol::cut::is_cut;
 use protocol::identity::NodeKey;
 use protocol::record::{Position, Record, RecordId, RecordKind, ScopeId, StoredRecord};
 use protocol::trust::{MeshTrust, TrustImpact};
 use protocol::view::{StaleJudgements, Topic, View, ViewChanges};
 
 use super::failure::Failure;
+use super::history::{CutNames, Fate};
 use super::records;
 use super::records::{NumberRow, Place, VersionRow};
 use super::set::{Set, next};
@@ -139,14 +141,28 @@ impl Writing<'_> {
         due: Timestamp,
         taken: &mut Ingested,
     ) -> Result<bool, Failure> {
-        let (mut fresh, mut bears_on_trust) = (Vec::new(), false);
+        let (mut fresh, mut bears_on_trust, mut names) = (Vec::new(), false, CutNames::default());
         for held in received {
             let id = held.record.id();
             // Drop a value that does not match its record. Another peer may have the right one.
             let value = held.value.as_deref().filter(|value| held.record.check_value(Some(value)).is_ok());
-            match self.tables.library().get(&id)? {
-                Some(known) if known.value.is_some() || value.is_none() => continue,
-                Some(_) | None => self.keep(&held.record, value)?,
+            match (self.tables.library().get(&id)?, names.fate(&self.tables, &held.record)?) {
+                (known, Fate::Dropped { .. }) => {
+                    taken.dropped.push(id);
+                    known.map_or_else(|| self.learn(&held.record), |_| Ok(()))?;
+                    continue;
+                }
+                (Some(known), _) if known.value.is_some() || value.is_none() => continue,
+                _ if is_cut(&held.record) && held.record.value().is_some() => {
+                    if value.is_none() || self.tables.cut_values.has(&id.0)? {
+                        continue;
+                    }
+                    self.keep_cut(held)?;
+                }
+                (_, fate) => {
+                    self.keep(&held.record, value)?;
+                    self.mark_fate(&id, fate)?;
+                }
             }
             fresh.push(id);
             bears_on_trust |= self.weigh(&held.record, value)?;
@@ -169,6 +185,7 @@ impl Writing<'_> {
     /// Updates trust, the view and the rows for newly stored records.
     fn see(&mut self, fresh: &[RecordId], bears_on_trust: bool, due: Timestamp) -> Result<(), Failure> {
         let authors = if bears_on_trust { self.trust_after(fresh)? } else { BTreeSet::new() };
+        self.recount_cuts(&authors)?;
         let mut changed = self.view(|view, set, trust| {
             // Insert the new records first: a re-evaluation would add them without checking their successors.
             let mut changed = view.insert_all(set, trust, fresh);
@@ -185,9 +202,15 @@ impl Writing<'_> {
 
     /// Restores records hidden by this node's own later sequence numbers, before any row is derived. See
     /// [`View::rewrite_hidden`].
-    fn rewrite_hidden(&mut self, fresh: &[RecordId], changed: &mut ViewChanges) -> Result<(), Failure> {
+    pub(super) fn rewrite_hidden(&mut self, fresh: &[RecordId], changed: &mut ViewChanges) -> Result<(), Failure> {
         let author = self.author;
         for copy in self.view(|view, set, _| view.rewrite_hidden(set, author.secret(), fresh))? {
+            // A copy of a version that only waits for its removal would bring it back for good.
+            let Some(original) = copy.record.body().and_then(|body| body.prev.first()) else { continue };
+            let (original, mut names) = (self.tables.library().promised_id(original)?.record, CutNames::default());
+            if [names.fate(&self.tables, &original)?, names.fate(&self.tables, &copy.record)?] != [Fate::Stays; 2] {
+                continue;
+            }
             self.keep(&copy.record, copy.value.as_deref())?;
             let more = self.view(|view, set, trust| view.insert(set, trust, &copy.record.id()))?;
             changed.topics.extend(more.topics);
@@ -202,6 +225,10 @@ impl Writing<'_> {
         let (mut idle, mut bears_on_trust) = (Vec::new(), false);
         for number in self.tables.idle()? {
             let StoredRecord { record, value } = self.tables.library().promised(number)?;
+            if is_cut(&record) {
+                self.keep_cut(&StoredRecord { record, value })?;
+                continue;
+            }
             // A record in a previously unknown format gets its position among its topic's versions.
             self.keep(&record, value.as_deref())?;
             bears_on_trust |= self.weigh(&record, value.as_deref())?;
@@ -273,13 +300,15 @@ impl Writing<'_> {
 
     /// Writes the rows of a record, or rewrites the existing ones if only its value is new.
     pub(super) fn keep(&mut self, record: &Record, value: Option<&[u8]>) -> Result<(), Failure> {
-        let (id, numbers) = (record.id(), &mut self.totals.numbers);
+        let id = record.id();
         let known: Option<NumberRow> = self.tables.numbers.get(&id.0)?;
-        let number = known.map_or_else(|| next(numbers), |row| row.number);
+        let number = known.map_or_else(|| next(&mut self.totals.numbers), |row| row.number);
         self.tables.moments.mark(&records::moment(&record.scope(), record.time(), &id))?;
         if !self.tables.records.has(&number.to_be_bytes())? {
-            self.tables.arrivals.put_raw(&next(numbers).to_be_bytes(), &number.to_be_bytes())?;
+            let arrival = next(&mut self.totals.numbers);
+            self.put_arrival(number, arrival)?;
         }
+        let numbers = &mut self.totals.numbers;
         self.tables.records.put_raw(&number.to_be_bytes(), &records::stored(record, value))?;
         let is_placed = known.is_some_and(|row| row.place.is_some());
         let Some(body) = record.body().filter(|_| !is_placed) else {

@@ -291,7 +291,8 @@ impl View {
         let ids = self.moments()?.page(&[], after.as_deref(), limit, |key, _| {
             records::read_moment(key).map(Some).ok_or_else(|| "the time can't be read".into())
         })?;
-        let items = ids.items.iter().map(|id| library.promised_id(id)).collect::<Result<_, _>>()?;
+        let cuts = self.cut_values()?;
+        let items = ids.items.iter().map(|id| cuts.with_names(library.promised_id(id)?)).collect::<Result<_, _>>()?;
         Ok(Listing { items, more: ids.more })
     }
 
@@ -310,7 +311,8 @@ impl View {
     pub(super) fn held_records(&self, ids: &[RecordId]) -> Result<Vec<StoredRecord>, Failure> {
         let (numbers, records) = (self.numbers()?, self.records()?);
         let library = Library { numbers: &numbers, records: &records };
-        ids.iter().filter_map(|id| library.get(id).transpose()).collect()
+        let cuts = self.cut_values()?;
+        ids.iter().filter_map(|id| library.get(id).transpose()).map(|held| cuts.with_names(held?)).collect()
     }
 
     pub(super) fn scopes(&self) -> Result<Vec<(ProjectName, ScopeId)>, Failure> {

@@ -32,7 +32,7 @@ pub(super) fn stored(record: &Record, value: Option<&[u8]>) -> Vec<u8> {
 }
 
 /// Decodes a row written by [`stored`], and checks that the value matches the header.
-fn read_stored(row: &[u8]) -> Result<StoredRecord, &'static str> {
+pub(super) fn read_stored(row: &[u8]) -> Result<StoredRecord, &'static str> {
     let (len, rest) = row.split_first_chunk::<LENGTH>().ok_or("the row is cut short")?;
     let len = usize::try_from(u32::from_be_bytes(*len)).map_err(|_| "the header is too long")?;
     let (header, rest) = rest.split_at_checked(len).ok_or("the header is cut short")?;

@@ -182,6 +182,12 @@ impl Writing<'_> {
         if is_alive { self.tables.absent.mark(&absent) } else { self.tables.absent.remove(&absent).map(drop) }
     }
 
+    /// The number of the record from which these rows of a manifest were made.
+    pub(super) fn described_by(&self, at: &StoredRepository, digest: &Digest) -> Result<Option<u64>, Failure> {
+        let remote = self.tables.absent.remote_row(at, digest)?.map(|row| row.record);
+        Ok(remote.or(self.tables.claimants.get(&tables::item(at, digest))?))
+    }
+
     fn description(&mut self, topic: &Topic) -> Result<Option<Description>, Failure> {
         let view = self.view(|view, _, _| view.topic(topic))?;
         let Some(id) = view.live.or(view.said.map(|said| said.id)) else { return Ok(None) };

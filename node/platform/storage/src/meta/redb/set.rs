@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 
 use protocol::ProjectName;
 use protocol::identity::NodeKey;
-use protocol::record::{Position, RecordId, RecordKey, RecordKind, RecordLookup, ScopeId, StoredRecord};
+use protocol::record::{Position, Record, RecordId, RecordKey, RecordKind, RecordLookup, ScopeId, StoredRecord};
 use protocol::view::{AuthorLine, ProjectFacts, Rank, Topic, TopicView, VersionState, ViewStore};
+use redb::ReadableTable;
 
 use super::failure::Failure;
 use super::records::{NumberRow, VersionRow};
@@ -29,7 +30,7 @@ struct Open<'a, 't> {
     failure: Option<Failure>,
 }
 
-impl<'t> Tables<Writable<'t>> {
+impl Tables<Writable<'_>> {
     /// Returns the number of a record, allocating one if needed.
     pub(super) fn number(&mut self, id: &RecordId, numbers: &mut u64) -> Result<NumberRow, Failure> {
         if let Some(row) = self.numbers.get(&id.0)? {
@@ -49,16 +50,27 @@ impl<'t> Tables<Writable<'t>> {
     pub(super) fn author(&mut self, author: &NodeKey, numbers: &mut u64) -> Result<u64, Failure> {
         numbered(&mut self.authors, &author.0, numbers)
     }
+}
 
+impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
     fn ids(&self, numbers: &[u64]) -> Result<Vec<RecordId>, Failure> {
         numbers.iter().map(|number| Ok(self.library().promised(*number)?.record.id())).collect()
     }
 
-    fn behind(&self, table: &Rows<Writable<'t>>, prefix: &[u8]) -> Result<Vec<RecordId>, Failure> {
+    fn behind(&self, table: &Rows<T>, prefix: &[u8]) -> Result<Vec<RecordId>, Failure> {
         self.ids(&table.numbers_behind(prefix)?)
     }
 
-    fn topics_of(&self, author: &NodeKey) -> Result<Vec<(ScopeId, RecordKind, RecordKey)>, Failure> {
+    pub(super) fn version_ids(&self, topic: u64) -> Result<Vec<RecordId>, Failure> {
+        self.ids(&self.kept.versions_of(topic)?.iter().map(|(_, number)| *number).collect::<Vec<_>>())
+    }
+
+    pub(super) fn written_at(&self, author: &NodeKey, position: Position) -> Result<Vec<RecordId>, Failure> {
+        let Some(author) = self.author_number(author)? else { return Ok(Vec::new()) };
+        self.behind(&self.places, &records::places(author, position))
+    }
+
+    pub(super) fn topics_of(&self, author: &NodeKey) -> Result<Vec<(ScopeId, RecordKind, RecordKey)>, Failure> {
         let Some(author) = self.author_number(author)? else { return Ok(Vec::new()) };
         let mut topics = BTreeSet::new();
         self.places.scan(&author.to_be_bytes(), None, |rest, _| {
@@ -72,7 +84,7 @@ impl<'t> Tables<Writable<'t>> {
     }
 
     /// The keys of a kind in a scope, ascending.
-    fn keys(&self, scope: &ScopeId, kind: RecordKind) -> Result<Vec<RecordKey>, Failure> {
+    pub(super) fn keys(&self, scope: &ScopeId, kind: RecordKind) -> Result<Vec<RecordKey>, Failure> {
         let page = self.topics.page(&records::of_kind(scope, kind), None, usize::MAX, |key, _| {
             RecordKey::from_bytes(key.to_vec()).map(Some).ok_or_else(|| "the topic can't be read".into())
         })?;
@@ -172,8 +184,7 @@ impl RecordLookup for Set<'_, '_> {
         let topic = Topic { scope: *scope, kind, key: key.clone() };
         self.with(|open| {
             let Some(number) = open.number(&topic)? else { return Ok(Vec::new()) };
-            let versions = open.tables.kept.versions_of(number)?;
-            open.tables.ids(&versions.iter().map(|(_, number)| *number).collect::<Vec<_>>())
+            open.tables.version_ids(number)
         })
     }
 
@@ -193,10 +204,19 @@ impl RecordLookup for Set<'_, '_> {
     }
 
     fn at(&self, author: &NodeKey, position: Position) -> Vec<RecordId> {
-        self.with(|open| match open.tables.author_number(author)? {
-            Some(author) => open.tables.behind(&open.tables.places, &records::places(author, position)),
-            None => Ok(Vec::new()),
-        })
+        self.with(|open| open.tables.written_at(author, position))
+    }
+
+    fn is_anchor(&self, record: &Record) -> bool {
+        self.with(|open| open.tables.mark_of(&record.id())).is_anchor
+    }
+
+    fn is_dropped(&self, scope: &ScopeId, id: &RecordId) -> bool {
+        self.with(|open| open.tables.is_dropped(scope, id))
+    }
+
+    fn is_followed_aside(&self, id: &RecordId) -> bool {
+        self.with(|open| open.tables.mark_of(id)).was_followed
     }
 }
 
@@ -212,6 +232,15 @@ impl ViewStore for &Set<'_, '_> {
         self.with(|open| {
             let key = records::view(open.made(topic)?);
             open.tables.kept.put(&key, &view)
+        });
+    }
+
+    fn remove_topic(&mut self, topic: &Topic) {
+        self.with(|open| {
+            let Some(number) = open.number(topic)? else { return Ok(()) };
+            open.last = None;
+            open.tables.kept.remove(&records::view(number))?;
+            open.tables.topics.remove(&records::topic(topic)).map(drop)
         });
     }
 

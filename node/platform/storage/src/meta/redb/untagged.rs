@@ -54,7 +54,8 @@ impl View {
         for (digest, row) in found.items {
             let topic = self.topic(&Topic::manifest(scope, repository, &digest))?;
             let said = topic.map_or(Ok(None), |topic| kept.view_of(topic))?.and_then(|view| view.said);
-            listing.items.push((digest, said.map_or(row.pushed, |said| said.time.moment())));
+            let left = tables.untagged_times.get(&tables::item(&at, &digest))?.unwrap_or(Timestamp(0));
+            listing.items.push((digest, said.map_or(row.pushed, |said| said.time.moment()).max(left)));
         }
         Ok(listing)
     }

@@ -141,6 +141,7 @@ impl MetaStore {
 
     /// Lists up to `limit` records in arrival order after the cursor `after` (0 for the start). Also returns the cursor
     /// of the last one, or `after` if there are none. Each record is listed once, even if its value arrives later.
+    /// Cuts come without their values.
     pub fn kept(&self, after: u64, limit: usize) -> MetaFuture<'_, (Vec<StoredRecord>, u64)> {
         self.read(|view| view.arrived(after, limit))
     }
