@@ -23,6 +23,9 @@ pub struct HistoryEntry {
     pub via: Option<String>,
     /// Whether it has no effect because its site lost its rights.
     pub void: bool,
+    /// Whether versions before it were removed because they were older than `gc.history`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub earlier_removed: bool,
     /// In a conflict that is not about a tag: what this version says where the versions differ. At most 20 fields.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub differences: Vec<DifferingField>,

@@ -222,7 +222,9 @@ fn rows(versions: &[HistoryEntry]) -> String {
         let note = if version.void { "void" } else { "" };
         [cells(version), vec![site, note.to_owned()]].concat()
     };
+    let is_cut = versions.iter().any(|version| version.earlier_removed);
     table(&["TIME", "DIGEST", "USER", "SITE", "NOTE"], &versions.iter().map(row).collect::<Vec<_>>())
+        + if is_cut { "earlier versions were removed\n" } else { "" }
 }
 
 fn contested(all: &[OpenConflict]) -> String {

@@ -44,6 +44,7 @@ pub use filter::SiteFilter;
 pub use membership::conflicts::ConflictSummary;
 pub use membership::editing::{BUILT_IN_LABELS, SiteEdit};
 pub use membership::enrolment::NewEnrolmentKey;
+pub use membership::history::HistoryStatus;
 pub use membership::overview::{before, period, some, taken_out};
 pub use membership::renewal::Labels;
 pub use membership::revocation::{LIKELY_SECONDS, SiteEndReason, VerdictSigner};

@@ -137,7 +137,7 @@ impl RecordStore for SiteRecords {
 
     fn sheets(&self, records: Vec<RecordId>) -> PortFuture<'_, Vec<EncodedRecord>> {
         Box::pin(async move {
-            let held = self.store.meta().held_records(records).await.map_err(io)?;
+            let held = self.store.meta().records_to_send(records).await.map_err(io)?;
             Ok(held.iter().map(EncodedRecord::of).collect())
         })
     }
@@ -147,7 +147,7 @@ impl RecordStore for SiteRecords {
             let taken = self.store.meta().ingest(received, self.store.due()).await.map_err(io)?;
             self.model.refresh().await.map_err(io)?;
             self.renew(false).await;
-            Ok(IntakeOutcome { taken: taken.taken, strangers: taken.strangers })
+            Ok(IntakeOutcome { taken: taken.taken, strangers: taken.strangers, dropped: taken.dropped })
         })
     }
 

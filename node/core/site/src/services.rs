@@ -86,6 +86,7 @@ impl Services for SiteServices {
                 (mesh::renew::HEAD, _) => self.site.renew_peer(peer, exchange).await.map_err(Error::other),
                 (ping::HEAD, PeerTerms::Full) => ping::answer(exchange).await.map_err(Error::other),
                 (positions::HEAD, PeerTerms::Full) => self.site.report_positions(peer, exchange).await,
+                (positions::WRITTEN_HEAD, PeerTerms::Full) => self.site.report_written(peer, exchange).await,
                 (damage::HEAD, PeerTerms::Full) => self.damage.serve(peer, exchange).await,
                 (links::HEAD, PeerTerms::Full) => self.site.report_links(exchange).await.map_err(Error::other),
                 (certify::HEAD, PeerTerms::Full) => self.site.certify_peer(peer, exchange).await.map_err(Error::other),

@@ -217,7 +217,11 @@ impl Admin {
             let before = match (has_honest_head, compromised.requested(&head), is_undo(&head)) {
                 // A delete of this head alone lets the honest one count.
                 (true, true, _) => None,
-                (false, true, _) | (false, _, true) => self.version_before(head.record.id(), &is_skipped).await?,
+                (false, true, _) | (false, _, true) => match self.version_before(head.record.id(), &is_skipped).await? {
+                    // A reversal stands once the version that it restored has been cut.
+                    (None, true) if is_undo(&head) => continue,
+                    (before, _) => before,
+                },
                 _ => continue,
             };
             let digest = before.as_ref().and_then(named_digest);
@@ -236,27 +240,29 @@ impl Admin {
         Ok(found)
     }
 
-    /// The newest version that a record follows, apart from those that `skips` accepts.
+    /// The newest version that a record follows, apart from those that `skips` accepts, and whether a cut has removed
+    /// one on the way.
     async fn version_before(
         &self,
         record: RecordId,
         skips: &(dyn Fn(&StoredRecord) -> bool + Sync),
-    ) -> Result<Option<StoredRecord>, MetaError> {
+    ) -> Result<(Option<StoredRecord>, bool), MetaError> {
         let (mut open, mut seen, mut found) = (vec![record], BTreeSet::new(), Vec::new());
-        let mut topic = None;
+        let (mut topic, mut is_cut) = (None, false);
         while !open.is_empty() && seen.len() < MOST_VERSIONS {
             for stored in self.store.meta().held_records(std::mem::take(&mut open)).await? {
                 let about = Topic::of(&stored.record);
                 if about != *topic.get_or_insert_with(|| about.clone()) {
                     continue;
                 }
+                is_cut |= self.store.meta().follows_removed(&stored).await?;
                 match stored.record.body() {
                     Some(body) if skips(&stored) => open.extend(body.prev.iter().filter(|id| seen.insert(**id))),
                     Some(_) | None => found.push(stored),
                 }
             }
         }
-        Ok(found.into_iter().max_by_key(|stored| stored.record.time()))
+        Ok((found.into_iter().max_by_key(|stored| stored.record.time()), is_cut))
     }
 }
 

@@ -102,6 +102,7 @@ pub fn history_entry(trust: &MeshTrust, held: &StoredRecord) -> HistoryEntry {
         site: body.and_then(|body| trust.grant(&body.grant)).map(|grant| grant.site.clone()).unwrap_or_default(),
         via,
         void: trust.evaluate(record, None, None).is_err(),
+        earlier_removed: false,
         differences: Vec::new(),
     }
 }
@@ -143,7 +144,11 @@ impl Artifacts {
         let meta = self.store.meta();
         let ids = meta.tag_history(repository, tag, limit).await?.iter().map(|version| version.record).collect();
         let (records, trust) = (meta.held_records(ids).await?, meta.trust());
-        Ok(records.iter().map(|held| history_entry(&trust, held)).collect())
+        let mut versions = Vec::new();
+        for held in &records {
+            versions.push(HistoryEntry { earlier_removed: meta.follows_removed(held).await?, ..history_entry(&trust, held) });
+        }
+        Ok(versions)
     }
 
     /// Decides the digest that a tag points to, and returns it.

@@ -12,13 +12,13 @@ use super::{MeshError, Site};
 const ARRIVALS: &str = "mesh.arrivals";
 
 /// The interval between marks, if anything arrived.
-const EVERY: Duration = Duration::from_secs(10 * 60);
+pub(super) const EVERY: Duration = Duration::from_secs(10 * 60);
 
 /// Most marks. Beyond that they are thinned out, so that the gaps between them grow in proportion to their age.
 const MOST: usize = 1024;
 
 /// Ascending pairs of a time and the store's sequence number up to which all records had arrived by then.
-type Marks = Vec<(Timestamp, u64)>;
+pub(super) type Marks = Vec<(Timestamp, u64)>;
 
 /// The arrival bounds for one moment: records up to the first sequence number arrived before it, and those past the
 /// second after it.
@@ -55,8 +55,13 @@ impl Seen {
     }
 }
 
+/// The sequence number up to which all records had arrived by a moment.
+pub(super) fn reached_by(marks: &Marks, moment: Timestamp) -> u64 {
+    Seen::from(marks, moment).before
+}
+
 /// Adds a mark, and returns whether anything had arrived since the last. `quiet` is a time at which nothing had yet.
-fn mark(marks: &mut Marks, quiet: Option<Timestamp>, now: Timestamp, place: u64) -> bool {
+pub(super) fn mark(marks: &mut Marks, quiet: Option<Timestamp>, now: Timestamp, place: u64) -> bool {
     let last = marks.last().copied();
     // A clock that is behind the last mark is ignored.
     if last.is_some_and(|(at, last)| last >= place || at >= now) {
@@ -133,7 +138,7 @@ impl Site {
 
     /// The sequence number up to which all records are known to have arrived by that moment.
     pub async fn arrived_by(&self, moment: Timestamp) -> Result<u64, MetaError> {
-        Ok(Seen::from(&self.arrivals().await?, moment).before)
+        Ok(reached_by(&self.arrivals().await?, moment))
     }
 
     /// Returns the arrival bounds for a moment.

@@ -254,7 +254,7 @@ impl Site {
             }
         })
         .await?;
-        if !tally.matches() {
+        if !tally.matches() && (tally.omits_records || !self.has_records_up_to(peer, &farewell.last).await?) {
             return Ok(Answer::NotYet);
         }
         let _turn = self.turn.lock().await;
@@ -292,7 +292,7 @@ impl FarewellTally {
         }
     }
 
-    /// Positions have no gaps, so all records are here if their number is the last position.
+    /// Until a cut leaves gaps, all records are here if their number is the last position.
     fn matches(&self) -> bool {
         !self.omits_records && self.named.values().all(|(last, count)| count >= last)
     }

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use api_types::membership::{AdmittedSite, RemovedSite};
 use protocol::Timestamp;
+use protocol::cut::is_cut;
 use protocol::identity::NodeKey;
 use protocol::record::{
     FormatLevel, GrantAction, HybridTime, Incarnation, Position, Record, RecordId, RecordKey, RecordKind, ScopeId,
@@ -236,10 +237,14 @@ impl Site {
             }
         })
         .await?;
+        for removed in self.store.meta().last_removed(node).await? {
+            let seq = last.entry(removed.incarnation).or_default();
+            *seq = removed.seq.max(*seq);
+        }
         Ok(last.into_iter().map(|(incarnation, seq)| Position { incarnation, seq }).collect())
     }
 
-    /// Drafts a revocation from all local records.
+    /// Drafts a revocation from all local records, also those that are set aside.
     pub(super) async fn draft<'a>(
         &self,
         trust: &'a MeshTrust,
@@ -250,9 +255,33 @@ impl Site {
         let now = if is_from_now { self.after_all_records(trust, order.now).await? } else { order.now };
         let mut draft = VerdictDraft::new(trust, VerdictOrder { now, ..order });
         let seen = self.seen_at(draft.since()).await?;
-        self.each_seen(seen, |held, had_arrived| draft.see(held, if is_from_now { Some(true) } else { had_arrived }))
-            .await?;
-        Ok(draft)
+        let in_time = |had_arrived: Option<bool>| if is_from_now { Some(true) } else { had_arrived };
+        let (_still, meta, mut cuts) = (self.pause_history().await, self.store.meta(), Vec::new());
+        self.each_seen(seen, |held, had_arrived| {
+            if is_cut(&held.record) && held.record.author() == order.node {
+                cuts.push((held.clone(), had_arrived));
+            } else {
+                draft.see(held, in_time(had_arrived));
+            }
+        })
+        .await?;
+        for (cut, had_arrived) in cuts {
+            if meta.is_final_cut(cut.record.scope(), cut.record.id()).await? {
+                draft.see_final(&cut.record);
+            } else {
+                draft.see(&cut, in_time(had_arrived));
+            }
+        }
+        let mut after = 0;
+        loop {
+            let (aside, last) = meta.set_aside(after, PAGE).await?;
+            if aside.is_empty() {
+                return Ok(draft);
+            }
+            aside.iter().for_each(|(held, place)| draft.see(held, in_time(seen.had_arrived(*place))));
+            base::workers::yield_now().await;
+            after = last;
+        }
     }
 
     /// The first moment from `now` on that follows all local records. Records from a fast clock are accepted early, and

@@ -38,6 +38,8 @@ struct Survey {
     written: BTreeMap<Option<String>, AffectedRecords>,
     /// Records that should stay, and that another revocation voids.
     overruled: u64,
+    /// Whether a cut becomes void.
+    voids_cuts: bool,
     /// Whether a bound was reached.
     is_partial: bool,
 }
@@ -116,6 +118,16 @@ impl Site {
         if draft.cuts_off(level) {
             warnings.push("until all sites are upgraded, a later time can't bring these records back".into());
         }
+        if let Some(window) = self.window_of_cuts().await?.filter(|window| draft.since().plus(*window) < draft.order().now) {
+            warnings.push(format!(
+                "that time is more than {} ago (gc.history): what {site} overwrote or deleted before then may not come \
+                 back, and such tags are then absent",
+                crate::period(window.as_secs())
+            ));
+        }
+        if survey.voids_cuts {
+            warnings.push("recent cuts of the history are undone too; the lists leave out what that restores".into());
+        }
         if survey.overruled > 0 {
             warnings.push(format!(
                 "{} records stay discarded by an earlier revocation; correct it where it was made, with all sites upgraded",
@@ -155,6 +167,7 @@ impl Site {
                 return;
             }
             let evaluated = after.evaluate(record, None, None);
+            survey.voids_cuts |= before.is_valid_cut(record) && !after.is_valid_cut(record);
             if is_own {
                 let project = projects.get(&record.scope()).map(ToString::to_string);
                 let count = survey.written.entry(project.clone()).or_default();
