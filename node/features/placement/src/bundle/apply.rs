@@ -1,10 +1,11 @@
-//! Stores a verified bundle: records, then blobs, then manifests, and last the ledger. Every step is idempotent, so the
+//! Stores a verified bundle: records, cuts, then blobs, then manifests, and last the ledger. Every step is idempotent, so the
 //! next import completes an interrupted one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::bundle::BundleReport;
 use mesh::ports::RecordStore as _;
+use protocol::cut::is_cut;
 use protocol::record::{ScopeId, StoredRecord, Timeliness};
 use protocol::roster::Roster as _;
 use protocol::{Digest, Reference, RepositoryName};
@@ -12,6 +13,7 @@ use storage::meta::{AuditContext, PublishManifest};
 
 use super::format::MAX_RECORD_FILE;
 use super::import::{Received, open_records};
+use super::inventory::{Inventory, mark};
 use super::ledger::Ledger;
 use super::{BundleError, bounded, open_staged};
 use crate::Placement;
@@ -29,6 +31,8 @@ struct LeftOut {
     early: u64,
     foreign: u64,
     unadmitted: u64,
+    /// Cuts that came before other records of their exporter.
+    cuts: u64,
     /// Repositories, with the reason.
     repositories: BTreeMap<RepositoryName, String>,
 }
@@ -39,6 +43,11 @@ impl LeftOut {
             (self.early, "they are dated ahead of this site's clock. Check the clocks, and import the bundle again"),
             (self.foreign, "this site's grant does not include their projects"),
             (self.unadmitted, "their authors are unknown or at their record limit; see `portolan mesh status`"),
+            (
+                self.cuts,
+                "they end old history, and this site lacks other records. Import the earlier bundles and then this one \
+                 again, or one made with --full",
+            ),
         ];
         let records = records.into_iter().filter(|(count, _)| *count > 0);
         let records = records.map(|(count, why)| format!("{count} of the records are left out: {why}"));
@@ -53,11 +62,7 @@ impl Placement {
         act: AuditContext,
     ) -> Result<BundleReport, BundleError> {
         let (mut left, statement) = (LeftOut::default(), received.statement.clone());
-        received.new.records = 0;
-        for file in &received.records {
-            let records = open_records(&self.read_piece(open_staged(file)?, 0, MAX_RECORD_FILE).await?)?;
-            received.new.records += self.take_records(records, &mut left).await?;
-        }
+        received.new.records = Box::pin(self.take_all_records(&received, &mut left)).await?;
         let incomplete = self.take_content(&mut received, &act, &mut left).await?;
         let (mut problems, mut notes, mark) = (left.problems(), Vec::new(), received.mark());
         let (meta, _ledgers) = (self.store.meta(), self.bundles.unconfirmed.lock().await);
@@ -81,6 +86,44 @@ impl Placement {
             )
         }));
         Ok(BundleReport { new: Some(received.new), problems: bounded(problems), notes, ..received.report })
+    }
+
+    /// Stores a bundle's records, and returns the number of new ones. Its cuts count only if this site then has seen all
+    /// that the exporter holds: otherwise one could take a tag's old version before the new one is here.
+    async fn take_all_records(&self, received: &Received, left: &mut LeftOut) -> Result<u64, BundleError> {
+        let (mut seen, mut carried) = (Inventory::default(), BTreeSet::new());
+        let (mut new, mut cuts, mut with_cuts) = (0, 0, Vec::new());
+        for file in &received.records {
+            let mut records = open_records(&self.read_piece(open_staged(file)?, 0, MAX_RECORD_FILE).await?)?;
+            for StoredRecord { record, .. } in &records {
+                if received.inventory.lists(record) && carried.insert(mark(&record.id().0)) {
+                    seen.add(record);
+                }
+            }
+            let found = records.extract_if(.., |held| is_cut(&held.record)).count() as u64;
+            with_cuts.extend((found > 0).then_some(file));
+            cuts += found;
+            new += self.take_records(records, left).await?;
+        }
+        if cuts == 0 {
+            return Ok(new);
+        }
+        let add = |StoredRecord { record, .. }| {
+            if received.inventory.lists(&record) && !carried.contains(&mark(&record.id().0)) {
+                seen.add(&record);
+            }
+        };
+        self.each_record(None, add).await?;
+        if received.statement.receiver.is_none() || left.early + left.unadmitted > 0 || !seen.covers(&received.inventory) {
+            left.cuts = cuts;
+            return Ok(new);
+        }
+        for file in with_cuts {
+            let mut records = open_records(&self.read_piece(open_staged(file)?, 0, MAX_RECORD_FILE).await?)?;
+            records.retain(|held| is_cut(&held.record));
+            new += self.take_records(records, left).await?;
+        }
+        Ok(new)
     }
 
     /// Stores the records that this site would accept from a peer. Returns the number of new ones.

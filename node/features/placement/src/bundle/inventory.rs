@@ -83,6 +83,14 @@ impl Inventory {
         place(record).is_some_and(|(key, number)| self.groups.get(&key).is_some_and(|group| group.has(number)))
     }
 
+    /// Whether it has all records of `theirs`. It holds only records that `theirs` lists.
+    pub(super) fn covers(&self, theirs: &Self) -> bool {
+        theirs.groups.iter().all(|(key, theirs)| {
+            let ours = self.groups.get(key);
+            ours.is_some_and(|ours| ours.runs == theirs.runs && (ours.count > theirs.count || ours.sum == theirs.sum))
+        })
+    }
+
     /// Removes the groups whose numbers denote other records at this site. `listed` holds this site's records that the
     /// inventory lists.
     pub(super) fn forget_forks(&mut self, listed: &Self) {

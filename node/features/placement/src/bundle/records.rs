@@ -35,6 +35,7 @@ enum Role {
     Rule,
     OfImage,
     Other,
+    Cut,
 }
 
 /// The records of a bundle.
@@ -49,6 +50,9 @@ pub(super) struct ChosenRecords {
 
 /// A record's role, and whether the bundle's content depends on it.
 fn role(record: &Record, order: &Order, content: &Content) -> (Role, bool) {
+    if protocol::cut::is_cut(record) {
+        return (Role::Cut, false);
+    }
     let scope = record.scope();
     if scope == ScopeId::trust(&order.mesh) {
         return (Role::Trust, true);
@@ -123,7 +127,7 @@ impl Placement {
             } else {
                 is_needed
             };
-            if is_chosen && role == Role::Other && found.len() >= MAX_RECORDS {
+            if is_chosen && role >= Role::Other && found.len() >= MAX_RECORDS {
                 chosen.has_more = true;
             } else if is_chosen {
                 found.push((role, record.id()));
@@ -132,6 +136,7 @@ impl Placement {
         self.each_record(None, choose).await?;
         found.sort_by_key(|(role, _)| *role);
         chosen.has_more |= found.len() > MAX_RECORDS;
+        found.retain(|(role, _)| *role != Role::Cut || !chosen.has_more);
         chosen.ids = found.into_iter().take(MAX_RECORDS).map(|(_, id)| id).collect();
         Ok(chosen)
     }
