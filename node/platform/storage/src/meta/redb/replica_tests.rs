@@ -1,6 +1,7 @@
 //! Tests of replicas, over a log in memory.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use base::cost::Mutex;
 use base::os::scratch::Scratch;
@@ -9,6 +10,8 @@ use base::workers::TaskScope;
 use protocol::Timestamp;
 use protocol::identity::NodeSecret;
 use protocol::io::{Access, FileSystem};
+use protocol::record::Incarnation;
+use protocol::trust::Grant;
 
 use super::memory_disk::MemoryDisk;
 use super::{ClusterLog, LogPosition, MetaStore, NewestMark, OpenMetaStore, mark_as_copy};
@@ -120,6 +123,31 @@ async fn the_log_brings_back_what_a_lost_answer_or_a_kill_left_out() {
         assert_eq!(meta.setting("acknowledged").await.unwrap(), Some(vec![1]));
         assert_eq!(meta.setting("in doubt").await.unwrap(), Some(vec![2]));
     }
+}
+
+#[tokio::test]
+async fn a_leader_whose_disk_was_full_follows_again_from_its_last_sync() {
+    let disk = MemoryDisk::default();
+    let (log, leader, _) = MemoryLog::with_replicas(&disk);
+    leader.put_setting("acknowledged", vec![1]).await.unwrap();
+    let resets = leader.resets();
+    disk.dials.full_write_in.store(1, Ordering::SeqCst);
+    leader.sync_replica().unwrap_err();
+    assert!(leader.is_follower() && resets.has_changed().unwrap());
+    log.promote(&leader);
+    assert_eq!(leader.setting("acknowledged").await.unwrap(), Some(vec![1]));
+}
+
+#[tokio::test]
+async fn a_follower_learns_of_a_new_site() {
+    let (log, leader, follower) = MemoryLog::with_replicas(&MemoryDisk::default());
+    log.catch_up(&follower);
+    let [root, site] = [7, 8].map(|seed| NodeSecret::from_seed([seed; 32]));
+    let grant = Grant::of_first_site(site.key(), "shop".into(), Timestamp(1));
+    let grant = grant.by_root(&root, Incarnation(1), Timestamp(1), Vec::new()).unwrap();
+    leader.ingest(vec![grant], Timestamp(1)).await.unwrap();
+    log.catch_up(&follower);
+    assert_eq!(follower.trust().grants_of(&site.key()).count(), 1);
 }
 
 #[tokio::test]
