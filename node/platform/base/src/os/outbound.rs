@@ -245,6 +245,21 @@ impl HttpClient {
         }
     }
 
+    /// Opens a connection. If it ends at a proxy, that is returned too, and requests need [`ProxyServer::forward`].
+    ///
+    /// # Errors
+    /// [`OutboundError`].
+    pub async fn dial(
+        &self,
+        to: &Destination,
+        timeout: Duration,
+    ) -> Result<(Box<dyn Duplex>, Option<&ProxyServer>), OutboundError> {
+        let proxy = self.proxy_for(to).await;
+        let late = |_| proxy.map_or(OutboundError::Late(timeout), |proxy| OutboundError::Connect(proxy.late()));
+        let stream = tokio::time::timeout(timeout, self.connect(to, proxy)).await.map_err(late)??;
+        Ok((stream, proxy.filter(|_| matches!(to, Destination::Plain { .. }))))
+    }
+
     async fn exchange(
         &self,
         to: &Destination,
@@ -252,13 +267,10 @@ impl HttpClient {
         pieces: Option<mpsc::Sender<Bytes>>,
         bounds: OutboundLimits,
     ) -> Result<Response<Bytes>, OutboundError> {
-        let proxy = self.proxy_for(to).await;
-        let late = |_| proxy.map_or(OutboundError::Late(bounds.connect), |proxy| OutboundError::Connect(proxy.late()));
-        let stream = tokio::time::timeout(bounds.connect, self.connect(to, proxy)).await.map_err(late)??;
+        let (stream, forwarder) = self.dial(to, bounds.connect).await?;
         if !request.headers().contains_key(HOST) {
             request.headers_mut().insert(HOST, host_header(to));
         }
-        let forwarder = proxy.filter(|_| matches!(to, Destination::Plain { .. }));
         if let Some(proxy) = forwarder {
             proxy.forward(&mut request);
         }
@@ -310,9 +322,14 @@ impl OutboundHttp for HttpClient {
 }
 
 async fn reach(to: EgressTarget<'_>, proxy: Option<&ProxyServer>) -> io::Result<Box<dyn Duplex>> {
-    let Some(proxy) = proxy else { return Ok(Box::new(TcpStream::connect((to.host, to.port)).await?)) };
-    let at = proxy.address();
-    proxy.enter(TcpStream::connect((at.host, at.port)).await.map_err(|why| proxy.unreachable(why))?, to).await
+    let Some(proxy) = proxy else { return Ok(Box::new(connect_tcp(to).await?)) };
+    proxy.enter(connect_tcp(proxy.address()).await.map_err(|why| proxy.unreachable(why))?, to).await
+}
+
+async fn connect_tcp(to: EgressTarget<'_>) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect((to.host, to.port)).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
 }
 
 async fn whole(response: Response<hyper::body::Incoming>, limit: usize) -> Result<Response<Bytes>, OutboundError> {

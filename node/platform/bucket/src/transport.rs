@@ -1,0 +1,283 @@
+//! Carries the library's requests over the node's outbound connections, and keeps those open for the next request.
+//!
+//! A connection has no task of its own: the request that uses it drives it, and closes it by being dropped.
+
+use std::error::Error;
+use std::fmt;
+use std::net::Ipv4Addr;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use base::cost::Mutex;
+use base::egress::{OutboundProxy, ProxyServer};
+use base::os::outbound::{Destination, HttpClient, TrustedRoots};
+use bytes::Bytes;
+use futures::future::{BoxFuture, Fuse};
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt};
+use http::header::{CONTENT_LENGTH, HOST, USER_AGENT};
+use http::{HeaderValue, Method, Response, StatusCode, Uri};
+use http_body::{Body, Frame};
+use http_body_util::BodyExt;
+use http_body_util::combinators::BoxBody;
+use hyper::body::Incoming;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use object_store::ClientOptions;
+use object_store::client::{
+    self, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
+};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+
+use crate::error::chain;
+use crate::health::{Health, RequestKind};
+
+const CONNECT: Duration = Duration::from_secs(5);
+
+/// The time that a request may go without progress.
+const STALL: Duration = Duration::from_secs(20);
+
+/// The same for the request that ends a multipart upload: some servers copy all parts before they answer.
+const ASSEMBLY: Duration = Duration::from_secs(300);
+
+/// The number of idle connections that are kept, and for how long.
+const MAX_IDLE: usize = 64;
+const IDLE: Duration = Duration::from_secs(15);
+
+/// The longest answer that is not an object.
+const MAX_ANSWER: usize = 16 << 20;
+
+const AGENT: &str = concat!("portolan/", env!("CARGO_PKG_VERSION"));
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+/// A pool of HTTP/1.1 connections. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Transport {
+    dialer: Arc<HttpClient>,
+    idle: Arc<Mutex<Vec<(Instant, Connection)>>>,
+    health: Arc<Health>,
+}
+
+impl Transport {
+    pub(crate) fn new(roots: TrustedRoots, proxy: Option<OutboundProxy>, health: Arc<Health>) -> Self {
+        Self { dialer: Arc::new(HttpClient::new(roots).through(proxy).private_directly()), idle: Arc::default(), health }
+    }
+
+    fn take_idle(&self, to: &Destination) -> Option<Connection> {
+        let mut idle = self.idle.lock();
+        idle.retain(|(since, _)| since.elapsed() < IDLE);
+        let newest = idle.iter().rposition(|(_, connection)| connection.to == *to)?;
+        Some(idle.remove(newest).1)
+    }
+
+    fn keep_idle(&self, connection: Connection) {
+        let mut idle = self.idle.lock();
+        if idle.len() < MAX_IDLE {
+            idle.push((Instant::now(), connection));
+        }
+    }
+
+    async fn connection(&self, to: Destination) -> Result<Connection, Failure> {
+        while let Some(mut idle) = self.take_idle(&to) {
+            // One poll notices that the server has closed it.
+            if (&mut idle.driver).now_or_never().is_none() && idle.sender.is_ready() {
+                return Ok(idle);
+            }
+        }
+        let (stream, proxy) = self.dialer.dial(&to, CONNECT).await?;
+        let (sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
+        let driver: BoxFuture<'static, hyper::Result<()>> = Box::pin(driver);
+        Ok(Connection { to, proxy: proxy.cloned(), sender, driver: driver.fuse() })
+    }
+
+    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
+        let (kind, len) = (kind_of(&request), request.body().content_length() as u64);
+        self.health.count(|status| status.requests[kind as usize].1 += 1);
+        let patience = if request.method() == Method::POST && has_parameter(&request, "uploadId") { ASSEMBLY } else { STALL };
+        let to = destination(request.uri()).ok_or("this is no HTTP address")?;
+        let mut connection = self.connection(to).await?;
+        let (head, body) = connection.send(request, patience).await?.into_parts();
+        self.health.count(|status| status.bytes_sent += len);
+        let mut download = Download { transport: self.clone(), connection: Some(connection), body, patience };
+        if kind == RequestKind::Get && head.status.is_success() {
+            return Ok(Response::from_parts(head, download.streamed()));
+        }
+        // The library leaves many of these bodies unread, which would cost the connection.
+        let mut whole = Vec::new();
+        while let Some(piece) = download.next().await? {
+            whole.extend_from_slice(&piece);
+            if whole.len() > MAX_ANSWER {
+                return Err("the answer is too large".into());
+            }
+        }
+        Ok(Response::from_parts(head, whole.into()))
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpService for Transport {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let server = server_name(request.uri());
+        let outcome = self.exchange(request).await;
+        if !outcome.as_ref().is_ok_and(|answer| answer.status().is_success() || answer.status() == StatusCode::NOT_FOUND) {
+            self.health.count(|status| status.failed_requests += 1);
+        }
+        outcome.map_err(|failure| http_error(&server, &failure))
+    }
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<client::HttpClient> {
+        Ok(client::HttpClient::new(self.clone()))
+    }
+}
+
+impl fmt::Debug for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Transport")
+    }
+}
+
+type Driver = Fuse<BoxFuture<'static, hyper::Result<()>>>;
+
+struct Connection {
+    to: Destination,
+    /// The proxy at its other end, which forwards plain HTTP.
+    proxy: Option<ProxyServer>,
+    sender: http1::SendRequest<BoxBody<Bytes, HttpError>>,
+    driver: Driver,
+}
+
+impl Connection {
+    /// Sends a request and waits for the head of the answer.
+    async fn send(&mut self, mut request: HttpRequest, patience: Duration) -> Result<Response<Incoming>, Failure> {
+        let (url, len) = (request.uri().clone(), request.body().content_length());
+        *request.uri_mut() = url.path_and_query().cloned().map(Uri::from).unwrap_or_default();
+        let host = HeaderValue::from_str(url.authority().map_or("", |authority| authority.as_str()))?;
+        request.headers_mut().entry(HOST).or_insert(host);
+        request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static(AGENT));
+        if [Method::PUT, Method::POST].contains(request.method()) {
+            request.headers_mut().insert(CONTENT_LENGTH, len.into());
+        }
+        if let Some(proxy) = &self.proxy {
+            proxy.forward(&mut request);
+        }
+        let progress = Arc::new(Notify::new());
+        let sent = Arc::clone(&progress);
+        let report = move |frame: Frame<Bytes>| {
+            sent.notify_one();
+            frame
+        };
+        let answer = self.sender.send_request(request.map(|body| BoxBody::new(body.map_frame(report))));
+        let mut answer = pin!(drive(&mut self.driver, answer));
+        loop {
+            tokio::select! {
+                biased;
+                answer = &mut answer => return Ok(answer?),
+                waited = timeout(patience, progress.notified()) => waited.map_err(|_| stalled(patience))?,
+            }
+        }
+    }
+}
+
+/// The body of an answer. Its connection returns to the pool with the last byte.
+struct Download {
+    transport: Transport,
+    connection: Option<Connection>,
+    body: Incoming,
+    patience: Duration,
+}
+
+impl Download {
+    async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+        let Some(connection) = &mut self.connection else { return Ok(None) };
+        let frame = timeout(self.patience, drive(&mut connection.driver, self.body.frame())).await;
+        let frame = frame.map_err(|_| stalled(self.patience))?.transpose()?;
+        if let Some(connection) = self.connection.take_if(|_| frame.is_none() || self.body.is_end_stream()) {
+            self.transport.keep_idle(connection);
+        }
+        let piece = frame.map(|frame| frame.into_data().unwrap_or_default());
+        self.transport.health.count(|status| status.bytes_received += piece.as_ref().map_or(0, Bytes::len) as u64);
+        Ok(piece)
+    }
+
+    fn streamed(self) -> HttpResponseBody {
+        let frames = stream::try_unfold(self, |mut download| async move {
+            let piece = download.next().await.map_err(|failure| http_error("a download broke off", &failure))?;
+            Ok(piece.map(|piece| (Frame::data(piece), download)))
+        });
+        HttpResponseBody::new(SyncBody(Mutex::new(frames.boxed())))
+    }
+}
+
+/// A stream as a body that is `Sync`, as the library requires.
+struct SyncBody(Mutex<BoxStream<'static, Result<Frame<Bytes>, HttpError>>>);
+
+impl Body for SyncBody {
+    type Data = Bytes;
+    type Error = HttpError;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
+        self.0.lock().poll_next_unpin(cx)
+    }
+}
+
+/// Waits for `work` while its connection reads and writes. If the connection ends, `work` reports why.
+async fn drive<T>(driver: &mut Driver, work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
+    tokio::select! {
+        biased;
+        _ = driver => work.await,
+        done = &mut work => done,
+    }
+}
+
+pub(crate) fn destination(url: &Uri) -> Option<Destination> {
+    let host = url.host()?.trim_matches(['[', ']']).to_owned();
+    match url.scheme_str()? {
+        "http" => Some(Destination::Plain { host, port: url.port_u16().unwrap_or(80) }),
+        "https" => Some(Destination::Tls { host, port: url.port_u16().unwrap_or(443) }),
+        _ => None,
+    }
+}
+
+fn kind_of(request: &HttpRequest) -> RequestKind {
+    let has = |parameter: &str| has_parameter(request, parameter);
+    match request.method().as_str() {
+        "GET" if has("list-type") || has("comp=list") => RequestKind::List,
+        "GET" => RequestKind::Get,
+        "HEAD" => RequestKind::Head,
+        "DELETE" => RequestKind::Delete,
+        "POST" if has("delete") || has("comp=batch") || request.uri().path().starts_with("/batch/storage/") => {
+            RequestKind::Delete
+        }
+        _ => RequestKind::Put,
+    }
+}
+
+fn has_parameter(request: &HttpRequest, start: &str) -> bool {
+    request.uri().query().is_some_and(|query| query.split('&').any(|parameter| parameter.starts_with(start)))
+}
+
+/// Names a server in an error. The clouds hand out a machine's role at a link-local address.
+fn server_name(url: &Uri) -> String {
+    let host = url.host().unwrap_or_default();
+    if host.parse().is_ok_and(|address: Ipv4Addr| address.is_link_local()) {
+        return format!("no credentials are set, and {host} gave no role");
+    }
+    url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
+}
+
+fn stalled(patience: Duration) -> Failure {
+    format!("no answer within {patience:?}").into()
+}
+
+/// Every request of this crate is safe to repeat, so every failure gets the kind that the library retries.
+fn http_error(context: &str, failure: &Failure) -> HttpError {
+    let text = chain(&**failure).fold(context.to_owned(), |text, error| format!("{text}: {error}"));
+    HttpError::new_boxed(HttpErrorKind::Request, text.into())
+}
