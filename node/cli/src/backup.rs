@@ -1,5 +1,7 @@
 //! `portolan backup` and `portolan restore`.
 
+mod incremental;
+
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
@@ -14,8 +16,9 @@ use clap::Args;
 use storage::backup::{self, BackupError, BackupReport, BackupSource};
 use storage::layout::OF_THE_DISK;
 
+use self::incremental::{Locations, location_of};
 use super::Session;
-use super::connection::{Connection, LONG, unreadable};
+use super::connection::{Connection, LONG, SHORT, unreadable};
 use super::discovery::Place;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
@@ -27,21 +30,37 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 /// The number of damaged blobs listed in text output; `--output json` has all.
 const NAMED: usize = 10;
 
+const SAME_SITE: &str = "This is the same site as the original: run only one of the two.\n";
+
 /// Write a back-up.
 #[derive(Debug, Args)]
 pub(super) struct Backup {
-    /// The file to write, or - for stdout. An existing file is replaced once the new one is complete.
+    /// A file, or - for stdout, for a full back-up. FOLDER/ or a bucket (s3://NAME/PREFIX, gs://, az://) for an incremental one.
+    ///
+    /// An existing file is replaced once the new one is complete.
     file: PathBuf,
+    /// In a folder or bucket: remove all but the newest N back-ups afterwards.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    keep: Option<u32>,
 }
 
 /// Restore a back-up.
 #[derive(Debug, Args)]
 pub(super) struct Restore {
-    /// The back-up, or - for stdin.
+    /// The file, folder or bucket, or - for stdin.
     file: PathBuf,
     /// Only verify the back-up, and show its contents and the versions that can read it.
     #[arg(long)]
     check: bool,
+    /// Only list the back-ups in a folder or bucket.
+    #[arg(long, conflicts_with_all = ["check", "number"])]
+    list: bool,
+    /// The back-up in a folder or bucket, by its number in --list. Default: the newest.
+    #[arg(long, value_name = "N")]
+    number: Option<u32>,
+    /// The site's key (identity/node.key), for a folder or bucket that lacks it. Default: storage.key.
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
 }
 
 impl Backup {
@@ -53,11 +72,16 @@ impl Backup {
             return Err(Failure::new(Code::Usage, cause).next("the same command there, with sudo or --data DIR"));
         };
         let (host, node) = (session.host, Connection::local(&data)?);
-        let snapshot = || {
-            let taken = node.post::<Received<SnapshotReport>>("/api/v2.0/mesh/node/snapshot", LONG);
-            taken.map(drop).map_err(|failure| failure.cause)
-        };
-        let source = BackupSource { fs: &*host.file_system, data: &data, snapshot: &snapshot };
+        let (locations, snapshot) = (Locations::new(session)?, || snapshot_at(&node));
+        let bucket = locations.site_bucket()?;
+        let source = BackupSource { fs: &*host.file_system, data: &data, snapshot: &snapshot, bucket: bucket.as_ref() };
+        if is_follower(&node) {
+            let refused = Failure::new(Code::Conflict, "this node is a follower, and back-ups are taken at the leader");
+            return Err(refused.next("portolan job run backup, or the same command at the leader that portolan status names"));
+        }
+        if let Some(to) = location_of(&self.file, self.keep.is_some())? {
+            return self.run_incremental(session, &locations, &to, &source, &node);
+        }
         let stream = self.stream()?;
         if stream.is_none() && self.file.exists() {
             session.terminal.confirm(&format!("Replace {}?", self.file.display()), session.global.yes)?;
@@ -72,12 +96,7 @@ impl Backup {
                 replace_file(&path, |source| BackupError::File { path: path.clone(), source }, take)
             }
         };
-        let error = match &report {
-            Ok(report) => (!report.contents.damaged.is_empty()).then(|| "it lacks damaged blobs".to_owned()),
-            Err(error) => Some(error.to_string()),
-        };
-        // For monitoring only: the node may be stopped, or of an earlier version.
-        drop(node.send("/api/v2.0/mesh/node/backup-outcome", &serde_json::json!({ "error": error })));
+        report_outcome(&node, report.as_ref());
         let report = report?;
         let text = summary(&report) + "It holds keys and private images: keep it as safe as the node.\n";
         match stream {
@@ -103,6 +122,27 @@ impl Backup {
         }
         Ok(Some(stream))
     }
+}
+
+/// A follower passes the request on to the leader, and its own snapshots stay old.
+fn snapshot_at(node: &Connection) -> Result<(), String> {
+    let was_follower = is_follower(node);
+    node.post::<Received<SnapshotReport>>("/api/v2.0/mesh/node/snapshot", LONG).map_err(|failure| failure.cause)?;
+    if was_follower || is_follower(node) { Err("it no longer leads its site".into()) } else { Ok(()) }
+}
+
+fn is_follower(node: &Connection) -> bool {
+    let answer = node.run(node.exchange(http::Request::get("/readyz"), Default::default(), SHORT));
+    answer.is_ok_and(|answer| answer.headers().get("portolan-role").is_some_and(|role| role == "follower"))
+}
+
+fn report_outcome(node: &Connection, report: Result<&BackupReport, &BackupError>) {
+    let error = match report {
+        Ok(report) => (!report.contents.damaged.is_empty()).then(|| "it lacks damaged blobs".to_owned()),
+        Err(error) => Some(error.to_string()),
+    };
+    // For monitoring only: the node may be stopped, or of an earlier version.
+    drop(node.send("/api/v2.0/mesh/node/backup-outcome", &serde_json::json!({ "error": error })));
 }
 
 /// Writes a file that only its owner can read, and gives it its name when it is complete and durable.
@@ -134,6 +174,9 @@ pub(super) fn replace_file<T, E>(
 impl Restore {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         session.local_only()?;
+        if let Some(from) = location_of(&self.file, self.list || self.number.is_some() || self.key_file.is_some())? {
+            return self.run_incremental(session, &from);
+        }
         let mut input: Box<dyn Read> = if self.file == Path::new("-") {
             Box::new(io::stdin().lock())
         } else {
@@ -145,12 +188,7 @@ impl Restore {
             let (host, data) = (session.host, target(session)?);
             let report = backup::restore(&*host.file_system, &data, &mut input, &mut progress(session))?;
             hand_to_owner(&data).map_err(|source| BackupError::File { path: data.clone(), source })?;
-            let done = format!(
-                "Restored to {}; every byte matches its checksum.\n\
-                 This is the same site as the original: run only one of the two.\n",
-                data.display()
-            );
-            (report, done)
+            (report, format!("Restored to {}; every byte matches its checksum.\n{SAME_SITE}", data.display()))
         };
         session.terminal.answer(&(summary(&report) + &done), &report)?;
         Ok(warn_of_gaps(session, &report))
@@ -209,20 +247,23 @@ fn summary(BackupReport { header, contents }: &BackupReport) -> String {
 }
 
 fn warn_of_gaps(session: &mut Session<'_>, report: &BackupReport) -> Exit {
-    let damaged = &report.contents.damaged;
     if !report.contents.has_node_key {
         session
             .terminal
             .warn("the node's key is not in the back-up: a restored node needs the file of storage.key too");
     }
+    warn_of_damage(session, report, "at the node", "Run `portolan scrub`, then push those images again")
+}
+
+fn warn_of_damage(session: &mut Session<'_>, report: &BackupReport, place: &str, advice: &str) -> Exit {
+    let damaged = &report.contents.damaged;
     for digest in damaged.iter().take(NAMED) {
-        session.terminal.warn(&format!("{digest} was missing or damaged at the node"));
+        session.terminal.warn(&format!("{digest} was missing or damaged {place}"));
     }
     if damaged.is_empty() {
         return Exit::Ok;
     }
-    let advice = "everything else is intact. Run `portolan scrub`, then push those images again";
-    session.terminal.warn(&format!("the back-up lacks {} of the node's blobs; {advice}", damaged.len()));
+    session.terminal.warn(&format!("the back-up lacks {} of the node's blobs; everything else is intact. {advice}", damaged.len()));
     Exit::VerificationFailed
 }
 
@@ -232,13 +273,19 @@ impl From<BackupError> for Failure {
             BackupError::File { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
                 (Code::Denied, "the same command with sudo")
             }
-            BackupError::File { .. } | BackupError::Output(_) | BackupError::Meta(_) | BackupError::TooNew(_) => {
+            BackupError::File { .. } | BackupError::Output(_) | BackupError::Meta(_) | BackupError::TooNew(_) | BackupError::Stopped => {
                 return Self::new(Code::Backup, error.to_string());
             }
             BackupError::NoNode(_) => (Code::NotFound, "--data DIR with the node's data directory"),
             BackupError::NoSnapshot(_) | BackupError::TooManyChanges(_) => {
                 (Code::Backup, "the same command again, or with the node stopped")
             }
+            BackupError::Bucket(..) => (Code::Backup, "check the bucket, and this command's variables, such as AWS_ACCESS_KEY_ID"),
+            BackupError::NoBucket => (Code::Usage, "the same command with the node's --config and variables"),
+            BackupError::BucketNotEmpty(_) => (Code::Conflict, "storage.bucket with a new prefix"),
+            BackupError::Foreign(..) => (Code::Conflict, "a folder or prefix that is this site's alone, and this site's key"),
+            BackupError::NoBackup(_) => (Code::NotFound, "check the location; --list shows its back-ups"),
+            BackupError::Busy(_) => (Code::Conflict, "the same command later"),
             BackupError::Joining => (Code::Conflict, "portolan mesh migration"),
             BackupError::TooMuchDamage(_) => (Code::Backup, "portolan scrub"),
             BackupError::NotABackup => {

@@ -217,7 +217,7 @@ enum Command {
     Snapshot,
     /// Rebuild the metadata from the newest intact snapshot and the blobs. The node must be stopped.
     RebuildIndex,
-    /// Back up this machine's node into one file while it runs. Exits with 8 if the node has damaged blobs.
+    /// Back up this machine's node while it runs: into one file, or incrementally into a folder or a bucket. Exits with 8 if the node has damaged blobs.
     Backup(backup::Backup),
     /// Restore a data directory from a back-up, and verify every byte.
     Restore(backup::Restore),
@@ -334,7 +334,7 @@ pub struct Session<'a> {
 const DATA_KEYS: &[&str] = &["storage.data"];
 
 /// The configuration keys of a command that opens the store of a stopped node.
-const STORE_KEYS: &[&str] = &["storage", "gc", "limits"];
+const STORE_KEYS: &[&str] = &["storage", "gc", "limits", "proxy"];
 
 impl Session<'_> {
     /// Loads only the keys that a command uses, so that a mistake in another key does not stop a restore.

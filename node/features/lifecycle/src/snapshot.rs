@@ -1,4 +1,4 @@
-//! The job `snapshot`: saves what changed in the metadata.
+//! The job `snapshot`: saves what changed in the metadata, on the disk and in the bucket.
 
 use api_types::jobs::JobTrigger;
 use auth::policy::AdminPermit;
@@ -22,6 +22,7 @@ impl JobKind for SnapshotJob {
     // Stored earlier, the job would be in its own snapshot, and every restore would run it again.
     const RULES: JobRules = JobRules {
         storage: JobStorage::AtEnd,
+        cancel_safe: true,
         while_read_only: true,
         ..JobRules::new("snapshot", "Copy the metadata")
     };
@@ -30,9 +31,8 @@ impl JobKind for SnapshotJob {
         let (now, snapshots) = (lifecycle.clock.now(), &lifecycle.snapshots);
         if job.info().trigger == JobTrigger::Manual {
             snapshots.take(now).await?;
-        } else {
-            snapshots.take_if_needed(now).await?;
         }
+        snapshots.publish(now).await?;
         Ok(now)
     }
 
@@ -42,7 +42,8 @@ impl JobKind for SnapshotJob {
     }
 
     async fn default_schedule(lifecycle: &Lifecycle, config: &Config) -> Option<DefaultSchedule> {
-        let last_done = lifecycle.snapshots.newest();
+        let snapshots = &lifecycle.snapshots;
+        let last_done = if config.storage.bucket.is_some() { snapshots.published() } else { snapshots.newest() };
         Some(DefaultSchedule { every: config.storage.snapshot_every.0, last_done, ..DefaultSchedule::default() })
     }
 }

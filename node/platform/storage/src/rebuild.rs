@@ -1,4 +1,5 @@
-//! `portolan rebuild-index`: recovers metadata from the blob files when it is lost or older than they are.
+//! `portolan rebuild-index`: recovers metadata from the blob files when it is lost or older than they are. An object in
+//! the bucket counts as a file.
 //!
 //! Rows are checked first. Those of a snapshot may point at bytes that GC has since moved to the trash. The bytes are
 //! restored from there, or the row counts as absent.
@@ -117,6 +118,7 @@ impl Rebuild {
         let project =
             StoredProject { name: self.repository.project(), public: false, sparse: true, created: self.store.now() };
         self.store.meta().create_project(project, self.act()).await?;
+        self.store.find_objects().await?;
         self.check_rows().await?;
         let (images, indexes) = self.find().await?;
         if self.store.meta().scope(&self.repository.project()).await?.is_some() {
@@ -149,7 +151,7 @@ impl Rebuild {
         loop {
             let page = self.store.meta().all_held(after, PAGE).await?;
             for (digest, row) in page.items.iter().filter(|(_, row)| row.quarantined.is_none()) {
-                let whole = self.store.open(digest)?.is_some_and(|open| open.size == row.size);
+                let whole = self.store.stored_size(digest).await? == Some(row.size);
                 if !whole {
                     self.mend(digest, row).await?;
                 }
@@ -165,7 +167,7 @@ impl Rebuild {
     async fn mend(&mut self, digest: &Digest, row: &BlobRow) -> Result<(), StoreError> {
         let mut damage = Damage::Length;
         if self.store.revive(digest, row).await?
-            && let Some(blob) = self.store.open(digest)?
+            && let Some(blob) = self.store.load(digest).await?
         {
             let found = Reading::new(blob, digest).verified(&self.scope).await.map_err(BlobStoreError::from)?;
             if found.is_some() {
@@ -185,7 +187,7 @@ impl Rebuild {
         let (mut images, mut indexes) = (Vec::new(), Vec::new());
         let mut after = None;
         loop {
-            let (page, more) = self.store.blobs().list(after, PAGE).await?;
+            let (page, more) = self.store.list_stored(after, PAGE).await?;
             for listed in &page {
                 match self.look(listed).await? {
                     Some(manifest) if manifest.kind().is_index() => indexes.push(listed.digest),
@@ -280,7 +282,7 @@ impl Rebuild {
         if let Some(row) = self.store.meta().held(digest).await?.filter(|row| row.quarantined.is_none()) {
             return Ok(Some(Found { digest: *digest, root: row.root, size: row.size }));
         }
-        let Some(blob) = self.store.open(digest)? else { return Ok(None) };
+        let Some(blob) = self.store.load(digest).await? else { return Ok(None) };
         let small = blob.size <= manifest::MAX_BYTES as u64;
         let found = Reading::new(blob, digest).verified(&self.scope).await.map_err(BlobStoreError::from)?;
         // Small ones were counted on the walk.

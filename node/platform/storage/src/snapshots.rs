@@ -12,6 +12,8 @@ use protocol::io::FileSystem;
 use super::meta::MetaError;
 use super::meta::redb::{MetaStore, SnapshotFolder};
 
+pub use crate::backup::bucket_snapshots::BucketSnapshots;
+
 /// The interval for checking the newest snapshot for damage while nothing is committed.
 const CHECK_EVERY: Duration = Duration::from_secs(24 * 3600);
 
@@ -24,6 +26,10 @@ pub struct Snapshots {
     kept: usize,
     scope: TaskScope,
     last: Arc<Mutex<Option<LastSnapshot>>>,
+    /// Held while a snapshot is written.
+    turn: Arc<Mutex<()>>,
+    bucket: Option<Arc<BucketSnapshots>>,
+    published: Arc<Mutex<Option<Timestamp>>>,
 }
 
 /// This process's knowledge of the newest snapshot.
@@ -43,7 +49,19 @@ impl Snapshots {
     /// Keeps `kept` snapshots in `dir`. The blocking work runs in `scope`.
     #[must_use]
     pub fn new(meta: Arc<MetaStore>, fs: Arc<dyn FileSystem>, dir: PathBuf, kept: usize, scope: TaskScope) -> Self {
-        Self { meta, fs, dir, kept, scope, last: Arc::default() }
+        Self { meta, fs, dir, kept, scope, last: Arc::default(), turn: Arc::default(), bucket: None, published: Arc::default() }
+    }
+
+    /// Lets [`Snapshots::publish`] copy snapshots to a bucket.
+    #[must_use]
+    pub fn with_bucket(self, bucket: BucketSnapshots) -> Self {
+        Self { bucket: Some(Arc::new(bucket)), ..self }
+    }
+
+    /// The disk that holds the snapshots.
+    #[must_use]
+    pub fn file_system(&self) -> Arc<dyn FileSystem> {
+        Arc::clone(&self.fs)
     }
 
     fn last(&self) -> MutexGuard<'_, Option<LastSnapshot>> {
@@ -58,6 +76,7 @@ impl Snapshots {
     pub async fn take(&self, now: Timestamp) -> Result<(), MetaError> {
         let this = self.clone();
         let work = move || {
+            let _turn = this.turn.lock();
             let commits = *this.meta.commits().borrow();
             let taken = this.meta.snapshot(&this.dir, now, this.kept);
             let last = LastSnapshot { commits, named: this.newest_name(), checked: now, current: now };
@@ -78,6 +97,23 @@ impl Snapshots {
             return Ok(());
         }
         self.take(now).await
+    }
+
+    /// Takes a snapshot if one is needed, and copies it to the bucket if there is one. Only a leader may.
+    pub async fn publish(&self, now: Timestamp) -> Result<(), MetaError> {
+        self.take_if_needed(now).await?;
+        if let Some(bucket) = &self.bucket {
+            self.meta.confirm_leader().await?;
+            bucket.upload(self.kept).await?;
+            *self.published.lock() = Some(now);
+        }
+        Ok(())
+    }
+
+    /// The last time that this process brought the bucket's snapshot up to date.
+    #[must_use]
+    pub fn published(&self) -> Option<Timestamp> {
+        *self.published.lock()
     }
 
     /// Returns the time the newest snapshot was taken or last found up to date, or `None` if there is none.

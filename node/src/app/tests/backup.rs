@@ -1,5 +1,7 @@
 //! Back-ups of the real storage on a simulated disk: beside garbage collection, damaged, and restored through power cuts.
 
+mod incremental;
+
 use std::cell::Cell;
 
 use protocol::{Digest, RepositoryName, Timestamp};
@@ -76,7 +78,7 @@ impl Original {
             meanwhile(round.replace(round.get() + 1));
             Ok(())
         };
-        let source = BackupSource { fs: &*fs, data: Path::new(DATA), snapshot: &snapshot };
+        let source = BackupSource { fs: &*fs, data: Path::new(DATA), snapshot: &snapshot, bucket: None };
         backup::take(&source, Timestamp(1), &mut out, &mut |_| ()).map(|report| (out, report))
     }
 }

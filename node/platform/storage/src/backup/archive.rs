@@ -1,4 +1,4 @@
-//! The format of a back-up: an uncompressed tar file, written and read in one pass.
+//! A full back-up: an uncompressed tar file, written and read in one pass.
 //!
 //! ```text
 //! portolan-backup.json   the header: time and versions
@@ -10,19 +10,22 @@
 use std::io::{self, Read, Write};
 use std::path::{Component, Path};
 
+use protocol::Timestamp;
 use protocol::io::File;
 use serde::Serialize;
 
-use super::{BackupContents, BackupError, BackupHeader, BackupReport, Progress, about};
+use super::copying::read_file;
+use super::{BackupContents, BackupError, BackupHeader, BackupReport, BackupSource, Progress};
+use crate::blobs::files::{blob_path, tree_of};
 use crate::layout;
 use crate::layout::InBackup;
-use crate::meta::redb::MetadataCopy;
+use crate::meta::redb::{CopiedBlob, MetadataCopy};
 
 /// The format this program writes.
 pub(super) const FORMAT: u32 = 1;
 /// The first version that restores this format with today's metadata. Raise it with either of the two.
-pub(super) const FIRST_READER: &str = "0.3.0";
-const _: () = assert!(FORMAT == 1 && MetadataCopy::NEWEST_FORMAT == 8, "raise FIRST_READER");
+pub(super) const FIRST_READER: &str = "0.4.0";
+const _: () = assert!(FORMAT == 1 && MetadataCopy::NEWEST_FORMAT == 9, "raise FIRST_READER");
 
 const HEADER: &str = "portolan-backup.json";
 const CONTENTS: &str = "contents.json";
@@ -62,49 +65,69 @@ impl<'a> Tally<'a> {
     }
 }
 
+/// Writes a back-up to `out`. A stopped node can't start meanwhile; a running one is unaffected.
+///
+/// # Errors
+/// [`BackupError`]; the partial output has no checksum, so a restore rejects it.
+pub fn take(
+    source: &BackupSource<'_>,
+    now: Timestamp,
+    out: &mut dyn Write,
+    progress: Progress<'_>,
+) -> Result<BackupReport, BackupError> {
+    let state = source.begin()?;
+    let mut header = state.header(now);
+    if header.metadata_format <= 8 {
+        // The way back from an upgrade.
+        header.restored_by = "0.3.0".into();
+    }
+    let mut archive = ArchiveWriter::begin(out, &header, progress)?;
+    let (state, contents) = source.copy_blobs(state, |blobs| {
+        let copy = |blob: &CopiedBlob| source.directory().with_blob(blob, |file, tree| archive.add_blob(blob, &*file, &tree));
+        blobs.iter().map(copy).collect()
+    })?;
+    for found in state.files.iter().chain([&state.database]) {
+        archive.add(&found.name, &*found.file, found.len)?;
+    }
+    archive.finish(contents)
+}
+
 /// A back-up being written.
-pub(super) struct ArchiveWriter<'a> {
+struct ArchiveWriter<'a> {
     tar: tar::Builder<&'a mut dyn Write>,
     header: BackupHeader,
     tally: Tally<'a>,
-    buffer: Vec<u8>,
 }
 
 impl<'a> ArchiveWriter<'a> {
-    pub(super) fn begin(
+    fn begin(
         out: &'a mut dyn Write,
         header: &BackupHeader,
         progress: Progress<'a>,
     ) -> Result<Self, BackupError> {
         let (tar, tally) = (tar::Builder::new(out), Tally::new(progress));
-        let mut writer = Self { tar, header: header.clone(), tally, buffer: vec![0; CHUNK] };
+        let mut writer = Self { tar, header: header.clone(), tally };
         writer.add_json(HEADER, header).map_err(BackupError::Output)?;
         Ok(writer)
     }
 
-    /// Adds the first `len` bytes of a file, and passes them to `watch`.
-    pub(super) fn add(
-        &mut self,
-        name: &Path,
-        (file, len): (&dyn File, u64),
-        mut watch: impl FnMut(&[u8]),
-    ) -> Result<(), BackupError> {
+    /// Adds the first `len` bytes of a file.
+    fn add(&mut self, name: &Path, file: &dyn File, len: u64) -> Result<(), BackupError> {
         self.begin_entry(name, len).map_err(BackupError::Output)?;
-        let mut at = 0;
-        while at < len {
-            let chunk = &mut self.buffer[..usize::try_from(len - at).map_or(CHUNK, |left| left.min(CHUNK))];
-            if file.read_full_at(chunk, at).map_err(about(name))? < chunk.len() {
-                return Err(about(name)(io::ErrorKind::UnexpectedEof.into()));
-            }
-            watch(chunk);
-            self.tally.add(chunk);
-            self.tar.get_mut().write_all(chunk).map_err(BackupError::Output)?;
-            at += chunk.len() as u64;
-        }
+        read_file(name, file, len, &mut |bytes| {
+            self.tally.add(bytes);
+            self.tar.get_mut().write_all(bytes).map_err(BackupError::Output)
+        })?;
         self.end_entry(len).map_err(BackupError::Output)
     }
 
-    pub(super) fn finish(mut self, contents: BackupContents) -> Result<BackupReport, BackupError> {
+    fn add_blob(&mut self, blob: &CopiedBlob, file: &dyn File, tree: &[u8]) -> Result<(), BackupError> {
+        let name = blob_path(Path::new("blobs"), &blob.digest);
+        self.add(&name, file, blob.row.size)?;
+        if tree.is_empty() { Ok(()) } else { self.add_note(tree_of(&name), tree).map_err(BackupError::Output) }
+    }
+
+    fn finish(mut self, contents: BackupContents) -> Result<BackupReport, BackupError> {
         self.add_json(CONTENTS, &contents).map_err(BackupError::Output)?;
         self.add_note(CHECKSUM, self.tally.checksum().as_bytes()).map_err(BackupError::Output)?;
         self.tar.into_inner().and_then(|out| out.flush()).map_err(BackupError::Output)?;
@@ -115,8 +138,8 @@ impl<'a> ArchiveWriter<'a> {
         self.add_note(name, &serde_json::to_vec_pretty(value)?)
     }
 
-    fn add_note(&mut self, name: &str, text: &[u8]) -> io::Result<()> {
-        self.begin_entry(Path::new(name), text.len() as u64)?;
+    fn add_note(&mut self, name: impl AsRef<Path>, text: &[u8]) -> io::Result<()> {
+        self.begin_entry(name.as_ref(), text.len() as u64)?;
         self.tally.add(text);
         self.tar.get_mut().write_all(text)?;
         self.end_entry(text.len() as u64)
@@ -203,7 +226,7 @@ fn read_note(entry: &mut impl Read, name: &str, tally: &mut Tally<'_>) -> Result
 }
 
 /// Whether a name stays inside a data directory, and in a part of it that back-ups hold.
-fn belongs_in_backup(name: &Path) -> bool {
+pub(super) fn belongs_in_backup(name: &Path) -> bool {
     let top = name.iter().next().and_then(|top| top.to_str()).unwrap_or_default();
     let is_held = layout::ENTRIES.iter().any(|(known, in_backup)| *known == top && *in_backup != InBackup::LeftOut);
     name == Path::new(layout::METADATA) || is_held && name.components().all(|part| matches!(part, Component::Normal(_)))

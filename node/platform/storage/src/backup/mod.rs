@@ -1,14 +1,21 @@
-//! Back-up of a running node's data directory to one file, and restore from that file.
+//! Back-ups of a running or stopped node, and restores.
 //!
-//! - `archive`: the file format;
-//! - `take`: selects files that are consistent with one metadata snapshot;
-//! - `restore`: verifies a back-up, and unpacks it so that no node starts on a partial restore.
+//! - `source`: selects files and blobs that are consistent with one metadata snapshot;
+//! - `archive`: a full back-up in one file;
+//! - `incremental`: numbered back-ups in a folder or a bucket (`location`), which share their blobs and their `sealed_files`;
+//! - `restore`: fills a data directory so that no node starts on a partial restore;
+//! - `bucket_snapshots`: the snapshots in the site's own bucket, which are back-ups without blobs.
 //!
-//! All of it runs in the command's process and blocks on the disk. A running node is only asked for snapshots.
+//! The work blocks, in the command's process or in the node's job. A running node is only asked for snapshots.
 
 mod archive;
-mod create;
+pub(crate) mod bucket_snapshots;
+mod copying;
+mod incremental;
+mod location;
 mod restore;
+mod sealed_files;
+mod source;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,8 +26,11 @@ use serde::{Deserialize, Serialize};
 
 use super::meta::MetaError;
 
-pub use create::{BackupSource, take};
+pub use archive::take;
+pub use incremental::{BackupStore, NumberedBackup, RestoreTarget, TakenBackup};
+pub use location::{BackupIo, Location};
 pub use restore::{check, restore};
+pub use source::BackupSource;
 
 /// The header at the start of a back-up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,14 +56,14 @@ pub struct BackupContents {
     pub blobs: u64,
     /// Their bytes.
     pub blob_bytes: u64,
-    /// Blobs that were missing or damaged at the node already.
+    /// Blobs that were missing or damaged at the node already, or are so in a folder or bucket of back-ups.
     pub damaged: Vec<Digest>,
-    /// Whether the node's key is in it; not when `storage.key` keeps the key elsewhere.
+    /// Whether the node's key is in it; not in a bucket, nor when `storage.key` keeps the key elsewhere.
     pub has_node_key: bool,
 }
 
 /// The report on a back-up that was taken, checked or restored.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupReport {
     /// Its time and versions.
     #[serde(flatten)]
@@ -110,6 +120,27 @@ pub enum BackupError {
     /// The directory to restore into is in use.
     #[error("{} is not empty, and a restore overwrites nothing", .0.display())]
     NotEmpty(PathBuf),
+    /// The bucket to restore into is in use.
+    #[error("{0} is not empty, and a restore overwrites nothing")]
+    BucketNotEmpty(String),
+    /// A request to a bucket failed.
+    #[error("{0}: {1}")]
+    Bucket(String, bucket::BucketError),
+    /// A blob is only in the site's bucket, which the caller does not know.
+    #[error("the node keeps blobs in a bucket, and storage.bucket is not set for this command")]
+    NoBucket,
+    /// The location holds something else than this site's back-ups.
+    #[error("{0} holds {1}")]
+    Foreign(String, &'static str),
+    /// The location has no back-up, or none with the number.
+    #[error("{0} has no such back-up")]
+    NoBackup(String),
+    /// Another process is removing files from the location.
+    #[error("another process is removing old back-ups from {0}, or was killed at it in the last 15 minutes")]
+    Busy(String),
+    /// The work was asked to stop.
+    #[error("it was stopped")]
+    Stopped,
 }
 
 /// Attaches a path to an I/O error.

@@ -15,7 +15,7 @@ use super::{BackupError, BackupReport, Progress, about, archive, each_file, unle
 use crate::blobs::files::{blob_path, tree_of};
 use crate::layout;
 use crate::layout::{InBackup, LOCK, METADATA, OF_THE_DISK, UNFINISHED_RESTORE};
-use crate::meta::redb::{MetadataCopy, mark_as_copy};
+use crate::meta::redb::{CopiedBlob, MetadataCopy, forget_bucket, mark_as_copy};
 
 /// Reads a whole back-up and compares it with its checksum. Writes nothing.
 pub fn check(input: &mut dyn Read, progress: Progress<'_>) -> Result<BackupReport, BackupError> {
@@ -33,6 +33,17 @@ pub fn restore(
     input: &mut dyn Read,
     progress: Progress<'_>,
 ) -> Result<BackupReport, BackupError> {
+    fill_directory(fs, data, |metadata| {
+        Target { fs, data, metadata: Arc::clone(metadata), open: None, folders: BTreeSet::new() }.fill(input, progress)
+    })
+}
+
+/// Locks an empty directory, lets `fill` write the metadata file and all others durably, and then completes the restore.
+pub(super) fn fill_directory<T>(
+    fs: &dyn FileSystem,
+    data: &Path,
+    fill: impl FnOnce(&Arc<dyn File>) -> Result<T, BackupError>,
+) -> Result<T, BackupError> {
     refuse_unless_free(fs, data)?;
     fs.create_dir_all(data).map_err(about(data))?;
     let _lock = match fs.lock(&data.join(LOCK)) {
@@ -43,15 +54,15 @@ pub fn restore(
     let was_begun = refuse_unless_free(fs, data)?;
     let unfinished = data.join(UNFINISHED_RESTORE);
     let metadata = fs.open(&unfinished, Access::Create).map_err(about(&unfinished))?;
-    let mut target = Target { fs, data, metadata, open: None, folders: BTreeSet::new() };
-    target.clear()?;
-    let report = target.fill(input, progress).inspect_err(|error| {
+    clear(fs, data, &*metadata)?;
+    let report = fill(&metadata).inspect_err(|error| {
         // Free the space if possible. The next restore removes the rest.
-        drop(target.clear());
+        drop(clear(fs, data, &*metadata));
         if !was_begun && matches!(error, BackupError::NotABackup | BackupError::TooNew(_)) {
             drop(fs.remove_file(&unfinished));
         }
     })?;
+    mark_as_copy(metadata)?;
     fs.rename_no_replace(&unfinished, &data.join(METADATA)).map_err(about(data))?;
     let parent = data.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     [data, parent].iter().try_for_each(|folder| fs.sync_dir(folder).map_err(about(folder)))?;
@@ -59,7 +70,7 @@ pub fn restore(
 }
 
 /// Rejects a directory that is in use. Returns whether it holds an unfinished restore.
-fn refuse_unless_free(fs: &dyn FileSystem, data: &Path) -> Result<bool, BackupError> {
+pub(super) fn refuse_unless_free(fs: &dyn FileSystem, data: &Path) -> Result<bool, BackupError> {
     let entries = unless_absent(fs.list(data)).map_err(about(data))?.unwrap_or_default();
     let names = || entries.iter().map(|entry| entry.name.as_str());
     let was_begun = names().any(|name| name == UNFINISHED_RESTORE) && !names().any(|name| name == METADATA);
@@ -70,7 +81,16 @@ fn refuse_unless_free(fs: &dyn FileSystem, data: &Path) -> Result<bool, BackupEr
     }
 }
 
-/// The directory being filled.
+/// Removes what a restore wrote.
+fn clear(fs: &dyn FileSystem, data: &Path, metadata: &dyn File) -> Result<(), BackupError> {
+    metadata.set_len(0).and_then(|()| fs.sync_dir(data)).map_err(about(data))?;
+    for (name, _) in layout::ENTRIES.iter().filter(|(_, in_backup)| *in_backup != InBackup::LeftOut) {
+        each_file(fs, &data.join(name), &mut |path| fs.remove_file(path).map_err(about(path)))?;
+    }
+    Ok(())
+}
+
+/// The directory into which a file is unpacked.
 struct Target<'a> {
     fs: &'a dyn FileSystem,
     data: &'a Path,
@@ -82,21 +102,12 @@ struct Target<'a> {
 }
 
 impl Target<'_> {
-    /// Removes what a restore wrote.
-    fn clear(&self) -> Result<(), BackupError> {
-        self.metadata.set_len(0).and_then(|()| self.fs.sync_dir(self.data)).map_err(about(self.data))?;
-        for (name, _) in layout::ENTRIES.iter().filter(|(_, in_backup)| *in_backup != InBackup::LeftOut) {
-            each_file(self.fs, &self.data.join(name), &mut |path| self.fs.remove_file(path).map_err(about(path)))?;
-        }
-        Ok(())
-    }
-
     fn fill(&mut self, input: &mut dyn Read, progress: Progress<'_>) -> Result<BackupReport, BackupError> {
         let report = archive::read(input, Some(self), progress)?;
         self.sync_open_file()?;
         let blobs = self.data.join("blobs");
         let damaged: BTreeSet<_> = report.contents.damaged.iter().collect();
-        MetadataCopy::open(Arc::clone(&self.metadata))?.each_blob(|digest, row| {
+        let check = |CopiedBlob { digest, row, .. }: &CopiedBlob| {
             let path = blob_path(&blobs, digest);
             if damaged.contains(digest) {
                 // The node detects the missing blob, and gets it again from the next push or from another site.
@@ -107,8 +118,9 @@ impl Target<'_> {
                 return Err(BackupError::Damaged(format!("it lacks the blob {digest}")));
             }
             Ok(())
-        })?;
-        mark_as_copy(Arc::clone(&self.metadata))?;
+        };
+        MetadataCopy::open(Arc::clone(&self.metadata))?.each_blob_page(|page| page.iter().try_for_each(check))?;
+        forget_bucket(Arc::clone(&self.metadata))?;
         self.folders.iter().try_for_each(|folder| self.fs.sync_dir(folder).map_err(about(folder)))?;
         Ok(report)
     }

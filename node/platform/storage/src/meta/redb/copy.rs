@@ -12,6 +12,7 @@ use super::backend::{Frozen, OnDisk};
 use super::failure::Failure;
 use super::tables::{Definition, View};
 use super::{check_format, tables};
+use crate::blobs::object::StoredObject;
 use crate::meta::{BlobRow, MetaError};
 
 /// Page cache size. Everything is read once, in order.
@@ -21,7 +22,25 @@ const CACHE: usize = 8 * 1024 * 1024;
 const PAGE: usize = 1024;
 
 /// The first version of Portolan that reads each format, from the oldest format on.
-const FIRST_READERS: [&str; (tables::FORMAT - tables::OLDEST_FORMAT + 1) as usize] = ["0.2.0", "0.3.0"];
+const FIRST_READERS: [&str; (tables::FORMAT - tables::OLDEST_FORMAT + 1) as usize] = ["0.2.0", "0.3.0", "0.4.0"];
+
+/// The first format that has rows for objects in a bucket.
+const FIRST_WITH_OBJECTS: u32 = 9;
+
+/// A blob in a copy of the metadata.
+#[derive(Clone, Debug)]
+pub(crate) struct CopiedBlob {
+    pub(crate) digest: Digest,
+    pub(crate) row: BlobRow,
+    pub(crate) object: Option<StoredObject>,
+}
+
+impl CopiedBlob {
+    /// Its name in the site's bucket, if it is there.
+    pub(crate) fn object_name(&self) -> Option<String> {
+        self.object.map(|object| object.key(&self.digest))
+    }
+}
 
 /// A copy of the metadata that was checked, open for reading. Its file is never changed.
 #[derive(Debug)]
@@ -68,17 +87,20 @@ impl MetadataCopy {
     ///
     /// # Errors
     /// The first error of `visit`, or of a row that can't be read.
-    pub fn each_blob<E: From<MetaError>>(
+    pub(crate) fn each_blob_page<E: From<MetaError>>(
         &self,
-        mut visit: impl FnMut(&Digest, &BlobRow) -> Result<(), E>,
+        mut visit: impl FnMut(&[CopiedBlob]) -> Result<(), E>,
     ) -> Result<(), E> {
         let view = View(self.database.begin_read().map_err(|error| MetaError::from(Failure::from(error)))?);
         let mut after = None;
         loop {
             let page = view.all_held(after.as_ref(), PAGE).map_err(MetaError::from)?;
-            for (digest, row) in page.items.iter().filter(|(_, row)| row.quarantined.is_none()) {
-                visit(digest, row)?;
-            }
+            let served = page.items.iter().filter(|(_, row)| row.quarantined.is_none());
+            let blobs = served.map(|(digest, row)| -> Result<_, Failure> {
+                let object = if self.format < FIRST_WITH_OBJECTS { None } else { view.objects()?.get(&digest.to_key())? };
+                Ok(CopiedBlob { digest: *digest, row: row.clone(), object })
+            });
+            visit(&blobs.collect::<Result<Vec<_>, _>>().map_err(MetaError::from)?)?;
             if !page.more {
                 return Ok(());
             }
@@ -93,14 +115,35 @@ impl MetadataCopy {
 /// # Errors
 /// [`MetaError`] when the file can't be written.
 pub fn mark_as_copy(file: Arc<dyn File>) -> Result<(), MetaError> {
-    let mark = || -> Result<(), Failure> {
+    edit(file, |transaction| {
+        transaction.open_table(Definition::new(tables::AUTHOR))?.remove(tables::PEN)?;
+        Ok(())
+    })
+}
+
+/// Removes the rows of all objects, so that a node with its blobs on the disk neither needs its original's objects nor deletes them.
+pub(crate) fn forget_bucket(file: Arc<dyn File>) -> Result<(), MetaError> {
+    edit(file, |transaction| {
+        // A file of an earlier format must not gain tables.
+        if transaction.list_tables()?.any(|table| table.name().starts_with("objects_")) {
+            let mut all = tables::Tables::write(transaction)?;
+            all.objects.remove_below(&[])?;
+            all.unused_objects.remove_below(&[])?;
+        }
+        Ok(())
+    })
+}
+
+/// Changes a copy durably.
+fn edit(file: Arc<dyn File>, change: impl FnOnce(&redb::WriteTransaction) -> Result<(), Failure>) -> Result<(), MetaError> {
+    let edit = || -> Result<(), Failure> {
         let database = Builder::new().set_cache_size(CACHE).create_with_backend(OnDisk::new(file, true))?;
         let transaction = super::shared::begin_write(&database)?;
-        transaction.open_table(Definition::new(tables::AUTHOR))?.remove(tables::PEN)?;
+        change(&transaction)?;
         transaction.commit()?;
         Ok(database.close()?)
     };
-    Ok(mark()?)
+    Ok(edit()?)
 }
 
 /// Fails if a table's rows don't match its stored count. A copy in an earlier format has differently named tables.

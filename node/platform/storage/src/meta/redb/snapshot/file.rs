@@ -34,7 +34,7 @@ pub(super) struct CheckedFile {
     pub(super) name: String,
     /// Bytes before the checksum.
     pub(super) len: u64,
-    file: Arc<dyn File>,
+    pub(super) file: Arc<dyn File>,
     checksum: blake3::Hash,
 }
 
@@ -54,6 +54,13 @@ impl CheckedFile {
         }
         Ok(Self { name, len, file, checksum })
     }
+}
+
+/// Whether a file starts like one of this format.
+pub(super) fn has_rows(file: &dyn File) -> io::Result<bool> {
+    let mut start = [0; MAGIC.len()];
+    file.read_full_at(&mut start, 0)?;
+    Ok(start == MAGIC)
 }
 
 fn header_of(format: u32) -> Vec<u8> {

@@ -10,12 +10,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use protocol::Timestamp;
-use protocol::io::{Access, EntryKind, FileSystem};
+use protocol::io::{Access, EntryKind, File, FileSystem};
 
 use super::file::CheckedFile;
 use super::restore::MetadataSnapshot;
+use super::{check_room, disk};
 use crate::meta::MetaError;
 use crate::meta::redb::opening;
 
@@ -146,6 +149,16 @@ impl<'a> SnapshotFolder<'a> {
         dir.join(format!("{PREFIX}{name}{PART}"))
     }
 
+    /// Creates a file without a name, if the disk has room for `len` more bytes.
+    pub(crate) fn temporary_file(fs: &dyn FileSystem, dir: &Path, len: u64) -> Result<Arc<dyn File>, MetaError> {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        check_room(fs, dir, len).map_err(disk)?;
+        let path = Self::part_path(dir, &format!("backup-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed)));
+        let file = fs.open(&path, Access::CreateNew).map_err(|error| opening(&path, &error))?;
+        remove(fs, &path)?;
+        Ok(file)
+    }
+
     pub(super) fn remove_parts(&self) -> Result<(), MetaError> {
         self.parts.iter().try_for_each(|path| remove(self.fs, path))
     }
@@ -164,7 +177,7 @@ fn name_of(time: Timestamp) -> String {
 }
 
 /// Removes a file, unless another process was faster.
-pub(super) fn remove(fs: &dyn FileSystem, path: &Path) -> Result<(), MetaError> {
+fn remove(fs: &dyn FileSystem, path: &Path) -> Result<(), MetaError> {
     match fs.remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(opening(path, &error)),
         Ok(()) | Err(_) => Ok(()),

@@ -4,17 +4,17 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use protocol::io::{Access, File, FileSystem};
+use protocol::io::{File, FileSystem};
 use redb::{Builder, TableDefinition};
 
-use super::file::{ChainRows, CheckedFile, FileCursor};
-use super::folder::{SnapshotFolder, remove};
-use super::{check_room, disk, split_key};
+use super::file::{ChainRows, CheckedFile, FileCursor, has_rows};
+use super::folder::SnapshotFolder;
+use super::{disk, split_key};
 use crate::meta::MetaError;
 use crate::meta::redb::backend::OnDisk;
 use crate::meta::redb::failure::Failure;
 use crate::meta::redb::shared::begin_write;
-use crate::meta::redb::{MetadataCopy, opening};
+use crate::meta::redb::MetadataCopy;
 
 /// Bytes of rows in one transaction: bounds the memory.
 pub(super) const BATCH: usize = 4 * 1024 * 1024;
@@ -42,6 +42,29 @@ impl MetadataSnapshot {
         Ok(Self(Source::Database(file)))
     }
 
+    /// Checks the copies of [`MetadataSnapshot::files`], or of one database.
+    pub(crate) fn from_files(files: Vec<Arc<dyn File>>) -> Result<Self, MetaError> {
+        if let [file] = &files[..]
+            && !has_rows(&**file).map_err(disk)?
+        {
+            return Self::of_database(Arc::clone(file));
+        }
+        let mut chain = Vec::new();
+        for file in files {
+            let checked = CheckedFile::check(String::new(), file, chain.last());
+            chain.push(checked.map_err(|error| MetaError::Damaged(format!("a snapshot is unusable: {error}")))?);
+        }
+        Ok(Self::of_chain(chain))
+    }
+
+    /// Its files, oldest first. Later snapshots share all but the last few.
+    pub(crate) fn files(&self) -> Vec<Arc<dyn File>> {
+        match &self.0 {
+            Source::Chain(chain) => chain.iter().map(|checked| Arc::clone(&checked.file)).collect(),
+            Source::Database(file) => vec![Arc::clone(file)],
+        }
+    }
+
     /// Replaces the content of `file` by a database with this snapshot's rows. Does not sync it.
     ///
     /// # Errors
@@ -66,10 +89,7 @@ impl MetadataSnapshot {
         if let Source::Database(file) = &self.0 {
             return Ok(Arc::clone(file));
         }
-        check_room(fs, dir, len).map_err(disk)?;
-        let path = SnapshotFolder::part_path(dir, &format!("backup-{}", std::process::id()));
-        let file = fs.open(&path, Access::CreateNew).map_err(|error| opening(&path, &error))?;
-        remove(fs, &path)?;
+        let file = SnapshotFolder::temporary_file(fs, dir, len)?;
         self.write_database(&file)?;
         Ok(file)
     }

@@ -1,0 +1,277 @@
+//! A folder or a bucket, as named files that appear whole or not at all. All calls block.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::config::BackupLocation;
+use bucket::{Bucket, BucketError, BucketIo};
+use protocol::Digest;
+use protocol::io::{Access, Entropy, EntryKind, File, FileSystem};
+use tokio::runtime::Handle;
+
+use super::copying::{BlobCheck, Sink, append_to, read_file};
+use super::source::Condition;
+use super::{BackupError, about, unless_absent};
+use crate::layout::OF_THE_DISK;
+
+/// The interval at which a wait for a bucket looks for a request to stop.
+const STOP_CHECK: Duration = Duration::from_millis(200);
+
+/// The end of the name of a file that is being written.
+pub(super) const PART: &str = ".part";
+
+/// The environment of a [`Location`].
+#[derive(Clone)]
+pub struct BackupIo {
+    /// The disk.
+    pub fs: Arc<dyn FileSystem>,
+    /// Randomness for nonces and temporary names.
+    pub entropy: Arc<dyn Entropy>,
+    /// The runtime for requests to a bucket. Another thread must drive it.
+    pub runtime: Handle,
+    /// Once this returns true, all work ends with [`BackupError::Stopped`].
+    pub should_stop: Arc<dyn Fn() -> bool + Send + Sync>,
+}
+
+impl BackupIo {
+    pub(super) fn random_name(&self) -> String {
+        let mut bytes = [0; 8];
+        self.entropy.fill(&mut bytes);
+        format!("{:016x}", u64::from_be_bytes(bytes))
+    }
+
+    fn check_stop(&self) -> Result<(), BackupError> {
+        if (self.should_stop)() { Err(BackupError::Stopped) } else { Ok(()) }
+    }
+}
+
+#[derive(Clone)]
+enum Medium {
+    Folder(PathBuf),
+    Bucket(Bucket),
+}
+
+/// A folder or a bucket. Names are relative, with slashes.
+#[derive(Clone)]
+pub struct Location {
+    medium: Medium,
+    pub(super) io: BackupIo,
+}
+
+impl Location {
+    /// Opens a location without accessing it.
+    pub fn open(at: &BackupLocation, io: BackupIo, bucket_io: BucketIo) -> Result<Self, BackupError> {
+        match at {
+            BackupLocation::Folder(path) => Ok(Self::folder(path.clone(), io)),
+            BackupLocation::Bucket(url) => {
+                let bucket = Bucket::open(url, bucket_io).map_err(|error| BackupError::Bucket(url.to_string(), error))?;
+                Ok(Self::bucket(bucket, io))
+            }
+        }
+    }
+
+    /// A folder, which is created by the first write.
+    #[must_use]
+    pub const fn folder(path: PathBuf, io: BackupIo) -> Self {
+        Self { medium: Medium::Folder(path), io }
+    }
+
+    /// A bucket that is open already.
+    #[must_use]
+    pub const fn bucket(bucket: Bucket, io: BackupIo) -> Self {
+        Self { medium: Medium::Bucket(bucket), io }
+    }
+
+    /// The path of a folder.
+    #[must_use]
+    pub fn path(&self) -> Option<&Path> {
+        if let Medium::Folder(path) = &self.medium { Some(path) } else { None }
+    }
+
+    /// Waits for a request to the bucket.
+    pub(super) fn wait<T>(&self, request: impl Future<Output = Result<T, BucketError>>) -> Result<T, BackupError> {
+        let mut request = pin!(request);
+        loop {
+            if let Ok(outcome) = self.io.runtime.block_on(async { tokio::time::timeout(STOP_CHECK, &mut request).await }) {
+                return outcome.map_err(|error| BackupError::Bucket(self.to_string(), error));
+            }
+            self.io.check_stop()?;
+        }
+    }
+
+    pub(super) fn put(&self, name: &str, bytes: Vec<u8>) -> Result<(), BackupError> {
+        self.io.check_stop()?;
+        match &self.medium {
+            Medium::Folder(root) => self.write_file(&root.join(name), |sink| sink(&bytes)),
+            Medium::Bucket(bucket) => self.wait(bucket.put(name, bytes.into())),
+        }
+    }
+
+    pub(super) fn put_file(&self, name: &str, file: Arc<dyn File>, len: u64) -> Result<(), BackupError> {
+        self.io.check_stop()?;
+        match &self.medium {
+            Medium::Folder(root) => self.write_file(&root.join(name), |sink| read_file(Path::new(name), &*file, len, sink)),
+            Medium::Bucket(bucket) => self.wait(bucket.put_file(name, file, len)),
+        }
+    }
+
+    /// Writes a local file and syncs its content. Its name is durable after [`Location::sync`].
+    pub(super) fn write_file<T>(
+        &self,
+        path: &Path,
+        fill: impl FnOnce(Sink<'_>) -> Result<T, BackupError>,
+    ) -> Result<T, BackupError> {
+        let (fs, part) = (&*self.io.fs, path.with_added_extension(self.io.random_name() + PART));
+        path.parent().map_or(Ok(()), |folder| fs.create_dir_all(folder).map_err(about(folder)))?;
+        let file = fs.open(&part, Access::CreateNew).map_err(about(path))?;
+        let mut append = append_to(path, &*file);
+        let written = fill(&mut |bytes| self.io.check_stop().and_then(|()| append(bytes))).and_then(|value| {
+            file.sync().and_then(|()| fs.rename(&part, path)).map_err(about(path))?;
+            Ok(value)
+        });
+        written.inspect_err(|_| drop(fs.remove_file(&part)))
+    }
+
+    /// Makes all names in a folder durable, down to `depth` levels below it. A bucket needs nothing.
+    pub(super) fn sync(&self, folder: &str, depth: usize) -> Result<(), BackupError> {
+        let Medium::Folder(root) = &self.medium else { return Ok(()) };
+        let (fs, path) = (&*self.io.fs, root.join(folder));
+        if unless_absent(fs.sync_dir(&path)).map_err(about(&path))?.is_none() || depth == 0 {
+            return Ok(());
+        }
+        let entries = fs.list(&path).map_err(about(&path))?;
+        let mut folders = entries.iter().filter(|entry| entry.kind == EntryKind::Directory && !OF_THE_DISK.contains(&&*entry.name));
+        folders.try_for_each(|entry| self.sync(&join(folder, &entry.name), depth - 1))
+    }
+
+    /// Reads a file unless it is longer than `limit`. Returns its length, or `None` if it is absent.
+    fn read(&self, name: &str, limit: u64, sink: Sink<'_>) -> Result<Option<u64>, BackupError> {
+        let mut sink = |bytes: &[u8]| self.io.check_stop().and_then(|()| sink(bytes));
+        match &self.medium {
+            Medium::Folder(root) => {
+                let path = root.join(name);
+                let Some(file) = unless_absent(self.io.fs.open(&path, Access::Read)).map_err(about(&path))? else {
+                    return Ok(None);
+                };
+                let len = file.len().map_err(about(&path))?;
+                if len <= limit {
+                    read_file(&path, &*file, len, &mut sink)?;
+                }
+                Ok(Some(len))
+            }
+            Medium::Bucket(bucket) => {
+                let mut reader = match self.wait(bucket.read(name, None)) {
+                    Err(BackupError::Bucket(_, BucketError::NotFound(_))) => return Ok(None),
+                    outcome => outcome?,
+                };
+                while reader.size() <= limit
+                    && let Some(piece) = self.wait(reader.next())?
+                {
+                    sink(&piece)?;
+                }
+                Ok(Some(reader.size()))
+            }
+        }
+    }
+
+    /// Reads a small file. One that is longer than `limit` reads as empty.
+    pub(super) fn get(&self, name: &str, limit: u64) -> Result<Option<Vec<u8>>, BackupError> {
+        let mut whole = Vec::new();
+        let found = self.read(name, limit, &mut |bytes| {
+            whole.extend_from_slice(bytes);
+            Ok(())
+        })?;
+        Ok(found.map(|_| whole))
+    }
+
+    /// Reads a blob, and returns its tree if it is intact.
+    pub(super) fn read_blob(
+        &self,
+        name: &str,
+        digest: Digest,
+        size: u64,
+        sink: Sink<'_>,
+    ) -> Result<Result<Vec<u8>, Condition>, BackupError> {
+        let mut check = BlobCheck::new(digest);
+        let found = self.read(name, size, &mut |bytes| {
+            check.add(bytes);
+            sink(bytes)
+        })?;
+        Ok(found.ok_or(Condition::Absent).and_then(|_| check.finish().ok_or(Condition::Damaged)))
+    }
+
+    /// Lists the names and lengths of all files below a folder.
+    pub(super) fn list(&self, folder: &str) -> Result<BTreeMap<String, u64>, BackupError> {
+        let mut files = BTreeMap::new();
+        match &self.medium {
+            Medium::Folder(root) => {
+                let path = root.join(folder);
+                for entry in unless_absent(self.io.fs.list(&path)).map_err(about(&path))?.unwrap_or_default() {
+                    match entry.kind {
+                        EntryKind::File => files.extend([(join(folder, &entry.name), entry.len)]),
+                        EntryKind::Directory => files.extend(self.list(&join(folder, &entry.name))?),
+                        EntryKind::Other => {}
+                    }
+                }
+            }
+            Medium::Bucket(bucket) => self.wait(async {
+                let mut objects = bucket.list(folder);
+                while let Some(object) = objects.next().await? {
+                    files.insert(object.name, object.size);
+                }
+                Ok(())
+            })?,
+        }
+        Ok(files)
+    }
+
+    /// Whether it holds nothing but what an interrupted first write leaves, or a cloud's console makes for a folder.
+    pub(super) fn is_empty(&self) -> Result<bool, BackupError> {
+        match &self.medium {
+            Medium::Folder(root) => {
+                let entries = unless_absent(self.io.fs.list(root)).map_err(about(root))?.unwrap_or_default();
+                Ok(entries.iter().all(|entry| OF_THE_DISK.contains(&&*entry.name) || entry.name.ends_with(PART)))
+            }
+            Medium::Bucket(bucket) => self.wait(async {
+                let mut objects = bucket.list("");
+                while let Some(object) = objects.next().await? {
+                    if object.size > 0 {
+                        return Ok(false);
+                    }
+                }
+                Ok(true)
+            }),
+        }
+    }
+
+    /// Removes files durably. An absent one is no error.
+    pub(super) fn delete(&self, names: &[String]) -> Result<(), BackupError> {
+        match &self.medium {
+            Medium::Folder(root) => {
+                for path in names.iter().map(|name| root.join(name)) {
+                    unless_absent(self.io.fs.remove_file(&path)).map_err(about(&path))?;
+                }
+                let folders: BTreeSet<_> = names.iter().map(|name| name.rsplit_once('/').unwrap_or_default().0).collect();
+                folders.into_iter().try_for_each(|folder| self.sync(folder, 0))
+            }
+            Medium::Bucket(bucket) => self.wait(bucket.delete(names)),
+        }
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.medium {
+            Medium::Folder(path) => write!(f, "{}", path.display()),
+            Medium::Bucket(bucket) => write!(f, "{}", bucket.url()),
+        }
+    }
+}
+
+pub(super) fn join(folder: &str, name: &str) -> String {
+    if folder.is_empty() { name.to_owned() } else { format!("{folder}/{name}") }
+}

@@ -1,0 +1,107 @@
+//! Incremental back-ups into a folder of a second simulated disk.
+
+use storage::backup::{BackupIo, BackupStore, Location, RestoreTarget, TakenBackup};
+
+use super::*;
+
+const FOLDER: &str = "/backups";
+
+impl Original {
+    fn backups(&self, disk: &SimDisk) -> BackupStore {
+        let (entropy, runtime) = (Environment::real().entropy, self.runtime.handle().clone());
+        let io = BackupIo { fs: disk.file_system(), entropy, runtime, should_stop: Arc::new(|| false) };
+        BackupStore::new(Location::folder(FOLDER.into(), io), &self.opened.secret)
+    }
+
+    /// `meanwhile` runs after each new blob.
+    fn add_backup(&self, disk: &SimDisk, meanwhile: impl Fn()) -> Result<TakenBackup, BackupError> {
+        let fs = self.disk.file_system();
+        let snapshot = || self.runtime.block_on(self.opened.snapshots.take(self.clock.now())).map_err(|e| e.to_string());
+        let source = BackupSource { fs: &*fs, data: Path::new(DATA), snapshot: &snapshot, bucket: None };
+        self.backups(disk).take(&source, &self.clock, &mut |_| meanwhile())
+    }
+
+    /// The numbers of all back-ups, each of which must be intact.
+    fn intact_backups(&self, disk: &SimDisk) -> Vec<u32> {
+        let backups = self.backups(disk);
+        let numbers: Vec<_> = backups.list().unwrap().iter().map(|backup| backup.number).collect();
+        for number in &numbers {
+            assert_eq!(backups.check(Some(*number), &mut |_| ()).unwrap().report.contents.damaged, []);
+        }
+        numbers
+    }
+}
+
+fn files_in(disk: &SimDisk, folder: &str) -> Vec<PathBuf> {
+    disk.files().into_iter().map(|(path, _)| path).filter(|path| path.starts_with(Path::new(FOLDER).join(folder))).collect()
+}
+
+#[test]
+fn a_power_cut_during_a_back_up_or_a_removal_leaves_only_whole_back_ups() {
+    let (node, disk) = (Original::with(&[b"old"]), SimDisk::new());
+    node.add_backup(&disk, || ()).unwrap();
+    node.collect_everything();
+    node.push(b"new");
+    disk.record();
+    node.add_backup(&disk, || ()).unwrap();
+    let acknowledged = disk.op_count();
+    node.backups(&disk).prune(1, &node.clock).unwrap();
+    assert_eq!(files_in(&disk, "content").len(), 1);
+    let mut seen = std::collections::BTreeSet::new();
+    for state in disk.crash_states(3) {
+        let numbers = node.intact_backups(&state.disk);
+        assert!(numbers.contains(if state.after < acknowledged { &1 } else { &2 }), "after {}", state.after);
+        seen.insert(numbers);
+    }
+    assert_eq!(seen.len(), 3);
+}
+
+#[test]
+fn a_removal_spares_a_running_back_up_or_else_that_one_fails() {
+    let (node, disk) = (Original::with(&[b"first"]), SimDisk::new());
+    let prune = || node.backups(&disk).prune(1, &node.clock).unwrap();
+    node.add_backup(&disk, prune).unwrap();
+
+    node.push(b"second");
+    let outlived = node.add_backup(&disk, || {
+        node.clock.step(Duration::from_secs(86_400));
+        prune();
+    });
+    assert!(matches!(outlived, Err(BackupError::Damaged(_))));
+
+    let marker = format!("{FOLDER}/markers/pruning-{}-killed", node.clock.now().0);
+    disk.file_system().open(Path::new(&marker), protocol::io::Access::Create).unwrap();
+    assert!(matches!(node.add_backup(&disk, || ()), Err(BackupError::Busy(_))));
+    node.clock.step(Duration::from_secs(900));
+    assert_eq!(node.add_backup(&disk, || ()).unwrap().new_blobs, 1);
+    assert_eq!(node.intact_backups(&disk), [1, 2]);
+    assert!(files_in(&disk, "markers").is_empty());
+}
+
+#[test]
+fn damage_in_any_file_is_found_and_a_restore_leaves_out_only_a_damaged_blob() {
+    let large = vec![7; 200_000];
+    let (node, disk) = (Original::with(&[b"rotten", &large]), SimDisk::new());
+    node.add_backup(&disk, || ()).unwrap();
+    let backups = node.backups(&disk);
+    for path in ["content", "chunks", "indexes"].iter().flat_map(|folder| files_in(&disk, folder)) {
+        disk.flip_bit(&path, 3, 1).unwrap();
+        assert!(!backups.check(None, &mut |_| ()).is_ok_and(|found| found.report.contents.damaged.is_empty()), "{path:?}");
+        drop(backups.prune(1, &node.clock));
+        disk.flip_bit(&path, 3, 1).unwrap();
+    }
+    assert_eq!(node.intact_backups(&disk), [1]);
+
+    let rotten = Digest::sha256(b"rotten");
+    disk.flip_bit(&blob_path(&Path::new(FOLDER).join("content"), &rotten), 0, 1).unwrap();
+    disk.record();
+    let restored = backups.restore(None, RestoreTarget { data: Path::new(DATA), bucket: None, key: None }, &mut |_| ());
+    assert_eq!(restored.unwrap().report.contents.damaged, [rotten]);
+    let (files, tree) = (disk.contents(), path_of(&large).with_extension("tree"));
+    assert!(files[&path_of(&large)] == large && files[&tree] == node.disk.contents()[&tree]);
+    assert!(!files.contains_key(&path_of(b"rotten")));
+    for state in disk.crash_states(2) {
+        let starts = state.disk.file_system().file_len(&Path::new(DATA).join(METADATA)).unwrap().is_some();
+        assert!(if starts { state.disk.contents() == files } else { state.after < disk.op_count() }, "after {}", state.after);
+    }
+}
