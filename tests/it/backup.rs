@@ -1,5 +1,8 @@
 //! `portolan backup` and `restore` with real nodes: under pushes and garbage collection, through a pipe, and in a mesh.
 
+mod engines;
+mod incremental;
+
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Mutex;
