@@ -15,6 +15,27 @@ sites: 1
 # The site, counted from 0, behind the Service and the Ingress. It takes the pushes.
 primarySite: 0
 
+# More than 1: one site of so many nodes, each with its own machine and volume. It needs `bucket` and `database`.
+replicas: 1
+
+# Object storage for the blobs. The volume then holds only a working copy of them.
+bucket:
+  # s3://NAME/PREFIX, gs://… or az://…
+  url: ""
+  # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID. For a role, set serviceAccount.annotations instead.
+  existingSecret: ""
+
+# The Secret with the postgres:// URL of the database that the nodes share.
+database:
+  existingSecret: ""
+  key: uri
+
+# The Secret with the key that the nodes share: 64 random hex digits for a new site, or an existing site's identity/node.key.
+siteKey:
+  # Empty: with several replicas, the chart makes NAME-site-key.
+  existingSecret: ""
+  key: site.key
+
 # The Secret with the password of the user admin, which the site that founded the mesh sets at every start.
 # A site that joins a mesh needs none.
 admin:
@@ -54,7 +75,7 @@ service:
 mesh:
   # Accept links from other sites, by UDP and TCP. A site that only dials out needs just `join`.
   enabled: false
-  # HOST:PORT at which other sites reach the Service below.
+  # HOST:PORT at which other sites reach the Service below. With several replicas, each has a Service: list all.
   advertise: []
   service:
     type: LoadBalancer
@@ -161,7 +182,7 @@ serviceAccount:
 priorityClassName: ""
 nodeSelector: {}
 tolerations: []
-# A podAntiAffinity here replaces the rule of one site per machine.
+# A podAntiAffinity here replaces the rule of one node per machine.
 affinity: {}
 topologySpreadConstraints: []
 extraEnv: []

@@ -1,5 +1,6 @@
 """The chart as text: Helm, Kubernetes' schemas and the node accept what it renders, and it refuses wrong values."""
 
+import base64
 import json
 import os
 import re
@@ -16,6 +17,7 @@ REPO, PORTOLAN = Path(os.environ["REPO"]), os.environ["PORTOLAN"]
 CHART = f"{os.environ['DIST']}/portolan-{os.environ['VERSION']}.tgz"
 KUBERNETES = ["1.30", "1.34", "1.37"]
 BASE = "--set=image.repository=example.org/portolan,admin.existingSecret=admin"
+CLUSTER = "bucket.url=s3://images/hq,database.existingSecret=database"
 ACCEPTED = [
     f"{BASE},plainHttp=true",
     f"{BASE},plainHttp=true,fullnameOverride=a,podLabels.a=b,serviceAccount.annotations.a=b,priorityClassName=mine"
@@ -27,9 +29,16 @@ ACCEPTED = [
     f"{BASE},plainHttp=true,service.type=NodePort,service.nodePort=30500,persistence.existingClaim=mine,nodeSelector.a=b",
     f"{BASE},tls.existingSecret=tls,containerd.enabled=true,containerd.url=https://a,containerd.caFile=/ca.crt",
     f"{BASE},tls.names={{a.example.org,10.0.0.1}},persistence.storageClass=fast,image.digest=sha256:{'0' * 64}",
+    f"{BASE},plainHttp=true,{CLUSTER},siteKey.existingSecret=key",
+    f"{BASE},plainHttp=true,{CLUSTER},replicas=3,mesh.enabled=true,mesh.advertise={{a:1}},mesh.service.nodePort=30420",
 ]
 REFUSED = {
-    "replicas=2": "replicas",
+    "replicas=2": "database.existingSecret",
+    "replicas=2,database.existingSecret=a": "bucket.url",
+    "bucket.url=images": "url",
+    CLUSTER: "siteKey.existingSecret",
+    f"{CLUSTER},replicas=2,sites=2": "set sites to 1",
+    f"{CLUSTER},replicas=2,plainHttp=false,config.http.acme.names=a": "http_listen",
     "persistence.sise=1Gi": "sise",
     "config.proxy.cahce=1GiB": "cahce",
     "config.limits.page=many": "page",
@@ -125,7 +134,7 @@ class Chart(unittest.TestCase):
             for container in pod["containers"]:
                 commands.add(tuple(container["args"]))
                 if container["args"] == ["serve"]:
-                    text = json.dumps({one["name"]: one.get("value", "secret") for one in container["env"]})
+                    text = json.dumps({one["name"]: one.get("value", "postgres://a/b") for one in container["env"]})
                     env = json.loads(text.replace("$(POD_NAME)", pod["name"]).replace("$(POD_IP)", "10.42.0.2"))
                     subprocess.check_output([PORTOLAN, "config", "validate"], env=env)
         for command in commands:
@@ -140,9 +149,20 @@ class Chart(unittest.TestCase):
                 ports = [(port[key], port.get("protocol")) for port in declared for key in ("name", "containerPort")]
                 for port in service["ports"]:
                     self.assertIn((port["targetPort"], port.get("protocol")), ports)
-                    self.assertTrue(port["name"] != "registry" or len(selected) == 1)
+                    self.assertTrue(port["name"] != "registry" or len(selected) == 1 or ("cluster", None) in ports)
         names = [port["name"] for service in self.kinds("Service") for port in service["spec"]["ports"]]
         self.assertIn("acme-http", names)
+
+    def test_replicas_share_clients_and_a_key_and_each_has_an_address_in_the_mesh(self) -> None:
+        release = self.rendered[len(ACCEPTED) - 1]
+        services = {item["metadata"]["name"]: item["spec"] for item in release if item["kind"] == "Service"}
+        for name, numbers in [("portolan", [0, 1, 2]), ("portolan-mesh-0", [0]), ("portolan-mesh-2", [2])]:
+            selected = [pod for pod in pods(release) if services[name]["selector"].items() <= pod["labels"].items()]
+            self.assertEqual([pod["name"] for pod in selected], [f"portolan-{number}" for number in numbers])
+        self.assertEqual(services["portolan-mesh-2"]["ports"][0]["nodePort"], 30422)
+        (key,) = (item for item in release if item["kind"] == "Secret")
+        self.assertRegex(base64.b64decode(key["data"]["site.key"]), b"^[0-9a-f]{64}$")
+        self.assertEqual(selected[0]["volumes"][0]["secret"]["secretName"], key["metadata"]["name"])
 
     def test_only_the_telemetry_port_is_scraped(self) -> None:
         monitor, scraped = self.kinds("ServiceMonitor")[0]["spec"], set()

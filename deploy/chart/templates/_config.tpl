@@ -2,12 +2,32 @@
 {{- define "portolan.derivedConfig" -}}
 {{- $name := include "portolan.name" . }}
 {{- $several := include "portolan.several" . }}
+{{- $replicas := include "portolan.replicas" . }}
+{{- $siteKey := include "portolan.siteKey" . }}
 {{- with .Values }}
 {{- $acme := dig "http" "acme" "" (.config | default dict) }}
 {{- if ne 1 (list .ingress.enabled .tls.existingSecret .tls.names $acme .plainHttp | compact | len) }}
 {{- fail "set exactly one of ingress.enabled, tls.existingSecret, tls.names, config.http.acme and plainHttp" }}
-{{- end -}}
+{{- end }}
+{{- if and $several (or $siteKey (.bucket).url (.database).existingSecret) }}
+{{- fail "replicas, bucket, database and siteKey are for one site: set sites to 1" }}
+{{- end }}
+{{- if or $replicas (.database).existingSecret }}
+{{- if and $acme (not $acme.http_listen) }}{{ fail "with a database, ACME needs config.http.acme.http_listen" }}{{ end }}
+{{- if not (.database).existingSecret }}{{ fail "several replicas need database.existingSecret" }}{{ end }}
+{{- if not (.bucket).url }}{{ fail "a database needs bucket.url" }}{{ end }}
+{{- if not $siteKey }}{{ fail "one replica with a database needs siteKey.existingSecret" }}{{ end }}
+cluster:
+  listen: 0.0.0.0:5003
+  advertise: $(POD_IP)
+{{- end }}
 storage:
+  {{- with (.bucket).url }}
+  bucket: {{ quote . }}
+  {{- end }}
+  {{- if $siteKey }}
+  key: /site-key/{{ (.siteKey).key | default "site.key" }}
+  {{- end }}
   {{- /* The top of a volume is open to its fsGroup; the node keeps its keys in a private folder below. */}}
   data: /var/lib/portolan/data
 http:
@@ -23,7 +43,7 @@ http:
   {{- end }}
   listen: 0.0.0.0:5000
   telemetry_listen: 0.0.0.0:5001
-  {{- if not $several }}
+  {{- if not (or $several $replicas) }}
   {{- /* The next pod starts only when this one has ended. */}}
   drain: 2s
   {{- end }}
@@ -69,13 +89,18 @@ mesh:
 {{- end }}
 {{- end }}
 
-{{/* The node's variables but its password. Those of several sites refer to POD_NAME and POD_IP. */}}
+{{/* The node's variables but its password. Some refer to POD_NAME and POD_IP. */}}
 {{- define "portolan.env" -}}
 {{- include "portolan.variables" (list "PORTOLAN" (include "portolan.config" . | fromYaml)) }}
 {{- with .Values.mesh.join.existingSecret }}
 - name: PORTOLAN__MESH__JOIN
   valueFrom:
     secretKeyRef: {name: {{ quote . }}, key: {{ quote $.Values.mesh.join.key }}}
+{{- end }}
+{{- with (.Values.database).existingSecret }}
+- name: PORTOLAN__CLUSTER__DATABASE
+  valueFrom:
+    secretKeyRef: {name: {{ quote . }}, key: {{ $.Values.database.key | default "uri" | quote }}}
 {{- end }}
 {{- range .Values.extraEnv }}
 - {{ toJson . }}

@@ -17,6 +17,23 @@
 {{ if gt (int .Values.sites) 1 }}{{ .Values.sites }}{{ end }}
 {{- end }}
 
+{{/* The number of nodes if one site has several, or else nothing. */}}
+{{- define "portolan.replicas" -}}
+{{ if gt (int .Values.replicas) 1 }}{{ .Values.replicas }}{{ end }}
+{{- end }}
+
+{{/* The size of the StatefulSet, of sites or of replicas. Nothing stands for a Deployment. */}}
+{{- define "portolan.pods" -}}
+{{ include "portolan.several" . | default (include "portolan.replicas" .) }}
+{{- end }}
+
+{{/* The Secret with the site's key. Nothing if the key is on the volume. */}}
+{{- define "portolan.siteKey" -}}
+{{- with (.Values.siteKey).existingSecret }}{{ . }}
+{{- else }}{{ if include "portolan.replicas" . }}{{ include "portolan.name" . }}-site-key{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* Not empty if the machines reach the sites by node ports. */}}
 {{- define "portolan.byNodePorts" -}}
 {{ if and .Values.containerd.enabled (not .Values.containerd.url) }}true{{ end }}

@@ -42,7 +42,7 @@ spec:
           {{- include "portolan.container" . | nindent 10 }}
           args: [config, validate]
           env:
-            {{- if include "portolan.several" . }}
+            {{- if or (include "portolan.pods" .) (.Values.database).existingSecret }}
             - {name: POD_NAME, value: {{ $name }}-0}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             {{- end }}

@@ -1,4 +1,4 @@
-{{- if not (or .Values.persistence.existingClaim (include "portolan.several" .)) }}
+{{- if not (or .Values.persistence.existingClaim (include "portolan.pods" .)) }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

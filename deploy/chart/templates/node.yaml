@@ -1,28 +1,39 @@
 {{- $name := include "portolan.name" . }}
 {{- $config := include "portolan.config" . | fromYaml }}
-{{- $several := include "portolan.several" . }}
+{{- $pods := include "portolan.pods" . }}
+{{- $siteKey := include "portolan.siteKey" . }}
 {{- $keeps := include "portolan.keeps" . }}
 {{- $files := include "portolan.applyFiles" . | fromYaml }}
 {{- $selector := dict "matchLabels" (include "portolan.selector" (list . "node") | fromYaml) }}
 {{- $affinity := deepCopy (.Values.affinity | default dict) }}
-{{- if and $several (not (hasKey $affinity "podAntiAffinity")) }}
+{{- if and $pods (not (hasKey $affinity "podAntiAffinity")) }}
 {{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector }}
 {{- $_ := set $affinity "podAntiAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" (list $apart)) }}
 {{- end }}
-{{- if and .Release.IsUpgrade (lookup "apps/v1" (ternary "StatefulSet" "Deployment" (not $several)) .Release.Namespace $name) }}
-{{- fail "one site and several use different volumes, so this change of sites would start an empty registry" }}
+{{- $layout := ternary "cluster" (ternary "node" "sites" (not $pods)) (not (empty (.Values.database).existingSecret)) }}
+{{- $kind := ternary "Deployment" "StatefulSet" (not $pods) }}
+{{- if .Release.IsUpgrade }}
+{{- range $oldKind, $default := dict "Deployment" "node" "StatefulSet" "sites" }}
+{{- with lookup "apps/v1" $oldKind $.Release.Namespace $name }}
+{{- /* The data follows on the one volume of a Deployment, or through the database of a cluster. */}}
+{{- if not (or (eq $layout (dig "metadata" "annotations" "portolan/layout" $default .)) (and (not $pods) (eq $oldKind $kind))) }}
+{{- fail "this change of sites or replicas uses different volumes, and would start an empty registry: see docs/how-to/kubernetes.md" }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end -}}
 apiVersion: apps/v1
-kind: {{ if $several }}StatefulSet{{ else }}Deployment{{ end }}
+kind: {{ $kind }}
 metadata:
   name: {{ $name }}
+  annotations: {portolan/layout: {{ $layout }}}
   labels: {{- include "portolan.labels" (list . "node") | nindent 4 }}
 spec:
-  {{- if $several }}
-  {{- if .Values.persistence.existingClaim }}{{ fail "persistence.existingClaim is for one site" }}{{ end }}
-  replicas: {{ $several }}
-  serviceName: {{ $name }}-sites
-  # The sites found their mesh together. Upgrades still go one by one.
+  {{- if $pods }}
+  {{- if .Values.persistence.existingClaim }}{{ fail "persistence.existingClaim is for one pod" }}{{ end }}
+  replicas: {{ $pods }}
+  serviceName: {{ $name }}-{{ $layout }}
+  # The pods found their mesh or site together. Upgrades still go one by one.
   podManagementPolicy: Parallel
   volumeClaimTemplates:
     - metadata: {name: data}
@@ -52,7 +63,7 @@ spec:
           {{- include "portolan.container" . | nindent 10 }}
           args: [serve]
           env:
-            {{- if $several }}
+            {{- if ne $layout "node" }}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             {{- end }}
@@ -64,13 +75,19 @@ spec:
                   key: {{ quote .Values.admin.key }}
             {{- end }}
             {{- include "portolan.env" . | trim | nindent 12 }}
+          {{- with (.Values.bucket).existingSecret }}
+          envFrom: [{secretRef: {name: {{ quote . }}}}]
+          {{- end }}
           ports:
             - {name: registry, containerPort: {{ splitList ":" $config.http.listen | last }}}
             - {name: telemetry, containerPort: {{ splitList ":" $config.http.telemetry_listen | last }}}
+            {{- if eq $layout "cluster" }}
+            - {name: cluster, containerPort: {{ splitList ":" $config.cluster.listen | last }}}
+            {{- end }}
             {{- with dig "http" "acme" "http_listen" "" $config }}
             - {name: acme-http, containerPort: {{ splitList ":" . | last }}}
             {{- end }}
-            {{- if or .Values.mesh.enabled $several }}
+            {{- if or .Values.mesh.enabled (eq $layout "sites") }}
             - {name: mesh-udp, containerPort: {{ splitList ":" $config.mesh.listen | last }}, protocol: UDP}
             - {name: mesh-tcp, containerPort: {{ splitList ":" $config.mesh.listen | last }}, protocol: TCP}
             {{- end }}
@@ -79,8 +96,8 @@ spec:
           readinessProbe: {httpGet: {path: /readyz, port: telemetry}, periodSeconds: 5, timeoutSeconds: 5}
           livenessProbe: {httpGet: {path: /livez, port: telemetry}, timeoutSeconds: 5, failureThreshold: 6}
           resources: {{ toJson .Values.resources }}
-          {{- if $several }}
-          # The machines stop routing to this site before it stops listening.
+          {{- if $pods }}
+          # The machines stop routing to this pod before it stops listening.
           lifecycle: {preStop: {sleep: {seconds: 3}}}
           {{- end }}
           volumeMounts:
@@ -90,6 +107,9 @@ spec:
             {{- end }}
             {{- if $config.mesh.secret_file }}
             - {name: mesh-secret, mountPath: /mesh, readOnly: true}
+            {{- end }}
+            {{- if $siteKey }}
+            - {name: site-key, mountPath: /site-key, readOnly: true}
             {{- end }}
             {{- range .Values.extraVolumeMounts }}
             - {{ toJson . }}
@@ -124,7 +144,7 @@ spec:
             - {name: apply, mountPath: /apply, readOnly: true}
         {{- end }}
       volumes:
-        {{- if not $several }}
+        {{- if not $pods }}
         - name: data
           persistentVolumeClaim:
             claimName: {{ .Values.persistence.existingClaim | default $name | quote }}
@@ -149,10 +169,14 @@ spec:
         - name: tls
           secret: {secretName: {{ quote . }}, defaultMode: 0440}
         {{- end }}
+        {{- with $siteKey }}
+        - name: site-key
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
-{{- if $several }}
+{{- if $pods }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -62,24 +62,36 @@ spec:
     - {name: mesh-tcp, port: 7420, targetPort: 7420, protocol: TCP}
 {{- end }}
 {{- if .Values.mesh.enabled }}
+{{- $replicas := include "portolan.replicas" . }}
+{{- if and $replicas (or .Values.mesh.service.clusterIP .Values.mesh.service.loadBalancerIP) }}
+{{- fail "each replica has its own mesh Service, so mesh.service takes no fixed address" }}
+{{- end }}
+{{- range $number := until (int ($replicas | default 1)) }}
+{{- $service := deepCopy $.Values.mesh.service }}
+{{- with $service.nodePort }}{{ $_ := set $service "nodePort" (add . $number) }}{{ end }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "portolan.name" . }}-mesh
-  labels: {{- include "portolan.labels" (list . "mesh") | nindent 4 }}
-  annotations: {{ toJson .Values.mesh.service.annotations }}
+  name: {{ include "portolan.name" $ }}-mesh{{ if $replicas }}-{{ $number }}{{ end }}
+  labels: {{- include "portolan.labels" (list $ "mesh") | nindent 4 }}
+  annotations: {{ toJson $service.annotations }}
 spec:
-  {{- include "portolan.service" .Values.mesh.service | nindent 2 }}
+  {{- include "portolan.service" $service | nindent 2 }}
   # A site that has joined gets ready only once other sites have reached it.
   publishNotReadyAddresses: true
-  selector: {{- include "portolan.selector" (list . "node") | nindent 4 }}
+  selector: {{- include "portolan.selector" (list $ "node") | nindent 4 }}
+    {{- if $replicas }}
+    # Only the leader listens, so other sites need an address for each pod.
+    statefulset.kubernetes.io/pod-name: {{ include "portolan.name" $ }}-{{ $number }}
+    {{- end }}
   ports:
     {{- range list "udp" "tcp" }}
     - name: mesh-{{ . }}
       # By number: an upgrade by Helm 3 merges the pod's ports by their numbers, and loses one of the two names.
       targetPort: {{ splitList ":" $config.mesh.listen | last }}
       protocol: {{ upper . }}
-      {{- include "portolan.port" $.Values.mesh.service | nindent 6 }}
+      {{- include "portolan.port" $service | nindent 6 }}
     {{- end }}
+{{- end }}
 {{- end }}
