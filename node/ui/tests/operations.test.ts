@@ -1,5 +1,6 @@
 // Jobs, storage, configuration, upstreams and the API explorer.
 import { expect, open, test } from './kit';
+import { violations } from './kit/axe';
 import { pull } from './kit/images';
 import { PASSWORD } from './kit/site';
 
@@ -31,6 +32,33 @@ test('upkeep is run and scheduled at another site', async ({ page, sample }) => 
   await expect(page.getByRole('row', { name: /^http\.listen/ })).toContainText(
     new RegExp(`${sample.shop.host}.*node.toml`),
   );
+});
+
+test('storage shows the history, and the nodes, database and bucket of a cluster', async ({ page, sample }) => {
+  const main = page.getByRole('main');
+  await open(page, sample.office, '/storage');
+  await expect(main).toContainText(/Records held\s*[1-9]/);
+  await expect(page.getByRole('heading', { name: /^(Nodes|Database|Bucket)$/ })).toHaveCount(0);
+
+  const json = await sample.office.api('GET', '/mesh/node/status');
+  const nodes = ['leader', 'follower', 'offline'].map((state, n) => {
+    return { name: `node${n}`, address: `10.0.0.1${n}:5003`, version: json.version, state, lag: 7 };
+  });
+  const unsafe_settings = [{ name: 'sslmode', risk: 'the connection has no TLS' }];
+  json.cluster = { nodes, database: { address: 'db/portolan', log_bytes: 1 << 20, unsafe_settings } };
+  json.bucket = { url: 's3://images/hq', failure: 'it answers 503', objects: 9, local_bytes: 0, local_limit: 1 << 30 };
+  json.history.older_sites = ['ship'];
+  await page.route('**/mesh/node/status', (route) => route.fulfill({ json }));
+  await page.reload();
+  await expect(page.getByRole('row', { name: /^node\d/ })).toContainText(['Leader', '7 log entries', 'Offline']);
+  for (const text of [
+    /db\/portolan\s*State\s*Available/,
+    /sslmode: the/,
+    /State\s*it answers 503/,
+    /upgrade of\s*ship/,
+  ])
+    await expect(main).toContainText(text);
+  expect(await violations(page)).toEqual([]);
 });
 
 test('what one site said is never shown as another site’s', async ({ page, sample }) => {

@@ -32,7 +32,8 @@
   };
 
   function placeOf({ kind, site }: Api['MeshProblem']) {
-    if (kind === 'disk' || kind === 'damage') return [t.places.storage, link('/storage', { site })];
+    if (['disk', 'damage', 'cluster', 'database', 'bucket', 'history', 'unsafe_setting'].includes(kind))
+      return [t.places.storage, link('/storage', { site })];
     if (site && (kind === 'images_in_use' || kind === 'stale_image_set'))
       return [t.places.inUse, siteLink(site, { tab: 'use' })];
     if (kind === 'root_key') return undefined;

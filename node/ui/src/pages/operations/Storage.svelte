@@ -1,4 +1,4 @@
-<!-- The room on a site's disk. -->
+<!-- A site's disk, its other storage, and their maintenance. -->
 <script lang="ts">
   import { api, body } from '@/api/client';
   import { bytes, percent } from '@/frame/format';
@@ -6,10 +6,12 @@
   import { resource } from '@/frame/resource.svelte';
   import { Badge, Card, Empty, Figure, Load, LocalTable, Meter, Page, SitePicker } from '@/parts';
   import t from '@text/operations';
+  import Engines from './Engines.svelte';
   import { linkThere, there } from './site';
   import Upkeep from './Upkeep.svelte';
 
   const usage = resource(() => body(api.GET('/mesh/node/usage', there())), { topics: ['images'], every: 15_000 });
+  const node = resource(() => body(api.GET('/mesh/node/status', there())), { topics: ['jobs'], every: 5_000 });
   const columns = [{ label: t.project, sort: 'name' }, { label: t.storedHere, sort: 'stored' }, t.quota];
 </script>
 
@@ -61,7 +63,12 @@
           {#snippet empty()}<Empty text={t.noProjects} />{/snippet}
         </LocalTable>
       </Card>
-      <Upkeep />
+      <Load from={node}>
+        {#snippet children(status)}
+          <Engines {status} />
+          <Upkeep {status} />
+        {/snippet}
+      </Load>
     {/snippet}
   </Load>
 </Page>

@@ -3,8 +3,7 @@
   import { api, body, type Api } from '@/api/client';
   import { attempt } from '@/frame/feedback.svelte';
   import { bytes } from '@/frame/format';
-  import { resource } from '@/frame/resource.svelte';
-  import { Card, Command, Load, Notice, Status, Table, Time } from '@/parts';
+  import { Card, Command, Notice, Status, Table, Time } from '@/parts';
   import common from '@text/frame';
   import t from '@text/operations';
   import { linkThere, startJob, there } from './site';
@@ -17,7 +16,7 @@
     outcome?: [isGood: boolean, text: string];
   }
 
-  const node = resource(() => body(api.GET('/mesh/node/status', there())), { topics: ['jobs'], every: 15_000 });
+  let { status }: { status: Api['NodeStatus'] } = $props();
   let preview = $state('');
 
   function outcomeOf<T>(
@@ -57,36 +56,32 @@
 </script>
 
 <Card title={t.upkeep}>
-  <Load from={node}>
-    {#snippet children(status)}
-      <Table
-        label={t.upkeep}
-        columns={[t.task, t.lastRun, t.outcome, { label: common.actions, hidden: true, end: true }]}
-        rows={tasksOf(status)}
-      >
-        {#snippet row({ kind, name, lead, ended, outcome })}
-          <td>
-            <a href={linkThere('/jobs', { kind })}>{name}</a>
-            <div class="muted small">{lead}</div>
-          </td>
-          <td><Time at={ended} otherwise={t.notRun} /></td>
-          <td>
-            {#if outcome}<Status tone={outcome[0] ? 'good' : 'error'} wraps>
-                {outcome[1]}
-              </Status>{:else}{common.none}{/if}
-          </td>
-          <td class="end">
-            <div class="row">
-              {#if kind === 'gc'}<button class="small" onclick={() => attempt(dryRun)}>{t.gcPreview}</button>{/if}
-              <button class="small" aria-label={t.runKind(name)} onclick={() => attempt(() => startJob({ kind }))}>
-                {t.runNow}
-              </button>
-            </div>
-          </td>
-        {/snippet}
-      </Table>
+  <Table
+    label={t.upkeep}
+    columns={[t.task, t.lastRun, t.outcome, { label: common.actions, hidden: true, end: true }]}
+    rows={tasksOf(status)}
+  >
+    {#snippet row({ kind, name, lead, ended, outcome })}
+      <td>
+        <a href={linkThere('/jobs', { kind })}>{name}</a>
+        <div class="muted small">{lead}</div>
+      </td>
+      <td><Time at={ended} otherwise={t.notRun} /></td>
+      <td>
+        {#if outcome}<Status tone={outcome[0] ? 'good' : 'error'} wraps>
+            {outcome[1]}
+          </Status>{:else}{common.none}{/if}
+      </td>
+      <td class="end">
+        <div class="row">
+          {#if kind === 'gc'}<button class="small" onclick={() => attempt(dryRun)}>{t.gcPreview}</button>{/if}
+          <button class="small" aria-label={t.runKind(name)} onclick={() => attempt(() => startJob({ kind }))}>
+            {t.runNow}
+          </button>
+        </div>
+      </td>
     {/snippet}
-  </Load>
+  </Table>
   <div class="stack tight">
     <div role="status">
       {#if preview}<Notice tone="info">{preview}</Notice>{/if}
