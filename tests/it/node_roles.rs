@@ -77,6 +77,16 @@ fn a_follower_serves_pulls_and_takes_over_from_a_stopping_leader() {
     let headers = [("Cookie", &*kept), (CSRF, &token), ("Content-Type", "application/json")];
     web.send("POST", "/api/v2.0/projects", &headers, br#"{"project_name":"after"}"#).expect(201);
     web.send("GET", "/api/v2.0/users/current", &[("Cookie", &ended)], &[]).expect(401);
+
+    site.nodes[0].restart();
+    let (web, (newer, _)) = (site.nodes[0].web(), log_in(&web));
+    web.send("GET", "/c/log_out", &[("Cookie", &kept)], &[]).expect(200);
+    web.get("/service/token").expect(200);
+    site.database.proxy.set(Fault::Away);
+    site.nodes[1].kill9();
+    for (cookie, status) in [(newer, 200), (kept, 401)] {
+        web.send("GET", "/api/v2.0/mesh/node/status", &[("Cookie", &cookie)], &[]).expect(status);
+    }
 }
 
 fn pulls_stay_at_the_follower_and_are_counted(follower: &TestNode) {

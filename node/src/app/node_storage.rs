@@ -56,6 +56,13 @@ impl NodeStorage {
         });
         let mut local = Registrations::new(scope.clone(), Arc::clone(&env.clock), Arc::default());
         local.worker("working copy of the bucket", &store, async |store| store.keep_working_copy().await);
+        if let Some(cluster) = &cluster {
+            let parts = (cluster.clone(), Arc::clone(&store), disk.clone());
+            local.periodic("faults for the other nodes", Duration::from_secs(1), &parts, |(cluster, store, disk)| {
+                cluster.set_fault(admin::storage_faults(&store, &disk).into_iter().flatten().next());
+                std::future::ready(())
+            });
+        }
         local.workers.start();
         let (config, metrics) = (Arc::new(config.clone()), Metrics::new());
         Ok(Arc::new(Self { config, env, time, store, disk, snapshots, audit, secret, cluster, metrics, scope, engines, _lock }))

@@ -111,10 +111,12 @@ impl Sessions {
         open.filter_map(|entry| Some((hex(&entry.0), postcard::to_stdvec(&entry).ok()?))).collect()
     }
 
-    /// Adds sessions that another node has encoded. Its clock may have been ahead.
+    /// Replaces all sessions by those that another node has encoded. Its clock may have been ahead.
     pub(super) fn load<'a>(&self, rows: impl Iterator<Item = &'a Vec<u8>>, now: Duration) {
+        let mut table = self.table();
+        table.clear();
         for (name, session) in rows.filter_map(|row| postcard::from_bytes::<([u8; 32], Session)>(row).ok()) {
-            self.table().insert(name, Session { made: session.made.min(now), used: session.used.min(now), ..session });
+            table.insert(name, Session { made: session.made.min(now), used: session.used.min(now), ..session });
         }
     }
 

@@ -204,6 +204,9 @@ impl NodeRouter {
             Box::pin(call.model().refresh()).await?;
             self.refreshed.fetch_max(commits, Ordering::Release);
         }
+        if class == Class::Diagnosis && matches!(call.credentials(), Ok(ClientCredentials::Session(_))) && !self.leads() {
+            Box::pin(call.authenticator().load_sessions()).await?;
+        }
         let patience = match (class, freshness) {
             (Class::Leader | Class::NewUpload | Class::Upload, _) | (_, Freshness::Behind) => {
                 return Box::pin(self.require_leader(call, body)).await.map(Some);

@@ -44,9 +44,16 @@ impl Authenticator {
         self.carrier = Sealer::of(&NodeSecret::from_seed(derive("portolan carried passwords 1")));
         self.sessions = Sessions::new(Key::new(&derive("portolan csrf tokens 1")).ok_or_else(|| damaged("the site's key"))?);
         self.session_epoch = Duration::from_millis(self.parts.clock.now().0).saturating_sub(self.parts.clock.monotonic());
-        let rows: BTreeMap<_, _> = self.parts.store.meta().locals(SESSIONS.into()).await?.into_iter().collect();
-        self.sessions.load(rows.values(), self.session_time());
-        self.stored_sessions = Some(rows.into());
+        self.stored_sessions = Some(StoredSessions::default());
+        Ok(self.load_sessions().await?)
+    }
+
+    /// Replaces the sessions in memory by the stored ones.
+    pub async fn load_sessions(&self) -> Result<(), MetaError> {
+        let Some(stored) = &self.stored_sessions else { return Ok(()) };
+        let mut stored = stored.lock().await;
+        *stored = self.parts.store.meta().locals(SESSIONS.into()).await?.into_iter().collect();
+        self.sessions.load(stored.values(), self.session_time());
         Ok(())
     }
 
