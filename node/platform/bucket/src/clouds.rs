@@ -65,9 +65,9 @@ impl Variables {
         };
         let all: BTreeMap<_, _> = all.collect();
         let connection = all.get("AZURE_STORAGE_CONNECTION_STRING").map_or("", String::as_str);
-        let fields = connection.split(';').filter_map(|field| field.split_once('='));
+        let mut fields = connection.trim().split(';').filter_map(|field| field.split_once('='));
         let mut variables = BTreeMap::new();
-        for (name, value) in fields.chain(all.iter().map(|(name, value)| (name.as_str(), value.trim()))) {
+        for (name, value) in fields.clone().chain(all.iter().map(|(name, value)| (name.as_str(), value.trim()))) {
             let name = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, name)| *name);
             if !name.starts_with(prefix) || value.is_empty() {
                 continue;
@@ -76,6 +76,13 @@ impl Variables {
                 return Err(BucketError::Invalid(format!("{name} has a space or a special character")));
             }
             variables.insert(name.to_owned(), value.to_owned());
+        }
+        // Azure's national clouds have their own domains.
+        if let Some((_, suffix)) = fields.find(|(name, _)| *name == "EndpointSuffix")
+            && let Some(account) = variables.get("AZURE_STORAGE_ACCOUNT_NAME")
+        {
+            let endpoint = format!("https://{account}.blob.{suffix}");
+            variables.entry("AZURE_STORAGE_ENDPOINT".to_owned()).or_insert(endpoint);
         }
         Ok(Self(variables))
     }

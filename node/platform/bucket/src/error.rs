@@ -47,6 +47,9 @@ impl From<object_store::Error> for BucketError {
             return Self::Unavailable(cause(find::<HttpError>(&error).and_then(Error::source).unwrap_or(&error)));
         };
         let cause = code.map_or_else(|| status.to_string(), |code| format!("{status} ({code})"));
+        if code == Some("AuthorizationHeaderMalformed") {
+            return Self::Denied(format!("{cause}; check AWS_REGION"));
+        }
         let is_denied = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&status);
         if is_denied { Self::Denied(cause) } else { Self::Unavailable(cause) }
     }

@@ -58,11 +58,13 @@ async fn each_cloud_takes_the_variables_of_its_tools() {
     let plain = format!("{S3} AWS_ENDPOINT_URL_S3=http://other.test:9000 AWS_SESSION_TOKEN=");
     let azure = "AZURE_STORAGE_ACCOUNT=me AZURE_STORAGE_KEY=cGE1NQ== AZURE_STORAGE_ENDPOINT=https://az.test";
     let joined = "AZURE_STORAGE_CONNECTION_STRING=AccountName=me;AccountKey=cGE1NQ==;BlobEndpoint=https://az.test/me";
+    let national = "AZURE_STORAGE_CONNECTION_STRING=AccountName=me;AccountKey=cGE1NQ==;EndpointSuffix=az.test\n";
     for (url, variables, target, login) in [
         ("s3://b/p/q", S3, "https://s3.test/b/p/q/x", "AWS4-HMAC-SHA256 Credential=id/"),
         ("s3://b", &plain, "http://other.test:9000/b/x", "AWS4-HMAC-SHA256 Credential=id/"),
         ("gs://b/p", "GOOGLE_BEARER_TOKEN=t GOOGLE_BASE_URL=https://gs.test", "https://gs.test/b/p%2Fx", "Bearer t"),
         ("az://b/p", azure, "https://az.test/b/p/x", "SharedKey me:"),
+        ("az://b", national, "https://me.blob.az.test/b/x", "SharedKey me:"),
         ("az://b/p", joined, "https://az.test/me/b/p/x", "SharedKey me:"),
     ] {
         let (bucket, server) = open(url, variables, &[(200, "")]).unwrap();

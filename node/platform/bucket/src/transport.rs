@@ -43,6 +43,10 @@ const STALL: Duration = Duration::from_secs(20);
 /// The same for the request that ends a multipart upload: some servers copy all parts before they answer.
 const ASSEMBLY: Duration = Duration::from_secs(300);
 
+/// Send buffers hide the progress of about this many bytes. They get time to drain at this many bytes a second.
+const BUFFERED: u64 = 1 << 20;
+const SLOWEST: u64 = 32 << 10;
+
 /// The number of idle connections that are kept, and for how long.
 const MAX_IDLE: usize = 64;
 const IDLE: Duration = Duration::from_secs(15);
@@ -98,9 +102,10 @@ impl Transport {
         let (kind, len) = (kind_of(&request), request.body().content_length() as u64);
         self.health.count(|status| status.requests[kind as usize].1 += 1);
         let patience = if request.method() == Method::POST && has_parameter(&request, "uploadId") { ASSEMBLY } else { STALL };
+        let draining = Duration::from_secs(len.min(BUFFERED) / SLOWEST);
         let to = destination(request.uri()).ok_or("this is no HTTP address")?;
         let mut connection = self.connection(to).await?;
-        let (head, body) = connection.send(request, patience).await?.into_parts();
+        let (head, body) = connection.send(request, patience + draining).await?.into_parts();
         self.health.count(|status| status.bytes_sent += len);
         let mut download = Download { transport: self.clone(), connection: Some(connection), body, patience };
         if kind == RequestKind::Get && head.status.is_success() {
