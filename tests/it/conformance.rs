@@ -3,15 +3,17 @@
 //! Nothing may fail, be skipped or be switched off. The program's reports stay in `tests/conformance/results`
 //! (not committed), or where `PORTOLAN_CONFORMANCE_RESULTS` says.
 
-use std::{fs, io::Write as _, path::PathBuf};
+use std::{fs, io::Write as _, path::{Path, PathBuf}};
 
 use serde_json::json;
 use tests::{
-    node::{ADMIN, PASSWORD, TestNode},
+    net,
+    node::{ADMIN, PASSWORD, Registry, TestNode},
     process, tools,
+    web::Web,
 };
 
-const PROGRAM: &str = "conformance";
+pub(crate) const PROGRAM: &str = "conformance";
 
 /// Every switch of the program by name, so that a new one, or one that is off by default, is not missed.
 const SWITCHES: [&str; 31] = [
@@ -57,10 +59,21 @@ fn oci_conformance_with_everything_on() {
         return;
     }
     let node = TestNode::plain();
+    create_project(&node.admin());
+    let troubles = run(&node.registry(), "conformance", &results_folder());
+    assert!(troubles.is_empty(), "{}", troubles.join("\n"));
+}
+
+/// Creates the project in which the program works.
+pub(crate) fn create_project(admin: &Web) {
     let project = json!({ "project_name": "sparse", "metadata": { "public": "false", "sparse": "true" } });
-    node.admin().post_json("/api/v2.0/projects", &project).expect(201);
-    let results = results_folder();
-    let finished = process::run(&tools::require(PROGRAM), &[], &environment(&node, &results), None);
+    admin.post_json("/api/v2.0/projects", &project).expect(201);
+}
+
+/// Runs the program on repositories below `name`, and returns the checks that did not pass.
+pub(crate) fn run(registry: &Registry, name: &str, results: &Path) -> Vec<String> {
+    let environment = environment(&registry.host, name, results);
+    let finished = net::within(registry.space.as_ref(), || process::run(&tools::require(PROGRAM), &[], &environment, None));
     let report = fs::read_to_string(results.join("junit.xml"))
         .unwrap_or_else(|error| panic!("no report ({error}):\n{}", finished.everything()));
     let counts = Counts::of(&report);
@@ -68,20 +81,22 @@ fn oci_conformance_with_everything_on() {
     let _ = writeln!(std::io::stderr(), "conformance: {counts:?}, reports in {}", results.display());
 
     let troubles = troubles(&report);
-    assert!(troubles.is_empty(), "{counts:?}\n{}", troubles.join("\n"));
-    assert!(counts.failures + counts.errors + counts.skipped + counts.disabled == 0, "{counts:?}");
-    assert!(counts.tests >= LEAST_CHECKS, "only {counts:?}");
-    assert!(finished.succeeded(), "not Pass over all:\n{}", finished.everything());
+    if troubles.is_empty() {
+        assert!(counts.failures + counts.errors + counts.skipped + counts.disabled == 0, "{counts:?}");
+        assert!(counts.tests >= LEAST_CHECKS, "only {counts:?}");
+        assert!(finished.succeeded(), "not Pass over all:\n{}", finished.everything());
+    }
+    troubles
 }
 
-fn environment(node: &TestNode, results: &std::path::Path) -> Vec<(String, String)> {
-    let host = node.registry().host;
+fn environment(host: &str, name: &str, results: &Path) -> Vec<(String, String)> {
+    let [one, two] = ["one", "two"].map(|last| format!("sparse/{name}/{last}"));
     let results = results.display().to_string();
     let fixed = [
-        ("OCI_REGISTRY", host.as_str()),
+        ("OCI_REGISTRY", host),
         ("OCI_TLS", "disabled"),
-        ("OCI_REPO1", "sparse/conformance/one"),
-        ("OCI_REPO2", "sparse/conformance/two"),
+        ("OCI_REPO1", &one),
+        ("OCI_REPO2", &two),
         ("OCI_USERNAME", ADMIN),
         ("OCI_PASSWORD", PASSWORD),
         ("OCI_VERSION", "dev"),

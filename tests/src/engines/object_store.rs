@@ -51,7 +51,9 @@ impl ObjectStore {
         let mut daemon =
             space.inside(|| Daemon::start("SeaweedFS", &program, &arguments, &variables(PORT), &log, Signal::Kill));
         daemon.await_ready(READY, || space.inside(|| std::net::TcpStream::connect(("127.0.0.1", PORT))).ok());
-        for (path, arguments) in [("", "-X PUT"), ("/ready", "-X PUT -d yes -H Content-Type:text/plain"), ("/ready", "-X DELETE")] {
+        // The server takes a first write at once, and holds or refuses the next ones until it has run for 15 s.
+        let write = ("/ready", "-X PUT -d yes -H Content-Type:text/plain");
+        for (path, arguments) in [("", "-X PUT"), write, write, ("/ready", "-X DELETE")] {
             let arguments: Vec<&str> = arguments.split(' ').collect();
             daemon.await_ready(READY, || request(space, path, &arguments).succeeded().then_some(()));
         }
