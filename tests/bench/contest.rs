@@ -47,6 +47,11 @@ impl Field {
         Self(who.iter().map(start).collect())
     }
 
+    /// Adds a server that runs already.
+    pub(crate) fn add(&mut self, server: Server) {
+        self.0.push((server.who, Ok(server)));
+    }
+
     /// Prepares each server; one that can't be prepared is out of the stage.
     pub(crate) fn prepare(&mut self, mut step: impl FnMut(&Server) -> io::Result<()>) {
         for (who, entry) in &mut self.0 {

@@ -25,7 +25,7 @@ pub(crate) const SMALL_CLIENTS: usize = 64;
 /// Clients that read cold blobs beside them.
 const COLD_CLIENTS: usize = 16;
 /// Clients of the manifest row.
-const MANIFEST_CLIENTS: usize = 16;
+pub(crate) const MANIFEST_CLIENTS: usize = 16;
 /// Manifests that docker-registry and zot hold in that row.
 const PEERS_MANIFESTS: usize = 100;
 
@@ -153,7 +153,7 @@ fn manifest(field: &mut Field, plan: &Plan, report: &mut Report) {
     report.figures(&what, Unit::Requests, &series);
 }
 
-fn tag(number: usize) -> String {
+pub(crate) fn tag(number: usize) -> String {
     format!("build-{number}")
 }
 

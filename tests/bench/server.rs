@@ -42,6 +42,8 @@ pub(crate) enum Contestant {
     Portolan,
     /// Portolan with `storage.sync` off, to see what durability costs.
     PortolanUnsynced,
+    /// Portolan as a follower in a site of several nodes.
+    Follower,
     /// The build that `--against` names.
     OtherBuild,
     /// nginx serving files through user-space buffers.
@@ -62,6 +64,7 @@ impl Contestant {
         match self {
             Self::Portolan => "Portolan",
             Self::PortolanUnsynced => "Portolan, syncing off",
+            Self::Follower => "Portolan, follower",
             Self::OtherBuild => "the other build",
             Self::NginxBuffered => "nginx, no sendfile",
             Self::NginxSendfile => "nginx, sendfile",
@@ -73,7 +76,7 @@ impl Contestant {
 
     /// Whether it is a build of Portolan.
     pub(crate) const fn is_portolan(self) -> bool {
-        matches!(self, Self::Portolan | Self::PortolanUnsynced | Self::OtherBuild)
+        matches!(self, Self::Portolan | Self::Follower | Self::PortolanUnsynced | Self::OtherBuild)
     }
 }
 
@@ -92,8 +95,8 @@ pub(crate) struct Ground {
 pub(crate) struct Variant {
     /// The certificate with which Portolan and nginx speak TLS 1.3 and HTTP/2.
     pub(crate) tls: Option<Arc<Authority>>,
-    /// More of Portolan's environment.
-    pub(crate) environment: Vec<(&'static str, String)>,
+    /// More of the servers' environment.
+    pub(crate) environment: Vec<(String, String)>,
 }
 
 /// A running server.
@@ -142,7 +145,7 @@ impl Server {
         let addr = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
         let data = home.join("data");
         let mut command = match who {
-            Contestant::Portolan | Contestant::PortolanUnsynced => portolan(&ground.portolan, &data, addr, who),
+            Contestant::Portolan | Contestant::Follower | Contestant::PortolanUnsynced => portolan(&ground.portolan, &data, addr, who),
             Contestant::NginxBuffered | Contestant::NginxSendfile => {
                 nginx(home, &data, addr, who, variant.tls.as_deref())?
             }
@@ -152,6 +155,10 @@ impl Server {
             Contestant::Registry => registry(home, &data, addr)?,
             Contestant::Zot | Contestant::ZotUnsynced => zot(home, &data, addr, who == Contestant::Zot)?,
         };
+        // The machine's own cloud settings must not reach a bucket client.
+        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("AWS_")) {
+            command.env_remove(name);
+        }
         command.envs(variant.environment.iter().cloned());
         if let Some(tls) = &variant.tls {
             command.env("PORTOLAN__HTTP__TLS__CERT", tls.certificate()).env("PORTOLAN__HTTP__TLS__KEY", tls.key());
@@ -188,7 +195,7 @@ impl Server {
 
     fn wait_ready(&mut self, start: Instant) -> io::Result<()> {
         let (target, wanted) = match self.who {
-            Contestant::Portolan | Contestant::PortolanUnsynced | Contestant::OtherBuild => ("/readyz", 200),
+            Contestant::Portolan | Contestant::Follower | Contestant::PortolanUnsynced | Contestant::OtherBuild => ("/readyz", 200),
             Contestant::Registry | Contestant::Zot | Contestant::ZotUnsynced => ("/v2/", 200),
             Contestant::NginxBuffered | Contestant::NginxSendfile => ("/", 403),
         };
@@ -236,7 +243,7 @@ impl Server {
     pub(crate) fn blob_file(&self, digest: &Digest) -> PathBuf {
         let hex = digest.hex();
         match self.who {
-            Contestant::Portolan | Contestant::PortolanUnsynced | Contestant::OtherBuild => {
+            Contestant::Portolan | Contestant::Follower | Contestant::PortolanUnsynced | Contestant::OtherBuild => {
                 self.data.join("blobs/sha256").join(&hex[..2]).join(&hex)
             }
             Contestant::Registry => {

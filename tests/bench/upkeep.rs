@@ -31,9 +31,9 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
     plan.announce(Row::Upkeep);
     let lease = format!("{}s", LEASE.as_secs());
     let environment = vec![
-        ("PORTOLAN__MESH__LISTEN", format!("127.0.0.1:{}", port::free())),
-        ("PORTOLAN__GC__BLOB_LEASE", lease.clone()),
-        ("PORTOLAN__GC__EXISTS_LEASE", lease),
+        ("PORTOLAN__MESH__LISTEN".into(), format!("127.0.0.1:{}", port::free())),
+        ("PORTOLAN__GC__BLOB_LEASE".into(), lease.clone()),
+        ("PORTOLAN__GC__EXISTS_LEASE".into(), lease),
     ];
     let server = Server::start_as(ground, "upkeep", Portolan, &Variant { tls: None, environment })?;
     let blobs = Source::new(12, plan.small).blobs(SMALL_BLOBS);
