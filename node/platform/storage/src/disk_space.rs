@@ -188,6 +188,11 @@ impl DiskSpace {
         })
     }
 
+    /// Bytes that can be written before uploads are refused, from a fresh reading.
+    pub(crate) fn usable(&self) -> u64 {
+        self.look(true).map_or(u64::MAX, |space| space.available.saturating_sub(self.mark(space).0))
+    }
+
     /// Returns the free space required for uploads, and the margin above it.
     fn mark(&self, space: Space) -> (u64, u64) {
         let limits = &self.0.limits;

@@ -142,6 +142,10 @@ impl Scrub {
     /// Checks one row. Returns `false` if the scope stops.
     async fn row(&mut self, digest: &Digest, row: &BlobRow) -> Result<bool, StoreError> {
         if row.quarantined.is_some() {
+            if Box::pin(self.has_object_returned(digest)).await? {
+                self.report.blobs += 1;
+                return Ok(true);
+            }
             self.store.record_damaged(*digest);
             self.report.still_damaged += 1;
             return Ok(true);
@@ -172,6 +176,16 @@ impl Scrub {
             }
         }
         Ok(true)
+    }
+
+    /// Ends the quarantine of a blob if the bucket has its object again, and returns whether it has.
+    async fn has_object_returned(&self, digest: &Digest) -> Result<bool, StoreError> {
+        let Some((objects, object)) = self.store.object(digest).await? else { return Ok(false) };
+        let is_sound = tokio::select! {
+            is_sound = objects.verify(digest, &object, self.rate) => is_sound?,
+            () = self.scope.stopping() => false,
+        };
+        Ok(is_sound && self.store.meta().end_quarantine(*digest, object).await?)
     }
 
     /// Checks a blob in the bucket. Returns `false` if the scope stops.

@@ -215,8 +215,11 @@ impl Placement {
     async fn prepare(&self, order: &Order) -> Result<(BundleStream, Unconfirmed), BundleError> {
         let meta = self.store.meta();
         let mut content = self.choose_content(order).await?;
+        // Otherwise a cut could take a delete after its push was packed.
+        let paused = self.site.pause_history().await;
         let mut chosen = self.choose_records(order, &content).await?;
-        let (records, staged, record_count) = self.pack_records(&chosen.ids, order.is_dry_run).await?;
+        let (records, staged) = self.pack_records(&chosen.ids, order.is_dry_run).await?;
+        drop(paused);
         chosen.inventory.imported = order.receiver.as_ref().map_or(0, |_| order.ledger.heard.0);
         chosen.inventory.manifests = std::mem::take(&mut content.whole);
         let (deltas, recipes) = Box::pin(self.choose_deltas(order, &mut content)).await?;
@@ -232,7 +235,7 @@ impl Placement {
             incremental: order.receiver.is_some() && !order.ledger.sent.is_empty(),
             created: self.clock.now().0,
             image_count: content.images,
-            record_count,
+            record_count: chosen.ids.len() as u64,
             records,
             inventory: Part::of(&inventory),
             index: Part::of(&index),
@@ -275,18 +278,17 @@ impl Placement {
         Ok((stream, Unconfirmed { report, site, starts_over: order.request.full, sent, alive: content.alive }))
     }
 
-    /// Writes records into files, which a dry run only measures. Also returns their number: a cut may have taken some.
+    /// Writes records into files, which a dry run only measures.
     async fn pack_records(
         &self,
         ids: &[RecordId],
         is_dry_run: bool,
-    ) -> Result<(Vec<Part>, VecDeque<StagedBlob>, u64), BundleError> {
+    ) -> Result<(Vec<Part>, VecDeque<StagedBlob>), BundleError> {
         let (mut parts, mut staged, mut file) = (Vec::new(), VecDeque::new(), Vec::new());
-        let (mut batches, mut count) = (ids.chunks(RECORD_BATCH).peekable(), 0);
+        let mut batches = ids.chunks(RECORD_BATCH).peekable();
         while let Some(batch) = batches.next() {
             for held in self.store.meta().held_records(batch.to_vec()).await? {
                 file.extend(canonical::encode(&EncodedRecord::of(&held)));
-                count += 1;
             }
             if file.len() >= RECORD_FILE || batches.peek().is_none() {
                 let (part, bytes) = (Part::of(&file), std::mem::take(&mut file));
@@ -296,6 +298,6 @@ impl Placement {
                 parts.push(part);
             }
         }
-        Ok((parts, staged, count))
+        Ok((parts, staged))
     }
 }

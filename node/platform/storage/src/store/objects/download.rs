@@ -148,9 +148,7 @@ impl BucketBlobs {
         if let Some(blob) = self.engines.blobs.open(digest)?.filter(|blob| blob.size == object.size) {
             return Ok(Some(blob));
         }
-        if self.engines.room.spare() < object.size {
-            Box::pin(self.evict(object.size)).await?;
-        }
+        let mut room = self.reserve(object.size).await?;
         let root = self.engines.meta.held(digest).await?.map(|row| row.root);
         let mut writer = self.engines.uploads.begin_unlisted(digest.algorithm())?.copy_of(*digest, object.size, root);
         let (reader, file) = tokio::join!(Box::pin(self.read(digest, object)), writer.share());
@@ -162,6 +160,7 @@ impl BucketBlobs {
             // Flushing would make the network wait for the disk.
             let length = blob.file.len().map_err(BlobStoreError::from)?;
             if length > std::mem::replace(&mut written, length) {
+                room.shrink_to(object.size.saturating_sub(length));
                 progress.send_replace(ObjectProgress::Arriving(blob.clone(), length));
             }
         }

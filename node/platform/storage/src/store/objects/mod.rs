@@ -29,6 +29,7 @@ use super::{Backends, Store, StoreError};
 use crate::blobs::object::{StoredObject, UnusedObject, UnusedState};
 use crate::blobs::{BlobStoreError, OpenBlob};
 use crate::locks::DigestLocks;
+use crate::verify::Reading;
 
 /// The lifetime of a signed URL. A download has to begin within it.
 const SIGNED_FOR: Duration = Duration::from_secs(10 * 60);
@@ -121,6 +122,13 @@ impl BucketBlobs {
             Some(found) => Ok(found.size == object.size),
             None => self.check_marker(object).await.map(|()| false),
         }
+    }
+
+    /// Reads a blob's file, and returns it if it matches its digest.
+    async fn sound_file(&self, digest: &Digest) -> Result<Option<OpenBlob>, StoreError> {
+        let Some(file) = self.engines.blobs.open_afresh(digest)? else { return Ok(None) };
+        let found = Reading::new(file.clone(), digest).verified(&self.options.scope).await;
+        Ok(found.map_err(BlobStoreError::from)?.map(|_| file))
     }
 
     /// Puts verified bytes into the bucket. An existing object is kept unless `replace` is set. The caller holds the

@@ -7,11 +7,9 @@ use protocol::Digest;
 use serde::Serialize;
 
 use super::{BucketBlobs, PAGE, failure};
-use crate::blobs::BlobStoreError;
 use crate::blobs::object::UnusedState;
 use crate::meta::AuditContext;
 use crate::store::{Damage, Store, StoreError};
-use crate::verify::Reading;
 
 /// Blobs moved at once.
 const AT_ONCE: usize = 8;
@@ -60,9 +58,25 @@ impl Store {
     /// Sets where new blobs go. A move in the other direction ends.
     pub async fn set_location(&self, to: BlobLocation) -> Result<(), StoreError> {
         let objects = self.mover(to)?;
+        if to == BlobLocation::Disk && self.is_working_copy() {
+            let (needed, room) = (self.bytes_in_bucket().await?, objects.room());
+            if needed > room {
+                return Err(failure(format!("the disk is too small: the blobs have {needed} bytes, and it has room for {room}")));
+            }
+        }
         self.meta().set_leaving_bucket(to == BlobLocation::Disk).await?;
         *objects.only_on_disk.lock() = None;
         Ok(())
+    }
+
+    async fn bytes_in_bucket(&self) -> Result<u64, StoreError> {
+        let (mut page, mut bytes) = (self.meta().objects(None, PAGE).await?.items, 0);
+        while let Some(&(last, _)) = page.last() {
+            bytes += page.iter().map(|(_, object)| object.size).sum::<u64>();
+            base::workers::yield_now().await;
+            page = self.meta().objects(Some(last), PAGE).await?.items;
+        }
+        Ok(bytes)
     }
 
     /// Moves all blobs to the location that is set. `progress` gets the blobs done and their total, and returns whether
@@ -73,6 +87,7 @@ impl Store {
         progress: &(dyn Fn(u64, u64) -> bool + Send + Sync),
     ) -> Result<MoveReport, StoreError> {
         let (objects, meta, is_leaving) = (self.mover(to)?, self.meta(), to == BlobLocation::Disk);
+        self.make_room();
         let total = if is_leaving { meta.object_count().await? } else { objects.count_only_on_disk().await? };
         let (mut report, mut running, mut outcome) = (MoveReport::default(), FuturesUnordered::new(), Ok(()));
         let (mut page, mut after, mut goes_on) = (Vec::new().into_iter(), None, true);
@@ -123,18 +138,12 @@ impl Store {
         }
     }
 
-    async fn has_sound_file(&self, objects: &BucketBlobs, digest: &Digest) -> Result<bool, StoreError> {
-        let Some(file) = self.engines.blobs.open_afresh(digest)? else { return Ok(false) };
-        let found = Reading::new(file, digest).verified(&objects.options.scope).await;
-        Ok(found.map_err(BlobStoreError::from)?.is_some())
-    }
-
     async fn move_to_bucket(&self, objects: &BucketBlobs, digest: &Digest) -> Result<Moved, StoreError> {
         let lock = self.locks.lock(digest).await;
         let (row, object) = (self.meta().held(digest).await?, self.meta().object(digest).await?);
         let Some(row) = row.filter(|row| row.quarantined.is_none() && object.is_none()) else { return Ok(Moved::Nothing) };
         // One failed read is no reason to quarantine a blob.
-        if self.has_sound_file(objects, digest).await? || self.has_sound_file(objects, digest).await? {
+        if objects.sound_file(digest).await?.is_some() || objects.sound_file(digest).await?.is_some() {
             self.upload_file(digest).await?;
             objects.only_on_disk.lock().iter_mut().for_each(|count| *count = count.saturating_sub(1));
             return Ok(Moved::Bytes(row.size));
@@ -148,12 +157,14 @@ impl Store {
     async fn move_to_disk(&self, objects: &BucketBlobs, digest: &Digest) -> Result<Moved, StoreError> {
         let _lock = self.locks.lock(digest).await;
         let Some(object) = self.meta().object(digest).await? else { return Ok(Moved::Nothing) };
-        let mut moved = Moved::Bytes(object.size);
-        if !self.has_sound_file(objects, digest).await? {
+        if objects.sound_file(digest).await?.is_none() {
             objects.discard(digest).await?;
             if self.load(digest).await?.is_none() {
-                moved = Moved::Damaged;
-            } else if self.engines.blobs.open_afresh(digest)?.is_none() {
+                // Whatever is left of the object stays in the bucket, for inspection.
+                self.meta().remove_objects(vec![(*digest, object)]).await?;
+                return Ok(Moved::Damaged);
+            }
+            if self.engines.blobs.open_afresh(digest)?.is_none() {
                 return Err(failure(format!("{digest} could not be stored on the disk: see the node's log")));
             }
         }
@@ -163,6 +174,6 @@ impl Store {
         }
         objects.working_copy.forget(digest);
         self.meta().release_object(*digest, UnusedState::Deleting).await?;
-        Ok(moved)
+        Ok(Moved::Bytes(object.size))
     }
 }

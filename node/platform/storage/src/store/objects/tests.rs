@@ -187,11 +187,7 @@ async fn a_file_and_its_object_repair_each_other() {
         }
         match case {
             "push" => assert!(node.push(1).await.unwrap()),
-            "eviction" => {
-                node.evict().await.unwrap();
-                assert_eq!(node.usage().await.only_on_disk, 1);
-                node.store.move_blobs(BlobLocation::Bucket, &|_, _| true).await.unwrap();
-            }
+            "eviction" => node.evict().await.unwrap(),
             _ => assert_eq!(node.scrub().await.quarantined, 0),
         }
         assert_eq!(node.read(1).await.unwrap(), Some(content(1)), "{case}");
@@ -266,4 +262,31 @@ async fn moves_resume_and_never_trust_a_damaged_file() {
     assert!(node.keys().await.is_empty());
     assert!((0..12).all(|seed| std::fs::read(node.path(seed)).unwrap() == content(seed)));
     node.without_bucket().check_bucket().await.unwrap();
+}
+
+#[tokio::test]
+async fn downloads_and_moves_begin_only_if_the_disk_has_room() {
+    let node = Node::new().await;
+    for seed in [1, 2] {
+        node.push(seed).await.unwrap();
+    }
+    node.evict().await.unwrap();
+    node.disk.disk.set_space(Some(protocol::io::Space { total: 1 << 20, available: SIZE as u64 * 3 / 2 }));
+    assert!(node.store.set_location(BlobLocation::Disk).await.unwrap_err().to_string().contains("too small"));
+    let running = node.store.objects.as_ref().unwrap().reserve(SIZE as u64).await.unwrap();
+    assert!(node.read(1).await.unwrap_err().to_string().contains("no room"));
+    drop(running);
+    assert_eq!(node.read(1).await.unwrap(), Some(content(1)));
+}
+
+#[tokio::test]
+async fn a_scrub_ends_the_quarantine_when_an_object_returns() {
+    let node = Node::new().await;
+    node.push(1).await.unwrap();
+    node.evict().await.unwrap();
+    node.bucket.delete(&[node.key(1).await]).await.unwrap();
+    assert_eq!((node.scrub().await.quarantined, node.scrub().await.still_damaged), (1, 1));
+    node.bucket.put(&node.key(1).await, content(1)).await.unwrap();
+    assert_eq!(node.scrub().await.still_damaged, 0);
+    assert!(node.store.damaged_blobs().await.unwrap().is_empty());
 }

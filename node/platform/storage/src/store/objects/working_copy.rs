@@ -10,9 +10,8 @@ use base::cost::Mutex;
 use futures::future::join_all;
 use protocol::Digest;
 
-use super::{BucketBlobs, PAGE};
+use super::{BucketBlobs, PAGE, failure};
 use crate::blobs::Listed;
-use crate::blobs::object::UnusedState;
 use crate::store::{GcReport, Store, StoreError};
 
 /// The most files in the working copy. The index takes about 150 bytes for each.
@@ -28,6 +27,10 @@ const RESCAN: Duration = Duration::from_secs(3600);
 /// A file stays this long after its use, unless the disk is full.
 const GRACE: Duration = Duration::from_secs(2);
 
+/// The longest wait of a download for disk space, and the interval between its attempts.
+const ROOM_WAIT: Duration = Duration::from_secs(30);
+const ROOM_POLL: Duration = Duration::from_millis(100);
+
 /// Files evicted at once.
 const AT_ONCE: usize = 16;
 
@@ -36,6 +39,27 @@ const AT_ONCE: usize = 16;
 pub(super) struct WorkingCopy {
     index: Mutex<Index>,
     evicting: tokio::sync::Mutex<()>,
+    /// The sum of all [`Reservation`]s.
+    reserved: Mutex<u64>,
+}
+
+/// Disk space that a download has yet to fill.
+pub(super) struct Reservation<'a> {
+    total: &'a Mutex<u64>,
+    bytes: u64,
+}
+
+impl Reservation<'_> {
+    pub(super) fn shrink_to(&mut self, bytes: u64) {
+        let bytes = bytes.min(self.bytes);
+        *self.total.lock() -= std::mem::replace(&mut self.bytes, bytes) - bytes;
+    }
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        self.shrink_to(0);
+    }
 }
 
 #[derive(Debug, Default)]
@@ -102,8 +126,8 @@ impl BucketBlobs {
     }
 
     /// The bytes that the working copy could have on this disk.
-    fn room(&self) -> u64 {
-        self.working_copy.totals().0.saturating_add(self.engines.room.spare())
+    pub(super) fn room(&self) -> u64 {
+        self.working_copy.totals().0.saturating_add(self.engines.room.usable())
     }
 
     /// The limit in bytes. Half of the room is left to uploads and downloads.
@@ -117,13 +141,33 @@ impl BucketBlobs {
         Ok(self.engines.blobs.discard(digest).await?)
     }
 
+    /// Waits until the disk has room for a download beside those that run. Without that, they would all fail halfway.
+    pub(super) async fn reserve(&self, bytes: u64) -> Result<Reservation<'_>, StoreError> {
+        let (total, deadline) = (&self.working_copy.reserved, self.clock.monotonic() + ROOM_WAIT);
+        while self.clock.monotonic() < deadline {
+            let needed = {
+                let mut reserved = total.lock();
+                if *reserved + bytes <= self.engines.room.usable() {
+                    *reserved += bytes;
+                    return Ok(Reservation { total, bytes });
+                }
+                *reserved + bytes
+            };
+            if needed <= self.room() {
+                Box::pin(self.evict(needed)).await?;
+            }
+            self.clock.sleep(ROOM_POLL).await;
+        }
+        Err(failure(format!("the disk has no room for a blob of {bytes} bytes from the bucket")))
+    }
+
     /// Evicts until the working copy is within its limit, and the disk has room for `needed` bytes.
     pub(super) async fn evict(&self, needed: u64) -> Result<(), StoreError> {
         let _turn = self.working_copy.evicting.lock().await;
         if self.engines.meta.is_leaving_bucket()? {
             return Ok(());
         }
-        let now = if self.engines.room.spare() <= needed { Duration::MAX } else { self.clock.monotonic() };
+        let now = if self.engines.room.usable() <= needed { Duration::MAX } else { self.clock.monotonic() };
         let victims = self.working_copy.victims(self.limit().min(self.room().saturating_sub(needed)), now);
         for batch in victims.chunks(AT_ONCE) {
             let evictions: Vec<_> = batch.iter().map(|digest| self.evict_file(*digest)).collect();
@@ -140,9 +184,10 @@ impl BucketBlobs {
             Some(object) if self.has(&digest, &object).await? => false,
             Some(_) => {
                 tracing::error!(%digest, "a blob's object is missing or damaged: its file stays");
-                if !meta.is_follower() {
-                    meta.release_object(digest, UnusedState::Deleting).await?;
-                    self.only_on_disk.lock().iter_mut().for_each(|count| *count += 1);
+                if !meta.is_follower()
+                    && let Some(file) = self.sound_file(&digest).await?
+                {
+                    return Box::pin(self.upload(digest, file, false)).await;
                 }
                 true
             }

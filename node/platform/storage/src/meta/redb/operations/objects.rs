@@ -125,12 +125,13 @@ impl MetaStore {
         })
     }
 
-    /// Gives existing objects to the blobs that have none, and returns their number. The trash stays as it is.
+    /// Gives existing objects to the blobs that have none, and returns their number. That includes the trash, from
+    /// which newer metadata may have restored them.
     pub(crate) fn adopt_objects(&self, found: Vec<(Digest, StoredObject)>) -> MetaFuture<'_, u64> {
         self.write(move |writing| {
             let mut adopted = 0;
             for (digest, object) in &found {
-                let is_free = matches!(writing.unused_state(digest, object)?, None | Some(UnusedState::Uploading(_)));
+                let is_free = writing.unused_state(digest, object)? != Some(UnusedState::Deleting);
                 if is_free && !writing.tables.objects.has(&digest.to_key())? {
                     writing.use_object(*digest, *object)?;
                     adopted += 1;
@@ -168,6 +169,20 @@ impl MetaStore {
                 return Ok(false);
             }
             writing.quarantine(&digest, &act).map(|()| true)
+        })
+    }
+
+    /// Ends the quarantine of a blob whose object was verified. Returns whether that is still its object.
+    pub(crate) fn end_quarantine(&self, digest: Digest, object: StoredObject) -> MetaFuture<'_, bool> {
+        self.write(move |writing| {
+            let key = digest.to_key();
+            let is_current = writing.tables.objects.get::<StoredObject>(&key)? == Some(object);
+            let Some(mut row) = writing.tables.held.get::<rows::HeldRow>(&key)?.filter(|_| is_current) else { return Ok(false) };
+            if row.blob.quarantined.take().is_some() {
+                writing.tables.held.put(&key, &row)?;
+                writing.blob_health_changed(&digest)?;
+            }
+            Ok(true)
         })
     }
 
