@@ -8,6 +8,7 @@
 pub mod broadcast;
 pub mod byte_range;
 pub mod canonical;
+pub mod cut;
 pub mod delete_hold;
 pub mod descriptor;
 pub mod digest;

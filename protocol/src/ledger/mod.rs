@@ -8,6 +8,7 @@
 //! The checks on arrival do not depend on arrival order: the record is well formed (`record`), its time is due, and its
 //! author ever had a grant. The view decides everything else.
 
+mod cuts;
 mod operations;
 mod revocation;
 mod step_back;
@@ -27,6 +28,7 @@ use crate::record::{
 use crate::trust::{Judge, MeshTrust, TrustImpact, VoidReason};
 use crate::view::{MemoryViewStore, StaleJudgements, Topic, View};
 
+pub use cuts::CutRule;
 pub use operations::Say;
 pub use waiting::{MAX_STRANGERS, MAX_WAITING, Waiting, Why};
 
@@ -69,7 +71,7 @@ pub enum Entry {
 pub enum Reception {
     /// It is in the set now.
     Taken,
-    /// It was already in the set.
+    /// It was already in the set, or a cut drops it.
     Known,
     /// It was in the set without its value, which is now stored.
     Filled,
@@ -120,6 +122,7 @@ pub struct Ledger {
     /// Own records written with a wrong clock and not yet rewritten, in order.
     owed: Vec<(Record, Option<Bytes>)>,
     entries: Vec<Entry>,
+    history: cuts::History,
     /// The number of trust evaluations. Each walks all trust records.
     #[cfg(test)]
     evaluations: usize,
@@ -147,6 +150,7 @@ impl Ledger {
             is_behind: false,
             owed: Vec::new(),
             entries: Vec::new(),
+            history: cuts::History::default(),
             #[cfg(test)]
             evaluations: 0,
         };
@@ -201,7 +205,7 @@ impl Ledger {
             self.insert_all(vec![(record, value)]);
             return Reception::Filled;
         }
-        if self.waiting.contains(&record.id()) {
+        if self.waiting.contains(&record.id()) || self.ignores(&record) {
             return Reception::Known;
         }
         let why = match self.reason_to_wait(&record, now) {
@@ -340,6 +344,7 @@ impl Ledger {
         if !authors.is_empty() {
             self.view.rejudge(&self.set, &self.trust, &StaleJudgements { authors, ..StaleJudgements::default() });
         }
+        self.note_arrivals(&ids, bears_on_trust);
     }
 
     /// As [`Ledger::trust_again`], without an evaluation if the new records allow it.

@@ -1,6 +1,6 @@
 //! Writing of revocations and receipts, as a node does it.
 
-use super::{Ledger, Say, WriteError};
+use super::{CutRule, Ledger, Say, WriteError};
 use crate::Timestamp;
 use crate::identity::NodeKey;
 use crate::record::{FormatLevel, RecordId, RecordKey, RecordKind, ScopeId};
@@ -33,7 +33,13 @@ impl Ledger {
     ) -> Result<Vec<Revocation>, WriteError> {
         let mut draft = VerdictDraft::new(&self.trust, order);
         let since = draft.since();
-        self.set.iter().for_each(|held| draft.see(held, arrived(&held.record.id()).map(|at| at < since)));
+        for held in self.set.iter().chain(self.set.aside().filter(|_| self.follows(CutRule::Endorse))) {
+            if self.is_final(&held.record.id()) && self.follows(CutRule::Final) {
+                draft.see_final(&held.record);
+            } else {
+                draft.see(held, arrived(&held.record.id()).map(|at| at < since));
+            }
+        }
         let Some(mut plan) = draft.plan(level, list) else { return Ok(Vec::new()) };
         while let Some((scope, list)) = plan.next_list() {
             plan.wrote_list(scope, self.endorse(scope, &list, "admin", order.now)?);

@@ -51,7 +51,7 @@ impl DayHashes {
         }
     }
 
-    /// Invalidates the hash of the day of a new item.
+    /// Invalidates the hash of the day of an item that was added or removed.
     pub fn added(&mut self, item: &Item) {
         self.dirty.insert(item.0.day());
     }

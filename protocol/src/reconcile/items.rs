@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use crate::cut::CUT_TIME;
 use crate::record::{HybridTime, RecordId};
 
 /// The unit of reconciliation: a record's time and id.
@@ -68,6 +69,11 @@ impl From<Item> for Edge {
 impl Span {
     /// The span of all items.
     pub const ALL: Self = Self { low: Edge::START, high: Edge::End };
+
+    /// The span of the cuts, and that of all other items.
+    pub(super) const CUTS: Self =
+        Self { low: Edge::START, high: Edge::At(HybridTime(CUT_TIME.0 + 1), RecordId([0; 32])) };
+    pub(super) const DATED: Self = Self { low: Self::CUTS.high, high: Edge::End };
 
     /// Returns the span from `low` up to but excluding `high`, or `None` unless `low` is below `high`.
     #[must_use]

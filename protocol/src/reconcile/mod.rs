@@ -10,6 +10,8 @@
 //!   messages and records to send.
 //! - A run is keyed with nonces from both sides, so that nobody can craft records whose sums or short ids collide. The
 //!   next run, with other nonces, finds chance collisions.
+//! - Cuts ([`crate::cut`]) are the oldest items, so they are sent last, and only if nothing before them was left out. The
+//!   side that lacks cuts sends second: by then it knows which of its records are dropped.
 //! - All peer input is bounded: bytes per message, messages and ranges per turn, turns per run, runs per scope. A run
 //!   leaves what it cannot cover to the next, and reports that ([`Tally::partial`]).
 //!
@@ -19,6 +21,8 @@
 mod concurrency;
 #[cfg(test)]
 mod counts;
+#[cfg(test)]
+mod cut_tests;
 mod days;
 #[cfg(test)]
 mod hostile;

@@ -100,7 +100,8 @@ proptest! {
         }
         for (site, other) in [(0, 1), (1, 0)] {
             let own = &waits[site];
-            let all = |item: &Item| !own.contains(item) && !waits[other].contains(item);
+            // Cuts wait for the waiting items.
+            let all = |item: &Item| item.0 != crate::cut::CUT_TIME && !own.contains(item) && !waits[other].contains(item);
             let held: BTreeSet<Item> = sites[site].items_of(&SCOPE).iter().copied().filter(all).collect();
             prop_assert_eq!(held, union.iter().copied().filter(all).collect::<BTreeSet<_>>());
         }

@@ -11,6 +11,10 @@ use super::items::{Edge, Item, Items, Span};
 use super::message::{Entry, ReconcileMessage, Short, Turn, What};
 use super::outbox::{Lot, Outbox};
 use super::{MAX_LIST, MAX_MESSAGE, MAX_OPEN, MAX_SINGLES, MAX_TURN_ENTRIES, MAX_TURN_MESSAGES, MAX_TURNS};
+use crate::cut::CUT_TIME;
+
+/// The most cuts in one batch. They are large, and the driver reports progress by batches.
+const CUTS_AT_ONCE: usize = 2;
 
 /// Size settings for this side's output. Peers may choose others. The constants of this module limit what any side may
 /// send, and these never exceed them.
@@ -85,7 +89,7 @@ pub struct Tally {
     pub coming: u64,
     /// Whether a limit was reached, leaving work for a later run.
     pub partial: bool,
-    /// Whether either side listed waiting ids, so that the sets may legitimately differ.
+    /// Whether either side listed waiting ids or this one held cuts back, so that the sets may legitimately differ.
     pub waiting: bool,
 }
 
@@ -127,6 +131,10 @@ pub(super) struct Run {
     /// This side announced records, or was asked for some.
     pub(super) owes: bool,
     pub(super) tally: Tally,
+    /// The cuts that this side will receive, less those that it will send. The peer computes the opposite number.
+    cuts_behind: i128,
+    /// Cuts that were taken from the outbox and are not sent yet.
+    cuts: Vec<Item>,
 }
 
 impl Run {
@@ -145,6 +153,8 @@ impl Run {
             outbox: Outbox::default(),
             owes: false,
             tally: Tally { waiting, ..Tally::default() },
+            cuts_behind: 0,
+            cuts: Vec::new(),
         }
     }
 
@@ -267,6 +277,7 @@ impl Run {
             return Err(Fault::NotAsked);
         }
         self.tally.coming = self.tally.coming.saturating_add(coming);
+        self.count_cuts(span, coming, want.iter().map(|byte| u64::from(byte.count_ones())).sum());
         if want.is_empty() {
             return Ok(());
         }
@@ -284,6 +295,17 @@ impl Run {
         Ok(())
     }
 
+    fn count_cuts(&mut self, span: Span, coming: u64, going: u64) {
+        if span.high() <= Span::CUTS.high() {
+            self.cuts_behind += i128::from(coming) - i128::from(going);
+        }
+    }
+
+    /// Whether this side waits for the peer's records before it sends its own. At most one side does.
+    pub(super) const fn sends_second(&self) -> bool {
+        self.cuts_behind > 0
+    }
+
     /// Builds this side's turn.
     pub(super) fn speak(&mut self, items: &dyn Items) -> Result<(Vec<ReconcileMessage>, Next), Fault> {
         let mut pages = Pages::new(self.pace);
@@ -296,6 +318,7 @@ impl Run {
             }
             self.remembered -= answer.lot.remembers();
             self.tally.coming = self.tally.coming.saturating_add(answer.wanted);
+            self.count_cuts(span, answer.wanted, answer.coming);
             if answer.coming > 0 {
                 self.owes = true;
                 self.outbox.put(answer.lot);
@@ -336,6 +359,10 @@ impl Run {
 
     /// Lists a range, or splits it.
     fn ask(&self, span: Span, items: &dyn Items) -> Vec<Entry> {
+        if span == Span::ALL {
+            let cuts = Entry { span: Span::CUTS, what: What::Sum(self.index.sum(&Span::CUTS, items)) };
+            return [cuts].into_iter().chain(self.ask(Span::DATED, items)).collect();
+        }
         let count = self.index.total(&span, items).count;
         if count <= self.pace.list as u64 {
             let list = self.index.read(&span, items).map(|item| self.index.short(&item)).collect();
@@ -352,9 +379,20 @@ impl Run {
         batch
     }
 
-    /// The next records to send.
-    pub(super) fn take(&mut self, items: &dyn Items) -> Vec<Item> {
-        let batch = self.outbox.take(self.pace.batch, &self.index, items);
+    /// The next records to send. Cuts come in batches of their own. For `is_whole`, see [`super::Scopes::is_whole`].
+    pub(super) fn take(&mut self, items: &dyn Items, is_whole: bool) -> Vec<Item> {
+        let mut batch = Vec::new();
+        if self.cuts.is_empty() {
+            batch = self.outbox.take(self.pace.batch, &self.index, items);
+            self.cuts = batch.extract_if(.., |(time, _)| *time == CUT_TIME).collect();
+        }
+        if batch.is_empty() && !self.cuts.is_empty() {
+            if is_whole && !self.tally().partial && self.index.total(&Span::ALL, items).count == items.count() {
+                batch.extend(self.cuts.drain(..self.cuts.len().min(CUTS_AT_ONCE)));
+            } else {
+                self.tally.waiting = true;
+            }
+        }
         self.tally.sent += batch.len() as u64;
         batch
     }

@@ -28,6 +28,11 @@ pub trait Scopes {
         &[]
     }
 
+    /// Whether the items include every record on which a cut may rely. Otherwise no cuts are sent.
+    fn is_whole(&self, _: &ScopeId) -> bool {
+        true
+    }
+
     /// The waiting items, ascending. The oldest [`MAX_WAITING`] are listed to the peer.
     fn waiting(&self, scope: &ScopeId) -> Vec<Item>;
 }
@@ -178,6 +183,13 @@ impl Session {
         effects
     }
 
+    /// Whether the peer is sending the records of this scope, after a comparison that left nothing out on this side.
+    #[must_use]
+    pub fn receives_all_of(&self, scope: &ScopeId) -> bool {
+        let State::Running { run, settled: true, peer_sent: false, .. } = &self.state else { return false };
+        self.scope == *scope && !run.tally.partial
+    }
+
     pub(super) fn nonce(&mut self) -> Nonce {
         self.drawn += 1;
         let mut hasher = blake3::Hasher::new_keyed(&self.seed);
@@ -252,8 +264,13 @@ impl Session {
                 Ok(())
             }
             (State::Running { run, settled: true, sent, peer_sent: false }, ReconcileMessage::Sent) => {
+                let has_waited = !sent && run.sends_second();
                 self.state = State::Running { run, settled: true, sent, peer_sent: true };
-                self.end_if_all_sent(scopes, effects);
+                if has_waited {
+                    self.send_first(scopes, effects);
+                } else {
+                    self.end_if_all_sent(scopes, effects);
+                }
                 Ok(())
             }
             (_, _) => Err(Fault::OutOfOrder),
@@ -321,9 +338,9 @@ impl Session {
 
     /// Starts the transfer of records once the ranges are settled.
     fn settle(&mut self, run: Box<Run>, scopes: &dyn Scopes, effects: &mut Vec<ReconcileEffect>) {
-        let (owes, expects) = (run.owes, run.tally.coming > 0);
+        let (owes, expects, waits) = (run.owes, run.tally.coming > 0, run.sends_second());
         self.state = State::Running { run, settled: true, sent: !owes, peer_sent: !expects };
-        if owes {
+        if owes && !waits {
             self.send_first(scopes, effects);
         } else {
             self.end_if_all_sent(scopes, effects);
@@ -342,7 +359,7 @@ impl Session {
 
     fn send_more(&mut self, scopes: &dyn Scopes, effects: &mut Vec<ReconcileEffect>) {
         if let State::Running { run, sent, .. } = &mut self.state {
-            let items = run.take(scopes.items(&self.scope));
+            let items = run.take(scopes.items(&self.scope), scopes.is_whole(&self.scope));
             if items.is_empty() {
                 *sent = true;
                 effects.push(ReconcileEffect::Message(ReconcileMessage::Sent.encode()));

@@ -76,6 +76,10 @@ impl Scopes for Site {
 #[derive(Default)]
 pub(super) struct Traffic {
     pub(super) bytes: usize,
+    /// The bytes of each side.
+    pub(super) bytes_of: [usize; 2],
+    /// The sender of each batch of records.
+    pub(super) senders: Vec<usize>,
     pub(super) messages: usize,
     /// The number of changes of direction, counted from the first message.
     pub(super) flights: usize,
@@ -99,6 +103,7 @@ pub(super) fn meet(sites: &mut [Site; 2], mut sessions: [Session; 2]) -> Traffic
         match effect {
             ReconcileEffect::Message(bytes) => {
                 traffic.bytes += bytes.len();
+                traffic.bytes_of[from] += bytes.len();
                 traffic.messages += 1;
                 traffic.largest = traffic.largest.max(bytes.len());
                 if bytes != ReconcileMessage::Sent.encode() && last.replace(from) != Some(from) {
@@ -110,6 +115,7 @@ pub(super) fn meet(sites: &mut [Site; 2], mut sessions: [Session; 2]) -> Traffic
             }
             ReconcileEffect::Send { scope, items } => {
                 sites[to].shelves.entry(scope).or_default().arrived.extend(&items);
+                traffic.senders.push(from);
                 traffic.records[from].extend(items);
                 let effects = sessions[from].sent(&sites[from]);
                 queue.extend(effects.into_iter().map(|effect| (from, effect)));

@@ -3,6 +3,7 @@
 use super::governed::*;
 use super::value::*;
 use super::{FormatLevel, GrantAction, Incarnation, OfKind, Position, RecordId, RecordKind, ScopeId};
+use crate::cut::{Cut, RecordName};
 use crate::identity::NodeKey;
 use crate::trust::*;
 use crate::{Algorithm, ContentRoot, Digest, Timestamp};
@@ -59,6 +60,7 @@ fn of_trust() -> Vec<Row> {
     let stolen = RevocationVerdict::Compromised(Compromise { since: TIMES.0, scopes, endorsers: vec![NODE] });
     let target = Target::Node(NODE);
     let terms = Some(VerdictTerms { from: Some(SCOPE), until: None, replaces: vec![RECORD] });
+    let names = |times: &[u64]| times.iter().map(|time| RecordName { time: Timestamp(*time), id: [0xbb; 8] }).collect();
     vec![
         row(
             1,
@@ -80,6 +82,11 @@ fn of_trust() -> Vec<Row> {
         row(3, Endorsement { node: NODE, list: 7, records: vec![RECORD] }, "aa*32 07 01 bb*32"),
         row(4, Suspension { node: NODE, lifted: true, last: last() }, "aa*32 01 01 08 09"),
         row(5, Departure { last: last() }, "01 08 09"),
+        row(
+            6,
+            Cut { written: TIMES.1, drop: names(&[5, 7]), anchors: names(&[6]) },
+            "ac 02 02 05 bb*8 02 bb*8 01 06 bb*8",
+        ),
         row(7, LevelStatement { serial: 4, reads: FormatLevel(3), wrote: FormatLevel(2) }, "04 03 02"),
         row(8, ActsReceipt { seen: [(NODE, last())].into() }, "02 24 01 aa*32 01 08 09"),
         row(13, Rules { version: 2 }, "02"),

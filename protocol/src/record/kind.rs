@@ -41,6 +41,24 @@ impl RecordKind {
         matches!(self, Self::REVOCATION | Self::SUSPENSION | Self::DENIAL)
     }
 
+    /// Whether cuts affect the kind. The absence of such a record allows nothing, so a peer that passes on a cut and
+    /// withholds the newer version gains no access. All sites must agree on this list.
+    #[must_use]
+    pub const fn ends(self) -> bool {
+        matches!(
+            self,
+            Self::TAG
+                | Self::MANIFEST
+                | Self::VERDICT
+                | Self::SCAN_EPOCH
+                | Self::HELD_TAG
+                | Self::LABELLED
+                | Self::UPSTREAM_TAG
+                | Self::CONFIRMATION
+                | Self::ISSUER_KEYS
+        )
+    }
+
     /// Whether concurrent versions are shown to users as conflicts. Two pushes of a manifest are equivalent, and
     /// observations and pending tags need no decision.
     #[must_use]

@@ -26,8 +26,10 @@ impl FormatLevel {
     pub const FIRST: Self = Self(1);
     /// Values may have numbered fields.
     pub const NUMBERED_FIELDS: Self = Self(2);
+    /// Cuts remove records from the set.
+    pub const CUTS: Self = Self(3);
     /// The level this version reads.
-    pub const CURRENT: Self = Self::NUMBERED_FIELDS;
+    pub const CURRENT: Self = Self::CUTS;
 }
 
 impl fmt::Display for FormatLevel {

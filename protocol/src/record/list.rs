@@ -8,7 +8,7 @@ use super::{
     FormatLevel, GrantAction, KindValue, NumberedFields, OfKind, RecordKind, ValueLayout, governed, kind_value, value,
 };
 use crate::canonical::NotCanonical;
-use crate::trust;
+use crate::{cut, trust};
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident = $number:literal, $text:literal, $action:expr $(=> $variant:ident($type:ty))?;)*) => {
@@ -54,7 +54,15 @@ macro_rules! kinds {
             pub(crate) const fn is_trimmable(self) -> bool {
                 match self.0 {
                     $($($number => <$type>::TRIMMABLE,)?)*
-                    _ => self.is_known() && !matches!(self, Self::CUT),
+                    _ => self.is_known(),
+                }
+            }
+
+            /// See [`KindValue::DELETE_WINS`].
+            pub(crate) const fn delete_wins(self) -> bool {
+                match self.0 {
+                    $($($number => <$type>::DELETE_WINS,)?)*
+                    _ => false,
                 }
             }
 
@@ -172,8 +180,8 @@ kinds! {
     SUSPENSION = 4, "suspension", Some(GrantAction::Issue) => Suspension(trust::Suspension);
     /// A node's own statement of where its records end.
     FAREWELL = 5, "farewell", None => Farewell(trust::Departure);
-    /// Records may be removed with a named list of survivors. Reserved: no version acts on it yet.
-    CUT = 6, "cut", Some(GrantAction::Issue);
+    /// A list of overwritten and deleted records that leave the set.
+    CUT = 6, "cut", Some(GrantAction::Issue) => Cut(cut::Cut);
     /// A node's own statement of the level it reads.
     LEVEL = 7, "level", None => Level(trust::LevelStatement);
     /// An authority confirms the acts of authorities of equal rank.

@@ -232,6 +232,12 @@ impl UnverifiedRecord {
         self.record.scope()
     }
 
+    /// Whether it claims to be a cut.
+    #[must_use]
+    pub fn is_cut(&self) -> bool {
+        crate::cut::is_cut(&self.record)
+    }
+
     /// The bytes as received.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {

@@ -1,13 +1,15 @@
 //! A site's record set, as the state machines read it.
 //!
 //! [`RecordLookup`] is the interface of a store, which the node implements on its database. [`RecordSet`] is the
-//! in-memory one, for simulations and for computing a view from scratch. A set only grows: a value may be dropped, but
-//! never its header.
+//! in-memory one, for simulations and for computing a view from scratch. A record leaves a set only by a cut
+//! ([`crate::cut`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{HybridTime, MalformedRecord, Position, Record, RecordId, RecordKey, RecordKind, ScopeId};
+use crate::Timestamp;
+use crate::cut::{RecordName, can_end};
 use crate::identity::NodeKey;
 
 /// A stored record with its value.
@@ -38,6 +40,21 @@ pub trait RecordLookup {
 
     /// The records an author wrote at a position: one, or more if it wrote conflicting ones.
     fn at(&self, author: &NodeKey, position: Position) -> Vec<RecordId>;
+
+    /// Whether a cut that counts makes this record an anchor.
+    fn is_anchor(&self, _record: &Record) -> bool {
+        false
+    }
+
+    /// Whether a cut that counts drops this absent predecessor.
+    fn is_dropped(&self, _scope: &ScopeId, _id: &RecordId) -> bool {
+        false
+    }
+
+    /// Whether a record that is set aside names this one as a predecessor.
+    fn is_followed_aside(&self, _id: &RecordId) -> bool {
+        false
+    }
 }
 
 /// A set in memory.
@@ -48,6 +65,18 @@ pub struct RecordSet {
     followers: BTreeMap<RecordId, BTreeSet<RecordId>>,
     times: BTreeMap<ScopeId, BTreeSet<(HybridTime, RecordId)>>,
     authors: BTreeMap<(NodeKey, Position), BTreeSet<RecordId>>,
+    /// The names in the cuts that count.
+    pub(crate) dropped: BTreeSet<(ScopeId, [u8; 8], Timestamp)>,
+    pub(crate) anchors: BTreeSet<(ScopeId, RecordName)>,
+    /// Dropped records that are not erased yet.
+    pub(crate) aside: BTreeMap<RecordId, StoredRecord>,
+}
+
+/// Removes an entry from an index, which keeps no empty sets.
+fn unlist<K: Ord, V: Ord>(index: &mut BTreeMap<K, BTreeSet<V>>, key: &K, entry: &V) {
+    if index.get_mut(key).is_some_and(|entries| entries.remove(entry) && entries.is_empty()) {
+        index.remove(key);
+    }
 }
 
 impl RecordSet {
@@ -76,6 +105,29 @@ impl RecordSet {
         }
         self.records.insert(id, StoredRecord { record, value });
         Ok(true)
+    }
+
+    /// Treats a record as an anchor.
+    pub fn anchor(&mut self, record: &Record) {
+        self.anchors.insert((record.scope(), RecordName::of(record)));
+    }
+
+    /// Removes a record and returns it.
+    pub fn remove(&mut self, id: &RecordId) -> Option<StoredRecord> {
+        let held = self.records.remove(id)?;
+        let record = &held.record;
+        unlist(&mut self.times, &record.scope(), &(record.time(), *id));
+        if let Some(body) = record.body() {
+            unlist(&mut self.keys, &(record.scope(), body.kind, body.key.clone()), id);
+            unlist(&mut self.authors, &(record.author(), body.position), id);
+            body.prev.iter().for_each(|prev| unlist(&mut self.followers, prev, id));
+        }
+        Some(held)
+    }
+
+    /// The records that are set aside.
+    pub fn aside(&self) -> impl Iterator<Item = &StoredRecord> {
+        self.aside.values()
     }
 
     /// Drops a value to save space. The header stays.
@@ -154,5 +206,18 @@ impl RecordLookup for RecordSet {
 
     fn at(&self, author: &NodeKey, position: Position) -> Vec<RecordId> {
         self.authors.get(&(*author, position)).into_iter().flatten().copied().collect()
+    }
+
+    fn is_anchor(&self, record: &Record) -> bool {
+        can_end(record) && self.anchors.contains(&(record.scope(), RecordName::of(record)))
+    }
+
+    fn is_dropped(&self, scope: &ScopeId, id: &RecordId) -> bool {
+        let at = |time| (*scope, RecordName::new(HybridTime(0), id).id, Timestamp(time));
+        self.dropped.range(at(0)..=at(u64::MAX)).next().is_some()
+    }
+
+    fn is_followed_aside(&self, id: &RecordId) -> bool {
+        self.aside().filter_map(|held| held.record.body()).any(|body| body.prev.contains(id))
     }
 }

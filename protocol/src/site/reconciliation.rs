@@ -56,6 +56,10 @@ impl Scopes for Snapshot {
         self.scopes.get(scope).map_or(&[], |held| &held.ahead)
     }
 
+    fn is_whole(&self, scope: &ScopeId) -> bool {
+        self.scopes.get(scope).is_some_and(|held| held.is_whole)
+    }
+
     fn waiting(&self, scope: &ScopeId) -> Vec<Item> {
         self.waiting.get(scope).filter(|_| self.scopes.contains_key(scope)).cloned().unwrap_or_default()
     }
@@ -216,6 +220,11 @@ impl Reconciliation {
             actions.extend(self.open_lane(u8::try_from(lane + 1).unwrap_or(u8::MAX), agenda));
         }
         actions
+    }
+
+    /// See [`Session::receives_all_of`].
+    pub(super) fn receives_all_of(&self, scope: &ScopeId) -> bool {
+        self.lanes.values().any(|session| session.receives_all_of(scope))
     }
 
     /// Continues a lane whose records have left.

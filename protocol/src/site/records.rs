@@ -38,6 +38,8 @@ pub struct ScopeSnapshot {
     pub items: Arc<Vec<Item>>,
     /// See [`crate::reconcile::Scopes::ahead`].
     pub ahead: Vec<Item>,
+    /// See [`crate::reconcile::Scopes::is_whole`].
+    pub is_whole: bool,
 }
 
 /// Records that wait outside the set until their time comes: by scope, ascending.

@@ -7,6 +7,7 @@ use super::reconciliation::{Action, Reconciliation};
 use super::{ReconcileFrame, ReconcileId, SiteEffect};
 use crate::identity::NodeKey;
 use crate::reconcile::ExchangeInitiator::{Here, There};
+use crate::record::ScopeId;
 
 /// The mean time between two reconciliations with a random neighbour.
 pub(super) const INTERVAL: Duration = Duration::from_secs(45);
@@ -132,6 +133,11 @@ impl SiteMachine {
                 }
             }
         }
+    }
+
+    /// Whether the cuts that arrive now may join the set, provided that the records before them were stored.
+    pub fn accepts_cuts(&mut self, id: ReconcileId, scope: &ScopeId) -> bool {
+        self.find(id).is_some_and(|running| running.receives_all_of(scope))
     }
 
     /// Ends a reconciliation and frees its turn.

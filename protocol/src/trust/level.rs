@@ -116,7 +116,8 @@ impl LevelSurvey<'_> {
     }
 
     /// The names of the other sites that do not read a level, sorted.
-    fn others_below(&self, level: FormatLevel) -> Vec<String> {
+    #[must_use]
+    pub fn others_below(&self, level: FormatLevel) -> Vec<String> {
         let mut sites: Vec<_> =
             self.others().filter(|(_, reads)| *reads < level).map(|(site, _)| site.to_owned()).collect();
         sites.sort_unstable();

@@ -5,6 +5,7 @@
 //! time never decides whether a record counts (`docs/internals/why/trust.md`).
 
 mod change;
+mod cuts;
 mod evaluate;
 mod genesis;
 mod level;

@@ -12,9 +12,10 @@ use super::{
     TrustImpact, VerdictTerms, list_digest,
 };
 use crate::Timestamp;
+use crate::cut::is_cut;
 use crate::identity::NodeKey;
 use crate::record::value::Value;
-use crate::record::{FormatLevel, Position, RecordId, RecordKind, ScopeId, StoredRecord};
+use crate::record::{FormatLevel, Position, Record, RecordId, RecordKind, ScopeId, StoredRecord};
 
 /// Most scopes that one revocation names. Further scopes follow in further revocations.
 const MAX_SCOPES: usize = 400;
@@ -81,8 +82,8 @@ impl<'a> VerdictDraft<'a> {
         self.order.since.or(self.earlier).unwrap_or(self.order.now)
     }
 
-    /// Adds a record of any author. `had_arrived` is whether it arrived before [`VerdictDraft::since`]. If that is
-    /// unknown, the record's own time decides.
+    /// Adds a record of any author, in the set or set aside. `had_arrived` is whether it arrived before
+    /// [`VerdictDraft::since`]. If that is unknown, the record's own time decides, and a cut is void.
     pub fn see(&mut self, held: &StoredRecord, had_arrived: Option<bool>) {
         let (record, since) = (&held.record, self.since());
         if self.trust.bearing(record, held.value.as_deref()) != TrustImpact::None {
@@ -90,7 +91,7 @@ impl<'a> VerdictDraft<'a> {
         }
         let written = self.written.entry(record.scope()).or_default();
         let Some(body) = record.body().filter(|_| record.author() == self.order.node) else { return };
-        let in_time = had_arrived.unwrap_or_else(|| record.time().moment() < since);
+        let in_time = had_arrived.unwrap_or_else(|| !is_cut(record) && record.time().moment() < since);
         let ruling = self.trust.ruling(record);
         let is_void = ruling == Some(false);
         // The thief may have backdated a void record that is in no list. Only a later time of theft restores it.
@@ -101,6 +102,14 @@ impl<'a> VerdictDraft<'a> {
             Some(_) => in_time && (!is_void || may_return),
         };
         written.push(Candidate { id: record.id(), position: body.position, stays, is_void });
+    }
+
+    /// Adds a cut that has counted here for a window. It stays valid whatever the time of the theft: its deletes are
+    /// erased, so without it an absent site would bring back what they deleted.
+    pub fn see_final(&mut self, cut: &Record) {
+        let own = cut.body().filter(|_| cut.author() == self.order.node);
+        let spared = own.map(|body| Candidate { id: cut.id(), position: body.position, stays: true, is_void: false });
+        self.written.entry(cut.scope()).or_default().extend(spared);
     }
 
     /// The distance of the verdict's author from the root.
@@ -137,8 +146,8 @@ impl<'a> VerdictDraft<'a> {
     }
 
     /// Without terms no list can be withdrawn. If an earlier list has records that must go, this returns the positions at
-    /// which to cut the node's records off, and the listed records that survive the cut.
-    fn cut(&self, level: FormatLevel) -> Option<(UpTo, BTreeSet<RecordId>)> {
+    /// which to cut the node's records off, and the listed records that survive that.
+    fn cutoff(&self, level: FormatLevel) -> Option<(UpTo, BTreeSet<RecordId>)> {
         if level >= VerdictTerms::LEVEL {
             return None;
         }
@@ -163,7 +172,7 @@ impl<'a> VerdictDraft<'a> {
     /// Whether the verdict voids records in a way that only a verdict with terms can undo.
     #[must_use]
     pub fn cuts_off(&self, level: FormatLevel) -> bool {
-        self.cut(level).is_some()
+        self.cutoff(level).is_some()
     }
 
     /// The node's records that should stay valid.
@@ -199,7 +208,7 @@ impl<'a> VerdictDraft<'a> {
             return self.trust.clone();
         }
         let VerdictOrder { node, by, grant, now, .. } = self.order;
-        let survivors = self.cut(level).into_iter().flat_map(|(_, survivors)| survivors);
+        let survivors = self.cutoff(level).into_iter().flat_map(|(_, survivors)| survivors);
         let evaluated = Judged { complete: true, endorsed: Arc::new(self.kept().chain(survivors).collect()) };
         let scopes = self.written.keys().map(|scope| (*scope, evaluated.clone())).collect();
         let ending = Ending {
@@ -240,8 +249,8 @@ impl<'a> VerdictDraft<'a> {
                 lists.insert(*scope, Vec::new());
             }
         }
-        let cut = self.cut(level).map(|(last, _)| positions(&last).collect());
-        Some(VerdictPlan { order: self.order, compromise: self.compromise(), list, replaces, cut, pending, lists })
+        let cutoff = self.cutoff(level).map(|(last, _)| positions(&last).collect());
+        Some(VerdictPlan { order: self.order, compromise: self.compromise(), list, replaces, cutoff, pending, lists })
     }
 }
 
@@ -253,7 +262,7 @@ pub struct VerdictPlan {
     list: u64,
     /// `None` for a verdict without terms.
     replaces: Option<Vec<RecordId>>,
-    cut: Option<Vec<Position>>,
+    cutoff: Option<Vec<Position>>,
     pending: Vec<(ScopeId, Vec<RecordId>)>,
     /// The ids of the lists written so far.
     lists: BTreeMap<ScopeId, Vec<RecordId>>,
@@ -295,7 +304,8 @@ impl VerdictPlan {
             }
             from = until;
         }
-        revocations.extend(self.cut.clone().map(|last| Revocation::new(target, RevocationVerdict::Narrowed { last })));
+        revocations
+            .extend(self.cutoff.clone().map(|last| Revocation::new(target, RevocationVerdict::Narrowed { last })));
         revocations
     }
 }

@@ -204,7 +204,7 @@ impl MeshTrust {
 
     /// Returns a grant and its ancestors, up to the root's. An invalid ancestor would end the chain early, which cannot
     /// happen for a valid grant.
-    fn chain(&self, id: &RecordId) -> impl Iterator<Item = &Counted> {
+    pub(super) fn chain(&self, id: &RecordId) -> impl Iterator<Item = &Counted> {
         std::iter::successors(self.grants.get(id), |counted| self.grants.get(counted.issuer.as_ref()?))
     }
 

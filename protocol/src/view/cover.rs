@@ -46,7 +46,7 @@ pub(super) fn heads(edges: &[Vec<usize>], valid: &[Option<Epochs>]) -> Vec<Cover
 
 /// Returns the strongly connected components, each after every one it reaches (Tarjan 1972). Iterative, because an
 /// author can make a chain arbitrarily long.
-fn circles(edges: &[Vec<usize>]) -> Vec<Vec<usize>> {
+pub(super) fn circles(edges: &[Vec<usize>]) -> Vec<Vec<usize>> {
     const UNSEEN: usize = usize::MAX;
     let mut order = vec![UNSEEN; edges.len()];
     let mut low = vec![0; edges.len()];

@@ -1,5 +1,6 @@
 //! Evaluation of one version: its validity and its rank.
 
+use super::cover::Epochs;
 use super::withdrawal::is_withdrawal;
 use super::{ProjectFacts, Rank, Topic, VersionState};
 use crate::record::value::{ProjectValue, TagMode, Value};
@@ -29,6 +30,27 @@ pub(super) enum Reading {
 pub(super) struct Judged {
     pub(super) standing: VersionState,
     pub(super) reading: Reading,
+    pub(super) is_anchor: bool,
+}
+
+impl Judged {
+    /// The version as an anchor. A void one loses its epoch, so that it passes no guard.
+    pub(super) const fn anchored(&self) -> Self {
+        let epoch = if self.standing.void.is_none() { self.standing.rank.epoch } else { 0 };
+        let standing =
+            VersionState { void: None, rank: Rank { epoch, ..self.standing.rank }, deletes: true, ..self.standing };
+        Self { standing, reading: Reading::Absent, is_anchor: true }
+    }
+
+    /// Its epochs, if it is valid.
+    pub(super) fn epochs(&self) -> Option<Epochs> {
+        self.standing.void.is_none().then(|| Epochs { own: self.standing.rank.epoch, guard: self.reading.guard() })
+    }
+}
+
+/// Whether records of a kind are versions of topics. Cuts are not: they are large, and all of them stay.
+pub(super) fn has_topics(kind: RecordKind) -> bool {
+    kind.is_known() && kind != RecordKind::CUT
 }
 
 /// The context in which the versions of one scope are evaluated.
@@ -41,10 +63,10 @@ pub(super) struct Circumstances<'a, R, J> {
 }
 
 impl Topic {
-    /// The topic of a record; `None` when this version can't interpret it.
+    /// The topic of a record; `None` for a cut, and when this version can't interpret it.
     #[must_use]
     pub fn of(record: &Record) -> Option<Self> {
-        let body = record.body().filter(|body| body.kind.is_known())?;
+        let body = record.body().filter(|body| has_topics(body.kind))?;
         Some(Self { scope: record.scope(), kind: body.kind, key: body.key.clone() })
     }
 
@@ -146,7 +168,9 @@ impl<R: RecordLookup, J: Judge> Circumstances<'_, R, J> {
         let rank = Rank { epoch: reading.epoch(), time: record.time(), id: record.id() };
         let void = self.void(topic, held, &reading).err();
         let deletes = reading.deletes();
-        Judged { standing: VersionState { void, rank, deletes, head: false, circular: false }, reading }
+        let standing = VersionState { void, rank, deletes, head: false, circular: false };
+        let version = Judged { standing, reading, is_anchor: false };
+        if topic.kind.ends() && self.records.is_anchor(record) { version.anchored() } else { version }
     }
 
     fn void(&self, topic: &Topic, held: &StoredRecord, reading: &Reading) -> Result<(), VoidReason> {

@@ -45,7 +45,7 @@ impl<K: ViewStore> View<K> {
         let here: BTreeSet<RecordId> = held.iter().map(|held| held.record.id()).collect();
         let named: BTreeSet<RecordId> =
             held.iter().filter_map(|held| held.record.body()).flat_map(|body| body.prev.iter().copied()).collect();
-        if !named.is_subset(&here) {
+        if named.difference(&here).any(|id| !records.is_dropped(&topic.scope, id)) {
             return Vec::new();
         }
         // The closing of a project counts whether it is covered or not.
@@ -58,6 +58,8 @@ impl<K: ViewStore> View<K> {
             let id = held.record.id();
             held.record.author() == author && !named.contains(&id) && self.kept.version(&id).is_some_and(is_hidden)
         });
+        // A copy would bring back for good what a cut has taken.
+        held.retain(|held| !records.is_anchor(&held.record) && !records.is_followed_aside(&held.record.id()));
         held
     }
 }

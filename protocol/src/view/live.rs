@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::evaluation::{Circumstances, Judged, Reading, TRIMMABLE};
+use super::evaluation::{Circumstances, Judged, Reading, TRIMMABLE, has_topics};
 use super::topic::compute;
 use super::{
     AuthorLine, MemoryViewStore, ProjectFacts, StaleJudgements, Topic, TopicView, VersionState, View, ViewChanges,
@@ -53,7 +53,8 @@ impl<K: ViewStore> View<K> {
         &self.kept
     }
 
-    /// Applies a record that was added to the set, or whose value has arrived. Idempotent.
+    /// Applies a record that was added to the set, whose value has arrived, or that became or ceased to be an anchor.
+    /// Idempotent.
     pub fn insert(&mut self, records: &impl RecordLookup, evaluate: &impl Judge, id: &RecordId) -> ViewChanges {
         self.insert_all(records, evaluate, std::slice::from_ref(id))
     }
@@ -115,7 +116,6 @@ impl<K: ViewStore> View<K> {
         let authors: BTreeSet<NodeKey> = stale.authors.iter().copied().chain(granted).collect();
         let written = authors.iter().flat_map(|author| records.written_by(author));
         let mut dirty: BTreeSet<Topic> = written.map(|(scope, kind, key)| Topic { scope, kind, key }).collect();
-        dirty.retain(|topic| topic.kind.is_known());
         for scope in &stale.scopes {
             for kind in RecordKind::ALL {
                 dirty.extend(topics(records, *scope, *kind));
@@ -125,7 +125,7 @@ impl<K: ViewStore> View<K> {
     }
 
     /// Applies fresh records and recomputes dirty topics. Project topics go first, because the others depend on them.
-    fn settle(
+    pub(super) fn settle(
         &mut self,
         records: &impl RecordLookup,
         evaluate: &impl Judge,
@@ -159,7 +159,7 @@ impl<K: ViewStore> View<K> {
             }
         }
         self.append_or_mark(records, evaluate, &others, &mut dirty, &mut changed);
-        for topic in dirty {
+        for topic in dirty.into_iter().filter(|topic| has_topics(topic.kind)) {
             self.recompute(records, evaluate, &topic, &mut changed);
         }
         changed
@@ -204,7 +204,10 @@ impl<K: ViewStore> View<K> {
         let is_valid = evaluated.standing.void.is_none();
         let mut view = self.kept.topic(topic).unwrap_or_default();
         // A withdrawal depends on all versions below it, and a delete can make a void withdrawal count.
-        if is_valid && evaluated.standing.deletes && (evaluated.reading.is_withdrawal() || view.voids > 0) {
+        if is_valid
+            && evaluated.standing.deletes
+            && (evaluated.reading.is_withdrawal() || evaluated.is_anchor || view.voids > 0)
+        {
             return None;
         }
         let epoch = evaluated.standing.rank.epoch;
@@ -234,6 +237,32 @@ impl<K: ViewStore> View<K> {
             }
         }
         Some(())
+    }
+
+    /// Applies a restored version without reading its topic, if nothing lies below it and only its author's next version
+    /// follows it. It then shares that one's fate under every delete and withdrawal. Otherwise returns `false`.
+    pub fn insert_oldest(&mut self, records: &impl RecordLookup, evaluate: &impl Judge, held: &StoredRecord) -> bool {
+        let (record, id) = (&held.record, held.record.id());
+        let Some((topic, body)) = Topic::of(record).zip(record.body()) else { return false };
+        let [next] = records.followers(&id)[..] else { return false };
+        let Some((above, next)) = self.kept.version(&next).zip(records.get(&next)) else { return false };
+        let state = self.evaluate(records, evaluate, &topic, held, None).0.standing;
+        let line = AuthorLine::of(&topic, record, body.position.incarnation);
+        self.kept.put_place(&line, body.position.seq);
+        let is_next = Topic::of(&next.record).zip(next.record.body()).is_some_and(|(of, later)| {
+            AuthorLine::of(&of, &next.record, later.position.incarnation) == line
+                && self.kept.place_below(&line, later.position.seq) == Some(body.position.seq)
+                && records.at(&record.author(), later.position).len() == 1
+        });
+        let is_covered = is_next
+            && [state, above].iter().all(|one| one.void.is_none() && !one.deletes && !one.circular)
+            && state.rank.epoch == above.rank.epoch
+            && state.rank < above.rank
+            && self.followed(records, &topic, record).is_empty();
+        if is_covered {
+            self.kept.put_version(&id, state);
+        }
+        is_covered
     }
 
     /// Evaluates a version by the facts of its scope. Also returns the facts if it is a project record.
@@ -280,7 +309,7 @@ impl<K: ViewStore> View<K> {
                 heads.push(standing);
             }
             // A valid version already covers everything below it, except the others of its cycle.
-            if standing.void.is_some() || (standing.head && standing.circular) {
+            if standing.void.is_some() || standing.circular {
                 open.extend(self.followed(records, topic, &held.record));
             }
         }
@@ -294,7 +323,7 @@ impl<K: ViewStore> View<K> {
     }
 
     /// Returns the stored versions of its topic that a version follows.
-    fn followed(&self, records: &impl RecordLookup, topic: &Topic, record: &Record) -> Vec<StoredRecord> {
+    pub(super) fn followed(&self, records: &impl RecordLookup, topic: &Topic, record: &Record) -> Vec<StoredRecord> {
         let Some(body) = record.body() else { return Vec::new() };
         let mut position = body.position;
         let line = AuthorLine::of(topic, record, position.incarnation);
@@ -317,7 +346,9 @@ impl<K: ViewStore> View<K> {
         known: &VersionState,
     ) -> bool {
         let now = self.evaluate(records, evaluate, topic, held, Some(known)).0.standing;
+        // The state of a delete does not show whether it was an anchor.
         VersionState { head: known.head, circular: known.circular, ..now } != *known
+            || (now.deletes && topic.kind.ends())
     }
 
     fn recompute(
@@ -330,6 +361,9 @@ impl<K: ViewStore> View<K> {
         let facts = self.facts(&topic.scope);
         let by = Circumstances { mesh: &self.mesh, records, evaluate, facts: &facts };
         let computed = compute(topic, &by, |id| self.kept.version(id));
+        if computed.standings.is_empty() {
+            return self.kept.remove_topic(topic);
+        }
         let mut is_new = false;
         for (record, standing) in computed.standings {
             let before = self.kept.version(&record.id());

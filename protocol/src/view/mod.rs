@@ -7,6 +7,7 @@
 //!   incarnation, and all that those cover. **Heads** are the valid versions that no valid version covers one-sidedly.
 //! - A *guarded* tag is covered only from its own epoch or a later one. A *withdrawal* is a delete that is void if it
 //!   would remove another author's version. [`View::fit`] chooses these forms for a writer.
+//! - An *anchor* ([`crate::cut`]) counts as a valid delete, and is never a head.
 //! - The **live** version is the greatest head by [`Rank`] that is not a delete. Deletes never compete. Two heads that
 //!   are not deletes are a **conflict**, which is shown and fully kept until someone resolves it ([`View::resolve`]).
 //!   For some kinds, the stricter head is *in force* meanwhile ([`effective()`]).
@@ -20,7 +21,7 @@
 //! missing value that could have been trimmed counts as well formed, also at a site that never had it. Any other
 //! missing value voids its version until it arrives. A value once found unreadable is remembered as such.
 //!
-//! Records of an unknown format or kind are not versions of any topic.
+//! Cuts, and records of an unknown format or kind, are not versions of any topic.
 
 mod alive;
 mod cover;
@@ -31,6 +32,8 @@ mod hidden;
 mod immutable;
 mod live;
 mod project;
+mod removal;
+mod settled;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -51,6 +54,7 @@ pub use evaluation::TRIMMABLE;
 pub use fit::ContentRefusal;
 pub use immutable::{ImmutableRefusal, ImmutableTags};
 pub use project::{Census, Named, ProjectFacts, ProjectView};
+pub(crate) use settled::{Fate, fates};
 pub use stored::{AuthorLine, MemoryViewStore, Rank, TopicView, VersionState, ViewStore};
 pub use write::Undelete;
 

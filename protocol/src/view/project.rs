@@ -157,7 +157,7 @@ impl<K: ViewStore> View<K> {
         let closings: Vec<RecordId> = facts.closings().collect();
         let census = (!closings.is_empty()).then(|| self.census(scope));
         let saw_all = |id: &RecordId| closed_at(records, id).is_some_and(|seen| Some(seen) == census);
-        let unseen = census.is_some() && !closings.iter().any(saw_all);
+        let unseen = census.is_some_and(|census| census.seen > 0) && !closings.iter().any(saw_all);
         Some(ProjectView { scope: *scope, name, unseen, contested: facts.contested().collect(), closings })
     }
 

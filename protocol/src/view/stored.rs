@@ -81,7 +81,7 @@ pub struct AuthorLine {
     pub incarnation: Incarnation,
 }
 
-/// A store for the view. A missing row was never written.
+/// A store for the view. A missing row was never written, or went with its record.
 pub trait ViewStore {
     /// Returns the state of a topic.
     fn topic(&self, topic: &Topic) -> Option<TopicView>;
@@ -112,6 +112,15 @@ pub trait ViewStore {
 
     /// Adds a position. Several versions may share one.
     fn put_place(&mut self, line: &AuthorLine, seq: u64);
+
+    /// Removes the state of a topic that has no versions left.
+    fn remove_topic(&mut self, topic: &Topic);
+
+    /// Removes the state of a version, unless the store removed it with the record.
+    fn remove_version(&mut self, _id: &RecordId) {}
+
+    /// Removes a position that no version has any more, unless the store removed it with the record.
+    fn remove_place(&mut self, _line: &AuthorLine, _seq: u64) {}
 
     /// Returns the combined facts of a scope's project records.
     fn project(&self, scope: &ScopeId) -> Option<ProjectFacts>;
@@ -189,6 +198,20 @@ impl ViewStore for MemoryViewStore {
 
     fn put_place(&mut self, line: &AuthorLine, seq: u64) {
         self.lines.entry(line.clone()).or_default().insert(seq);
+    }
+
+    fn remove_topic(&mut self, topic: &Topic) {
+        self.topics.remove(topic);
+    }
+
+    fn remove_version(&mut self, id: &RecordId) {
+        self.versions.remove(id);
+    }
+
+    fn remove_place(&mut self, line: &AuthorLine, seq: u64) {
+        if self.lines.get_mut(line).is_some_and(|places| places.remove(&seq) && places.is_empty()) {
+            self.lines.remove(line);
+        }
     }
 
     fn project(&self, scope: &ScopeId) -> Option<ProjectFacts> {

@@ -31,23 +31,24 @@ pub(super) fn compute<R: RecordLookup, J: Judge>(
     if let Some(facts) = &mut facts {
         evaluated.iter().for_each(|version| facts.learn(version));
     }
-    let edges = edges(topic, &held);
-    void_overreaching(&held, &edges, &mut evaluated);
-    let epochs = |Judged { standing, reading }: &Judged| {
-        standing.void.is_none().then(|| Epochs { own: standing.rank.epoch, guard: reading.guard() })
-    };
-    let mut valid: Vec<Option<Epochs>> = evaluated.iter().map(epochs).collect();
-    valid.resize(edges.len(), None);
-    let covered = cover::heads(&edges, &valid);
-    let stand = |(version, covered): (&Judged, &Covered)| VersionState {
-        head: covered.head,
-        circular: covered.circular,
-        ..version.standing
-    };
-    let standings: Vec<VersionState> = evaluated.iter().zip(&covered).map(stand).collect();
+    let standings = states(topic, &held, &mut evaluated);
     let view = summary(&standings);
     let standings = held.into_iter().map(|held| held.record).zip(standings).collect();
     Computed { view, standings, facts }
+}
+
+/// The states of evaluated versions among each other: overreaching withdrawals are voided, and the heads found.
+pub(super) fn states(topic: &Topic, held: &[StoredRecord], evaluated: &mut [Judged]) -> Vec<VersionState> {
+    let edges = edges(topic, held);
+    void_overreaching(held, &edges, evaluated);
+    let mut valid: Vec<Option<Epochs>> = evaluated.iter().map(Judged::epochs).collect();
+    valid.resize(edges.len(), None);
+    let stand = |(version, covered): (&Judged, Covered)| VersionState {
+        head: covered.head && !version.is_anchor,
+        circular: covered.circular,
+        ..version.standing
+    };
+    evaluated.iter().zip(cover::heads(&edges, &valid)).map(stand).collect()
 }
 
 /// The facts of a project before any of its versions is judged: the name, which depends on nobody's rights.
@@ -78,7 +79,7 @@ pub(super) fn named_edges(held: &[StoredRecord]) -> Vec<Vec<usize>> {
 
 /// Returns the edges from each version to those it follows. Extra nodes after the versions connect groups, so that many
 /// versions by one author at one position do not need an edge for each pair.
-fn edges(topic: &Topic, held: &[StoredRecord]) -> Vec<Vec<usize>> {
+pub(super) fn edges(topic: &Topic, held: &[StoredRecord]) -> Vec<Vec<usize>> {
     let mut edges = named_edges(held);
     let mut lines: BTreeMap<AuthorLine, BTreeMap<u64, Vec<usize>>> = BTreeMap::new();
     for (at, held) in held.iter().enumerate() {

@@ -94,7 +94,7 @@ pub(super) fn void_overreaching(held: &[StoredRecord], edges: &[Vec<usize>], eva
 }
 
 /// For each node, whether it is among `open` or reached from there.
-fn reached(edges: &[Vec<usize>], mut open: Vec<usize>) -> Vec<bool> {
+pub(super) fn reached(edges: &[Vec<usize>], mut open: Vec<usize>) -> Vec<bool> {
     let mut seen = vec![false; edges.len()];
     while let Some(node) = open.pop() {
         if !std::mem::replace(&mut seen[node], true) {

@@ -256,7 +256,7 @@ impl RecordIndex for On<'_> {
         let mut empty = Rack::default();
         let rack = self.shelf.racks.get_mut(scope).unwrap_or(&mut empty);
         let items = rack.order.iter().map(|number| self.archive.get(*number).item()).collect();
-        ScopeSnapshot { root: rack.root(self.archive), items: Arc::new(items), ahead: Vec::new() }
+        ScopeSnapshot { root: rack.root(self.archive), items: Arc::new(items), ahead: Vec::new(), is_whole: true }
     }
 }
 

@@ -65,7 +65,7 @@ fn hub_and_shop() -> (TestNode, TestNode) {
 #[test]
 fn a_session_at_a_shop_changes_things_through_an_authority() {
     let (mut hub, shop) = hub_and_shop();
-    wait::until("level 2", SOON, || (said(&shop, &["mesh", "status"])["level"] == 2).then_some(()));
+    wait::until("level 2", SOON, || (said(&shop, &["mesh", "status"])["level"] != 1).then_some(()));
     let (ann, admin) = (Browser::at(&shop, "ann", PILOT), Browser::at(&shop, "admin", PASSWORD));
     let session = ann.get("/mesh/session");
     assert_eq!(json!([session["user"]["name"], session["site"], session["authority"]]), json!(["ann", "shop", false]));

@@ -53,7 +53,7 @@ fn a_site_without_scanner_and_uplink_enforces_what_was_signed_and_scanned_elsewh
     let (mut ci, mut shop) = (without_scanner(&hq, "ci", &["--authority"]), without_scanner(&hq, "shop", &[]));
     until_administered(&ci);
     for node in [&hq, &ci] {
-        wait::until("level 2", SOON, || (said(node, &["mesh", "status"])["level"] == 2).then_some(()));
+        wait::until("level 2", SOON, || (said(node, &["mesh", "status"])["level"] != 1).then_some(()));
     }
     scanning::with_database(&hq);
     let cosign = Cosign::at(&ci.registry());
@@ -149,7 +149,7 @@ fn signatures_reach_a_site_before_their_image_is_pulled_there() {
     }
     let mut hq = TestNode::with(scanning::with_scanner(setup(None), Path::new("off")));
     let shop = without_scanner(&hq, "shop", &[]);
-    wait::until("level 2", SOON, || (said(&hq, &["mesh", "status"])["level"] == 2).then_some(()));
+    wait::until("level 2", SOON, || (said(&hq, &["mesh", "status"])["level"] != 1).then_some(()));
     let cosign = Cosign::at(&hq.registry());
     cosign.login(ADMIN, PASSWORD);
     let digests = [Attachment::Referrer, Attachment::Tag].map(|form| {

@@ -193,7 +193,7 @@ fn every_site_plans_and_explains_alike_also_without_the_manifests() {
     let mut north = [join("north-1", "north"), join("north-2", "north")];
     for node in north.iter().chain([&hq]) {
         knows_three(node);
-        wait::until("level 2", SOON, || (ask(node, "mesh|status")["level"] == 2).then_some(()));
+        wait::until("level 2", SOON, || (ask(node, "mesh|status")["level"] != 1).then_some(()));
     }
     let images = ["v1", "v2", "v3"].map(|tag| push_image(&hq.admin(), Some(tag), tag, |_| {}));
     let all = BASE + images.iter().map(|(_, bytes)| bytes).sum::<u64>();
