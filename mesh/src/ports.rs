@@ -105,11 +105,13 @@ pub struct RecordInfo {
 }
 
 impl RecordInfo {
-    /// Describes a record, including its value if that is stored.
+    /// Describes a record, including its value if that is stored. The value of a cut need not be loaded.
     #[must_use]
     pub fn of(held: &record::StoredRecord) -> Self {
         let record = &held.record;
-        let size = record.as_bytes().len() + held.value.as_deref().map_or(0, <[u8]>::len) + 6;
+        let is_cut = protocol::cut::is_cut(record);
+        let value = record.value().filter(|_| is_cut || held.value.is_some());
+        let size = record.as_bytes().len() + value.map_or(0, |value| value.len as usize) + 6;
         let kind = record.body().map(|body| body.kind);
         let notice = Notice {
             id: record.id(),
@@ -130,6 +132,8 @@ pub struct IntakeOutcome {
     pub taken: Vec<RecordId>,
     /// The records of authors not known to have ever had a grant. They are not stored.
     pub strangers: Vec<RecordId>,
+    /// The records that a cut drops. They are not stored.
+    pub dropped: Vec<RecordId>,
 }
 
 /// The peer state that a site restores after a restart.
@@ -153,7 +157,8 @@ pub trait RecordStore: Debug + Send + Sync + 'static {
     /// the last one examined. No records and an unchanged cursor mean the end.
     fn kept(&self, after: u64, limit: usize) -> PortFuture<'_, (Vec<RecordInfo>, u64)>;
 
-    /// Returns the wire form of these records in the same order, omitting missing ones.
+    /// Returns the wire form of these records in the same order, omitting those that are missing or that a stored cut
+    /// drops.
     fn sheets(&self, records: Vec<RecordId>) -> PortFuture<'_, Vec<EncodedRecord>>;
 
     /// Stores records whose signatures were verified. They are durable on return and must not be delivered before that.

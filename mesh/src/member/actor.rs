@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::broadcast::RecordArrival;
+use protocol::cut::CUT_TIME;
 use protocol::holdings::HoldingState;
 use protocol::identity::NodeKey;
 use protocol::overlay::RememberedPeer;
@@ -74,6 +75,11 @@ pub(super) struct Actor {
     pub(super) waiting: WaitingRecords,
     /// The queues of the running reconciliations.
     pub(super) streams: BTreeMap<ReconcileId, mpsc::Sender<Out>>,
+    /// The scopes of which a running reconciliation has left records out, so that it sends no cuts.
+    pub(super) incomplete: BTreeSet<(ReconcileId, ScopeId)>,
+    /// Records whose presence in the set has to be read again.
+    pub(super) stale: BTreeSet<RecordId>,
+    pub(super) is_refresh_due: bool,
     pub(super) draw: SeededRandom,
     pub(super) conns: BTreeMap<NodeKey, Conn>,
     /// Records queued for ingestion whose result is pending.
@@ -175,6 +181,9 @@ impl Actor {
             limited: Limited::default(),
             waiting: WaitingRecords::default(),
             streams: BTreeMap::new(),
+            incomplete: BTreeSet::new(),
+            stale: BTreeSet::new(),
+            is_refresh_due: false,
             draw: SeededRandom::new(seed()),
             conns: BTreeMap::new(),
             arriving: BTreeSet::new(),
@@ -238,6 +247,11 @@ impl Actor {
         if now >= self.next_tick {
             self.next_tick = now + TICK;
             self.linked = if self.conns.is_empty() { self.linked } else { now };
+            // A removal moves a whole rack, so stale records are collected for a tick.
+            self.is_refresh_due = !self.stale.is_empty();
+            if self.is_refresh_due {
+                self.look_again();
+            }
             self.tick_limits(now);
             self.report_on_this_site(now);
             self.drive(SiteInput::Tick, now);
@@ -348,6 +362,10 @@ impl Actor {
                 }
                 self.arriving.extend(records);
             }
+            Event::MeetCuts(which, scope, reply) => {
+                // The reader may have gone away.
+                let _ = reply.send(self.is_live(&which) && self.site.accepts_cuts(which.id, &scope));
+            }
             Event::MeetGone(which) if self.is_live(&which) => self.drive(SiteInput::ReconcileAborted(which.id), now),
             Event::LaneSent(which, lane) if self.is_live(&which) => {
                 self.drive(SiteInput::LaneSent(which.id, lane), now)
@@ -361,6 +379,11 @@ impl Actor {
             | Event::LaneSent(..) => {}
             Event::Kept(outcome) => self.kept(outcome, now),
             Event::Written(some, place) => self.written(&some, place, now),
+            Event::Stale(ids) => self.stale.extend(ids),
+            Event::Refreshed(present, absent) => {
+                self.refreshed(&present, &absent);
+                self.read(self.place);
+            }
             Event::Answer { peer, id, had } => self.drive(SiteInput::QueryAnswered { peer, id, had: &had }, now),
             Event::Where(site, reply) => {
                 let mut known = self.addresses(&site);
@@ -404,6 +427,7 @@ impl Actor {
             Command::Misled(peer, scope, asked, had) => self.site.holdings.answered(peer, scope, asked, had, now),
             Command::Hold(scope, image, holding) => drop(self.site.holdings.hold(scope, image, holding)),
             Command::Has(record, reply) => drop(reply.send(self.index.has(&record))),
+            Command::TrustRoot(reply) => drop(reply.send(self.index.trust_root())),
             Command::Farewell(reply) => {
                 self.conns.values().for_each(|conn| conn.link.close(CloseCode::STOPS));
                 // The caller may no longer be waiting.
@@ -515,13 +539,33 @@ impl Actor {
         let own: Vec<RecordInfo> =
             some.iter().filter(|stored| !self.arriving.contains(&stored.notice.id)).copied().collect();
         self.in_index(&own, RecordArrival::Here, now);
-        if goes_on || std::mem::take(&mut self.read_again) {
+        if self.is_refresh_due {
+            // One read at a time, so that an older result never overwrites a newer one.
+            self.reading = true;
+            self.read_stale();
+        } else if goes_on || std::mem::take(&mut self.read_again) {
             self.read(place);
         }
     }
 
     fn kept(&mut self, outcome: record_ingest::Outcome, now: Duration) {
-        let record_ingest::Outcome { from, came, kept, refused, wrong, waiting, failed, is_ahead } = outcome;
+        let record_ingest::Outcome {
+            from,
+            came,
+            kept,
+            mut refused,
+            dropped,
+            receipt,
+            wrong,
+            waiting,
+            failed,
+            is_ahead,
+        } = outcome;
+        if let Some(receipt) = receipt {
+            // The reconciliation may be over.
+            let _ = receipt.send(refused.is_empty());
+        }
+        refused.extend(dropped);
         if let Some(conn) = self.conns.get_mut(&from) {
             conn.declines.is_ahead |= is_ahead;
         }
@@ -558,7 +602,11 @@ impl Actor {
             if is_new && record.author == self.me {
                 self.usage.count(record, false);
             }
-            notices.push((record.notice, is_new));
+            if record.time != CUT_TIME || matches!(came, RecordArrival::Pushed(_)) {
+                notices.push((record.notice, is_new));
+            } else if is_new {
+                self.offer_cut(&record.notice.scope, now);
+            }
         }
         self.drive(SiteInput::Stored(&notices, came), now);
     }

@@ -3,17 +3,20 @@
 //! The actor owns each [`Conn`]. Dropping it ends its writers, and the link closes with its last reference. Readers
 //! wait while the actor is behind, so flow control slows down a peer that sends too much.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::broadcast::{EncodedRecord, MAX_REPORTED, RecordArrival};
+use protocol::cut::CUT_TIME;
 use protocol::io::Clock;
 use protocol::reconcile::{ExchangeInitiator, Item};
 use protocol::record::{ScopeId, UnverifiedRecord};
 use protocol::site::{ReconcileFrame, ReconcileId};
 use tokio::sync::{Semaphore, mpsc, watch};
 
+use super::cuts::{Receipts, tell_trust_root};
 use super::decline::Declines;
 use super::nat::{Nat, NatRequest, NatServer};
 use super::reach::{ASK_TIME, Introductions, QUIC_AFTER, Question};
@@ -151,9 +154,15 @@ impl Carrier {
         let Ok(place) = place else { return };
         let (services, clock, peer) = (Arc::clone(&self.services), Arc::clone(&self.clock), link.peer());
         let mut span = link.span(&exchange.trace, spans::SpanKind::Server, &exchange.head);
+        let events = self.events.clone();
         self.tasks.spawn("service to a peer", async move {
+            let service = if terms == PeerTerms::Full && exchange.head == wire::TRUST {
+                tell_trust_root(events, exchange)
+            } else {
+                services.serve(peer, terms, exchange)
+            };
             tokio::select! {
-                outcome = span.context().around(services.serve(peer, terms, exchange)) => if let Err(error) = outcome {
+                outcome = span.context().around(service) => if let Err(error) = outcome {
                     span.fail("stream", error.kind());
                     tracing::debug!(?peer, %error, "a service to a peer ended early");
                 },
@@ -279,16 +288,21 @@ impl Carrier {
 
     async fn read_meeting(self, which: Which, mut recv: Recv, places: Arc<Semaphore>) {
         let (conn, peer) = (which.conn, which.id.peer);
-        let mut count = 0;
+        let (mut count, mut receipts) = (0, Receipts::default());
         loop {
             let event = match recv.next_within(wire::MAX_PART).await {
                 Ok(Some(frame)) => match ReconcileFrame::decode(&frame) {
                     Some(ReconcileFrame::Records(bytes)) => {
-                        let Some(parcels) = parcels(&bytes) else {
+                        let Some(mut parcels) = parcels(&bytes) else {
                             let wrong = "unreadable records during reconciliation";
                             drop(self.events.send(Event::Wrong(conn, peer, wrong)).await);
                             return;
                         };
+                        let has_cuts = parcels.iter().any(|(parcel, _)| parcel.is_cut());
+                        if has_cuts && !receipts.allow_cuts(which, &parcels, &self.events).await {
+                            parcels.retain(|(parcel, _)| !parcel.is_cut());
+                        }
+                        let receipt = receipts.request(&parcels).await;
                         count += parcels.len();
                         let came = if count > MAX_REPORTED {
                             RecordArrival::Bulk(peer)
@@ -299,9 +313,13 @@ impl Carrier {
                         // Report them first, or the store's notification could be mistaken for a local write.
                         let ids = parcels.iter().map(|(parcel, _)| parcel.id()).collect();
                         if self.events.send(Event::MeetRecords(which, ids)).await.is_err()
-                            || self.ingest.send(Job { from: peer, came, parcels, _slot }).await.is_err()
+                            || self.ingest.send(Job { from: peer, came, parcels, receipt, _slot }).await.is_err()
                         {
                             return;
+                        }
+                        // This site may send next, and must know by then which records are dropped.
+                        if has_cuts {
+                            receipts.collect(0).await;
                         }
                         continue;
                     }
@@ -318,6 +336,8 @@ impl Carrier {
     }
 
     async fn write_meeting(self, which: Which, mut send: Send, mut queue: mpsc::Receiver<Out>) {
+        // The scopes that lost records since the run began. Their successors may be missing, so no cuts are sent.
+        let mut outdated = BTreeSet::new();
         while let Some(out) = queue.recv().await {
             match out {
                 Out::Frame(part) => {
@@ -325,14 +345,19 @@ impl Carrier {
                         return;
                     }
                 }
-                Out::Records(lane, scope, items) => {
+                Out::Records(lane, scope, mut items) => {
+                    items.retain(|(time, _)| *time != CUT_TIME || !outdated.contains(&scope));
                     for some in items.chunks(LOADED) {
                         // Rights may have ended since the run began.
                         if self.guards.has(Guard::Rights) && !self.store.roster().may_hold(&which.id.peer, &scope) {
                             break;
                         }
-                        let ids = some.iter().map(|(_, id)| *id).collect();
-                        let Ok(sheets) = self.store.sheets(ids).await else { return };
+                        let ids: Vec<_> = some.iter().map(|(_, id)| *id).collect();
+                        let Ok(sheets) = self.store.sheets(ids.clone()).await else { return };
+                        if sheets.len() < ids.len() {
+                            outdated.insert(scope);
+                            drop(self.events.send(Event::Stale(ids)).await);
+                        }
                         for part in wire::records(sheets) {
                             if send.send(part.encode().into()).await.is_err() {
                                 return;

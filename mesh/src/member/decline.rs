@@ -6,17 +6,19 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use protocol::cut::CUT_TIME;
 use protocol::identity::NodeKey;
 use protocol::reconcile::{ExchangeInitiator, Item};
 use protocol::record::{HybridTime, ScopeId, TOLERATED_AHEAD};
 use protocol::record_rate::LIMIT_LABEL;
-use protocol::site::{AuthorAccount, OmittedRecords};
+use protocol::site::{AuthorAccount, OmittedRecords, ReconcileId};
 use protocol::{Timestamp, canonical};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
 
 use super::actor::Actor;
 use super::conn::ConnId;
+use super::cuts::holds_cuts_back;
 use super::usage::{Limited, RecordLimitState, weight};
 use super::{Event, wire};
 use crate::link::{Exchange, Link};
@@ -148,25 +150,27 @@ impl Actor {
         conn.declines.heard = Some(declined);
     }
 
-    /// Removes the items that the peer would decline.
-    pub(super) fn drop_declined(&mut self, peer: &NodeKey, scope: &ScopeId, items: &mut Vec<Item>) {
-        let Some(received) = self.conns.get_mut(peer).and_then(|conn| conn.declines.heard.as_mut()) else { return };
+    /// Removes the items that the peer would decline, and the cuts that may rely on them.
+    pub(super) fn drop_declined(&mut self, stream: ReconcileId, scope: ScopeId, items: &mut Vec<Item>) {
+        let Some(received) = self.conns.get_mut(&stream.peer).and_then(|conn| conn.declines.heard.as_mut()) else {
+            return;
+        };
         items.retain(|(time, id)| {
             let Some((account, bytes)) = self.index.account_of(id) else { return false };
-            if received.horizon.is_some_and(|horizon| *time > horizon.accepts) {
+            if received.full.contains(&account) && !self.roster.is_endorsed(&account.author, &scope, id) {
+                self.incomplete.extend(holds_cuts_back(&account, &*self.roster).then_some((stream, scope)));
                 return false;
             }
-            if received.full.contains(&account) {
-                return self.roster.is_endorsed(&account.author, scope, id);
+            let mut is_accepted = received.horizon.is_none_or(|horizon| *time <= horizon.accepts);
+            if let Some(credit) = &mut received.credit
+                && is_accepted
+                && account == (AuthorAccount { author: self.me, bears_on_trust: false })
+            {
+                is_accepted = *credit > 0;
+                *credit = credit.saturating_sub(weight(bytes));
             }
-            match &mut received.credit {
-                Some(credit) if account.author == self.me && !account.bears_on_trust => {
-                    let has_credit = *credit > 0;
-                    *credit = credit.saturating_sub(weight(bytes));
-                    has_credit
-                }
-                Some(_) | None => true,
-            }
+            self.incomplete.extend((!is_accepted).then_some((stream, scope)));
+            is_accepted && (*time != CUT_TIME || !self.incomplete.contains(&(stream, scope)))
         });
     }
 }

@@ -122,10 +122,13 @@ impl Actor {
             }
             SiteEffect::SendFrame(id, frame) => self.send(id, Out::Frame(frame), now),
             SiteEffect::SendRecords(id, lane, scope, mut items) => {
-                self.drop_declined(&id.peer, &scope, &mut items);
+                self.drop_declined(id, scope, &mut items);
                 self.send(id, Out::Records(lane, scope, items), now);
             }
-            SiteEffect::CloseStream(id) => drop(self.streams.remove(&id)),
+            SiteEffect::CloseStream(id) => {
+                self.streams.remove(&id);
+                self.incomplete.retain(|(of, _)| *of != id);
+            }
             SiteEffect::Agreed => self.agrees(now),
         }
     }
@@ -148,10 +151,12 @@ impl Actor {
         });
     }
 
-    fn deliver(&mut self, from: NodeKey, parcels: Vec<(UnverifiedRecord, Option<Vec<u8>>)>, now: Duration) {
+    fn deliver(&mut self, from: NodeKey, mut parcels: Vec<(UnverifiedRecord, Option<Vec<u8>>)>, now: Duration) {
+        // Cuts come only by reconciliation.
+        parcels.extract_if(.., |(parcel, _)| parcel.is_cut()).for_each(|(cut, _)| self.site.refused(&cut.id()));
         let ids: Vec<_> = parcels.iter().map(|(parcel, _)| parcel.id()).collect();
         let place = self.conns.get(&from).and_then(|conn| Arc::clone(&conn.pushed).try_acquire_owned().ok());
-        let job = place.map(|_slot| Job { from, came: RecordArrival::Pushed(from), parcels, _slot });
+        let job = place.map(|_slot| Job { from, came: RecordArrival::Pushed(from), parcels, receipt: None, _slot });
         match job.and_then(|job| self.carrier.ingest.try_send(job).ok()) {
             Some(()) => self.arriving.extend(ids),
             None => self.site.overloaded(from, &ids, now),

@@ -9,6 +9,9 @@ mod absence;
 mod actor;
 mod address_book;
 mod conn;
+#[cfg(test)]
+mod cut_tests;
+mod cuts;
 mod decline;
 mod driver;
 #[cfg(test)]
@@ -19,6 +22,7 @@ mod links;
 mod nat;
 mod observed_addresses;
 mod peers;
+mod rack;
 mod reach;
 mod record_index;
 mod record_ingest;
@@ -165,11 +169,17 @@ enum Event {
     MeetHeard(Which, ReconcileFrame),
     /// These records are queued for ingestion.
     MeetRecords(Which, Vec<RecordId>),
+    /// A peer sends cuts of a scope. The reply is whether they may join the set.
+    MeetCuts(Which, ScopeId, oneshot::Sender<bool>),
     MeetGone(Which),
     LaneSent(Which, u8),
     Kept(record_ingest::Outcome),
     /// The node has committed records up to that cursor, including these.
     Written(Vec<RecordInfo>, u64),
+    /// These records may have left the set or returned to it.
+    Stale(Vec<RecordId>),
+    /// The stale records that are in the set, and those that are not.
+    Refreshed(Vec<RecordInfo>, Vec<RecordId>),
     Answer {
         peer: NodeKey,
         id: u32,
@@ -228,6 +238,7 @@ enum Command {
     Misled(NodeKey, ScopeId, usize, usize),
     Hold(ScopeId, Digest, Option<protocol::holdings::HoldingState>),
     Has(RecordId, oneshot::Sender<bool>),
+    TrustRoot(oneshot::Sender<protocol::reconcile::Root>),
     /// Notifies the peers that this site is stopping.
     Farewell(oneshot::Sender<()>),
 }
@@ -433,11 +444,12 @@ impl MeshMember {
                 break;
             }
             let infos: BTreeMap<_, _> = admitted.iter().map(|held| (held.record.id(), RecordInfo::of(held))).collect();
-            let IntakeOutcome { taken, strangers } = store.ingest(admitted).await?;
+            let IntakeOutcome { taken, strangers, dropped } = store.ingest(admitted).await?;
             // The actor counts this site's own records.
             let new = taken.iter().filter_map(|id| infos.get(id)).filter(|info| info.author != roster.me());
             new.for_each(|info| self.usage.count(info, false));
             outcome.taken.extend(taken);
+            outcome.dropped.extend(dropped);
             outcome.strangers.extend(strangers);
         }
         outcome.strangers.extend(rest.iter().map(|held| held.record.id()));

@@ -1,9 +1,10 @@
-//! The in-memory index of this site's records for the state machines: times and IDs, about 120 bytes per record.
+//! The in-memory index of this site's records for the state machines: times and IDs, about 75 bytes per record.
 //!
 //! The actor owns the [`IndexedRecords`]. Every indexed record is durable in the node's store, from which the index is loaded at
 //! startup.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use protocol::broadcast::{Notice, NoticeLookup, ShortRecordId};
@@ -13,39 +14,10 @@ use protocol::record::{HybridTime, RecordId, ScopeId};
 use protocol::roster::Roster;
 use protocol::site::{AuthorAccount, OmittedRecords, ScopeSnapshot};
 
+use super::cuts::holds_cuts_back;
+use super::rack::{Details, Rack, Reduced};
 use super::usage;
 use crate::ports::RecordInfo;
-
-/// The maximum number of a scope's records that are sent to a newcomer first. If a project changed more often, the rest
-/// follow in normal order.
-const MAX_AHEAD: usize = 64;
-
-/// The records of one scope.
-#[derive(Debug, Default)]
-struct Rack {
-    /// The items in ascending order.
-    items: Arc<Vec<Item>>,
-    /// The account of each item, by number.
-    accounts: Vec<u32>,
-    /// The distinct accounts.
-    distinct: BTreeSet<u32>,
-    /// The last copy that omitted something.
-    reduced: Option<Reduced>,
-    /// Items not merged yet, because records arrive one by one and are seldom read.
-    fresh: Vec<(Item, u32)>,
-    days: DayHashes,
-    root: Option<Root>,
-    /// The records needed to evaluate the others, at most [`MAX_AHEAD`].
-    ahead: Vec<Item>,
-}
-
-/// The first `end` items of a rack, without the unendorsed records of some accounts.
-#[derive(Debug)]
-struct Reduced {
-    end: usize,
-    without: Vec<u32>,
-    inventory: ScopeSnapshot,
-}
 
 /// The view of the index for one reconciliation.
 pub(super) struct Offered<'a> {
@@ -54,14 +26,22 @@ pub(super) struct Offered<'a> {
     roster: &'a dyn Roster,
 }
 
-/// A record's details besides its time: the second half of its ID, its scope by number, and its size.
-#[derive(Clone, Copy, Debug)]
-struct Place {
-    rest: [u8; 16],
-    scope: u32,
-    account: u32,
-    bytes: u32,
-    urgent: bool,
+/// A pointer into a rack: the first bytes of an id, the number of its scope, and its time. Records may share one.
+type Pointer = ([u8; 4], u32, HybridTime);
+
+const fn prefix(short: &ShortRecordId) -> [u8; 4] {
+    let [a, b, c, d, ..] = short.0;
+    [a, b, c, d]
+}
+
+/// The items of one time whose ids begin with these bytes.
+fn beginning_with(time: HybridTime, bytes: &[u8]) -> RangeInclusive<Item> {
+    let filled = |byte| {
+        let mut id = [byte; 32];
+        id[..bytes.len()].copy_from_slice(bytes);
+        (time, RecordId(id))
+    };
+    filled(0)..=filled(u8::MAX)
 }
 
 /// The index of all records stored at this site.
@@ -74,29 +54,7 @@ pub(super) struct IndexedRecords {
     racks: BTreeMap<ScopeId, Rack>,
     scopes: Vec<ScopeId>,
     numbers: BTreeMap<ScopeId, u32>,
-    places: BTreeMap<ShortRecordId, Place>,
-}
-
-impl Rack {
-    /// Merges the fresh items into the sorted ones.
-    fn settle(&mut self) {
-        let Some(oldest) = self.fresh.iter().map(|(item, _)| *item).min() else { return };
-        let items = Arc::make_mut(&mut self.items);
-        // New items are usually the newest, so only a short tail is sorted again.
-        let start = items.partition_point(|item| *item < oldest);
-        let mut tail: Vec<(Item, u32)> = items.drain(start..).zip(self.accounts.drain(start..)).collect();
-        tail.extend(std::mem::take(&mut self.fresh));
-        tail.sort();
-        items.extend(tail.iter().map(|(item, _)| *item));
-        self.accounts.extend(tail.iter().map(|(_, account)| *account));
-    }
-
-    fn copy(&mut self) -> ScopeSnapshot {
-        self.settle();
-        let Self { items, days, root, ahead, .. } = self;
-        let root = *root.get_or_insert_with(|| days.root(&**items));
-        ScopeSnapshot { root, items: Arc::clone(items), ahead: ahead.clone() }
-    }
+    pointers: BTreeSet<Pointer>,
 }
 
 impl Offered<'_> {
@@ -114,7 +72,7 @@ impl Offered<'_> {
         let Some(rack) = racks.get_mut(scope) else { return whole };
         let end = whole.items.partition_point(|(time, _)| self.omitted.after.is_none_or(|after| *time <= after));
         let numbers = self.omitted.accounts.iter().filter_map(|account| account_numbers.get(account).copied());
-        let mut without: Vec<u32> = numbers.filter(|number| rack.distinct.contains(number)).collect();
+        let mut without: Vec<u32> = numbers.filter(|number| rack.accounts.contains(number)).collect();
         without.sort_unstable();
         if end == whole.items.len() && without.is_empty() {
             return whole;
@@ -122,13 +80,16 @@ impl Offered<'_> {
         if let Some(known) = rack.reduced.as_ref().filter(|known| known.end == end && known.without == without) {
             return known.inventory.clone();
         }
-        let stays = |(item, number): &(&Item, &u32)| {
-            without.binary_search(number).is_err()
-                || self.roster.is_endorsed(&accounts[**number as usize].author, scope, &item.1)
+        let stays = |(item, details): &(&Item, &Details)| {
+            without.binary_search(&details.account).is_err()
+                || self.roster.is_endorsed(&accounts[details.account as usize].author, scope, &item.1)
         };
         let items: Vec<Item> =
-            whole.items[..end].iter().zip(&rack.accounts).filter(stays).map(|(item, _)| *item).collect();
-        let inventory = ScopeSnapshot { root: DayHashes::of(&items).root(&items), items: Arc::new(items), ..whole };
+            whole.items[..end].iter().zip(&rack.details).filter(stays).map(|(item, _)| *item).collect();
+        let is_whole = end == whole.items.len()
+            && !without.iter().any(|number| holds_cuts_back(&accounts[*number as usize], self.roster));
+        let inventory =
+            ScopeSnapshot { root: DayHashes::of(&items).root(&items), items: Arc::new(items), is_whole, ..whole };
         rack.reduced = Some(Reduced { end, without, inventory: inventory.clone() });
         inventory
     }
@@ -144,7 +105,7 @@ impl IndexedRecords {
             racks: BTreeMap::new(),
             scopes: Vec::new(),
             numbers: BTreeMap::new(),
-            places: BTreeMap::new(),
+            pointers: BTreeSet::new(),
         }
     }
 
@@ -164,17 +125,55 @@ impl IndexedRecords {
 
     /// The account of a record, and its size in bytes.
     pub(super) fn account_of(&self, id: &RecordId) -> Option<(AuthorAccount, u32)> {
-        let place = self.places.get(&ShortRecordId::of(id))?;
-        Some((*self.accounts.get(place.account as usize)?, place.bytes))
+        let (.., details) = self.locate(&ShortRecordId::of(id))?;
+        Some((*self.accounts.get(details.account as usize)?, details.bytes()))
+    }
+
+    /// A record's scope by number, its item and its details.
+    fn locate(&self, short: &ShortRecordId) -> Option<(u32, Item, Details)> {
+        let mut pointers =
+            self.pointers.range((prefix(short), 0, HybridTime(0))..=(prefix(short), u32::MAX, HybridTime(u64::MAX)));
+        pointers.find_map(|&(_, scope, time)| {
+            let (item, details) =
+                self.racks.get(self.scopes.get(scope as usize)?)?.find(beginning_with(time, &short.0))?;
+            Some((scope, item, details))
+        })
+    }
+
+    /// Removes records. Returns the account and size of each that was indexed.
+    pub(super) fn remove(&mut self, ids: &[RecordId]) -> Vec<(AuthorAccount, u32)> {
+        let (mut gone, mut freed) = (BTreeMap::<u32, BTreeSet<Item>>::new(), Vec::new());
+        for id in ids {
+            if let Some((scope, item, details)) = self.locate(&ShortRecordId::of(id))
+                && item.1 == *id
+                && gone.entry(scope).or_default().insert(item)
+            {
+                freed.push((self.accounts[details.account as usize], details.bytes()));
+            }
+        }
+        for (scope, items) in gone {
+            let Some(rack) = self.racks.get_mut(&self.scopes[scope as usize]) else { continue };
+            rack.remove(&items);
+            for (time, id) in items {
+                let prefix = prefix(&ShortRecordId::of(&id));
+                if rack.find(beginning_with(time, &prefix)).is_none() {
+                    self.pointers.remove(&(prefix, scope, time));
+                }
+            }
+        }
+        freed
+    }
+
+    pub(super) fn trust_root(&mut self) -> Root {
+        let scope = self.trust_scope;
+        self.copy(&scope).root
     }
 
     /// Adds a record. Returns whether it was new.
     pub(super) fn insert(&mut self, stored: &RecordInfo) -> bool {
         let Notice { id, scope, bytes, urgent } = stored.notice;
         let short = ShortRecordId::of(&id);
-        let mut rest = [0; 16];
-        rest.copy_from_slice(&id.0[16..]);
-        if self.places.contains_key(&short) {
+        if self.locate(&short).is_some() {
             // Two IDs with the same prefix take 2^64 attempts to produce; the second is then left to other sites.
             return false;
         }
@@ -188,22 +187,18 @@ impl IndexedRecords {
                 u32::try_from(self.accounts.len() - 1).unwrap_or(u32::MAX)
             });
         self.newest = self.newest.max(stored.time);
-        self.places.insert(short, Place { rest, scope: number, account, bytes, urgent });
-        let rack = self.racks.entry(scope).or_default();
-        let item = (stored.time, id);
-        rack.days.added(&item);
-        rack.fresh.push((item, account));
-        rack.distinct.insert(account);
-        if stored.leads && rack.ahead.len() < MAX_AHEAD {
-            rack.ahead.push(item);
-        }
-        (rack.root, rack.reduced) = (None, None);
+        self.pointers.insert((prefix(&short), number, stored.time));
+        self.racks.entry(scope).or_default().insert(
+            (stored.time, id),
+            Details::new(account, bytes, urgent),
+            stored.leads,
+        );
         true
     }
 
     /// The number of records.
     pub(super) fn len(&self) -> usize {
-        self.places.len()
+        self.racks.values().map(Rack::len).sum()
     }
 
     /// Whether the record is indexed.
@@ -244,12 +239,8 @@ impl IndexedRecords {
 
 impl NoticeLookup for IndexedRecords {
     fn find(&self, short: &ShortRecordId) -> Option<Notice> {
-        let Place { rest, scope, bytes, urgent, .. } = *self.places.get(short)?;
-        let scope = *self.scopes.get(scope as usize)?;
-        let mut id = [0; 32];
-        id[..16].copy_from_slice(&short.0);
-        id[16..].copy_from_slice(&rest);
-        Some(Notice { id: RecordId(id), scope, bytes, urgent })
+        let (scope, (_, id), details) = self.locate(short)?;
+        Some(Notice { id, scope: *self.scopes.get(scope as usize)?, bytes: details.bytes(), urgent: details.urgent })
     }
 }
 
@@ -295,7 +286,7 @@ mod tests {
                 .map(|one| (one.time, one.notice.id))
                 .collect();
             items.sort_unstable();
-            let ScopeSnapshot { root, items: held, ahead } = index.copy(&ScopeId([scope; 32]));
+            let ScopeSnapshot { root, items: held, ahead, .. } = index.copy(&ScopeId([scope; 32]));
             assert_eq!((*held).as_slice(), items.as_slice());
             assert_eq!(ahead.len(), 1, "of each scope one was said to lead");
             assert_eq!(root, DayHashes::of(&items).root(&items));
@@ -315,6 +306,25 @@ mod tests {
         assert_eq!(one.fingerprint(), other.fingerprint());
         other.insert(&stored(1, 7, 99));
         assert_ne!(one.fingerprint(), other.fingerprint());
+    }
+
+    #[test]
+    fn after_removals_it_equals_an_index_of_the_rest() {
+        let mut all: Vec<RecordInfo> = (0..900).map(|n| stored((n % 2) as u8, n * 7919 % 101, n)).collect();
+        // Two records that share a pointer, of which one goes.
+        all[1] = all[0];
+        all[1].notice.id.0[5] ^= 1;
+        let gone: Vec<RecordId> = all.iter().step_by(3).map(|one| one.notice.id).collect();
+        let (mut index, mut rest) = (empty(), empty());
+        for one in &all {
+            assert!(index.insert(one) && (gone.contains(&one.notice.id) || rest.insert(one)));
+        }
+        assert_ne!(index.fingerprint(), rest.fingerprint());
+        assert_eq!((index.remove(&gone).len(), index.remove(&gone).len()), (300, 0));
+        assert_eq!((index.fingerprint(), index.len(), index.pointers.len()), (rest.fingerprint(), 600, 600));
+        for short in all.iter().map(|one| ShortRecordId::of(&one.notice.id)) {
+            assert_eq!(index.find(&short), rest.find(&short));
+        }
     }
 
     #[test]

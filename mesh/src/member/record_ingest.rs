@@ -15,7 +15,7 @@ use protocol::reconcile::Item;
 use protocol::record::{self, Record, RecordId, ScopeId, StoredRecord, Timeliness, UnverifiedRecord};
 use protocol::roster::Roster;
 use protocol::site::WaitingRecords;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::usage::AuthorUsage;
 use crate::guard::{Guard, Guards};
@@ -49,6 +49,8 @@ pub(super) struct Job {
     pub(super) came: RecordArrival,
     /// The records, with any values sent along.
     pub(super) parcels: Vec<(UnverifiedRecord, Option<Vec<u8>>)>,
+    /// The channel that learns whether none of them was refused.
+    pub(super) receipt: Option<oneshot::Sender<bool>>,
     /// The sender's slot in the queue.
     pub(super) _slot: OwnedSemaphorePermit,
 }
@@ -62,6 +64,10 @@ pub(super) struct Outcome {
     pub(super) kept: Vec<RecordInfo>,
     /// The records that were not stored, temporarily or permanently.
     pub(super) refused: Vec<RecordId>,
+    /// The records that a cut drops.
+    pub(super) dropped: Vec<RecordId>,
+    /// See [`Job::receipt`].
+    pub(super) receipt: Option<oneshot::Sender<bool>>,
     /// The sender's protocol violation, if any.
     pub(super) wrong: Option<&'static str>,
     /// The deferred records, if that set changed.
@@ -79,6 +85,8 @@ impl Outcome {
             came,
             kept: Vec::new(),
             refused: Vec::new(),
+            dropped: Vec::new(),
+            receipt: None,
             wrong: None,
             waiting: None,
             failed: false,
@@ -133,6 +141,10 @@ impl Taking {
                     let (outcome, info) = (&mut self.outcomes[*number], RecordInfo::of(held));
                     if taken.strangers.contains(&info.notice.id) {
                         outcome.refused.push(info.notice.id);
+                        continue;
+                    }
+                    if taken.dropped.contains(&info.notice.id) {
+                        outcome.dropped.push(info.notice.id);
                         continue;
                     }
                     // The actor counts this site's own records, wherever they come from.
@@ -240,9 +252,9 @@ impl RecordIngest {
     async fn check(&mut self, first: Job) -> Taking {
         let mut taking = Taking::new(self);
         let (mut job, mut records) = (Some(first), 0);
-        while let Some(Job { from, came, parcels, .. }) = job {
+        while let Some(Job { from, came, parcels, receipt, .. }) = job {
             records += parcels.len();
-            taking.outcomes.push(Outcome::new(from, came));
+            taking.outcomes.push(Outcome { receipt, ..Outcome::new(from, came) });
             let mut parcels = parcels.into_iter().peekable();
             while parcels.peek().is_some() {
                 let (some, values): (Vec<UnverifiedRecord>, Vec<_>) = parcels.by_ref().take(CHECKED).unzip();

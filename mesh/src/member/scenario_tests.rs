@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::broadcast::EncodedRecord;
+use protocol::cut::{Cut, RecordName};
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::io::Clock;
 use protocol::record::{
@@ -113,6 +114,8 @@ struct Shelves {
     records: BTreeMap<RecordId, StoredRecord>,
     memory: SavedPeers,
     sent: usize,
+    /// The names in its cuts, all of which count.
+    dropped: BTreeSet<RecordName>,
 }
 
 /// An in-memory store.
@@ -127,8 +130,14 @@ pub(super) struct Store {
 impl Store {
     fn new(me: NodeKey, rights: &Rights) -> Arc<Self> {
         let roster = Seen::new(me, rights);
-        let shelves =
-            Shelves { roster, order: Vec::new(), records: BTreeMap::new(), memory: SavedPeers::default(), sent: 0 };
+        let shelves = Shelves {
+            roster,
+            order: Vec::new(),
+            records: BTreeMap::new(),
+            memory: SavedPeers::default(),
+            sent: 0,
+            dropped: BTreeSet::new(),
+        };
         Arc::new(Self { shelves: Mutex::new(shelves), changes: watch::Sender::new(0), disk: Default::default() })
     }
 
@@ -136,6 +145,10 @@ impl Store {
         let mut shelves = self.shelves.lock().unwrap();
         if shelves.records.insert(held.record.id(), held.clone()).is_none() {
             shelves.order.push(RecordInfo::of(&held));
+        }
+        if let Some(cut) = Cut::of(&held) {
+            shelves.records.retain(|_, held| !cut.drop.has(&RecordName::of(&held.record)));
+            shelves.dropped.extend(cut.drop.iter());
         }
         drop(shelves);
         self.changes.send_modify(|n| *n += 1);
@@ -182,18 +195,22 @@ impl RecordStore for Store {
 
     fn sheets(&self, records: Vec<RecordId>) -> PortFuture<'_, Vec<EncodedRecord>> {
         let mut shelves = self.shelves.lock().unwrap();
-        shelves.sent += records.len();
-        let sheets = records.iter().filter_map(|id| Some(EncodedRecord::of(shelves.records.get(id)?))).collect();
+        let sheets: Vec<_> =
+            records.iter().filter_map(|id| Some(EncodedRecord::of(shelves.records.get(id)?))).collect();
+        shelves.sent += sheets.len();
         Box::pin(async move { Ok(sheets) })
     }
 
-    fn ingest(&self, received: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
+    fn ingest(&self, mut received: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
         Box::pin(async move {
             let _disk = self.disk.lock().await;
+            let is_dropped =
+                |held: &mut StoredRecord| self.shelves.lock().unwrap().dropped.contains(&RecordName::of(&held.record));
+            let dropped = received.extract_if(.., is_dropped).map(|held| held.record.id()).collect();
             let is_new = |id: &RecordId| !self.shelves.lock().unwrap().records.contains_key(id);
             let taken = received.iter().map(|held| held.record.id()).filter(is_new).collect();
             received.into_iter().for_each(|held| self.put(held));
-            Ok(IntakeOutcome { taken, strangers: Vec::new() })
+            Ok(IntakeOutcome { taken, strangers: Vec::new(), dropped })
         })
     }
 
@@ -394,7 +411,7 @@ pub(super) fn key(n: usize) -> NodeKey {
     site(n).key()
 }
 
-fn site(n: usize) -> NodeSecret {
+pub(super) fn site(n: usize) -> NodeSecret {
     secret(n as u8 + 1)
 }
 
@@ -489,7 +506,7 @@ impl Scene {
     }
 
     /// Writes a record at a site.
-    fn write(&mut self, n: usize, scope: ScopeId) -> RecordId {
+    pub(super) fn write(&mut self, n: usize, scope: ScopeId) -> RecordId {
         let held = self.record(n, scope, b"value", Duration::ZERO);
         let id = held.record.id();
         self.stores[n].put(held);

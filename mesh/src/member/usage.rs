@@ -118,6 +118,14 @@ impl AuthorUsage {
         self.authors().entry(author).or_default().add(record, bears_on_trust, is_direct);
     }
 
+    /// Frees the weight of a record that a cut has dropped.
+    pub(super) fn release(&self, account: AuthorAccount, bytes: u32) {
+        if let Some(used) = self.authors().get_mut(&account.author) {
+            let total = if account.bears_on_trust { &mut used.trust } else { &mut used.total };
+            *total = total.saturating_sub(weight(bytes));
+        }
+    }
+
     /// Returns whether each record, given with its sender, is within the limits. Records are counted only when the
     /// store finds them new.
     pub(super) fn admit(

@@ -24,6 +24,9 @@ pub(super) const MEET: &[u8] = b"meet/1";
 /// The head of the stream on which a site states which records it declines.
 pub(super) const DECLINE: &[u8] = b"decline/1";
 
+/// The head of a request for the root of the trust scope. The response is its 32 bytes.
+pub(super) const TRUST: &[u8] = b"trust-root/1";
+
 /// The head of an address lookup. The request is a site's key; the response is its addresses.
 pub(super) const WHERE: &[u8] = b"where/1";
 
