@@ -10,6 +10,7 @@ pub mod event_log;
 pub mod fault_injection;
 pub mod faults;
 pub mod fleet;
+pub mod history;
 pub mod invariants;
 pub mod machine;
 pub mod network;

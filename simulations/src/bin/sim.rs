@@ -6,11 +6,12 @@ use std::error::Error;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 use simulations::event_log::EventLog;
 use simulations::fault_injection::{MishapCounts, MishapRun};
 use simulations::fleet::genesis::Safeguards;
 use simulations::fleet::scenarios::{self, Size};
+use simulations::history::{self, HistoryRun};
 use simulations::placement::{Estate, EstateSize};
 use simulations::report::{Report, Verdict};
 use simulations::scenario::Scenario;
@@ -39,16 +40,14 @@ enum Command {
         scenario: Option<String>,
     },
     /// Run schedules of verdicts, deletes, partitions, wrong clocks and upgrades, and print what was counted.
-    Mishaps {
-        /// The number of seeds.
-        #[arg(long, default_value_t = 10_000)]
-        seeds: u64,
-        /// The first of them.
-        #[arg(long, default_value_t = 0)]
-        from: u64,
-        /// Print every event.
-        #[arg(long)]
-        log: bool,
+    Mishaps(Schedules),
+    /// Run schedules of cuts, absences, rollbacks and thefts, and print what was counted.
+    History(Schedules),
+    /// Push and delete at one site for three years, and print what it keeps after each.
+    Years {
+        /// The pushes of a day.
+        #[arg(long, default_value_t = 50)]
+        pushes: u64,
     },
     /// Run fleets of sites and print what was counted, as a table.
     Fleet {
@@ -89,6 +88,44 @@ enum Command {
     },
 }
 
+#[derive(Args)]
+struct Schedules {
+    /// The number of seeds.
+    #[arg(long, default_value_t = 10_000)]
+    seeds: u64,
+    /// The first of them.
+    #[arg(long, default_value_t = 0)]
+    from: u64,
+    /// Print every event.
+    #[arg(long)]
+    log: bool,
+}
+
+impl Schedules {
+    /// Runs each seed by `play`, which adds to the counts and returns the log and any fault.
+    fn run(
+        &self,
+        name: &str,
+        out: &mut impl Write,
+        play: impl Fn(u64, &mut MishapCounts) -> (Vec<String>, Option<String>),
+    ) -> Result<bool, Box<dyn Error>> {
+        let (mut total, mut failed) = (MishapCounts::new(), 0);
+        for seed in self.from..self.from.saturating_add(self.seeds) {
+            let (log, fault) = play(seed, &mut total);
+            if self.log {
+                writeln!(out, "{}", log.join("\n"))?;
+            }
+            if let Some(fault) = fault {
+                failed += 1;
+                writeln!(out, "{fault} (cargo sim {name} --from {seed} --seeds 1 --log)")?;
+            }
+        }
+        total.iter().try_for_each(|(event, count)| writeln!(out, "{count:9} {event}"))?;
+        writeln!(out, "{failed} of {} schedules failed", self.seeds)?;
+        Ok(failed == 0)
+    }
+}
+
 fn main() -> ExitCode {
     let mut out = io::stdout().lock();
     match perform(Arguments::parse().command, &mut out) {
@@ -115,22 +152,20 @@ fn perform(command: Command, out: &mut impl Write) -> Result<bool, Box<dyn Error
             }
             Ok(good)
         }
-        Command::Mishaps { seeds, from, log } => {
-            let (mut total, mut failed) = (MishapCounts::new(), 0);
-            for seed in from..from.saturating_add(seeds) {
-                let run = MishapRun::of(seed, None);
-                run.add_to(&mut total);
-                if log {
-                    writeln!(out, "{}", run.log.join("\n"))?;
-                }
-                if let Some(violation) = run.violation {
-                    failed += 1;
-                    writeln!(out, "{violation} (cargo sim mishaps --from {seed} --seeds 1 --log)")?;
-                }
-            }
-            total.iter().try_for_each(|(event, count)| writeln!(out, "{count:9} {event}"))?;
-            writeln!(out, "{failed} of {seeds} schedules failed")?;
-            Ok(failed == 0)
+        Command::Mishaps(schedules) => schedules.run("mishaps", out, |seed, total| {
+            let run = MishapRun::of(seed, None);
+            run.add_to(total);
+            (run.log, run.violation.map(|violation| violation.to_string()))
+        }),
+        Command::History(schedules) => schedules.run("history", out, |seed, total| {
+            let run = HistoryRun::of(seed, None);
+            run.add_to(total);
+            (run.log, run.fault)
+        }),
+        Command::Years { pushes } => {
+            let years = history::years(pushes)?;
+            years.iter().try_for_each(|year| writeln!(out, "{year:?}"))?;
+            Ok(years.is_sorted_by(|earlier, later| later.held <= earlier.held))
         }
         Command::Fleet { name, long, seed } => {
             let size = if long { Size::Long } else { Size::Small };
