@@ -42,7 +42,11 @@ fn assert_whole(node: &TestNode, tags: &[&str]) {
     for tag in tags {
         assert!(has_tag(node, tag), "{tag} is lost");
         wait::until("the push in the audit log", PATIENCE, || {
-            node.admin().get("/api/v2.0/audit-logs?page_size=100&q=operation%3Dcreate").text().contains(tag).then_some(())
+            node.admin()
+                .get("/api/v2.0/audit-logs?page_size=100&q=operation%3Dcreate")
+                .text()
+                .contains(tag)
+                .then_some(())
         });
     }
     node.cli(&["audit", "verify"]).expect_success();
@@ -134,6 +138,8 @@ fn lost_and_changed_entries_are_noticed() {
     );
     site.nodes[follower].restart();
     await_log(&site.nodes[follower], "the log in the database is damaged");
+    let metrics = site.nodes[follower].telemetry().get("/metrics").text();
+    assert!(metrics.contains("portolan_cluster_rewinds_total 1"), "the loss is still reported after a restart");
     assert!(has_tag(&site.nodes[follower], "tag-last"), "a follower that is behind asks the leader");
 }
 
@@ -144,7 +150,11 @@ fn a_node_checks_its_database() {
     site.nodes[0].stop();
     for (change, undo, why) in [
         ("update portolan_site set format = format + 1", "update portolan_site set format = format - 1", "has format"),
-        ("update portolan_site set site_key = reverse(site_key)", "update portolan_site set site_key = reverse(site_key)", "storage.key"),
+        (
+            "update portolan_site set site_key = reverse(site_key)",
+            "update portolan_site set site_key = reverse(site_key)",
+            "storage.key",
+        ),
         ("alter system set fsync = off", "alter system reset fsync", "fsync = off"),
     ] {
         site.database.sql(change);
@@ -155,11 +165,15 @@ fn a_node_checks_its_database() {
 
     let (authority, stranger) = (Authority::vouching_for(&[]), Authority::new());
     for file in [authority.certificate(), authority.key()] {
-        process::output("install", &["-o", "nobody", "-m", "600", &file.to_string_lossy(), &site.database.data().to_string_lossy()]);
+        process::output(
+            "install",
+            &["-o", "nobody", "-m", "600", &file.to_string_lossy(), &site.database.data().to_string_lossy()],
+        );
     }
     site.database.sql("alter system set ssl = on");
     site.database.restart();
-    let [ours, theirs] = [&authority, &stranger].map(|authority| format!("&sslrootcert={}", authority.root().display()));
+    let [ours, theirs] =
+        [&authority, &stranger].map(|authority| format!("&sslrootcert={}", authority.root().display()));
     for (hosts, mode, roots, connects) in [
         ("127.0.0.1", "prefer", "", true),
         ("127.0.0.1:1,127.0.0.1", "verify-full", ours.as_str(), true),
@@ -175,10 +189,43 @@ fn a_node_checks_its_database() {
         let upload = site.nodes[0].admin().send("POST", &format!("/v2/{REPOSITORY}/blobs/uploads/"), &[], &[]);
         if connects {
             upload.expect(202);
-            await_sql(&site, "bool_and(ssl) from pg_stat_ssl join pg_stat_activity using (pid) where usename = 'portolan'");
+            await_sql(
+                &site,
+                "bool_and(ssl) from pg_stat_ssl join pg_stat_activity using (pid) where usename = 'portolan'",
+            );
         } else {
-            assert!(upload.expect(503).text().contains("certificate"), "{url}");
+            let told = upload.expect(503).text();
+            assert!(told.contains("the database is unavailable") && !told.contains("certificate"), "{told}");
+            assert!(site.nodes[0].cli(&["status"]).stdout().contains("invalid peer certificate"), "{url}");
         }
         site.nodes[0].stop();
     }
+}
+
+#[test]
+#[ignore = "waits for several timeouts"]
+fn locks_in_the_database_cost_neither_connections_nor_a_checkpoint() {
+    let Some(site) = Cluster::start(2) else { return };
+    let set_standby = |name: &str| {
+        site.database.sql(&format!("alter system set synchronous_standby_names = '{name}'"));
+        site.database.sql("select pg_reload_conf()");
+    };
+    set_standby("absent");
+    await_sql(&site, "now() > until + interval '20 s' from portolan_site");
+    let sessions = site.database.sql("select count(*) from pg_stat_activity where usename = 'portolan'");
+    assert!(sessions.parse::<u32>().unwrap() <= 12, "{sessions} sessions");
+    set_standby("");
+    push_tag(&site, "tag-one");
+
+    // The lock that `pg_dump` takes.
+    let (database, leader) = (&site.database, &site.nodes[site.leader()]);
+    std::thread::scope(|threads| {
+        threads.spawn(|| database.sql("begin; lock portolan_log in access share mode; select pg_sleep(20); commit"));
+        await_sql(&site, "count(*) = 1 from pg_stat_activity where wait_event = 'PgSleep'");
+        database.sql("update portolan_site set log_bytes = 1e12");
+        await_log(leader, "can't be truncated");
+        push_tag(&site, "tag-two");
+    });
+    await_sql(&site, "log_bytes < 1e12 from portolan_site");
+    assert!(!leader.log().contains("no checkpoint was written"));
 }

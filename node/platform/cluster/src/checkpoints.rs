@@ -4,18 +4,22 @@
 //! for long needs to download one.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use storage::meta::redb::{LogPosition, MetadataCopy};
 use storage::meta::{MetaError, MetaStore};
 use tokio::runtime::Handle;
 use tokio_postgres::types::Type;
 
-use crate::connection::LONG;
+use crate::connection::{LONG, within};
 use crate::lease::LogRow;
 use crate::{ClusterError, Node};
 
 /// Bytes of entries below which no checkpoint is due.
 const MIN_LOG: u64 = 64 << 20;
+
+/// Retry delay of a truncation. Each try holds appends up for a moment.
+const WHILE_LOCKED: Duration = Duration::from_secs(10);
 
 fn binding(position: LogPosition, chunk: i64) -> String {
     let [log, entry] = [position.log, position.entry].map(u128::from_be_bytes);
@@ -36,34 +40,51 @@ impl Node {
             let (runtime, mut connection) = (Handle::current(), node.database.connection());
             let (id, term) = (node.id.as_slice(), term.cast_signed());
             let begin = "select portolan_begin_checkpoint($1, $2)";
-            let row = runtime.block_on(connection.query_one(LONG, begin, &[(&id, Type::BYTEA), (&term, Type::INT8)]))?;
+            let row =
+                runtime.block_on(connection.query_one(LONG, begin, &[(&id, Type::BYTEA), (&term, Type::INT8)]))?;
             let (turn, checkpoint) = (row.try_get::<_, i32>(0)?, meta.checkpoint()?);
             let (position, mut chunks) = (checkpoint.position, 0_i64);
             let mut send = |chunk: Vec<u8>| -> Result<(), MetaError> {
                 node.check_running()?;
-                runtime.block_on(connection.query(LONG, "insert into portolan_checkpoint values ($1, $2, $3, $4)", &[
-                    (&position.entry.as_slice(), Type::BYTEA),
-                    (&chunks, Type::INT8),
-                    (&turn, Type::INT4),
-                    (&node.seal(&binding(position, chunks), &chunk)?, Type::BYTEA),
-                ]))?;
+                runtime.block_on(connection.query(
+                    LONG,
+                    "insert into portolan_checkpoint values ($1, $2, $3, $4)",
+                    &[
+                        (&position.entry.as_slice(), Type::BYTEA),
+                        (&chunks, Type::INT8),
+                        (&turn, Type::INT4),
+                        (&node.seal(&binding(position, chunks), &chunk)?, Type::BYTEA),
+                    ],
+                ))?;
                 chunks += 1;
                 Ok(())
             };
             checkpoint.export(&mut send)?;
             send(Vec::new())?;
             let end = "select portolan_end_checkpoint($1, $2, $3, $4, $5, $6, $7, $8, $9)";
-            runtime.block_on(connection.query(LONG, end, &[
-                (&id, Type::BYTEA),
-                (&term, Type::INT8),
-                (&turn, Type::INT4),
-                (&chunks, Type::INT8),
-                (&position.log.as_slice(), Type::BYTEA),
-                (&node.secret.key().to_string(), Type::TEXT),
-                (&i64::from(MetadataCopy::NEWEST_FORMAT), Type::INT8),
-                (&position.seq.cast_signed(), Type::INT8),
-                (&position.entry.as_slice(), Type::BYTEA),
-            ]))?;
+            loop {
+                let row = runtime.block_on(connection.query_one(
+                    LONG,
+                    end,
+                    &[
+                        (&id, Type::BYTEA),
+                        (&term, Type::INT8),
+                        (&turn, Type::INT4),
+                        (&chunks, Type::INT8),
+                        (&position.log.as_slice(), Type::BYTEA),
+                        (&node.secret.key().to_string(), Type::TEXT),
+                        (&i64::from(MetadataCopy::NEWEST_FORMAT), Type::INT8),
+                        (&position.seq.cast_signed(), Type::INT8),
+                        (&position.entry.as_slice(), Type::BYTEA),
+                    ],
+                ))?;
+                if row.try_get::<_, bool>(0)? {
+                    break;
+                }
+                tracing::info!("the cluster's log can't be truncated while another session reads it");
+                runtime.block_on(within(&*node.clock, WHILE_LOCKED, node.scope.stopping()));
+                node.check_running()?;
+            }
             tracing::info!(entry = position.seq, chunks, "wrote a checkpoint of the cluster's log");
             Ok(())
         })
@@ -82,10 +103,11 @@ impl Node {
             let mut next = || -> Result<Option<Vec<u8>>, ClusterError> {
                 node.check_running()?;
                 let statement = "select body from portolan_checkpoint where entry = $1 and chunk = $2 limit 1";
-                let row = runtime.block_on(connection.query_one(LONG, statement, &[
-                    (&position.entry.as_slice(), Type::BYTEA),
-                    (&index, Type::INT8),
-                ]))?;
+                let row = runtime.block_on(connection.query_one(
+                    LONG,
+                    statement,
+                    &[(&position.entry.as_slice(), Type::BYTEA), (&index, Type::INT8)],
+                ))?;
                 let chunk = node.sealer.open(&binding(position, index), row.try_get::<_, &[u8]>(0)?);
                 let chunk = chunk.ok_or_else(|| ClusterError::Damaged(format!("chunk {index} of the checkpoint")))?;
                 index += 1;

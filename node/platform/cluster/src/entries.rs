@@ -79,7 +79,12 @@ impl Appender {
     }
 
     /// Runs an idempotent statement that answers false to a deposed leader. Repeats it for as long as a lease lasts.
-    fn fenced(&self, limit: Duration, statement: &str, parameters: &[(&(dyn ToSql + Sync), Type)]) -> Result<(), String> {
+    fn fenced(
+        &self,
+        limit: Duration,
+        statement: &str,
+        parameters: &[(&(dyn ToSql + Sync), Type)],
+    ) -> Result<(), String> {
         let (clock, connection) = (&self.node.clock, &mut *self.connection.lock());
         let deadline = clock.monotonic() + LEASE;
         let outcome = self.runtime.block_on(async {
@@ -92,7 +97,7 @@ impl Appender {
                 }
             }
         });
-        outcome.inspect_err(|error| self.node.report(Some(error))).map_err(|error| error.to_string())
+        outcome.inspect_err(|error| self.node.report(Some(error))).map_err(|error| error.for_clients())
     }
 }
 
@@ -100,23 +105,34 @@ impl ClusterLog for Appender {
     fn append(&self, after: LogPosition, changes: &[u8]) -> Result<LogPosition, String> {
         let next = LogPosition { seq: after.seq + 1, entry: crate::random_id(&self.node.files), ..after };
         let body = self.node.seal(&binding(after, next.entry), changes).map_err(|error| error.to_string())?;
+        self.node.observed.lock().stuck_at = Some(after);
         let limit = SHORT + Duration::from_secs(body.len() as u64 / BYTES_PER_SECOND);
-        self.fenced(limit, "select portolan_append($1, $2, $3, $4, $5, $6)", &[
-            (&self.node.id.as_slice(), Type::BYTEA),
-            (&self.term, Type::INT8),
-            (&next.seq.cast_signed(), Type::INT8),
-            (&after.entry.as_slice(), Type::BYTEA),
-            (&next.entry.as_slice(), Type::BYTEA),
-            (&body, Type::BYTEA),
-        ])?;
+        self.fenced(
+            limit,
+            "select portolan_append($1, $2, $3, $4, $5, $6)",
+            &[
+                (&self.node.id.as_slice(), Type::BYTEA),
+                (&self.term, Type::INT8),
+                (&next.seq.cast_signed(), Type::INT8),
+                (&after.entry.as_slice(), Type::BYTEA),
+                (&next.entry.as_slice(), Type::BYTEA),
+                (&body, Type::BYTEA),
+            ],
+        )?;
+        self.node.observed.lock().stuck_at = None;
+        self.node.report(None);
         Ok(next)
     }
 
     fn confirm(&self, position: LogPosition) -> Result<(), String> {
-        self.fenced(SHORT, "select (holder = $1 and term = $2 and entry = $3) is true from portolan_site", &[
-            (&self.node.id.as_slice(), Type::BYTEA),
-            (&self.term, Type::INT8),
-            (&position.entry.as_slice(), Type::BYTEA),
-        ])
+        self.fenced(
+            SHORT,
+            "select (holder = $1 and term = $2 and entry = $3) is true from portolan_site",
+            &[
+                (&self.node.id.as_slice(), Type::BYTEA),
+                (&self.term, Type::INT8),
+                (&position.entry.as_slice(), Type::BYTEA),
+            ],
+        )
     }
 }

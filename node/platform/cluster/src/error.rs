@@ -33,6 +33,19 @@ pub enum ClusterError {
     Meta(#[from] MetaError),
 }
 
+impl ClusterError {
+    /// The cause as any client may see it: without the database's own words, which name users and addresses.
+    pub(crate) fn for_clients(&self) -> String {
+        match self {
+            Self::Database(_) => "the database is unavailable; `portolan status` has the details".into(),
+            Self::Refused(_) | Self::Damaged(_) | Self::Disk(_) | Self::Meta(_) => {
+                "this node can't follow the log in the database; `portolan status` has the details".into()
+            }
+            Self::NoLog | Self::Deposed | Self::Stopping => self.to_string(),
+        }
+    }
+}
+
 impl From<io::Error> for ClusterError {
     fn from(error: io::Error) -> Self {
         Self::Disk(error.to_string())

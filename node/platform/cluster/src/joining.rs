@@ -119,7 +119,11 @@ impl Node {
     }
 
     /// Tries once to join the log with an open store, and begins the log if there is none.
-    pub(crate) async fn join(self: &Arc<Self>, connection: &mut Connection, meta: &MetaStore) -> Result<(), ClusterError> {
+    pub(crate) async fn join(
+        self: &Arc<Self>,
+        connection: &mut Connection,
+        meta: &MetaStore,
+    ) -> Result<(), ClusterError> {
         match self.open_site(connection).await?.log {
             Some(log) => self.check_log(&log, position(meta)).map(drop)?,
             None => self.begin_log(connection, meta).await?,

@@ -60,7 +60,11 @@ impl Node {
             let head = head(&row)?;
             site.log = Some(LogRow {
                 head,
-                checkpoint: LogPosition { seq: number(&row, "checkpoint_seq")?, entry: id(&row, "checkpoint")?, ..head },
+                checkpoint: LogPosition {
+                    seq: number(&row, "checkpoint_seq")?,
+                    entry: id(&row, "checkpoint")?,
+                    ..head
+                },
                 site_key,
                 format: number(&row, "format")?,
                 checkpoint_bytes: number(&row, "checkpoint_bytes")?,
@@ -83,45 +87,62 @@ impl Node {
              where (holder = $1 or {IS_FREE}) and entry is not distinct from $5 returning term"
         );
         let rows = connection
-            .query(SHORT, &statement, &[
-                (&self.id.as_slice(), Type::BYTEA),
-                (&self.name, Type::TEXT),
-                (&self.address, Type::TEXT),
-                (&time.as_secs_f64(), Type::FLOAT8),
-                (&head.map(|head| head.entry.to_vec()), Type::BYTEA),
-            ])
+            .query(
+                SHORT,
+                &statement,
+                &[
+                    (&self.id.as_slice(), Type::BYTEA),
+                    (&self.name, Type::TEXT),
+                    (&self.address, Type::TEXT),
+                    (&time.as_secs_f64(), Type::FLOAT8),
+                    (&head.map(|head| head.entry.to_vec()), Type::BYTEA),
+                ],
+            )
             .await?;
         rows.first().map(|row| number(row, "term")).transpose()
     }
 
     async fn renew(&self, connection: &mut Connection, term: u64) -> Result<(), ClusterError> {
         let row = connection
-            .query_one(SHORT, "select portolan_renew($1, $2, $3)", &[
-                (&self.id.as_slice(), Type::BYTEA),
-                (&term.cast_signed(), Type::INT8),
-                (&LEASE.as_secs_f64(), Type::FLOAT8),
-            ])
+            .query_one(
+                SHORT,
+                "select portolan_renew($1, $2, $3)",
+                &[
+                    (&self.id.as_slice(), Type::BYTEA),
+                    (&term.cast_signed(), Type::INT8),
+                    (&LEASE.as_secs_f64(), Type::FLOAT8),
+                ],
+            )
             .await?;
         if row.try_get::<_, bool>(0)? { Ok(()) } else { Err(ClusterError::Deposed) }
     }
 
-    /// Renews the lease until it is lost, and returns the cause.
+    /// Renews the lease until it is lost or may have expired, and returns the cause.
     pub(crate) async fn keep_lease(&self, connection: &mut Connection, term: u64) -> ClusterError {
-        let mut renewed = self.clock.monotonic();
+        // It was taken or renewed up to a tick ago.
+        let mut expires = self.clock.monotonic() + LEASE - TICK;
         loop {
-            let outcome = self.renew(connection, term).await;
+            let sent = self.clock.monotonic();
+            let outcome = within(&*self.clock, expires.saturating_sub(sent), self.renew(connection, term)).await;
+            let Some(outcome) = outcome else { return ClusterError::Database("the lease has expired".into()) };
+            let next = sent + if outcome.is_ok() { TICK } else { RETRY };
             match &outcome {
-                Ok(()) => renewed = self.clock.monotonic(),
-                Err(ClusterError::Database(_)) if self.clock.monotonic() < renewed + LEASE => {}
+                Ok(()) => expires = sent + LEASE,
+                Err(ClusterError::Database(_)) if next < expires => {}
                 Err(error) => return error.clone(),
             }
             self.report(outcome.as_ref().err());
-            self.clock.sleep(if outcome.is_ok() { TICK } else { RETRY }).await;
+            self.clock.sleep(next.saturating_sub(self.clock.monotonic())).await;
         }
     }
 
     /// Runs `work` to its end, and renews the lease meanwhile. If the lease is lost, the database refuses its writes.
-    pub(crate) async fn with_lease<T>(&self, connection: &mut Connection, term: u64, work: impl Future<Output = T>) -> T {
+    pub(crate) async fn with_lease<T>(
+        &self,
+        connection: &mut Connection,
+        term: u64,
+        work: impl Future<Output = T>,
+    ) -> T {
         let mut work = Box::pin(work);
         let renewals = async {
             self.clock.sleep(TICK).await;
@@ -137,7 +158,9 @@ impl Node {
     pub(crate) async fn release(&self, connection: &mut Connection, term: u64) {
         let statement = "update portolan_site set holder = null, until = '-infinity' where holder = $1 and term = $2";
         let release = async {
-            connection.query(SHORT, statement, &[(&self.id.as_slice(), Type::BYTEA), (&term.cast_signed(), Type::INT8)]).await
+            connection
+                .query(SHORT, statement, &[(&self.id.as_slice(), Type::BYTEA), (&term.cast_signed(), Type::INT8)])
+                .await
         };
         within(&*self.clock, SHORT, release).await;
     }

@@ -160,6 +160,7 @@ impl Cluster {
             clock,
             scope: TaskScope::new(),
         };
+        node.observed.lock().rewinds = node.files.fs.list(&node.files.data.join(replication::REWOUND)).is_ok().into();
         Ok(Self { node: Arc::new(node), meta: Arc::default() })
     }
 
@@ -173,7 +174,11 @@ impl Cluster {
         let mut connection = node.database.connection();
         loop {
             match Box::pin(node.prepare(&mut connection, may_found)).await {
-                Err(error @ (ClusterError::Database(_) | ClusterError::NoLog | ClusterError::Meta(MetaError::Unavailable(_)))) => {
+                Err(
+                    error @ (ClusterError::Database(_)
+                    | ClusterError::NoLog
+                    | ClusterError::Meta(MetaError::Unavailable(_))),
+                ) => {
                     node.report(Some(&error));
                 }
                 outcome => return outcome,
@@ -251,6 +256,11 @@ impl Cluster {
     #[must_use]
     pub fn status(&self) -> ClusterStatus {
         self.node.status(self.meta.get().and_then(position).map_or(0, |own| own.seq))
+    }
+
+    /// Sets the fault that this node's heartbeats report. It is not sealed, so it is a fixed text.
+    pub fn set_fault(&self, fault: Option<&'static str>) {
+        self.node.observed.lock().fault = fault;
     }
 
     /// Keeps this node from taking the lease again. A leader stays one.

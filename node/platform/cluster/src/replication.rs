@@ -14,8 +14,11 @@ use crate::{Ambition, ClusterError, LEASE, Node, RETRY, Role, TICK, position};
 /// Poll interval of a follower. A read that needs newer entries wakes it earlier.
 const POLL: Duration = Duration::from_millis(100);
 
-/// The folder for snapshots of rows that the database has lost, and the number that it keeps.
-const REWOUND: (&str, usize) = ("snapshots.rewound", 2);
+/// The folder for snapshots of rows that the database has lost. The loss is reported for as long as it exists.
+pub(crate) const REWOUND: &str = "snapshots.rewound";
+
+/// The number of snapshots in that folder.
+const REWOUND_KEPT: usize = 2;
 
 /// The state of the loop.
 pub(crate) struct Replication {
@@ -66,6 +69,7 @@ impl Replication {
         let log = site.log.ok_or(ClusterError::NoLog)?;
         let is_free = site.leader.is_none();
         node.barrier.database_answered();
+        node.observed.lock().stuck_at.take_if(|position| *position != log.head);
         // A lease under this node's address is that of its previous process.
         node.set_role(Role::Follower { leader: site.leader.filter(|leader| leader.address != node.address) });
         self.meta.check_disk()?;
@@ -73,7 +77,9 @@ impl Replication {
         if !is_free || *node.ambition.borrow() != Ambition::Lead {
             return Ok(None);
         }
-        let Some(term) = node.acquire(&mut self.connection, position(&self.meta), LEASE).await? else { return Ok(None) };
+        let Some(term) = node.acquire(&mut self.connection, position(&self.meta), LEASE).await? else {
+            return Ok(None);
+        };
         let (meta, appender) = (&self.meta, Box::new(Appender::new(&node, term)));
         let promotion = async {
             node.sync_files(meta).await?;
@@ -81,7 +87,9 @@ impl Replication {
         };
         if let Err(error) = node.with_lease(&mut self.connection, term, promotion).await {
             node.release(&mut self.connection, term).await;
-            return Err(error);
+            // A failed append has reported its details, and the store returns only the cause for clients.
+            let reported = node.observed.lock().problem.clone();
+            return Err(reported.filter(|reported| reported.for_clients() == error.to_string()).unwrap_or(error));
         }
         node.set_role(Role::Leader { term });
         Ok(Some(term))
@@ -115,14 +123,21 @@ impl Replication {
 
     /// Goes back to the checkpoint, because the database has lost entries that this node has applied.
     async fn rewind(&mut self, own: LogPosition, log: &LogRow) -> Result<LogPosition, ClusterError> {
-        if self.rewound.replace(own) != Some(own) {
+        if self.rewound != Some(own) {
             let saved = self.node.blocking("save the lost rows", &self.meta, |node, meta| {
-                let dir = node.files.data.join(REWOUND.0);
+                let dir = node.files.data.join(REWOUND);
                 node.files.fs.create_dir_all(&dir)?;
-                Ok(meta.snapshot(&dir, node.clock.now(), REWOUND.1)?)
+                Ok(meta.snapshot(&dir, node.clock.now(), REWOUND_KEPT)?)
             });
-            let saved = saved.await.map_or_else(|error| format!("no: {error}"), |()| REWOUND.0.to_owned());
-            tracing::error!(applied = own.seq, %saved, "the database has lost acknowledged writes: going back to its state");
+            let unsaved =
+                |error| ClusterError::Disk(format!("writes that the database has lost can't be saved: {error}"));
+            saved.await.map_err(unsaved)?;
+            tracing::error!(
+                applied = own.seq,
+                saved = REWOUND,
+                "the database has lost acknowledged writes: going back to its state"
+            );
+            self.rewound = Some(own);
             self.node.observed.lock().rewinds += 1;
         }
         self.node.install_checkpoint(&self.meta, log.checkpoint).await?;
@@ -143,8 +158,8 @@ impl Replication {
             }
         };
         let cause = tokio::select! {
-            error = node.keep_lease(&mut self.connection, term) => error.to_string(),
-            error = disk_fails => error.to_string(),
+            error = node.keep_lease(&mut self.connection, term) => error.for_clients(),
+            error = disk_fails => ClusterError::Meta(error).for_clients(),
             _ = state.wait_for(|state| state.term.is_none()) => node.cause(),
             _ = ambition.wait_for(|ambition| *ambition == Ambition::Follow) => ClusterError::Stopping.to_string(),
         };

@@ -55,9 +55,20 @@ create table portolan_nodes (
     version text        not null,
     applied bigint      not null,
     lag     bigint      not null,
+    fault   text,
     joined  timestamptz not null default now(),
     seen    timestamptz not null default now()
 ) with (fillfactor = 10);
+
+-- A session that waits for a lock outlives its client. While a commit waits for a standby, the nodes' retries would use
+-- up the server's connections.
+create function portolan_limit_wait() returns trigger language plpgsql as $$
+begin
+    set local lock_timeout = '2s';
+    return null;
+end $$;
+create trigger limit_wait before update on portolan_site execute function portolan_limit_wait();
+create trigger limit_wait before insert or delete on portolan_nodes execute function portolan_limit_wait();
 
 -- Extends the lease. False: the term is over.
 create function portolan_renew(my_id bytea, my_term bigint, seconds float8) returns bool language plpgsql as $$
@@ -96,7 +107,7 @@ language plpgsql as $$
 declare
     next_turn int;
 begin
-    select 1 - turn into next_turn from portolan_site where holder = my_id and term = my_term for update;
+    update portolan_site set one = true where holder = my_id and term = my_term returning 1 - turn into next_turn;
     if not found then
         raise 'another node leads';
     end if;
@@ -105,11 +116,12 @@ begin
     return next_turn;
 end $$;
 
--- Puts a complete checkpoint in force. Drops the previous one, and the entries from before that.
+-- Puts a complete checkpoint in force. Drops the previous one, and the entries from before that. False: a reader
+-- holds those tables, and nothing has changed.
 create function portolan_end_checkpoint(
     my_id bytea, my_term bigint, next_turn int, chunks bigint,
     my_log bytea, my_key text, my_format bigint, at_seq bigint, at_entry bytea
-) returns void language plpgsql as $$
+) returns bool language plpgsql as $$
 begin
     update portolan_site set
         log = my_log, site_key = my_key, format = my_format, entry = coalesce(entry, at_entry),
@@ -124,4 +136,7 @@ begin
     end if;
     set local lock_timeout = '200ms';
     execute format('truncate portolan_log_%s, portolan_checkpoint_%s', next_turn, 1 - next_turn);
+    return true;
+exception when lock_not_available then
+    return false;
 end $$;

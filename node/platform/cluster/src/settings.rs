@@ -26,7 +26,9 @@ impl DatabaseSettings {
     pub(crate) fn parse(url: &str, password: Option<String>) -> Result<Self, String> {
         let (base, query) = url.split_once('?').unwrap_or((url, ""));
         let rest = base.strip_prefix("postgres://").or_else(|| base.strip_prefix("postgresql://"));
-        if rest.ok_or("expected postgres://USER:PASSWORD@HOST/DATABASE")?.matches('@').count() > 1 || query.contains('@') {
+        if rest.ok_or("expected postgres://USER:PASSWORD@HOST/DATABASE")?.matches('@').count() > 1
+            || query.contains('@')
+        {
             return Err("write @ as %40 and ? as %3F in names, passwords and parameters".into());
         }
         // The client library knows neither the verifying modes nor `sslrootcert`.
@@ -34,7 +36,9 @@ impl DatabaseSettings {
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             match parameter.split_once('=') {
                 Some(("sslmode", value)) => mode = Some(value),
-                Some(("sslrootcert", value)) => roots = Some(percent_decode_str(value).decode_utf8_lossy().into_owned()),
+                Some(("sslrootcert", value)) => {
+                    roots = Some(percent_decode_str(value).decode_utf8_lossy().into_owned())
+                }
                 Some(_) | None => others.push(parameter),
             }
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use storage::meta::MetaStore;
+use storage::meta::redb::LogPosition;
 use tokio_postgres::types::Type;
 
 use crate::connection::{Connection, SHORT};
@@ -30,7 +31,8 @@ pub struct ClusterStatus {
     pub nodes: Vec<NodeStatus>,
     /// Settings that weaken a promise.
     pub unsafe_settings: Vec<UnsafeSetting>,
-    /// The number of times that the database had lost entries which this process had applied.
+    /// The number of times that the database had lost entries which this node had applied. Those before its start count
+    /// as one, until the folder `snapshots.rewound` is removed.
     pub rewinds: u64,
 }
 
@@ -49,6 +51,8 @@ pub struct NodeStatus {
     pub lag: u64,
     /// Time since its heartbeat. Beyond [`LEASE`] it counts as down.
     pub silent: Duration,
+    /// The fault of its storage or its clock.
+    pub fault: Option<String>,
 }
 
 /// A setting of the database, or of the connection to it, that weakens a promise.
@@ -87,16 +91,18 @@ const UNVERIFIED: UnsafeSetting = UnsafeSetting {
     remedy: "add sslmode=verify-full to cluster.database, with sslrootcert=FILE for a private CA",
 };
 
-const HEARTBEAT: &str = "insert into portolan_nodes (address, name, version, applied, lag) \
-    select $1, $2, $3, $4, seq - $4 from portolan_site \
-    on conflict (address) do update set name = $2, version = $3, applied = $4, lag = excluded.lag, seen = now()";
+const HEARTBEAT: &str = "insert into portolan_nodes (address, name, version, applied, lag, fault) \
+    select $1, $2, $3, $4, seq - $4, coalesce($5, case when abs(extract(epoch from now()) - $6) > 60 \
+    then 'its clock and that of the database differ by over a minute' end) from portolan_site \
+    on conflict (address) do update set name = $2, version = $3, applied = $4, lag = excluded.lag, \
+    fault = excluded.fault, seen = now()";
 
 /// Removes the nodes that have been silent for an hour, or have come back under another address.
 const FORGET: &str = "delete from portolan_nodes gone where seen < now() - interval '1 hour' \
     or seen < now() - make_interval(secs => $1) \
     and exists (select from portolan_nodes later where later.name = gone.name and later.joined > gone.seen)";
 
-const NODES: &str = "select n.name, n.address, version, lag, s.seq - applied as lag_now, \
+const NODES: &str = "select n.name, n.address, version, fault, lag, s.seq - applied as lag_now, \
     (n.address = s.address and until > now()) is true as is_leader, \
     (extract(epoch from now() - seen) * 1000)::bigint as silent \
     from portolan_nodes n, portolan_site s order by n.address limit 256";
@@ -104,8 +110,13 @@ const NODES: &str = "select n.name, n.address, version, lag, s.seq - applied as 
 /// The facts that were last read from the database.
 #[derive(Debug, Default)]
 pub(crate) struct Observed {
-    pub(crate) problem: Option<String>,
+    pub(crate) problem: Option<ClusterError>,
+    /// The position after which an append is not known to work. Reads and renewals succeed in a full database, so they
+    /// don't end the problem.
+    pub(crate) stuck_at: Option<LogPosition>,
     pub(crate) rewinds: u64,
+    /// This node's fault, for its next heartbeat.
+    pub(crate) fault: Option<&'static str>,
     pub(crate) log: Option<LogRow>,
     nodes: Vec<NodeStatus>,
     unsafe_settings: Vec<UnsafeSetting>,
@@ -122,6 +133,7 @@ async fn read_nodes(connection: &mut Connection) -> Result<Vec<NodeStatus>, Clus
             is_leader: row.try_get("is_leader")?,
             lag: number(&row, if silent > LEASE { "lag_now" } else { "lag" })?,
             silent,
+            fault: row.try_get("fault")?,
         });
     }
     Ok(nodes)
@@ -130,8 +142,12 @@ async fn read_nodes(connection: &mut Connection) -> Result<Vec<NodeStatus>, Clus
 impl Node {
     /// Records the outcome of the last use of the log, and logs a change.
     pub(crate) fn report(&self, error: Option<&ClusterError>) {
+        if error.is_none() && self.observed.lock().stuck_at.is_some() {
+            return;
+        }
         let problem = error.map(ToString::to_string);
-        if std::mem::replace(&mut self.observed.lock().problem, problem.clone()) == problem {
+        let before = std::mem::replace(&mut self.observed.lock().problem, error.cloned());
+        if before.map(|error| error.to_string()) == problem {
             return;
         }
         match problem {
@@ -141,7 +157,7 @@ impl Node {
     }
 
     pub(crate) fn cause(&self) -> String {
-        self.observed.lock().problem.clone().unwrap_or_else(|| ClusterError::Deposed.to_string())
+        self.observed.lock().problem.as_ref().unwrap_or(&ClusterError::Deposed).for_clients()
     }
 
     /// Announces this node, and reads the state of the others and of the database.
@@ -153,13 +169,20 @@ impl Node {
             meta.confirm_leader().await?;
         }
         let applied = self.check_log(&log, position(meta))?.seq.cast_signed();
+        let fault = self.observed.lock().fault;
         connection
-            .query(SHORT, HEARTBEAT, &[
-                (&self.address, Type::TEXT),
-                (&self.name, Type::TEXT),
-                (&env!("CARGO_PKG_VERSION"), Type::TEXT),
-                (&applied, Type::INT8),
-            ])
+            .query(
+                SHORT,
+                HEARTBEAT,
+                &[
+                    (&self.address, Type::TEXT),
+                    (&self.name, Type::TEXT),
+                    (&env!("CARGO_PKG_VERSION"), Type::TEXT),
+                    (&applied, Type::INT8),
+                    (&fault, Type::TEXT),
+                    (&self.clock.now().as_secs().cast_signed(), Type::INT8),
+                ],
+            )
             .await?;
         let nodes = read_nodes(connection).await?;
         if nodes.iter().any(|node| node.silent > LEASE) {
@@ -179,7 +202,9 @@ impl Node {
     /// Takes this node off the list. Returns whether it was the last one running, and has the whole log.
     pub(crate) async fn sign_off(&self, meta: &MetaStore) -> Result<bool, ClusterError> {
         let connection = &mut self.database.connection();
-        connection.query(SHORT, "delete from portolan_nodes where address = $1", &[(&self.address, Type::TEXT)]).await?;
+        connection
+            .query(SHORT, "delete from portolan_nodes where address = $1", &[(&self.address, Type::TEXT)])
+            .await?;
         let is_last = read_nodes(connection).await?.iter().all(|node| node.silent > LEASE);
         let site = self.read_site(connection).await?;
         Ok(is_last && site.leader.is_none() && site.log.is_some_and(|log| Some(log.head) == position(meta)))
@@ -194,7 +219,7 @@ impl Node {
             name: self.name.clone(),
             role,
             database: settings.shown(),
-            problem: observed.problem.clone().or_else(unknown),
+            problem: observed.problem.as_ref().map(ToString::to_string).or_else(unknown),
             applied,
             head: observed.log.as_ref().map_or(0, |log| log.head.seq).max(applied),
             log_bytes: observed.log.as_ref().map_or(0, |log| log.log_bytes),

@@ -50,7 +50,11 @@ impl FileTail {
             block += 1;
         }
         let key = tables::position(first);
-        if len == 0 { all.audit_files.remove(&key).map(drop) } else { all.audit_files.put_raw(&key, &len.to_be_bytes()) }
+        if len == 0 {
+            all.audit_files.remove(&key).map(drop)
+        } else {
+            all.audit_files.put_raw(&key, &len.to_be_bytes())
+        }
     }
 }
 

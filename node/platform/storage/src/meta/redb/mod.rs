@@ -75,12 +75,12 @@ use self::writer::Queue;
 use super::{AuditContext, Author, MetaError, MetaFuture};
 use crate::Health;
 
+pub use checkpoint::Checkpoint;
 pub(crate) use copy::{CopiedBlob, forget_bucket};
 pub use copy::{MetadataCopy, mark_as_copy};
-pub use checkpoint::Checkpoint;
 pub use fill::Fill;
-pub use replica::{ClusterLog, LogPosition, NewestMark, ReplicaState};
 pub use history::{CutPlan, HistoryCounts, HistoryFill, HistoryStep, OldRecords, SuspectCuts};
+pub use replica::{ClusterLog, LogPosition, NewestMark, ReplicaState};
 pub use snapshot::{MetadataSnapshot, SnapshotFolder};
 pub use writer::COMMIT_ROOM;
 

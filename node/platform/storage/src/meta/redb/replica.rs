@@ -88,7 +88,9 @@ impl NewestMark {
     }
 
     fn sync(&self, changed: std::io::Result<()>) -> Result<(), MetaError> {
-        changed.and_then(|()| self.fs.sync_dir(backend::parent(&self.path))).map_err(|error| opening(&self.path, &error))
+        changed
+            .and_then(|()| self.fs.sync_dir(backend::parent(&self.path)))
+            .map_err(|error| opening(&self.path, &error))
     }
 }
 

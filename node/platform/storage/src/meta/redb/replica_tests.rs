@@ -198,7 +198,8 @@ async fn the_audit_log_goes_on_at_the_next_leader_and_at_a_lone_node() {
     let open = |name: &str| AuditLog::open(Arc::clone(&fs), dir.path(name), Health::new()).unwrap();
     let files = |name: &str| {
         let all = std::fs::read_dir(dir.path(name)).unwrap().map(Result::unwrap);
-        all.map(|file| (file.file_name(), std::fs::read(file.path()).unwrap())).collect::<std::collections::BTreeMap<_, _>>()
+        all.map(|file| (file.file_name(), std::fs::read(file.path()).unwrap()))
+            .collect::<std::collections::BTreeMap<_, _>>()
     };
     let (mut at_old, mut at_new) = (open("old"), open("new"));
     log_in(&at_old, 0..200);
