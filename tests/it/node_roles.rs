@@ -105,7 +105,10 @@ fn pulls_stay_at_the_follower_and_are_counted(follower: &TestNode) {
         (count == 1 && entries.contains("private/app:1")).then_some(())
     });
 
-    said(follower, &["project", "gate", "private", "create", "scanned", "--severity", "high", "--wait", "0", "--mode", "warn"]);
+    said(
+        follower,
+        &["project", "gate", "private", "create", "scanned", "--severity", "high", "--wait", "0", "--mode", "warn"],
+    );
     let before = forwarded(follower);
     assert_ne!(admin.get("/v2/private/app/manifests/1").expect(200).header("warning"), "");
     assert_eq!(forwarded(follower), before + 1, "the leader has the scanner");
@@ -183,7 +186,8 @@ fn cached_images_outlast_the_upstream_the_leader_and_the_database() {
     let mut upstream = TestNode::with(Setup { space: Some(site.space.clone()), ..Setup::default() });
     let image = push::image(&upstream.admin(), "library/app", "1", "cached");
     let (web, admin, url) = (site.nodes[1].web(), site.nodes[1].admin(), upstream.registry().address());
-    let registry = json!({ "name": "up", "type": "docker-registry", "url": url, "private_address": true, "public": true });
+    let registry =
+        json!({ "name": "up", "type": "docker-registry", "url": url, "private_address": true, "public": true });
     admin.post_json("/api/v2.0/registries", &registry).expect(201);
     said(&site.nodes[1], &["project", "create", "cache", "--public", "--upstream", "up"]);
     pull(&web, "cache/library/app", &image);

@@ -129,7 +129,10 @@ async fn route(call: &mut RequestContext, body: &mut Receiving) -> (&'static str
 }
 
 /// As [`route`], for a request that is no probe and that this node answers.
-pub(crate) async fn route_here(call: &mut RequestContext, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
+pub(crate) async fn route_here(
+    call: &mut RequestContext,
+    body: &mut Receiving,
+) -> (&'static str, Result<Response, Error>) {
     let path = call.path();
     match call.origin.surface {
         Surface::Acme => return ("acme", acme::answer(call)),

@@ -198,7 +198,12 @@ impl Server {
     }
 
     /// Also binds `address` for the site's other nodes, and returns it with the port that the system chose.
-    pub async fn bind_nodes(&mut self, address: &str, tls: NodeTls, limits: &LimitsConfig) -> Result<SocketAddr, BindError> {
+    pub async fn bind_nodes(
+        &mut self,
+        address: &str,
+        tls: NodeTls,
+        limits: &LimitsConfig,
+    ) -> Result<SocketAddr, BindError> {
         let ((socket, local), most) = (take(address).await?, limits.connections as usize);
         self.listeners.push((Listener::Nodes(socket, tls), Intake::new(most, most)));
         Ok(local)

@@ -22,7 +22,11 @@ pub(super) struct Node {
 
 impl Node {
     /// Opens a lone node.
-    pub(super) async fn open(config: &Config, env: &Environment, made: &mut Option<String>) -> Result<Self, ServeError> {
+    pub(super) async fn open(
+        config: &Config,
+        env: &Environment,
+        made: &mut Option<String>,
+    ) -> Result<Self, ServeError> {
         let first_start = env.fs.file_len(&config.storage.data.join(METADATA)).ok().flatten().is_none();
         let storage = NodeStorage::open(config, env, None).await?;
         Box::pin(Self::build(&storage, Role::Leader, first_start, made)).await
@@ -123,7 +127,12 @@ impl Node {
         let workers = TaskScope::new();
         let mut registrations =
             Registrations::new(workers.clone(), Arc::clone(&env.clock), Arc::clone(&handles.metrics));
-        let parts = FeatureParts { authenticator: &authenticator, snapshots: storage.snapshots.clone(), migration, secret: secret.clone() };
+        let parts = FeatureParts {
+            authenticator: &authenticator,
+            snapshots: storage.snapshots.clone(),
+            migration,
+            secret: secret.clone(),
+        };
         let services = Services::new(&handles, parts, &mut registrations);
         let mut scopes = vec![storage.scope.clone(), workers.clone(), engines.clone()];
         scopes.extend(cluster.is_some().then(|| requests.clone()));

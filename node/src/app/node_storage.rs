@@ -30,7 +30,11 @@ pub(super) struct NodeStorage {
 
 impl NodeStorage {
     /// Opens the data directory. With a `cluster`, the metadata then follows the site's log.
-    pub(super) async fn open(config: &Config, env: &Environment, cluster: Option<Cluster>) -> Result<Arc<Self>, ServeError> {
+    pub(super) async fn open(
+        config: &Config,
+        env: &Environment,
+        cluster: Option<Cluster>,
+    ) -> Result<Arc<Self>, ServeError> {
         let (scope, data) = (TaskScope::new(), &config.storage.data);
         let time = Arc::new(CorrectedClock::new(Arc::clone(&env.clock)));
         let env = Environment { clock: Arc::<CorrectedClock>::clone(&time), ..env.clone() };
@@ -65,7 +69,21 @@ impl NodeStorage {
         }
         local.workers.start();
         let (config, metrics) = (Arc::new(config.clone()), Metrics::new());
-        Ok(Arc::new(Self { config, env, time, store, disk, snapshots, audit, secret, cluster, metrics, scope, engines, _lock }))
+        Ok(Arc::new(Self {
+            config,
+            env,
+            time,
+            store,
+            disk,
+            snapshots,
+            audit,
+            secret,
+            cluster,
+            metrics,
+            scope,
+            engines,
+            _lock,
+        }))
     }
 
     /// Puts a current snapshot into the bucket, if there is one.

@@ -102,7 +102,8 @@ impl OpenedStorage {
         })
         .map_err(unusable)?;
         let kept = config.storage.snapshots_kept as usize;
-        let mut snapshots = Snapshots::new(Arc::clone(&meta), Arc::clone(fs), data.join("snapshots"), kept, scope.clone());
+        let mut snapshots =
+            Snapshots::new(Arc::clone(&meta), Arc::clone(fs), data.join("snapshots"), kept, scope.clone());
         let engines_of_store = Backends {
             meta,
             blobs: Arc::new(blobs.map_err(unusable)?),
@@ -112,7 +113,8 @@ impl OpenedStorage {
         };
         let mut store = Store::new(engines_of_store, leases(config), Arc::clone(clock));
         if let Some(bucket) = bucket {
-            snapshots = snapshots.with_bucket(bucket_snapshots(bucket.clone(), &secret, identity_files(config, env), scope));
+            snapshots =
+                snapshots.with_bucket(bucket_snapshots(bucket.clone(), &secret, identity_files(config, env), scope));
             store = store.with_bucket(OpenBucketBlobs {
                 bucket,
                 working_copy: config.storage.working_copy.0,
@@ -140,7 +142,12 @@ pub(super) fn open_bucket(config: &Config, env: &Environment, scope: &TaskScope)
 }
 
 /// The snapshots in a bucket of the site with this key.
-pub(super) fn bucket_snapshots(bucket: Bucket, secret: &NodeSecret, files: IdentityFiles, scope: &TaskScope) -> BucketSnapshots {
+pub(super) fn bucket_snapshots(
+    bucket: Bucket,
+    secret: &NodeSecret,
+    files: IdentityFiles,
+    scope: &TaskScope,
+) -> BucketSnapshots {
     BucketSnapshots::new(bucket, secret, files.fs, files.entropy, files.data, scope.clone())
 }
 

@@ -48,13 +48,20 @@ impl Ports {
         for cause in proxy.iter().flat_map(|proxy| &proxy.ignored) {
             tracing::warn!(cause, "a proxy variable is ignored");
         }
-        let acme = config.http.acme.as_ref().map(|table| acme::AcmeSettings::read(table, proxy, &*env.fs)).transpose()?;
+        let acme =
+            config.http.acme.as_ref().map(|table| acme::AcmeSettings::read(table, proxy, &*env.fs)).transpose()?;
         let certificates = Arc::new(CurrentCertificates::default());
         let source = Arc::<CurrentCertificates>::clone(&certificates);
         let server = Server::bind(&config.http, &config.limits, None, Arc::clone(&env.clock), source).await?;
         let mut server = server.with_mirror(&config.mirror, &config.limits).await?;
         let files = server.certificate().filter(|_| config.http.tls.is_some());
-        let ports = Self { bound: server.bound().clone(), certificates, files, acme: acme.map(Arc::new), peers: Arc::default() };
+        let ports = Self {
+            bound: server.bound().clone(),
+            certificates,
+            files,
+            acme: acme.map(Arc::new),
+            peers: Arc::default(),
+        };
         if config.mesh.https.is_some() {
             let peers = Arc::clone(&ports.peers);
             server = server.with_peers(Arc::new(move |begun| {
@@ -69,8 +76,9 @@ impl Ports {
     /// Serves the certificate of these services, and tells them the addresses. Returns their ACME client, if any.
     pub(super) fn attach(&self, node: &Node) -> Result<Option<Arc<AcmeClient>>, ServeError> {
         let NodeStorage { config, env, .. } = &*node.storage;
-        let open =
-            |settings| AcmeClient::open(settings, identity_files(config, env), Arc::clone(&env.clock), node.workers.clone());
+        let open = |settings| {
+            AcmeClient::open(settings, identity_files(config, env), Arc::clone(&env.clock), node.workers.clone())
+        };
         let acme = self.acme.clone().map(open).transpose()?;
         let source: Arc<dyn CertificateSource> = match (&self.files, &acme) {
             (Some(files), _) => Arc::clone(files),

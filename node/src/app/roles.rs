@@ -24,9 +24,14 @@ const LINGER: Duration = Duration::from_secs(1);
 /// The state of the cluster that a set of services is built for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Basis {
-    Leader { term: u64 },
+    Leader {
+        term: u64,
+    },
     /// With the number of times that the metadata, and the identity files, were replaced.
-    Follower { resets: u64, files: u64 },
+    Follower {
+        resets: u64,
+        files: u64,
+    },
 }
 
 impl Basis {
@@ -70,7 +75,8 @@ impl Running {
                 mesh.leave().await;
             }
         };
-        let ((), requests, workers) = tokio::join!(leave, self.node.requests.stop(limit), self.node.workers.stop(limit));
+        let ((), requests, workers) =
+            tokio::join!(leave, self.node.requests.stop(limit), self.node.workers.stop(limit));
         requests + workers
     }
 }
@@ -115,7 +121,8 @@ impl<'a> Builder<'a> {
         untold: &'a mut Option<String>,
     ) -> Result<(Server, Self), ServeError> {
         let (mut server, ports) = Ports::take(config, env).await?;
-        let PreparedNode { cluster, tls, own_address } = cluster_start::prepare(config, database, env, &mut server).await?;
+        let PreparedNode { cluster, tls, own_address } =
+            cluster_start::prepare(config, database, env, &mut server).await?;
         let is_new_site = !sites::knows_something(config, env)?;
         let entry = Entry::make(config, env).await?;
         let storage = NodeStorage::open(config, env, Some(cluster.clone())).await?;
@@ -134,7 +141,8 @@ impl<'a> Builder<'a> {
         let named = apps.clone();
         let _export = traces::export(&running.node.handles, move || Some(Arc::clone(&named.borrow().parts.site)));
         server.serve_cluster(apps.clone(), &self.storage.scope)?;
-        let mut last = Registrations::new(self.storage.engines.clone(), Arc::clone(&self.storage.env.clock), Arc::default());
+        let mut last =
+            Registrations::new(self.storage.engines.clone(), Arc::clone(&self.storage.env.clock), Arc::default());
         last.worker("link to the leader", &self.leader, async move |leader| leader.keep_link(apps).await);
         last.workers.start();
         running.node.announce(&self.ports.bound);
@@ -163,7 +171,11 @@ impl<'a> Builder<'a> {
     }
 
     /// Starts the services for a state of the cluster. `None`: a signal came while the site could not take their writes.
-    async fn start(&mut self, basis: fn(&Cluster) -> Basis, signals: &mut Signals) -> Result<Option<Running>, ServeError> {
+    async fn start(
+        &mut self,
+        basis: fn(&Cluster) -> Basis,
+        signals: &mut Signals,
+    ) -> Result<Option<Running>, ServeError> {
         let mut is_logged = false;
         loop {
             let tried = basis(&self.cluster);
@@ -194,7 +206,8 @@ impl<'a> Builder<'a> {
         let node = Node::build(&self.storage, role, self.is_new_site, self.untold).await?;
         let acme = self.ports.attach(&node)?;
         self.entry.again().report_to(&node.handles.site);
-        let _ = node.app.router.set(NodeRouter::new(Arc::clone(&self.leader), term, self.storage.store.meta().commits()));
+        let _ =
+            node.app.router.set(NodeRouter::new(Arc::clone(&self.leader), term, self.storage.store.meta().commits()));
         let mut running = Running { basis, node, mesh: None };
         if role == Role::Leader {
             self.cluster.share_files().await;
@@ -246,7 +259,8 @@ const fn is_unavailable(error: &ServeError) -> bool {
         ServeError::Meta(MetaError::Unavailable(_))
             | ServeError::Directory(ModelError::Meta(MetaError::Unavailable(_)))
             | ServeError::Auth(
-                AuthError::Meta(MetaError::Unavailable(_)) | AuthError::Directory(ModelError::Meta(MetaError::Unavailable(_)))
+                AuthError::Meta(MetaError::Unavailable(_))
+                    | AuthError::Directory(ModelError::Meta(MetaError::Unavailable(_)))
             )
     )
 }

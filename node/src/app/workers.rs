@@ -67,16 +67,23 @@ impl Node {
         let mut node = Registrations::new(self.workers.clone(), Arc::clone(clock), Arc::clone(metrics));
         let (registry, leader) = (&self.services.registry, Arc::clone(leader));
         node.worker("roster", site.records(), async |records| records.follow().await);
-        node.worker("index of the proxy cache", registry, async move |registry| leader.copy_cache_index(&registry).await);
+        node.worker("index of the proxy cache", registry, async move |registry| {
+            leader.copy_cache_index(&registry).await
+        });
         node.periodic("settings", AUDIT_PERIOD, &self.services, async |services| {
             services.admin.apply_settings();
             if let Err(error) = services.site.open_catch_up(false).await {
                 tracing::warn!(%error, "whether this site has its mesh's records can't be read");
             }
         });
-        node.periodic("audit", AUDIT_COPY_PERIOD, &(self.workers.clone(), Arc::clone(audit.log())), async |(scope, log)| {
-            drain_audit(scope, log, Drain::Always).await;
-        });
+        node.periodic(
+            "audit",
+            AUDIT_COPY_PERIOD,
+            &(self.workers.clone(), Arc::clone(audit.log())),
+            async |(scope, log)| {
+                drain_audit(scope, log, Drain::Always).await;
+            },
+        );
         node.periodic("complete images", HOUSEKEEPING_PERIOD, registry, async |registry| registry.recheck_images());
         node.periodic("disk", HOUSEKEEPING_PERIOD, &(self.workers.clone(), disk.clone(), Arc::clone(store)), tidy_disk);
         node.workers.start();

@@ -102,6 +102,7 @@ impl Registry {
     /// Whether referrers of a manifest may be at an upstream or at another site.
     pub async fn referrers_need_leader(&self, permit: &Permit<PullRight>, subject: &Digest) -> bool {
         let has_remote = !matches!(self.store.meta().remote_count().await, Ok(0));
-        self.is_proxied(permit.repository()) || (has_remote && self.is_spoken_about(permit, subject).await.unwrap_or(true))
+        self.is_proxied(permit.repository())
+            || (has_remote && self.is_spoken_about(permit, subject).await.unwrap_or(true))
     }
 }

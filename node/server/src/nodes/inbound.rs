@@ -19,7 +19,11 @@ const MAX_REPORT: usize = 32 << 20;
 pub(super) struct Forwarded;
 
 /// Answers a request on a connection whose peer has proved the site's key.
-pub(crate) fn answer(app: Arc<AppState>, link: Arc<Origin>, request: Request<Source>) -> crate::ApiFuture<'static, Response> {
+pub(crate) fn answer(
+    app: Arc<AppState>,
+    link: Arc<Origin>,
+    request: Request<Source>,
+) -> crate::ApiFuture<'static, Response> {
     Box::pin(dispatch(app, link, request))
 }
 
@@ -48,7 +52,9 @@ async fn answer_node(app: &AppState, request: Request<Source>) -> Result<Respons
             // An error would take the link down, and the same report would come again.
             match serde_json::from_slice(&body) {
                 Ok(report) => registry.add_report(report),
-                Err(error) => tracing::error!(%error, "a follower's pulls and audit entries can't be read, and are lost"),
+                Err(error) => {
+                    tracing::error!(%error, "a follower's pulls and audit entries can't be read, and are lost")
+                }
             }
             answer_with(Standing::Leading)
         }
@@ -67,7 +73,8 @@ async fn answer_node(app: &AppState, request: Request<Source>) -> Result<Respons
 }
 
 fn answer_with(standing: Standing) -> Result<Response, Error> {
-    let (mut response, text) = (bare(StatusCode::NO_CONTENT), serde_json::to_string(&standing).map_err(Error::internal)?);
+    let (mut response, text) =
+        (bare(StatusCode::NO_CONTENT), serde_json::to_string(&standing).map_err(Error::internal)?);
     response.headers_mut().insert(STANDING, text.parse().map_err(Error::internal)?);
     Ok(response)
 }

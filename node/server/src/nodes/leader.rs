@@ -93,7 +93,8 @@ impl LeaderClient {
 
     /// Keeps a link to whichever node leads, for as long as it is polled.
     pub async fn keep_link(&self, apps: watch::Receiver<Arc<AppState>>) {
-        let (mut roles, mut current, mut failures) = (self.cluster.role(), None::<(Arc<Link>, watch::Sender<bool>)>, 0_u32);
+        let (mut roles, mut current, mut failures) =
+            (self.cluster.role(), None::<(Arc<Link>, watch::Sender<bool>)>, 0_u32);
         loop {
             let role = roles.borrow_and_update().clone();
             let (follows, own) = (matches!(role, Role::Follower { .. }), self.standing());
@@ -138,9 +139,15 @@ impl LeaderClient {
     }
 
     /// Sends one report, and sets the state of the link by its outcome.
-    async fn report(&self, link: &Arc<Link>, follows: bool, apps: &watch::Receiver<Arc<AppState>>) -> io::Result<Standing> {
+    async fn report(
+        &self,
+        link: &Arc<Link>,
+        follows: bool,
+        apps: &watch::Receiver<Arc<AppState>>,
+    ) -> io::Result<Standing> {
         let registry = || Arc::clone(&apps.borrow().parts.registry);
-        let report = if follows && self.link().is_some() { registry().take_report() } else { FollowerReport::default() };
+        let report =
+            if follows && self.link().is_some() { registry().take_report() } else { FollowerReport::default() };
         let (outcome, own) = (send_report(link, &report).await, self.standing());
         if !matches!(outcome, Ok(Standing::Leading)) {
             registry().add_report(report);
@@ -268,7 +275,10 @@ impl LeaderClient {
 async fn send_report(link: &Arc<Link>, report: &FollowerReport) -> io::Result<Standing> {
     let request = Request::post(REPORT).body(Bytes::from(serde_json::to_vec(report)?)).map_err(io::Error::other)?;
     let response = timeout(SILENCE, async { link.send(link.connection().await?, request).await }).await??;
-    let standing = response.headers().get(STANDING).ok_or_else(|| io::Error::other(format!("it answered {}", response.status())))?;
+    let standing = response
+        .headers()
+        .get(STANDING)
+        .ok_or_else(|| io::Error::other(format!("it answered {}", response.status())))?;
     Ok(serde_json::from_slice(standing.as_bytes())?)
 }
 

@@ -111,7 +111,11 @@ impl Link {
     }
 
     /// Sends a request whose body is in memory.
-    pub(super) async fn send(self: &Arc<Self>, mut over: Connection, request: Request<Bytes>) -> io::Result<LeaderResponse> {
+    pub(super) async fn send(
+        self: &Arc<Self>,
+        mut over: Connection,
+        request: Request<Bytes>,
+    ) -> io::Result<LeaderResponse> {
         let response = over.sender.send_request(request.map(|body| Either::Left(Full::new(body)))).await;
         self.received(response, over, true)
     }

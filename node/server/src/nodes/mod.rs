@@ -72,7 +72,11 @@ impl NodeTls {
     /// Creates the settings for the site with this key.
     pub fn new(secret: &NodeSecret, entropy: &dyn Entropy) -> Result<Self, rustls::Error> {
         let (tls, site) = (PeerTls::new(&Certificate::new(secret, entropy))?, secret.key());
-        Ok(Self { client: tls.client(ExpectedPeer::Node(site), ALPN)?.into(), server: tls.server(&[ALPN])?.into(), site })
+        Ok(Self {
+            client: tls.client(ExpectedPeer::Node(site), ALPN)?.into(),
+            server: tls.server(&[ALPN])?.into(),
+            site,
+        })
     }
 
     /// Whether the client of a finished handshake is a node of this site.

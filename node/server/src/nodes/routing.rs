@@ -27,8 +27,9 @@ use crate::{ApiFuture, Response, Surface, v2};
 /// The metrics label of requests that a follower leaves to the leader.
 pub(crate) const FORWARDED: &str = "forwarded";
 
-/// The greatest age of the metadata by which a read by digest is allowed, in milliseconds.
-const MAX_AGE: u64 = 250;
+/// The greatest age of the metadata by which a read by digest is allowed, in milliseconds. The leader delays its answer
+/// to a delete or a change of rights by as much, so that it then holds at every node.
+const MAX_AGE: u64 = 50;
 
 /// The longest time for which a stopping leader lets uploads finish, and then other changes.
 const HAND_OVER: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(2)];
@@ -100,6 +101,8 @@ pub struct NodeRouter {
     refreshed: AtomicU64,
     /// The monotonic time until which reads by digest need no barrier, in milliseconds.
     fresh_until: AtomicU64,
+    /// The last value of `fresh_until` that a request has set out to extend.
+    extended: AtomicU64,
 }
 
 impl NodeRouter {
@@ -108,7 +111,19 @@ impl NodeRouter {
     pub fn new(leader: Arc<LeaderClient>, term: Option<u64>, commits: watch::Receiver<u64>) -> Self {
         let (refuses_uploads, has_stepped_down, changes, uploads, refreshed, fresh_until) = Default::default();
         let role = leader.cluster.role();
-        Self { leader, role, term, refuses_uploads, has_stepped_down, changes, uploads, commits, refreshed, fresh_until }
+        Self {
+            leader,
+            role,
+            term,
+            refuses_uploads,
+            has_stepped_down,
+            changes,
+            uploads,
+            commits,
+            refreshed,
+            fresh_until,
+            extended: AtomicU64::default(),
+        }
     }
 
     /// Whether these services answer as the site's leader.
@@ -134,13 +149,18 @@ impl NodeRouter {
     }
 
     /// Answers a request here or at the leader. Returns its label for the metrics, and the response.
-    pub(crate) fn answer<'a>(&'a self, call: &'a mut RequestContext, body: &'a mut Receiving) -> ApiFuture<'a, (&'static str, Answer)> {
+    pub(crate) fn answer<'a>(
+        &'a self,
+        call: &'a mut RequestContext,
+        body: &'a mut Receiving,
+    ) -> ApiFuture<'a, (&'static str, Answer)> {
         Box::pin(self.answer_fresh(call, body))
     }
 
     async fn answer_fresh(&self, call: &mut RequestContext, body: &mut Receiving) -> (&'static str, Answer) {
-        let class = if call.origin.surface == Surface::Acme { Class::Leader } else { Class::of(call.method(), call.path()) };
-        if class == Class::ByDigest && millis(call) < self.fresh_until.load(Ordering::Relaxed) {
+        let class =
+            if call.origin.surface == Surface::Acme { Class::Leader } else { Class::of(call.method(), call.path()) };
+        if class == Class::ByDigest && self.skips_barrier(millis(call)) {
             let before = *self.commits.borrow();
             let answer = self.answer_as(class, Freshness::Current, call, body).await;
             // The content, or the right to it, may be only milliseconds old.
@@ -153,6 +173,12 @@ impl NodeRouter {
         let reads_here = class.is_pull() || (call.method().is_safe() && self.leads());
         let freshness = if reads_here { self.barrier(call).await } else { Freshness::Current };
         self.answer_as(class, freshness, call, body).await
+    }
+
+    /// Whether a read by digest needs no barrier. One request passes it early, so that the others never wait.
+    fn skips_barrier(&self, now: u64) -> bool {
+        let until = self.fresh_until.load(Ordering::Relaxed);
+        now + MAX_AGE / 5 < until || (now < until && self.extended.swap(until, Ordering::Relaxed) == until)
     }
 
     async fn barrier(&self, call: &RequestContext) -> Freshness {
@@ -177,11 +203,17 @@ impl NodeRouter {
             if upload.is_some() {
                 self.uploads.1.fetch_add(1, Ordering::SeqCst);
             }
+            let is_push = call.method() == Method::PUT && call.path().starts_with("/v2/");
+            if class == Class::Leader && change.is_some() && !is_push && answer.1.is_ok() {
+                call.app.clock().sleep(Duration::from_millis(MAX_AGE)).await;
+            }
             return answer;
         }
         drop(change);
         // A node without the database sends its pulls to a follower too.
-        let takes_it = || class.is_pull() && freshness != Freshness::Behind && matches!(*self.role.borrow(), Role::Follower { .. });
+        let takes_it = || {
+            class.is_pull() && freshness != Freshness::Behind && matches!(*self.role.borrow(), Role::Follower { .. })
+        };
         if call.head.extensions.get::<Forwarded>().is_some() && !takes_it() {
             return (FORWARDED, Ok(v2::bare(StatusCode::MISDIRECTED_REQUEST)));
         }
@@ -204,7 +236,8 @@ impl NodeRouter {
             Box::pin(call.model().refresh()).await?;
             self.refreshed.fetch_max(commits, Ordering::Release);
         }
-        if class == Class::Diagnosis && matches!(call.credentials(), Ok(ClientCredentials::Session(_))) && !self.leads() {
+        if class == Class::Diagnosis && matches!(call.credentials(), Ok(ClientCredentials::Session(_))) && !self.leads()
+        {
             Box::pin(call.authenticator().load_sessions()).await?;
         }
         let patience = match (class, freshness) {
@@ -229,18 +262,23 @@ impl NodeRouter {
     }
 
     /// Answers an authenticated pull at a follower. Only the leader has the mesh, the upstreams and the scanners.
-    pub(crate) fn pull<'a>(&'a self, call: &'a RequestContext, route: &'a Route, body: &'a mut Receiving) -> ApiFuture<'a, Answer> {
+    pub(crate) fn pull<'a>(
+        &'a self,
+        call: &'a RequestContext,
+        route: &'a Route,
+        body: &'a mut Receiving,
+    ) -> ApiFuture<'a, Answer> {
         Box::pin(async move {
-        let patience = prefers_leader(call, route).await;
-        if let Some(patience) = patience
-            && let Some(response) = Box::pin(self.leader.forward(call, body, patience)).await?
-        {
-            return Ok(response);
-        }
-        match v2::handle(call, route, body).await {
-            Err(error) => Box::pin(self.after_failure(call, route, body, (error, patience.is_some()))).await,
-            answer => answer,
-        }
+            let patience = prefers_leader(call, route).await;
+            if let Some(patience) = patience
+                && let Some(response) = Box::pin(self.leader.forward(call, body, patience)).await?
+            {
+                return Ok(response);
+            }
+            match v2::handle(call, route, body).await {
+                Err(error) => Box::pin(self.after_failure(call, route, body, (error, patience.is_some()))).await,
+                answer => answer,
+            }
         })
     }
 
@@ -286,8 +324,12 @@ async fn logs_in_at_leader(call: &RequestContext, body: &mut Receiving) -> Resul
         let form = Box::pin(body.collect_short(MAX_FORM, "a form")).await?;
         let form = Query::parse(std::str::from_utf8(&form).ok())?;
         let login = form.one("username")?.zip(form.one("password")?);
-        login.map(|(name, password)| ClientCredentials::Basic { name: name.into(), password: ClientSecret::new(password) })
-    } else if call.headers().get(http::header::AUTHORIZATION).is_some_and(|it| it.as_bytes().starts_with(b"Bearer v1.")) {
+        login.map(|(name, password)| ClientCredentials::Basic {
+            name: name.into(),
+            password: ClientSecret::new(password),
+        })
+    } else if call.headers().get(http::header::AUTHORIZATION).is_some_and(|it| it.as_bytes().starts_with(b"Bearer v1."))
+    {
         // The usual case, a token of this site, is not parsed twice.
         None
     } else {
@@ -306,7 +348,9 @@ async fn prefers_leader(call: &RequestContext, route: &Route) -> Option<Duration
         Route::Blob { digest, .. } => {
             registry.is_proxied(name) && Box::pin(registry.cached_blob_needs_leader(&permit()?, digest)).await
         }
-        Route::Manifest { reference, .. } => registry.manifest_needs_leader(&permit()?, reference, call.is_head()).await,
+        Route::Manifest { reference, .. } => {
+            registry.manifest_needs_leader(&permit()?, reference, call.is_head()).await
+        }
         Route::Referrers { digest, .. } => Box::pin(registry.referrers_need_leader(&permit()?, digest)).await,
         Route::Tags { .. } => registry.is_proxied(name) && permit().is_some(),
         Route::Base | Route::Catalog | Route::Upload { .. } | Route::Uploads { .. } => false,

@@ -42,8 +42,10 @@ impl Authenticator {
     pub async fn share_sessions(&mut self, site: &NodeSecret) -> Result<(), AuthError> {
         let derive = |context| blake3::derive_key(context, &site.seed());
         self.carrier = Sealer::of(&NodeSecret::from_seed(derive("portolan carried passwords 1")));
-        self.sessions = Sessions::new(Key::new(&derive("portolan csrf tokens 1")).ok_or_else(|| damaged("the site's key"))?);
-        self.session_epoch = Duration::from_millis(self.parts.clock.now().0).saturating_sub(self.parts.clock.monotonic());
+        self.sessions =
+            Sessions::new(Key::new(&derive("portolan csrf tokens 1")).ok_or_else(|| damaged("the site's key"))?);
+        self.session_epoch =
+            Duration::from_millis(self.parts.clock.now().0).saturating_sub(self.parts.clock.monotonic());
         self.stored_sessions = Some(StoredSessions::default());
         Ok(self.load_sessions().await?)
     }
