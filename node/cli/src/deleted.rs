@@ -106,7 +106,7 @@ fn image_row(image: &ImageOnHold) -> Vec<String> {
     let deleted = match (&image.deleted, &image.deleted_project) {
         (Some(by), _) => origin(by),
         (None, Some(id)) => format!("with project {id}"),
-        (None, None) => "its push is void".into(),
+        (None, None) => "its push is void, or its history was removed".into(),
     };
     let name = format!("{}@{}", image.repository, image.digest);
     vec![name, image.tags.join(","), bytes(image.size), bytes(image.stored), deleted, moment(image.until)]

@@ -217,11 +217,13 @@ impl Admin {
             let before = match (has_honest_head, compromised.requested(&head), is_undo(&head)) {
                 // A delete of this head alone lets the honest one count.
                 (true, true, _) => None,
-                (false, true, _) | (false, _, true) => match self.version_before(head.record.id(), &is_skipped).await? {
-                    // A reversal stands once the version that it restored has been cut.
-                    (None, true) if is_undo(&head) => continue,
-                    (before, _) => before,
-                },
+                (false, true, _) | (false, _, true) => {
+                    match self.version_before(head.record.id(), &is_skipped).await? {
+                        // A reversal stands once the version that it restored has been cut.
+                        (None, true) if is_undo(&head) => continue,
+                        (before, _) => before,
+                    }
+                }
                 _ => continue,
             };
             let digest = before.as_ref().and_then(named_digest);

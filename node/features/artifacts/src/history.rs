@@ -25,7 +25,10 @@ pub const MOST: usize = 1000;
 #[derive(Debug, thiserror::Error)]
 pub enum RecordsError {
     /// No record of it exists.
-    #[error("this site has no record of that: check the repository, tag and digest, and `portolan recycle-bin list`")]
+    #[error(
+        "this site has no record of that: check the repository, tag and digest, and `portolan recycle-bin list`. \
+         Deletes are forgotten after gc.history"
+    )]
     Unknown,
     /// There is nothing to undo or to choose.
     #[error(
@@ -146,7 +149,10 @@ impl Artifacts {
         let (records, trust) = (meta.held_records(ids).await?, meta.trust());
         let mut versions = Vec::new();
         for held in &records {
-            versions.push(HistoryEntry { earlier_removed: meta.follows_removed(held).await?, ..history_entry(&trust, held) });
+            versions.push(HistoryEntry {
+                earlier_removed: meta.follows_removed(held).await?,
+                ..history_entry(&trust, held)
+            });
         }
         Ok(versions)
     }

@@ -57,6 +57,7 @@ impl Webhooks {
         let project = self.model.read(|snapshot| snapshot.project_of(&record.scope()).map(|found| found.name.clone()));
         let (Some(body), Some(project)) = (record.body(), project) else { return Ok(None) };
         let change = match body.kind {
+            RecordKind::MANIFEST if body.actor == storage::meta::redb::HistoryStep::ACTOR => None,
             RecordKind::TAG => self.tag_change(held).await?,
             RecordKind::MANIFEST => self.manifest_change(*place, held, tagged).await?,
             RecordKind::VERDICT => verdict_change(held),

@@ -255,7 +255,10 @@ impl Registry {
         let cached = self.cache.proxied(name).filter(|_| !is_pushed).map(|cache| self.cache.versions(&cache, tag));
         let has_moved = match &cached {
             Some(versions) => versions.iter().any(|digest| *digest != newest),
-            None => meta.tag_history(name, tag, 2).await.map_err(InternalError::from)?.len() > 1,
+            None => {
+                meta.tag_history(name, tag, 2).await.map_err(InternalError::from)?.len() > 1
+                    || !meta.former_targets(name, tag).await.map_err(InternalError::from)?.is_empty()
+            }
         };
         if !has_moved || !self.may_fall_back(name, tag) {
             return Ok(None);
@@ -334,8 +337,14 @@ impl Registry {
         tag: &Tag,
     ) -> Result<Vec<(Digest, Timestamp)>, InternalError> {
         let (history, mut seen) = (self.store.meta().tag_history(name, tag, MAX_VERSIONS).await?, BTreeSet::new());
-        let valid = history.into_iter().filter(|version| !version.is_void);
-        Ok(valid.map_while(|it| Some((it.digest?, it.at))).filter(|(digest, _)| seen.insert(*digest)).collect())
+        let former =
+            if history.len() < MAX_VERSIONS { self.store.meta().former_targets(name, tag).await? } else { Vec::new() };
+        let valid = history.into_iter().filter(|version| !version.is_void).map(|it| Some((it.digest?, it.at)));
+        Ok(valid
+            .chain(former.into_iter().map(Some))
+            .map_while(|version| version)
+            .filter(|(digest, _)| seen.insert(*digest))
+            .collect())
     }
 
     /// Forgets the stale tags, and the caches' earlier versions, that are no longer needed: in one repository, or in all.

@@ -1,5 +1,5 @@
 //! This site's part in ending history ([`protocol::cut`]): it keeps its running time, carries out the cuts that count,
-//! and writes cuts if it is an authority. State: one [`HistoryClock`], saved in the store.
+//! and writes cuts if it is an authority. State: one `HistoryClock`, saved in the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use protocol::identity::NodeKey;
 use protocol::record::{FormatLevel, ScopeId};
 use protocol::trust::MeshTrust;
 use serde::{Deserialize, Serialize};
-use storage::meta::MetaError;
 use storage::meta::redb::{HistoryCounts, HistoryStep, OldRecords};
+use storage::meta::{AuditContext, MetaError};
 
 use super::Site;
 use super::arrivals::{EVERY, Marks, mark, reached_by};
@@ -78,10 +78,11 @@ impl HistoryClock {
         self.contacts.insert(authority, (first, now));
     }
 
-    /// The authorities whose deletes this site can't have missed. One that has just returned still gets old cuts.
-    fn in_touch(&self, now: Timestamp, window: Duration) -> BTreeSet<NodeKey> {
-        let lasts = |(first, last): &(Timestamp, Timestamp)| last.since(*first) >= window && now.since(*last) < window / 2;
-        self.contacts.iter().filter(|(_, period)| lasts(period)).map(|(authority, _)| *authority).collect()
+    /// Whether this site can't have missed a delete. One that has just returned still gets old cuts.
+    fn in_touch(&self, now: Timestamp, window: Duration) -> bool {
+        let lasts =
+            |(first, last): &(Timestamp, Timestamp)| last.since(*first) >= window && now.since(*last) < window / 2;
+        self.contacts.values().any(lasts)
     }
 }
 
@@ -239,42 +240,50 @@ impl HistoryWorker<'_> {
                 continue;
             }
             match Box::pin(self.cut_all()).await {
-                Ok(()) => (self.clock.lock().planned, done) = (running, old),
+                Ok(0) => (self.clock.lock().planned, done) = (running, old),
+                // A backlog may take several rounds.
+                Ok(_) => self.clock.lock().planned = running,
                 Err(error) => self.site.retry_later(&error).await,
             }
         }
     }
 
-    async fn cut_all(&self) -> Result<(), MetaError> {
+    /// Returns the number of records that were cut.
+    async fn cut_all(&self) -> Result<usize, MetaError> {
         let meta = self.site.store.meta();
         let mesh = *meta.trust().mesh();
         let mut scopes = vec![ScopeId::trust(&mesh), ScopeId::mesh_wide(&mesh), ScopeId::personal(&mesh)];
         scopes.extend(meta.scopes().await?.into_iter().map(|(_, scope)| scope));
+        let mut records = 0;
         for scope in scopes {
-            while !self.cut(scope).await? {
-                self.site.clock.sleep(MIN_PAUSE).await;
-            }
+            records += loop {
+                match self.cut(scope).await? {
+                    Some(records) => break records,
+                    None => self.site.clock.sleep(MIN_PAUSE).await,
+                }
+            };
         }
-        Ok(())
+        Ok(records)
     }
 
-    /// Cuts one scope. Returns `false` if that has to be tried again.
-    async fn cut(&self, scope: ScopeId) -> Result<bool, MetaError> {
+    /// Cuts one scope. Returns `None` if that has to be tried again.
+    async fn cut(&self, scope: ScopeId) -> Result<Option<usize>, MetaError> {
         let (site, trust) = (self.site, self.site.records.trust());
-        let Some((old, _)) = self.horizon(&trust) else { return Ok(true) };
+        let Some((old, _)) = self.horizon(&trust) else { return Ok(Some(0)) };
         let (store, tasks, now) = (Arc::clone(&site.store), self.scope.clone(), site.clock.now());
         let plan = move || store.meta().plan_cuts((scope, trust), &old, now, &|| tasks.is_stopping());
-        let plan = self.scope.run_blocking("plan cuts", plan).await.map_err(|lost| MetaError::Engine(lost.to_string()))?;
-        let Some(plan) = plan? else { return Ok(false) };
+        let plan =
+            self.scope.run_blocking("plan cuts", plan).await.map_err(|lost| MetaError::Engine(lost.to_string()))?;
+        let Some(plan) = plan? else { return Ok(None) };
         // A record after the site's departure would be void.
         if site.is_leaving() || has_left(site.store.meta()).await? {
-            return Ok(true);
+            return Ok(Some(0));
         }
         let written = site.store.meta().write_cuts(plan, site.store.due(), &site.own_context("history")).await?;
         if let Some(records @ 1..) = written {
             tracing::info!(records, "overwritten and deleted versions were cut from the history");
         }
-        Ok(written.is_some())
+        Ok(written)
     }
 
     async fn carry_out(&self) {
@@ -301,7 +310,8 @@ impl HistoryWorker<'_> {
         let site = self.site;
         let _moving = site.moving_records.lock().await;
         let in_touch = self.clock.lock().in_touch(site.clock.now(), self.window);
-        let step = HistoryStep { in_touch, due: site.store.due(), act: site.own_context("history") };
+        let act = AuditContext { actor: HistoryStep::ACTOR.into(), ..site.own_context("history") };
+        let step = HistoryStep { in_touch, due: site.store.due(), act };
         let Some(moved) = site.store.meta().step_history(step).await? else { return Ok(false) };
         if let Some(member) = site.member().filter(|_| !moved.is_empty()) {
             member.refresh(moved).await;

@@ -113,7 +113,8 @@ impl Site {
         // In a project that the site no longer reads, it neither gets cuts nor sends records.
         let theirs: Option<Sums> = self.ask_about_records(node, WRITTEN_HEAD, Some(last)).await;
         let roster = self.records.present();
-        let agrees = |(scope, sum): (&ScopeId, &u128)| here.sums.get(scope) == Some(sum) || !roster.may_hold(&node, scope);
+        let agrees =
+            |(scope, sum): (&ScopeId, &u128)| here.sums.get(scope) == Some(sum) || !roster.may_hold(&node, scope);
         Ok(theirs.is_some_and(|theirs| theirs.iter().all(agrees)))
     }
 

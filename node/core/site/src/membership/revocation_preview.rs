@@ -118,7 +118,9 @@ impl Site {
         if draft.cuts_off(level) {
             warnings.push("until all sites are upgraded, a later time can't bring these records back".into());
         }
-        if let Some(window) = self.window_of_cuts().await?.filter(|window| draft.since().plus(*window) < draft.order().now) {
+        if let Some(window) =
+            self.window_of_cuts().await?.filter(|window| draft.since().plus(*window) < draft.order().now)
+        {
             warnings.push(format!(
                 "that time is more than {} ago (gc.history): what {site} overwrote or deleted before then may not come \
                  back, and such tags are then absent",

@@ -114,7 +114,10 @@ impl Placement {
             }
         };
         self.each_record(None, add).await?;
-        if received.statement.receiver.is_none() || left.early + left.unadmitted > 0 || !seen.covers(&received.inventory) {
+        if received.statement.receiver.is_none()
+            || left.early + left.unadmitted > 0
+            || !seen.covers(&received.inventory)
+        {
             left.cuts = cuts;
             return Ok(new);
         }

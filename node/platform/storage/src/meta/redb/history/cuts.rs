@@ -30,7 +30,10 @@ pub(in crate::meta::redb) enum Fate {
     Stays,
     Anchor,
     /// Dropped by this cut, which has counted since this stamp.
-    Dropped { by: RecordId, since: u64 },
+    Dropped {
+        by: RecordId,
+        since: u64,
+    },
 }
 
 impl Fate {

@@ -48,7 +48,8 @@ fn image(repository: &RepositoryName, at: Timestamp) -> Result<PublishManifest, 
     };
     let layers: Vec<_> = (0..10).map(|seed| blob("layer.v1.tar+gzip", seed)).collect();
     let kind = "application/vnd.oci.image.manifest.v1+json";
-    let body = json!({ "schemaVersion": 2, "mediaType": kind, "config": blob("config.v1+json", at.0), "layers": layers });
+    let body =
+        json!({ "schemaVersion": 2, "mediaType": kind, "config": blob("config.v1+json", at.0), "layers": layers });
     let bytes = Bytes::from(body.to_string());
     let parsed = Manifest::parse(&bytes, None).map_err(invalid)?;
     let act = AuditContext { actor: "robot$ci".into(), at, request: "fill".into(), via: ActorOrigin::default() };
@@ -58,7 +59,8 @@ fn image(repository: &RepositoryName, at: Timestamp) -> Result<PublishManifest, 
 
 /// The tag and the manifest of an image, and then their deletes.
 fn versions(scope: ScopeId, image: &PublishManifest) -> Vec<(Topic, Option<Vec<u8>>)> {
-    let claims = image.blobs.iter().map(|blob| BlobClaim { digest: blob.digest, size: blob.size, root: Some(image.root) });
+    let claims =
+        image.blobs.iter().map(|blob| BlobClaim { digest: blob.digest, size: blob.size, root: Some(image.root) });
     let manifest = Topic::manifest(scope, &image.repository, &image.digest);
     let mut versions = vec![(manifest.clone(), author::pushed(image, claims))];
     for tag in &image.tags {
@@ -71,7 +73,13 @@ fn versions(scope: ScopeId, image: &PublishManifest) -> Vec<(Topic, Option<Vec<u
 
 impl MetaStore {
     /// Adds one image for every `every` milliseconds of a period, in one transaction and without events.
-    pub fn fill_history(&self, name: RepositoryName, fill: HistoryFill, period: Range<u64>, every: usize) -> MetaFuture<'_, ()> {
+    pub fn fill_history(
+        &self,
+        name: RepositoryName,
+        fill: HistoryFill,
+        period: Range<u64>,
+        every: usize,
+    ) -> MetaFuture<'_, ()> {
         self.write(move |writing| {
             let (scope, at) = writing.tables.named(&name)?.ok_or_else(|| invalid("the project does not exist"))?;
             let (mut times, event) = (period.clone().step_by(every).map(Timestamp), writing.totals.next_event);
@@ -79,7 +87,9 @@ impl MetaStore {
             let clock = std::mem::take(&mut writing.author_state.last);
             match fill {
                 HistoryFill::Live => times.try_for_each(|time| writing.fill_live(&at, image(&name, time)?))?,
-                HistoryFill::Deleted => times.try_for_each(|time| writing.fill_deleted(scope, &image(&name, time)?).map(drop))?,
+                HistoryFill::Deleted => {
+                    times.try_for_each(|time| writing.fill_deleted(scope, &image(&name, time)?).map(drop))?
+                }
                 HistoryFill::Aside => writing.fill_aside(scope, &first, times.count())?,
                 HistoryFill::Named => writing.fill_names(scope, times, &first.act)?,
             }
@@ -104,19 +114,24 @@ impl Writing<'_> {
     fn fill_live(&mut self, at: &StoredRepository, image: PublishManifest) -> Result<(), Failure> {
         for blob in &image.blobs {
             if !self.tables.links.has(&tables::item(at, &blob.digest))? {
-                let row = BlobRow { size: blob.size, root: ContentRoot([0; 32]), committed: image.due, quarantined: None };
+                let row =
+                    BlobRow { size: blob.size, root: ContentRoot([0; 32]), committed: image.due, quarantined: None };
                 self.link(at, &blob.digest, row, image.due, image.due)?;
             }
         }
         self.publish_manifest(&image)?;
-        self.publish_manifest(&PublishManifest { tags: vec!["latest".parse::<Tag>().map_err(invalid)?], ..image }).map(drop)
+        self.publish_manifest(&PublishManifest { tags: vec!["latest".parse::<Tag>().map_err(invalid)?], ..image })
+            .map(drop)
     }
 
     fn fill_deleted(&mut self, scope: ScopeId, image: &PublishManifest) -> Result<Vec<StoredRecord>, Failure> {
         let mut written: Vec<StoredRecord> = Vec::new();
         for (topic, value) in versions(scope, image) {
             let prev = self.view(|view, _, _| view.resolve(&topic))?;
-            let record = self.author.write(&mut self.author_state, topic, value.as_deref(), &prev, &image.act).map_err(invalid)?;
+            let record = self
+                .author
+                .write(&mut self.author_state, topic, value.as_deref(), &prev, &image.act)
+                .map_err(invalid)?;
             self.keep(&record, value.as_deref())?;
             self.view(|view, set, trust| view.insert(set, trust, &record.id()))?;
             written.push(StoredRecord { record, value: value.map(Into::into) });
@@ -134,7 +149,12 @@ impl Writing<'_> {
         Ok(())
     }
 
-    fn fill_names(&mut self, scope: ScopeId, times: impl Iterator<Item = Timestamp>, act: &AuditContext) -> Result<(), Failure> {
+    fn fill_names(
+        &mut self,
+        scope: ScopeId,
+        times: impl Iterator<Item = Timestamp>,
+        act: &AuditContext,
+    ) -> Result<(), Failure> {
         // The records of an image lie seconds apart at least.
         let times = times.flat_map(|time| (0..RECORDS).map(move |nth| time.0 + nth * 2000));
         let names: Vec<_> = times.map(|time| RecordName { time: Timestamp(time), id: time.to_le_bytes() }).collect();

@@ -2,17 +2,47 @@
 
 use std::collections::BTreeSet;
 
+use protocol::identity::NodeKey;
 use protocol::record::{Record, RecordKind, StoredRecord};
 use protocol::view::{Topic, ViewStore as _};
-use protocol::{Digest, RepositoryName, Timestamp};
+use protocol::{Digest, RepositoryName, Tag, Timestamp};
 
-use super::HistoryStep;
+use super::{FORMER, HistoryStep};
 use crate::meta::redb::failure::Failure;
 use crate::meta::redb::tables::StoredRepository;
 use crate::meta::redb::writing::Writing;
 use crate::meta::redb::{records, tables};
-use crate::meta::rows::EntryRow;
-use crate::meta::{TagVersion, entry};
+use crate::meta::rows::{EntryRow, ProjectRow};
+use crate::meta::{MetaFuture, MetaStore, TagVersion, entry};
+
+/// Most former targets that are kept of one tag.
+const MAX_FORMER: usize = 16;
+
+/// The stored manifests that a tag's removed versions named, newest first, each with its time and author.
+type FormerTargets = Vec<(Digest, Timestamp, NodeKey)>;
+
+fn former(tag: &Topic) -> Vec<u8> {
+    tables::join(&[FORMER, &records::topic(tag)])
+}
+
+impl MetaStore {
+    /// The last manifests stored here that a tag named in versions which cuts removed, newest first. Those that a stolen
+    /// site set are left out.
+    pub fn former_targets<'a>(
+        &'a self,
+        name: &'a RepositoryName,
+        tag: &'a Tag,
+    ) -> MetaFuture<'a, Vec<(Digest, Timestamp)>> {
+        self.read(|view| {
+            let project = view.projects()?.get::<ProjectRow>(name.project_str().as_bytes())?;
+            let Some(ProjectRow { scope, .. }) = project else { return Ok(Vec::new()) };
+            let mut targets: FormerTargets =
+                view.history()?.get(&former(&Topic::tag(scope, name, tag)))?.unwrap_or_default();
+            targets.retain(|(.., author)| self.trust().compromised_since(author).is_none());
+            Ok(targets.into_iter().map(|(digest, at, _)| (digest, at)).collect())
+        })
+    }
+}
 
 impl Writing<'_> {
     fn repository_of(&self, topic: &Topic, name: RepositoryName) -> Result<Option<StoredRepository>, Failure> {
@@ -36,6 +66,7 @@ impl Writing<'_> {
     pub(super) fn save_what_is_needed(&mut self, held: &StoredRecord, step: &HistoryStep) -> Result<(), Failure> {
         let Some(topic) = Topic::of(&held.record) else { return Ok(()) };
         if topic.kind == RecordKind::TAG {
+            self.save_former_target(&topic, held)?;
             return self.save_untagged_time(&topic, held);
         }
         let Some((at, digest)) = self.manifest_of(&topic)? else { return Ok(()) };
@@ -52,6 +83,23 @@ impl Writing<'_> {
             self.try_to_write(topic, None, step)?;
         }
         Ok(())
+    }
+
+    /// A site that can't fetch a tag's newest image falls back to an earlier one, however long ago the tag moved.
+    fn save_former_target(&mut self, topic: &Topic, held: &StoredRecord) -> Result<(), Failure> {
+        let state = self.view(|view, _, _| view.kept().version(&held.record.id()))?;
+        let version = TagVersion::read(held).ok().filter(|_| state.is_some_and(|state| state.void.is_none()));
+        let Some((version, (name, _))) = version.zip(topic.key.as_tag()) else { return Ok(()) };
+        let Some(digest) = version.digest else { return self.tables.history.remove(&former(topic)).map(drop) };
+        let Some(at) = self.repository_of(topic, name)? else { return Ok(()) };
+        if !self.tables.manifests.has(&tables::item(&at, &digest))? {
+            return Ok(());
+        }
+        let mut targets: FormerTargets = self.tables.history.get(&former(topic))?.unwrap_or_default();
+        targets.retain(|(known, ..)| *known != digest);
+        targets.insert(0, (digest, version.at, held.record.author()));
+        targets.truncate(MAX_FORMER);
+        self.tables.history.put(&former(topic), &targets)
     }
 
     /// Retention counts an untagged image's age from the time its last tag left it, which may be longer than a window.
@@ -75,7 +123,8 @@ impl Writing<'_> {
     fn is_named_by_this_site(&mut self, of: &Topic, at: &StoredRepository, digest: Digest) -> Result<bool, Failure> {
         let (mut open, mut seen, mut names) = (vec![digest], BTreeSet::from([digest]), super::CutNames::default());
         while let Some(digest) = open.pop() {
-            let (tags, parents) = (self.tags_of(at, &digest)?, self.tables.parents.digests(&tables::item(at, &digest))?);
+            let (tags, parents) =
+                (self.tags_of(at, &digest)?, self.tables.parents.digests(&tables::item(at, &digest))?);
             let tags = tags.iter().map(|tag| Topic::tag(of.scope, &at.name, tag));
             for topic in tags.chain(parents.iter().map(|parent| Topic::manifest(of.scope, &at.name, parent))) {
                 let Some(live) = self.view(|view, _, _| view.topic(&topic).live)? else { continue };
@@ -104,6 +153,7 @@ impl Writing<'_> {
         if self.tables.topics.has(&records::topic(topic))? {
             return Ok(());
         }
+        self.tables.history.remove(&former(topic))?;
         // The row of the latest change stays: amendments are based on its number.
         if let Some(EntryRow { at, value: None }) = self.tables.entries.get(&entry::key(topic))?
             && at < self.totals.entries

@@ -44,6 +44,8 @@ const CLOCK: &[u8] = b"c";
 const QUEUE: &[u8] = b"q";
 /// This prefix, an author and an incarnation → the last position among its removed records.
 const LAST: &[u8] = b"l";
+/// This prefix and the topic of a tag → the targets of its removed versions.
+const FORMER: &[u8] = b"f";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct State {
@@ -51,6 +53,8 @@ struct State {
     final_through: u64,
     /// Set after a cut stopped counting, until its effects are undone.
     review: Option<Review>,
+    /// Whether the cuts in the queue have removed a live tag or manifest.
+    took_live: bool,
     /// The authors of the stored cuts.
     authors: BTreeSet<NodeKey>,
     erased: u64,
@@ -77,7 +81,7 @@ pub(super) struct Mark {
     dropped_by: Option<RecordId>,
 }
 
-/// Cuts that removed live images although this site was in touch with their author: a sign of theft.
+/// Cuts that removed live images although this site was in touch with an authority: a sign of theft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SuspectCuts {
     /// Their author.

@@ -163,9 +163,10 @@ impl MetaStore {
                     return Ok(None);
                 }
                 let lookup = Lookup { tables: self.shared.view()?.all()?, unmarked, failure: RefCell::default() };
-                let page = lookup.tables.topics.page(&prefix, after.as_ref().map(RecordKey::as_bytes), PAGE, |key, _| {
-                    RecordKey::from_bytes(key.to_vec()).map(Some).ok_or_else(|| "the topic can't be read".into())
-                })?;
+                let page =
+                    lookup.tables.topics.page(&prefix, after.as_ref().map(RecordKey::as_bytes), PAGE, |key, _| {
+                        RecordKey::from_bytes(key.to_vec()).map(Some).ok_or_else(|| "the topic can't be read".into())
+                    })?;
                 after = page.items.last().cloned();
                 for key in page.items {
                     let is_old = |record: &Record| lookup.with(|tables| old.include(tables, record));
@@ -197,7 +198,12 @@ impl MetaStore {
 
     /// Signs the cuts of a plan, one per transaction, for as long as its basis holds. Returns the number of names in
     /// them, or `None` if the plan was out of date.
-    pub async fn write_cuts(&self, plan: CutPlan, due: Timestamp, act: &AuditContext) -> Result<Option<usize>, MetaError> {
+    pub async fn write_cuts(
+        &self,
+        plan: CutPlan,
+        due: Timestamp,
+        act: &AuditContext,
+    ) -> Result<Option<usize>, MetaError> {
         let CutPlan { basis, mut latest, cuts } = plan;
         let (mut trust, mut names) = (Arc::clone(&basis.trust), 0);
         let merges = if cuts.is_empty() { 0 } else { latest.len().saturating_sub(2) / (MAX_PREV - 1) };

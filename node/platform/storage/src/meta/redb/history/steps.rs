@@ -41,12 +41,17 @@ pub(super) struct Queued {
 /// Intent: do the next piece of work on the history.
 #[derive(Clone, Debug)]
 pub struct HistoryStep {
-    /// The authorities whose deletes this site can't have missed. See [`SuspectCuts`].
-    pub in_touch: BTreeSet<NodeKey>,
+    /// Whether this site has been in touch with an authority for a window. See [`SuspectCuts`].
+    pub in_touch: bool,
     /// As in [`crate::meta::PublishManifest`].
     pub due: Timestamp,
     /// The actor and time of the records that the step writes.
     pub act: AuditContext,
+}
+
+impl HistoryStep {
+    /// The actor of the records that steps write. They change no image, so they cause no event.
+    pub const ACTOR: &str = "portolan:history";
 }
 
 /// The records that one step takes out of the view.
@@ -87,7 +92,7 @@ impl Batch {
 }
 
 impl MetaStore {
-    /// Does the next piece of work. Returns the records that entered or left the set, or `None` if there is no work.
+    /// Does the next piece of work. Returns the records that may have entered or left the set, or `None` if there is no work.
     pub async fn step_history(&self, step: HistoryStep) -> Result<Option<Vec<RecordId>>, MetaError> {
         let has_work = self.read(|view| {
             let (history, oldest) = (view.history()?, view.aside()?.aside_after(0, 1)?.pop());
@@ -138,8 +143,10 @@ impl Writing<'_> {
                 if let Some(held) = self.tables.library().get(&id)? {
                     batch.add(&self.tables, held)?;
                 } else if since.is_some() && cut.drop.has(name) && !self.tables.is_dropped(&queued.scope, &id)? {
-                    self.change_mark(&id, |mark| mark.dropped_by = Some(queued.cut))?;
-                    bereft.extend(self.tables.followers_of(&id)?.iter().map(protocol::record::Record::id));
+                    for next in self.tables.followers_of(&id)?.iter().filter(|next| next.scope() == queued.scope) {
+                        self.change_mark(&id, |mark| mark.dropped_by = Some(queued.cut))?;
+                        bereft.push(next.id());
+                    }
                 }
             }
             queued.done += 1;
@@ -153,20 +160,23 @@ impl Writing<'_> {
             self.tables.history.remove(key)?;
         }
         let author = self.tables.library().promised_id(&queued.cut)?.record.author();
-        if let Some(since) = since.filter(|_| step.in_touch.contains(&author))
-            && !self.tables.is_let_go(&queued.scope)?
-        {
-            self.count_live(&batch, author, since)?;
+        if !self.tables.is_let_go(&queued.scope)? {
+            self.count_live(&batch, author, since.filter(|_| step.in_touch))?;
+        }
+        if !self.tables.history.any(QUEUE)? && self.tables.history.state()?.took_live {
+            self.change_history(|state| state.took_live = false)?;
+            self.alert_workers();
         }
         let mut changed = self.take_out(&batch, step)?;
         // The predecessor that these records waited for will never come.
         self.rewrite_hidden(&bereft, &mut changed)?;
         self.follow_history(changed, step.due)?;
-        Ok(batch.drops.iter().map(|(held, _)| held.record.id()).collect())
+        // With the records of a cut that has stopped counting: they were not offered to peers while it did.
+        Ok(batch.seen.into_iter().collect())
     }
 
-    /// Adds the live tags and manifests of a batch to the suspect cuts.
-    fn count_live(&mut self, batch: &Batch, author: NodeKey, since: u64) -> Result<(), Failure> {
+    /// Notes the live tags and manifests of a batch. They make a cut suspect if its stamp is given.
+    fn count_live(&mut self, batch: &Batch, author: NodeKey, since: Option<u64>) -> Result<(), Failure> {
         let all = batch.anchors.iter().chain(batch.drops.iter().map(|(held, _)| held));
         let live = self.view(|view, _, _| {
             let is_live = |held: &&StoredRecord| {
@@ -179,9 +189,16 @@ impl Writing<'_> {
             return Ok(());
         }
         self.change_history(|state| {
-            let earlier = state.suspect.filter(|(cuts, stamp)| cuts.author == author && *stamp > state.final_through);
-            let removed = live + earlier.map_or(0, |(cuts, _)| cuts.removed);
-            state.suspect = Some((SuspectCuts { author, removed }, since));
+            if !std::mem::replace(&mut state.took_live, true) {
+                tracing::warn!(%author, "a cut removes live images: this site missed their deletes, or it is forged");
+            }
+            let Some(since) = since else { return };
+            let earlier = state.suspect.filter(|(_, stamp)| *stamp > state.final_through);
+            // The first suspect stays, so that a thief can't replace it by another.
+            if earlier.is_none_or(|(cuts, _)| cuts.author == author) {
+                let removed = live + earlier.map_or(0, |(cuts, _)| cuts.removed);
+                state.suspect = Some((SuspectCuts { author, removed }, since));
+            }
         })
     }
 
@@ -248,9 +265,10 @@ impl Writing<'_> {
     }
 
     fn review_anchors(&mut self, after: RecordId, due: Timestamp) -> Result<(), Failure> {
-        let page = self.tables.cut_marks.page(&[], Some(&after.0), STEP, |id, mark| {
-            Ok(Some((read_id(id)?, rows::decode::<Mark>(mark)?)))
-        })?;
+        let page = self
+            .tables
+            .cut_marks
+            .page(&[], Some(&after.0), STEP, |id, mark| Ok(Some((read_id(id)?, rows::decode::<Mark>(mark)?))))?;
         let (mut names, mut freed) = (CutNames::default(), Vec::new());
         for (id, _) in page.items.iter().filter(|(_, mark)| mark.is_anchor) {
             if names.fate(&self.tables, &self.tables.library().promised_id(id)?.record)? == Fate::Stays {
@@ -265,9 +283,13 @@ impl Writing<'_> {
         if review.is_none() { self.end_review(due) } else { Ok(()) }
     }
 
-    fn end_review(&mut self, due: Timestamp) -> Result<(), Failure> {
-        // Workers see no restored record arrive, but they look at everything again when trust is replaced.
+    /// Workers see no record leave or return, but they look at everything again when trust is replaced.
+    fn alert_workers(&mut self) {
         self.trust = Arc::new(MeshTrust::clone(&self.trust));
+    }
+
+    fn end_review(&mut self, due: Timestamp) -> Result<(), Failure> {
+        self.alert_workers();
         // A deleted project may have got back pushes that its delete had not seen.
         let mut changed = ViewChanges::default();
         for scope in self.tables.facts.page(&[], None, usize::MAX, tables::read_named)?.items {

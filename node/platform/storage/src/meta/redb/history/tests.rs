@@ -11,7 +11,8 @@ use protocol::ledger::{Identity, Ledger};
 use protocol::record::governed::{LabelAssignment, LabelAssignmentKey};
 use protocol::record::{GrantAction, RecordKey, RecordKind, RecordLookup as _, ValueLayout as _};
 use protocol::trust::{
-    Compromise, EndorsementLists, Grant, GrantRight, IdBlock, Revocation, RevocationVerdict, RightExtent, Target, list_digest,
+    Compromise, EndorsementLists, Grant, GrantRight, IdBlock, Revocation, RevocationVerdict, RightExtent, Target,
+    list_digest,
 };
 use protocol::view::Topic;
 use protocol::{Digest, Reference};
@@ -43,7 +44,15 @@ impl std::ops::Deref for Node {
 impl Node {
     fn open(disk: SimDisk, author: &Author) -> Self {
         let (fs, path, health, scope) = (disk.file_system(), PATH.into(), Health::new(), TaskScope::new());
-        let meta = MetaStore::open(OpenMetaStore { fs, path, cache: 1 << 24, sync: true, health, author: author.clone(), scope });
+        let meta = MetaStore::open(OpenMetaStore {
+            fs,
+            path,
+            cache: 1 << 24,
+            sync: true,
+            health,
+            author: author.clone(),
+            scope,
+        });
         Self { site: Site { meta: Arc::new(meta.unwrap()) }, disk, author: author.clone() }
     }
 
@@ -81,7 +90,9 @@ impl Node {
                 writing.publish_manifest(&PublishManifest { tags, act: act(time), ..manifest("p/a", &name) })?;
             }
             writing.publish_manifest(&PublishManifest { tags: vec![tag("latest")], ..manifest("p/a", name) })?;
-            names().try_for_each(|name| writing.delete_manifest(&repository("p/a"), &blob(&name), at(90), &act(5000)).map(drop))
+            names().try_for_each(|name| {
+                writing.delete_manifest(&repository("p/a"), &blob(&name), at(90), &act(5000)).map(drop)
+            })
         });
         work.await.unwrap();
     }
@@ -107,8 +118,7 @@ impl Node {
     }
 
     async fn step(&self) -> bool {
-        let in_touch = self.trust().nodes().collect();
-        self.step_history(HistoryStep { in_touch, due: at(90), act: act(7000) }).await.unwrap().is_some()
+        self.step_history(HistoryStep { in_touch: true, due: at(90), act: act(7000) }).await.unwrap().is_some()
     }
 
     async fn settle(&self) {
@@ -155,7 +165,8 @@ async fn mesh<const N: usize>() -> (Ledger, [Node; N]) {
     let mut root = Ledger::open(Identity { secret, root: key, grant: RecordId::NONE }, [], Incarnation(1));
     let nodes: [Node; N] = std::array::from_fn(|number| {
         let secret = NodeSecret::from_seed([number as u8; 32]);
-        let rights = [Push, Tag, Delete, Administer, Issue].map(|action| GrantRight { action, over: RightExtent::Everything });
+        let rights =
+            [Push, Tag, Delete, Administer, Issue].map(|action| GrantRight { action, over: RightExtent::Everything });
         let grant = Grant {
             node: secret.key(),
             site: format!("site-{number}"),
@@ -290,7 +301,7 @@ async fn no_power_cut_in_a_cut_or_a_compaction_changes_what_is_shown() {
         let node = Node::open(hub.disk.kill(), &hub.author);
         let first = node.disk.op_count();
         stop.inspect(|after| node.disk.stop_after(first + after));
-        let step = HistoryStep { in_touch: BTreeSet::new(), due: at(90), act: act(7000) };
+        let step = HistoryStep { in_touch: false, due: at(90), act: act(7000) };
         let _ = node.write_cuts(node.plan(u64::MAX).await, at(90), &act(6000)).await;
         let _ = node.age_history(Vec::new(), u64::MAX).await;
         while let Ok(Some(_)) = node.step_history(step.clone()).await {}
@@ -307,13 +318,16 @@ async fn no_power_cut_in_a_cut_or_a_compaction_changes_what_is_shown() {
     assert!(halfway >= 3);
 
     let length = |disk: &SimDisk| disk.file_system().file_len(Path::new(PATH)).unwrap().unwrap();
-    let compacted = Node::open(whole.disk.kill(), &hub.author).disk;
+    // It stays open, so that only the operations of the start are counted.
+    let started = Node::open(whole.disk.kill(), &hub.author);
+    let compacted = started.disk.clone();
     assert!(length(&compacted) < length(&hub.disk) / 2, "{} of {}", length(&compacted), length(&hub.disk));
     for part in 1..12 {
         let disk = whole.disk.kill();
         disk.stop_after(compacted.op_count() * part / 12);
         let (fs, health, author, scope) = (disk.file_system(), Health::new(), hub.author.clone(), TaskScope::new());
-        MetaStore::open(OpenMetaStore { fs, path: PATH.into(), cache: 1 << 24, sync: true, health, author, scope }).unwrap_err();
+        MetaStore::open(OpenMetaStore { fs, path: PATH.into(), cache: 1 << 24, sync: true, health, author, scope })
+            .unwrap_err();
         assert_eq!(Node::open(disk.crash(&mut rng), &hub.author).shown().await, before);
     }
 }
@@ -350,7 +364,11 @@ async fn an_untagged_image_keeps_its_age_and_a_deleted_one_loses_its_labels() {
     let scope = hub.scope_id().await;
     for (name, label) in [("deleted", 1), ("deleted", 2), ("untagged", 1)] {
         let key = LabelAssignmentKey { repository: repository("p/a"), digest: blob(name), label }.to_key();
-        hub.change(Write::Put(Topic { scope, kind: RecordKind::LABELLED, key }, LabelAssignment { at: at(50) }.to_bytes())).await;
+        hub.change(Write::Put(
+            Topic { scope, kind: RecordKind::LABELLED, key },
+            LabelAssignment { at: at(50) }.to_bytes(),
+        ))
+        .await;
     }
     hub.delete("deleted", 60).await;
     // Of the deleted entries, the latest stays.
