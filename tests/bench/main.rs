@@ -14,12 +14,15 @@ use crate::plan::{Plan, USAGE, names};
 use crate::report::Report;
 use crate::server::Ground;
 
+mod bucket;
 mod client;
+mod cluster;
 mod contest;
 mod data;
 mod engines;
 mod footprint;
 mod gate;
+mod history;
 mod http;
 mod links;
 mod listings;
@@ -114,8 +117,11 @@ fn measure(ground: &Ground, plan: &Plan) -> io::Result<String> {
     rights::run(ground, plan, &mut report)?;
     gate::run(ground, plan, &mut report)?;
     listings::run(ground, plan, &mut report)?;
+    history::run(ground, plan, &mut report);
     surveys::run(ground, plan, &mut report)?;
     mesh::run(ground, plan, &mut report)?;
+    bucket::run(ground, plan, &mut report)?;
+    cluster::run(ground, plan, &mut report)?;
     proxy::run(ground, plan, &mut report)?;
     links::run(ground, plan, &mut report)?;
     machine.push_str(&format!("- Load average at the end: {}\n- {} rounds", machine::load(), plan.rounds));

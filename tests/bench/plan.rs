@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::bucket;
 use crate::client::PushStyle;
 use crate::footprint::AT_ONCE;
 use crate::links;
@@ -73,6 +74,8 @@ pub(crate) enum Row {
     Gate,
     /// Lists of a large installation.
     Listings,
+    /// A node with three years of history, and pushes while it is cut.
+    History,
     /// Pulls and probes beside anonymous clients that request the costliest lists.
     Surveys,
     /// Eight sites.
@@ -83,6 +86,16 @@ pub(crate) enum Row {
     Rest,
     /// The disk of a site that pulls nothing, after many pushes.
     Growth,
+    /// Pushes into a bucket, and cold pulls from it.
+    Bucket,
+    /// Memory for large pushes into a bucket.
+    BucketMemory,
+    /// The delete requests of a large collection.
+    BucketGc,
+    /// Warm pulls at a follower.
+    Follower,
+    /// Pushes and pulls after the leader is killed.
+    Failover,
     /// Pulls through a cache, compared with direct pulls from the upstream.
     Proxy,
     /// Images over thin, lossy and shared links.
@@ -93,7 +106,7 @@ pub(crate) enum Row {
 
 impl Row {
     /// Every row, in the order in which they are measured.
-    pub(crate) const ALL: [Self; 26] = [
+    pub(crate) const ALL: [Self; 32] = [
         Self::Large1,
         Self::Large16,
         Self::Large64,
@@ -112,11 +125,17 @@ impl Row {
         Self::Rights,
         Self::Gate,
         Self::Listings,
+        Self::History,
         Self::Surveys,
         Self::Mesh,
         Self::Newcomer,
         Self::Rest,
         Self::Growth,
+        Self::Bucket,
+        Self::BucketMemory,
+        Self::BucketGc,
+        Self::Follower,
+        Self::Failover,
         Self::Proxy,
         Self::Links,
         Self::Deltas,
@@ -143,11 +162,17 @@ impl Row {
             Self::Rights => "rights",
             Self::Gate => "gate",
             Self::Listings => "listings",
+            Self::History => "history",
             Self::Surveys => "surveys",
             Self::Mesh => "mesh",
             Self::Newcomer => "newcomer",
             Self::Rest => "rest",
             Self::Growth => "growth",
+            Self::Bucket => "bucket",
+            Self::BucketMemory => "bucket-memory",
+            Self::BucketGc => "bucket-gc",
+            Self::Follower => "follower",
+            Self::Failover => "failover",
             Self::Proxy => "proxy",
             Self::Links => "links",
             Self::Deltas => "deltas",
@@ -291,9 +316,12 @@ impl Plan {
         }
         let pull = 4 * (self.large + self.cold * self.cold_blobs);
         let push = self.rounds * 5 * (self.pushed + self.small * self.pushes + 2 * LAYERS * self.layer);
-        let memory = AT_ONCE * self.weighed;
+        let in_bucket = if self.wants(Row::BucketMemory) { 2 * bucket::CLIENTS * self.pushed } else { 0 };
+        let memory = (AT_ONCE * self.weighed).max(in_bucket);
         // Twice what the bar allows.
         let records = self.records * 2 * 1024;
+        let records =
+            if self.wants(Row::History) && !self.quick { records.max(crate::history::DISK as usize) } else { records };
         (pull.max(push).max(memory).max(records) / 10 * 11) as u64
     }
 

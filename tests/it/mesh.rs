@@ -5,6 +5,7 @@ mod clocks;
 mod console;
 mod deletes;
 mod gates;
+mod history;
 mod https;
 mod immutable;
 mod last_copy;

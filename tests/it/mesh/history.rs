@@ -1,0 +1,253 @@
+//! History ends on real nodes, with a window of a second: nothing alive is lost, and nothing deleted comes back.
+
+use std::time::{Duration, SystemTime};
+
+use serde_json::{Value, json};
+use tests::node::{Setup, TestNode};
+use tests::{push, wait};
+
+use super::outcomes::kit::{agree, conflicts, pulls, put};
+use super::{SOON, invite, said, setup, site, tags, until_administered};
+
+const APP: &str = "library/app";
+
+/// Long enough for several windows and cuts.
+const WINDOWS: Duration = Duration::from_secs(3);
+
+fn set_window(setup: &mut Setup, window: &str) {
+    setup.environment.push(("PORTOLAN__GC__HISTORY".into(), window.into()));
+}
+
+fn start(window: &str, invitation: Option<String>) -> TestNode {
+    let mut setup = setup(invitation);
+    set_window(&mut setup, window);
+    let mut node = TestNode::with(setup);
+    node.setup_mut().environment.retain(|(name, _)| !name.ends_with("JOIN"));
+    node
+}
+
+fn join(hub: &TestNode, name: &str, window: &str, more: &[&str]) -> TestNode {
+    let node = start(window, Some(invite(hub, name, more)));
+    agree(hub, &node);
+    node
+}
+
+/// A site that is no authority, and an account that may push there.
+fn ship_of(hub: &TestNode) -> (TestNode, tests::web::Web) {
+    use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
+    enrol(&hub.admin(), "ann");
+    appoint(&hub.admin(), "library", "ann", 1);
+    let ship = join(hub, "ship", "1s", &[]);
+    until_let_in(&ship, "ann", PILOT);
+    let ann = ship.web().signed_in("ann", PILOT);
+    (ship, ann)
+}
+
+fn history(node: &TestNode) -> Value {
+    serde_json::from_str::<Value>(&node.cli(&["status", "--output", "json"]).stdout()).unwrap()["node"]["history"]
+        .take()
+}
+
+fn count(node: &TestNode, field: &str) -> u64 {
+    history(node)[field].as_u64().unwrap()
+}
+
+fn delete(node: &TestNode, digest: &str) {
+    node.admin().send("DELETE", &format!("/v2/{APP}/manifests/{digest}"), &[], &[]).expect(202);
+}
+
+/// Gives an image 90 tags so many times, and deletes it with all of them at once.
+fn churn(node: &TestNode, times: usize) {
+    let image = put(node, "library/app:churn", "churn");
+    for time in 0..times {
+        let tags: Vec<_> = (0..90).map(|number| format!("tag=t{time}-{number}")).collect();
+        push::manifest(&node.admin(), APP, &format!("{}?{}", image.digest, tags.join("&")), &image.manifest)
+            .expect(201);
+    }
+    delete(node, &image.digest);
+}
+
+fn until_erased(node: &TestNode, records: u64) {
+    wait::until("erased records", SOON, || {
+        let history = history(node);
+        (history["erased"].as_u64()? >= records && history["set_aside"] == 0).then_some(())
+    });
+}
+
+/// Writes enough history for a cut, and waits until all that is settled has been erased.
+fn forget(node: &TestNode) {
+    let erased = count(node, "erased");
+    churn(node, 2);
+    until_erased(node, erased + 360);
+}
+
+#[test]
+fn a_site_returns_after_many_windows_with_its_pushes_is_restored_and_leaves() {
+    let mut hub = start("1s", None);
+    let (mut ship, ann) = ship_of(&hub);
+    let gone = push::image(&ann, APP, "gone", "gone");
+    put(&hub, "library/app:latest", "old");
+    agree(&hub, &ship);
+    let folder = tempfile::tempdir().unwrap();
+    let backup = folder.path().join("backup").display().to_string();
+    ship.cli(&["backup", &backup]).expect_success();
+    hub.stop();
+    let own = push::image(&ann, APP, "own", "own");
+    ship.stop();
+    hub.restart();
+    delete(&hub, &gone.digest);
+    put(&hub, "library/app:latest", "between");
+    let latest = put(&hub, "library/app:latest", "new");
+    forget(&hub);
+    let versions = hub.cli(&["tag", "history", "library/app:latest"]).stdout();
+    assert!(versions.lines().count() == 3 && versions.ends_with("earlier versions were removed\n"), "{versions}");
+
+    for is_restored in [false, true] {
+        if is_restored {
+            ship.stop();
+            std::fs::remove_dir_all(ship.data()).unwrap();
+            ship.cli(&["restore", &backup]).expect_success();
+        }
+        ship.restart();
+        agree(&hub, &ship);
+        until_erased(&ship, 3);
+        for node in [&hub, &ship] {
+            assert_eq!((tags(node, APP), conflicts(node)), (vec!["latest".into(), "own".into()], vec![]));
+            node.web().get(&format!("/v2/{APP}/manifests/{}", gone.digest)).expect(404);
+            assert_eq!(history(node)["suspect_cut"], Value::Null);
+        }
+        pulls(&hub, "library/app:own", &own);
+        assert!(ship.web().get("/v2/library/app/manifests/latest").body == latest.manifest);
+    }
+    ship.cli(&["mesh", "leave", "--yes"]).expect_success();
+    assert_eq!(site(&hub, "ship").unwrap()["standing"], "ended");
+    assert_eq!(tags(&hub, APP), ["latest", "own"]);
+}
+
+#[test]
+fn bundles_carry_cuts_only_in_order_and_an_old_one_brings_nothing_back() {
+    let mut hub = start("1s", None);
+    let (mut ship, ann) = ship_of(&hub);
+    let gone = put(&hub, "library/app:gone", "gone");
+    let whole = push::image(&ann, APP, "latest", "old");
+    agree(&hub, &ship);
+    ship.stop();
+    let folder = tempfile::tempdir().unwrap();
+    let export = |name: &str, more: &[&str]| {
+        let file = folder.path().join(name).display().to_string();
+        said(&hub, &[&["bundle", "export", &file], more].concat());
+        file
+    };
+    let old = export("old", &["--since", "ship"]);
+    put(&hub, "library/app:latest", "new");
+    let first = export("first", &["--since", "ship"]);
+    delete(&hub, &gone.digest);
+    forget(&hub);
+    let second = export("second", &["--since", "ship"]);
+    hub.stop();
+    ship.restart();
+
+    let early = ship.cli(&["bundle", "import", &second]);
+    assert!(early.code() == Some(7) && early.everything().contains("Import the earlier bundles"), "{early:?}");
+    assert_eq!(history(&ship)["last_cut"], Value::Null);
+    for file in [&first, &second] {
+        said(&ship, &["bundle", "import", file]);
+    }
+    until_erased(&ship, 3);
+    assert_eq!(said(&ship, &["bundle", "import", &old])["new"]["records"], 0);
+    assert_eq!((tags(&ship, APP), conflicts(&ship)), (vec!["latest".into()], vec![]));
+    // No bundle had the new image, so the tag falls back to the version that was cut.
+    assert!(ship.web().get("/v2/library/app/manifests/latest").expect(200).body == whole.manifest);
+}
+
+#[test]
+fn a_revocation_undoes_the_hasty_cut_of_a_stolen_authority() {
+    let mut hub = start("35d", None);
+    let thief = join(&hub, "branch", "1s", &["--authority"]);
+    until_administered(&thief);
+    let honest = put(&thief, "library/app:latest", "honest");
+    pulls(&hub, "library/app:latest", &honest);
+    hub.stop();
+    let theft = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis().to_string();
+    put(&thief, "library/app:latest", "evil");
+    delete(&thief, &honest.digest);
+    churn(&thief, 2);
+    wait::until("the wait for the hub", SOON, || history(&thief)["awaited_authority"].is_string().then_some(()));
+    assert_eq!(wait::within(WINDOWS, || history(&thief)["last_cut"].as_u64()), None, "the hub may have revoked a site");
+    hub.restart();
+    wait::until("the cut at the hub", SOON, || (count(&hub, "set_aside") >= 2).then_some(()));
+
+    let late = hub.cli(&["mesh", "revoke", "branch", "--since", "40d", "--dry-run"]).everything();
+    assert!(late.contains("gc.history"), "{late}");
+    hub.cli(&["mesh", "revoke", "branch", "--since", &theft, "--yes"]).expect_success();
+    wait::until("the restored records", SOON, || (count(&hub, "set_aside") == 0).then_some(()));
+    pulls(&hub, "library/app:latest", &honest);
+    assert_eq!(tags(&join(&hub, "new", "35d", &[]), APP), ["latest"]);
+}
+
+#[test]
+fn a_revocation_spares_a_cut_that_has_counted_for_a_window() {
+    let mut hub = start("35d", None);
+    let mut branch = join(&hub, "branch", "1s", &["--authority"]);
+    let mut ship = join(&hub, "ship", "35d", &[]);
+    let gone = put(&hub, "library/app:gone", "gone");
+    agree(&hub, &ship);
+    ship.stop();
+    delete(&hub, &gone.digest);
+    churn(&hub, 2);
+    wait::until("the cut at the hub", SOON, || (count(&hub, "set_aside") >= 360).then_some(()));
+    branch.stop();
+    hub.stop();
+    set_window(hub.setup_mut(), "1s");
+    hub.restart();
+    until_erased(&hub, 360);
+    hub.cli(&["mesh", "revoke", "branch", "--since", "1h", "--yes"]).expect_success();
+    ship.restart();
+    agree(&hub, &ship);
+    wait::until("the cut at the ship", SOON, || tags(&ship, APP).is_empty().then_some(()));
+    assert_eq!(tags(&hub, APP), [""; 0]);
+}
+
+#[test]
+fn a_lone_node_that_is_killed_during_a_cut_finishes_it() {
+    let mut node = TestNode::plain();
+    let kept = put(&node, "library/app:kept", "kept");
+    churn(&node, 12);
+    node.stop();
+    set_window(node.setup_mut(), "1s");
+    node.restart();
+    for _ in 0..3 {
+        let removed = |node: &TestNode| {
+            let history = node.admin().get("/api/v2.0/mesh/node/status").json()["history"].take();
+            history["set_aside"].as_u64().unwrap() + history["erased"].as_u64().unwrap()
+        };
+        let before = removed(&node).min(2160);
+        wait::until("a step of the cut", SOON, || (removed(&node) > before).then_some(()));
+        node.kill9();
+        node.restart();
+        assert_eq!(tags(&node, APP), ["kept"]);
+    }
+    until_erased(&node, 2160);
+    assert!(count(&node, "held") < 30);
+    pulls(&node, "library/app:kept", &kept);
+}
+
+#[test]
+#[ignore = "wants the binary of 0.3.0 in PORTOLAN_PREVIOUS: tests/long builds it"]
+fn a_site_of_the_version_before_holds_cuts_back_until_it_is_upgraded() {
+    let hub = start("1s", None);
+    let program = Some(std::env::var_os("PORTOLAN_PREVIOUS").expect("PORTOLAN_PREVIOUS names a binary").into());
+    let mut older = TestNode::with(Setup { program, ..setup(Some(invite(&hub, "older", &[]))) });
+    put(&hub, "library/app:kept", "kept");
+    churn(&hub, 2);
+    agree(&hub, &older);
+    assert_eq!(wait::within(WINDOWS, || history(&hub)["last_cut"].as_u64()), None);
+    assert_eq!(history(&hub)["older_sites"], json!(["older"]));
+    older.stop();
+    (older.setup_mut().program, older.setup_mut().environment) = (None, Vec::new());
+    set_window(older.setup_mut(), "1s");
+    older.restart();
+    until_erased(&older, 360);
+    agree(&hub, &older);
+    assert_eq!(tags(&older, APP), ["kept"]);
+}
