@@ -77,7 +77,9 @@ impl Backup {
         let source = BackupSource { fs: &*host.file_system, data: &data, snapshot: &snapshot, bucket: bucket.as_ref() };
         if is_follower(&node) {
             let refused = Failure::new(Code::Conflict, "this node is a follower, and back-ups are taken at the leader");
-            return Err(refused.next("portolan job run backup, or the same command at the leader that portolan status names"));
+            return Err(
+                refused.next("portolan job run backup, or the same command at the leader that portolan status names")
+            );
         }
         if let Some(to) = location_of(&self.file, self.keep.is_some())? {
             return self.run_incremental(session, &locations, &to, &source, &node);
@@ -263,7 +265,9 @@ fn warn_of_damage(session: &mut Session<'_>, report: &BackupReport, place: &str,
     if damaged.is_empty() {
         return Exit::Ok;
     }
-    session.terminal.warn(&format!("the back-up lacks {} of the node's blobs; everything else is intact. {advice}", damaged.len()));
+    session
+        .terminal
+        .warn(&format!("the back-up lacks {} of the node's blobs; everything else is intact. {advice}", damaged.len()));
     Exit::VerificationFailed
 }
 
@@ -273,17 +277,25 @@ impl From<BackupError> for Failure {
             BackupError::File { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
                 (Code::Denied, "the same command with sudo")
             }
-            BackupError::File { .. } | BackupError::Output(_) | BackupError::Meta(_) | BackupError::TooNew(_) | BackupError::Stopped => {
+            BackupError::File { .. }
+            | BackupError::Output(_)
+            | BackupError::Meta(_)
+            | BackupError::TooNew(_)
+            | BackupError::Stopped => {
                 return Self::new(Code::Backup, error.to_string());
             }
             BackupError::NoNode(_) => (Code::NotFound, "--data DIR with the node's data directory"),
             BackupError::NoSnapshot(_) | BackupError::TooManyChanges(_) => {
                 (Code::Backup, "the same command again, or with the node stopped")
             }
-            BackupError::Bucket(..) => (Code::Backup, "check the bucket, and this command's variables, such as AWS_ACCESS_KEY_ID"),
+            BackupError::Bucket(..) => {
+                (Code::Backup, "check the bucket, and this command's variables, such as AWS_ACCESS_KEY_ID")
+            }
             BackupError::NoBucket => (Code::Usage, "the same command with the node's --config and variables"),
             BackupError::BucketNotEmpty(_) => (Code::Conflict, "storage.bucket with a new prefix"),
-            BackupError::Foreign(..) => (Code::Conflict, "a folder or prefix that is this site's alone, and this site's key"),
+            BackupError::Foreign(..) => {
+                (Code::Conflict, "a folder or prefix that is this site's alone, and this site's key")
+            }
             BackupError::NoBackup(_) => (Code::NotFound, "check the location; --list shows its back-ups"),
             BackupError::Busy(_) => (Code::Conflict, "the same command later"),
             BackupError::Joining => (Code::Conflict, "portolan mesh migration"),

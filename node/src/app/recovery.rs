@@ -60,10 +60,15 @@ async fn newest_snapshot(config: &Config, env: &Environment) -> Result<Option<Me
     let is_new_disk = !has_metadata(config, env)?;
     let snapshots = open_snapshots(config, env)?.ok_or_else(|| {
         let key = identity::key_file(&config.storage.data);
-        ServeError::Recovery(format!("the snapshots in {url} need the site's key: set storage.key, or put it at {}", key.display()))
+        ServeError::Recovery(format!(
+            "the snapshots in {url} need the site's key: set storage.key, or put it at {}",
+            key.display()
+        ))
     })?;
     match snapshots.fetch(is_new_disk).await.map_err(unreadable)? {
-        None if is_new_disk => Err(ServeError::Recovery(format!("{url} has no snapshot for this key: check the key and the prefix"))),
+        None if is_new_disk => {
+            Err(ServeError::Recovery(format!("{url} has no snapshot for this key: check the key and the prefix")))
+        }
         found => Ok(found),
     }
 }
@@ -98,7 +103,8 @@ fn open_snapshots(config: &Config, env: &Environment) -> Result<Option<BucketSna
         secret => secret?,
     };
     let scope = TaskScope::new();
-    Ok(open_bucket(config, env, &scope)?.map(|bucket| bucket_snapshots(bucket, &secret, identity_files(config, env), &scope)))
+    Ok(open_bucket(config, env, &scope)?
+        .map(|bucket| bucket_snapshots(bucket, &secret, identity_files(config, env), &scope)))
 }
 
 fn unreadable(error: MetaError) -> ServeError {

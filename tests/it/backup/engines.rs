@@ -31,7 +31,10 @@ fn a_site_in_a_bucket_survives_the_loss_of_its_disk_and_of_its_bucket() {
     fs::copy(node.data().join("identity/node.key"), &key).unwrap();
 
     // The disk is lost, and the newest snapshot is damaged.
-    store.put(store.objects("site/snapshots").iter().filter(|name| name.contains("/indexes/")).max().unwrap(), b"rotten");
+    store.put(
+        store.objects("site/snapshots").iter().filter(|name| name.contains("/indexes/")).max().unwrap(),
+        b"rotten",
+    );
     move_to(&mut node, &path("new-disk"), store.setup("site"));
     assert!(node.cli(&["rebuild-index", "--yes"]).expect_failure().contains("need the site's key"));
     fs::create_dir(node.data().join("identity")).unwrap();
@@ -54,7 +57,11 @@ fn a_site_in_a_bucket_survives_the_loss_of_its_disk_and_of_its_bucket() {
     assert!(!store.proxy.requests().iter().any(|request| request.contains("/sha256/")), "no blob is read or written");
     expect_image(&node, "1", &image);
     node.stop();
-    for name in ["site/snapshots", "backups"].iter().flat_map(|prefix| store.objects(prefix)).filter(|name| !name.contains("/content/")) {
+    for name in ["site/snapshots", "backups"]
+        .iter()
+        .flat_map(|prefix| store.objects(prefix))
+        .filter(|name| !name.contains("/content/"))
+    {
         let bytes = store.get(&name);
         let is_plain = ["seed", "shop/app"].iter().any(|word| String::from_utf8_lossy(&bytes).contains(word));
         assert!(!is_plain && !bytes.starts_with(&[0x1f, 0x8b, 8]), "{name} is not sealed");

@@ -80,7 +80,8 @@ fn scheduled_back_ups_report_a_failure_and_keep_their_number() {
     fs::write(&foreign, "mine").unwrap();
     let config = format!("[backup]\nto = {folder:?}\nevery = \"1s\"\nkeep = 1\n");
     let node = TestNode::with(Setup { config, ..Setup::default() });
-    let has_metric = |line: &str| String::from_utf8_lossy(&node.admin().get("/metrics").body).contains(&format!("\n{line}"));
+    let has_metric =
+        |line: &str| String::from_utf8_lossy(&node.admin().get("/metrics").body).contains(&format!("\n{line}"));
     wait::until("the failure", SOON, || has_metric("portolan_backup_failing 1").then_some(()));
     fs::remove_file(&foreign).unwrap();
     wait::until("a back-up", SOON, || has_metric("portolan_backup_failing 0").then_some(()));

@@ -28,7 +28,8 @@ pub(super) fn location_of(argument: &Path, has_flags: bool) -> Result<Option<Bac
     } else if text.ends_with('/') || (text != "-" && argument.is_dir()) {
         Ok(Some(BackupLocation::Folder(argument.to_owned())))
     } else if has_flags {
-        let refused = Failure::new(Code::Usage, format!("these flags need a folder or a bucket, and {text} is neither"));
+        let refused =
+            Failure::new(Code::Usage, format!("these flags need a folder or a bucket, and {text} is neither"));
         Err(refused.next("a folder with a slash at its end"))
     } else {
         Ok(None)
@@ -46,7 +47,8 @@ pub(super) struct Locations {
 impl Locations {
     pub(super) fn new(session: &Session<'_>) -> Result<Self, Failure> {
         let (config, host) = (session.configuration_of(KEYS)?.config, session.host);
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().map_err(BackupError::Output)?;
+        let runtime =
+            Builder::new_multi_thread().worker_threads(1).enable_all().build().map_err(BackupError::Output)?;
         let io = BackupIo {
             fs: Arc::clone(&host.file_system),
             entropy: Arc::clone(&host.entropy),
@@ -84,7 +86,8 @@ impl Backup {
         node: &Connection,
     ) -> Result<Exit, Failure> {
         let key = locations.storage.key.clone().unwrap_or_else(|| identity::key_file(source.data));
-        let (backups, clock) = (BackupStore::new(locations.open(to)?, &locations.secret(&key)?), Arc::clone(&session.host.clock));
+        let (backups, clock) =
+            (BackupStore::new(locations.open(to)?, &locations.secret(&key)?), Arc::clone(&session.host.clock));
         session.terminal.progress(&format!("backing up {}", source.data.display()));
         let taken = backups.take(source, &*clock, &mut progress(session));
         report_outcome(node, taken.as_ref().map(|taken| &taken.backup.report));
@@ -100,7 +103,9 @@ impl Backup {
         session.terminal.answer(&text, &taken)?;
         if !report.contents.has_node_key {
             let key = key.display();
-            session.terminal.warn(&format!("a restore needs the site's key, which is not in the back-up: keep a copy of {key}"));
+            session
+                .terminal
+                .warn(&format!("a restore needs the site's key, which is not in the back-up: keep a copy of {key}"));
         }
         if let Some(keep) = self.keep.filter(|_| report.contents.damaged.is_empty()) {
             backups.prune(keep as usize, &*clock).map_err(|error| {
@@ -131,7 +136,11 @@ impl Restore {
             (backups.check(self.number, &mut progress(session))?, String::new())
         } else {
             let (data, bucket) = (target(session)?, locations.site_bucket()?);
-            let into = RestoreTarget { data: &data, bucket: bucket.as_ref(), key: configured.is_none().then_some(key.as_path()) };
+            let into = RestoreTarget {
+                data: &data,
+                bucket: bucket.as_ref(),
+                key: configured.is_none().then_some(key.as_path()),
+            };
             let backup = backups.restore(self.number, into, &mut progress(session))?;
             hand_to_owner(&data).map_err(|source| BackupError::File { path: data.clone(), source })?;
             let and_bucket = bucket.map(|bucket| format!(" and {bucket}")).unwrap_or_default();

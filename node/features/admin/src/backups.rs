@@ -7,9 +7,9 @@ use base::config::Config;
 use base::workers::LostTask;
 use bucket::BucketIo;
 use jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
-use protocol::{Digest, Timestamp};
 use protocol::identity::NodeSecret;
 use protocol::io::Entropy;
+use protocol::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use storage::audit::{AuditEvent, AuditResource};
@@ -74,7 +74,8 @@ impl Admin {
 
         let bucket = self.store.bucket().map(|bucket| Location::bucket(bucket.clone(), io));
         let snapshot = || runtime.block_on(self.snapshots.take(self.clock.now())).map_err(|error| error.to_string());
-        let source = BackupSource { fs: &*fs, data: &config.storage.data, snapshot: &snapshot, bucket: bucket.as_ref() };
+        let source =
+            BackupSource { fs: &*fs, data: &config.storage.data, snapshot: &snapshot, bucket: bucket.as_ref() };
         let taken = backups.take(&source, &*self.clock, &mut |bytes| job.progress(bytes, None, "bytes"))?;
         let (number, contents) = (taken.backup.number, &taken.backup.report.contents);
         job.log(format!("back-up {number} is in {to}"));
@@ -84,7 +85,9 @@ impl Admin {
         if let Some(first) = contents.damaged.first() {
             return Err(BackupFailure::Incomplete(number, contents.damaged.len(), *first));
         }
-        backups.prune(config.backup.keep as usize, &*self.clock).map_err(|error| BackupFailure::NotPruned(number, error))?;
+        backups
+            .prune(config.backup.keep as usize, &*self.clock)
+            .map_err(|error| BackupFailure::NotPruned(number, error))?;
         Ok(BackupResult { number, blobs: contents.blobs, new_blobs: taken.new_blobs, new_bytes: taken.new_bytes })
     }
 }

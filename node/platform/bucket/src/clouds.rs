@@ -98,7 +98,8 @@ impl Variables {
         let Some((name, url)) = ENDPOINTS.iter().find_map(|name| self.0.get_key_value(*name)) else { return Ok(false) };
         let is_valid = !url.contains(['@', '?', '#']) && object_store::signer::Url::parse(url).is_ok();
         let to = url.parse().ok().filter(|_| is_valid).and_then(|url| destination(&url));
-        let to = to.ok_or_else(|| BucketError::Invalid(format!("{name} must be https://HOST:PORT or http://HOST:PORT")))?;
+        let to =
+            to.ok_or_else(|| BucketError::Invalid(format!("{name} must be https://HOST:PORT or http://HOST:PORT")))?;
         let is_local = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         Ok(matches!(to, Destination::Plain { host, .. } if !is_local(&host)))
     }
@@ -121,7 +122,11 @@ pub(crate) struct Backend {
 }
 
 impl Backend {
-    pub(crate) fn open(url: &BucketUrl, variables: &Variables, transport: impl HttpConnector) -> Result<Self, BucketError> {
+    pub(crate) fn open(
+        url: &BucketUrl,
+        variables: &Variables,
+        transport: impl HttpConnector,
+    ) -> Result<Self, BucketError> {
         let plain_http = variables.is_plain_http()?;
         let built = match url.cloud {
             // A body is hashed for the signature only where nothing else protects it on its way.

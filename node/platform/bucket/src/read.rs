@@ -72,7 +72,10 @@ impl Bucket {
     /// Lists all objects below a folder; `""` is the whole prefix.
     #[must_use]
     pub fn list(&self, folder: &str) -> ObjectList {
-        ObjectList { bucket: self.clone(), objects: self.0.backend.objects.list(Some(&Path::from(folder))).fuse().boxed() }
+        ObjectList {
+            bucket: self.clone(),
+            objects: self.0.backend.objects.list(Some(&Path::from(folder))).fuse().boxed(),
+        }
     }
 
     async fn request(&self, name: &str, options: GetOptions) -> Result<GetResult, BucketError> {

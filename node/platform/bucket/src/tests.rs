@@ -1,8 +1,8 @@
 //! The three clouds' clients against canned answers, without a socket. `tests/it` has the real server.
 
 use base::cost::Mutex;
-use base::os::scratch::Scratch;
 use base::os::RealDisk;
+use base::os::scratch::Scratch;
 use base::os::stepped::Stepped;
 use object_store::ClientOptions;
 use object_store::client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService};
@@ -78,7 +78,9 @@ async fn each_cloud_takes_the_variables_of_its_tools() {
 
 #[test]
 fn a_wrong_variable_is_named_without_its_value() {
-    for wrong in ["AWS_ENDPOINT_URL=s3.test:9000", "AWS_ENDPOINT_URL=https://a:pa55@s3.test", "AWS_SESSION_TOKEN=pa55\nx"] {
+    for wrong in
+        ["AWS_ENDPOINT_URL=s3.test:9000", "AWS_ENDPOINT_URL=https://a:pa55@s3.test", "AWS_SESSION_TOKEN=pa55\nx"]
+    {
         let error = open("s3://b", &format!("{S3} {wrong}"), &[]).unwrap_err().to_string();
         assert!(error.contains(wrong.split('=').next().unwrap()) && !error.contains("pa55"), "{error}");
     }
@@ -88,8 +90,16 @@ fn a_wrong_variable_is_named_without_its_value() {
 async fn an_error_has_status_and_code_and_only_an_absent_object_is_not_found() {
     for (status, body, error) in [
         (404, "<Error><Code>NoSuchKey</Code></Error>", BucketError::NotFound("x".into())),
-        (404, "<Error><Code>NoSuchBucket</Code></Error>", BucketError::Unavailable("404 Not Found (NoSuchBucket)".into())),
-        (403, "<Code>InvalidToken</Code><Token>pa55</Token>", BucketError::Denied("403 Forbidden (InvalidToken)".into())),
+        (
+            404,
+            "<Error><Code>NoSuchBucket</Code></Error>",
+            BucketError::Unavailable("404 Not Found (NoSuchBucket)".into()),
+        ),
+        (
+            403,
+            "<Code>InvalidToken</Code><Token>pa55</Token>",
+            BucketError::Denied("403 Forbidden (InvalidToken)".into()),
+        ),
         (400, "pa55", BucketError::Unavailable("400 Bad Request".into())),
     ] {
         let (bucket, _) = open("s3://b", S3, &[(503, ""), (status, body)]).unwrap();

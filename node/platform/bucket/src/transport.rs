@@ -68,7 +68,11 @@ pub(crate) struct Transport {
 
 impl Transport {
     pub(crate) fn new(roots: TrustedRoots, proxy: Option<OutboundProxy>, health: Arc<Health>) -> Self {
-        Self { dialer: Arc::new(HttpClient::new(roots).through(proxy).private_directly()), idle: Arc::default(), health }
+        Self {
+            dialer: Arc::new(HttpClient::new(roots).through(proxy).private_directly()),
+            idle: Arc::default(),
+            health,
+        }
     }
 
     fn take_idle(&self, to: &Destination) -> Option<Connection> {
@@ -101,7 +105,8 @@ impl Transport {
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
         let (kind, len) = (kind_of(&request), request.body().content_length() as u64);
         self.health.count(|status| status.requests[kind as usize].1 += 1);
-        let patience = if request.method() == Method::POST && has_parameter(&request, "uploadId") { ASSEMBLY } else { STALL };
+        let patience =
+            if request.method() == Method::POST && has_parameter(&request, "uploadId") { ASSEMBLY } else { STALL };
         let draining = Duration::from_secs(len.min(BUFFERED) / SLOWEST);
         let to = destination(request.uri()).ok_or("this is no HTTP address")?;
         let mut connection = self.connection(to).await?;
@@ -128,7 +133,10 @@ impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let server = server_name(request.uri());
         let outcome = self.exchange(request).await;
-        if !outcome.as_ref().is_ok_and(|answer| answer.status().is_success() || answer.status() == StatusCode::NOT_FOUND) {
+        if !outcome
+            .as_ref()
+            .is_ok_and(|answer| answer.status().is_success() || answer.status() == StatusCode::NOT_FOUND)
+        {
             self.health.count(|status| status.failed_requests += 1);
         }
         outcome.map_err(|failure| http_error(&server, &failure))

@@ -60,7 +60,13 @@ impl Bucket {
         self.0.health.watch(Access::Write, put.boxed()).await.map(drop)
     }
 
-    async fn put_parts(&self, path: &Path, id: &MultipartId, file: &Arc<dyn File>, len: u64) -> Result<(), BucketError> {
+    async fn put_parts(
+        &self,
+        path: &Path,
+        id: &MultipartId,
+        file: &Arc<dyn File>,
+        len: u64,
+    ) -> Result<(), BucketError> {
         let (size, store) = (PART.max(len.div_ceil(MAX_PARTS)), &self.0.backend.parts);
         let parts = stream::iter(0..len.div_ceil(size)).map(|index| async move {
             let (payload, _memory) = self.load(Arc::clone(file), index * size..len.min((index + 1) * size)).await?;
@@ -71,7 +77,11 @@ impl Bucket {
     }
 
     /// Waits for room in the budget, and reads a range of a file.
-    async fn load(&self, file: Arc<dyn File>, range: Range<u64>) -> Result<(PutPayload, SemaphorePermit<'_>), BucketError> {
+    async fn load(
+        &self,
+        file: Arc<dyn File>,
+        range: Range<u64>,
+    ) -> Result<(PutPayload, SemaphorePermit<'_>), BucketError> {
         let share = u32::try_from(range.end - range.start).map_or(BUDGET, |len| len.min(BUDGET));
         let memory = self.0.budget.acquire_many(share).await.map_err(disk_error)?;
         // Allocated here, because each of the many blocking threads would keep freed memory for itself.

@@ -49,7 +49,17 @@ impl Snapshots {
     /// Keeps `kept` snapshots in `dir`. The blocking work runs in `scope`.
     #[must_use]
     pub fn new(meta: Arc<MetaStore>, fs: Arc<dyn FileSystem>, dir: PathBuf, kept: usize, scope: TaskScope) -> Self {
-        Self { meta, fs, dir, kept, scope, last: Arc::default(), turn: Arc::default(), bucket: None, published: Arc::default() }
+        Self {
+            meta,
+            fs,
+            dir,
+            kept,
+            scope,
+            last: Arc::default(),
+            turn: Arc::default(),
+            bucket: None,
+            published: Arc::default(),
+        }
     }
 
     /// Lets [`Snapshots::publish`] copy snapshots to a bucket.

@@ -49,7 +49,8 @@ pub(crate) fn parse_filter(text: &str) -> Result<EnvFilter, String> {
     }
     let filter = if directives.is_empty() { LogConfig::default().filter } else { directives.join(",") };
     // libp2p logs its identity for each swarm, and object_store each retry. A later directive for them wins.
-    EnvFilter::try_new(format!("libp2p_swarm=warn,object_store=error,{}", with_crate_names(&filter))).map_err(|error| error.to_string())
+    EnvFilter::try_new(format!("libp2p_swarm=warn,object_store=error,{}", with_crate_names(&filter)))
+        .map_err(|error| error.to_string())
 }
 
 /// The crates that serve the registry and its features.

@@ -83,7 +83,8 @@ pub fn take(
     }
     let mut archive = ArchiveWriter::begin(out, &header, progress)?;
     let (state, contents) = source.copy_blobs(state, |blobs| {
-        let copy = |blob: &CopiedBlob| source.directory().with_blob(blob, |file, tree| archive.add_blob(blob, &*file, &tree));
+        let copy =
+            |blob: &CopiedBlob| source.directory().with_blob(blob, |file, tree| archive.add_blob(blob, &*file, &tree));
         blobs.iter().map(copy).collect()
     })?;
     for found in state.files.iter().chain([&state.database]) {
@@ -100,11 +101,7 @@ struct ArchiveWriter<'a> {
 }
 
 impl<'a> ArchiveWriter<'a> {
-    fn begin(
-        out: &'a mut dyn Write,
-        header: &BackupHeader,
-        progress: Progress<'a>,
-    ) -> Result<Self, BackupError> {
+    fn begin(out: &'a mut dyn Write, header: &BackupHeader, progress: Progress<'a>) -> Result<Self, BackupError> {
         let (tar, tally) = (tar::Builder::new(out), Tally::new(progress));
         let mut writer = Self { tar, header: header.clone(), tally };
         writer.add_json(HEADER, header).map_err(BackupError::Output)?;

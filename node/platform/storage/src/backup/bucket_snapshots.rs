@@ -82,7 +82,8 @@ impl BucketSnapshots {
             let snapshot = snapshot.ok_or_else(|| BackupError::NoSnapshot("its file is gone".into()))?;
             let files = DataDirectory { fs: &*this.fs, data: &this.data, bucket: None }.files()?;
             let (index, _) = sealed.write_chunks(&snapshot.files(), &files, &[])?;
-            if sealed.numbers()?.last().is_some_and(|newest| sealed.index(*newest).is_ok_and(|newest| newest == index)) {
+            if sealed.numbers()?.last().is_some_and(|newest| sealed.index(*newest).is_ok_and(|newest| newest == index))
+            {
                 return Ok(());
             }
             sealed.commit(&index)?;
@@ -125,6 +126,8 @@ impl BucketSnapshots {
         let location = Location::bucket(self.bucket.clone(), io);
         let sealed = SealedFiles::new(location.clone(), &format!("snapshots/{}", self.secret.key()), &self.secret);
         let outcome = self.scope.run_blocking("snapshots in the bucket", move || work(&this, &location, &sealed)).await;
-        outcome.map_err(|lost| MetaError::Engine(lost.to_string()))?.map_err(|error| MetaError::Unavailable(error.to_string()))
+        outcome
+            .map_err(|lost| MetaError::Engine(lost.to_string()))?
+            .map_err(|error| MetaError::Unavailable(error.to_string()))
     }
 }

@@ -96,7 +96,12 @@ impl BackupStore {
     }
 
     /// Takes a back-up. After a failure, the next one reuses what this one has copied.
-    pub fn take(&self, source: &BackupSource<'_>, clock: &dyn Clock, progress: Progress<'_>) -> Result<TakenBackup, BackupError> {
+    pub fn take(
+        &self,
+        source: &BackupSource<'_>,
+        clock: &dyn Clock,
+        progress: Progress<'_>,
+    ) -> Result<TakenBackup, BackupError> {
         let (taken, state) = (clock.now(), source.begin()?);
         self.claim()?;
         let _writing = Marker::for_writing(&self.location, clock)?;
@@ -160,13 +165,15 @@ impl BackupStore {
 
     fn blobs_of(&self, index: &Index) -> Result<BlobList, BackupError> {
         let chunks = index.blobs.iter().map(|name| self.sealed.get(name)).collect::<Result<Vec<_>, _>>()?;
-        postcard::from_bytes(&chunks.concat()).map_err(|_| BackupError::Damaged("its list of blobs can't be read".into()))
+        postcard::from_bytes(&chunks.concat())
+            .map_err(|_| BackupError::Damaged("its list of blobs can't be read".into()))
     }
 
     /// Whether the location has a label. One of another site or a later format is an error.
     fn is_labelled(&self) -> Result<bool, BackupError> {
         let Some(label) = self.location.get(LABEL, MAX_LABEL)? else { return Ok(false) };
-        let label: Label = serde_json::from_slice(&label).map_err(|_| BackupError::Damaged(format!("{LABEL} can't be read")))?;
+        let label: Label =
+            serde_json::from_slice(&label).map_err(|_| BackupError::Damaged(format!("{LABEL} can't be read")))?;
         if label.format > FORMAT {
             return Err(BackupError::TooNew(label.restored_by));
         }
@@ -185,7 +192,8 @@ impl BackupStore {
             return Err(BackupError::Foreign(self.location.to_string(), "files that are no Portolan back-ups"));
         }
         let label = Label { format: FORMAT, restored_by: archive::FIRST_READER.into(), site: self.site.clone() };
-        self.location.put(LABEL, serde_json::to_vec_pretty(&label).map_err(|error| BackupError::Output(error.into()))?)?;
+        self.location
+            .put(LABEL, serde_json::to_vec_pretty(&label).map_err(|error| BackupError::Output(error.into()))?)?;
         for folder in self.location.path().into_iter().flat_map(std::path::Path::ancestors).skip(1) {
             // These may be new too. One that can't be opened is somebody else's, and so is not.
             drop(self.location.io.fs.sync_dir(if folder.as_os_str().is_empty() { ".".as_ref() } else { folder }));

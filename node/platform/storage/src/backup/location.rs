@@ -68,7 +68,8 @@ impl Location {
         match at {
             BackupLocation::Folder(path) => Ok(Self::folder(path.clone(), io)),
             BackupLocation::Bucket(url) => {
-                let bucket = Bucket::open(url, bucket_io).map_err(|error| BackupError::Bucket(url.to_string(), error))?;
+                let bucket =
+                    Bucket::open(url, bucket_io).map_err(|error| BackupError::Bucket(url.to_string(), error))?;
                 Ok(Self::bucket(bucket, io))
             }
         }
@@ -96,7 +97,9 @@ impl Location {
     pub(super) fn wait<T>(&self, request: impl Future<Output = Result<T, BucketError>>) -> Result<T, BackupError> {
         let mut request = pin!(request);
         loop {
-            if let Ok(outcome) = self.io.runtime.block_on(async { tokio::time::timeout(STOP_CHECK, &mut request).await }) {
+            if let Ok(outcome) =
+                self.io.runtime.block_on(async { tokio::time::timeout(STOP_CHECK, &mut request).await })
+            {
                 return outcome.map_err(|error| BackupError::Bucket(self.to_string(), error));
             }
             self.io.check_stop()?;
@@ -114,7 +117,9 @@ impl Location {
     pub(super) fn put_file(&self, name: &str, file: Arc<dyn File>, len: u64) -> Result<(), BackupError> {
         self.io.check_stop()?;
         match &self.medium {
-            Medium::Folder(root) => self.write_file(&root.join(name), |sink| read_file(Path::new(name), &*file, len, sink)),
+            Medium::Folder(root) => {
+                self.write_file(&root.join(name), |sink| read_file(Path::new(name), &*file, len, sink))
+            }
             Medium::Bucket(bucket) => self.wait(bucket.put_file(name, file, len)),
         }
     }
@@ -144,7 +149,8 @@ impl Location {
             return Ok(());
         }
         let entries = fs.list(&path).map_err(about(&path))?;
-        let mut folders = entries.iter().filter(|entry| entry.kind == EntryKind::Directory && !OF_THE_DISK.contains(&&*entry.name));
+        let mut folders =
+            entries.iter().filter(|entry| entry.kind == EntryKind::Directory && !OF_THE_DISK.contains(&&*entry.name));
         folders.try_for_each(|entry| self.sync(&join(folder, &entry.name), depth - 1))
     }
 
@@ -255,7 +261,8 @@ impl Location {
                 for path in names.iter().map(|name| root.join(name)) {
                     unless_absent(self.io.fs.remove_file(&path)).map_err(about(&path))?;
                 }
-                let folders: BTreeSet<_> = names.iter().map(|name| name.rsplit_once('/').unwrap_or_default().0).collect();
+                let folders: BTreeSet<_> =
+                    names.iter().map(|name| name.rsplit_once('/').unwrap_or_default().0).collect();
                 folders.into_iter().try_for_each(|folder| self.sync(folder, 0))
             }
             Medium::Bucket(bucket) => self.wait(bucket.delete(names)),

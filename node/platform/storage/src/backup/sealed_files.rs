@@ -61,12 +61,19 @@ pub(super) struct SealedFiles {
 impl SealedFiles {
     pub(super) fn new(location: Location, folder: &str, secret: &NodeSecret) -> Self {
         let hash_key = blake3::derive_key("portolan names of sealed chunks 1", &secret.seed());
-        Self { location, chunks: join(folder, "chunks"), indexes: join(folder, "indexes"), sealer: Sealer::of(secret), hash_key }
+        Self {
+            location,
+            chunks: join(folder, "chunks"),
+            indexes: join(folder, "indexes"),
+            sealer: Sealer::of(secret),
+            hash_key,
+        }
     }
 
     /// The numbers of all versions, oldest first.
     pub(super) fn numbers(&self) -> Result<Vec<u32>, BackupError> {
-        let number = |name: String| name.rsplit('/').next()?.parse().ok().filter(|number| self.index_name(*number) == name);
+        let number =
+            |name: String| name.rsplit('/').next()?.parse().ok().filter(|number| self.index_name(*number) == name);
         Ok(self.location.list(&self.indexes)?.into_keys().filter_map(number).collect())
     }
 
@@ -103,7 +110,8 @@ impl SealedFiles {
             read_file(name, &**file, file.len().map_err(about(name))?, &mut |bytes| add(&mut chunks, bytes))?;
             index.metadata.push(chunks);
         }
-        for OpenFile { name, file, len } in files.iter().filter(|found| found.name != identity::key_file(Path::new(""))) {
+        for OpenFile { name, file, len } in files.iter().filter(|found| found.name != identity::key_file(Path::new("")))
+        {
             let chunks = index.files.entry(name.clone()).or_default();
             read_file(name, &**file, *len, &mut |bytes| add(chunks, bytes))?;
         }
@@ -115,7 +123,10 @@ impl SealedFiles {
     pub(super) fn commit(&self, index: &Index) -> Result<u32, BackupError> {
         self.location.sync("", 3)?;
         let number = self.numbers()?.last().map_or(1, |newest| newest.saturating_add(1));
-        self.put(&self.index_name(number), &serde_json::to_vec(index).map_err(|error| BackupError::Output(error.into()))?)?;
+        self.put(
+            &self.index_name(number),
+            &serde_json::to_vec(index).map_err(|error| BackupError::Output(error.into()))?,
+        )?;
         self.location.sync("", 1)?;
         Ok(number)
     }

@@ -117,7 +117,13 @@ impl<'a> BackupSource<'a> {
             metadata_files = snapshot.files();
         }
         let files = self.directory().files()?;
-        Ok(NodeState { metadata: MetadataCopy::open(Arc::clone(&database.file))?, database, metadata_files, files, lock })
+        Ok(NodeState {
+            metadata: MetadataCopy::open(Arc::clone(&database.file))?,
+            database,
+            metadata_files,
+            files,
+            lock,
+        })
     }
 
     /// Passes batches of blobs to `copy`, until it has seen all blobs of one state. Returns that state.
@@ -132,7 +138,8 @@ impl<'a> BackupSource<'a> {
         for _ in 0..ROUNDS {
             let (mut contents, mut is_complete) = (BackupContents::default(), true);
             state.metadata.each_blob_page(|page| {
-                let is_new = |blob: &&CopiedBlob| seen.get(&blob.digest).is_none_or(|found| *found == Condition::Absent);
+                let is_new =
+                    |blob: &&CopiedBlob| seen.get(&blob.digest).is_none_or(|found| *found == Condition::Absent);
                 let new: Vec<_> = page.iter().filter(is_new).cloned().collect();
                 seen.extend(new.iter().map(|blob| blob.digest).zip(copy(&new)?));
                 for blob @ CopiedBlob { digest, row, .. } in page {
@@ -141,8 +148,12 @@ impl<'a> BackupSource<'a> {
                             contents.blobs += 1;
                             contents.blob_bytes += row.size;
                         }
-                        Some(Condition::Absent) if absent.insert((*digest, row.committed, blob.object_name())) => is_complete = false,
-                        _ if contents.damaged.len() == MOST_DAMAGED => return Err(BackupError::TooMuchDamage(MOST_DAMAGED)),
+                        Some(Condition::Absent) if absent.insert((*digest, row.committed, blob.object_name())) => {
+                            is_complete = false
+                        }
+                        _ if contents.damaged.len() == MOST_DAMAGED => {
+                            return Err(BackupError::TooMuchDamage(MOST_DAMAGED));
+                        }
                         None | Some(_) => contents.damaged.push(*digest),
                     }
                 }

@@ -16,7 +16,8 @@ impl Original {
     /// `meanwhile` runs after each new blob.
     fn add_backup(&self, disk: &SimDisk, meanwhile: impl Fn()) -> Result<TakenBackup, BackupError> {
         let fs = self.disk.file_system();
-        let snapshot = || self.runtime.block_on(self.opened.snapshots.take(self.clock.now())).map_err(|e| e.to_string());
+        let snapshot =
+            || self.runtime.block_on(self.opened.snapshots.take(self.clock.now())).map_err(|e| e.to_string());
         let source = BackupSource { fs: &*fs, data: Path::new(DATA), snapshot: &snapshot, bucket: None };
         self.backups(disk).take(&source, &self.clock, &mut |_| meanwhile())
     }
@@ -33,7 +34,11 @@ impl Original {
 }
 
 fn files_in(disk: &SimDisk, folder: &str) -> Vec<PathBuf> {
-    disk.files().into_iter().map(|(path, _)| path).filter(|path| path.starts_with(Path::new(FOLDER).join(folder))).collect()
+    disk.files()
+        .into_iter()
+        .map(|(path, _)| path)
+        .filter(|path| path.starts_with(Path::new(FOLDER).join(folder)))
+        .collect()
 }
 
 #[test]
@@ -70,7 +75,7 @@ fn a_removal_spares_a_running_back_up_or_else_that_one_fails() {
     assert!(matches!(outlived, Err(BackupError::Damaged(_))));
 
     let marker = format!("{FOLDER}/markers/pruning-{}-killed", node.clock.now().0);
-    disk.file_system().open(Path::new(&marker), protocol::io::Access::Create).unwrap();
+    disk.file_system().open(Path::new(&marker), Access::Create).unwrap();
     assert!(matches!(node.add_backup(&disk, || ()), Err(BackupError::Busy(_))));
     node.clock.step(Duration::from_secs(900));
     assert_eq!(node.add_backup(&disk, || ()).unwrap().new_blobs, 1);
@@ -86,7 +91,10 @@ fn damage_in_any_file_is_found_and_a_restore_leaves_out_only_a_damaged_blob() {
     let backups = node.backups(&disk);
     for path in ["content", "chunks", "indexes"].iter().flat_map(|folder| files_in(&disk, folder)) {
         disk.flip_bit(&path, 3, 1).unwrap();
-        assert!(!backups.check(None, &mut |_| ()).is_ok_and(|found| found.report.contents.damaged.is_empty()), "{path:?}");
+        assert!(
+            !backups.check(None, &mut |_| ()).is_ok_and(|found| found.report.contents.damaged.is_empty()),
+            "{path:?}"
+        );
         drop(backups.prune(1, &node.clock));
         disk.flip_bit(&path, 3, 1).unwrap();
     }
@@ -102,6 +110,10 @@ fn damage_in_any_file_is_found_and_a_restore_leaves_out_only_a_damaged_blob() {
     assert!(!files.contains_key(&path_of(b"rotten")));
     for state in disk.crash_states(2) {
         let starts = state.disk.file_system().file_len(&Path::new(DATA).join(METADATA)).unwrap().is_some();
-        assert!(if starts { state.disk.contents() == files } else { state.after < disk.op_count() }, "after {}", state.after);
+        assert!(
+            if starts { state.disk.contents() == files } else { state.after < disk.op_count() },
+            "after {}",
+            state.after
+        );
     }
 }

@@ -38,7 +38,12 @@ impl<'a> Marker<'a> {
     }
 
     /// Returns `None` if another process is at the `excluded` activity.
-    fn place(location: &'a Location, clock: &dyn Clock, own: Activity, excluded: Activity) -> Result<Option<Self>, BackupError> {
+    fn place(
+        location: &'a Location,
+        clock: &dyn Clock,
+        own: Activity,
+        excluded: Activity,
+    ) -> Result<Option<Self>, BackupError> {
         let now = clock.now().0;
         let marker = Self { location, name: format!("{MARKERS}/{}-{now}-{}", own.name, location.io.random_name()) };
         location.put(&marker.name, own.name.into())?;

@@ -43,7 +43,12 @@ impl BackupStore {
     ///
     /// # Errors
     /// [`BackupError`]; no node starts on the directory then. Another attempt keeps what has reached the bucket.
-    pub fn restore(&self, number: Option<u32>, target: RestoreTarget<'_>, progress: Progress<'_>) -> Result<NumberedBackup, BackupError> {
+    pub fn restore(
+        &self,
+        number: Option<u32>,
+        target: RestoreTarget<'_>,
+        progress: Progress<'_>,
+    ) -> Result<NumberedBackup, BackupError> {
         let ((mut backup, index), fs) = (self.select(number)?, &*self.location.io.fs);
         let was_begun = refuse_unless_free(fs, target.data)?;
         // With shared objects, the garbage collection of the copy would delete blobs of the original.
@@ -72,7 +77,9 @@ impl BackupStore {
             let mut markers = BTreeSet::new();
             MetadataCopy::open(Arc::clone(metadata))?.each_blob_page(|page| {
                 markers.extend(page.iter().filter_map(|blob| Some(blob.object?.marker())));
-                in_parallel(page, restore_blob, |at, is_intact| tally.add(page[at].digest, page[at].row.size, is_intact))
+                in_parallel(page, restore_blob, |at, is_intact| {
+                    tally.add(page[at].digest, page[at].row.size, is_intact)
+                })
             })?;
             match target.bucket {
                 Some(bucket) => markers.iter().try_for_each(|marker| bucket.put(marker, Vec::new()))?,
@@ -106,7 +113,13 @@ impl BackupStore {
         }
     }
 
-    fn restore_object(&self, blob: &CopiedBlob, data: &Path, bucket: &Location, object: &str) -> Result<bool, BackupError> {
+    fn restore_object(
+        &self,
+        blob: &CopiedBlob,
+        data: &Path,
+        bucket: &Location,
+        object: &str,
+    ) -> Result<bool, BackupError> {
         let dir = data.join("snapshots");
         let file = SnapshotFolder::temporary_file(&*self.location.io.fs, &dir, blob.row.size)?;
         let is_intact = self.read_blob(blob.digest, blob.row.size, &mut append_to(&dir, &*file))?.is_some();

@@ -97,7 +97,8 @@ impl MetadataCopy {
             let page = view.all_held(after.as_ref(), PAGE).map_err(MetaError::from)?;
             let served = page.items.iter().filter(|(_, row)| row.quarantined.is_none());
             let blobs = served.map(|(digest, row)| -> Result<_, Failure> {
-                let object = if self.format < FIRST_WITH_OBJECTS { None } else { view.objects()?.get(&digest.to_key())? };
+                let object =
+                    if self.format < FIRST_WITH_OBJECTS { None } else { view.objects()?.get(&digest.to_key())? };
                 Ok(CopiedBlob { digest: *digest, row: row.clone(), object })
             });
             visit(&blobs.collect::<Result<Vec<_>, _>>().map_err(MetaError::from)?)?;
@@ -135,7 +136,10 @@ pub(crate) fn forget_bucket(file: Arc<dyn File>) -> Result<(), MetaError> {
 }
 
 /// Changes a copy durably.
-fn edit(file: Arc<dyn File>, change: impl FnOnce(&redb::WriteTransaction) -> Result<(), Failure>) -> Result<(), MetaError> {
+fn edit(
+    file: Arc<dyn File>,
+    change: impl FnOnce(&redb::WriteTransaction) -> Result<(), Failure>,
+) -> Result<(), MetaError> {
     let edit = || -> Result<(), Failure> {
         let database = Builder::new().set_cache_size(CACHE).create_with_backend(OnDisk::new(file, true))?;
         let transaction = super::shared::begin_write(&database)?;

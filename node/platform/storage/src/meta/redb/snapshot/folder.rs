@@ -153,7 +153,8 @@ impl<'a> SnapshotFolder<'a> {
     pub(crate) fn temporary_file(fs: &dyn FileSystem, dir: &Path, len: u64) -> Result<Arc<dyn File>, MetaError> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         check_room(fs, dir, len).map_err(disk)?;
-        let path = Self::part_path(dir, &format!("backup-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed)));
+        let path =
+            Self::part_path(dir, &format!("backup-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed)));
         let file = fs.open(&path, Access::CreateNew).map_err(|error| opening(&path, &error))?;
         remove(fs, &path)?;
         Ok(file)

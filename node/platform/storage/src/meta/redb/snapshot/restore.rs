@@ -11,10 +11,10 @@ use super::file::{ChainRows, CheckedFile, FileCursor, has_rows};
 use super::folder::SnapshotFolder;
 use super::{disk, split_key};
 use crate::meta::MetaError;
+use crate::meta::redb::MetadataCopy;
 use crate::meta::redb::backend::OnDisk;
 use crate::meta::redb::failure::Failure;
 use crate::meta::redb::shared::begin_write;
-use crate::meta::redb::MetadataCopy;
 
 /// Bytes of rows in one transaction: bounds the memory.
 pub(super) const BATCH: usize = 4 * 1024 * 1024;
