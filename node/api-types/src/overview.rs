@@ -149,7 +149,7 @@ problem_kinds! {
     Database = "database", "Database", local: true;
     /// This site's bucket is unavailable, or lacks blobs.
     Bucket = "bucket", "Bucket", local: true;
-    /// This site has no leader, or one of its nodes is offline or lags.
+    /// This site has no leader, or one of its nodes is offline, degraded or behind.
     Cluster = "cluster", "Nodes of the site", local: true;
     /// A cut removed live images, or an absent authority delays cuts.
     History = "history", "History of records", local: true;

@@ -249,7 +249,9 @@ impl SiteReport {
 
     /// Whether the last error comes from [`NodeStatus::problem`](super::node::NodeStatus::problem).
     pub fn repeats_node_status(&self) -> bool {
-        [READ_ONLY, REFUSES_UPLOADS, LAST_RUN, REPLICATION, NO_BUCKET].iter().any(|start| self.last_error.starts_with(start))
+        [READ_ONLY, REFUSES_UPLOADS, LAST_RUN, REPLICATION, NO_BUCKET]
+            .iter()
+            .any(|start| self.last_error.starts_with(start))
     }
 }
 

@@ -30,6 +30,8 @@ pub struct ClusterNode {
     pub lag: u64,
     /// The time since its last heartbeat.
     pub silent_seconds: u64,
+    /// The fault of its disk, its clock or its connection to the bucket; null if it reported none.
+    pub fault: Option<String>,
 }
 
 /// The state of a node in its cluster.
@@ -69,7 +71,7 @@ pub struct DatabaseStatus {
     pub failure: Option<String>,
     /// The size of the log since its last checkpoint.
     pub log_bytes: u64,
-    /// The number of times that the database has lost committed entries since this node started.
+    /// The number of times that the database has lost committed entries that this node had applied.
     pub rewinds: u64,
     pub unsafe_settings: Vec<UnsafeSetting>,
 }

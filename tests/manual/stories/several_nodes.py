@@ -68,6 +68,13 @@ def grow(first: Machine, others: list[Machine]) -> None:
     others[0].run(METRICS).has("cluster_leader 0", 'role="follower"').lacks("mesh_site_up{", 'severity="error"')
 
 
+def mistype_credentials(leader: Machine, follower: Machine) -> None:
+    follower.write(ENVIRONMENT, leader.read(ENVIRONMENT).replace("KEY=SECRET", "KEY=wrong"))
+    follower.run("systemctl restart portolan")
+    leader.eventually(f"portolan problem list | grep 'node {follower.name} .* is degraded'")
+    leader.run("portolan doctor", code=7).has("is degraded: the bucket is unavailable")
+
+
 def lose_database(engines: Machine, leader: Machine, others: list[Machine]) -> None:
     sql = "psql -h /run/engines postgres portolan -c"
     engines.run(f"{sql} 'drop database portolan with (force)'")
@@ -129,6 +136,7 @@ def there_and_back(world: World) -> None:
 
     name = first.json("portolan status -o json")["node"]["cluster"]["leader"]
     leader, *followers = sorted(site, key=lambda node: node.name != name)
+    mistype_credentials(leader, followers[1])
     lose_database(engines, leader, followers)
 
     with Puller(client, "shop/new:v1"):

@@ -44,14 +44,15 @@ impl StorageFinding {
 /// Applies all rules.
 pub fn findings(status: &NodeStatus, has_other_sites: bool) -> Vec<StorageFinding> {
     let mut found = Vec::new();
-    found.extend(status.cluster.iter().flat_map(cluster));
+    found.extend(status.cluster.iter().flat_map(|nodes| cluster(nodes, !status.faults().is_empty())));
     found.extend(status.cluster.iter().flat_map(|cluster| database(&cluster.database)));
     found.extend(status.bucket.iter().flat_map(bucket));
     found.extend(status.history.iter().filter(|_| has_other_sites).flat_map(history));
     found
 }
 
-fn cluster(status: &ClusterStatus) -> Vec<StorageFinding> {
+/// A leader that `is_degraded` has reported its fault already, with the cause.
+fn cluster(status: &ClusterStatus, is_degraded: bool) -> Vec<StorageFinding> {
     let (part, mut found) = (ProblemKind::Cluster, Vec::new());
     if status.database.failure.is_some() {
         let (summary, effect) = ("the state of the other nodes is unknown", "nodes report through the database");
@@ -70,6 +71,11 @@ fn cluster(status: &ClusterStatus) -> Vec<StorageFinding> {
         if node.state == ClusterNodeState::Offline {
             let (effect, fix) = ("it can't take over", "start it, or check its connection to the database");
             found.push(StorageFinding::new(part, Warning, &format!("{name} is offline"), effect, fix));
+        } else if let Some(fault) = &node.fault
+            && !(is_degraded && node.state == ClusterNodeState::Leader)
+        {
+            let (effect, fix) = ("the requests of its clients may fail", "repair that node, or stop it");
+            found.push(StorageFinding::new(part, Error, &format!("{name} is degraded"), effect, fix).because(fault));
         } else if node.lag > MAX_LAG {
             let (effect, fix) = ("its pulls by tag are slow", "check its disk, and its connection to the database");
             let finding = StorageFinding::new(part, Warning, &format!("{name} lags"), effect, fix);
@@ -87,7 +93,7 @@ fn database(status: &DatabaseStatus) -> Vec<StorageFinding> {
     }
     if status.rewinds > 0 {
         let effect = "pushes and deletes from just before its failover or restore may be undone";
-        let fix = "repeat them, and use a synchronous standby; a restart of the nodes ends this report";
+        let fix = "repeat them; then remove snapshots.rewound from each node's data directory, and restart it";
         found.push(StorageFinding::new(part, Error, "the database has lost committed changes", effect, fix));
     }
     found.extend(status.unsafe_settings.iter().map(|setting| {

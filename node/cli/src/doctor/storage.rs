@@ -21,7 +21,8 @@ struct Part {
 
 /// Returns a check for each finding, and a passed one for each part without findings.
 pub(super) fn checks(status: &NodeStatus, has_other_sites: bool, now: Timestamp) -> Vec<Check> {
-    let checks = |part: Part| if part.failed.is_empty() { vec![Check::ok(part.name, part.summary)] } else { part.failed };
+    let checks =
+        |part: Part| if part.failed.is_empty() { vec![Check::ok(part.name, part.summary)] } else { part.failed };
     parts(status, has_other_sites, now).into_iter().flat_map(checks).collect()
 }
 
@@ -124,7 +125,8 @@ mod tests {
 
     /// The status of a healthy site, with one value replaced.
     fn status_with(pointer: &str, value: Value) -> NodeStatus {
-        let node = |name, state| json!({ "name": name, "address": "host:5003", "version": "1", "state": state, "lag": 2 });
+        let node =
+            |name, state| json!({ "name": name, "address": "host:5003", "version": "1", "state": state, "lag": 2 });
         let healthy = json!({
             "cluster": {
                 "node": "a", "leader": "a", "term": 4, "nodes": [node("a", "leader"), node("b", "follower")],
@@ -164,6 +166,7 @@ history   9 records held, 8 set aside, 7 erased; last cut 60m ago
             ("/cluster/leader", Value::Null, Fail, true, "no node leads"),
             ("/cluster/nodes", json!([{ "state": "leader" }]), Warn, false, "only one node"),
             ("/cluster/nodes/1/state", json!("offline"), Warn, false, "b at host:5003 is offline"),
+            ("/cluster/nodes/1/fault", json!("no room"), Fail, false, "b at host:5003 is degraded: no room"),
             ("/cluster/nodes/1/lag", json!(10_001), Warn, false, "10001 log entries behind"),
             ("/cluster/database/failure", json!("refused"), Fail, true, "database is unavailable: refused"),
             ("/cluster/database/failure", json!("refused"), Warn, true, "other nodes is unknown"),
@@ -180,7 +183,10 @@ history   9 records held, 8 set aside, 7 erased; last cut 60m ago
         ] {
             let status = status_with(pointer, value);
             let found = failed(&status, true);
-            assert!(found.iter().any(|check| check.state == state && check.cause.contains(words)), "{words}: {found:?}");
+            assert!(
+                found.iter().any(|check| check.state == state && check.cause.contains(words)),
+                "{words}: {found:?}"
+            );
             assert!(rows(&status, true, Timestamp(0)).concat().concat().contains(words), "{words}");
             assert_eq!(!status.faults().is_empty(), is_degraded, "{pointer}");
         }

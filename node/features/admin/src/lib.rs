@@ -60,6 +60,7 @@ pub use live::history::SeriesRange;
 pub use migration::{Migration, OpenMigration};
 pub use overview::AcknowledgeError;
 pub use project_details::ProjectDetails;
+pub use storage_status::storage_faults;
 
 /// The dependencies of [`Admin`] beside the core.
 #[derive(Debug)]

@@ -91,12 +91,10 @@ impl Admin {
 
     /// The faults of the metadata, the uploads and the audit log, in words that anybody may read.
     pub fn condition(&self) -> [Option<&'static str>; 3] {
-        let read_only = self.store.health().read_only().map(|_| "the store is read-only");
+        let [read_only, full, no_bucket] = crate::storage_faults(&self.store, &self.disk);
         let no_leader = self.cluster_status().filter(|cluster| cluster.leader.is_none()).map(|cluster| {
             if cluster.database.failure.is_some() { "the database is unavailable" } else { "no node leads the site" }
         });
-        let full = self.disk.is_refusing_uploads().then_some("there is no room for uploads");
-        let no_bucket = self.store.bucket().and_then(|it| it.status().failure).map(|_| "the bucket is unavailable");
         let audit = self.audit.log().is_failing().then_some("the audit log can't be written");
         [read_only.or(no_leader), full.or(no_bucket), audit]
     }

@@ -6,8 +6,19 @@ use api_types::storage::{
 };
 use cluster::Role;
 use storage::store::StoreError;
+use storage::{DiskSpace, Store};
 
 use crate::Admin;
+
+/// The faults of a node's store, disk and bucket, in words that anybody may read.
+#[must_use]
+pub fn storage_faults(store: &Store, disk: &DiskSpace) -> [Option<&'static str>; 3] {
+    [
+        store.health().read_only().map(|_| "the store is read-only"),
+        disk.is_refusing_uploads().then_some("there is no room for uploads"),
+        store.bucket().and_then(|bucket| bucket.status().failure).map(|_| "the bucket is unavailable"),
+    ]
+}
 
 impl Admin {
     pub(crate) fn cluster_status(&self) -> Option<ClusterStatus> {
@@ -76,6 +87,6 @@ fn cluster_node(node: cluster::NodeStatus, is_known: bool) -> ClusterNode {
     } else {
         ClusterNodeState::Follower
     };
-    let cluster::NodeStatus { name, address, version, lag, silent, .. } = node;
-    ClusterNode { name, address, version, state, lag, silent_seconds: silent.as_secs() }
+    let cluster::NodeStatus { name, address, version, lag, silent, fault, .. } = node;
+    ClusterNode { name, address, version, state, lag, silent_seconds: silent.as_secs(), fault }
 }

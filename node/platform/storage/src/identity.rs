@@ -421,7 +421,10 @@ impl Folder<'_> {
         let shown = || path.display().to_string();
         let bytes = read(self.fs, path).map_err(|error| IdentityError::Disk(shown(), error))?;
         let bytes = bytes.ok_or_else(|| IdentityError::NoKey(shown()))?;
-        parse_key(NODE.heading, &bytes).or_else(|| parse_seed(&bytes)).map(Some).ok_or_else(|| IdentityError::Damaged(shown()))
+        parse_key(NODE.heading, &bytes)
+            .or_else(|| parse_seed(&bytes))
+            .map(Some)
+            .ok_or_else(|| IdentityError::Damaged(shown()))
     }
 
     fn mesh(&self) -> Result<Option<MeshMembership>, IdentityError> {

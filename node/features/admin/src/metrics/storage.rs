@@ -28,7 +28,12 @@ impl Admin {
             let count = |state| status.nodes.iter().filter(|node| node.state == state).count() as u64;
             ClusterNodeState::ALL.map(|state| ([state.name()], count(state)))
         });
-        out.gauges("portolan_cluster_nodes", "Nodes of the site: leader, follower, offline or unknown", ["state"], rows);
+        out.gauges(
+            "portolan_cluster_nodes",
+            "Nodes of the site: leader, follower, offline or unknown",
+            ["state"],
+            rows,
+        );
         let database = status.map(|status| &status.database);
         let is_up = database.map(|it| u64::from(it.failure.is_none()));
         out.gauge("portolan_cluster_database_up", "1 while this node can use the database", is_up);

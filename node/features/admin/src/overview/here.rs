@@ -40,7 +40,9 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
     Some(match fault {
         NodeFault::ReadOnly(cause) => read_only(site, cause),
         // Reported by `disk` and `storage_problem`.
-        NodeFault::RefusesUploads(_) | NodeFault::NoDatabase | NodeFault::NoLeader | NodeFault::NoBucket => return None,
+        NodeFault::RefusesUploads(_) | NodeFault::NoDatabase | NodeFault::NoLeader | NodeFault::NoBucket => {
+            return None;
+        }
         NodeFault::OutOfMesh(cause) => {
             let advice =
                 "It serves its stored images, but exchanges nothing with other sites. Check it on its machine.";
@@ -84,7 +86,9 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
 
 fn storage_problem(found: StorageFinding) -> Problem {
     let advice = format!("{} {}", sentence(&found.effect), sentence(&found.fix));
-    Problem::new(found.kind, found.severity, sentence(&found.summary), advice).keyed(found.summary).because(found.detail)
+    Problem::new(found.kind, found.severity, sentence(&found.summary), advice)
+        .keyed(found.summary)
+        .because(found.detail)
 }
 
 pub(super) fn read_only(site: &str, cause: &str) -> Problem {
