@@ -37,7 +37,7 @@ test('upkeep is run and scheduled at another site', async ({ page, sample }) => 
 test('storage shows the history, and the nodes, database and bucket of a cluster', async ({ page, sample }) => {
   const main = page.getByRole('main');
   await open(page, sample.office, '/storage');
-  await expect(main).toContainText(/Records held\s*[1-9]/);
+  await expect(main).toContainText(/Records in effect\s*[1-9]/);
   await expect(page.getByRole('heading', { name: /^(Nodes|Database|Bucket)$/ })).toHaveCount(0);
 
   const json = await sample.office.api('GET', '/mesh/node/status');

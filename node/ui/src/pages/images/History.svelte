@@ -107,6 +107,7 @@
         {/snippet}
         {#snippet empty()}<Empty text={t.none} />{/snippet}
       </LocalTable>
+      {#if versions.some((version) => version.earlier_removed)}<p class="muted">{t.earlierRemoved}</p>{/if}
     {/snippet}
   </Load>
 </Card>

@@ -28,7 +28,10 @@
     <Table label={t.nodes} columns={t.columns} rows={cluster.nodes}>
       {#snippet row(node)}
         <td>{node.name}</td>
-        <td><Status tone={tones[node.state]}>{t.states[node.state]}</Status></td>
+        <td>
+          <Status tone={node.fault ? 'error' : tones[node.state]}>{t.states[node.state]}</Status>
+          {#if node.fault}<div class="muted small">{node.fault}</div>{/if}
+        </td>
         <td>{node.state === 'follower' ? t.lag(node.lag) : common.none}</td>
         <td><code>{node.address}</code></td>
         <td>{node.version}</td>

@@ -20,7 +20,7 @@ export default {
   used: (used: string, limit: string) => `${used} of ${limit}`,
   history: 'History',
   historyLead: (window: string) => `Outdated records are set aside after ${window}, and erased ${window} later.`,
-  held: 'Records held',
+  held: 'Records in effect',
   setAside: 'Set aside',
   erased: 'Erased',
   lastCut: 'Last cut',

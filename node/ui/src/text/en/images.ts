@@ -248,6 +248,7 @@ export default {
   },
 
   history: {
+    earlierRemoved: 'Earlier versions were removed.',
     title: (tag: string) => `History of ${tag}`,
     lead: 'Each image that the tag has named, newest first.',
     image: 'Image',
@@ -317,9 +318,9 @@ export default {
     storedOf: (stored: string, size: string) => `${stored} of ${size}`,
     until: 'Kept until',
     withProject: 'With its project',
-    isVoid: 'Void push',
+    isVoid: 'Void push, or history removed',
     voidText:
-      'The site that pushed this image lost its rights. Restore it only if you trust its content. It returns without tags.',
+      'The site that pushed this image lost its rights, or the image’s history was removed. Restore it only if you trust its content. It returns without tags.',
     projectFirst: 'Restore its project first',
     noImages:
       'No image is in the recycle bin at this site. Tags that were deleted alone are not listed, nor is anything on a node outside a mesh: restore those by name.',
