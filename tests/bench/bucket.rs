@@ -71,7 +71,8 @@ fn transfers(ground: &Ground, plan: &Plan, store: &ObjectStore, report: &mut Rep
     ] {
         let mut source = Source::new(20, size);
         let blobs: Vec<_> = (0..plan.rounds).map(|_| source.blobs(count)).collect();
-        let pushes = field.rounds(plan.rounds, |_| true, |round, server| push_all(server, clients, &blobs[round], plan.style));
+        let pushes =
+            field.rounds(plan.rounds, |_| true, |round, server| push_all(server, clients, &blobs[round], plan.style));
         let pulls = field.rounds(plan.rounds, |_| true, |round, server| pull_cold(server, clients, &blobs[round]));
         for (way, series, bar) in [("push into", pushes, 2.0), ("cold pull from", pulls, 1.0)] {
             let what = format!("{way} a bucket, {count} × {}, {clients} {}", Plan::size(size), plural(clients));
@@ -127,7 +128,8 @@ fn collection(ground: &Ground, plan: &Plan, store: &ObjectStore, report: &mut Re
     push_all(&server, 4 * CLIENTS, &Source::new(22, 64).blobs(plan.tags), PushStyle::Monolithic)?;
     store.proxy.requests();
     let start = now();
-    let output = Command::new(&ground.portolan).arg("--data").arg(&server.data).args(["gc", "--now", "--yes"]).output()?;
+    let output =
+        Command::new(&ground.portolan).arg("--data").arg(&server.data).args(["gc", "--now", "--yes"]).output()?;
     let (took, requests, left) = (start.elapsed(), store.proxy.requests(), store.objects("site/blobs/sha256").len());
     if left > 0 || !output.status.success() {
         return Err(io::Error::other(format!("the collection left {left} objects: {output:?}")));

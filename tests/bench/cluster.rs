@@ -37,11 +37,14 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
 fn warm_pulls(ground: &Ground, plan: &Plan, space: &Space, store: &ObjectStore, report: &mut Report) -> io::Result<()> {
     let (database, key) = (Database::start(space), ground.dir.join("site.key"));
     fs::write(&key, "5e".repeat(32))?;
-    let variant = variant(store, &[
-        ("PORTOLAN__CLUSTER__DATABASE", &database.url_at(database.port())),
-        ("PORTOLAN__CLUSTER__LISTEN", "127.0.0.1:0"),
-        ("PORTOLAN__STORAGE__KEY", &key.to_string_lossy()),
-    ]);
+    let variant = variant(
+        store,
+        &[
+            ("PORTOLAN__CLUSTER__DATABASE", &database.url_at(database.port())),
+            ("PORTOLAN__CLUSTER__LISTEN", "127.0.0.1:0"),
+            ("PORTOLAN__STORAGE__KEY", &key.to_string_lossy()),
+        ],
+    );
     let leader = Server::start_as(ground, "site", Portolan, &variant)?;
     let mut field = Field::start(ground, "lone", &[Portolan]);
     field.add(Server::start_as(ground, "site", Follower, &variant)?);
@@ -55,7 +58,9 @@ fn warm_pulls(ground: &Ground, plan: &Plan, space: &Space, store: &ObjectStore, 
     });
     let by_tag: Pull<'_> = &|client, number| client.pull_manifest(&tags[number % tags.len()]);
     let rows: [(&str, usize, f64, Pull<'_>); 4] = [
-        ("blob by digest", SMALL_CLIENTS, 0.95, &|client, number| client.pull_blob(&image.blobs[number % SMALL_BLOBS], None)),
+        ("blob by digest", SMALL_CLIENTS, 0.95, &|client, number| {
+            client.pull_blob(&image.blobs[number % SMALL_BLOBS], None)
+        }),
         ("manifest by digest", MANIFEST_CLIENTS, 0.95, &|client, _| client.pull_manifest(&digest)),
         ("manifest by tag", MANIFEST_CLIENTS, 0.7, by_tag),
         ("manifest by tag", SMALL_CLIENTS, 0.7, by_tag),
@@ -65,9 +70,19 @@ fn warm_pulls(ground: &Ground, plan: &Plan, space: &Space, store: &ObjectStore, 
             let mut client = Client::connect(server)?;
             (0..tags.len().max(SMALL_BLOBS)).try_for_each(|number| pull(&mut client, number).map(drop))
         });
-        let series = field.rounds(plan.rounds, |_| true, |_, server| repeat_until(server, clients, &ends_in(plan.seconds / 2), pull));
+        let series = field.rounds(
+            plan.rounds,
+            |_| true,
+            |_, server| repeat_until(server, clients, &ends_in(plan.seconds / 2), pull),
+        );
         let what = format!("GET {name} at a follower, {clients} connections");
-        report.bar(&what, "rate / a lone node", Bar::AtLeast(bar), " ×", ratio(&series, Follower, Portolan, Sample::per_second));
+        report.bar(
+            &what,
+            "rate / a lone node",
+            Bar::AtLeast(bar),
+            " ×",
+            ratio(&series, Follower, Portolan, Sample::per_second),
+        );
         report.figures(&what, Unit::Requests, &series);
     }
     field.remove().and(leader.remove())
@@ -86,7 +101,8 @@ fn failover(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()>
         site.nodes[leader].kill9();
         std::thread::scope(|scope| {
             let pushing = scope.spawn(|| {
-                let push = || (push::manifest(&balancer, APP, "2", &image.manifest).status == 201).then(|| killed.elapsed());
+                let push =
+                    || (push::manifest(&balancer, APP, "2", &image.manifest).status == 201).then(|| killed.elapsed());
                 pauses.push(wait::until("a push", Duration::from_secs(60), push).as_secs_f64());
             });
             while !pushing.is_finished() {

@@ -145,7 +145,9 @@ impl Server {
         let addr = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
         let data = home.join("data");
         let mut command = match who {
-            Contestant::Portolan | Contestant::Follower | Contestant::PortolanUnsynced => portolan(&ground.portolan, &data, addr, who),
+            Contestant::Portolan | Contestant::Follower | Contestant::PortolanUnsynced => {
+                portolan(&ground.portolan, &data, addr, who)
+            }
             Contestant::NginxBuffered | Contestant::NginxSendfile => {
                 nginx(home, &data, addr, who, variant.tls.as_deref())?
             }
@@ -195,7 +197,9 @@ impl Server {
 
     fn wait_ready(&mut self, start: Instant) -> io::Result<()> {
         let (target, wanted) = match self.who {
-            Contestant::Portolan | Contestant::Follower | Contestant::PortolanUnsynced | Contestant::OtherBuild => ("/readyz", 200),
+            Contestant::Portolan | Contestant::Follower | Contestant::PortolanUnsynced | Contestant::OtherBuild => {
+                ("/readyz", 200)
+            }
             Contestant::Registry | Contestant::Zot | Contestant::ZotUnsynced => ("/v2/", 200),
             Contestant::NginxBuffered | Contestant::NginxSendfile => ("/", 403),
         };

@@ -3,7 +3,11 @@
 //! Nothing may fail, be skipped or be switched off. The program's reports stay in `tests/conformance/results`
 //! (not committed), or where `PORTOLAN_CONFORMANCE_RESULTS` says.
 
-use std::{fs, io::Write as _, path::{Path, PathBuf}};
+use std::{
+    fs,
+    io::Write as _,
+    path::{Path, PathBuf},
+};
 
 use serde_json::json;
 use tests::{
@@ -73,7 +77,8 @@ pub(crate) fn create_project(admin: &Web) {
 /// Runs the program on repositories below `name`, and returns the checks that did not pass.
 pub(crate) fn run(registry: &Registry, name: &str, results: &Path) -> Vec<String> {
     let environment = environment(&registry.host, name, results);
-    let finished = net::within(registry.space.as_ref(), || process::run(&tools::require(PROGRAM), &[], &environment, None));
+    let finished =
+        net::within(registry.space.as_ref(), || process::run(&tools::require(PROGRAM), &[], &environment, None));
     let report = fs::read_to_string(results.join("junit.xml"))
         .unwrap_or_else(|error| panic!("no report ({error}):\n{}", finished.everything()));
     let counts = Counts::of(&report);

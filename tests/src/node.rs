@@ -34,7 +34,8 @@ const READY: Duration = Duration::from_secs(60);
 const DRAIN: Duration = Duration::from_secs(60);
 
 /// The prefixes of the variables that a command needs to find the node's data.
-const STORAGE_VARIABLES: [&str; 4] = ["AWS_", "PORTOLAN__STORAGE__BUCKET", "PORTOLAN__STORAGE__KEY", "PORTOLAN__CLUSTER__"];
+const STORAGE_VARIABLES: [&str; 4] =
+    ["AWS_", "PORTOLAN__STORAGE__BUCKET", "PORTOLAN__STORAGE__KEY", "PORTOLAN__CLUSTER__"];
 
 /// A test's deviations from a plain node.
 #[derive(Debug, Default, Clone)]
@@ -203,7 +204,8 @@ impl TestNode {
 
     /// Whether the node is paused.
     pub fn is_paused(&self) -> bool {
-        let stat = self.daemon.as_ref().and_then(|daemon| fs::read_to_string(format!("/proc/{}/stat", daemon.id())).ok());
+        let stat =
+            self.daemon.as_ref().and_then(|daemon| fs::read_to_string(format!("/proc/{}/stat", daemon.id())).ok());
         stat.is_some_and(|stat| stat.contains(") T "))
     }
 

@@ -78,7 +78,12 @@ impl ImageClient for Web {
     fn push(&self, tag: &str, image: &Image) -> Result<(), String> {
         for blob in &image.blobs {
             let session = send(self, "POST", &format!("/v2/{REPOSITORY}/blobs/uploads/"), &[])?;
-            send(self, "PUT", &push::with_query(session.header("Location"), &format!("digest={}", digest_of(blob))), blob)?;
+            send(
+                self,
+                "PUT",
+                &push::with_query(session.header("Location"), &format!("digest={}", digest_of(blob))),
+                blob,
+            )?;
         }
         send(self, "PUT", &format!("/v2/{REPOSITORY}/manifests/{tag}"), &image.manifest).map(drop)
     }
@@ -111,7 +116,8 @@ impl Program {
     }
 
     fn run(&self, command: &str, tag: &str, layout: &Path) -> Result<(), String> {
-        let line = command.replace("NAME", &format!("{}:{tag}", self.repository)).replace("DIR", &layout.to_string_lossy());
+        let line =
+            command.replace("NAME", &format!("{}:{tag}", self.repository)).replace("DIR", &layout.to_string_lossy());
         let finished = self.client.run(&line.split(' ').collect::<Vec<_>>());
         if finished.succeeded() { Ok(()) } else { Err(finished.everything()) }
     }
@@ -135,7 +141,8 @@ impl ImageClient for Program {
     fn pull(&self, tag: &str) -> Result<u64, String> {
         let layout = tempfile::tempdir().unwrap();
         if let Err(error) = self.run(self.pull, tag, layout.path()) {
-            let is_denied = ["_UNKNOWN", "manifest unknown", "blob unknown", "not found"].iter().any(|it| error.contains(it));
+            let is_denied =
+                ["_UNKNOWN", "manifest unknown", "blob unknown", "not found"].iter().any(|it| error.contains(it));
             return if is_denied { Ok(0) } else { Err(error) };
         }
         let read = |name: &str| fs::read(layout.path().join(name)).unwrap();

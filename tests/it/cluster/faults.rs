@@ -46,52 +46,64 @@ enum Pushes {
 
 #[test]
 fn short_faults_lose_nothing() {
-    run([0; 3], &[
-        (Trouble::Database(Fault::DropRequest(APPEND)), Pushes::Succeed),
-        (Trouble::Database(Fault::DropResponse(APPEND)), Pushes::Succeed),
-        (Trouble::Bucket(Fault::DropResponse("PUT /registry/site/blobs")), Pushes::Succeed),
-        (Trouble::Bucket(Fault::Status(503)), Pushes::Refused("bucket")),
-        (Trouble::FollowerLink(Fault::Away), Pushes::Succeed),
-        (Trouble::DatabaseCrash, Pushes::Refused("database")),
-    ]);
+    run(
+        [0; 3],
+        &[
+            (Trouble::Database(Fault::DropRequest(APPEND)), Pushes::Succeed),
+            (Trouble::Database(Fault::DropResponse(APPEND)), Pushes::Succeed),
+            (Trouble::Bucket(Fault::DropResponse("PUT /registry/site/blobs")), Pushes::Succeed),
+            (Trouble::Bucket(Fault::Status(503)), Pushes::Refused("bucket")),
+            (Trouble::FollowerLink(Fault::Away), Pushes::Succeed),
+            (Trouble::DatabaseCrash, Pushes::Refused("database")),
+        ],
+    );
 }
 
 #[test]
 #[ignore = "waits for timeouts: tests/long"]
 fn faults_of_the_bucket_lose_nothing() {
-    run([0; 3], &[
-        (Trouble::Bucket(SLOW), Pushes::Succeed),
-        (Trouble::Bucket(Fault::Away), Pushes::Refused("bucket")),
-        (Trouble::Bucket(Fault::Status(500)), Pushes::Refused("bucket")),
-        (Trouble::Bucket(Fault::Status(403)), Pushes::Refused("bucket")),
-        (Trouble::Bucket(Fault::Full), Pushes::Refused("bucket")),
-        (Trouble::Bucket(Fault::Stalled), Pushes::Refused("bucket")),
-    ]);
+    run(
+        [0; 3],
+        &[
+            (Trouble::Bucket(SLOW), Pushes::Succeed),
+            (Trouble::Bucket(Fault::Away), Pushes::Refused("bucket")),
+            (Trouble::Bucket(Fault::Status(500)), Pushes::Refused("bucket")),
+            (Trouble::Bucket(Fault::Status(403)), Pushes::Refused("bucket")),
+            (Trouble::Bucket(Fault::Full), Pushes::Refused("bucket")),
+            (Trouble::Bucket(Fault::Stalled), Pushes::Refused("bucket")),
+        ],
+    );
 }
 
 #[test]
 #[ignore = "waits for timeouts: tests/long"]
 fn faults_of_the_database_lose_nothing() {
-    run([0; 3], &[
-        (Trouble::Database(SLOW), Pushes::Succeed),
-        (Trouble::Database(Fault::HoldRequest(APPEND)), Pushes::Succeed),
-        (Trouble::Database(Fault::Away), Pushes::Refused("database")),
-        (Trouble::Database(Fault::Stalled), Pushes::Refused("database")),
-        (Trouble::DatabaseReadOnly, Pushes::Refused("database")),
-        (Trouble::DatabaseFull, Pushes::Refused("database")),
-    ]);
+    run(
+        [0; 3],
+        &[
+            (Trouble::Database(SLOW), Pushes::Succeed),
+            (Trouble::Database(Fault::HoldRequest(APPEND)), Pushes::Succeed),
+            (Trouble::Database(Fault::Away), Pushes::Refused("database")),
+            (Trouble::Database(Fault::Stalled), Pushes::Refused("database")),
+            (Trouble::DatabaseReadOnly, Pushes::Refused("database")),
+            (Trouble::DatabaseFull, Pushes::Refused("database")),
+        ],
+    );
 }
 
 #[test]
 #[ignore = "waits for timeouts: tests/long"]
 fn cuts_and_pauses_lose_nothing() {
-    run([0; 3], &[
-        (Trouble::PausedLeader, Pushes::Resume),
-        (Trouble::CutBetweenNodes, Pushes::Refused("leader")),
-        (Trouble::FollowerLink(Fault::Stalled), Pushes::Succeed),
-        (Trouble::LeaderLink(Fault::Away), Pushes::Resume),
-        (Trouble::LeaderLink(Fault::Stalled), Pushes::Resume),
-    ]);
+    run(
+        [0; 3],
+        &[
+            (Trouble::PausedLeader, Pushes::Resume),
+            (Trouble::CutBetweenNodes, Pushes::Refused("leader")),
+            (Trouble::FollowerLink(Fault::Stalled), Pushes::Succeed),
+            (Trouble::LeaderLink(Fault::Away), Pushes::Resume),
+            (Trouble::LeaderLink(Fault::Stalled), Pushes::Resume),
+        ],
+    );
 }
 
 #[test]
@@ -123,6 +135,11 @@ fn run(skews: [i64; 3], cases: &[(Trouble, Pushes)]) {
     }
     recover(&site, &history);
     history.check(&site);
+    wait::until("the status to name each wrong clock", RECOVERY, || {
+        let status = site.admin().get("/api/v2.0/mesh/node/status").json();
+        let named = status["cluster"]["nodes"].to_string().matches("its clock").count();
+        (named == skews.iter().filter(|skew| **skew != 0).count()).then_some(())
+    });
     site.nodes.iter().for_each(|node| assert_no_secret(&node.log()));
 }
 

@@ -38,7 +38,12 @@ pub(super) struct History {
 }
 
 impl History {
-    fn record(&self, kind: Kind, tag: &'static str, act: impl FnOnce(u64) -> Result<u64, String>) -> Result<u64, String> {
+    fn record(
+        &self,
+        kind: Kind,
+        tag: &'static str,
+        act: impl FnOnce(u64) -> Result<u64, String>,
+    ) -> Result<u64, String> {
         let tick = || self.clock.fetch_add(1, Ordering::SeqCst) + 1;
         let began = tick();
         let outcome = act(began);
@@ -72,7 +77,8 @@ impl History {
     /// The numbers of operations that succeeded and that failed.
     pub(super) fn count(&self, kind: Kind, tag: &str) -> [usize; 2] {
         let all = self.operations.lock().unwrap();
-        [true, false].map(|is_ok| all.iter().filter(|it| (it.kind, it.tag, it.outcome.is_ok()) == (kind, tag, is_ok)).count())
+        [true, false]
+            .map(|is_ok| all.iter().filter(|it| (it.kind, it.tag, it.outcome.is_ok()) == (kind, tag, is_ok)).count())
     }
 
     /// Describes the first pull that gave an older version after a newer one.
@@ -87,11 +93,17 @@ impl History {
 
     /// Describes the first part of a known version that a node has lost. Waits for a node that is unavailable.
     pub(super) fn loss_at(&self, node: &Web) -> Option<String> {
-        let known: BTreeSet<_> =
-            self.operations.lock().unwrap().iter().filter_map(|it| Some((it.tag, *it.outcome.as_ref().ok()?))).collect();
+        let known: BTreeSet<_> = self
+            .operations
+            .lock()
+            .unwrap()
+            .iter()
+            .filter_map(|it| Some((it.tag, *it.outcome.as_ref().ok()?)))
+            .collect();
         known.into_iter().filter(|(_, version)| *version > 0).find_map(|(tag, version)| {
             Image::new(tag, version).parts().into_iter().find_map(|(path, bytes)| {
-                let answer = wait::until(&path, RECOVERY, || Some(node.get(&path)).filter(|answer| answer.status != 503));
+                let answer =
+                    wait::until(&path, RECOVERY, || Some(node.get(&path)).filter(|answer| answer.status != 503));
                 (answer.body != bytes).then(|| format!("lost: version {version} of {tag}: {} to {path}", answer.status))
             })
         })
@@ -104,7 +116,11 @@ impl History {
         assert_eq!(site.nodes.iter().find_map(|node| self.loss_at(&node.web())), None);
         for tag in tags {
             self.pull_everywhere(site, tag);
-            println!("{tag}, done and failed: pushes {:?}, pulls {:?}", self.count(Kind::Push, tag), self.count(Kind::Pull, tag));
+            println!(
+                "{tag}, done and failed: pushes {:?}, pulls {:?}",
+                self.count(Kind::Push, tag),
+                self.count(Kind::Pull, tag)
+            );
         }
         assert_eq!(self.stale_pull(), None);
     }

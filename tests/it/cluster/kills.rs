@@ -80,7 +80,8 @@ fn real_clients_and_the_conformance_suite_outlast_kills() {
 fn interrupted_groups(troubles: &[String]) -> usize {
     let is_interruption = |trouble: &&String| {
         let has = |words: &[&str]| words.iter().any(|word| trouble.contains(word));
-        let has_lost_upload = has(&["blob put", "blob patch", "chunk:", "chunked upload", "blob cancel"]) && has(&["received 404"]);
+        let has_lost_upload =
+            has(&["blob put", "blob patch", "chunk:", "chunked upload", "blob cancel"]) && has(&["received 404"]);
         has_lost_upload || has(&["received 502", "received 503", "EOF"])
     };
     println!("conformance: {troubles:#?}");
@@ -101,6 +102,8 @@ fn http_clients<'a>(site: &Cluster, history: &'a History) -> Vec<Step<'a>> {
 /// Waits for a successful push and a successful pull that began after this call.
 fn await_progress(history: &History, tag: &str) {
     for (kind, before) in [Kind::Push, Kind::Pull].map(|kind| (kind, history.count(kind, tag)[0])) {
-        wait::until(&format!("{kind:?} of {tag}"), RECOVERY, || (history.count(kind, tag)[0] > before + 1).then_some(()));
+        wait::until(&format!("{kind:?} of {tag}"), RECOVERY, || {
+            (history.count(kind, tag)[0] > before + 1).then_some(())
+        });
     }
 }

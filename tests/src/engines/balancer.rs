@@ -16,7 +16,8 @@ pub(super) const HOST: &str = "127.0.0.1:5080";
 pub(super) fn start(space: &Space, folder: &Path, nodes: &[TestNode]) -> Daemon {
     let servers: Vec<_> = nodes.iter().map(|node| format!("server {} max_fails=0;", node.registry().host)).collect();
     let servers = servers.concat();
-    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path temp;")).concat();
+    let temporary =
+        ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path temp;")).concat();
     let config = format!(
         "daemon off; master_process off; pid nginx.pid; events {{}}
          http {{

@@ -91,7 +91,8 @@ impl Database {
         let options = format!("-p {} -h 127.0.0.1 --unix_socket_directories= --shared_buffers=32MB", self.port);
         let arguments = [self.command("postgres", &options), self.settings.clone()].concat();
         let (program, log) = (tools::require("setpriv"), self.folder.path().join("log"));
-        let mut daemon = self.space.inside(|| Daemon::start("PostgreSQL", &program, &arguments, &[], &log, Signal::Quit));
+        let mut daemon =
+            self.space.inside(|| Daemon::start("PostgreSQL", &program, &arguments, &[], &log, Signal::Quit));
         daemon.await_ready(READY, || psql(&self.space, self.port, "select").succeeded().then_some(()));
         self.daemon = Some(daemon);
     }

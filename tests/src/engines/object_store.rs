@@ -46,7 +46,11 @@ impl ObjectStore {
     pub fn start_in(space: &Space, parent: &Path) -> Self {
         let folder = tempfile::tempdir_in(parent).expect("a temporary directory");
         let mut arguments = words("--mount sh -c");
-        arguments.extend([START.into(), tools::require("weed").display().to_string(), folder.path().display().to_string()]);
+        arguments.extend([
+            START.into(),
+            tools::require("weed").display().to_string(),
+            folder.path().display().to_string(),
+        ]);
         let (program, log) = (tools::require("unshare"), folder.path().join("log"));
         let mut daemon =
             space.inside(|| Daemon::start("SeaweedFS", &program, &arguments, &variables(PORT), &log, Signal::Kill));
