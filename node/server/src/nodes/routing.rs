@@ -246,7 +246,8 @@ impl NodeRouter {
             }
             // This node alone may have lost the database.
             (_, Freshness::Unknown) => Duration::ZERO,
-            (Class::Diagnosis, Freshness::Current) => ELECTION / 4,
+            // Longer than the lease of a dead leader, and shorter than the timeout of `doctor`.
+            (Class::Diagnosis, Freshness::Current) => ELECTION * 2 / 3,
             (Class::ByDigest | Class::Pull, Freshness::Current) => {
                 if !call.site().is_catching_up() && !logs_in_at_leader(call, body).await? {
                     return Ok(None);
