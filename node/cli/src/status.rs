@@ -41,6 +41,8 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
     let (all, acknowledged) = groups.iter().fold((0, 0), |sum, it| (sum.0 + it.count, sum.1 + it.acknowledged));
     if all > 0 {
         text += &format!("problems  {} open, {acknowledged} acknowledged: portolan problem list\n", all - acknowledged);
+    } else if status.cluster.as_ref().is_some_and(|cluster| cluster.leader.is_none()) {
+        text += "problems  unknown without a leader\n";
     }
     let (https, since) = (&site.json["https"], site.cut_off_since);
     session
@@ -70,6 +72,7 @@ fn screen(
     };
     let mut rows = vec![row("node", health.into())];
     rows.extend(wrong.iter().map(|one| row("", one.clone())));
+    rows.extend(status.cluster.iter().map(|cluster| row("name", format!("{} answers for the site", cluster.node))));
     rows.extend([
         row("version", format!("{}, up {}", status.version, up(status))),
         row("listen", status.listen.join(", ")),

@@ -51,7 +51,7 @@ pub fn findings(status: &NodeStatus, has_other_sites: bool) -> Vec<StorageFindin
     found
 }
 
-/// A leader that `is_degraded` has reported its fault already, with the cause.
+/// A leader that `is_degraded` has reported its fault already, also for the followers that share it.
 fn cluster(status: &ClusterStatus, is_degraded: bool) -> Vec<StorageFinding> {
     let (part, mut found) = (ProblemKind::Cluster, Vec::new());
     if status.database.failure.is_some() {
@@ -66,13 +66,15 @@ fn cluster(status: &ClusterStatus, is_degraded: bool) -> Vec<StorageFinding> {
         let effect = "no other node can take over if it fails";
         found.push(StorageFinding::new(part, Warning, "only one node is running", effect, "start another node"));
     }
+    let leader = status.nodes.iter().find(|node| node.state == ClusterNodeState::Leader);
+    let reported = leader.and_then(|leader| leader.fault.as_ref()).filter(|_| is_degraded);
     for node in &status.nodes {
         let name = format!("the node {} at {}", node.name, node.address);
         if node.state == ClusterNodeState::Offline {
             let (effect, fix) = ("it can't take over", "start it, or check its connection to the database");
             found.push(StorageFinding::new(part, Warning, &format!("{name} is offline"), effect, fix));
         } else if let Some(fault) = &node.fault
-            && !(is_degraded && node.state == ClusterNodeState::Leader)
+            && Some(fault) != reported
         {
             let (effect, fix) = ("the requests of its clients may fail", "repair that node, or stop it");
             found.push(StorageFinding::new(part, Error, &format!("{name} is degraded"), effect, fix).because(fault));
