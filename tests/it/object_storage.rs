@@ -131,7 +131,9 @@ fn deleted_images_come_back_until_one_request_deletes_them(store: &ObjectStore) 
     let image = push::image(&web, APP, "1", "one");
     let delete = || {
         web.send("DELETE", &format!("/v2/{APP}/manifests/{}", image.digest), &[], &[]).expect(202);
-        wait::until("three blobs in the trash", SOON, || (said(&node, &["gc"])["coming"]["trash"]["blobs"] == 3).then_some(()));
+        wait::until("three blobs in the trash", SOON, || {
+            (said(&node, &["gc"])["coming"]["trash"]["blobs"] == 3).then_some(())
+        });
     };
     delete();
     said(&node, &["undelete", "library/app:1"]);

@@ -154,7 +154,9 @@ impl Content {
     /// Returns a signed URL of a blob in the bucket, without checking gates; `None` if the node has to serve it.
     pub async fn blob_url(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Option<String>, BlobError> {
         // A proxy cache applies its patterns and counts its hits as it serves.
-        if self.cache.proxied(permit.repository()).is_some() || self.blob_here(permit.repository(), digest).await.is_err() {
+        if self.cache.proxied(permit.repository()).is_some()
+            || self.blob_here(permit.repository(), digest).await.is_err()
+        {
             return Ok(None);
         }
         let url = self.store.signed_url(digest).await.map_err(InternalError::from)?;
@@ -170,7 +172,11 @@ impl Content {
     }
 
     /// Opens a blob on this disk or in the bucket. One that neither has whole is marked as damaged.
-    pub(super) async fn read_stored(&self, repository: &RepositoryName, digest: &Digest) -> Result<ReadableBlob, BlobError> {
+    pub(super) async fn read_stored(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<ReadableBlob, BlobError> {
         // Retry once if it was collected or pushed again between the two reads.
         for _ in 0..2 {
             let blob = self.blob_here(repository, digest).await?;
@@ -193,7 +199,9 @@ impl Content {
 
     /// Reads a blob from the bucket; `None` if it has no object.
     async fn read_object(&self, repository: &RepositoryName, blob: &Blob) -> Result<Option<ReadableBlob>, BlobError> {
-        let Some(mut download) = self.store.download(&blob.digest).await.map_err(InternalError::from)? else { return Ok(None) };
+        let Some(mut download) = self.store.download(&blob.digest).await.map_err(InternalError::from)? else {
+            return Ok(None);
+        };
         let is_streamed = blob.size > STREAMED_ABOVE;
         let is_enough: fn(&ObjectProgress) -> bool = if is_streamed {
             |progress| !matches!(progress, ObjectProgress::Waiting)
@@ -205,7 +213,11 @@ impl Content {
             return self.blob_here(repository, &blob.digest).await.and(Err(BlobError::Damaged));
         };
         Ok(Some(if is_streamed {
-            ReadableBlob::Downloading(self.transfers.follow_object(repository.clone(), (blob.digest, blob.size), download))
+            ReadableBlob::Downloading(self.transfers.follow_object(
+                repository.clone(),
+                (blob.digest, blob.size),
+                download,
+            ))
         } else {
             ReadableBlob::Local(open)
         }))

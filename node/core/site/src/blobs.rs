@@ -133,7 +133,9 @@ impl BlobSource for SiteBlobs {
     }
 
     fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes> {
-        Box::pin(async move { self.part(self.store.load_and_keep(digest).await.map_err(io::Error::other)?, offset, limit).await })
+        Box::pin(async move {
+            self.part(self.store.load_and_keep(digest).await.map_err(io::Error::other)?, offset, limit).await
+        })
     }
 
     fn read_tree<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes> {

@@ -42,7 +42,8 @@ impl Transfers {
             }
         });
         let basis = FetchBasis::Upstream("bucket".into());
-        let wanted = WantedContent { repository, project: None, digest, size: Some(size), root: None, image: None, basis };
+        let wanted =
+            WantedContent { repository, project: None, digest, size: Some(size), root: None, image: None, basis };
         DownloadReader::early(Download { state, wanted: Arc::new(wanted), sharing: Arc::default() }, size)
     }
 }

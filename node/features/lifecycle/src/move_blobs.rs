@@ -38,7 +38,10 @@ impl<const TO_BUCKET: bool> JobKind for MoveJob<TO_BUCKET> {
             !job.should_stop()
         };
         let report = Box::pin(lifecycle.store.move_blobs(Self::TO, &progress)).await?;
-        job.log(format!("blobs moved: {} ({} bytes), damaged or missing: {}", report.blobs, report.bytes, report.damaged));
+        job.log(format!(
+            "blobs moved: {} ({} bytes), damaged or missing: {}",
+            report.blobs, report.bytes, report.damaged
+        ));
         Ok(report)
     }
 

@@ -165,11 +165,8 @@ impl Scanning {
         let layer = layer.ok_or_else(|| failure(format!("it has no layer of the type {}", kind.media_type())))?;
         let is_stored = matches!(self.store.stored_size(&layer.digest).await, Ok(Some(_)));
         // The Java index is published daily, and is too large to download that often.
-        let can_wait = |held: &TrivyDatabase| {
-            kind == DatabaseKind::JavaIndex
-                && !held.is_due(self.clock.now())
-                && !is_stored
-        };
+        let can_wait =
+            |held: &TrivyDatabase| kind == DatabaseKind::JavaIndex && !held.is_due(self.clock.now()) && !is_stored;
         if self.state.built_in.held(kind).is_some_and(|held| held.source == layer.digest || can_wait(&held)) {
             return Ok(None);
         }

@@ -160,7 +160,9 @@ impl Scrub {
         let is_in_bucket = self.store.object(digest).await?.is_some();
         match outcome {
             Outcome::Stopped => return Ok(false),
-            Outcome::Good if is_in_bucket && !self.store.meta().is_follower() => self.store.repair_object(digest).await?,
+            Outcome::Good if is_in_bucket && !self.store.meta().is_follower() => {
+                self.store.repair_object(digest).await?
+            }
             Outcome::Good => {}
             Outcome::Damaged(damage) if is_in_bucket => {
                 self.report = before.0;

@@ -162,7 +162,10 @@ pub(super) async fn head(call: &RequestContext, name: &RepositoryName, digest: &
 
 /// A read-only store can't retain a blob for a push, which would fail anyway. Reads continue.
 const fn is_read_only(error: &BlobError) -> bool {
-    matches!(error, BlobError::Internal(InternalError::Store(StoreError::Meta(MetaError::ReadOnly(_) | MetaError::Unavailable(_)))))
+    matches!(
+        error,
+        BlobError::Internal(InternalError::Store(StoreError::Meta(MetaError::ReadOnly(_) | MetaError::Unavailable(_))))
+    )
 }
 
 pub(super) async fn delete(call: &RequestContext, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {

@@ -134,7 +134,8 @@ impl Transfers {
         let this = self.clone();
         self.0.parts.scope.spawn("recipe of a layer", async move {
             let (growing, runtime) = (Arc::clone(&recipe), Handle::current());
-            let made = this.in_turn(&this.0.deltas.encoder, move |this| this.write_recipe(&layer, &growing, &runtime)).await;
+            let made =
+                this.in_turn(&this.0.deltas.encoder, move |this| this.write_recipe(&layer, &growing, &runtime)).await;
             let (base, size, bytes) = (recipe.base, recipe.size, recipe.len());
             recipe.end(match made {
                 Ok(Stage::Complete) => {

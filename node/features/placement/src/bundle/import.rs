@@ -155,7 +155,11 @@ impl Placement {
         let blob = match received.content.get(&part.digest) {
             Some(staged) => open_staged(staged)?,
             // It is also the blob of another manifest, and has been stored as that.
-            None => self.store.load(&part.digest).await?.ok_or_else(|| std::io::Error::from(std::io::ErrorKind::NotFound))?,
+            None => self
+                .store
+                .load(&part.digest)
+                .await?
+                .ok_or_else(|| std::io::Error::from(std::io::ErrorKind::NotFound))?,
         };
         let (bytes, kind) = (self.read_piece(blob, 0, part.size).await?, part.media_type.clone());
         let parse = move || Manifest::parse(&bytes, Some(&kind)).map(|manifest| (bytes, manifest));

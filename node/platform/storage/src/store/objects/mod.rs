@@ -112,7 +112,8 @@ impl BucketBlobs {
     /// Fails unless the object was uploaded to this bucket. With a mistyped prefix, every blob would seem lost.
     async fn check_marker(&self, object: &StoredObject) -> Result<(), StoreError> {
         let marker = object.marker();
-        let wrong = || failure(format!("the bucket lacks this site's marker {marker}: check storage.bucket and the endpoint"));
+        let wrong =
+            || failure(format!("the bucket lacks this site's marker {marker}: check storage.bucket and the endpoint"));
         self.options.bucket.head(&marker).await?.map(drop).ok_or_else(wrong)
     }
 
@@ -148,7 +149,8 @@ impl BucketBlobs {
         self.options.entropy.fill(&mut random);
         let object = StoredObject { site: self.site(), random: u64::from_be_bytes(random), size: blob.size };
         self.marked.get_or_try_init(|| Box::pin(self.write_marker(&object))).await?;
-        let (key, upload) = (object.key(&digest), UnusedObject { digest, object, state: UnusedState::Uploading(self.clock.now()) });
+        let (key, upload) =
+            (object.key(&digest), UnusedObject { digest, object, state: UnusedState::Uploading(self.clock.now()) });
         // This row lets garbage collection find the object if the commit never comes.
         let record = async { Ok::<_, StoreError>(meta.add_unused(vec![upload]).await?) };
         let put = async { Ok::<_, StoreError>(Box::pin(bucket.put_file(&key, blob.file, blob.size)).await?) };
@@ -162,10 +164,19 @@ impl BucketBlobs {
         if meta.is_leaving_bucket()? { Ok(()) } else { Err(failure("the upload to the bucket has expired: try again")) }
     }
 
+    /// Checks that the site's earlier objects went to this bucket, and puts the outcome into its status.
+    async fn check_place(&self) -> Result<(), StoreError> {
+        let earlier = self.engines.meta.objects(None, 1).await?.items.pop();
+        let outcome = match earlier {
+            Some((_, object)) => self.check_marker(&object).await,
+            None => Ok(()),
+        };
+        self.options.bucket.set_problem(outcome.as_ref().err().map(ToString::to_string));
+        outcome
+    }
+
     async fn write_marker(&self, object: &StoredObject) -> Result<(), StoreError> {
-        if let Some((_, earlier)) = self.engines.meta.objects(None, 1).await?.items.pop() {
-            self.check_marker(&earlier).await?;
-        }
+        self.check_place().await?;
         Ok(self.options.bucket.put(&object.marker(), bytes::Bytes::new()).await?)
     }
 
@@ -174,8 +185,10 @@ impl BucketBlobs {
         let (bucket, mut due) = (&self.options.bucket, Duration::ZERO);
         loop {
             if self.clock.monotonic() >= due || bucket.status().failure.is_some() {
-                // The outcome is in the status.
-                drop(Box::pin(bucket.probe()).await);
+                // The outcomes are in the status.
+                if Box::pin(self.check_place()).await.is_ok() {
+                    drop(Box::pin(bucket.probe()).await);
+                }
                 due = self.clock.monotonic() + PROBE_EVERY;
             }
             self.clock.sleep(PROBE_AGAIN).await;
@@ -243,11 +256,22 @@ impl Store {
         let only_on_disk = blobs.only_on_disk.lock().filter(|_| !is_leaving).unwrap_or(estimate);
         let (working_copy_bytes, evictions) = blobs.working_copy.totals();
         let (working_copy_limit, downloads) = (blobs.limit(), blobs.downloads.total());
-        Ok(Some(BucketUsage { objects, only_on_disk, is_leaving, working_copy_bytes, working_copy_limit, downloads, evictions }))
+        Ok(Some(BucketUsage {
+            objects,
+            only_on_disk,
+            is_leaving,
+            working_copy_bytes,
+            working_copy_limit,
+            downloads,
+            evictions,
+        }))
     }
 
     /// Returns the object of a blob, and the means to reach it.
-    pub(crate) async fn object(&self, digest: &Digest) -> Result<Option<(&Arc<BucketBlobs>, StoredObject)>, StoreError> {
+    pub(crate) async fn object(
+        &self,
+        digest: &Digest,
+    ) -> Result<Option<(&Arc<BucketBlobs>, StoredObject)>, StoreError> {
         let Some(objects) = &self.objects else { return Ok(None) };
         Ok(self.meta().object(digest).await?.map(|object| (objects, object)))
     }

@@ -45,7 +45,9 @@ impl Store {
     fn mover(&self, to: BlobLocation) -> Result<&BucketBlobs, StoreError> {
         let objects = self.objects.as_deref().ok_or_else(|| failure("this node has no bucket: set storage.bucket"))?;
         if to == BlobLocation::Disk && objects.options.is_shared {
-            return Err(failure("the nodes of a site share their blobs through the bucket: unset cluster.database first"));
+            return Err(failure(
+                "the nodes of a site share their blobs through the bucket: unset cluster.database first",
+            ));
         }
         Ok(objects)
     }
@@ -61,7 +63,9 @@ impl Store {
         if to == BlobLocation::Disk && self.is_working_copy() {
             let (needed, room) = (self.bytes_in_bucket().await?, objects.room());
             if needed > room {
-                return Err(failure(format!("the disk is too small: the blobs have {needed} bytes, and it has room for {room}")));
+                return Err(failure(format!(
+                    "the disk is too small: the blobs have {needed} bytes, and it has room for {room}"
+                )));
             }
         }
         self.meta().set_leaving_bucket(to == BlobLocation::Disk).await?;
@@ -141,7 +145,9 @@ impl Store {
     async fn move_to_bucket(&self, objects: &BucketBlobs, digest: &Digest) -> Result<Moved, StoreError> {
         let lock = self.locks.lock(digest).await;
         let (row, object) = (self.meta().held(digest).await?, self.meta().object(digest).await?);
-        let Some(row) = row.filter(|row| row.quarantined.is_none() && object.is_none()) else { return Ok(Moved::Nothing) };
+        let Some(row) = row.filter(|row| row.quarantined.is_none() && object.is_none()) else {
+            return Ok(Moved::Nothing);
+        };
         // One failed read is no reason to quarantine a blob.
         if objects.sound_file(digest).await?.is_some() || objects.sound_file(digest).await?.is_some() {
             self.upload_file(digest).await?;
@@ -149,7 +155,8 @@ impl Store {
             return Ok(Moved::Bytes(row.size));
         }
         drop(lock);
-        let act = AuditContext { actor: "portolan".into(), at: self.now(), request: "move".into(), via: Default::default() };
+        let act =
+            AuditContext { actor: "portolan".into(), at: self.now(), request: "move".into(), via: Default::default() };
         let is_damaged = self.quarantine(digest, &row, Damage::Content, act).await?;
         Ok(if is_damaged { Moved::Damaged } else { Moved::Nothing })
     }

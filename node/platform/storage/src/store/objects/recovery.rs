@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use protocol::Digest;
 
 use super::PAGE;
-use crate::blobs::object::{FOLDER, StoredObject};
 use crate::blobs::Listed;
+use crate::blobs::object::{FOLDER, StoredObject};
 use crate::meta::MetaStore;
 use crate::store::{Store, StoreError};
 
@@ -29,9 +29,7 @@ impl Store {
         self.check_bucket().await?;
         let Some(objects) = &self.objects else { return Ok(0) };
         let (meta, site, mut listing) = (self.meta(), objects.site(), objects.options.bucket.list(FOLDER));
-        if let Some((_, object)) = meta.objects(None, 1).await?.items.pop() {
-            Box::pin(objects.check_marker(&object)).await?;
-        }
+        Box::pin(objects.check_place()).await?;
         let (mut confirmed, mut unknown) = (HashSet::new(), Vec::new());
         while let Some(listed) = listing.next().await? {
             let Some((digest, object)) = StoredObject::parse(&listed.name, listed.size) else { continue };

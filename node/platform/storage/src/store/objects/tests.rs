@@ -148,6 +148,8 @@ async fn an_absent_or_wrong_bucket_acknowledges_nothing_and_loses_nothing() {
         assert_eq!(node.read(2).await.unwrap(), Some(content(2)));
         assert!(node.store.meta().held(&digest(3)).await.unwrap().is_none());
         assert!(node.store.damaged_blobs().await.unwrap().is_empty());
+        assert_eq!(node.bucket.probe().await.is_ok(), is_wrong);
+        assert_eq!(node.bucket.status().failure.unwrap().1.contains("marker"), is_wrong);
         right.set_away(false);
         assert_eq!(Node { bucket: right, ..node }.restart(0).read(1).await.unwrap(), Some(content(1)));
     }
@@ -155,7 +157,13 @@ async fn an_absent_or_wrong_bucket_acknowledges_nothing_and_loses_nothing() {
 
 #[tokio::test]
 async fn a_lost_object_is_reported_by_a_read_or_a_scrub_and_replaced_by_a_push() {
-    for (found, by_scrub) in [(None, false), (None, true), (Some(content(9)), false), (Some(content(9)), true), (Some("short".into()), false)] {
+    for (found, by_scrub) in [
+        (None, false),
+        (None, true),
+        (Some(content(9)), false),
+        (Some(content(9)), true),
+        (Some("short".into()), false),
+    ] {
         let node = Node::new().await;
         node.push(1).await.unwrap();
         node.evict().await.unwrap();

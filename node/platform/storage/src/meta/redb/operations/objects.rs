@@ -48,7 +48,11 @@ impl MetaStore {
         self.read(|view| view.objects()?.get(&digest.to_key()))
     }
 
-    pub(crate) fn objects(&self, after: Option<Digest>, limit: usize) -> MetaFuture<'_, Listing<(Digest, StoredObject)>> {
+    pub(crate) fn objects(
+        &self,
+        after: Option<Digest>,
+        limit: usize,
+    ) -> MetaFuture<'_, Listing<(Digest, StoredObject)>> {
         let after = after.as_ref().map(Digest::to_key);
         self.read(|view| {
             view.objects()?.page(&[], after.as_deref(), limit, |key, value| {
@@ -65,7 +69,10 @@ impl MetaStore {
     pub(crate) fn unused_objects(&self, after: Option<UnusedObject>) -> MetaFuture<'_, Vec<UnusedObject>> {
         let after = after.map(|after| unused_key(&after.digest, &after.object));
         self.read(|view| {
-            Ok(view.unused_objects()?.page(&[], after.as_deref(), PAGE, |_, value| rows::decode(value).map(Some))?.items)
+            Ok(view
+                .unused_objects()?
+                .page(&[], after.as_deref(), PAGE, |_, value| rows::decode(value).map(Some))?
+                .items)
         })
     }
 
@@ -163,7 +170,12 @@ impl MetaStore {
     }
 
     /// Marks a blob as damaged, if this is still its object. Returns whether it is.
-    pub(crate) fn quarantine_object(&self, digest: Digest, object: StoredObject, act: AuditContext) -> MetaFuture<'_, bool> {
+    pub(crate) fn quarantine_object(
+        &self,
+        digest: Digest,
+        object: StoredObject,
+        act: AuditContext,
+    ) -> MetaFuture<'_, bool> {
         self.write(move |writing| {
             if writing.tables.objects.get::<StoredObject>(&digest.to_key())? != Some(object) {
                 return Ok(false);
@@ -177,7 +189,9 @@ impl MetaStore {
         self.write(move |writing| {
             let key = digest.to_key();
             let is_current = writing.tables.objects.get::<StoredObject>(&key)? == Some(object);
-            let Some(mut row) = writing.tables.held.get::<rows::HeldRow>(&key)?.filter(|_| is_current) else { return Ok(false) };
+            let Some(mut row) = writing.tables.held.get::<rows::HeldRow>(&key)?.filter(|_| is_current) else {
+                return Ok(false);
+            };
             if row.blob.quarantined.take().is_some() {
                 writing.tables.held.put(&key, &row)?;
                 writing.blob_health_changed(&digest)?;
