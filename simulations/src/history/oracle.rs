@@ -278,12 +278,14 @@ impl World {
                 continue;
             }
             let is_named = topic.key.as_manifest().is_some_and(|(_, digest)| {
-                let valid = set.in_scope(&topic.scope).filter_map(|(_, id)| view.kept().version(&id));
-                let mut valid = valid.filter(|state| state.void.is_none() && !state.deletes);
-                valid.any(|state| match self.sites[SAFE].ledger.read(&state.rank.id) {
-                    Some(Value::Tagged(tag)) => tag.digest == Some(digest),
-                    Some(Value::Pushed(index)) => index.children.contains(&digest),
-                    _ => false,
+                let versions = set.in_scope(&topic.scope).filter_map(|(_, id)| view.kept().version(&id));
+                versions.filter(|state| !state.deletes).any(|state| {
+                    match self.sites[SAFE].ledger.read(&state.rank.id) {
+                        Some(Value::Tagged(tag)) => state.void.is_none() && tag.digest == Some(digest),
+                        // A deleted index that a tag names keeps all its versions, and the children of the void ones too.
+                        Some(Value::Pushed(index)) => index.children.contains(&digest),
+                        _ => false,
+                    }
                 })
             });
             // A cut leaves the heads on a cycle alone, until a later version covers them.
