@@ -4,7 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
-use tests::engines::{Cluster, DATABASE_PASSWORD};
+use tests::engines::{Cluster, DATABASE_PASSWORD, Fault};
 use tests::node::TestNode;
 use tests::tls::Authority;
 use tests::{process, push, wait};
@@ -81,15 +81,28 @@ fn a_site_stays_whole_through_truncation_a_new_leader_and_a_new_log() {
         assert!(first.is_some() && second == first.filter(|_| is_shared), "{file}");
     }
 
-    // The last node leaves the log, which then no longer fits its directory.
-    let last = &mut site.nodes[1];
-    last.stop();
-    last.setup_mut().unset(DATABASE);
-    last.restart();
-    assert_whole(last, &tags);
-    last.stop();
-    last.setup_mut().set(DATABASE, &url);
-    assert_refuses(last, "has not followed");
+    // A node that stopped last can't leave once another has led.
+    site.nodes[1].stop();
+    site.nodes[0].restart();
+    assert_eq!(site.leader(), 0);
+    site.nodes[1].setup_mut().unset(DATABASE);
+    assert_refuses(&mut site.nodes[1], "another node has led");
+    site.nodes[1].setup_mut().set(DATABASE, &url);
+    site.nodes[1].restart();
+    site.nodes[0].stop();
+    assert_eq!(site.leader(), 1);
+
+    // It leaves only by closing the log, which no node can then resume.
+    site.nodes[1].stop();
+    site.nodes[1].setup_mut().unset(DATABASE);
+    site.database.proxy.set(Fault::Away);
+    assert_refuses(&mut site.nodes[1], "must close");
+    site.database.proxy.set(Fault::None);
+    site.nodes[1].restart();
+    assert_whole(&site.nodes[1], &tags);
+    assert_refuses(&mut site.nodes[0], "gone back to one node");
+    site.nodes[1].stop();
+    site.nodes[1].setup_mut().set(DATABASE, &url);
 
     site.database.sql("drop owned by portolan");
     assert_refuses(&mut site.nodes[0], "the database is empty");

@@ -40,7 +40,7 @@ pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> io::Result<Option<Vec<u8
     Ok(Some(bytes))
 }
 
-fn replace(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let (dir, part) = (path.parent().ok_or(io::ErrorKind::InvalidInput)?, path.with_extension("shared.part"));
     fs.create_dir_all(dir)?;
     let file = fs.open(&part, Access::Create)?;

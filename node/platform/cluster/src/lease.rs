@@ -10,7 +10,7 @@ use crate::connection::{Connection, SHORT, within};
 use crate::{ClusterError, LEASE, Leader, Node, RETRY, TICK};
 
 /// The condition that the lease is free. One that ends in over a minute was taken before the clock was set back.
-const IS_FREE: &str = "until not between clock_timestamp() and clock_timestamp() + interval '1 minute'";
+pub(crate) const IS_FREE: &str = "until not between clock_timestamp() and clock_timestamp() + interval '1 minute'";
 
 /// The site's row.
 #[derive(Clone, Debug)]
@@ -51,6 +51,13 @@ impl Node {
     pub(crate) async fn read_site(&self, connection: &mut Connection) -> Result<SiteRow, ClusterError> {
         let statement = format!("select *, (holder = $1 or {IS_FREE}) is not false as is_free from portolan_site");
         let row = connection.query_one(SHORT, &statement, &[(&self.id.as_slice(), Type::BYTEA)]).await?;
+        if row.try_get::<_, bool>("closed")? {
+            return Err(ClusterError::Refused(
+                "the site has gone back to one node, which closed the log in this database. To have several again, \
+                 start that node with an empty database, and the others with empty directories"
+                    .into(),
+            ));
+        }
         let mut site = SiteRow { leader: None, log: None };
         if !row.try_get::<_, bool>("is_free")? {
             let term = number(&row, "term")?;
@@ -84,7 +91,7 @@ impl Node {
         let statement = format!(
             "update portolan_site set term = term + 1, holder = $1, leader = $2, address = $3, \
              until = clock_timestamp() + make_interval(secs => $4) \
-             where (holder = $1 or {IS_FREE}) and entry is not distinct from $5 returning term"
+             where (holder = $1 or {IS_FREE}) and not closed and entry is not distinct from $5 returning term"
         );
         let rows = connection
             .query(

@@ -16,6 +16,7 @@ mod error;
 mod files;
 mod joining;
 mod lease;
+mod leaving;
 mod replication;
 mod settings;
 mod status;
@@ -45,6 +46,7 @@ use self::status::Observed;
 pub use barrier::Freshness;
 pub use error::ClusterError;
 pub use joining::Prepared;
+pub use leaving::leave;
 pub use status::{ClusterStatus, NodeStatus, UnsafeSetting};
 
 /// The time after its last renewal at which a leader's lease is free.
@@ -122,6 +124,7 @@ struct Node {
     address: String,
     secret: NodeSecret,
     sealer: Sealer,
+    sealed_url: Vec<u8>,
     database: Arc<Database>,
     files: IdentityFiles,
     files_turn: Mutex<()>,
@@ -142,11 +145,13 @@ impl Cluster {
         let invalid = |why: String| ClusterError::Refused(format!("cluster.database: {why}"));
         let settings = DatabaseSettings::parse(&database, std::env::var("PGPASSWORD").ok()).map_err(invalid)?;
         let tls = tls::client_config(&settings, &*files.fs).map_err(invalid)?;
+        let sealer = Sealer::of(&secret);
         let node = Node {
             id: random_id(&files),
             name,
             address,
-            sealer: Sealer::of(&secret),
+            sealed_url: sealer.seal(&*files.entropy, leaving::URL, database.as_bytes()).unwrap_or_default(),
+            sealer,
             secret,
             database: Arc::new(Database { settings, tls, clock: Arc::clone(&clock), sockets: TaskScope::new() }),
             files,
@@ -289,7 +294,7 @@ impl Cluster {
         let synced = node.blocking("sync", meta, move |node, meta| {
             meta.sync_replica()?;
             if is_last {
-                node.newest_mark().set()?;
+                node.mark_as_last(meta)?;
                 tracing::info!("this was the site's last running node: it can start without cluster.database");
             }
             Ok(())

@@ -12,6 +12,8 @@ create table portolan_site (
     log              bytea,
     site_key         text,
     format           bigint,
+    -- Set for good by a node that goes on alone.
+    closed           bool        not null default false,
     -- The last entry.
     seq              bigint      not null default 0,
     entry            bytea,
