@@ -39,6 +39,9 @@ impl NodeStorage {
         let time = Arc::new(CorrectedClock::new(Arc::clone(&env.clock)));
         let env = Environment { clock: Arc::<CorrectedClock>::clone(&time), ..env.clone() };
         data_directory::make(&*env.fs, data)?;
+        if cluster.is_none() {
+            cluster::leave(config.storage.key.as_deref(), identity_files(config, &env), Arc::clone(&env.clock)).await?;
+        }
         let OpenedStorage { store, disk, snapshots, audit, engines, secret, _lock, .. } =
             OpenedStorage::open(config, &env, &scope)?;
         data_directory::warn_if_open(data);
