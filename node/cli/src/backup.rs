@@ -77,9 +77,9 @@ impl Backup {
         let source = BackupSource { fs: &*host.file_system, data: &data, snapshot: &snapshot, bucket: bucket.as_ref() };
         if is_follower(&node) {
             let refused = Failure::new(Code::Conflict, "this node is a follower, and back-ups are taken at the leader");
-            return Err(
-                refused.next("portolan job run backup, or the same command at the leader that portolan status names")
-            );
+            let next = "portolan job run backup, or the same command at the leader. portolan status names it, or says \
+                        why there is none, such as an unavailable database";
+            return Err(refused.next(next));
         }
         if let Some(to) = location_of(&self.file, self.keep.is_some())? {
             return self.run_incremental(session, &locations, &to, &source, &node);

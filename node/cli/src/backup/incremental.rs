@@ -23,7 +23,7 @@ const KEYS: &[&str] = &["storage.bucket", "storage.key", "proxy.through", "proxy
 /// Returns the folder or bucket that an argument names, or `None` for a file. `has_flags`: a flag is set that needs one.
 pub(super) fn location_of(argument: &Path, has_flags: bool) -> Result<Option<BackupLocation>, Failure> {
     let text = argument.to_string_lossy();
-    if text.contains("://") {
+    if BackupLocation::names_bucket(&text) {
         text.parse().map(Some).map_err(|problem: String| Failure::new(Code::Usage, problem))
     } else if text.ends_with('/') || (text != "-" && argument.is_dir()) {
         Ok(Some(BackupLocation::Folder(argument.to_owned())))

@@ -56,6 +56,8 @@ pub(crate) struct Health {
 struct State {
     status: BucketStatus,
     writes_fail: bool,
+    /// See [`crate::Bucket::set_problem`].
+    problem: Option<(Timestamp, String)>,
 }
 
 impl Health {
@@ -64,14 +66,22 @@ impl Health {
         let status = BucketStatus { requests, ..BucketStatus::default() };
         Self {
             clock,
-            state: Mutex::new(State { status, writes_fail: false }),
+            state: Mutex::new(State { status, writes_fail: false, problem: None }),
             #[cfg(any(test, feature = "testing"))]
             is_away: false.into(),
         }
     }
 
     pub(crate) fn status(&self) -> BucketStatus {
-        self.state.lock().status.clone()
+        let state = self.state.lock();
+        let failure = state.status.failure.as_ref().or(state.problem.as_ref()).cloned();
+        BucketStatus { failure, ..state.status.clone() }
+    }
+
+    pub(crate) fn set_problem(&self, cause: Option<String>) {
+        let (now, mut state) = (self.clock.now(), self.state.lock());
+        let since = state.problem.as_ref().map_or(now, |(since, _)| *since);
+        state.problem = cause.map(|cause| (since, cause));
     }
 
     pub(crate) fn count(&self, add: impl FnOnce(&mut BucketStatus)) {

@@ -108,6 +108,11 @@ impl Bucket {
         BucketStatus { plain_http: self.0.backend.plain_http, ..self.0.health.status() }
     }
 
+    /// Sets or clears a problem with the bucket's content. The status shows it as a failure even while requests succeed.
+    pub fn set_problem(&self, cause: Option<String>) {
+        self.0.health.set_problem(cause);
+    }
+
     /// Writes and reads a small object, so that the status is current.
     pub async fn probe(&self) -> Result<(), BucketError> {
         self.put(PROBE, Bytes::from_static(PROBE.as_bytes())).await?;

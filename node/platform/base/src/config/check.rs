@@ -25,7 +25,14 @@ pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigError> {
     check.times(config);
     check.limits(config);
     check.scan(config);
+    if let Err(problem) = config.backup.location() {
+        check.refuse("backup.to", problem, None);
+    }
+    if config.backup.keep == 0 {
+        check.refuse("backup.keep", "must be at least 1", None);
+    }
     check.log(config);
+    super::cluster::problems(config).for_each(|(key, problem)| check.refuse(key, problem, None));
     if let Err(error) = OutboundProxy::new(config.proxy.through.as_deref(), None, |_| None) {
         check.refuse("proxy.through", error.to_string(), Some("for example http://proxy.example.org:3128"));
     }
@@ -248,6 +255,7 @@ impl Check<'_> {
     fn times(&mut self, config: &Config) {
         let (gc, auth) = (&config.gc, &config.auth);
         self.period("gc.every", gc.every);
+        self.period("gc.history", gc.history);
         self.period("gc.blob_lease", gc.blob_lease);
         self.period("gc.exists_lease", gc.exists_lease);
         self.period("auth.token_ttl", auth.token_ttl);

@@ -112,7 +112,9 @@ impl Keys {
     pub fn nearest(&self, unknown: &str) -> Option<&str> {
         let names = || self.keys.iter().map(|key| key.path.as_str()).chain(self.section_names());
         // A right name in a wrong table is a likelier slip than a typing error.
-        let moved = names().find(|name| leaf(name) == leaf(unknown) && parent(name) != parent(unknown));
+        let moved = names().filter(|name| leaf(name) == leaf(unknown) && parent(name) != parent(unknown));
+        // A misplaced `listen` or `advertise` seldom means that of a cluster.
+        let moved = moved.min_by_key(|name| parent(name) == "cluster");
         let distance = |name: &str| strsim::damerau_levenshtein(name, unknown);
         let typed = names().map(|name| (distance(name), name)).min()?;
         let bound = (leaf(unknown).chars().count() / 3).max(2);

@@ -207,7 +207,20 @@ impl Gather {
         }
     }
 
+    /// The schema knows this key only as a text. The error does not repeat it, since it may hold a secret.
+    fn check_bucket(&mut self) {
+        const KEY: &str = "storage.bucket";
+        if let Some(Err(problem)) =
+            self.values.get(KEY).and_then(toml::Value::as_str).map(str::parse::<super::BucketUrl>)
+        {
+            self.values.remove(KEY);
+            let origin = self.origins.get(KEY).cloned().unwrap_or(ConfigOrigin::Default);
+            self.error(origin, Some(KEY.into()), problem, None);
+        }
+    }
+
     fn finish(mut self) -> Result<LoadedConfig, Vec<ConfigError>> {
+        self.check_bucket();
         self.check_required();
         let mut config = self.build();
         let mut origins: Origins = keys::all()

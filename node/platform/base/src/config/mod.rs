@@ -5,7 +5,10 @@
 //! precedence.
 
 mod acme;
+mod backup;
+mod bucket_url;
 mod check;
+mod cluster;
 mod host;
 mod in_force;
 pub mod keys;
@@ -29,7 +32,10 @@ use serde::{Deserialize, Serialize};
 use crate::egress::{OutboundProxy, ProxyUrlError};
 
 pub use acme::AcmeConfig;
+pub use backup::{BackupConfig, BackupLocation};
+pub use bucket_url::{BucketUrl, Cloud};
 pub use check::is_loopback;
+pub use cluster::{ClusterConfig, DatabaseUrl};
 pub use host::{HostPattern, NoHost};
 pub use in_force::KeyOrigins;
 pub use peers::{MAX_PEERS, PeerGroup};
@@ -44,10 +50,14 @@ pub struct Config {
     pub http: HttpConfig,
     /// The disk.
     pub storage: Storage,
+    /// Several nodes as one site. All have the same configuration, and the same key in `storage.key`.
+    pub cluster: ClusterConfig,
     /// Garbage collection.
     pub gc: Gc,
     /// Scrub: re-reading all stored blobs to detect corruption.
     pub scrub: Scrub,
+    /// Scheduled, incremental back-ups.
+    pub backup: BackupConfig,
     /// Vulnerability scans at this site.
     pub scan: ScanConfig,
     /// Projects.
@@ -382,6 +392,14 @@ pub struct Storage {
     /// TPM unseals for the node. See `deploy/README.md`.
     #[schemars(example = "/run/credentials/portolan.service/node.key")]
     pub key: Option<PathBuf>,
+    /// Object storage for the blobs: `s3://NAME/PREFIX`, `gs://NAME/PREFIX` or `az://CONTAINER/PREFIX`. Credentials and
+    /// the endpoint come from the variables that the cloud's own tools read.
+    #[schemars(with = "Option<String>", example = "s3://registry/hq")]
+    pub bucket: Option<BucketUrl>,
+    /// With a bucket: the most disk space for copies of blobs. They never take more than half of the space available.
+    pub working_copy: ByteSize,
+    /// With a bucket: send clients there for blobs, by a signed URL. Every client must be able to reach the bucket.
+    pub redirect: bool,
     /// The rule for forcing data to the disk.
     pub sync: Sync,
     /// Memory for the metadata engine's page cache. The tags and manifests that are pulled may take as much again.
@@ -404,6 +422,9 @@ impl Default for Storage {
         Self {
             data: "portolan-data".into(),
             key: None,
+            bucket: None,
+            working_copy: ByteSize(20 << 30),
+            redirect: false,
             sync: Sync::On,
             metadata_cache: ByteSize(16 << 20),
             ballast: ByteSize(32 << 20),
@@ -429,6 +450,8 @@ pub struct Gc {
     pub trash_ttl: Period,
     /// In a mesh: how long this site keeps the content of deleted or void images, if disk space allows.
     pub delete_hold: Period,
+    /// The running time for which overwritten and deleted versions are kept, so that a revocation can restore them.
+    pub history: Period,
     /// The time to keep a manifest that no tag or index refers to. Zero: until it is deleted explicitly.
     pub untagged_after: Period,
 }
@@ -441,6 +464,7 @@ impl Default for Gc {
             exists_lease: Period(Duration::from_secs(3600)),
             trash_ttl: Period(Duration::from_secs(24 * 3600)),
             delete_hold: Period(Duration::from_secs(30 * 24 * 3600)),
+            history: Period(protocol::cut::WINDOW),
             untagged_after: Period(Duration::ZERO),
         }
     }

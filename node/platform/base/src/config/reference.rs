@@ -127,6 +127,11 @@ mod tests {
                 Some(_) | None => format!("{line}\n"),
             })
             .collect();
+        // A cluster excludes `mesh.peers`.
+        let (cluster, others): (Vec<&str>, Vec<&str>) =
+            uncommented.lines().partition(|line| line.starts_with("database = "));
+        let cluster = parse_text(&format!("[storage]\nbucket = 's3://a'\n[cluster]\n{}", cluster.concat())).unwrap();
+        let uncommented = others.join("\n");
         // A certificate has one source: ACME, the mesh or files.
         let (acme, others): (Vec<&str>, Vec<&str>) =
             uncommented.split("\n\n").partition(|table| table.contains("[http.acme]"));
@@ -135,12 +140,16 @@ mod tests {
         assert!(parse_text(&format!("[http]\n{}", own.join("\n"))).unwrap().config.http.names.is_some());
         let loaded = parse_text(&files.join("\n")).unwrap();
         let is_set = |path: &String| {
-            [&loaded, &acme].iter().filter_map(|one| one.origins.get(path)).any(|origin| origin.place().is_some())
+            [&loaded, &acme, &cluster]
+                .iter()
+                .filter_map(|one| one.origins.get(path))
+                .any(|origin| origin.place().is_some())
         };
         assert!(keys::all().keys.iter().all(|key| is_set(&key.path) != (key.path == "http.names")));
         let mut config = loaded.config;
         assert!(matches!(config.http.tls.take(), Some(TlsConfig { .. })));
-        assert!(config.storage.key.take().is_some());
+        assert!(config.storage.key.take().is_some() && config.storage.bucket.take().is_some());
+        assert!(config.cluster.advertise.take().is_some() && config.backup.to.take().is_some());
         assert!(config.http.public_url.take().is_some() && config.http.telemetry_listen.take().is_some());
         assert!(config.http.trusted_proxies.take().is_some() && config.http.aliases.take().is_some());
         let mesh = std::mem::take(&mut config.mesh);

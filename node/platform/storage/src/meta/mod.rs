@@ -74,6 +74,9 @@ pub enum MetaError {
     /// More waiting intents than the queue holds.
     #[error("too many writes are waiting")]
     Busy,
+    /// This node does not lead its cluster, or can't reach the database. The write may have been committed.
+    #[error("{0}")]
+    Unavailable(String),
     /// A row that can't be read back. Run `portolan rebuild-index`.
     #[error("metadata is damaged: {0}")]
     Damaged(String),

@@ -4,5 +4,6 @@ mod blobs;
 mod listings;
 mod locals;
 mod manifests;
+mod objects;
 mod projects;
 mod records;
