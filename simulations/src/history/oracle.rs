@@ -216,7 +216,13 @@ impl Oracle {
             site.ledger.counting_cuts().any(|cut| self.pardoned.contains(&cut) && self.cuts[&cut].contains(id))
         };
         let is_cut = |id: &RecordId| site.ledger.drops(self.record(id)) || site.ledger.set().is_anchor(self.record(id));
+        let void_without_cuts = self.void(site, |_| false);
+        let is_unlisted = |id: &RecordId| shadow.void.contains(id) && !void_without_cuts.contains(id);
         let limits = [
+            (
+                is_missing && lost.is_none() && is_cut(id) && any(&is_unlisted),
+                "a version that the author of a revocation had erased is void for now",
+            ),
             (
                 !is_missing && site.ledger.view().kept().version(id).is_some_and(|state| state.circular),
                 "limit: reused positions close a cycle, as they do without cuts",
@@ -227,7 +233,7 @@ impl Oracle {
                 "limit: a version is missing after a late revocation",
             ),
             (
-                is_missing && is_cut(id) && versions.iter().any(|version| version.void == Some(VoidReason::NoRight)),
+                is_missing && any(&is_cut) && versions.iter().any(|version| version.void == Some(VoidReason::NoRight)),
                 "limit: a site withdrew a tag whose earlier version was dropped",
             ),
             (
