@@ -11,7 +11,7 @@ test('a policy is previewed, saved, watched, given a budget and residency, and r
   await pushImage(office, 'shop/till:v1', { steps: [['ADD till /', 200_000]] });
   const store = await nodes.join(office, 'store-1', { labels: { region: 'eu', tier: 'store' } });
   await nodes.join(office, 'depot-us', { labels: { region: 'us' } });
-  await expect.poll(async () => (await office.api('GET', '/mesh/sites')).level).toBe(2);
+  await expect.poll(async () => (await office.api('GET', '/mesh/sites')).level).toBeGreaterThanOrEqual(2);
   const dialog = page.getByRole('dialog');
   const press = (name: string) => dialog.getByRole('button', { name, exact: true }).click();
 

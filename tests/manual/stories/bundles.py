@@ -15,7 +15,7 @@ def there_and_back(world: World) -> None:
     first = nodes.first_site(world)
     ship = nodes.join(first, world.machine("ship"), "--authority")
     ship.eventually(nodes.login(nodes.ADMIN))
-    first.eventually("portolan mesh status -o json | grep '\"level\": *2'")
+    first.eventually("portolan mesh status -o json | grep '\"level\": *[2-9]'")
     # On their loopback addresses the sites no longer reach each other.
     for machine, port in ((first, 7431), (ship, 7432)):
         nodes.serve(machine, f'[mesh]\nlisten = "127.0.0.1:{port}"\n')

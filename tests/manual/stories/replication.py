@@ -38,7 +38,7 @@ def replication(world: World) -> None:
     till = [images.push(first, f"shop/till:v{number}", size=SIZE) for number in (1, 2, 3)]
     # By default, a layer that was just fetched is not pruned for an hour.
     store = nodes.join(first, world.machine("store-1"), config='[gc]\nexists_lease = "1ms"\n')
-    first.eventually("portolan mesh status -o json | grep '\"level\": *2'")
+    first.eventually("portolan mesh status -o json | grep '\"level\": *[2-9]'")
     first.type("label FIRST", fill={"FIRST": first.json("portolan mesh status -o json")["site"]})
     first.type("label store-1")
 

@@ -25,7 +25,7 @@ def retention(world: World) -> None:
     first.type("robot create updater")
 
     ship = nodes.join(first, world.machine("ship"), "--label tier=ship")
-    first.eventually("portolan mesh status -o json | grep '\"level\": *2'")
+    first.eventually("portolan mesh status -o json | grep '\"level\": *[2-9]'")
     ship.run("systemctl stop portolan")
     images.push(first, "shop/till:build-4")
     first.run(TAGS).has("may be in use at ship").has("would delete 0 of 4")

@@ -108,7 +108,11 @@ impl Podman {
 pub fn client(registry: &Registry) -> Client {
     let client = store_options(Client::new(PROGRAM).trusting(registry));
     let state = format!("--tmpdir={}", client.file("state").display());
-    client.leading(&["--cgroup-manager=cgroupfs", "--events-backend=none", &state])
+    let client = client.leading(&["--cgroup-manager=cgroupfs", "--events-backend=none", &state]);
+    // A machine's first podman creates the locks that all share, and a second one at that moment fails.
+    static LOCKS: std::sync::Once = std::sync::Once::new();
+    LOCKS.call_once(|| drop(client.run(&["ps"])));
+    client
 }
 
 /// A store inside the client's home. `vfs` needs no mounts, so nothing of it outlives the home.

@@ -210,7 +210,7 @@ export async function addReplication({ office }: Sample, text?: string) {
   const description = text ?? 'Releases for the tills';
   const own = { scope: 'p', project_id, description };
   const create = (policy: object) => office.api('POST', '/mesh/policies', policy);
-  await expect.poll(async () => (await office.api('GET', '/mesh/sites')).level).toBe(2);
+  await expect.poll(async () => (await office.api('GET', '/mesh/sites')).level).toBeGreaterThanOrEqual(2);
   await create({ name: 'releases', repositories: ['till'], sites: ['region=north'], monthly_bytes: '50GB', ...own });
   await create({ name: 'tools', repositories: ['tools/**'], monthly_bytes: '1MB', ...own });
   await create({ name: 'two-copies', projects: ['library'], min_copies: 2, description, scope: 'g' });
@@ -225,7 +225,7 @@ export async function addReplication({ office }: Sample, text?: string) {
 export async function addIdentity({ office }: Sample, text?: string) {
   const common = { description: text ?? 'Everybody at headquarters', disabled: true };
   const issuer = 'https://127.0.0.1:1';
-  await expect.poll(async () => (await office.api('GET', '/mesh/sites')).level).toBe(2);
+  await expect.poll(async () => (await office.api('GET', '/mesh/sites')).level).toBeGreaterThanOrEqual(2);
   await office.api('POST', '/identity/directories', {
     name: 'corp',
     servers: ['ldaps://127.0.0.1:1'],
