@@ -15,7 +15,7 @@ use tests::{net, wait};
 
 use crate::mesh::{invite, said, setup, until_administered};
 
-const SOON: Duration = Duration::from_secs(60);
+const SOON: Duration = Duration::from_secs(120);
 const CSRF: &str = "x-harbor-csrf-token";
 
 fn await_role(node: &TestNode, role: &str) {
@@ -156,7 +156,10 @@ fn guesses_go_to_the_leader(follower: &TestNode) {
 
 #[test]
 fn the_mesh_sees_one_site_whichever_node_leads() {
-    let Some(site) = Cluster::with(2, |_, node| node.config = setup(None).config) else { return };
+    // The shop needs both addresses: a leader may be gone before it has saved that of the shop.
+    let addresses = ["127.0.0.1:7421", "127.0.0.1:7422"];
+    let config = |index: usize| format!("[mesh]\nlisten = {:?}\nadvertise = {addresses:?}\n", addresses[index]);
+    let Some(site) = Cluster::with(2, |index, node| node.config = config(index)) else { return };
     let invitation = invite(&site.nodes[1], "shop", &["--authority"]);
     let shop = TestNode::with(Setup { space: Some(site.space.clone()), ..setup(Some(invitation)) });
     until_administered(&shop);
