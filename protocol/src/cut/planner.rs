@@ -63,23 +63,24 @@ impl CutPlanner {
         let has_room = self.settled.len() < self.most_names;
         let versions = fates(records, trust, &self.facts, topic, self.is_let_go, &|record| has_room && is_old(record));
         let (before, mut order, mut children) = (self.settled.len(), Timestamp(0), Vec::new());
-        for (held, fate) in &versions {
+        let mut is_deleted = topic.kind == RecordKind::MANIFEST;
+        for (held, fate) in versions {
+            is_deleted &= fate != Fate::Current;
             let name = RecordName::of(&held.record);
             match fate {
                 Fate::Drop | Fate::Anchor => {
                     order = order.max(name.time);
-                    self.settled.push(Settled { order, name, topic: self.topics, is_anchor: *fate == Fate::Anchor });
-                    children.extend(manifests_named(topic, held));
+                    self.settled.push(Settled { order, name, topic: self.topics, is_anchor: fate == Fate::Anchor });
+                    children.extend(manifests_named(topic, &held));
                 }
                 Fate::Young | Fate::Current => {
                     self.staying.push(short_name(&name));
-                    self.needed.extend(manifests_named(topic, held));
+                    self.needed.extend(manifests_named(topic, &held));
                     self.is_blocked |= self.is_let_go && matches!(topic.kind, RecordKind::TAG | RecordKind::MANIFEST);
                 }
                 Fate::Inert => self.staying.push(short_name(&name)),
             }
         }
-        let is_deleted = topic.kind == RecordKind::MANIFEST && versions.iter().all(|(_, fate)| *fate != Fate::Current);
         if is_deleted && self.settled.len() > before {
             self.deleted.insert((short_key(&topic.key), self.topics), children);
         }

@@ -6,11 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::evaluation::{Circumstances, Judged};
-use super::topic::{edges, named_edges, states, versions};
+use super::topic::{edges, named_edges, states};
 use super::withdrawal::reached;
 use super::{ProjectFacts, Topic, VersionState, cover};
 use crate::record::{Record, RecordId, RecordLookup, StoredRecord};
 use crate::trust::MeshTrust;
+
+/// The fewest versions that are tried as a chain. Most topics have a push, and perhaps its delete.
+const MIN_CHAIN: usize = 3;
 
 /// The effect of the next cut on a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,17 +32,69 @@ pub(crate) enum Fate {
 
 /// Returns the versions of a topic with their fates, each after those it follows. In a project that `is_let_go`, every old
 /// version is settled.
-pub(crate) fn fates(
-    records: &impl RecordLookup,
+pub(crate) fn fates<'a, R: RecordLookup>(
+    records: &'a R,
     trust: &MeshTrust,
     facts: &ProjectFacts,
     topic: &Topic,
     is_let_go: bool,
     is_old: &dyn Fn(&Record) -> bool,
-) -> Vec<(StoredRecord, Fate)> {
+) -> Box<dyn Iterator<Item = (StoredRecord, Fate)> + 'a> {
     let by = Circumstances { mesh: trust.mesh(), records, evaluate: trust, facts };
+    let ids = records.versions(&topic.scope, topic.kind, &topic.key);
+    let of_graph = || fates_in_graph(&by, topic, &ids, is_let_go, is_old);
+    let chain = if is_let_go || ids.len() < MIN_CHAIN { None } else { fates_in_chain(&by, topic, &ids, is_old) };
+    let Some(chain) = chain else { return Box::new(of_graph().into_iter()) };
+    debug_assert!(of_graph().iter().map(|(held, fate)| (held.record.id(), *fate)).eq(chain.iter().copied()));
+    Box::new(chain.into_iter().filter_map(move |(id, fate)| Some((records.get(&id)?, fate))))
+}
+
+/// The result of [`fates_in_graph`] if each version is valid, is no delete, and overwrites just the one before. It holds
+/// one record at a time: a tag that moves with every build has 100,000 versions in a window.
+fn fates_in_chain<R: RecordLookup>(
+    by: &Circumstances<'_, R, MeshTrust>,
+    topic: &Topic,
+    ids: &[RecordId],
+    is_old: &dyn Fn(&Record) -> bool,
+) -> Option<Vec<(RecordId, Fate)>> {
+    let records = by.records;
+    let mut by_time = ids.iter().map(|id| Some((records.get(id)?.record.time(), *id))).collect::<Option<Vec<_>>>()?;
+    by_time.sort_unstable();
+    let mut chain: Vec<(RecordId, Fate)> = Vec::with_capacity(ids.len());
+    let (mut last_of_line, mut guard) = (BTreeMap::new(), 0);
+    for (_, id) in by_time {
+        let held = records.get(&id)?;
+        let (body, version) = (held.record.body()?, by.evaluate(topic, &held, None));
+        let epochs = version.epochs().filter(|epochs| epochs.own >= guard && !version.standing.deletes)?;
+        let earlier = last_of_line.insert((held.record.author(), body.position.incarnation), body.position.seq);
+        let fate = if is_old(&held.record) { Fate::Current } else { Fate::Young };
+        let follows = match chain.last() {
+            Some((before, its_fate)) => body.prev == [*before] && (fate == Fate::Young || *its_fate == Fate::Current),
+            None => body.prev.iter().all(|id| records.get(id).is_none() && records.is_dropped(&topic.scope, id)),
+        };
+        if !follows || earlier >= Some(body.position.seq) || records.is_anchor(&held.record) {
+            return None;
+        }
+        if let Some((_, overwritten)) = chain.last_mut().filter(|_| fate == Fate::Current) {
+            *overwritten = Fate::Drop;
+        }
+        chain.push((id, fate));
+        guard = epochs.guard;
+    }
+    Some(chain)
+}
+
+/// The rules for any topic, with all its versions in memory.
+fn fates_in_graph<R: RecordLookup>(
+    by: &Circumstances<'_, R, MeshTrust>,
+    topic: &Topic,
+    ids: &[RecordId],
+    is_let_go: bool,
+    is_old: &dyn Fn(&Record) -> bool,
+) -> Vec<(StoredRecord, Fate)> {
+    let records = by.records;
     let evaluate = |held: &StoredRecord| by.evaluate(topic, held, None);
-    let mut held = versions(records, topic);
+    let mut held: Vec<StoredRecord> = ids.iter().filter_map(|id| records.get(id)).collect();
     held.sort_by_key(|held| (held.record.time(), held.record.id()));
     let old: Vec<usize> =
         (0..held.len()).filter(|&at| is_old(&held[at].record) || records.is_anchor(&held[at].record)).collect();
