@@ -46,6 +46,7 @@ impl NodeStorage {
             OpenedStorage::open(config, &env, &scope)?;
         data_directory::warn_if_open(data);
         store.check_bucket().await?;
+        store.refuse_foreign_bucket().await?;
         if let Some(cluster) = &cluster {
             if pre_join::is_there(&*env.fs, data).map_err(ServeError::Process)? {
                 return Err(MeshStart::Migrating.into());
@@ -63,13 +64,6 @@ impl NodeStorage {
         });
         let mut local = Registrations::new(scope.clone(), Arc::clone(&env.clock), Arc::default());
         local.worker("working copy of the bucket", &store, async |store| store.keep_working_copy().await);
-        if let Some(cluster) = &cluster {
-            let parts = (cluster.clone(), Arc::clone(&store), disk.clone());
-            local.periodic("faults for the other nodes", Duration::from_secs(1), &parts, |(cluster, store, disk)| {
-                cluster.set_fault(admin::storage_faults(&store, &disk).into_iter().flatten().next());
-                std::future::ready(())
-            });
-        }
         local.workers.start();
         let (config, metrics) = (Arc::new(config.clone()), Metrics::new());
         Ok(Arc::new(Self {

@@ -113,8 +113,6 @@ impl OpenedStorage {
         };
         let mut store = Store::new(engines_of_store, leases(config), Arc::clone(clock));
         if let Some(bucket) = bucket {
-            snapshots =
-                snapshots.with_bucket(bucket_snapshots(bucket.clone(), &secret, identity_files(config, env), scope));
             store = store.with_bucket(OpenBucketBlobs {
                 bucket,
                 working_copy: config.storage.working_copy.0,
@@ -126,6 +124,10 @@ impl OpenedStorage {
             });
         }
         let store = Arc::new(store);
+        if let Some(bucket) = store.bucket() {
+            let copies = bucket_snapshots(bucket.clone(), &secret, identity_files(config, env), scope);
+            snapshots = snapshots.with_bucket(copies, Arc::clone(&store));
+        }
         if pre_join::is_there(&**fs, data).map_err(unusable)? {
             store.spare(SparedBlobs::All);
         }

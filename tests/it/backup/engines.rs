@@ -71,6 +71,8 @@ fn a_site_in_a_bucket_survives_the_loss_of_its_disk_and_of_its_bucket() {
     move_to(&mut node, &path("refused"), store.setup("site"));
     assert!(node.cli(&from_bucket[..2]).expect_failure().contains("--key-file"));
     assert!(node.cli(&from_bucket).expect_failure().contains("a new prefix"));
+    node.cli(&["restore", &file]).expect_success();
+    assert!(!node.try_launch() && node.log().contains("belongs to another copy"));
 
     store.objects("site/").iter().for_each(|name| store.delete(name));
     let on_disk = Setup { space: Some(space.clone()), environment: store.environment(), ..Setup::default() };

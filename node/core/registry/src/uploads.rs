@@ -200,6 +200,7 @@ impl Registry {
                 act: self.audit.act(permit.actor(), request),
                 quota: self.projects.quota_of(&permit.repository().project()),
             };
+            self.store.check_ownership().await.map_err(InternalError::from)?;
             if self.store.meta().mount_blob(mount).await.map_err(InternalError::from)?.is_some() {
                 return Ok(MountOutcome::Done(ReceivedBlob { digest: *digest }));
             }

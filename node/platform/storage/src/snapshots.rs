@@ -11,6 +11,7 @@ use protocol::io::FileSystem;
 
 use super::meta::MetaError;
 use super::meta::redb::{MetaStore, SnapshotFolder};
+use super::store::Store;
 
 pub use crate::backup::bucket_snapshots::BucketSnapshots;
 
@@ -28,7 +29,7 @@ pub struct Snapshots {
     last: Arc<Mutex<Option<LastSnapshot>>>,
     /// Held while a snapshot is written.
     turn: Arc<Mutex<()>>,
-    bucket: Option<Arc<BucketSnapshots>>,
+    bucket: Option<(Arc<BucketSnapshots>, Arc<Store>)>,
     published: Arc<Mutex<Option<Timestamp>>>,
 }
 
@@ -62,10 +63,10 @@ impl Snapshots {
         }
     }
 
-    /// Lets [`Snapshots::publish`] copy snapshots to a bucket.
+    /// Lets [`Snapshots::publish`] copy snapshots to the bucket of `store`.
     #[must_use]
-    pub fn with_bucket(self, bucket: BucketSnapshots) -> Self {
-        Self { bucket: Some(Arc::new(bucket)), ..self }
+    pub fn with_bucket(self, bucket: BucketSnapshots, store: Arc<Store>) -> Self {
+        Self { bucket: Some((Arc::new(bucket), store)), ..self }
     }
 
     /// The disk that holds the snapshots.
@@ -96,6 +97,11 @@ impl Snapshots {
         self.scope.run_blocking("snapshot", work).await.map_err(|lost| MetaError::Engine(lost.to_string()))?
     }
 
+    /// Makes the next [`Snapshots::take_if_needed`] read the files, even if nothing was committed.
+    pub fn distrust_newest(&self) {
+        *self.last() = None;
+    }
+
     /// Like [`Snapshots::take`], but reads no file if nothing was committed since a recent snapshot.
     pub async fn take_if_needed(&self, now: Timestamp) -> Result<(), MetaError> {
         let (named, commits) = (self.newest_name(), *self.meta.commits().borrow());
@@ -112,8 +118,9 @@ impl Snapshots {
     /// Takes a snapshot if one is needed, and copies it to the bucket if there is one. Only a leader may.
     pub async fn publish(&self, now: Timestamp) -> Result<(), MetaError> {
         self.take_if_needed(now).await?;
-        if let Some(bucket) = &self.bucket {
+        if let Some((bucket, store)) = &self.bucket {
             self.meta.confirm_leader().await?;
+            store.confirm_ownership().await.map_err(|error| MetaError::Unavailable(error.to_string()))?;
             bucket.upload(self.kept).await?;
             *self.published.lock() = Some(now);
         }

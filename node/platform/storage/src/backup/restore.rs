@@ -15,7 +15,7 @@ use super::{BackupError, BackupReport, Progress, about, archive, each_file, unle
 use crate::blobs::files::{blob_path, tree_of};
 use crate::layout;
 use crate::layout::{InBackup, LOCK, METADATA, OF_THE_DISK, UNFINISHED_RESTORE};
-use crate::meta::redb::{CopiedBlob, MetadataCopy, forget_bucket, mark_as_copy};
+use crate::meta::redb::{CopiedBlob, MetadataCopy, forget_bucket, mark_as_restored};
 
 /// Reads a whole back-up and compares it with its checksum. Writes nothing.
 pub fn check(input: &mut dyn Read, progress: Progress<'_>) -> Result<BackupReport, BackupError> {
@@ -62,7 +62,7 @@ pub(super) fn fill_directory<T>(
             drop(fs.remove_file(&unfinished));
         }
     })?;
-    mark_as_copy(metadata)?;
+    mark_as_restored(metadata)?;
     fs.rename_no_replace(&unfinished, &data.join(METADATA)).map_err(about(data))?;
     let parent = data.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     [data, parent].iter().try_for_each(|folder| fs.sync_dir(folder).map_err(about(folder)))?;

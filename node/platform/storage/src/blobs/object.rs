@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 /// The folder of all these names.
 pub(crate) const FOLDER: &str = "blobs";
 
+/// The setting by which metadata proves that it owns its bucket.
+pub(crate) const OWNER_SETTING: &str = "bucket.owner";
+
 /// The object that holds a blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StoredObject {

@@ -6,6 +6,7 @@
 
 mod download;
 mod moves;
+mod ownership;
 mod recovery;
 #[cfg(test)]
 mod tests;
@@ -87,6 +88,7 @@ pub(crate) struct BucketBlobs {
     clock: Arc<dyn Clock>,
     downloads: download::Downloads,
     working_copy: working_copy::WorkingCopy,
+    ownership: ownership::Ownership,
     /// Set once the site's marker is written.
     marked: OnceCell<()>,
     /// The cached number of blobs that have no object.
@@ -171,7 +173,9 @@ impl BucketBlobs {
             Some((_, object)) => self.check_marker(&object).await,
             None => Ok(()),
         };
-        self.options.bucket.set_problem(outcome.as_ref().err().map(ToString::to_string));
+        self.options
+            .bucket
+            .set_problem(outcome.as_ref().err().or(self.ownership_problem().as_ref()).map(ToString::to_string));
         outcome
     }
 
@@ -184,10 +188,13 @@ impl BucketBlobs {
     async fn probe(&self) {
         let (bucket, mut due) = (&self.options.bucket, Duration::ZERO);
         loop {
-            if self.clock.monotonic() >= due || bucket.status().failure.is_some() {
+            if self.clock.monotonic() >= due || bucket.status().failure.is_some() || self.needs_owner_check() {
                 // The outcomes are in the status.
-                if Box::pin(self.check_place()).await.is_ok() {
-                    drop(Box::pin(bucket.probe()).await);
+                if Box::pin(self.check_place()).await.is_ok()
+                    && Box::pin(bucket.probe()).await.is_ok()
+                    && !self.engines.meta.is_follower()
+                {
+                    drop(Box::pin(self.check_owner(ownership::Occasion::Probe)).await);
                 }
                 due = self.clock.monotonic() + PROBE_EVERY;
             }
@@ -214,6 +221,7 @@ impl Store {
             clock: Arc::clone(&self.clock),
             downloads: Default::default(),
             working_copy: Default::default(),
+            ownership: Default::default(),
             marked: OnceCell::new(),
             only_on_disk: Mutex::default(),
         }));
@@ -296,6 +304,7 @@ impl Store {
     pub(super) async fn upload_file(&self, digest: &Digest) -> Result<(), StoreError> {
         let Some(objects) = &self.objects else { return Ok(()) };
         let Some(file) = self.engines.blobs.open(digest)? else { return Ok(()) };
+        self.check_ownership().await?;
         let size = file.size;
         Box::pin(objects.upload(*digest, file, false)).await?;
         objects.track(*digest, size);

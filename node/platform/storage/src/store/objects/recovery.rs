@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use protocol::Digest;
 
 use super::PAGE;
+use super::ownership::Occasion;
 use crate::blobs::Listed;
 use crate::blobs::object::{FOLDER, StoredObject};
 use crate::meta::MetaStore;
@@ -24,7 +25,7 @@ impl Store {
     }
 
     /// Corrects the rows of objects from a listing of the bucket, for a rebuild of a store that nobody else uses.
-    /// Returns the number of this site's objects that had no row.
+    /// It becomes the bucket's owner. Returns the number of this site's objects that had no row.
     pub async fn find_objects(&self) -> Result<u64, StoreError> {
         self.check_bucket().await?;
         let Some(objects) = &self.objects else { return Ok(0) };
@@ -49,6 +50,7 @@ impl Store {
         for batch in unknown.chunks(PAGE) {
             adopted += meta.adopt_objects(batch.to_vec()).await?;
         }
+        Box::pin(objects.check_owner(Occasion::Rebuild)).await?;
         Ok(adopted)
     }
 

@@ -7,6 +7,7 @@ use protocol::{RepositoryName, Timestamp};
 
 use super::*;
 use crate::blobs::files::{FileBlobs, blob_path};
+use crate::blobs::object::OWNER_SETTING;
 use crate::meta::{AuditContext, MetaStore, StoredProject};
 use crate::scrub::{Scrub, ScrubReport};
 use crate::store::GcMode;
@@ -101,6 +102,14 @@ impl Node {
             keys.push(object.name);
         }
         keys
+    }
+
+    async fn owner_row(&self) -> Vec<u8> {
+        self.store.meta().setting(OWNER_SETTING).await.unwrap().unwrap()
+    }
+
+    async fn set_owner_row(&self, row: Vec<u8>) {
+        self.store.meta().put_setting(OWNER_SETTING, row).await.unwrap();
     }
 
     async fn usage(&self) -> BucketUsage {
@@ -227,6 +236,7 @@ async fn collection_deletes_abandoned_uploads_and_no_object_that_it_has_no_row_f
     let (node, newer) = (Node::new().await, Node::on_disk().await);
     let newer = Node { bucket: node.bucket.clone(), ..newer }.restart(0);
     newer.push(1).await.unwrap();
+    node.set_owner_row(newer.owner_row().await).await;
     node.push(1).await.unwrap();
     let [foreign, object] = [1, 2].map(|random| StoredObject { site: 7, random, size: SIZE as u64 });
     for planted in [foreign, object] {
@@ -297,4 +307,43 @@ async fn a_scrub_ends_the_quarantine_when_an_object_returns() {
     node.bucket.put(&node.key(1).await, content(1)).await.unwrap();
     assert_eq!(node.scrub().await.still_damaged, 0);
     assert!(node.store.damaged_blobs().await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn only_the_owner_writes_and_a_rebuild_replaces_it() {
+    let old = Node::new().await;
+    old.push(1).await.unwrap();
+    let copy = Node { bucket: old.bucket.clone(), ..Node::on_disk().await }.restart(0);
+    assert!(copy.store.refuse_foreign_bucket().await.is_err() && copy.push(2).await.is_err());
+    old.store.refuse_foreign_bucket().await.unwrap();
+    old.collect(HOUR).await;
+
+    copy.store.find_objects().await.unwrap();
+    assert!(old.store.collect_garbage(GcMode::Now, || false).await.is_err());
+    assert!(old.push(2).await.unwrap_err().to_string().contains("another copy"));
+    assert!(old.store.confirm_ownership().await.is_err());
+    assert!(copy.push(2).await.unwrap() && copy.keys().await.len() == 2);
+}
+
+#[tokio::test]
+async fn metadata_from_before_a_delete_is_compared_with_the_bucket_before_a_push() {
+    let node = Node::new().await;
+    node.push(0).await.unwrap();
+    let before = node.owner_row().await;
+    node.collect(HOUR).await;
+    node.collect(HOUR).await;
+    for seed in 1..=3 {
+        node.evict().await.unwrap();
+        node.push(seed).await.unwrap();
+    }
+    node.bucket.delete(&[node.key(2).await, node.key(3).await]).await.unwrap();
+    let node = node.restart(0);
+    node.push(4).await.unwrap();
+    assert!(node.store.damaged_blobs().await.unwrap().is_empty(), "a usual start lists nothing");
+
+    node.set_owner_row(before).await;
+    let node = node.restart(0);
+    node.push(4).await.unwrap();
+    assert_eq!(Vec::from_iter(node.store.damaged_blobs().await.unwrap()), [digest(2)]);
+    assert!(node.keys().await.contains(&node.key(3).await), "the disk had its file");
 }

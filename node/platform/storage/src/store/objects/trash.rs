@@ -6,6 +6,7 @@ use base::workers::yield_now;
 use protocol::Digest;
 
 use super::BucketBlobs;
+use super::ownership::Occasion;
 use crate::blobs::Trash;
 use crate::blobs::object::{UnusedObject, UnusedState};
 use crate::store::StoreError;
@@ -71,6 +72,7 @@ impl BucketBlobs {
 
     async fn delete(&self, batch: &[UnusedObject]) -> Result<(), StoreError> {
         let keys: Vec<_> = batch.iter().map(|unused| unused.object.key(&unused.digest)).collect();
+        Box::pin(self.check_owner(Occasion::Delete)).await?;
         Box::pin(self.options.bucket.delete(&keys)).await?;
         let gone = batch.iter().map(|unused| (unused.digest, unused.object)).collect();
         Ok(self.engines.meta.remove_objects(gone).await?)
