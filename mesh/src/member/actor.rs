@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use protocol::broadcast::RecordArrival;
@@ -72,6 +73,8 @@ pub(super) struct Actor {
     pub(super) usage: AuthorUsage,
     /// As of the last tick.
     pub(super) limited: Limited,
+    /// See [`super::MeshMember::misses_cuts`].
+    pub(super) misses_cuts: Arc<AtomicBool>,
     pub(super) waiting: WaitingRecords,
     /// The queues of the running reconciliations.
     pub(super) streams: BTreeMap<ReconcileId, mpsc::Sender<Out>>,
@@ -179,6 +182,7 @@ impl Actor {
             index,
             usage,
             limited: Limited::default(),
+            misses_cuts: Arc::default(),
             waiting: WaitingRecords::default(),
             streams: BTreeMap::new(),
             incomplete: BTreeSet::new(),
@@ -549,25 +553,15 @@ impl Actor {
     }
 
     fn kept(&mut self, outcome: record_ingest::Outcome, now: Duration) {
-        let record_ingest::Outcome {
-            from,
-            came,
-            kept,
-            mut refused,
-            dropped,
-            receipt,
-            wrong,
-            waiting,
-            failed,
-            is_ahead,
-        } = outcome;
+        let record_ingest::Outcome { from, came, kept, mut refused, dropped, receipt, wrong, waiting, failed, ahead } =
+            outcome;
         if let Some(receipt) = receipt {
             // The reconciliation may be over.
             let _ = receipt.send(refused.is_empty());
         }
         refused.extend(dropped);
         if let Some(conn) = self.conns.get_mut(&from) {
-            conn.declines.is_ahead |= is_ahead;
+            conn.declines.ahead = conn.declines.ahead.max(ahead);
         }
         if failed {
             self.site.store_failed(from, now);

@@ -6,6 +6,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use protocol::identity::NodeKey;
@@ -132,6 +133,12 @@ pub(super) fn tell_trust_root(events: mpsc::Sender<Event>, mut exchange: Exchang
 }
 
 impl MeshMember {
+    /// Whether this site declines records for their date or their author's limit. It gets no cuts of their scopes then.
+    #[must_use]
+    pub fn misses_cuts(&self) -> bool {
+        self.misses_cuts.load(Ordering::Relaxed)
+    }
+
     /// Reports records that were set aside or restored. The index follows the store a moment later.
     pub async fn refresh(&self, ids: Vec<RecordId>) {
         drop(self.commands.send(Event::Stale(ids)).await);

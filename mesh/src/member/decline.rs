@@ -4,6 +4,7 @@
 //! supports the stream; version 0.2 drops it. Statements only save traffic: record ingestion enforces the limits.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use protocol::cut::CUT_TIME;
@@ -66,8 +67,8 @@ impl Declined {
 pub(super) struct Declines {
     said: Option<watch::Sender<Declined>>,
     heard: Option<Declined>,
-    /// The peer has sent a record that was too far ahead.
-    pub(super) is_ahead: bool,
+    /// The latest date of a record from the peer that was too far ahead.
+    pub(super) ahead: Option<HybridTime>,
 }
 
 impl Declines {
@@ -114,9 +115,12 @@ impl Actor {
         let accepts = HybridTime::at(Timestamp((due / HORIZON_STEP + 1).saturating_mul(HORIZON_STEP)));
         let horizon = Horizon { accepts, holds: accepts.max(self.index.newest()) };
         let full = full_accounts(&self.limited);
+        let misses_cuts = full.iter().any(|account| holds_cuts_back(account, &*self.roster))
+            || self.conns.values().any(|conn| conn.declines.ahead > Some(accepts));
+        self.misses_cuts.store(misses_cuts, Ordering::Relaxed);
         for (peer, conn) in &mut self.conns {
             let declined = Declined {
-                horizon: conn.declines.is_ahead.then_some(horizon),
+                horizon: conn.declines.ahead.map(|_| horizon),
                 full: full.clone(),
                 credit: self.limited.credits.get(peer).map(|credit| credit - credit % CREDIT_STEP),
             };

@@ -49,6 +49,10 @@ impl Scene {
         self.members[at].as_ref().unwrap().picture().await.unwrap().limited.get(&key(author)).copied()
     }
 
+    fn misses_cuts(&self, at: usize) -> bool {
+        self.members[at].as_ref().unwrap().misses_cuts()
+    }
+
     fn held(&self, at: usize) -> usize {
         self.stores[at].ids().len()
     }
@@ -140,11 +144,13 @@ async fn sites_with_different_parts_of_a_flood_exchange_only_what_counts() {
     }
     scene.meetings().await;
     assert_eq!((scene.meetings().await, scene.held(0), scene.held(1)), (0, 42, 42));
+    assert!(scene.misses_cuts(0));
     scene.change_rights(|rights| rights.endorsed.extend(&parts[0][..7]));
     assert_eq!((scene.meetings().await, scene.held(0), scene.held(1)), (7, 42, 49));
     scene.allow(2, RecordAllowance::with_limit(200));
     scene.meetings().await;
     assert_eq!((scene.held(0), scene.held(1), scene.state(0, 2).await), (82, 82, None));
+    assert!(!scene.misses_cuts(0));
 }
 
 #[tokio::test]
@@ -184,10 +190,10 @@ async fn records_far_ahead_are_not_sent_again_until_their_time_comes() {
         scene.plant(1, 1, count, ahead);
         scene.plant(1, 1, 1, Duration::from_secs(9 * 60));
         scene.meetings().await;
-        assert_eq!((scene.meetings().await, scene.held(0)), (0, 1), "{ahead:?}");
+        assert_eq!((scene.meetings().await, scene.held(0), scene.misses_cuts(0)), (0, 1, true), "{ahead:?}");
         scene.clock.advance(ahead);
         scene.meetings().await;
-        assert_eq!(scene.held(0), count + 1, "{ahead:?}");
+        assert_eq!((scene.held(0), scene.misses_cuts(0)), (count + 1, false), "{ahead:?}");
     }
 }
 

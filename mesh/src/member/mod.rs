@@ -37,6 +37,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -312,6 +313,7 @@ pub struct MeshMember {
     nat: Arc<Nat>,
     dials: Mutex<BTreeMap<NodeKey, Arc<Dialling>>>,
     usage: usage::AuthorUsage,
+    misses_cuts: Arc<AtomicBool>,
     /// Weak, since it holds the node, which holds this handle.
     giver: Weak<BlobServer>,
 }
@@ -336,7 +338,7 @@ impl MeshMember {
             tasks.spawn("sites of this LAN", beacon.run(speaker, events.clone()));
         }
         let actor = Actor::open(parts, guards, tasks.clone(), events.clone()).await?;
-        let usage = actor.usage.clone();
+        let (usage, misses_cuts) = (actor.usage.clone(), Arc::clone(&actor.misses_cuts));
         let nat = Arc::clone(&actor.carrier.nat);
         tasks.spawn("member of the mesh", actor.run(queue));
         let (admission, arrivals) = (Arc::clone(&network), events.clone());
@@ -357,6 +359,7 @@ impl MeshMember {
             nat,
             dials: Mutex::default(),
             usage,
+            misses_cuts,
             giver,
         }))
     }

@@ -12,7 +12,7 @@ use protocol::broadcast::RecordArrival;
 use protocol::identity::NodeKey;
 use protocol::io::Clock;
 use protocol::reconcile::Item;
-use protocol::record::{self, Record, RecordId, ScopeId, StoredRecord, Timeliness, UnverifiedRecord};
+use protocol::record::{self, HybridTime, Record, RecordId, ScopeId, StoredRecord, Timeliness, UnverifiedRecord};
 use protocol::roster::Roster;
 use protocol::site::WaitingRecords;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
@@ -74,8 +74,8 @@ pub(super) struct Outcome {
     pub(super) waiting: Option<WaitingRecords>,
     /// Whether the store failed to write the batch.
     pub(super) failed: bool,
-    /// Whether a record was dated too far ahead to be accepted now.
-    pub(super) is_ahead: bool,
+    /// The latest date of a record that was too far ahead to be accepted now.
+    pub(super) ahead: Option<HybridTime>,
 }
 
 impl Outcome {
@@ -90,7 +90,7 @@ impl Outcome {
             wrong: None,
             waiting: None,
             failed: false,
-            is_ahead: false,
+            ahead: None,
         }
     }
 }
@@ -242,7 +242,7 @@ impl RecordIngest {
             }
         });
         self.settle(&mut taking).await;
-        if let Some(outcome) = taking.outcomes.iter_mut().find(|outcome| outcome.is_ahead) {
+        if let Some(outcome) = taking.outcomes.iter_mut().find(|outcome| outcome.ahead.is_some()) {
             outcome.waiting = Some(self.named());
         }
         (taking.outcomes, next)
@@ -288,7 +288,8 @@ impl RecordIngest {
         match self.evaluate(&record, value.as_deref()) {
             Err(wrong) => taking.refuse(id, Some(wrong)),
             Ok(Timeliness::TooFarAhead) => {
-                taking.outcomes[number].is_ahead = true;
+                let outcome = &mut taking.outcomes[number];
+                outcome.ahead = outcome.ahead.max(Some(record.time()));
                 taking.refuse(id, None);
             }
             Ok(timeliness) => {
@@ -308,8 +309,8 @@ impl RecordIngest {
         }
         let outcome = &mut taking.outcomes[number];
         outcome.refused.push(held.record.id());
+        outcome.ahead = outcome.ahead.max(Some(held.record.time()));
         self.put_off(outcome.from, held);
-        outcome.is_ahead = true;
     }
 
     /// Rechecks the doubtful records: those stored since may have granted the right or named the scope.

@@ -118,6 +118,7 @@ impl NodeStatus {
         faults.extend(self.disk.refusing_uploads.as_deref().map(NodeFault::RefusesUploads));
         faults.extend(self.cluster.as_ref().and_then(|cluster| match cluster.database.failure {
             Some(_) => Some(NodeFault::NoDatabase),
+            None if cluster.cut_off => Some(NodeFault::CutOff),
             None => cluster.leader.is_none().then_some(NodeFault::NoLeader),
         }));
         faults.extend(self.bucket.iter().filter(|bucket| bucket.failure.is_some()).map(|_| NodeFault::NoBucket));
@@ -147,6 +148,7 @@ impl NodeStatus {
             NodeFault::NoBucket => Some(NO_BUCKET.into()),
             NodeFault::NoDatabase
             | NodeFault::NoLeader
+            | NodeFault::CutOff
             | NodeFault::OutOfMesh(_)
             | NodeFault::CatchingUp
             | NodeFault::DuplicateId(_)
@@ -162,6 +164,7 @@ pub enum NodeFault<'a> {
     RefusesUploads(&'a str),
     NoDatabase,
     NoLeader,
+    CutOff,
     NoBucket,
     OutOfMesh(&'a str),
     CatchingUp,
@@ -181,6 +184,7 @@ impl fmt::Display for NodeFault<'_> {
             Self::RefusesUploads(cause) => write!(f, "refuses uploads: {cause}"),
             Self::NoDatabase => f.write_str("can't use its database"),
             Self::NoLeader => f.write_str("has no leader"),
+            Self::CutOff => f.write_str("can't reach its leader"),
             Self::NoBucket => f.write_str(NO_BUCKET),
             Self::OutOfMesh(cause) => write!(f, "is not taking part in its mesh: {cause}"),
             Self::CatchingUp => f.write_str("has not received its mesh's records yet, and answers clients with 503"),

@@ -11,6 +11,8 @@ pub struct ClusterStatus {
     pub node: String,
     /// The leader's name. Null during an election, and while the database is unavailable.
     pub leader: Option<String>,
+    /// Whether the node that answered is a follower that can't reach the leader.
+    pub cut_off: bool,
     /// Rises with each change of leader. Null without a leader.
     pub term: Option<u64>,
     /// A node leaves this list when it stops cleanly, or after an hour of silence.
@@ -30,7 +32,7 @@ pub struct ClusterNode {
     pub lag: u64,
     /// The time since its last heartbeat.
     pub silent_seconds: u64,
-    /// The fault of its disk, its clock or its connection to the bucket; null if it reported none.
+    /// The fault of its disk, its clock, or its connection to the bucket or the leader; null if it reported none.
     pub fault: Option<String>,
 }
 
@@ -134,6 +136,8 @@ pub struct HistoryStatus {
     pub older_sites: Vec<String>,
     /// An authority that must be reached before more records are cut.
     pub awaited_authority: Option<String>,
+    /// Whether this site declines records for their date or a record limit, and so gets no cuts of their projects.
+    pub misses_cuts: bool,
     pub suspect_cut: Option<SuspectCut>,
 }
 

@@ -144,6 +144,22 @@ impl<'a> Builder<'a> {
         let mut last =
             Registrations::new(self.storage.engines.clone(), Arc::clone(&self.storage.env.clock), Arc::default());
         last.worker("link to the leader", &self.leader, async move |leader| leader.keep_link(apps).await);
+        let parts = (
+            self.cluster.clone(),
+            Arc::clone(&self.storage.store),
+            self.storage.disk.clone(),
+            Arc::clone(&self.leader),
+        );
+        last.periodic(
+            "faults for the other nodes",
+            Duration::from_secs(1),
+            &parts,
+            |(cluster, store, disk, leader)| {
+                cluster
+                    .set_fault(admin::storage_faults(&store, &disk).into_iter().flatten().chain(leader.fault()).next());
+                std::future::ready(())
+            },
+        );
         last.workers.start();
         running.node.announce(&self.ports.bound);
         *self.untold = None;

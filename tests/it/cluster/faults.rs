@@ -127,6 +127,10 @@ fn run(skews: [i64; 3], cases: &[(Trouble, Pushes)]) {
             for node in site.nodes.iter().filter(|node| !node.is_paused()) {
                 history.pull(&node.web(), TAG).unwrap();
             }
+            if matches!(trouble, Trouble::CutBetweenNodes) {
+                [leader, follower].into_iter().for_each(|asked| await_faults(&site, asked, "reach the leader", 2));
+                assert!(site.nodes[follower].cli(&["status"]).everything().contains("can't reach its leader"));
+            }
             trouble.switch(&mut site, (leader, follower), false);
         });
         println!("{trouble:?}: {took:?}");
@@ -135,12 +139,18 @@ fn run(skews: [i64; 3], cases: &[(Trouble, Pushes)]) {
     }
     recover(&site, &history);
     history.check(&site);
-    wait::until("the status to name each wrong clock", RECOVERY, || {
-        let status = site.admin().get("/api/v2.0/mesh/node/status").json();
-        let named = status["cluster"]["nodes"].to_string().matches("its clock").count();
-        (named == skews.iter().filter(|skew| **skew != 0).count()).then_some(())
-    });
+    await_faults(&site, 0, "its clock", skews.iter().filter(|skew| **skew != 0).count());
+    await_faults(&site, 0, "reach the leader", 0);
     site.nodes.iter().for_each(|node| assert_no_secret(&node.log()));
+}
+
+/// Waits until one node's status names so many nodes with a fault.
+fn await_faults(site: &Cluster, asked: usize, fault: &str, nodes: usize) {
+    wait::until(fault, RECOVERY, || {
+        let status = site.nodes[asked].admin().get("/api/v2.0/mesh/node/status").json();
+        let listed = &status["cluster"]["nodes"];
+        (listed.is_array() && listed.to_string().matches(fault).count() == nodes).then_some(())
+    });
 }
 
 /// Waits until a follower takes a push, and brings that to each disk. Returns the leader and the follower.

@@ -2,10 +2,12 @@
 
 mod clients;
 mod collection;
+mod cuts;
 mod faults;
 mod fence;
 mod history;
 mod kills;
+mod ownership;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

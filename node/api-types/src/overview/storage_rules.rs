@@ -141,6 +141,11 @@ fn history(status: &HistoryStatus) -> Vec<StorageFinding> {
         let (effect, fix) = ("the metadata grows meanwhile, for up to 180 days", "reconnect that site, or remove it");
         found.push(StorageFinding::new(part, Notice, &summary, effect, fix));
     }
+    if status.misses_cuts {
+        let summary = "this site declines records, so it gets no cuts of their projects";
+        let fix = "correct the wrong clock, or raise the record limit: `portolan mesh status` names the site";
+        found.push(StorageFinding::new(part, Notice, summary, "its metadata grows meanwhile", fix));
+    }
     let minimums = [(MIN_WINDOW_SECONDS, "30 days"), (status.delete_hold_seconds, "gc.delete_hold")];
     if let Some((_, minimum)) = minimums.iter().find(|(seconds, _)| status.window_seconds < *seconds) {
         let effect = "a later revocation can't restore what a stolen site overwrote or deleted";

@@ -178,6 +178,7 @@ history   9 records held, 8 set aside, 7 erased; last cut 60m ago
             ("/bucket/plain_http", json!(true), Warn, false, "without TLS"),
             ("/history/suspect_cut", json!({ "site": "hub" }), Fail, false, "a cut by hub removed live images"),
             ("/history/awaited_authority", json!("depot"), Warn, false, "waits for the authority depot"),
+            ("/history/misses_cuts", json!(true), Warn, false, "gets no cuts"),
             ("/history/window_seconds", json!(30 * DAY - 1), Warn, false, "shorter than 30 days"),
             ("/history/delete_hold_seconds", json!(31 * DAY), Warn, false, "shorter than gc.delete_hold"),
         ] {

@@ -42,7 +42,8 @@ impl Admin {
             unsafe_settings: unsafe_settings.collect(),
         };
         let nodes = status.nodes.into_iter().map(|node| cluster_node(node, is_known)).collect();
-        Some(ClusterStatus { node: status.name, leader, term, nodes, database })
+        let cut_off = status.fault == Some(cluster::CUT_OFF);
+        Some(ClusterStatus { node: status.name, leader, cut_off, term, nodes, database })
     }
 
     pub(crate) async fn bucket_status(&self) -> Result<Option<BucketStatus>, StoreError> {
@@ -72,6 +73,7 @@ impl Admin {
             last_cut: status.last_cut,
             older_sites: status.older_sites,
             awaited_authority: status.awaited,
+            misses_cuts: status.misses_cuts,
             suspect_cut: status.suspect.map(|(site, removed)| SuspectCut { site, removed }),
         })
     }

@@ -47,7 +47,7 @@ pub use barrier::Freshness;
 pub use error::ClusterError;
 pub use joining::Prepared;
 pub use leaving::leave;
-pub use status::{ClusterStatus, NodeStatus, UnsafeSetting};
+pub use status::{CUT_OFF, ClusterStatus, NodeStatus, UnsafeSetting};
 
 /// The time after its last renewal at which a leader's lease is free.
 pub const LEASE: Duration = Duration::from_secs(6);

@@ -10,6 +10,9 @@ use crate::connection::{Connection, SHORT};
 use crate::lease::{LogRow, number};
 use crate::{ClusterError, LEASE, Node, Role, position};
 
+/// The fault of a follower without a link to its leader.
+pub const CUT_OFF: &str = "it can't reach the leader at its cluster.advertise";
+
 /// A node's view of its cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterStatus {
@@ -17,6 +20,8 @@ pub struct ClusterStatus {
     pub name: String,
     /// Its role.
     pub role: Role,
+    /// The fault that it reports to the others.
+    pub fault: Option<&'static str>,
     /// The database's hosts and name, without credentials.
     pub database: String,
     /// The reason that this node can't follow or write the log. The other fields are then the last known values.
@@ -51,7 +56,7 @@ pub struct NodeStatus {
     pub lag: u64,
     /// Time since its heartbeat. Beyond [`LEASE`] it counts as down.
     pub silent: Duration,
-    /// The fault of its storage or its clock.
+    /// The fault of its storage, its clock or its link to the leader.
     pub fault: Option<String>,
 }
 
@@ -218,6 +223,7 @@ impl Node {
         ClusterStatus {
             name: self.name.clone(),
             role,
+            fault: observed.fault,
             database: settings.shown(),
             problem: observed.problem.as_ref().map(ToString::to_string).or_else(unknown),
             applied,

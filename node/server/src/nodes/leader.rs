@@ -85,6 +85,14 @@ impl LeaderClient {
         if let LinkState::Up(link) = self.state.borrow().clone() { Some(link) } else { None }
     }
 
+    /// The fault of a follower that has not reached its leader for longer than a dead one keeps its lease.
+    #[must_use]
+    pub fn fault(&self) -> Option<&'static str> {
+        let is_down = matches!(*self.state.borrow(), LinkState::Down(since) if since.elapsed() > cluster::LEASE);
+        let has_leader = matches!(self.cluster.status().role, Role::Follower { leader: Some(_) });
+        (is_down && has_leader).then_some(cluster::CUT_OFF)
+    }
+
     /// The standing of this node while it does not lead.
     pub(super) fn standing(&self) -> Standing {
         let status = self.cluster.status();

@@ -47,6 +47,8 @@ pub struct HistoryStatus {
     pub older_sites: Vec<String>,
     /// The authority whose silence keeps records from ageing.
     pub awaited: Option<String>,
+    /// Whether this site declines records, and so gets no cuts of their scopes.
+    pub misses_cuts: bool,
     /// The author of [`storage::meta::redb::SuspectCuts`], and the live tags and manifests that they removed.
     pub suspect: Option<(String, u64)>,
 }
@@ -144,6 +146,7 @@ impl Site {
             last_cut,
             older_sites: if levels.level() < FormatLevel::CUTS { levels.held_back_by() } else { Vec::new() },
             awaited: awaited.map(|node| self.name_of(&node)),
+            misses_cuts: self.member().is_some_and(|member| member.misses_cuts()),
             suspect: suspect.map(|cuts| (self.name_of(&cuts.author), cuts.removed)),
         })
     }

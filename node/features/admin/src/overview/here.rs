@@ -40,7 +40,11 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
     Some(match fault {
         NodeFault::ReadOnly(cause) => read_only(site, cause),
         // Reported by `disk` and `storage_problem`.
-        NodeFault::RefusesUploads(_) | NodeFault::NoDatabase | NodeFault::NoLeader | NodeFault::NoBucket => {
+        NodeFault::RefusesUploads(_)
+        | NodeFault::NoDatabase
+        | NodeFault::NoLeader
+        | NodeFault::CutOff
+        | NodeFault::NoBucket => {
             return None;
         }
         NodeFault::OutOfMesh(cause) => {
