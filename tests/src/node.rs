@@ -290,6 +290,8 @@ impl TestNode {
         if !self.setup.config.contains("[storage]") {
             environment.push(("PORTOLAN__STORAGE__REFUSE_UPLOADS_AT".to_owned(), "100".to_owned()));
             environment.push(("PORTOLAN__STORAGE__KEEP_FREE".to_owned(), "1MiB".to_owned()));
+            // Tests search every file of a node, and may keep the files in memory.
+            environment.push(("PORTOLAN__STORAGE__BALLAST".to_owned(), "1MiB".to_owned()));
         }
         if let Some(port) = self.setup.telemetry {
             environment.push(("PORTOLAN__HTTP__TELEMETRY_LISTEN".to_owned(), format!("127.0.0.1:{port}")));

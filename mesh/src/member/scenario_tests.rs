@@ -537,7 +537,7 @@ impl Scene {
     fn agree(&self) -> bool {
         let all: BTreeSet<RecordId> = self.stores.iter().flat_map(|store| store.ids()).collect();
         (0..self.stores.len()).all(|n| {
-            let may = |id: &&RecordId| self.stores.iter().any(|store| store.ids().contains(*id)) && self.may(n, id);
+            let may = |id: &&RecordId| self.may(n, id);
             self.members[n].is_none() || self.stores[n].ids() == all.iter().filter(may).copied().collect()
         })
     }

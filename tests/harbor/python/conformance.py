@@ -149,7 +149,7 @@ def main():
     host = urllib.parse.urlsplit(URL).hostname
     if host not in ("127.0.0.1", "::1", "localhost"):
         sys.exit("only a server on this machine is asked")
-    raw = yaml.safe_load(DESCRIPTION.read_text())
+    raw = yaml.load(DESCRIPTION.read_text(), yaml.CSafeLoader)
     schema = schemathesis.openapi.from_dict(raw)
     passed = failed = 0
     end = time.monotonic() + BUDGET

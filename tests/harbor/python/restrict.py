@@ -64,7 +64,7 @@ def restrict(whole, names):
 def main():
     lines = pathlib.Path(__file__).with_name("operations.txt").read_text().splitlines()
     names = {line for line in lines if line and not line.startswith("#")}
-    whole = yaml.safe_load(pathlib.Path(sys.argv[1]).read_text())
+    whole = yaml.load(pathlib.Path(sys.argv[1]).read_text(), yaml.CSafeLoader)
     sys.stdout.write(NOTICE)
     yaml.safe_dump(restrict(whole, names), sys.stdout, sort_keys=False, allow_unicode=True, width=120)
 

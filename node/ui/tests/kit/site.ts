@@ -33,6 +33,7 @@ export class Site {
       `storage.data = "${this.folder}/data"`,
       // How full this machine's disk is must decide no test.
       `storage.refuse_uploads_at = 100`,
+      `storage.ballast = "1MiB"`,
       `http.listen = "${this.host}"`,
       `mesh.listen = "127.0.0.1:${this.meshPort}"`,
       `mesh.discover = "off"`,
