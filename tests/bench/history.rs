@@ -2,7 +2,9 @@
 //! the rows in bulk while the node is stopped. Then the node cuts a window's records at once, and restores them.
 #![expect(clippy::expect_used, reason = "the kit of the tests panics too, and a failed step ends the run")]
 
+use std::cell::Cell;
 use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -10,7 +12,7 @@ use base::os::{RealDisk, RealEntropy};
 use base::workers::TaskScope;
 use protocol::Timestamp;
 use protocol::io::Entropy;
-use serde_json::Value;
+use serde_json::{Value, json};
 use storage::meta::redb::{HistoryFill, MetaStore, OpenMetaStore};
 use storage::{Health, identity};
 use tests::node::{Setup, TestNode};
@@ -28,8 +30,11 @@ pub(crate) const DISK: u64 = 16 << 30;
 
 const DAY: u64 = 86_400_000;
 
+/// The timed starts at each age.
+const STARTS: usize = 3;
+
 /// The longest time for which pushes are measured beside a cut, and beside its undoing.
-const CUT: Duration = Duration::from_secs(240);
+const CUT: Duration = Duration::from_secs(480);
 const UNDO: Duration = Duration::from_secs(20);
 
 /// Measures the row if the plan wants it.
@@ -51,32 +56,54 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) {
 
     use HistoryFill::{Aside, Deleted, Live, Named};
     fill(&node, daily, &[(Named, 365, 65), (Aside, 100, 65), (Deleted, 65, 30), (Live, 30, 0)]);
-    let first = at_rest(&mut node);
-    node.kill9();
+    let (file, ages) = (node.data().join("meta.redb"), ["one", "three"].map(|age| ground.dir.join(age)));
+    std::fs::copy(&file, &ages[0]).expect("a copy of the metadata");
+    std::fs::File::open(&ages[0]).and_then(|copy| copy.sync_all()).expect("the copy is synced");
+    let first_mb = megabytes(&file);
     fill(&node, daily, &[(Named, 1095, 365)]);
-    let third = at_rest(&mut node);
-    let (what, held) = (format!("three years of {daily} pushes a day"), count(&node, "held"));
-    report.note(format!(
-        "{what}: {held} records held, {} set aside; {third:.1?}; after one year {first:.1?}",
-        count(&node, "set_aside")
-    ));
-    let mut bar = |against: &str, most: f64, unit: &str, figure: f64| {
-        eprintln!("  {against}: {figure:.1}{unit}");
-        report.bar(&what, against, Bar::AtMost(most), unit, Spread::of(std::iter::once(figure)));
+    let third_mb = megabytes(&file);
+    let rename = |from: &Path, to: &Path| std::fs::rename(from, to).expect("the metadata is renamed");
+    rename(&file, &ages[1]);
+    // The two ages take turns, because the machine's speed drifts by more than the bar.
+    let mut at_each_age = |measure: fn(&mut TestNode) -> f64| {
+        ages.each_ref().map(|age| {
+            rename(age, &file);
+            let figure = measure(&mut node);
+            node.kill9();
+            rename(&file, age);
+            figure
+        })
     };
-    bar("meta.redb", if plan.quick { 100.0 } else { 5000.0 }, " MB", third.file_mb);
-    bar("its growth in a year", 200.0, " MB", (third.file_mb - first.file_mb) / 2.0);
-    bar("memory at rest", 256.0, " MiB", third.memory_mib);
-    bar("its growth after the first year", 5.0, " %", (third.memory_mib / first.memory_mib - 1.0) * 100.0);
-    bar("growth of the time to start", 5.0, " %", (third.start_seconds / first.start_seconds - 1.0) * 100.0);
+    let memory = at_each_age(memory_at_rest);
+    let starts = [(); STARTS].map(|()| at_each_age(start));
+    rename(&ages[1], &file);
+    std::fs::remove_file(&ages[0]).expect("the copy is removed");
+    node.setup_mut().set("PORTOLAN__GC__HISTORY", "15s");
+    let seconds = start(&mut node);
+    // The first cut is a window and a plan away.
+    let usual = pushes_while(&node, "usual", Duration::from_secs(2), || true);
+    let (what, held) = (format!("three years of {daily} pushes a day"), count(&node, "held"));
+    let aside = count(&node, "set_aside");
+    report.note(format!("{what}: {held} records held, {aside} set aside; a start takes {seconds:.1} s"));
+    let mut bar = |against: &str, most: f64, unit: &str, figures: &[f64]| {
+        eprintln!("  {against}: {figures:.1?}{unit}");
+        report.bar(&what, against, Bar::AtMost(most), unit, Spread::of(figures.iter().copied()));
+    };
+    let growth = |[first, third]: [f64; 2]| (third / first - 1.0) * 100.0;
+    bar("meta.redb", if daily == 50 { 100.0 } else { 5000.0 }, " MB", &[third_mb]);
+    bar("its growth in a year", 200.0, " MB", &[(third_mb - first_mb) / 2.0]);
+    bar("memory at rest", 256.0, " MiB", &[memory[1]]);
+    bar("its growth after the first year", 5.0, " %", &[growth(memory)]);
+    bar("growth of the time to start", 5.0, " %", &starts.map(growth));
 
-    let usual = pushes_while(&node, "usual", Duration::from_secs(3), || true);
-    node.kill9();
-    node.setup_mut().environment.push(("PORTOLAN__GC__HISTORY".into(), "15s".into()));
-    at_rest(&mut node);
+    let peak = Cell::new(0.0);
     let began = now();
-    // Of each live image, two records stay.
-    let cutting = pushes_while(&node, "cutting", CUT, || count(&node, "held") > 70 * daily + 1000);
+    // Of each live image two records stay, also of those that are pushed now.
+    let cutting = pushes_while(&node, "cutting", CUT, || {
+        peak.set(memory_mib(&node).max(peak.get()));
+        count(&node, "held") > 64 * daily + 1000 + 20 * began.elapsed().as_secs()
+    });
+    bar("memory during the cut, peak", 256.0, " MiB", &[peak.get()]);
     let cut =
         format!("{} records are cut in {} s", held.saturating_sub(count(&node, "held")), began.elapsed().as_secs());
     node.kill9();
@@ -95,33 +122,40 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) {
                 &format!("a manifest's push takes longer while {during}: {name} of {}", times.len()),
                 100.0,
                 " ms",
-                longer,
+                &[longer],
             );
         }
     }
     std::fs::remove_dir_all(node.data()).expect("the node's directory is removed");
 }
 
-#[derive(Debug)]
-struct Footprint {
-    file_mb: f64,
-    memory_mib: f64,
-    start_seconds: f64,
-}
-
-/// Starts the node, and waits until its mesh has read all records.
-fn at_rest(node: &mut TestNode) -> Footprint {
+/// Starts the node. Returns the seconds until its mesh has read all records.
+fn start(node: &mut TestNode) -> f64 {
     let began = now();
     node.restart();
     wait::until("all records in the mesh's index", CUT, || {
         let mesh: Value = serde_json::from_str(&node.cli(&["mesh", "status", "--output", "json"]).stdout()).ok()?;
         (mesh["records"].as_u64()? >= count(node, "held")).then_some(())
     });
-    let start_seconds = began.elapsed().as_secs_f64();
-    std::thread::sleep(Duration::from_secs(3));
-    let blocks = std::fs::metadata(node.data().join("meta.redb")).expect("the metadata").blocks();
-    let memory_mib = process::anonymous(&[node.id()]) as f64 / f64::from(1 << 20);
-    Footprint { file_mb: (blocks * 512) as f64 / 1e6, memory_mib, start_seconds }
+    began.elapsed().as_secs_f64()
+}
+
+/// Starts the node, and returns its memory once that has stopped rising: workers read the images after the start.
+fn memory_at_rest(node: &mut TestNode) -> f64 {
+    start(node);
+    wait::until("steady memory", CUT, || {
+        let before = memory_mib(node);
+        std::thread::sleep(Duration::from_secs(3));
+        Some(memory_mib(node)).filter(|after| *after < before + 0.5)
+    })
+}
+
+fn memory_mib(node: &TestNode) -> f64 {
+    process::anonymous(&[node.id()]) as f64 / f64::from(1 << 20)
+}
+
+fn megabytes(file: &Path) -> f64 {
+    (std::fs::metadata(file).expect("the metadata").blocks() * 512) as f64 / 1e6
 }
 
 fn count(node: &TestNode, field: &str) -> u64 {
@@ -131,10 +165,13 @@ fn count(node: &TestNode, field: &str) -> u64 {
 /// The milliseconds that pushes of new manifests take, ten a second, ascending.
 fn pushes_while(node: &TestNode, stage: &str, limit: Duration, goes_on: impl Fn() -> bool) -> Vec<f64> {
     let (admin, began, mut times) = (node.admin(), now(), Vec::new());
+    // A blob before each manifest would take the wait for the writer in its place.
+    push::blob(&admin, "library/app", b"{}");
     while times.is_empty() || (began.elapsed() < limit && goes_on()) {
         let tag = format!("{stage}-{}", times.len());
-        push::blob(&admin, "library/app", tag.as_bytes());
-        let manifest = push::image_manifest(tag.as_bytes(), &[]).to_string();
+        let mut manifest = push::image_manifest(b"{}", &[]);
+        manifest["annotations"] = json!({ "build": tag });
+        let manifest = manifest.to_string();
         let took = wait::timed(|| drop(push::manifest(&admin, "library/app", &tag, manifest.as_bytes()).expect(201)));
         times.push(took.as_secs_f64() * 1e3);
         std::thread::sleep(Duration::from_millis(100));
@@ -149,9 +186,11 @@ fn fill(node: &TestNode, daily: u64, periods: &[(HistoryFill, u64, u64)]) {
     with_store(node, async |meta| {
         for (state, from, to) in periods {
             let began = now();
-            for start in (to + 1..=*from).rev().map(|ago| today - ago * DAY) {
+            // Each call that adds names reads all earlier cuts.
+            let days: u64 = if *state == HistoryFill::Named && daily >= 1000 { 10 } else { 1 };
+            for start in (to + 1..=*from).rev().step_by(days as usize).map(|ago| today - ago * DAY) {
                 let (name, every) = ("library/ci".parse().expect("a name"), (DAY / daily) as usize);
-                meta.fill_history(name, *state, start..start + DAY, every).await.expect("a day's images");
+                meta.fill_history(name, *state, start..start + days * DAY, every).await.expect("a day's images");
             }
             eprintln!("  {} days of {state:?} images in {} s", from - to, began.elapsed().as_secs());
         }

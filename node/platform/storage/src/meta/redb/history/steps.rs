@@ -21,7 +21,7 @@ use crate::meta::redb::writing::Writing;
 use crate::meta::{AuditContext, MetaError, MetaStore, rows};
 
 /// Records that one step moves. A push waits for the step before it.
-pub(super) const STEP: usize = 128;
+pub(super) const STEP: usize = 64;
 
 /// Records that one step looks at, or erases.
 const GLANCE: usize = 8 * STEP;
