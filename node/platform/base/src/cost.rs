@@ -13,11 +13,20 @@ pub enum CostUnit {
     StoreRead,
     /// A byte of a file was copied into memory.
     FileByte,
+    /// A row of the metadata was looked up or scanned.
+    StoreRow,
 }
 
 #[cfg(any(test, feature = "testing"))]
 thread_local! {
-    static SPENT: [std::cell::Cell<u64>; 3] = const { [const { std::cell::Cell::new(0) }; 3] };
+    static SPENT: [std::cell::Cell<u64>; 4] = const { [const { std::cell::Cell::new(0) }; 4] };
+    static SHARED_ROWS: std::cell::Cell<Option<&'static sync::atomic::AtomicUsize>> = const { std::cell::Cell::new(None) };
+}
+
+/// Adds the rows that this thread reads from now on to a counter, which several threads may share.
+#[cfg(any(test, feature = "testing"))]
+pub fn count_rows_in(counter: &'static sync::atomic::AtomicUsize) {
+    SHARED_ROWS.set(Some(counter));
 }
 
 /// Adds to this thread's counter.
@@ -25,6 +34,10 @@ thread_local! {
 pub fn spend(unit: CostUnit, amount: usize) {
     #[cfg(any(test, feature = "testing"))]
     SPENT.with(|spent| spent[unit as usize].update(|sum| sum + amount as u64));
+    #[cfg(any(test, feature = "testing"))]
+    if let (CostUnit::StoreRow, Some(counter)) = (unit, SHARED_ROWS.get()) {
+        counter.fetch_add(amount, sync::atomic::Ordering::Relaxed);
+    }
     let _ = (unit, amount);
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use protocol::{Digest, MediaType, ProjectName, RepositoryName, Tag, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use super::{AuditContext, MetaError, MetaStore};
 
@@ -69,6 +70,11 @@ pub enum RepositoryOrder {
 pub trait RepositoryFilter: std::fmt::Debug + Send + Sync {
     /// Whether to include this repository. Called for each name scanned, so it must be fast.
     fn wants(&self, repository: &str) -> bool;
+
+    /// The one name that it may accept, which is then looked up.
+    fn only(&self) -> Option<&str> {
+        None
+    }
 }
 
 /// The sort key of a repository search. Ties are ordered by name or id.
@@ -97,13 +103,23 @@ pub struct FindRepositories {
     pub descending: bool,
     /// The range of results to return.
     pub slice: ListingRange,
+    /// Whether the total is needed. Otherwise the search ends with the page.
+    pub counted: bool,
 }
 
 impl FindRepositories {
     /// Creates a substring search, ordered by name.
     #[must_use]
     pub fn containing(contains: String, slice: ListingRange) -> Self {
-        Self { contains, projects: None, wanted: None, by: RepositoryKey::Name, descending: false, slice }
+        Self {
+            contains,
+            projects: None,
+            wanted: None,
+            by: RepositoryKey::Name,
+            descending: false,
+            slice,
+            counted: true,
+        }
     }
 
     /// Whether a repository's name matches.
@@ -119,6 +135,11 @@ pub enum ArtifactOrder {
     /// Top-level artifacts, most recently pushed first: manifests without a subject that are tagged or not referenced
     /// by a live manifest.
     Newest,
+    /// The same without [accessories](ListTotals::accessories), as users see them.
+    Listed {
+        /// Whether the order is reversed.
+        oldest_first: bool,
+    },
     /// Every manifest, by digest.
     Digest,
 }
@@ -159,6 +180,41 @@ pub struct TagView {
     pub pushed: Timestamp,
     /// Its last recorded pull.
     pub pulled: Option<Timestamp>,
+}
+
+/// The sort key of a list of tags. Ties are ordered by id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TagKey {
+    /// Name.
+    Name,
+    /// The time of the last push.
+    Pushed,
+}
+
+/// A listed artifact with its tags.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaggedArtifact {
+    /// Its number.
+    pub id: u32,
+    /// Its digest.
+    pub digest: Digest,
+    /// The time of its first push.
+    pub pushed: Timestamp,
+    /// Its tags, by name.
+    pub tags: Vec<Tag>,
+}
+
+/// Sums over the repositories of a project, or of the site.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListTotals {
+    /// Top-level artifacts.
+    pub artifacts: u64,
+    /// Those of them whose only tag attaches them to another manifest of their repository, as cosign does.
+    pub accessories: u64,
+    /// Top-level artifacts, less the tags that have the form of an attachment.
+    pub images: u64,
+    /// Recorded pulls.
+    pub pulls: u64,
 }
 
 /// Pulls of a manifest that are not recorded yet.

@@ -52,9 +52,9 @@ pub use intent::{
     ExpireImages, ExpiredImage, Ingested, LinkBlob, MountBlob, Needed, PublishManifest, PublishOutcome, UnlinkedBlob,
 };
 pub use listing::{
-    ArtifactOrder, ArtifactView, CountedPage, DeletedRepository, DeletedTo, FindRepositories, ListingRange, MAX_ID,
-    ManifestPulls, ProjectTotals, RepositoryFilter, RepositoryKey, RepositoryOrder, RepositoryView, TagView,
-    delete_in_steps,
+    ArtifactOrder, ArtifactView, CountedPage, DeletedRepository, DeletedTo, FindRepositories, ListTotals, ListingRange,
+    MAX_ID, ManifestPulls, ProjectTotals, RepositoryFilter, RepositoryKey, RepositoryOrder, RepositoryView, TagKey,
+    TagView, TaggedArtifact, delete_in_steps,
 };
 pub use protocol::view::Topic;
 pub use remote::{ImageChanges, ManifestLocation, RecordedBlob};

@@ -100,6 +100,17 @@ pub(super) struct RepositoryRow {
     pub(super) pulls: u64,
     /// The last of them.
     pub(super) pulled: Option<Timestamp>,
+    /// Listed artifacts that are [accessories](super::ListTotals::accessories).
+    #[serde(deserialize_with = "added_count")]
+    pub(super) accessories: u64,
+    /// Tags that have the form of an attachment.
+    #[serde(deserialize_with = "added_count")]
+    pub(super) attaching_tags: u64,
+}
+
+/// Reads a count that rows before format 9 end without.
+fn added_count<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+    u64::deserialize(from).or(Ok(0))
 }
 
 /// A project's usage.

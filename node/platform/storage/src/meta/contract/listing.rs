@@ -216,7 +216,8 @@ async fn repositories_are_found_in_any_order(meta: &MetaStore) {
         for projects in [None, Some(Arc::new(projects.clone()))] {
             let wanted: Option<Arc<dyn RepositoryFilter>> = Some(Arc::new(Ends("front")));
             let slice = ListingRange { offset: 1, limit: 3 };
-            let find = FindRepositories { contains: "/".into(), projects, wanted, by, descending, slice };
+            let find =
+                FindRepositories { contains: "/".into(), projects, wanted, by, descending, slice, counted: true };
             let found = meta.find_repositories(find).await.unwrap();
             assert_eq!((&*found.items, found.total), (&all[1..4], all.len() as u64), "{by:?} {descending}");
         }

@@ -257,6 +257,9 @@ impl Writing<'_> {
                 None => (self.next_id()?, None),
             };
             self.tables.tags.put(&key, &TagRow { digest, id, pushed, pulled })?;
+            self.move_tag(at, tag, row.as_ref(), Some((pushed, id)))?;
+        } else if live.is_none() {
+            self.move_tag(at, tag, row.as_ref(), None)?;
         }
         if old == new {
             return Ok((old, new));
@@ -272,9 +275,6 @@ impl Writing<'_> {
             }
             None => drop(self.tables.tags.remove(&key)?),
         }
-        self.change_repository(at, |row| {
-            row.tags = (row.tags + u64::from(old.is_none())).saturating_sub(u64::from(new.is_none()));
-        })?;
         Ok((old, new))
     }
 
@@ -379,7 +379,7 @@ impl Writing<'_> {
         if let Some(subject) = &row.subject {
             self.tables.referrers.remove(&tables::referrer(at, subject, digest))?;
         }
-        self.add_to_index(at, &row, digest, false)?;
+        self.unshelve(at, &row, digest)?;
         self.change_repository(at, |row| row.manifests = row.manifests.saturating_sub(1))?;
         self.tables.manifests.remove(&key)?;
         self.tables.parts.remove(&key)?;

@@ -1,6 +1,4 @@
-//! Bulk synthetic data for listing benchmarks: rows only, without the records they would derive from.
-//!
-//! A store filled this way is only for reading, and fails [`crate::meta::check`].
+//! Bulk synthetic data for benchmarks.
 
 use bytes::Bytes;
 use protocol::{ContentRoot, Digest, ProjectName, RepositoryName, Tag, Timestamp};
@@ -9,8 +7,8 @@ use super::failure::Failure;
 use super::tables::{Kind, StoredRepository};
 use super::writing::Writing;
 use super::{AuditContext, MetaError, MetaStore, tables};
-use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, RepositoryRow, TagRow};
-use crate::meta::{BlobRow, StoredProject};
+use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, TagRow};
+use crate::meta::{BlobRow, PublishManifest, PublishOutcome, StoredProject};
 
 /// Projects written in one intent.
 const BATCH: u32 = 50;
@@ -49,7 +47,17 @@ fn named<T: std::str::FromStr>(name: &str) -> Result<T, MetaError> {
 }
 
 impl MetaStore {
-    /// Fills a new store. Not crash-safe: discard a partly filled store.
+    /// Publishes images as pushes do, in one transaction and without events. Missing projects are created as public
+    /// ones, and missing repositories with links to `blobs`. The caller writes the files.
+    ///
+    /// # Errors
+    /// [`MetaError`] when an image is refused or can't be written.
+    pub async fn fill_images(&self, images: Vec<PublishManifest>, blobs: Vec<Bytes>) -> Result<(), MetaError> {
+        self.write(move |writing| images.iter().try_for_each(|image| writing.fill_image(image, &blobs))).await
+    }
+
+    /// Fills a new store with the rows of lists, without the records that they would derive from. The store is then
+    /// only for reading, and fails [`crate::meta::check`].
     ///
     /// # Errors
     /// [`MetaError`] when it can't be written.
@@ -70,6 +78,31 @@ fn told(error: MetaError) -> Failure {
 }
 
 impl Writing<'_> {
+    fn fill_image(&mut self, image: &PublishManifest, blobs: &[Bytes]) -> Result<(), Failure> {
+        let (name, now, event) = (&image.repository, image.act.at, self.totals.next_event);
+        if self.tables.meant(name.project_str())?.is_none() {
+            let project = StoredProject { name: name.project(), public: true, sparse: false, created: now };
+            self.create_project(&project, &image.act)?;
+        }
+        if let Some((_, at)) = self.tables.named(name)?
+            && !self.tables.repositories.has(&at.key())?
+        {
+            for blob in blobs {
+                let root = protocol::tree::root_of(blob);
+                let row = BlobRow { size: blob.len() as u64, root, committed: now, quarantined: None };
+                self.link(&at, &Digest::sha256(blob), row, now, now)?;
+            }
+        }
+        let outcome = self.publish_manifest(image)?;
+        if !matches!(outcome, PublishOutcome::Done { .. }) {
+            return Err(Failure::Damaged(format!("{name} refused an image: {outcome:?}")));
+        }
+        for seq in event..std::mem::replace(&mut self.totals.next_event, event) {
+            self.tables.outbox.remove(&tables::position(seq))?;
+        }
+        Ok(())
+    }
+
     fn fill_project(&mut self, n: u32, fill: Fill, act: &AuditContext) -> Result<(), Failure> {
         let name = Fill::project(n).map_err(told)?;
         let project = StoredProject { name, public: true, sparse: false, created: act.at };
@@ -78,14 +111,14 @@ impl Writing<'_> {
             let name = Fill::repository(n, r).map_err(told)?;
             let Some((_, at)) = self.tables.named(&name)? else { continue };
             self.make_repository(&at, act.at)?;
-            let (mut bytes, key) = (0, at.key());
+            let mut bytes = 0;
             for a in 0..fill.artifacts {
                 bytes += self.fill_artifact(&at, a, act)?;
             }
-            let row: RepositoryRow = self.tables.repositories.promised(&key)?;
             let count = u64::from(fill.artifacts);
-            let row = RepositoryRow { artifacts: count, manifests: count, tags: count, ..row };
-            self.tables.repositories.put(&key, &row)?;
+            self.change_repository(&at, |row| {
+                (row.artifacts, row.manifests, row.updated) = (count, count, Timestamp(act.at.0 + count));
+            })?;
             self.totals.bytes += bytes;
             self.change_usage(at.project, |usage| usage.bytes += bytes)?;
         }
@@ -122,6 +155,7 @@ impl Writing<'_> {
         let tag: Tag = named(&format!("v{a}")).map_err(told)?;
         let row = TagRow { digest, id: self.next_id()?, pushed, pulled: None };
         self.tables.tags.put(&tables::tag(at, &tag), &row)?;
+        self.move_tag(at, &tag, None, Some((pushed, row.id)))?;
         self.tables.tags_of.mark(&tables::tag_of(at, &digest, &tag))?;
         Ok(size)
     }

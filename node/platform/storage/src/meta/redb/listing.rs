@@ -1,23 +1,18 @@
-//! Reads and writes the listing data of each repository: ids, the artifact listing and counts.
-//!
-//! An artifact is listed if it has no subject, and is either tagged or not referenced by a live manifest. Code that
-//! changes one of these conditions updates the listing, so that a page and its total need no scan.
-
-use std::collections::BTreeSet;
+//! The rows of repositories, and lookups of single repositories, artifacts and tags.
 
 use protocol::record::{RecordKind, ScopeId};
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
 use super::failure::Failure;
-use super::tables::{ProjectNumber, Reading, Rows, StoredRepository, View};
+use super::list_index::{GroupEntry, SITE};
+use super::tables::{ProjectNumber, StoredRepository, View};
 use super::writing::Writing;
 use super::{records, tables};
 use crate::meta::rows::{ManifestRow, RepositoryRow, TagRow, UsageRow};
 use crate::meta::{
-    ArtifactOrder, ArtifactView, AuditContext, CountedPage, DeletedRepository, DeletedTo, EventDetail,
-    FindRepositories, Listing, ListingRange, MAX_ID, ManifestLocation, ManifestPulls, ProjectTotals, RepositoryKey,
-    RepositoryOrder, RepositoryView, TagView, author, rows,
+    ArtifactView, AuditContext, DeletedRepository, DeletedTo, EventDetail, Listing, MAX_ID, ManifestPulls,
+    ProjectTotals, RepositoryView, TagView, author,
 };
 
 impl Writing<'_> {
@@ -45,6 +40,8 @@ impl Writing<'_> {
             tags: 0,
             pulls: 0,
             pulled: None,
+            accessories: 0,
+            attaching_tags: 0,
         };
         self.put_repository(at, &row)
     }
@@ -52,6 +49,7 @@ impl Writing<'_> {
     /// Writes the rows of a repository that has none.
     pub(super) fn put_repository(&mut self, at: &StoredRepository, row: &RepositoryRow) -> Result<(), Failure> {
         self.tables.repositories.put(&at.key(), row)?;
+        self.regroup(at.project, at, None, Some(GroupEntry::of(row)))?;
         let of_project = tables::project_repository(at.project, row.id);
         self.tables.project_repositories.put_raw(&of_project, at.name.as_str().as_bytes())?;
         if self.tables.named(&at.name)?.is_some_and(|(_, named)| named.project == at.project) {
@@ -62,9 +60,11 @@ impl Writing<'_> {
 
     /// Removes the rows of a repository.
     fn forget_repository(&mut self, at: &StoredRepository, id: u32) -> Result<(), Failure> {
+        self.name_repository(at, id, false)?;
+        let entry = self.tables.repositories.get(&at.key())?.as_ref().map(GroupEntry::of);
+        self.regroup(at.project, at, entry, None)?;
         self.tables.repositories.remove(&at.key())?;
         self.tables.project_repositories.remove(&tables::project_repository(at.project, id))?;
-        self.name_repository(at, id, false)?;
         self.change_usage(at.project, |usage| usage.repositories = usage.repositories.saturating_sub(1))
     }
 
@@ -93,10 +93,13 @@ impl Writing<'_> {
 
     fn name_repository(&mut self, at: &StoredRepository, id: u32, is_meant: bool) -> Result<(), Failure> {
         let (name, id) = (at.name.as_str().as_bytes(), tables::repository_id(id));
+        let was_meant = self.tables.named_repositories.number(name)? == Some(at.project.0);
+        let entry = self.tables.repositories.get(&at.key())?.as_ref().map(GroupEntry::of);
+        self.regroup(SITE, at, entry.filter(|_| was_meant), entry.filter(|_| is_meant))?;
         if is_meant {
             self.tables.named_repositories.put_raw(name, &at.project.key())?;
             self.tables.repository_ids.put_raw(&id, name)?;
-        } else if self.tables.named_repositories.number(name)? == Some(at.project.0) {
+        } else if was_meant {
             self.tables.named_repositories.remove(name)?;
             self.tables.repository_ids.remove(&id)?;
         }
@@ -111,41 +114,13 @@ impl Writing<'_> {
     ) -> Result<bool, Failure> {
         let key = at.key();
         let Some(mut row) = self.tables.repositories.get(&key)? else { return Ok(false) };
+        let old = GroupEntry::of(&row);
         change(&mut row);
+        for group in [at.project, SITE] {
+            self.regroup(group, at, Some(old), Some(GroupEntry::of(&row)))?;
+        }
         self.tables.repositories.put(&key, &row)?;
         Ok(true)
-    }
-
-    /// Lists or unlists an artifact according to its references.
-    pub(super) fn shelve(&mut self, at: &StoredRepository, digest: &Digest) -> Result<(), Failure> {
-        let key = tables::item(at, digest);
-        let Some(row) = self.tables.listed(at, digest)? else { return Ok(()) };
-        self.want_if_related(at, digest)?;
-        let stands = row.subject.is_none() && (self.tables.tags_of.any(&key)? || !self.tables.parents.any(&key)?);
-        self.add_to_index(at, &row, digest, stands)
-    }
-
-    /// Adds an artifact to the listing, or removes it.
-    pub(super) fn add_to_index(
-        &mut self,
-        at: &StoredRepository,
-        row: &ManifestRow,
-        digest: &Digest,
-        stands: bool,
-    ) -> Result<(), Failure> {
-        let key = tables::shelved(at, row.pushed, row.id);
-        if self.tables.shelf.has(&key)? == stands {
-            return Ok(());
-        }
-        if stands {
-            self.tables.shelf.put_raw(&key, &digest.to_key())?;
-        } else {
-            self.tables.shelf.remove(&key)?;
-        }
-        self.change_repository(at, |row| {
-            row.artifacts = (row.artifacts + u64::from(stands)).saturating_sub(u64::from(!stands));
-        })?;
-        Ok(())
     }
 
     /// See [`crate::meta::MetaStore::describe_repository`].
@@ -298,162 +273,6 @@ impl View {
         self.repository(&name)
     }
 
-    pub(super) fn shown_repositories(
-        &self,
-        project: Option<&ProjectName>,
-        order: RepositoryOrder,
-        slice: ListingRange,
-    ) -> Result<CountedPage<RepositoryView>, Failure> {
-        let (named, rows) = (self.named_repositories()?, self.repositories()?);
-        let total = match project {
-            Some(project) => self.project_totals(project)?.repositories,
-            None => named.count()?,
-        };
-        let name = |_: &[u8], name: &[u8]| repository_name(name);
-        let names = match (order, project) {
-            (RepositoryOrder::Name, _) => {
-                let prefix = project.map_or_else(Vec::new, below);
-                named.slice(&prefix, slice, |rest, _| repository_name(&tables::join(&[&prefix, rest])))?
-            }
-            (RepositoryOrder::Newest, None) => self.repository_ids()?.slice(&[], slice, name)?,
-            (RepositoryOrder::Newest, Some(project)) => match self.project_named(project)? {
-                Some(project) => self.project_repositories()?.slice(&project.key(), slice, name)?,
-                None => Vec::new(),
-            },
-        };
-        let items = names.into_iter().map(|name| Named { table: &named, rows: &rows }.view(name));
-        Ok(CountedPage { items: items.collect::<Result<_, _>>()?, total })
-    }
-
-    pub(super) fn find_repositories(&self, find: &FindRepositories) -> Result<CountedPage<RepositoryView>, Failure> {
-        let slice = find.slice;
-        if find.by == RepositoryKey::Name && !find.descending {
-            return self.find_by_name(find);
-        }
-        let mut found = self.found(find)?;
-        let total = found.len() as u64;
-        let start = usize::try_from(slice.offset).unwrap_or(usize::MAX).min(found.len());
-        let end = start.saturating_add(slice.limit).min(found.len());
-        let order = |a: &Found, b: &Found| if find.descending { b.cmp(a) } else { a.cmp(b) };
-        // Sort only the requested page.
-        if start > 0 && start < found.len() {
-            found.select_nth_unstable_by(start, order);
-        }
-        if end > start && end < found.len() {
-            found[start..].select_nth_unstable_by(end - start, order);
-        }
-        let shown_part = &mut found[start..end];
-        shown_part.sort_unstable_by(order);
-        let (named, rows) = (self.named_repositories()?, self.repositories()?);
-        let view = |found: &Found| {
-            let name = repository_name(&found.2).map_err(|why| named.damaged(&found.2, &why))?;
-            Named { table: &named, rows: &rows }.view(name)
-        };
-        let items = shown_part.iter().map(view).collect::<Result<_, Failure>>()?;
-        Ok(CountedPage { items, total })
-    }
-
-    /// Returns the matching names with their sort keys.
-    fn found(&self, find: &FindRepositories) -> Result<Vec<Found>, Failure> {
-        let mut found = Vec::new();
-        let wanted = |name: &[u8]| tables::text(name).is_some_and(|name| find.takes(name));
-        if find.by == RepositoryKey::Created {
-            // The key ends with the id, newest first.
-            let mut take = |rest: &[u8], name: &[u8]| {
-                if wanted(name)
-                    && let Some(id) = rest.last_chunk::<4>()
-                {
-                    found.push(Found(Timestamp(0), u32::MAX - u32::from_be_bytes(*id), name.into()));
-                }
-                Ok(true)
-            };
-            match &find.projects {
-                None => self.repository_ids()?.scan(&[], None, take)?,
-                Some(projects) => {
-                    let table = self.project_repositories()?;
-                    for project in &**projects {
-                        if let Some(project) = self.project_named(project)? {
-                            table.scan(&project.key(), None, &mut take)?;
-                        }
-                    }
-                }
-            }
-            return Ok(found);
-        }
-        let (table, rows) = (self.named_repositories()?, self.repositories()?);
-        for prefix in prefixes(find.projects.as_deref()) {
-            table.scan(&prefix, None, |rest, project| {
-                let name = tables::join(&[&prefix, rest]);
-                if wanted(&name) {
-                    let (at, id) = if find.by == RepositoryKey::Updated {
-                        let row: RepositoryRow = rows.promised(&tables::join(&[project, &name]))?;
-                        (row.updated, row.id)
-                    } else {
-                        (Timestamp(0), 0)
-                    };
-                    found.push(Found(at, id, name.into()));
-                }
-                Ok(true)
-            })?;
-        }
-        Ok(found)
-    }
-
-    fn find_by_name(&self, find: &FindRepositories) -> Result<CountedPage<RepositoryView>, Failure> {
-        let FindRepositories { projects, slice, .. } = find;
-        let (table, rows) = (self.named_repositories()?, self.repositories()?);
-        let (mut items, mut total, mut name) = (Vec::new(), 0_u64, Vec::new());
-        for prefix in prefixes(projects.as_deref()) {
-            table.scan(&prefix, None, |rest, project| {
-                name.clear();
-                name.extend_from_slice(&prefix);
-                name.extend_from_slice(rest);
-                if tables::text(&name).is_some_and(|name| find.takes(name)) {
-                    if total >= slice.offset && items.len() < slice.limit {
-                        let row = rows.promised(&tables::join(&[project, &name]))?;
-                        let name = repository_name(&name).map_err(|why| table.damaged(&name, &why))?;
-                        items.push(shown(name, row));
-                    }
-                    total += 1;
-                }
-                Ok(true)
-            })?;
-        }
-        Ok(CountedPage { items, total })
-    }
-
-    pub(super) fn artifacts(
-        &self,
-        repository: &RepositoryName,
-        order: ArtifactOrder,
-        slice: ListingRange,
-    ) -> Result<Option<CountedPage<ArtifactView>>, Failure> {
-        let Some(at) = self.named(repository)? else { return Ok(None) };
-        let row: Option<RepositoryRow> = self.repositories()?.get(&at.key())?;
-        let Some(row) = row else { return Ok(None) };
-        let (prefix, manifests, absent) = (tables::repository(&at), self.manifests()?, self.absent()?);
-        Ok(Some(match order {
-            ArtifactOrder::Newest => {
-                let digests = self.shelf()?.slice(&prefix, slice, |_, digest| {
-                    Digest::from_key(digest).ok_or_else(|| "the digest can't be read".into())
-                })?;
-                let view = |digest: Digest| {
-                    let stored = || manifests.promised(&tables::item(&at, &digest));
-                    Ok(artifact(digest, absent.remote(&at, &digest)?.map_or_else(stored, Ok)?))
-                };
-                let items = digests.into_iter().map(view).collect::<Result<_, Failure>>()?;
-                CountedPage { items, total: row.artifacts }
-            }
-            ArtifactOrder::Digest => {
-                let skipped = usize::try_from(slice.offset).unwrap_or(usize::MAX);
-                let first = (None, skipped.saturating_add(slice.limit));
-                let all = self.listed_page(&at, &ManifestLocation::BOTH, first, |_, _| Ok(true))?.items;
-                let items = all.into_iter().skip(skipped).map(|(digest, row)| artifact(digest, row)).collect();
-                CountedPage { items, total: row.manifests }
-            }
-        }))
-    }
-
     pub(super) fn artifact(
         &self,
         repository: &RepositoryName,
@@ -484,20 +303,6 @@ impl View {
         names.items.into_iter().map(view).collect()
     }
 
-    pub(super) fn shown_tags(
-        &self,
-        repository: &RepositoryName,
-        slice: ListingRange,
-    ) -> Result<Option<CountedPage<TagView>>, Failure> {
-        let Some(at) = self.named(repository)? else { return Ok(None) };
-        let row: Option<RepositoryRow> = self.repositories()?.get(&at.key())?;
-        let Some(row) = row else { return Ok(None) };
-        let items = self
-            .tags()?
-            .slice(&tables::repository(&at), slice, |tag, row| Ok(tag_view(tag_name(tag)?, rows::decode(row)?)))?;
-        Ok(Some(CountedPage { items, total: row.tags }))
-    }
-
     pub(super) fn project_totals(&self, name: &ProjectName) -> Result<ProjectTotals, Failure> {
         let Some(project) = self.project_named(name)? else { return Ok(ProjectTotals::default()) };
         let UsageRow { bytes, repositories } = self.usage()?.get(&project.key())?.unwrap_or_default();
@@ -505,50 +310,16 @@ impl View {
     }
 }
 
-/// The tables for looking up repositories by name.
-struct Named<'a> {
-    table: &'a Rows<Reading>,
-    rows: &'a Rows<Reading>,
-}
-
-impl Named<'_> {
-    fn view(&self, name: RepositoryName) -> Result<RepositoryView, Failure> {
-        let key = name.as_str().as_bytes();
-        let project = self.table.number(key)?.ok_or_else(|| self.table.damaged(key, "the row is gone"))?;
-        let at = StoredRepository { project: ProjectNumber(project), name };
-        let row = self.rows.promised(&at.key())?;
-        Ok(shown(at.name, row))
-    }
-}
-
-/// The name prefix of a project's repositories.
-fn below(project: &ProjectName) -> Vec<u8> {
-    tables::join(&[project.as_str().as_bytes(), b"/"])
-}
-
-/// Returns the name prefixes of these projects' repositories in row order, where a project name ends with a slash.
-/// `None` means all projects.
-fn prefixes(projects: Option<&BTreeSet<ProjectName>>) -> Vec<Vec<u8>> {
-    let Some(projects) = projects else { return vec![Vec::new()] };
-    let mut prefixes: Vec<Vec<u8>> = projects.iter().map(below).collect();
-    prefixes.sort_unstable();
-    prefixes
-}
-
-/// A search result: its sort time, its id if that is the sort key, and its name.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Found(Timestamp, u32, Box<[u8]>);
-
-fn repository_name(name: &[u8]) -> Result<RepositoryName, String> {
+pub(super) fn repository_name(name: &[u8]) -> Result<RepositoryName, String> {
     tables::text(name).and_then(|name| name.parse().ok()).ok_or_else(|| "the repository can't be read".into())
 }
 
-fn tag_name(tag: &[u8]) -> Result<Tag, String> {
+pub(super) fn tag_name(tag: &[u8]) -> Result<Tag, String> {
     tables::text(tag).and_then(|tag| tag.parse().ok()).ok_or_else(|| "the tag can't be read".into())
 }
 
-fn shown(name: RepositoryName, row: RepositoryRow) -> RepositoryView {
-    let RepositoryRow { since, id, updated, description, artifacts, manifests, tags, pulls, pulled } = row;
+pub(super) fn shown(name: RepositoryName, row: RepositoryRow) -> RepositoryView {
+    let RepositoryRow { since, id, updated, description, artifacts, manifests, tags, pulls, pulled, .. } = row;
     RepositoryView {
         id,
         name,
@@ -563,12 +334,12 @@ fn shown(name: RepositoryName, row: RepositoryRow) -> RepositoryView {
     }
 }
 
-fn artifact(digest: Digest, row: ManifestRow) -> ArtifactView {
+pub(super) fn artifact(digest: Digest, row: ManifestRow) -> ArtifactView {
     let ManifestRow { media_type, size, subject, id, pushed, pulled, artifact_type, total } = row;
     ArtifactView { id, digest, media_type, artifact_type, subject, size, total, pushed, pulled }
 }
 
-fn tag_view(name: Tag, row: TagRow) -> TagView {
+pub(super) fn tag_view(name: Tag, row: TagRow) -> TagView {
     let TagRow { digest, id, pushed, pulled } = row;
     TagView { id, name, digest, pushed, pulled }
 }

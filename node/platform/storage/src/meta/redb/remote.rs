@@ -246,7 +246,7 @@ impl Writing<'_> {
         if let Some(subject) = &row.subject {
             self.tables.referrers.remove(&tables::referrer(at, subject, digest))?;
         }
-        self.add_to_index(at, &row.listed(), digest, false)?;
+        self.unshelve(at, &row.listed(), digest)?;
         self.count_remote(at, -1, Timestamp(0))
     }
 

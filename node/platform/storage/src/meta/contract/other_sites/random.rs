@@ -332,6 +332,7 @@ async fn check_history(steps: &[Step]) {
         assert_eq!(report.differences, [""; 0], "after {step:?}");
         meta.kept_is_from_scratch();
     }
+    meta.assert_list_index().await;
     assert_eq!(state(meta).await, state(&MetaStore::copy_of(&disk)).await);
 }
 

@@ -1,11 +1,14 @@
 //! Listings of repositories, artifacts and tags.
 
+use std::sync::Arc;
+
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
 
 use crate::meta::redb::tables::View;
 use crate::meta::{
     ArtifactOrder, ArtifactView, AuditContext, CountedPage, Counts, DeletedRepository, DeletedTo, FindRepositories,
-    Listing, ListingRange, ManifestPulls, MetaFuture, MetaStore, Page, RepositoryOrder, RepositoryView, TagView,
+    ListTotals, Listing, ListingRange, ManifestPulls, MetaFuture, MetaStore, Page, RepositoryKey, RepositoryOrder,
+    RepositoryView, TagKey, TagView, TaggedArtifact,
 };
 
 impl MetaStore {
@@ -62,11 +65,17 @@ impl MetaStore {
         order: RepositoryOrder,
         slice: ListingRange,
     ) -> MetaFuture<'a, CountedPage<RepositoryView>> {
-        self.read(|view| view.shown_repositories(project, order, slice))
+        let (by, descending) = match order {
+            RepositoryOrder::Name => (RepositoryKey::Name, false),
+            RepositoryOrder::Newest => (RepositoryKey::Created, true),
+        };
+        let (projects, all) =
+            (project.map(|it| Arc::new([it.clone()].into())), FindRepositories::containing(String::new(), slice));
+        self.find_repositories(FindRepositories { projects, by, descending, ..all })
     }
 
-    /// Searches repositories. Scans all names in the searched projects, and reads the rows of the page, or of all
-    /// matches if they are ordered by [`crate::meta::RepositoryKey::Updated`].
+    /// Searches repositories. Reads each searched project up to the end of the page, or all its names to count the
+    /// matches of a filter.
     pub fn find_repositories(&self, find: FindRepositories) -> MetaFuture<'_, CountedPage<RepositoryView>> {
         self.read(|view| view.find_repositories(&find))
     }
@@ -80,6 +89,41 @@ impl MetaStore {
         slice: ListingRange,
     ) -> MetaFuture<'a, Option<CountedPage<ArtifactView>>> {
         self.read(|view| view.artifacts(repository, order, slice))
+    }
+
+    /// The artifact that a reference names, if [`ArtifactOrder::Listed`] has it.
+    pub fn listed_artifact<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        reference: &'a Reference,
+    ) -> MetaFuture<'a, Option<ArtifactView>> {
+        self.read(|view| view.listed_artifact(repository, reference))
+    }
+
+    /// Lists the artifacts of [`ArtifactOrder::Listed`] across a project, newest first. Memory is proportional to offset
+    /// plus page size.
+    pub fn project_artifacts<'a>(
+        &'a self,
+        project: &'a ProjectName,
+        slice: ListingRange,
+    ) -> MetaFuture<'a, CountedPage<(RepositoryName, ArtifactView)>> {
+        self.read(|view| view.project_artifacts(project, slice))
+    }
+
+    /// Lists the artifacts of [`ArtifactOrder::Listed`], newest first, after one with this push time and id. The page
+    /// ends once it has `rows` artifacts or tags. Each artifact comes with at most `most_tags`.
+    pub fn tagged_artifacts<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        after: Option<(Timestamp, u32)>,
+        (rows, most_tags): (usize, usize),
+    ) -> MetaFuture<'a, Listing<TaggedArtifact>> {
+        self.read(|view| view.tagged_artifacts(repository, after, (rows, most_tags)))
+    }
+
+    /// The totals of a project, or of all. Costs no scan.
+    pub fn list_totals<'a>(&'a self, project: Option<&'a ProjectName>) -> MetaFuture<'a, ListTotals> {
+        self.read(|view| view.list_totals(project))
     }
 
     /// The artifact a reference names in a repository, stored or remote.
@@ -108,7 +152,17 @@ impl MetaStore {
         repository: &'a RepositoryName,
         slice: ListingRange,
     ) -> MetaFuture<'a, Option<CountedPage<TagView>>> {
-        self.read(|view| view.shown_tags(repository, slice))
+        self.ordered_tags(repository, (TagKey::Name, false), slice)
+    }
+
+    /// The same by any key, descending or not.
+    pub fn ordered_tags<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        order: (TagKey, bool),
+        slice: ListingRange,
+    ) -> MetaFuture<'a, Option<CountedPage<TagView>>> {
+        self.read(|view| view.ordered_tags(repository, order, slice))
     }
 
     /// Records pulls, skipping those of deleted content. Pull times never decrease.
