@@ -23,7 +23,7 @@ use crate::report::{Bar, Report};
 use crate::server::Contestant::Portolan;
 use crate::server::{Ground, PASSWORD, Server};
 
-const CACHE: usize = 256 << 20;
+const CACHE: usize = 2 << 30;
 /// Makes the path of a numbered request.
 type Target<'a> = Box<dyn Fn(usize) -> String + 'a>;
 
@@ -106,6 +106,16 @@ fn p99(server: &Server, authorization: &str, target: impl Fn(usize) -> String) -
 
 /// Writes the rows where the node will find them.
 pub(crate) fn write(data: &std::path::Path, fill: Fill) -> io::Result<()> {
+    let at = Timestamp(1_795_000_000_000);
+    let act = AuditContext { actor: "bench".into(), at, request: "bench".into(), via: Default::default() };
+    with_store(data, async |meta| meta.fill(fill, &act).await.map_err(io::Error::other))
+}
+
+/// Creates a node's identity and metadata, and closes them after `write`.
+pub(crate) fn with_store(
+    data: &std::path::Path,
+    write: impl AsyncFnOnce(&MetaStore) -> io::Result<()>,
+) -> io::Result<()> {
     std::fs::create_dir_all(data)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
@@ -122,11 +132,9 @@ pub(crate) fn write(data: &std::path::Path, fill: Fill) -> io::Result<()> {
             scope: scope.clone(),
         });
         let meta = meta.map_err(io::Error::other)?;
-        let at = Timestamp(1_795_000_000_000);
-        let act = AuditContext { actor: "bench".into(), at, request: "bench".into(), via: Default::default() };
-        meta.fill(fill, &act).await.map_err(io::Error::other)?;
+        let written = write(&meta).await;
         drop(meta);
         scope.stop(Duration::from_secs(60)).await;
-        Ok(())
+        written
     })
 }

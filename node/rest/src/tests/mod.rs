@@ -33,6 +33,7 @@ mod reach;
 mod read_only;
 mod registries;
 mod requests;
+mod scale;
 mod search;
 mod second_ways;
 mod sendfile;

@@ -1,0 +1,102 @@
+//! The rows that each GET route reads, in a store of two sizes. The benchmark's row `scale` times the same requests.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use base::cost::count_rows_in;
+use protocol::{Digest, Manifest, Timestamp};
+use serde_json::json;
+use storage::meta::{AuditContext, PublishManifest};
+
+use super::{Edge, basic};
+use crate::route::{Answer, PREFIX};
+use crate::table;
+
+/// Repositories in `wide`, and images in `deep/app`. The smaller number fills every page.
+const SIZES: [u64; 2] = [130, 190];
+
+/// The rows by which two sizes may differ. A scan adds at least one for each new image or repository.
+const SLACK: usize = 20;
+
+/// Two routes that judge every image of a project, and one whose page is larger than this store.
+const LEFT_OUT: [&str; 3] = ["previewRetention", "dryRunGates", "listRegistryEvents"];
+
+static ROWS: AtomicUsize = AtomicUsize::new(0);
+
+fn image(repository: &str, tag: &str, at: Timestamp) -> PublishManifest {
+    let kind = "application/vnd.oci.image.index.v1+json";
+    let notes = json!({ "name": format!("{repository}:{tag}") });
+    let body = json!({ "schemaVersion": 2, "mediaType": kind, "manifests": [], "annotations": notes }).to_string();
+    let (digest, parsed) = (Digest::sha256(body.as_bytes()), Manifest::parse(body.as_bytes(), None).unwrap());
+    let act = AuditContext { actor: "test".into(), at, request: "r".into(), via: Default::default() };
+    let image = PublishManifest::of(&repository.parse().unwrap(), digest, &parsed, body.into(), at, act);
+    PublishManifest { tags: vec![tag.parse().unwrap()], ..image }
+}
+
+/// Adds a signed image to `deep/app`, and a repository to `wide`, for each number.
+async fn fill(edge: &Edge, numbers: Range<u64>, start: Timestamp) {
+    let images = numbers.flat_map(|n| {
+        let at = Timestamp(start.0 + n);
+        let deep = image("deep/app", &format!("v{n}"), at);
+        let signature = image("deep/app", &format!("sha256-{}.sig", deep.digest.hex()), at);
+        [deep, signature, image(&format!("wide/app-{n}"), "v1", at)]
+    });
+    edge.model.store().meta().fill_images(images.collect(), Vec::new()).await.unwrap();
+    edge.model.refresh().await.unwrap();
+}
+
+/// Each request with its kind: `route`, or that of its line.
+fn requests() -> Vec<(&'static str, String)> {
+    let reads = table::all().iter().filter(|route| route.method == "GET" && !matches!(route.answer, Answer::Events(_)));
+    let routes = reads.filter(|route| !LEFT_OUT.contains(&route.operation)).map(|route| {
+        let segments = route.path.split('/').map(|segment| match segment {
+            "{project_name}" | "{project_name_or_id}" if route.path.contains("{repository_name}") => "deep",
+            "{project_name}" | "{project_name_or_id}" => "wide",
+            "{repository_name}" => "app",
+            "{reference}" | "{tag_name}" => "v1",
+            variable if variable.starts_with('{') => "1",
+            word => word,
+        });
+        ("route", Vec::from_iter(segments).join("/"))
+    });
+    let lines =
+        include_str!("../../../../tests/bench/scale/requests.txt").lines().filter(|line| !line.starts_with('#'));
+    routes.chain(lines.filter_map(|line| line.split_once(' ')).map(|(kind, path)| (kind, path.to_owned()))).collect()
+}
+
+/// The rows of a request. A first call may catch up with the new records, so a costly one is repeated.
+async fn rows_of(edge: &Edge, kind: &str, path: &str) -> usize {
+    let target = if path.starts_with("/v2/") { path.to_owned() } else { format!("{PREFIX}{path}") };
+    let login = if kind == "public" { String::new() } else { basic() };
+    let once = async || {
+        ROWS.store(0, Ordering::Relaxed);
+        let answer = edge.send("GET", &target, &login, b"").await;
+        assert!(answer.status == 200 || kind == "route", "{target}: {answer:?}");
+        ROWS.load(Ordering::Relaxed)
+    };
+    let first = once().await;
+    if first > SLACK { first.min(once().await) } else { first }
+}
+
+#[test]
+fn no_page_reads_more_rows_in_a_larger_store() {
+    count_rows_in(&ROWS);
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().on_thread_start(|| count_rows_in(&ROWS)).build();
+    runtime.unwrap().block_on(async {
+        let (edge, requests, mut before, mut wrong) = (Edge::start().await, requests(), Vec::new(), Vec::new());
+        let start = edge.app.clock().now();
+        fill(&edge, 0..SIZES[0], start).await;
+        for (kind, path) in &requests {
+            before.push(rows_of(&edge, kind, path).await);
+        }
+        fill(&edge, SIZES[0]..SIZES[1], start).await;
+        for ((kind, path), before) in requests.iter().zip(before) {
+            let after = rows_of(&edge, kind, path).await;
+            if (after > before + SLACK) != (*kind == "scan") {
+                wrong.push(format!("{kind} {path}: {before} rows, then {after}"));
+            }
+        }
+        assert!(wrong.is_empty(), "{wrong:#?}");
+    });
+}
