@@ -117,7 +117,7 @@ async fn document(req: &ApiRequest<'_>) -> Result<Response, Error> {
 
 async fn list_tags(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (list, permit, name, services) = (req.list()?, req.project()?, repository(req)?, req.call.services());
-    let Paged { items, total, page } = tags::page_of(&list, services.artifacts.repository_tags(permit, &name).await?);
+    let Paged { items, total, page } = tags::page_of_repository(req, &list).await?;
     Paged { items: services.artifacts.tag_details(permit, &name, items).await?, total, page }
         .respond(&req.call.head.uri)
 }

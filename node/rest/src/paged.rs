@@ -41,6 +41,11 @@ impl Page {
         Ok(Self { number: u64::try_from(number).unwrap_or(1).max(1), size })
     }
 
+    /// The number and the size, as services take them.
+    pub(crate) fn parts(self) -> (u64, usize) {
+        (self.number, usize::try_from(self.size).unwrap_or(usize::MAX))
+    }
+
     /// Number of items before this page.
     pub(crate) const fn before(self) -> u64 {
         (self.number - 1).saturating_mul(self.size)

@@ -103,6 +103,11 @@ impl Filter {
         self.0.iter().find(|(name, _)| name == key).map(|(_, pattern)| pattern)
     }
 
+    /// The one value that `key` must have.
+    pub(crate) fn exact(&self, key: &str) -> Option<&str> {
+        if let Pattern::Exact(value) = self.get(key)? { Some(value) } else { None }
+    }
+
     /// All terms, in the order of their last mention.
     pub(crate) fn terms(&self) -> impl Iterator<Item = (&str, &Pattern)> {
         self.0.iter().map(|(key, pattern)| (&**key, pattern))

@@ -1,13 +1,10 @@
 //! Signatures, attestations and SBOMs that cosign attaches to an image by a tag (`sha256-<hex>.sig`) and not by a `subject`.
 //! No state: the tags are the only link.
 
-use std::collections::HashSet;
-
-use base::workers::yield_now;
 use protocol::selection::{PREFIX, SIGNATURE, SUFFIXES, subject_of};
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
 use storage::error::InternalError;
-use storage::meta::{ArtifactOrder, ArtifactView, AuditContext, CountedPage, DeletedTag, ListingRange, Page};
+use storage::meta::{ArtifactView, AuditContext, DeletedTag, Page};
 
 use crate::Content;
 
@@ -83,30 +80,6 @@ impl Content {
         Ok(accessories)
     }
 
-    /// All attached accessories of a repository, among its first [`MAX_LOOKED`] tags of that form.
-    async fn all_attached_accessories(&self, name: &RepositoryName) -> Result<HashSet<Digest>, InternalError> {
-        let (meta, mut found) = (self.store.meta(), HashSet::new());
-        let mut after = PREFIX.to_owned();
-        for _ in 0..MAX_LOOKED.div_ceil(PAGE) {
-            let Some(page) = meta.tags(name, Page { after: Some(after), limit: PAGE }).await? else { break };
-            for tag in &page.items {
-                if let Some(subject) = subject_of(tag)
-                    && meta.artifact(name, &Reference::Digest(subject)).await?.is_some()
-                    && let Some(view) = meta.artifact(name, &Reference::Tag(tag.clone())).await?
-                    && self.is_accessory(name, &subject, &view).await?
-                {
-                    found.insert(view.digest);
-                }
-            }
-            let Some(last) = page.items.last().filter(|last| page.more && last.as_str().starts_with(PREFIX)) else {
-                break;
-            };
-            after = last.to_string();
-            yield_now().await;
-        }
-        Ok(found)
-    }
-
     /// The manifests to which one page of a repository's tags attaches something, and where the next page starts.
     pub async fn attached_subjects(
         &self,
@@ -117,35 +90,6 @@ impl Content {
         let Some(page) = self.store.meta().tags(name, page).await? else { return Ok((Vec::new(), None)) };
         let next = page.items.last().map(ToString::to_string).filter(|last| page.more && last.starts_with(PREFIX));
         Ok((page.items.iter().filter_map(subject_of).collect(), next))
-    }
-
-    /// Returns a range of a repository's artifacts without attached accessories, newest first. `None`: no such
-    /// repository.
-    pub async fn listed_artifacts(
-        &self,
-        name: &RepositoryName,
-        slice: ListingRange,
-    ) -> Result<Option<CountedPage<ArtifactView>>, InternalError> {
-        let (meta, hidden) = (self.store.meta(), self.all_attached_accessories(name).await?);
-        if hidden.is_empty() {
-            return Ok(meta.artifacts(name, ArtifactOrder::Newest, slice).await?);
-        }
-        let (mut items, mut offset) = (Vec::new(), 0);
-        let mut skip = usize::try_from(slice.offset).unwrap_or(usize::MAX);
-        let limit = skip.saturating_add(slice.limit).saturating_add(hidden.len()).min(MAX_LOOKED);
-        loop {
-            let read = meta.artifacts(name, ArtifactOrder::Newest, ListingRange { offset, limit }).await?;
-            let Some(CountedPage { items: mut read, total }) = read else { return Ok(None) };
-            offset += limit as u64;
-            read.retain(|view| !hidden.contains(&view.digest));
-            let (skipped, room) = (skip.min(read.len()), slice.limit - items.len());
-            skip -= skipped;
-            items.extend(read.into_iter().skip(skipped).take(room));
-            if items.len() == slice.limit || offset >= total {
-                return Ok(Some(CountedPage { items, total: total.saturating_sub(hidden.len() as u64) }));
-            }
-            yield_now().await;
-        }
     }
 
     /// Removes the attachment tags of a deleted manifest. Returns the manifests left without a tag.

@@ -4,18 +4,9 @@ use api_types::node::DiskStatus;
 use api_types::overview::MeshSummary;
 use auth::policy::{AdminPermit, SystemPermit, Visibility};
 use base::workers::yield_now;
-use protocol::selection::attachment_subject;
 use storage::error::InternalError;
-use storage::meta::{Listing, MetaError, Page, RepositoryView};
 
 use crate::Admin;
-
-/// The most repositories, and the most tags of signatures, that a total covers.
-const MAX_REPOSITORIES: usize = 20_000;
-const MAX_ATTACHMENTS: u64 = 200_000;
-
-/// Rows that are read at once.
-const PAGE: usize = 128;
 
 /// Numbers of projects and repositories, and of bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,42 +42,9 @@ impl Admin {
         Ok(found)
     }
 
-    /// The repositories that a total covers, without their descriptions.
-    pub(crate) async fn counted_repositories(&self) -> Result<Listing<RepositoryView>, MetaError> {
-        let (meta, mut all, mut after) = (self.store.meta(), Listing { items: Vec::new(), more: true }, None);
-        while all.more && all.items.len() < MAX_REPOSITORIES {
-            let names = meta.repositories(Page { after, limit: PAGE }).await?;
-            for name in &names.items {
-                let found = meta.repository(name).await?;
-                all.items.extend(found.map(|found| RepositoryView { description: String::new(), ..found }));
-            }
-            (after, all.more) = (names.items.last().map(ToString::to_string), names.more);
-            yield_now().await;
-        }
-        Ok(all)
-    }
-
     /// Counts the images: the top-level artifacts, less those that a tag attaches to another.
     pub async fn summary(&self, _permit: &AdminPermit) -> Result<MeshSummary, InternalError> {
-        let (repositories, mut images, mut read) = (self.counted_repositories().await?, 0, 0);
-        for repository in repositories.items {
-            let (mut after, mut attachments) = (Some("sha256-".to_owned()), 0);
-            while after.is_some() {
-                if read > MAX_ATTACHMENTS {
-                    return Ok(MeshSummary { images, more_images: true });
-                }
-                let Some(page) = self.store.meta().tags(&repository.name, Page { after, limit: PAGE }).await? else {
-                    break;
-                };
-                let tags = || page.items.iter().map(|tag| tag.as_str()).filter(|tag| tag.starts_with("sha256-"));
-                read += tags().count() as u64;
-                attachments += tags().filter_map(attachment_subject).count() as u64;
-                after = tags().nth(PAGE - 1).map(str::to_owned);
-                yield_now().await;
-            }
-            images += repository.artifacts.saturating_sub(attachments);
-        }
-        Ok(MeshSummary { images, more_images: repositories.more })
+        Ok(MeshSummary { images: self.store.meta().list_totals(None).await?.images, more_images: false })
     }
 
     /// The faults of the metadata, the uploads and the audit log, in words that anybody may read.

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use auth::policy::{PULL, Permission, ProjectPermit, Resource, Verb};
-use content::{ArtifactError, CopyError, CopyPlan, ManifestError, proven};
+use base::workers::yield_now;
+use content::{ArtifactError, CopyError, CopyPlan, MAX_LOOKED, ManifestError, proven};
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
 use storage::error::InternalError;
 use storage::meta::{MountBlob, StoredManifest};
@@ -118,11 +119,29 @@ impl Artifacts {
         source: &CopySource<'_>,
         root: &Digest,
     ) -> Result<(Vec<Tag>, Vec<Tag>), ArtifactError> {
-        let tags = self.tags_by_digest(source.repository).await?.remove(root).unwrap_or_default();
-        let there = self.tags_by_digest(to).await?;
-        let taken: HashSet<_> = there.iter().filter(|(digest, _)| *digest != root).flat_map(|(_, tags)| tags).collect();
-        let is_asked = |tag: &Tag| matches!(source.reference, Reference::Tag(asked) if asked == tag);
-        Ok(tags.into_iter().partition(|tag| is_asked(tag) || !taken.contains(tag)))
+        let (meta, mut copied, mut taken) = (self.store.meta(), Vec::new(), Vec::new());
+        let pushed = meta.tags_of(source.repository, root, MAX_LOOKED + 1).await.map_err(InternalError::from)?;
+        if pushed.len() > MAX_LOOKED {
+            return Err(ArtifactError::TooMany { what: "tags", most: MAX_LOOKED });
+        }
+        let cached = self.images(source.repository).into_iter().find(|image| image.digest == *root);
+        let mut tags = cached.map(|image| image.tags).unwrap_or_default();
+        tags.extend(pushed.into_iter().map(|tag| tag.name));
+        for tag in tags {
+            let reference = Reference::Tag(tag.clone());
+            let there = match meta.artifact(to, &reference).await.map_err(InternalError::from)? {
+                Some(view) => Some(view.digest),
+                None => meta.absent_manifest(to, &reference).await.map_err(InternalError::from)?,
+            };
+            let is_taken = reference != *source.reference && there.is_some_and(|other| other != *root);
+            if is_taken {
+                taken.push(tag)
+            } else {
+                copied.push(tag)
+            }
+            yield_now().await;
+        }
+        Ok((copied, taken))
     }
 
     /// Lists every manifest to copy: children before their index, and accessories after their subject. Adds the
@@ -148,7 +167,7 @@ impl Artifacts {
                 Step::Look(digest) if seen.insert(digest) => digest,
                 Step::Look(_) => continue,
             };
-            base::workers::yield_now().await;
+            yield_now().await;
             if seen.len() > MAX_COPIED {
                 return Err(ArtifactError::TooMany { what: "manifests", most: MAX_COPIED });
             }

@@ -13,6 +13,7 @@ mod inspect;
 mod label_kind;
 mod labels;
 mod listing;
+mod pages;
 pub mod repositories;
 mod search;
 #[cfg(any(test, feature = "testing"))]
@@ -65,6 +66,7 @@ pub struct Artifacts {
     scope: TaskScope,
     /// Held from counting a user's saved searches until the new one is stored.
     saving_search: Arc<Mutex<()>>,
+    fingerprints: Arc<search::fingerprint::Fingerprints>,
     /// Bounds the archives that are unpacked at once.
     unpacking: Arc<Semaphore>,
 }
@@ -88,6 +90,7 @@ impl Artifacts {
             clock: Arc::clone(&node.clock),
             scope: node.scope.clone(),
             saving_search: Arc::default(),
+            fingerprints: Arc::default(),
             unpacking: Arc::new(Semaphore::new(chart::AT_ONCE)),
         })
     }

@@ -94,35 +94,8 @@ const ROUND: usize = 256;
 pub const HARBOR_SBOM: &str = "application/vnd.goharbor.harbor.sbom.v1";
 
 impl Artifacts {
-    /// Returns a page of a repository's top-level artifacts, newest push first. An unknown repository has none.
-    pub async fn artifacts(
-        &self,
-        permit: &ProjectPermit,
-        name: &RepositoryName,
-        page: u64,
-        size: usize,
-    ) -> Result<CountedPage<Candidate>, ArtifactError> {
-        proven(permit, LIST_ARTIFACTS, name)?;
-        let repository = match self.repository_view(name).await {
-            Err(ArtifactError::UnknownRepository) => return Ok(CountedPage { items: Vec::new(), total: 0 }),
-            found => Arc::new(found?),
-        };
-        let cached = self.cached_artifacts(name, false).await?;
-        let slice = if cached.is_empty() { part(page, size) } else { ListingRange { offset: 0, limit: MAX_LOOKED } };
-        let shown = self.content.listed_artifacts(name, slice).await?;
-        let CountedPage { items, total } = match shown {
-            Some(shown) if cached.is_empty() => shown,
-            // Artifacts pushed before the project became a proxy come last.
-            shown => {
-                let own = shown.into_iter().flat_map(|shown| shown.items);
-                cached::page(cached.into_iter().chain(own).collect(), part(page, size))
-            }
-        };
-        let candidate = |view| Candidate { view, repository: Arc::clone(&repository), tags: Vec::new(), types: None };
-        Ok(CountedPage { items: items.into_iter().map(candidate).collect(), total })
-    }
-
-    /// Returns all artifacts of a repository for filtering, newest push first.
+    /// Returns all artifacts of a repository for filtering, newest push first. If the filter accepts `only` one, the
+    /// others may be left out.
     ///
     /// # Errors
     /// `ArtifactError::TooMany`.
@@ -131,12 +104,17 @@ impl Artifacts {
         permit: &ProjectPermit,
         name: &RepositoryName,
         survey: SearchedFields,
+        only: Option<Reference>,
     ) -> Result<Vec<Candidate>, ArtifactError> {
         proven(permit, LIST_ARTIFACTS, name)?;
         let repository = match self.repository_view(name).await {
             Err(ArtifactError::UnknownRepository) => return Ok(Vec::new()),
             found => Arc::new(found?),
         };
+        let needs_all = survey.all || survey.types || survey.artifact_types;
+        if let Some(only) = only.filter(|_| !needs_all && !self.content.is_proxy_project(permit.name())) {
+            return Ok(Vec::from_iter(self.candidate(repository, &only).await?));
+        }
         self.fetch_for_survey(&repository, survey).await?;
         let mut found = Vec::new();
         self.look_through(&repository, survey, &mut found).await?;
@@ -186,11 +164,8 @@ impl Artifacts {
     ) -> Result<(), ArtifactError> {
         let (meta, name) = (self.store.meta(), &repository.name);
         let budget = ListingRange { offset: 0, limit: MAX_LOOKED - found.len() };
-        let shown = if survey.all {
-            meta.artifacts(name, ArtifactOrder::Digest, budget).await.map_err(InternalError::from)?
-        } else {
-            self.content.listed_artifacts(name, budget).await?
-        };
+        let order = if survey.all { ArtifactOrder::Digest } else { ArtifactOrder::Listed { oldest_first: false } };
+        let shown = meta.artifacts(name, order, budget).await.map_err(InternalError::from)?;
         // The repository may have been deleted since it was listed.
         let CountedPage { items: mut views, total } = shown.unwrap_or(CountedPage { items: Vec::new(), total: 0 });
         views.extend(self.cached_artifacts(name, survey.all).await?);
@@ -210,10 +185,7 @@ impl Artifacts {
         Ok(())
     }
 
-    pub(super) async fn tags_by_digest(
-        &self,
-        name: &RepositoryName,
-    ) -> Result<HashMap<Digest, Vec<Tag>>, ArtifactError> {
+    async fn tags_by_digest(&self, name: &RepositoryName) -> Result<HashMap<Digest, Vec<Tag>>, ArtifactError> {
         let mut tags: HashMap<_, Vec<_>> = HashMap::new();
         for image in self.images(name) {
             tags.insert(image.digest, image.tags);

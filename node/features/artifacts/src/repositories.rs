@@ -13,13 +13,13 @@ use protocol::{Digest, ProjectName, RepositoryName};
 use storage::error::InternalError;
 use storage::meta::{
     CountedPage, DeletedRepository, FindRepositories, ListingRange, ProjectTotals, RepositoryFilter, RepositoryKey,
-    RepositoryOrder, RepositoryView, delete_in_steps,
+    RepositoryView, delete_in_steps,
 };
 
 use crate::Artifacts;
 
 /// Repositories that a survey reads at once. With the longest descriptions they take 32 MiB.
-const SURVEYED_AT_ONCE: usize = 512;
+pub(super) const SURVEYED_AT_ONCE: usize = 512;
 
 /// Bytes of each description that a survey keeps, to sort by.
 const DESCRIPTION_START: usize = 256;
@@ -53,6 +53,8 @@ pub struct RepositoryQuery {
     pub page: u64,
     /// The page size.
     pub size: usize,
+    /// Whether the total is needed.
+    pub counted: bool,
 }
 
 /// A name filter combined with the caller's visibility.
@@ -65,6 +67,10 @@ struct SeenAndWanted {
 impl RepositoryFilter for SeenAndWanted {
     fn wants(&self, repository: &str) -> bool {
         self.wanted.as_ref().is_none_or(|wanted| wanted.wants(repository)) && self.seen.wants(repository)
+    }
+
+    fn only(&self) -> Option<&str> {
+        self.wanted.as_ref()?.only()
     }
 }
 
@@ -83,16 +89,11 @@ impl RepositoryFilter for Holding {
 }
 
 impl RepositoryQuery {
-    /// The index order that serves this query, if there is one.
-    fn indexed(&self) -> Option<RepositoryOrder> {
-        if !self.contains.is_empty() || self.wanted.is_some() || self.blob.is_some() {
-            return None;
-        }
-        match (self.by, self.descending) {
-            (RepositoryKey::Name, false) => Some(RepositoryOrder::Name),
-            (RepositoryKey::Created, true) => Some(RepositoryOrder::Newest),
-            (RepositoryKey::Name | RepositoryKey::Created | RepositoryKey::Updated, _) => None,
-        }
+    /// The first page of the repositories whose name contains a text, by name and without their total.
+    #[must_use]
+    pub const fn containing(contains: String, size: usize) -> Self {
+        let by = RepositoryKey::Name;
+        Self { contains, wanted: None, blob: None, by, descending: false, page: 1, size, counted: false }
     }
 }
 
@@ -100,6 +101,11 @@ impl RepositoryQuery {
 pub(super) fn part(page: u64, size: usize) -> ListingRange {
     let limit = size.clamp(1, MAX_PAGE);
     ListingRange { offset: page.saturating_sub(1).saturating_mul(limit as u64), limit }
+}
+
+/// Truncates a description.
+pub(super) fn start_of(description: &str) -> String {
+    description[..description.floor_char_boundary(DESCRIPTION_START)].to_owned()
 }
 
 /// Returns all repositories that `read` finds and `is_wanted` accepts, with truncated descriptions.
@@ -115,8 +121,7 @@ pub async fn survey<F: Future<Output = Result<CountedPage<RepositoryView>, Inter
         }
         // A repository that is created meanwhile shifts others into the next range.
         for view in items.into_iter().filter(|view| is_wanted(view) && names.insert(view.name.clone())) {
-            let start = view.description[..view.description.floor_char_boundary(DESCRIPTION_START)].to_owned();
-            found.push(RepositoryView { description: start, ..view });
+            found.push(RepositoryView { description: start_of(&view.description), ..view });
         }
         if total <= offset + SURVEYED_AT_ONCE as u64 {
             break;
@@ -184,7 +189,7 @@ impl Artifacts {
         Ok(views)
     }
 
-    async fn some_repositories(
+    pub(super) async fn some_repositories(
         &self,
         visibility: &Visibility,
         project: Option<&ProjectName>,
@@ -211,17 +216,13 @@ impl Artifacts {
         {
             return Ok(shown);
         }
-        let is_one_list = !is_parted && (project.is_some() || projects.is_none());
-        if let Some(order) = asked.indexed().filter(|_| is_one_list) {
-            return Ok(self.store.meta().shown_repositories(project, order, slice).await?);
-        }
         // If whole projects are visible, their names alone decide.
         let wanted: Option<Arc<dyn RepositoryFilter>> = match (is_parted, asked.wanted) {
             (false, wanted) => wanted,
             (true, wanted) => Some(Arc::new(SeenAndWanted { seen, wanted })),
         };
-        let RepositoryQuery { contains, by, descending, .. } = asked;
-        let find = FindRepositories { contains, projects, wanted, by, descending, slice };
+        let RepositoryQuery { contains, by, descending, counted, .. } = asked;
+        let find = FindRepositories { contains, projects, wanted, by, descending, slice, counted };
         Ok(self.store.meta().find_repositories(find).await?)
     }
 
@@ -234,15 +235,7 @@ impl Artifacts {
         if self.model.read(|snapshot| visibility.sees_whole(snapshot, project)) {
             return Ok(self.store.meta().project_totals(&project.name).await?.repositories);
         }
-        let asked = RepositoryQuery {
-            contains: String::new(),
-            wanted: None,
-            blob: None,
-            by: RepositoryKey::Name,
-            descending: false,
-            page: 1,
-            size: 1,
-        };
+        let asked = RepositoryQuery { counted: true, ..RepositoryQuery::containing(String::new(), 1) };
         Ok(self.repositories(visibility, Some(&project.name), asked).await?.total)
     }
 

@@ -7,9 +7,9 @@ use auth::policy::AdminPermit;
 use content::{ArtifactError, platforms_of};
 use model::ModelError;
 use protocol::identity::NodeKey;
-use protocol::placement::{CopyRank, ImageMismatch, PlacedImage, PlacedSite, PlacementDecision, PlacementRule};
+use protocol::placement::{CopyRank, ImageMismatch, PlacedSite, PlacementDecision, PlacementRule};
 use protocol::record::governed::PlacementMode;
-use protocol::{Reference, RepositoryName};
+use protocol::{Digest, Reference, RepositoryName};
 use resources::show_period;
 use storage::error::InternalError;
 
@@ -92,20 +92,18 @@ impl Placement {
         if sites.is_empty() {
             return Err(ModelError::Absent("site").into());
         }
-        let images = self.inventory(view.rules(), name).await?.images;
-        let (index, image) = self.image_above(name, reference, &images).await?.ok_or(ArtifactError::UnknownArtifact)?;
+        let lineage = self.lineage(name, reference).await?;
+        let images = self.inventory_for(view.rules(), name, Some(lineage.as_slice())).await?.images;
+        let found = lineage.iter().find_map(|digest| images.iter().enumerate().find(|(_, it)| it.digest == *digest));
+        let (index, image) = found.ok_or(ArtifactError::UnknownArtifact)?;
         let (placement, place, now) = (view.for_project(&project), (project.scope, name), self.clock.now());
         let (pushers, mut ledger) = (self.pushed_by(place, &image.digest).await?, PartLedger::default());
         if placement.rules_of(name.path()).any(|rule| !rule.policy().platforms.is_empty()) {
             self.content.fetch_for_page(name, &[image.digest]).await?;
         }
-        // Only `newest` compares an image with the others.
-        let is_compared = placement.rules_of(name.path()).any(|rule| rule.policy().newest > 0);
-        let (evaluated, index) =
-            if is_compared { (images.as_slice(), index) } else { (std::slice::from_ref(image), 0) };
         let (mut forms, mut parts_at, mut shown) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
         for site in &sites {
-            let decisions = placement.explain(&site.key, name.path(), evaluated, index, now);
+            let decisions = placement.explain(&site.key, name.path(), &images, index, now);
             let wanting = decisions.iter().filter(|(_, decision)| matches!(decision, PlacementDecision::Wanted(_)));
             let platforms = platforms_of(wanting.map(|(rule, _)| &rule.policy().platforms));
             let mut reasons: Vec<_> = decisions.into_iter().filter_map(|(rule, is)| reason(rule, site, is)).collect();
@@ -147,23 +145,16 @@ impl Placement {
         })
     }
 
-    /// The image that a reference names, or that the manifest it names belongs to, with its index.
-    pub(super) async fn image_above<'a>(
-        &self,
-        name: &RepositoryName,
-        reference: &Reference,
-        images: &'a [PlacedImage],
-    ) -> Result<Option<(usize, &'a PlacedImage)>, InternalError> {
-        let (meta, mut reference) = (self.store.meta(), reference.clone());
+    /// The manifest that a reference names, and then those that it belongs to. The first image among them stands for it.
+    pub(super) async fn lineage(&self, name: &RepositoryName, reference: &Reference) -> Result<Vec<Digest>, InternalError> {
+        let (meta, mut reference, mut lineage) = (self.store.meta(), reference.clone(), Vec::<Digest>::new());
         for _ in 0..MAX_DEPTH {
-            let Some(view) = meta.artifact(name, &reference).await? else { break };
-            if let Some(found) = images.iter().enumerate().find(|(_, image)| image.digest == view.digest) {
-                return Ok(Some(found));
-            }
+            let Some(view) = meta.artifact(name, &reference).await?.filter(|it| !lineage.contains(&it.digest)) else { break };
+            lineage.push(view.digest);
             let attached = meta.tags_of(name, &view.digest, 1).await?.first().and_then(|tag| attached_to(&tag.name));
             let Some(above) = view.subject.or(attached).or(meta.named_by(name, &view.digest).await?) else { break };
             reference = Reference::Digest(above);
         }
-        Ok(None)
+        Ok(lineage)
     }
 }

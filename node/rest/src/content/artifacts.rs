@@ -16,6 +16,7 @@ use server::body::Body;
 use super::{flag, lists, reference, repository, show};
 use crate::context::list_query;
 use crate::error::Error;
+use crate::paged::Paged;
 use crate::q::{Field, Filter, ListQuery, Pattern, SortKey};
 use crate::request::ApiRequest;
 use crate::{error, sorted};
@@ -89,11 +90,19 @@ impl<'a> Wanted<'a> {
         Ok(Self { filter: &list.filter, sort: &list.sort, tags, all, labels })
     }
 
-    /// Whether the query has no filter and uses the store's order.
-    fn is_as_kept(&self) -> bool {
-        let mut sort = self.sort.iter().filter(|key| SORTED_BY.contains(&key.key.as_str()));
-        let order = sort.next().is_none_or(|key| key.key == "push_time" && key.descending);
-        self.filter.is_empty() && order
+    /// For a query by push time without a filter, which the store answers: whether the oldest come first.
+    fn oldest_first(&self) -> Option<bool> {
+        let first = self.sort.iter().find(|key| SORTED_BY.contains(&key.key.as_str()));
+        let order = first.map_or(Some(false), |key| (key.key == "push_time").then_some(!key.descending));
+        order.filter(|_| self.filter.is_empty())
+    }
+
+    /// The one artifact that the filter may accept.
+    fn only(&self) -> Option<Reference> {
+        if let Tags::Matching(Pattern::Exact(tag)) = self.tags {
+            return tag.parse().ok().map(Reference::Tag);
+        }
+        self.filter.exact("digest")?.parse().ok().map(Reference::Digest)
     }
 
     fn asks(&self, keys: &[&str]) -> bool {
@@ -179,12 +188,11 @@ pub(crate) async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (list, with) = (req.list()?, with(req, true)?);
     let (wanted, name, permit) = (Wanted::read(&list)?, repository(req)?, req.project()?);
     let services = req.call.services();
-    let (candidates, total) = if wanted.is_as_kept() {
-        let size = usize::try_from(list.page.size).unwrap_or(usize::MAX);
-        let shown = services.artifacts.artifacts(permit, &name, list.page.number, size).await?;
+    let (candidates, total) = if let Some(oldest_first) = wanted.oldest_first() {
+        let shown = services.artifacts.artifacts(permit, &name, oldest_first, list.page.parts()).await?;
         (shown.items, shown.total)
     } else {
-        let all = services.artifacts.survey(permit, &name, wanted.survey()).await?;
+        let all = services.artifacts.survey(permit, &name, wanted.survey(), wanted.only()).await?;
         let all = wanted.of(req, all);
         let page = list.page.sorted(all, |a, b| wanted.compare(a, b));
         (page.items, page.total)
@@ -233,12 +241,22 @@ pub(crate) async fn list_of_project(req: &ApiRequest<'_>) -> Result<Response, Er
     if latest && given("media_type") == given("artifact_type") {
         return Err(error::bad_request("latest_in_repository takes either media_type or artifact_type in q"));
     }
-    let all = req.call.services().artifacts.survey_project(&permit, &req.visibility(), wanted.survey()).await?;
-    let mut told = HashSet::new();
-    // The artifacts of a repository come newest first.
-    let all = wanted.of(req, all).into_iter().filter(|candidate| !latest || told.insert(candidate.repository.id));
-    let found = list.page.sorted(all, |a, b| wanted.compare(a, b));
-    let shown = req.call.services().artifacts.details(&permit, found.items, with).await?;
+    let (artifacts, visibility) = (&req.call.services().artifacts, req.visibility());
+    let kept = if wanted.oldest_first() == Some(false) {
+        artifacts.project_artifacts(&permit, &visibility, list.page.parts()).await?
+    } else {
+        None
+    };
+    let found = if let Some(kept) = kept {
+        Paged { items: kept.items, total: kept.total, page: list.page }
+    } else {
+        let all = artifacts.survey_project(&permit, &visibility, wanted.survey()).await?;
+        let mut told = HashSet::new();
+        // The artifacts of a repository come newest first.
+        let all = wanted.of(req, all).into_iter().filter(|candidate| !latest || told.insert(candidate.repository.id));
+        list.page.sorted(all, |a, b| wanted.compare(a, b))
+    };
+    let shown = artifacts.details(&permit, found.items, with).await?;
     lists::respond(req, list.page, with_scans(req, &permit, shown).await?, found.total)
 }
 
@@ -333,8 +351,7 @@ fn parse(text: &str) -> Option<(RepositoryName, Reference)> {
 /// A page of an artifact's accessories.
 pub(crate) async fn accessories(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (list, name) = (req.list()?, repository(req)?);
-    let size = usize::try_from(list.page.size).unwrap_or(usize::MAX);
-    let page = (list.filter.is_empty() && list.sort.is_empty()).then_some((list.page.number, size));
+    let page = (list.filter.is_empty() && list.sort.is_empty()).then_some(list.page.parts());
     let (subject, found) =
         req.call.services().artifacts.accessories(req.project()?, &name, &reference(req)?, page).await?;
     let all = found.items.iter().map(|view| show::accessory(name.as_str(), &subject, view));

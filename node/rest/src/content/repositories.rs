@@ -27,6 +27,10 @@ impl RepositoryFilter for ByName {
     fn wants(&self, repository: &str) -> bool {
         self.0.matches(|key| matches!(key, "name" | "Name").then_some(Field::Text(repository)))
     }
+
+    fn only(&self) -> Option<&str> {
+        self.0.exact("name")
+    }
 }
 
 /// Parses a query for repositories. By default the newest come first, as in Harbor.
@@ -54,7 +58,7 @@ fn asked(list: &ListQuery) -> Result<RepositoryQuery, Error> {
     let known = list.sort.iter().find_map(|sort| Some((stored_order(&sort.key)?, sort.descending)));
     let (by, descending) = known.unwrap_or((RepositoryKey::Created, true));
     let size = usize::try_from(list.page.size).unwrap_or(usize::MAX);
-    Ok(RepositoryQuery { contains, wanted, blob, by, descending, page: list.page.number, size })
+    Ok(RepositoryQuery { contains, wanted, blob, by, descending, page: list.page.number, size, counted: true })
 }
 
 /// A page of the visible repositories of the project in the path.

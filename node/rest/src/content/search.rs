@@ -4,7 +4,7 @@ use api_types::system::{SearchRepository, SearchResult};
 use artifacts::RepositoryQuery;
 use auth::policy::VisibleModel;
 use server::Response;
-use storage::meta::{RepositoryKey, RepositoryView};
+use storage::meta::RepositoryView;
 
 use super::show;
 use crate::error;
@@ -35,8 +35,7 @@ pub(crate) async fn search(req: &ApiRequest<'_>) -> Result<Response, Error> {
     for project in found.iter().take(MAX_FOUND) {
         projects.push(shown_project(project, &services.admin.about_project(&visibility, project).await?));
     }
-    let (by, descending) = (RepositoryKey::Name, false);
-    let asked = RepositoryQuery { contains: word, wanted: None, blob: None, by, descending, page: 1, size: MAX_FOUND };
+    let asked = RepositoryQuery::containing(word, MAX_FOUND);
     let shown = services.artifacts.repositories(&visibility, None, asked).await?;
     let repository = req.visible(|model| shown.items.iter().filter_map(|view| show_repository(model, view)).collect());
     ApiRequest::json(&SearchResult { project: projects, repository })

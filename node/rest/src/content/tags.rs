@@ -6,7 +6,7 @@ use api_types::content::TagReq;
 use api_types::inspect::TagTargetReq;
 use http::StatusCode;
 use server::Response;
-use storage::meta::TagView;
+use storage::meta::{TagKey, TagView};
 
 use super::{flag, reference, repository, show};
 use crate::error;
@@ -45,8 +45,24 @@ pub(crate) async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
     page_of(&list, tags).map(|tag| show::tag(&home, &artifact, &tag, &immutable)).respond(&req.call.head.uri)
 }
 
+/// The page of a repository's tags that a query asks for: from the store, if it keeps that order.
+pub(crate) async fn page_of_repository(req: &ApiRequest<'_>, list: &ListQuery) -> Result<Paged<TagView>, Error> {
+    let (artifacts, permit, name) = (&req.call.services().artifacts, req.project()?, repository(req)?);
+    let order = match &list.sort[..] {
+        [] => Some((TagKey::Pushed, true)),
+        [only] if only.key == "push_time" => Some((TagKey::Pushed, only.descending)),
+        [first, ..] => (first.key == "name").then_some((TagKey::Name, first.descending)),
+    };
+    if let Some(order) = order.filter(|_| list.filter.is_empty())
+        && let Some(kept) = artifacts.tag_page(permit, &name, order, list.page.parts()).await?
+    {
+        return Ok(Paged { items: kept.items, total: kept.total, page: list.page });
+    }
+    Ok(page_of(list, artifacts.repository_tags(permit, &name).await?))
+}
+
 /// The page of these tags that a query asks for.
-pub(crate) fn page_of(list: &ListQuery, tags: Vec<TagView>) -> Paged<TagView> {
+fn page_of(list: &ListQuery, tags: Vec<TagView>) -> Paged<TagView> {
     let wanted = tags.into_iter().filter(|tag| list.filter.matches(|key| field(tag, key)));
     list.page.sorted(wanted, |a, b| compare(&list.sort, a, b))
 }

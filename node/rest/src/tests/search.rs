@@ -23,6 +23,10 @@ async fn a_search_finds_by_description_label_and_annotation() {
         ("shop+type:image", ""),
         ("label:%22in+test%22", "open/deploy:label In Test"),
         ("label:test", ""),
+        // All artifacts have been read, so their fingerprints decide from here on.
+        ("PAYMENTS", "open/till:com.example.team=Payments"),
+        ("type:chart+test", "open/deploy:label In Test"),
+        ("annotation:source=kas", "open/till:org.opencontainers.image.source=https://git.example/Kasse"),
         ("kasse", "open/till:org.opencontainers.image.source=https://git.example/Kasse"),
         ("annotation:source=other", ""),
         ("label:team=pay+tag:1", "open/till:com.example.team=Payments,tag 1"),

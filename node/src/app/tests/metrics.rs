@@ -41,7 +41,7 @@ const SECTIONS: [(&str, &[&str], &str); 10] = [
         &["harbor_"],
         "Served with `http.harbor_metrics = true`; they name private projects. Use one scrape job, because `?comp=` is ignored.\n\
          The labels `artifact_type` and `pool` are missing, and `type` is a kind of [job](../how-to/jobs.md).\n\
-         Pulls and artifacts are left out above 20,000 repositories. For Harbor's request\n\
+         For Harbor's request\n\
          counts and durations, use `portolan_http_*`. There are no `registry_*` or `harbor_jobservice_*` metrics.\n\n",
     ),
 ];

@@ -132,6 +132,16 @@ impl VisibleRepositories {
         matches!(self, Self::Nothing)
     }
 
+    /// Whether every repository of a project is visible.
+    #[must_use]
+    pub fn has_all_of(&self, project: &ProjectName) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::Parts(parts) => parts.0.get(project) == Some(&Part::Whole),
+            Self::Everything => true,
+        }
+    }
+
     /// Whether a repository is visible.
     #[must_use]
     pub fn has(&self, repository: &RepositoryName) -> bool {

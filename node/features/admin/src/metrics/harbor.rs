@@ -31,7 +31,7 @@ impl Admin {
         self.harbor_tasks(out);
         let bytes = self.store.meta().counts().await?.bytes;
         out.gauge("harbor_statistics_total_storage_consumption", "Bytes stored", bytes);
-        let (projects, is_complete) = self.project_figures().await?;
+        let projects = self.project_figures().await?;
         let rows = projects.values().map(|it| ([it.public], 1)).chain([(["true"], 0), (["false"], 0)]);
         out.gauges("harbor_project_total", "Projects", ["public"], rows);
         let (by, each) = (["project_name"], || projects.iter().map(|(name, figures)| (name.as_str(), figures)));
@@ -41,11 +41,9 @@ impl Admin {
         out.gauges("harbor_project_quota_byte", "Quota; absent if unlimited", by, rows);
         let rows = each().map(|(name, it)| ([name, it.public], it.repositories));
         out.gauges("harbor_project_repo_total", "Repositories", ["project_name", "public"], rows);
-        if is_complete {
-            out.gauges("harbor_artifact_pulled", "Pulls at this site", by, each().map(|(name, it)| ([name], it.pulls)));
-            let rows = each().map(|(name, it)| ([name, it.public], it.artifacts));
-            out.gauges("harbor_project_artifact_total", "Artifacts of all types", ["project_name", "public"], rows);
-        }
+        out.gauges("harbor_artifact_pulled", "Pulls at this site", by, each().map(|(name, it)| ([name], it.pulls)));
+        let rows = each().map(|(name, it)| ([name, it.public], it.artifacts));
+        out.gauges("harbor_project_artifact_total", "Artifacts of all types", ["project_name", "public"], rows);
         Ok(())
     }
 
@@ -78,8 +76,7 @@ impl Admin {
         out.gauge("harbor_task_scheduled_total", "Kinds of jobs with a schedule", scheduled as u64);
     }
 
-    /// Also returns whether the artifacts and pulls of all repositories were counted.
-    async fn project_figures(&self) -> Result<(BTreeMap<ProjectName, ProjectFigures>, bool), MetaError> {
+    async fn project_figures(&self) -> Result<BTreeMap<ProjectName, ProjectFigures>, MetaError> {
         let mut projects = BTreeMap::new();
         self.model.read(|snapshot| {
             for project in snapshot.projects() {
@@ -95,15 +92,10 @@ impl Admin {
         for (name, figures) in &mut projects {
             let totals = self.store.meta().project_totals(name).await?;
             (figures.bytes, figures.repositories) = (totals.bytes, totals.repositories);
+            let listed = self.store.meta().list_totals(Some(name)).await?;
+            (figures.artifacts, figures.pulls) = (listed.artifacts, listed.pulls);
             yield_now().await;
         }
-        let repositories = self.counted_repositories().await?;
-        for repository in repositories.items {
-            if let Some(figures) = projects.get_mut(&repository.name.project()) {
-                figures.artifacts += repository.artifacts;
-                figures.pulls += repository.pulls;
-            }
-        }
-        Ok((projects, !repositories.more))
+        Ok(projects)
     }
 }

@@ -8,7 +8,9 @@ use content::{ArtifactError, PlatformParts};
 use protocol::record::ScopeId;
 use protocol::{RepositoryName, Timestamp};
 use storage::error::InternalError;
-use storage::meta::{ArtifactOrder, ArtifactView, FindRepositories, ListingRange, MetaError, RepositoryKey, TagView};
+use storage::meta::{
+    ArtifactOrder, ArtifactView, FindRepositories, ListingRange, MetaError, RepositoryKey, RepositoryView, TagView,
+};
 
 use crate::Admin;
 
@@ -75,7 +77,10 @@ impl Admin {
         let repositories =
             meta.find_repositories(FindRepositories { by: RepositoryKey::Updated, descending: true, ..all }).await?;
         let mut newest = NewestImages { images: Vec::new(), more: repositories.total > MAX_IMAGES as u64 };
-        for repository in repositories.items.into_iter().map(|repository| repository.name) {
+        for RepositoryView { name: repository, updated, .. } in repositories.items {
+            if newest.more && newest.images.get(MAX_IMAGES - 1).is_some_and(|last| updated <= last.artifact.pushed) {
+                break;
+            }
             let project = self.model.read(|snapshot| snapshot.project(&repository.project()).cloned());
             let Some(scope) = project.filter(|project| project.proxied.is_none()).map(|project| project.scope) else {
                 continue;

@@ -1,31 +1,37 @@
-//! Search over the names, descriptions, tags, labels and annotations that a caller may see. There is no index.
+//! Search over the names, descriptions, tags, labels and annotations that a caller may see. It ends when its
+//! page is full.
 //!
 //! Only visible content is read and counted, so that the limits reveal nothing else. No other site is queried.
 
+pub(crate) mod fingerprint;
 mod saved;
 pub(crate) mod terms;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api_types::search::{FoundArtifact, FoundRepository, SearchMatches};
 use auth::policy::{LIST_ARTIFACTS, Visibility};
-use base::cost::Mutex;
 use base::workers::yield_now;
 use content::{ArtifactError, MAX_LOOKED};
 use protocol::identity::NodeKey;
-use protocol::{Reference, RepositoryName, Tag};
+use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use serde_json::Value;
-use storage::meta::{ArtifactView, ListingRange, RepositoryKey, RepositoryView};
+use storage::error::InternalError;
+use storage::meta::{ListingRange, RepositoryView, TaggedArtifact};
 
+use self::fingerprint::Fingerprint;
 use self::terms::{SearchTerm, is_pair};
 use crate::Artifacts;
 use crate::describe::Described;
-use crate::repositories::RepositoryQuery;
+use crate::repositories::{RepositoryQuery, SURVEYED_AT_ONCE, start_of};
 use terms::SearchTerms;
 
 /// Most repositories, and most artifacts, in one response.
 const MAX_FOUND: usize = 100;
+
+/// Artifacts that are read at once, and repositories at first.
+const AT_ONCE: usize = 128;
 
 /// Most tags shown for an artifact, and the longest explanation of a match.
 const MAX_TAGS: usize = 10;
@@ -33,6 +39,34 @@ const MAX_REASON: usize = 200;
 
 /// The timeout after which a search returns partial results.
 const LONGEST: Duration = Duration::from_secs(10);
+
+/// A term, with the fingerprint of the text that a manifest or a configuration needs to meet it.
+type Sought<'t> = (&'t SearchTerm, Fingerprint);
+
+fn sought(term: &SearchTerm) -> Sought<'_> {
+    let fingerprint = match term {
+        SearchTerm::Word(text) | SearchTerm::Tag(text) | SearchTerm::Type(text) => Fingerprint::of([text]),
+        SearchTerm::Label(pair) | SearchTerm::Annotation(pair) => Fingerprint::of(pair.splitn(2, '=')),
+    };
+    (term, fingerprint)
+}
+
+/// A search under way.
+struct Progress {
+    found: SearchMatches,
+    /// The number of artifacts that it may still examine.
+    left: usize,
+    deadline: Duration,
+}
+
+impl Progress {
+    /// Whether it examines another artifact. Notes it if a limit is the reason not to.
+    fn goes_on(&mut self, now: Duration) -> bool {
+        let (has_room, is_spent) = (self.found.artifacts.len() <= MAX_FOUND, self.left == 0 || now > self.deadline);
+        self.found.partial |= has_room && is_spent;
+        has_room && !is_spent
+    }
+}
 
 /// The searchable data of an artifact. The manifest and the configuration are read only if the rest does not decide.
 #[derive(Default)]
@@ -71,15 +105,28 @@ impl Facts {
         }
     }
 
-    fn lacks(&self, terms: &[&SearchTerm], is_kind: fn(&SearchTerm) -> bool) -> bool {
-        terms.iter().any(|term| is_kind(term) && self.meets(term).is_none())
+    /// Whether the tags and labels meet a term, or else the unread manifest and configuration may.
+    fn may_meet(&self, (term, needed): &Sought<'_>, known: Option<&Fingerprint>) -> bool {
+        let may_be_inside = !matches!(term, SearchTerm::Tag(_)) && known.is_none_or(|known| known.may_contain(needed));
+        may_be_inside || self.meets(term).is_some()
+    }
+
+    fn lacks(&self, terms: &[Sought<'_>], is_kind: fn(&SearchTerm) -> bool) -> bool {
+        terms.iter().any(|(term, _)| is_kind(term) && self.meets(term).is_none())
+    }
+
+    /// The fingerprint of all that the manifest and the configuration contribute.
+    fn fingerprint(&self) -> Fingerprint {
+        let pairs =
+            self.annotations.iter().chain(&self.built_in).flat_map(|(key, value)| [key.as_str(), value.as_str()]);
+        Fingerprint::of(pairs.chain([self.kind.as_str()]).chain((self.kind == "CNAI").then_some("model")))
     }
 }
 
 /// Returns the terms that a repository's name and description do not match, which its artifacts must match.
-fn open_terms<'t>(terms: &'t [SearchTerm], repository: &RepositoryView) -> Vec<&'t SearchTerm> {
+fn open_terms<'t>(terms: &[Sought<'t>], repository: &RepositoryView) -> Vec<Sought<'t>> {
     let text = format!("{}\n{}", repository.name, repository.description.to_lowercase());
-    terms.iter().filter(|term| !matches!(term, SearchTerm::Word(word) if text.contains(word))).collect()
+    terms.iter().filter(|(term, _)| !matches!(term, SearchTerm::Word(word) if text.contains(word))).copied().collect()
 }
 
 fn built_in_labels(config: &[u8]) -> BTreeMap<String, String> {
@@ -118,107 +165,133 @@ impl Artifacts {
     }
 
     /// Finds the repositories and artifacts that match all terms.
-    ///
-    /// # Errors
-    /// `ArtifactError::TooMany` if the caller sees too many repositories.
     pub async fn search(&self, visibility: &Visibility, search: &SearchTerms) -> Result<SearchMatches, ArtifactError> {
-        let (end, project) = (self.clock.monotonic() + LONGEST, search.project.as_ref());
-        let (by, descending) = (RepositoryKey::Name, false);
-        let all =
-            RepositoryQuery { contains: String::new(), wanted: None, blob: None, by, descending, page: 1, size: 1 };
-        // A survey keeps only the start of each description, so they are searched as they pass.
-        let open = Mutex::new(HashMap::new());
-        let note = |view: &RepositoryView| {
-            let terms = open_terms(&search.terms, view);
-            open.lock().insert(view.name.clone(), terms);
-            true
-        };
-        let repositories = self.survey_repositories(visibility, project, all, note).await?;
-        let mut open = open.into_inner();
-        let seen = self.model.read(|snapshot| visibility.repositories(snapshot, LIST_ARTIFACTS, project));
-        let (mut found, mut left) = (SearchMatches::default(), MAX_LOOKED);
-        for RepositoryView { name, description, artifacts: artifact_count, .. } in repositories {
-            let terms = open.remove(&name).unwrap_or_default();
-            if terms.is_empty() {
-                found.repositories.push(FoundRepository { name, description, artifact_count });
-            } else if seen.has(&name) && found.artifacts.len() <= MAX_FOUND {
-                Box::pin(self.search_repository(&name, &terms, (&mut left, end), &mut found)).await?;
-            }
-        }
+        let deadline = self.clock.monotonic() + LONGEST;
+        let mut progress = Progress { found: SearchMatches::default(), left: MAX_LOOKED, deadline };
+        self.search_repositories(visibility, search, &mut progress).await?;
+        let mut found = progress.found;
         found.more = found.repositories.len().max(found.artifacts.len()) > MAX_FOUND;
         found.repositories.truncate(MAX_FOUND);
         found.artifacts.truncate(MAX_FOUND);
         Ok(found)
     }
 
-    /// Adds the artifacts of a repository that match the terms, until `left` artifacts are examined or `end` is
-    /// reached.
+    async fn search_repositories(
+        &self,
+        visibility: &Visibility,
+        search: &SearchTerms,
+        progress: &mut Progress,
+    ) -> Result<(), ArtifactError> {
+        let (project, terms) = (search.project.as_ref(), Vec::from_iter(search.terms.iter().map(sought)));
+        let finds_repositories = search.terms.iter().all(|term| matches!(term, SearchTerm::Word(_)));
+        let seen = self.model.read(|snapshot| visibility.repositories(snapshot, LIST_ARTIFACTS, project));
+        let (mut slice, mut last) = (ListingRange { offset: 0, limit: AT_ONCE }, String::new());
+        while slice.offset < MAX_LOOKED as u64 && self.clock.monotonic() <= progress.deadline {
+            let all = RepositoryQuery::containing(String::new(), 0);
+            let page = self.some_repositories(visibility, project, all, slice).await?.items;
+            let is_last = page.len() < slice.limit;
+            for view in page {
+                // A repository that is created meanwhile shifts others into the next page.
+                if view.name.as_str() <= last.as_str() {
+                    continue;
+                }
+                view.name.as_str().clone_into(&mut last);
+                let open = open_terms(&terms, &view);
+                if open.is_empty() {
+                    let (description, artifact_count) = (start_of(&view.description), view.artifacts);
+                    progress.found.repositories.push(FoundRepository { name: view.name, description, artifact_count });
+                    if progress.found.repositories.len() > MAX_FOUND {
+                        return Ok(());
+                    }
+                } else if seen.has(&view.name) {
+                    if progress.goes_on(self.clock.monotonic()) {
+                        Box::pin(self.search_repository(&view.name, &open, progress)).await?;
+                    } else if !finds_repositories {
+                        return Ok(());
+                    }
+                }
+            }
+            if is_last {
+                return Ok(());
+            }
+            slice = ListingRange { offset: slice.offset + slice.limit as u64, limit: SURVEYED_AT_ONCE };
+            yield_now().await;
+        }
+        progress.found.partial = true;
+        Ok(())
+    }
+
+    /// Adds the artifacts of a repository that match the terms: the pushed ones, then the cached ones.
     async fn search_repository(
         &self,
         name: &RepositoryName,
-        terms: &[&SearchTerm],
-        (left, end): (&mut usize, Duration),
-        found: &mut SearchMatches,
+        terms: &[Sought<'_>],
+        progress: &mut Progress,
     ) -> Result<(), ArtifactError> {
-        if *left == 0 || self.clock.monotonic() > end {
-            found.partial = true;
-            return Ok(());
-        }
-        let listed = self.content.listed_artifacts(name, ListingRange { offset: 0, limit: *left }).await?;
-        found.partial |= listed.as_ref().is_some_and(|listed| listed.total > *left as u64);
-        let mut views = listed.map(|listed| listed.items).unwrap_or_default();
-        views.extend(self.cached_artifacts(name, false).await?);
-        *left = left.saturating_sub(views.len());
-        let mut tags = match self.tags_by_digest(name).await {
-            Err(ArtifactError::TooMany { .. }) => {
-                found.partial = true;
-                HashMap::new()
+        let (is_readable, mut after) = (self.projects.check_region(name).is_ok(), None);
+        loop {
+            let page = self.store.meta().tagged_artifacts(name, after, (AT_ONCE, MAX_LOOKED)).await;
+            let mut page = page.map_err(InternalError::from)?;
+            after = page.items.last().map(|last| (last.pushed, last.id));
+            if !page.more {
+                let cached = self.images(name).into_iter().filter(|image| image.is_listed);
+                page.items.extend(cached.map(|it| TaggedArtifact {
+                    id: 0,
+                    digest: it.digest,
+                    pushed: it.since,
+                    tags: it.tags,
+                }));
             }
-            tags => tags?,
-        };
-        for view in views {
-            if found.artifacts.len() > MAX_FOUND {
-                break;
+            for TaggedArtifact { digest, pushed, tags, .. } in page.items {
+                if !progress.goes_on(self.clock.monotonic()) {
+                    return Ok(());
+                }
+                progress.left -= 1;
+                progress.found.partial |= tags.len() >= MAX_LOOKED;
+                let labels = self
+                    .model
+                    .read(|snapshot| snapshot.labels_on(name, &digest).map(|it| it.is.name.clone()).collect());
+                let facts = Facts { tags, labels, ..Facts::default() };
+                let known = self.fingerprints.get(name, &digest).filter(|_| is_readable);
+                if terms.iter().all(|term| facts.may_meet(term, known.as_ref())) {
+                    self.match_artifact(name, (digest, pushed), facts, terms, &mut progress.found).await?;
+                    yield_now().await;
+                }
             }
-            if self.clock.monotonic() > end {
-                found.partial = true;
-                break;
+            if !page.more {
+                return Ok(());
             }
-            let labels = self
-                .model
-                .read(|snapshot| snapshot.labels_on(name, &view.digest).map(|it| it.is.name.clone()).collect());
-            let facts = Facts { tags: tags.remove(&view.digest).unwrap_or_default(), labels, ..Facts::default() };
-            self.match_artifact(name, &view, facts, terms, found).await?;
             yield_now().await;
         }
-        Ok(())
     }
 
     async fn match_artifact(
         &self,
         name: &RepositoryName,
-        view: &ArtifactView,
+        (digest, pushed): (Digest, Timestamp),
         mut facts: Facts,
-        terms: &[&SearchTerm],
+        terms: &[Sought<'_>],
         found: &mut SearchMatches,
     ) -> Result<(), ArtifactError> {
-        if facts.lacks(terms, |term| matches!(term, SearchTerm::Tag(_))) {
-            return Ok(());
-        }
-        let stored = self.stored(name, &Reference::Digest(view.digest)).await?;
+        let stored = self.stored(name, &Reference::Digest(digest)).await?;
         let described = stored.map(|it| Described::read(&it));
         let is_unread = described.is_none();
         if let Some(described) = described {
-            let config = described.config.filter(|(_, size)| described.is_image() && *size <= content::MAX_CONFIG);
+            let mut config = described.config.filter(|(_, size)| described.is_image() && *size <= content::MAX_CONFIG);
             (facts.kind, facts.annotations) = (described.kind, described.annotations);
-            if facts.lacks(terms, |term| matches!(term, SearchTerm::Type(_) | SearchTerm::Annotation(_))) {
-                return Ok(());
+            let is_ruled_out =
+                facts.lacks(terms, |term| matches!(term, SearchTerm::Type(_) | SearchTerm::Annotation(_)));
+            if let Some((blob, _)) = config.filter(|_| !is_ruled_out && facts.lacks(terms, |_| true))
+                && let Some(bytes) = self.content.config(name, &blob).await?
+            {
+                (facts.built_in, config) = (built_in_labels(&bytes), None);
             }
-            if let Some((digest, _)) = config.filter(|_| facts.lacks(terms, |_| true)) {
-                facts.built_in = built_in_labels(&self.content.config(name, &digest).await?.unwrap_or_default());
+            // An unread configuration may hold any text.
+            if config.is_none() {
+                self.fingerprints.keep(name, &digest, facts.fingerprint());
             }
         }
-        let Some(mut matches) = terms.iter().map(|term| facts.meets(term)).collect::<Option<Vec<_>>>() else {
+        let Some(mut matches) = terms.iter().map(|(term, _)| facts.meets(term)).collect::<Option<Vec<_>>>() else {
             found.unread += u64::from(is_unread);
             return Ok(());
         };
@@ -226,10 +299,10 @@ impl Artifacts {
         matches.dedup();
         found.artifacts.push(FoundArtifact {
             repository: name.clone(),
-            digest: view.digest,
+            digest,
             tags: facts.tags.iter().take(MAX_TAGS).map(ToString::to_string).collect(),
             kind: facts.kind,
-            push_time: api_types::time(view.pushed),
+            push_time: api_types::time(pushed),
             matches,
         });
         Ok(())

@@ -10,7 +10,7 @@ use auth::policy::{AdminPermit, Permission, ProjectPermit};
 use content::{ArtifactError, ManifestError, PlacementView, proven};
 use model::ProjectEntry;
 use protocol::placement::{PlacedImage, PlacementRule};
-use protocol::{Reference, RepositoryName};
+use protocol::{Digest, Reference, RepositoryName};
 use site::SiteFilter;
 use storage::error::InternalError;
 
@@ -104,7 +104,7 @@ impl Placement {
             let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned()) else {
                 continue;
             };
-            let releases = Box::pin(self.releases(&view, &project, name)).await?;
+            let releases = Box::pin(self.releases(&view, &project, name, None)).await?;
             newest.extend(releases.into_iter().filter(|it| !it.rules.is_empty()).map(|it| (project.clone(), it)));
             newest.sort_by_key(|(_, release)| Reverse(release.image.pushed));
             newest.truncate(limit);
@@ -119,19 +119,20 @@ impl Placement {
         Ok(RecentRollouts { rollouts })
     }
 
-    /// The images of a repository, if any rule sends some of it.
+    /// The images of a repository, if any rule sends some of it. `only` is as in [`Placement::inventory_for`].
     async fn releases<'a>(
         &self,
         view: &'a PlacementView,
         project: &ProjectEntry,
         name: &RepositoryName,
+        only: Option<&[Digest]>,
     ) -> Result<Vec<Release<'a>>, ArtifactError> {
         let mut rules = view.rules().of_project(project);
         rules.retain(|rule| sends(rule) && rule.covers_repository(name.path()));
         if rules.is_empty() {
             return Ok(Vec::new());
         }
-        let images = self.inventory(view.rules(), name).await?.images;
+        let images = self.inventory_for(view.rules(), name, only).await?.images;
         let mut selecting = vec![Vec::new(); images.len()];
         for rule in rules {
             for (rules, mismatch) in selecting.iter_mut().zip(rule.mismatches(&images, self.clock.now())) {
@@ -157,9 +158,10 @@ impl Placement {
             |digest, pushed| Release { name: name.clone(), image: bare_image(digest, pushed), rules: Vec::new() };
         let pushed = self.store.meta().artifact(name, reference).await.map_err(InternalError::from)?;
         let Some(proxied) = self.cache.proxied(name).filter(|_| pushed.is_none()) else {
-            let mut releases = self.releases(view, project, name).await?;
-            let images: Vec<_> = releases.iter().map(|release| release.image.clone()).collect();
-            let found = self.image_above(name, reference, &images).await?.map(|(at, _)| releases.swap_remove(at));
+            let lineage = self.lineage(name, reference).await?;
+            let mut releases = self.releases(view, project, name, Some(lineage.as_slice())).await?;
+            let found = lineage.iter().find_map(|digest| releases.iter().position(|it| it.image.digest == *digest));
+            let found = found.map(|at| releases.swap_remove(at));
             return Ok(found.or_else(|| pushed.map(|it| unplaced(it.digest, it.pushed))));
         };
         let digest = match reference {
@@ -169,7 +171,7 @@ impl Placement {
         // Policies may use either name of an image of Docker Hub.
         let mut found = Vec::new();
         for name in proxied.repositories() {
-            found.extend(self.releases(view, project, name).await?);
+            found.extend(self.releases(view, project, name, None).await?);
         }
         let found = found.into_iter().filter(|it| Some(it.image.digest) == digest).reduce(|mut all, more| {
             all.rules.extend(more.rules);

@@ -1,7 +1,7 @@
 //! Counts the findings of many images, and lists the worst.
 
 use std::cmp::Reverse;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use api_types::findings::{DangerousArtifact, DangerousCve, SecuritySummary, VulnerabilityItem};
@@ -112,8 +112,17 @@ impl Scanning {
         let projects = scope.projects.iter().filter(|one| choice.project.is_none_or(|id| id == one.settings.id));
         let projects: Vec<_> = projects.collect();
         let is_chosen = |name: &RepositoryName| choice.repository.as_ref().is_none_or(|test| test(name.as_str()));
+        let (mut total, mut in_part) = (0, BTreeSet::new());
+        for project in &projects {
+            if choice.repository.is_none() && scope.repositories.has_all_of(&project.name) {
+                total +=
+                    self.store.meta().list_totals(Some(&project.name)).await.map_err(InternalError::from)?.artifacts;
+            } else {
+                in_part.insert(project.name.clone());
+            }
+        }
         let find = FindRepositories {
-            projects: Some(Arc::new(projects.iter().map(|project| project.name.clone()).collect())),
+            projects: Some(Arc::new(in_part)),
             wanted: Some(Arc::new(scope.repositories.clone())),
             by: RepositoryKey::Name,
             ..FindRepositories::containing(String::new(), ListingRange { offset: 0, limit: 0 })
@@ -123,7 +132,7 @@ impl Scanning {
             async move { Ok(self.store.meta().find_repositories(find).await?) }
         };
         let pushed = artifacts::survey(read, |view| is_chosen(&view.name)).await?;
-        let mut total = pushed.iter().map(|view| view.artifacts).sum();
+        total += pushed.iter().map(|view| view.artifacts).sum::<u64>();
         for project in projects.into_iter().filter(|project| project.proxied.is_some()) {
             for name in self.cache.repositories(&project.name) {
                 if scope.repositories.has(&name) && is_chosen(&name) {
