@@ -6,6 +6,7 @@
 use std::io;
 use std::sync::Arc;
 
+use base::cost::Mutex;
 use protocol::io::{Access, File};
 use protocol::tree::{GROUP, TreeHasher};
 use protocol::{Algorithm, Digest, Hasher};
@@ -22,7 +23,7 @@ const WRITEBACK: u64 = 8 << 20;
 /// Bytes of tree buffered before they are written, which cover 16 MiB of content.
 const NODES: usize = 16 * 1024;
 
-/// Bytes read or written at a time. They stay in the processor's cache meanwhile.
+/// Bytes read or written at a time.
 const READ: usize = 256 * 1024;
 
 /// A batch from this length on is worth a thread.
@@ -168,35 +169,50 @@ impl UploadFile {
     /// Waits for the disk when the upload is too far ahead of it. No client waits for the sync of a copy.
     pub(super) fn keep_pace(mut self) -> Result<Self, StagingError> {
         if self.pace.is_due(self.offset) && self.claim.original.is_none() {
-            let began = self.claim.home.clock.monotonic();
-            if let Err(error) = self.data.sync() {
-                return Err(self.sync_failed(error));
+            self = self.await_sync()?;
+            self.claim.home.check_health()?;
+            self.saved.sync.start(Arc::clone(&self.data), &self.claim.home)?;
+            self.pace.started(self.offset);
+            if !self.pace.overlaps() {
+                return self.await_sync();
             }
-            self.pace.synced(self.offset, self.claim.home.clock.monotonic().saturating_sub(began));
+        }
+        Ok(self)
+    }
+
+    fn await_sync(mut self) -> Result<Self, StagingError> {
+        match self.saved.sync.wait() {
+            Ok(Some(took)) => self.pace.finished(took),
+            Ok(None) => {}
+            Err(error) => return Err(self.sync_failed(error)),
         }
         Ok(self)
     }
 
     fn absorb(&mut self, bytes: &[u8]) -> Result<(), StagingError> {
-        // The digest takes as long as all the rest, so a second thread computes that of a long batch.
-        let mut hash = self.hash.clone();
         let hashed: &[u8] = if self.claim.original.is_some() { &[] } else { bytes };
-        self.hash = std::thread::scope(|scope| {
-            let beside = move || {
+        // A second thread hashes a long batch while this one writes. The first to finish takes the tree.
+        let work = Mutex::new((Some(&mut self.hash), Some((&mut self.tree, &mut self.nodes))));
+        let hash_rest = || {
+            let hash = work.lock().0.take();
+            if let Some(hash) = hash {
                 hash.update(hashed);
-                hash
-            };
-            let beside = (hashed.len() >= LONG).then(|| std::thread::Builder::new().spawn_scoped(scope, beside).ok());
-            for (piece, at) in bytes.chunks(READ).zip((self.offset..).step_by(READ)) {
-                self.data.write_all_at(piece, at).map_err(StagingError::disk)?;
-                self.tree.update(piece, &mut self.nodes);
             }
-            Ok::<_, StagingError>(beside.flatten().and_then(|thread| thread.join().ok()).unwrap_or_else(|| {
-                let mut hash = self.hash.clone();
-                hash.update(hashed);
-                hash
-            }))
-        })?;
+            let tree = work.lock().1.take();
+            if let Some((tree, nodes)) = tree {
+                tree.update(bytes, nodes);
+            }
+        };
+        let (data, offset) = (&self.data, self.offset);
+        std::thread::scope(|scope| {
+            if bytes.len() >= LONG {
+                // If it can't be started, this thread does all the work.
+                let _ = std::thread::Builder::new().spawn_scoped(scope, hash_rest);
+            }
+            let mut pieces = bytes.chunks(READ).zip((offset..).step_by(READ));
+            pieces.try_for_each(|(piece, at)| data.write_all_at(piece, at)).map(|()| hash_rest())
+        })
+        .map_err(StagingError::disk)?;
         self.offset += bytes.len() as u64;
         if self.nodes.len() >= NODES || self.is_shared {
             self.write_nodes()?;
@@ -297,6 +313,7 @@ impl UploadFile {
     }
 
     fn sync(&self) -> io::Result<()> {
+        self.saved.sync.wait()?;
         if let Some(file) = &self.tree_file {
             if file.len()? > self.nodes_at {
                 file.set_len(self.nodes_at)?;

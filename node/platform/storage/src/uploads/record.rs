@@ -10,6 +10,7 @@ use protocol::{Algorithm, Hasher, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::session::{NewUpload, SessionInfo, UploadId};
+use super::write_behind::BackgroundSync;
 
 /// The sidecar format. A session in another format is discarded.
 const FORMAT: u8 = 1;
@@ -34,6 +35,8 @@ pub(super) struct Record {
     /// State of the tree at the last boundary before it.
     pub(super) tree: TreeState,
     pub(super) origin: Origin,
+    /// Shared by all checkpoints of the session.
+    pub(super) sync: Arc<BackgroundSync>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -65,7 +68,8 @@ impl Record {
         let NewUpload { principal, repository, algorithm } = begin;
         let info = SessionInfo { id, principal, repository, offset: 0, created, expires };
         let hash = Hasher::new(algorithm).save();
-        Self { info, algorithm, hash, tree: TreeState { groups: 0, stack: Vec::new() }, origin: Origin::Ours }
+        let tree = TreeState { groups: 0, stack: Vec::new() };
+        Self { info, algorithm, hash, tree, origin: Origin::Ours, sync: Arc::default() }
     }
 
     /// The sidecar's content.
@@ -94,7 +98,7 @@ impl Record {
         Hasher::restore(algorithm, &sidecar.hash)?;
         let Sidecar { principal, repository, offset, created, expires, hash, tree, .. } = sidecar;
         let info = SessionInfo { id, principal, repository, offset, created, expires };
-        Some(Self { info, algorithm, hash, tree, origin: Origin::Earlier })
+        Some(Self { info, algorithm, hash, tree, origin: Origin::Earlier, sync: Arc::default() })
     }
 }
 

@@ -42,7 +42,7 @@ pub(super) struct Home {
     dir: PathBuf,
     pub(super) clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
-    scope: TaskScope,
+    pub(super) scope: TaskScope,
     pub(super) health: Health,
     pub(super) room: DiskSpace,
     pub(super) limits: UploadLimits,

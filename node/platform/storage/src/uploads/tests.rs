@@ -384,3 +384,22 @@ async fn a_long_upload_is_synced_on_its_way_and_ends_when_that_fails() {
     assert!(matches!(test_disk.patch(&id, &part).await, Err(StagingError::Full(_))));
     assert!(matches!(test_disk.uploads.info(&id).await, Err(StagingError::Unknown)), "never synced again");
 }
+
+#[tokio::test]
+async fn a_sync_that_fails_behind_a_request_fails_the_next_one() {
+    let part = Bytes::from(vec![1; 50 << 20]);
+    let digest = Digest::sha256(&part);
+    for (kind, expected) in [(io::ErrorKind::StorageFull, "Full"), (io::ErrorKind::Other, "ReadOnly")] {
+        let test_disk = TestDisk::new();
+        let id = test_disk.uploads.begin(begin(SHA256)).await.unwrap().id;
+        // The first sync shows that the disk is fast, so the request does not wait for the second.
+        test_disk.disk.fail(Call::Sync, id.as_str(), 1, kind);
+        assert!(matches!(test_disk.patch(&id, &part).await, Ok(_) | Err(StagingError::ReadOnly(_))));
+        assert_eq!(test_disk.scope.stop(Duration::from_secs(60)).await, 0);
+        assert_eq!(test_disk.health.read_only().is_some(), expected == "ReadOnly");
+        test_disk.disk.heal();
+        let error = test_disk.put(&id, b"", &digest).await.unwrap_err();
+        assert!(cause(&error).starts_with(expected), "{error}");
+        assert!(test_disk.put(&id, b"", &digest).await.is_err(), "never synced again");
+    }
+}
