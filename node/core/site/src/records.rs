@@ -88,15 +88,14 @@ impl SiteRecords {
     }
 
     async fn renew(&self, by_time: bool) {
-        let meta = self.store.meta();
+        let (meta, known) = (self.store.meta(), self.present());
+        if !by_time && meta.scope_count().await.is_ok_and(|count| known.is_of(&meta.trust(), count)) {
+            return;
+        }
         let (trust, scopes) = match meta.scopes().await {
             Ok(scopes) => (meta.trust(), scopes),
             Err(error) => return tracing::warn!(%error, "the projects of the mesh can't be read"),
         };
-        let known = self.present();
-        if !by_time && known.is_of(&trust, scopes.len()) {
-            return;
-        }
         let roster = SiteRoster::new(meta.author(), trust, &scopes, self.clock.now());
         if by_time && roster.keys() == known.keys() {
             return;

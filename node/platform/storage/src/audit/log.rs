@@ -215,6 +215,10 @@ impl AuditLog {
             let (anchored, forgotten) = tokio::join!(put_head(meta, head), forgotten);
             forgotten.and(anchored)?;
             self.anchored = Some(head);
+            // Later items wait for the next call. Following them would add a sync to every commit of a busy node.
+            if events.len() < BATCH && notes.len() < BATCH {
+                return Ok(moved);
+            }
         }
     }
 

@@ -30,12 +30,22 @@ impl MetaStore {
 
     /// The scope of the project that has a name.
     pub fn scope<'a>(&'a self, project: &'a ProjectName) -> MetaFuture<'a, Option<ScopeId>> {
-        Box::pin(ready(self.shared.read_for_pull(|rows| rows.scope(project)).map_err(MetaError::from)))
+        Box::pin(ready(self.shared.read_for_pull(|rows| rows.scope(project.as_str())).map_err(MetaError::from)))
+    }
+
+    /// The scope of the project that a repository's name begins with.
+    pub fn scope_of_repository(&self, repository: &protocol::RepositoryName) -> Result<Option<ScopeId>, MetaError> {
+        Ok(self.shared.read_for_pull(|rows| rows.scope(repository.project_str()))?)
     }
 
     /// Every scope that is bound to a project's name, with the name; open, closed or void.
     pub fn scopes(&self) -> MetaFuture<'_, Vec<(ProjectName, ScopeId)>> {
         self.read(View::scopes)
+    }
+
+    /// The number of [`MetaStore::scopes`], without a scan.
+    pub fn scope_count(&self) -> MetaFuture<'_, usize> {
+        self.read(|view| Ok(view.names()?.count()? as usize))
     }
 
     /// Bytes a project stores here: of the manifests in its repositories and the blobs that are linked in one and pinned by a
