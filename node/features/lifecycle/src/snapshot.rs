@@ -30,7 +30,7 @@ impl JobKind for SnapshotJob {
     async fn run(&self, lifecycle: &Lifecycle, job: &JobHandle) -> Result<Timestamp, InternalError> {
         let (now, snapshots) = (lifecycle.clock.now(), &lifecycle.snapshots);
         if job.info().trigger == JobTrigger::Manual {
-            snapshots.take(now).await?;
+            snapshots.distrust_newest();
         }
         snapshots.publish(now).await?;
         Ok(now)

@@ -19,7 +19,7 @@ use super::{BackupContents, BackupError, BackupHeader, BackupReport, BackupSourc
 use crate::blobs::files::{blob_path, tree_of};
 use crate::layout;
 use crate::layout::InBackup;
-use crate::meta::redb::{CopiedBlob, MetadataCopy};
+use crate::meta::redb::{CopiedBlob, CopiedTables, MetadataCopy};
 
 /// The format this program writes.
 pub(super) const FORMAT: u32 = 1;
@@ -75,7 +75,7 @@ pub fn take(
     out: &mut dyn Write,
     progress: Progress<'_>,
 ) -> Result<BackupReport, BackupError> {
-    let state = source.begin()?;
+    let state = source.begin(CopiedTables::All)?;
     let mut header = state.header(now);
     if header.metadata_format <= 8 {
         // The way back from an upgrade.

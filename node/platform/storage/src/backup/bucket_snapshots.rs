@@ -81,7 +81,7 @@ impl BucketSnapshots {
             let snapshot = SnapshotFolder::read(&*this.fs, &this.data.join("snapshots"))?.newest()?;
             let snapshot = snapshot.ok_or_else(|| BackupError::NoSnapshot("its file is gone".into()))?;
             let files = DataDirectory { fs: &*this.fs, data: &this.data, bucket: None }.files()?;
-            let (index, _) = sealed.write_chunks(&snapshot.files(), &files, &[])?;
+            let (index, _) = sealed.write_chunks(&snapshot.files(), &files, |_| Ok(()))?;
             if sealed.numbers()?.last().is_some_and(|newest| sealed.index(*newest).is_ok_and(|newest| newest == index))
             {
                 return Ok(());

@@ -24,7 +24,7 @@ use super::copying::in_parallel;
 use super::sealed_files::{Index, SealedFiles};
 use super::source::Condition;
 use super::{BackupError, BackupReport, BackupSource, Location, Progress, about, archive};
-use crate::meta::redb::CopiedBlob;
+use crate::meta::redb::{CopiedBlob, CopiedTables};
 
 pub use restore::RestoreTarget;
 
@@ -45,7 +45,7 @@ struct Label {
     site: String,
 }
 
-/// The digests and sizes of a back-up's intact blobs.
+/// One chunk of the list of a back-up's intact blobs: their digests, ascending, and their sizes.
 type BlobList = Vec<(Digest, u64)>;
 
 /// One of the back-ups in a location.
@@ -102,47 +102,43 @@ impl BackupStore {
         clock: &dyn Clock,
         progress: Progress<'_>,
     ) -> Result<TakenBackup, BackupError> {
-        let (taken, state) = (clock.now(), source.begin()?);
+        let (taken, state) = (clock.now(), source.begin(CopiedTables::OfBlobs)?);
         self.claim()?;
         let _writing = Marker::for_writing(&self.location, clock)?;
-        let (present, directory) = (self.location.list(CONTENT)?, source.directory());
-        let is_present = |blob: &CopiedBlob| present.get(&blob_name(&blob.digest)) == Some(&blob.row.size);
-        let copy = |blob: &CopiedBlob| {
-            if is_present(blob) {
-                return Ok(Condition::Intact);
-            }
+        let (mut present, directory) = (PresentBlobs::at(&self.location), source.directory());
+        let copy = |(_, blob): &(usize, CopiedBlob)| {
             directory.with_blob(blob, |file, _| self.location.put_file(&blob_name(&blob.digest), file, blob.row.size))
         };
         let (mut new_blobs, mut new_bytes) = (0, 0);
         let (state, mut contents) = source.copy_blobs(state, |blobs| {
-            let mut conditions = vec![Condition::Absent; blobs.len()];
-            in_parallel(blobs, copy, |at, condition| {
-                conditions[at] = condition;
-                if condition == Condition::Intact && !is_present(&blobs[at]) {
+            let (mut conditions, mut new) = (vec![Condition::Intact; blobs.len()], Vec::new());
+            for (at, blob) in blobs.iter().enumerate() {
+                if !present.has(blob)? {
+                    new.push((at, blob.clone()));
+                }
+            }
+            in_parallel(&new, copy, |index, condition| {
+                let (at, blob) = &new[index];
+                conditions[*at] = condition;
+                if condition == Condition::Intact {
                     new_blobs += 1;
-                    new_bytes += blobs[at].row.size;
+                    new_bytes += blob.row.size;
                     progress(new_bytes);
                 }
             })?;
             Ok(conditions)
         })?;
-        drop(present);
 
-        let mut blobs = BlobList::new();
         contents.damaged.sort_unstable();
-        state.metadata.each_blob_page(|page| {
-            let intact = page.iter().filter(|blob| contents.damaged.binary_search(&blob.digest).is_err());
-            blobs.extend(intact.map(|blob| (blob.digest, blob.row.size)));
-            Ok::<_, BackupError>(())
-        })?;
         // The first marker may have expired, and a blob been pruned since.
         let _committing = Marker::for_writing(&self.location, clock)?;
-        expect_all(&blobs, &self.location.list(CONTENT)?)?;
+        let mut present = PresentBlobs::at(&self.location);
         let key = state.node_key().filter(|_| self.location.path().is_some());
         key.map_or(Ok(()), |key| self.location.put_file(KEY, key.file.clone(), key.len))?;
         contents.has_node_key = key.is_some();
-        let blobs = postcard::to_stdvec(&blobs).map_err(|error| BackupError::Output(std::io::Error::other(error)))?;
-        let (index, written) = self.sealed.write_chunks(&state.metadata_files, &state.files, &blobs)?;
+        let (index, written) = self.sealed.write_chunks(&state.metadata_files, &state.files, |add| {
+            state.metadata.each_blob_page(|page| add(&present.encode(page, &contents.damaged)?))
+        })?;
         let report = BackupReport { header: state.header(taken), contents };
         let number = self.sealed.commit(&Index { report: Some(report.clone()), ..index })?;
         Ok(TakenBackup { backup: NumberedBackup { number, report }, new_blobs, new_bytes: new_bytes + written })
@@ -163,9 +159,8 @@ impl BackupStore {
         Ok((NumberedBackup { number, report }, index))
     }
 
-    fn blobs_of(&self, index: &Index) -> Result<BlobList, BackupError> {
-        let chunks = index.blobs.iter().map(|name| self.sealed.get(name)).collect::<Result<Vec<_>, _>>()?;
-        postcard::from_bytes(&chunks.concat())
+    fn blobs_in(&self, chunk: &str) -> Result<BlobList, BackupError> {
+        postcard::from_bytes(&self.sealed.get(chunk)?)
             .map_err(|_| BackupError::Damaged("its list of blobs can't be read".into()))
     }
 
@@ -207,7 +202,36 @@ fn blob_name(digest: &Digest) -> String {
     format!("{CONTENT}/{}/{hex:.2}/{hex}", digest.algorithm().as_str())
 }
 
-fn expect_all(blobs: &[(Digest, u64)], present: &BTreeMap<String, u64>) -> Result<(), BackupError> {
-    let lost = blobs.iter().find(|(digest, size)| present.get(&blob_name(digest)) != Some(size));
-    lost.map_or(Ok(()), |(digest, _)| Err(BackupError::Damaged(format!("{digest} was removed from it meanwhile"))))
+/// The blobs in a location. It holds the listing of one folder, so ask in the order of the digests.
+struct PresentBlobs<'a> {
+    location: &'a Location,
+    folder: String,
+    files: BTreeMap<String, u64>,
+}
+
+impl<'a> PresentBlobs<'a> {
+    const fn at(location: &'a Location) -> Self {
+        Self { location, folder: String::new(), files: BTreeMap::new() }
+    }
+
+    fn has(&mut self, blob: &CopiedBlob) -> Result<bool, BackupError> {
+        let name = blob_name(&blob.digest);
+        let (folder, _) = name.rsplit_once('/').unwrap_or_default();
+        if folder != self.folder {
+            (self.files, self.folder) = (self.location.list(folder)?, folder.to_owned());
+        }
+        Ok(self.files.get(&name) == Some(&blob.row.size))
+    }
+
+    /// Encodes a [`BlobList`] without the `damaged` blobs, which are sorted. Fails if one of the others is absent.
+    fn encode(&mut self, blobs: &[CopiedBlob], damaged: &[Digest]) -> Result<Vec<u8>, BackupError> {
+        let mut list = BlobList::new();
+        for blob in blobs.iter().filter(|blob| damaged.binary_search(&blob.digest).is_err()) {
+            if !self.has(blob)? {
+                return Err(BackupError::Damaged(format!("{} was removed from it meanwhile", blob.digest)));
+            }
+            list.push((blob.digest, blob.row.size));
+        }
+        postcard::to_stdvec(&list).map_err(|error| BackupError::Output(std::io::Error::other(error)))
+    }
 }

@@ -213,26 +213,40 @@ impl Location {
     /// Lists the names and lengths of all files below a folder.
     pub(super) fn list(&self, folder: &str) -> Result<BTreeMap<String, u64>, BackupError> {
         let mut files = BTreeMap::new();
+        self.each_file(folder, &mut |name, len| {
+            files.insert(name, len);
+            Ok(())
+        })?;
+        Ok(files)
+    }
+
+    /// Visits the names and lengths of all files below a folder. They ascend, unless a bucket lists in another order.
+    pub(super) fn each_file(
+        &self,
+        folder: &str,
+        visit: &mut dyn FnMut(String, u64) -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
         match &self.medium {
             Medium::Folder(root) => {
                 let path = root.join(folder);
-                for entry in unless_absent(self.io.fs.list(&path)).map_err(about(&path))?.unwrap_or_default() {
+                let mut entries = unless_absent(self.io.fs.list(&path)).map_err(about(&path))?.unwrap_or_default();
+                entries.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+                for entry in entries {
                     match entry.kind {
-                        EntryKind::File => files.extend([(join(folder, &entry.name), entry.len)]),
-                        EntryKind::Directory => files.extend(self.list(&join(folder, &entry.name))?),
+                        EntryKind::File => visit(join(folder, &entry.name), entry.len)?,
+                        EntryKind::Directory => self.each_file(&join(folder, &entry.name), visit)?,
                         EntryKind::Other => {}
                     }
                 }
             }
-            Medium::Bucket(bucket) => self.wait(async {
-                let mut objects = bucket.list(folder);
-                while let Some(object) = objects.next().await? {
-                    files.insert(object.name, object.size);
+            Medium::Bucket(bucket) => {
+                let mut objects = self.wait(async { Ok(bucket.list(folder)) })?;
+                while let Some(object) = self.wait(objects.next())? {
+                    visit(object.name, object.size)?;
                 }
-                Ok(())
-            })?,
+            }
         }
-        Ok(files)
+        Ok(())
     }
 
     /// Whether it holds nothing but what an interrupted first write leaves, or a cloud's console makes for a folder.

@@ -88,12 +88,13 @@ impl SealedFiles {
         index.ok_or_else(|| BackupError::Damaged(format!("{name} can't be read by this version")))
     }
 
-    /// Writes the chunks that the location lacks, but never the site's key. Returns the index, and the bytes written.
+    /// Writes the chunks that the location lacks, but never the site's key. `blobs` passes on the chunks of the list of
+    /// blobs. Returns the index, and the bytes written.
     pub(super) fn write_chunks(
         &self,
         metadata: &[Arc<dyn File>],
         files: &[OpenFile],
-        blobs: &[u8],
+        blobs: impl FnOnce(Sink<'_>) -> Result<(), BackupError>,
     ) -> Result<(Index, u64), BackupError> {
         let mut present: BTreeSet<_> = self.location.list(&self.chunks)?.into_keys().collect();
         let (mut index, mut written) = (Index::default(), 0);
@@ -115,7 +116,7 @@ impl SealedFiles {
             let chunks = index.files.entry(name.clone()).or_default();
             read_file(name, &**file, *len, &mut |bytes| add(chunks, bytes))?;
         }
-        blobs.chunks(PIECE).try_for_each(|bytes| add(&mut index.blobs, bytes))?;
+        blobs(&mut |bytes| add(&mut index.blobs, bytes))?;
         Ok((index, written))
     }
 

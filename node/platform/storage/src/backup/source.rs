@@ -18,7 +18,7 @@ use super::{BackupContents, BackupError, BackupHeader, Location, about, archive,
 use crate::audit::log::{Segment, segments};
 use crate::blobs::files::blob_path;
 use crate::layout::{InBackup, LOCK, METADATA};
-use crate::meta::redb::{CopiedBlob, MetadataCopy, SnapshotFolder};
+use crate::meta::redb::{CopiedBlob, CopiedTables, MetadataCopy, SnapshotFolder};
 use crate::{identity, layout};
 
 /// Maximum snapshots per back-up. Each round copies only the blobs added during the previous round.
@@ -49,8 +49,9 @@ pub(super) struct OpenFile {
 /// The node's state at one moment, without its blobs.
 pub(super) struct NodeState {
     pub(super) metadata: MetadataCopy,
-    /// The metadata as a database.
+    /// The metadata as a database, with the rows of at least `tables`.
     pub(super) database: OpenFile,
+    tables: CopiedTables,
     /// The metadata in the form that changes least: the files of a snapshot, or a stopped node's database.
     pub(super) metadata_files: Vec<Arc<dyn File>>,
     /// The audit log, the identity and the other small files.
@@ -90,7 +91,7 @@ impl<'a> BackupSource<'a> {
     }
 
     /// Captures the state for the first round.
-    pub(super) fn begin(&self) -> Result<NodeState, BackupError> {
+    pub(super) fn begin(&self, tables: CopiedTables) -> Result<NodeState, BackupError> {
         if self.directory().open(&self.data.join(METADATA))?.is_none() {
             return Err(BackupError::NoNode(self.data.to_owned()));
         }
@@ -98,12 +99,12 @@ impl<'a> BackupSource<'a> {
             return Err(BackupError::Joining);
         }
         match self.fs.lock(&self.data.join(LOCK)) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.state(None),
-            outcome => self.state(Some(outcome.map_err(about(self.data))?)),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.state(tables, None),
+            outcome => self.state(tables, Some(outcome.map_err(about(self.data))?)),
         }
     }
 
-    fn state(&self, lock: Option<Arc<dyn File>>) -> Result<NodeState, BackupError> {
+    fn state(&self, tables: CopiedTables, lock: Option<Arc<dyn File>>) -> Result<NodeState, BackupError> {
         let live = self.directory().open(&self.data.join(METADATA))?;
         let mut database = live.ok_or_else(|| BackupError::NoNode(self.data.to_owned()))?;
         let mut metadata_files = vec![Arc::clone(&database.file)];
@@ -112,7 +113,7 @@ impl<'a> BackupSource<'a> {
             let dir = self.data.join("snapshots");
             let snapshot = SnapshotFolder::read(self.fs, &dir)?.newest()?;
             let snapshot = snapshot.ok_or_else(|| BackupError::NoSnapshot("its file is gone".into()))?;
-            database.file = snapshot.temporary_database(self.fs, &dir, database.len)?;
+            database.file = snapshot.temporary_database(self.fs, &dir, database.len, tables)?;
             database.len = database.file.len().map_err(about(&dir))?;
             metadata_files = snapshot.files();
         }
@@ -120,6 +121,7 @@ impl<'a> BackupSource<'a> {
         Ok(NodeState {
             metadata: MetadataCopy::open(Arc::clone(&database.file))?,
             database,
+            tables,
             metadata_files,
             files,
             lock,
@@ -132,19 +134,28 @@ impl<'a> BackupSource<'a> {
         mut state: NodeState,
         mut copy: impl FnMut(&[CopiedBlob]) -> Result<Vec<Condition>, BackupError>,
     ) -> Result<(NodeState, BackupContents), BackupError> {
-        let mut seen: BTreeMap<Digest, Condition> = BTreeMap::new();
+        // A round does not list its intact blobs, unless another round follows.
+        let (mut copied, mut faulty) = (BTreeSet::<Digest>::new(), BTreeMap::<Digest, Condition>::new());
         // A blob that was collected and pushed again has a different time, and one that was moved a different object.
         let mut absent: BTreeSet<(Digest, Timestamp, Option<String>)> = BTreeSet::new();
         for _ in 0..ROUNDS {
             let (mut contents, mut is_complete) = (BackupContents::default(), true);
             state.metadata.each_blob_page(|page| {
-                let is_new =
-                    |blob: &&CopiedBlob| seen.get(&blob.digest).is_none_or(|found| *found == Condition::Absent);
+                let is_new = |blob: &&CopiedBlob| match faulty.get(&blob.digest) {
+                    Some(condition) => *condition == Condition::Absent,
+                    None => !copied.contains(&blob.digest),
+                };
                 let new: Vec<_> = page.iter().filter(is_new).cloned().collect();
-                seen.extend(new.iter().map(|blob| blob.digest).zip(copy(&new)?));
+                for (blob, condition) in new.iter().zip(copy(&new)?) {
+                    if condition == Condition::Intact {
+                        faulty.remove(&blob.digest);
+                    } else {
+                        faulty.insert(blob.digest, condition);
+                    }
+                }
                 for blob @ CopiedBlob { digest, row, .. } in page {
-                    match seen.get(digest) {
-                        Some(Condition::Intact) => {
+                    match faulty.get(digest) {
+                        None => {
                             contents.blobs += 1;
                             contents.blob_bytes += row.size;
                         }
@@ -154,7 +165,7 @@ impl<'a> BackupSource<'a> {
                         _ if contents.damaged.len() == MOST_DAMAGED => {
                             return Err(BackupError::TooMuchDamage(MOST_DAMAGED));
                         }
-                        None | Some(_) => contents.damaged.push(*digest),
+                        Some(_) => contents.damaged.push(*digest),
                     }
                 }
                 Ok(())
@@ -163,10 +174,14 @@ impl<'a> BackupSource<'a> {
                 contents.has_node_key = state.node_key().is_some();
                 return Ok((state, contents));
             }
-            let (lock, format) = (state.lock.take(), state.metadata.format());
+            state.metadata.each_blob_page(|page| {
+                copied.extend(page.iter().map(|blob| blob.digest));
+                Ok::<_, BackupError>(())
+            })?;
+            let (lock, format, tables) = (state.lock.take(), state.metadata.format(), state.tables);
             // Frees the disk space of its temporary database.
             drop(state);
-            state = self.state(lock)?;
+            state = self.state(tables, lock)?;
             if state.metadata.format() != format {
                 return Err(BackupError::NoSnapshot("it was upgraded during the back-up".into()));
             }

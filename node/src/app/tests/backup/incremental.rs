@@ -62,6 +62,18 @@ fn a_power_cut_during_a_back_up_or_a_removal_leaves_only_whole_back_ups() {
 }
 
 #[test]
+fn back_ups_share_their_blobs_and_a_removal_spares_those_of_each_that_stays() {
+    let (node, disk) = (Original::with(&[]), SimDisk::new());
+    for (blobs, new) in [(0..12_u8, 12), (6..18, 6), (12..24, 6)] {
+        blobs.for_each(|blob| node.push(&[blob]));
+        assert_eq!(node.add_backup(&disk, || ()).unwrap().new_blobs, new);
+        node.collect_everything();
+    }
+    node.backups(&disk).prune(2, &node.clock).unwrap();
+    assert_eq!((node.intact_backups(&disk), files_in(&disk, "content").len()), (vec![2, 3], 18));
+}
+
+#[test]
 fn a_removal_spares_a_running_back_up_or_else_that_one_fails() {
     let (node, disk) = (Original::with(&[b"first"]), SimDisk::new());
     let prune = || node.backups(&disk).prune(1, &node.clock).unwrap();

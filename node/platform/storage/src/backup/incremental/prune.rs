@@ -75,20 +75,44 @@ impl BackupStore {
             return Ok(());
         }
         // Listed before the marker, since it takes long. Only the indexes must be current.
-        let mut unused = BTreeSet::new();
-        for folder in [CONTENT, self.sealed.chunks.as_str(), self.sealed.indexes.as_str()] {
+        let mut unused = self.content_beyond_newest()?;
+        for folder in [self.sealed.chunks.as_str(), self.sealed.indexes.as_str()] {
             unused.extend(self.location.list(folder)?.into_keys());
         }
         let (began, marker) = (clock.now(), Marker::place(&self.location, clock, PRUNING, WRITING)?);
         for number in self.sealed.keep_newest(keep)? {
             let index = self.sealed.index(number)?;
-            let blobs = self.blobs_of(&index)?.into_iter().map(|(digest, _)| blob_name(&digest));
-            for name in blobs.chain(index.chunks().cloned()).chain([self.sealed.index_name(number)]) {
+            for chunk in &index.blobs {
+                for (digest, _) in self.blobs_in(chunk)? {
+                    unused.remove(&blob_name(&digest));
+                }
+            }
+            for name in index.chunks().cloned().chain([self.sealed.index_name(number)]) {
                 unused.remove(&name);
             }
         }
         let is_alone = || marker.is_some() && clock.now().since(began) < PRUNING.lifetime / 2;
         let unused: Vec<_> = unused.into_iter().collect();
         unused.chunks(BATCH).take_while(|_| is_alone()).try_for_each(|batch| self.location.delete(batch))
+    }
+
+    /// Lists the content that the newest back-up does not name, by reading both lists side by side. A listing in another
+    /// order yields more.
+    fn content_beyond_newest(&self) -> Result<BTreeSet<String>, BackupError> {
+        let newest = self.sealed.numbers()?.pop().map(|number| self.sealed.index(number)).transpose()?;
+        let mut chunks = newest.unwrap_or_default().blobs.into_iter();
+        let (mut named, mut others) = (BTreeSet::<String>::new(), BTreeSet::new());
+        self.location.each_file(CONTENT, &mut |name, _| {
+            while named.last().is_none_or(|last| *last < name)
+                && let Some(chunk) = chunks.next()
+            {
+                named = self.blobs_in(&chunk)?.iter().map(|(digest, _)| blob_name(digest)).collect();
+            }
+            if !named.contains(&name) {
+                others.insert(name);
+            }
+            Ok(())
+        })?;
+        Ok(others)
     }
 }

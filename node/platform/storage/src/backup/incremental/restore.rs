@@ -33,9 +33,12 @@ impl BackupStore {
     pub fn check(&self, number: Option<u32>, progress: Progress<'_>) -> Result<NumberedBackup, BackupError> {
         let (mut backup, index) = self.select(number)?;
         index.chunks().try_for_each(|name| self.sealed.get(name).map(drop))?;
-        let (blobs, mut tally) = (self.blobs_of(&index)?, Tally::new(&mut backup.report.contents, progress));
+        let mut tally = Tally::new(&mut backup.report.contents, progress);
         let check = |(digest, size): &(Digest, u64)| self.read_blob(*digest, *size, &mut |_| Ok(()));
-        in_parallel(&blobs, check, |at, tree| tally.add(blobs[at].0, blobs[at].1, tree.is_some()))?;
+        for chunk in &index.blobs {
+            let blobs = self.blobs_in(chunk)?;
+            in_parallel(&blobs, check, |at, tree| tally.add(blobs[at].0, blobs[at].1, tree.is_some()))?;
+        }
         Ok(backup)
     }
 

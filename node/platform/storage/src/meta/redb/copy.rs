@@ -12,20 +12,34 @@ use super::backend::{Frozen, OnDisk};
 use super::failure::Failure;
 use super::tables::{Definition, View};
 use super::{check_format, tables};
-use crate::blobs::object::StoredObject;
+use crate::blobs::object::{OWNER_SETTING, StoredObject};
 use crate::meta::{BlobRow, MetaError};
 
 /// Page cache size. Everything is read once, in order.
 const CACHE: usize = 8 * 1024 * 1024;
 
 /// Rows read at a time.
-const PAGE: usize = 1024;
+const PAGE: usize = 4096;
 
 /// The first version of Portolan that reads each format, from the oldest format on.
 const FIRST_READERS: [&str; (tables::FORMAT - tables::OLDEST_FORMAT + 1) as usize] = ["0.2.0", "0.3.0", "0.4.0"];
 
 /// The first format that has rows for objects in a bucket.
 const FIRST_WITH_OBJECTS: u32 = 9;
+
+/// The tables that have their rows in a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CopiedTables {
+    All,
+    /// Those that a [`MetadataCopy`] reads.
+    OfBlobs,
+}
+
+impl CopiedTables {
+    pub(super) fn include(self, table: &str) -> bool {
+        self == Self::All || ["settings_", "held_", "objects_"].iter().any(|start| table.starts_with(start))
+    }
+}
 
 /// A blob in a copy of the metadata.
 #[derive(Clone, Debug)]
@@ -131,6 +145,15 @@ pub(crate) fn forget_bucket(file: Arc<dyn File>) -> Result<(), MetaError> {
             all.objects.remove_below(&[])?;
             all.unused_objects.remove_below(&[])?;
         }
+        Ok(())
+    })
+}
+
+/// Like [`mark_as_copy`], for a restored file. It also loses the ownership of its original's bucket.
+pub(crate) fn mark_as_restored(file: Arc<dyn File>) -> Result<(), MetaError> {
+    edit(file, |transaction| {
+        transaction.open_table(Definition::new(tables::AUTHOR))?.remove(tables::PEN)?;
+        transaction.open_table(Definition::new("settings_1"))?.remove(OWNER_SETTING.as_bytes())?;
         Ok(())
     })
 }

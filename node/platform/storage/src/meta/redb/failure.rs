@@ -22,7 +22,7 @@ macro_rules! from_engine {
         }
     )+};
 }
-from_engine!(StorageError, TableError, TransactionError, CommitError, DatabaseError, SetDurabilityError);
+from_engine!(StorageError, CursorError, TableError, TransactionError, CommitError, DatabaseError, SetDurabilityError);
 
 impl From<Box<protocol::view::ImmutableRefusal>> for Failure {
     fn from(refusal: Box<protocol::view::ImmutableRefusal>) -> Self {

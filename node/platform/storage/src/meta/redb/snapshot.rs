@@ -6,6 +6,7 @@
 //!
 //! In a snapshot, a row's key is the name of its table, NUL, and its key there. The name alone represents the table.
 
+mod blocks;
 mod file;
 mod folder;
 mod restore;

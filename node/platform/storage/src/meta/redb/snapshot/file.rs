@@ -2,18 +2,19 @@
 //!
 //! ```text
 //! MAGIC, format of the tables (u32)
-//! gzip of rows in key order: length and bytes of the key, length and bytes of the value or REMOVED (lengths are u32)
+//! compressed rows in key order: length and bytes of the key, length and bytes of the value or REMOVED (lengths are u32)
 //! BLAKE3 over the checksum of the parent file, if any, and all bytes before
 //! ```
+//!
+//! The rows are in [`super::blocks`], or in one gzip stream if 0.3.0 wrote them.
 
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::sync::Arc;
 
-use flate2::Compression;
 use flate2::read::GzDecoder;
-use flate2::write::GzEncoder;
 use protocol::io::File;
 
+use super::blocks::{BLOCK, BlockReader, BlockWriter};
 use crate::meta::redb::tables::{FORMAT, OLDEST_FORMAT};
 
 const MAGIC: &[u8] = b"portolan snapshot 1\n";
@@ -22,8 +23,8 @@ const HEADER: usize = MAGIC.len() + size_of::<u32>();
 /// In place of a value's length: the parent has this row, and this snapshot does not.
 const REMOVED: u32 = u32::MAX;
 
-/// Bytes written at a time.
-const BUFFER: usize = 1 << 20;
+/// The start of a gzip stream. No block's length starts like it.
+const GZIP: [u8; 2] = [0x1f, 0x8b];
 
 /// A key, and its value unless the row was removed.
 type Change = (Vec<u8>, Option<Vec<u8>>);
@@ -128,7 +129,7 @@ impl Write for HashedOutput<'_> {
 }
 
 /// Writes a snapshot file.
-pub(super) struct ChangeWriter<'a>(BufWriter<GzEncoder<HashedOutput<'a>>>);
+pub(super) struct ChangeWriter<'a>(BufWriter<BlockWriter<HashedOutput<'a>>>);
 
 impl<'a> ChangeWriter<'a> {
     pub(super) fn begin(
@@ -138,7 +139,7 @@ impl<'a> ChangeWriter<'a> {
     ) -> io::Result<Self> {
         let mut output = HashedOutput { cursor: FileCursor::at(file, 0), hasher: hasher(parent), check_room };
         output.write_all(&header_of(FORMAT))?;
-        Ok(Self(BufWriter::with_capacity(BUFFER, GzEncoder::new(output, Compression::fast()))))
+        Ok(Self(BufWriter::with_capacity(BLOCK, BlockWriter(output))))
     }
 
     /// Keys must ascend.
@@ -152,20 +153,27 @@ impl<'a> ChangeWriter<'a> {
     }
 
     pub(super) fn finish(self) -> io::Result<()> {
-        let mut output = self.0.into_inner().map_err(io::IntoInnerError::into_error)?.finish()?;
+        let mut output = self.0.into_inner().map_err(io::IntoInnerError::into_error)?.0;
         output.cursor.write_all(output.hasher.finalize().as_bytes())
     }
 }
 
 struct ChangeReader {
-    input: BufReader<GzDecoder<FileCursor>>,
+    input: BufReader<Box<dyn Read>>,
     next: Option<Change>,
 }
 
 impl ChangeReader {
     fn open(file: &CheckedFile) -> io::Result<Self> {
-        let input = BufReader::new(GzDecoder::new(FileCursor::at(&file.file, HEADER as u64)));
-        let mut reader = Self { input, next: None };
+        let mut start = [0; GZIP.len()];
+        file.file.read_full_at(&mut start, HEADER as u64)?;
+        let rows = FileCursor::at(&file.file, HEADER as u64).take(file.len.saturating_sub(HEADER as u64));
+        let rows: Box<dyn Read> = if start == GZIP && rows.limit() > 0 {
+            Box::new(GzDecoder::new(rows))
+        } else {
+            Box::new(BlockReader::new(rows))
+        };
+        let mut reader = Self { input: BufReader::new(rows), next: None };
         reader.advance()?;
         Ok(reader)
     }

@@ -1,6 +1,7 @@
 //! Making a database from a snapshot, for `rebuild-index` and back-ups.
 
 use std::io;
+use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,10 +12,10 @@ use super::file::{ChainRows, CheckedFile, FileCursor, has_rows};
 use super::folder::SnapshotFolder;
 use super::{disk, split_key};
 use crate::meta::MetaError;
-use crate::meta::redb::MetadataCopy;
 use crate::meta::redb::backend::OnDisk;
 use crate::meta::redb::failure::Failure;
 use crate::meta::redb::shared::begin_write;
+use crate::meta::redb::{CopiedTables, MetadataCopy};
 
 /// Bytes of rows in one transaction: bounds the memory.
 pub(super) const BATCH: usize = 4 * 1024 * 1024;
@@ -72,7 +73,7 @@ impl MetadataSnapshot {
     pub fn write_database(&self, file: &Arc<dyn File>) -> Result<(), MetaError> {
         file.set_len(0).map_err(disk)?;
         match &self.0 {
-            Source::Chain(chain) => fill(file, chain)?,
+            Source::Chain(chain) => fill(file, chain, CopiedTables::All)?,
             Source::Database(from) => {
                 io::copy(&mut FileCursor::at(from, 0), &mut FileCursor::at(file, 0)).map_err(disk)?;
             }
@@ -85,17 +86,25 @@ impl MetadataSnapshot {
     ///
     /// # Errors
     /// [`MetaError`] when the disk fails or has too little space.
-    pub fn temporary_database(&self, fs: &dyn FileSystem, dir: &Path, len: u64) -> Result<Arc<dyn File>, MetaError> {
-        if let Source::Database(file) = &self.0 {
-            return Ok(Arc::clone(file));
+    pub(crate) fn temporary_database(
+        &self,
+        fs: &dyn FileSystem,
+        dir: &Path,
+        len: u64,
+        tables: CopiedTables,
+    ) -> Result<Arc<dyn File>, MetaError> {
+        match &self.0 {
+            Source::Database(file) => Ok(Arc::clone(file)),
+            Source::Chain(chain) => {
+                let file = SnapshotFolder::temporary_file(fs, dir, len)?;
+                fill(&file, chain, tables)?;
+                Ok(file)
+            }
         }
-        let file = SnapshotFolder::temporary_file(fs, dir, len)?;
-        self.write_database(&file)?;
-        Ok(file)
     }
 }
 
-fn fill(file: &Arc<dyn File>, chain: &[CheckedFile]) -> Result<(), Failure> {
+fn fill(file: &Arc<dyn File>, chain: &[CheckedFile], tables: CopiedTables) -> Result<(), Failure> {
     let database = Builder::new().set_cache_size(CACHE).create_with_backend(OnDisk::new(Arc::clone(file), false))?;
     let mut rows = ChainRows::open(chain).map_err(disk)?;
     let mut next = rows.next_row().map_err(disk)?;
@@ -107,14 +116,16 @@ fn fill(file: &Arc<dyn File>, chain: &[CheckedFile]) -> Result<(), Failure> {
                 return Err(Failure::Damaged("the snapshot has a row of no table".into()));
             }
             let mut table = transaction.open_table(TableDefinition::<&[u8], &[u8]>::new(&name))?;
+            let (mut end, is_copied) = (table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?, tables.include(&name));
             while let Some((key, value)) = next.take_if(|(key, _)| bytes < BATCH && split_key(key).0 == name.as_bytes())
             {
-                if let (_, Some(key)) = split_key(&key) {
-                    table.insert(key, value.as_slice())?;
+                if let Some(key) = split_key(&key).1.filter(|_| is_copied) {
+                    end.insert_before(key, value.as_slice())?;
+                    bytes += key.len() + value.len();
                 }
-                bytes += key.len() + value.len();
                 next = rows.next_row().map_err(disk)?;
             }
+            end.close()?;
         }
         transaction.commit()?;
     }

@@ -230,6 +230,26 @@ async fn whole_databases_are_recovered_from_and_removed_in_their_turn() {
 }
 
 #[tokio::test]
+async fn a_snapshot_in_gzip_is_recovered_from_and_built_on() {
+    use std::io::Read as _;
+
+    let site = Site::with_rows(10).await;
+    site.snapshot(2).unwrap();
+    let (path, header) = (site.files()[0].0.clone(), "portolan snapshot 1\n".len() + size_of::<u32>());
+    let new = site.disk.contents()[&path].clone();
+    let (mut old, rows) = (new[..header].to_vec(), &new[header..]);
+    let rows = blocks::BlockReader::new(io::Read::take(rows, (rows.len() - blake3::OUT_LEN) as u64));
+    flate2::read::GzEncoder::new(rows, flate2::Compression::fast()).read_to_end(&mut old).unwrap();
+    old.extend(*blake3::hash(&old).as_bytes());
+    let file = site.disk.file_system().open(&path, Access::Write).unwrap();
+    file.set_len(0).and_then(|()| file.write_all_at(&old, 0)).unwrap();
+    assert!(recovered(&site.disk) == site.content());
+    site.change([(0, None)]).await;
+    assert!(site.snapshot(2).unwrap() < old.len() as u64 / 4);
+    assert!(recovered(&site.disk) == site.content());
+}
+
+#[tokio::test]
 async fn a_table_larger_than_one_transaction_is_recovered() {
     let site = Site::with_rows(10).await;
     site.meta.write(|writing| writing.tables.manifest_bytes.put_raw(&[3], &vec![7; restore::BATCH])).await.unwrap();
