@@ -187,7 +187,7 @@ impl Rebuild {
         let (mut images, mut indexes) = (Vec::new(), Vec::new());
         let mut after = None;
         loop {
-            let (page, more) = self.store.list_stored(after, PAGE).await?;
+            let (page, more) = self.store.list_stored(after, crate::scrub::FILE_PAGE).await?;
             for listed in &page {
                 match self.look(listed).await? {
                     Some(manifest) if manifest.kind().is_index() => indexes.push(listed.digest),

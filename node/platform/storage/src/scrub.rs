@@ -21,14 +21,20 @@ use super::verify::Reading;
 
 pub use api_types::node::ScrubReport;
 
-/// Rows or files examined between two checkpoints.
+/// Rows examined between two checkpoints.
 const PAGE: usize = 256;
+
+/// Files listed at once. A page reads whole directories, so it is larger than those of a store with millions of blobs.
+pub(crate) const FILE_PAGE: usize = 32_768;
 
 /// The setting that holds the position.
 const POSITION: &str = "scrub.position";
 
 /// This many unreadable blobs in a row indicate a broken disk, not bit rot. Nothing is quarantined then.
 const UNREADABLE: u32 = 3;
+
+/// Shorter pauses are added up, because a timer rounds each to a millisecond.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(5);
 
 /// One run of a scrub.
 #[derive(Debug)]
@@ -37,6 +43,8 @@ pub struct Scrub {
     clock: Arc<dyn Clock>,
     scope: TaskScope,
     rate: u64,
+    /// The time by which the reads are ahead of the rate.
+    ahead: Duration,
     report: ScrubReport,
     unreadable: u32,
     progress: tokio::sync::watch::Sender<u64>,
@@ -83,7 +91,16 @@ impl Scrub {
     #[must_use]
     pub fn new(store: Arc<Store>, clock: Arc<dyn Clock>, scope: TaskScope, rate: u64) -> Self {
         let progress = tokio::sync::watch::Sender::new(0);
-        Self { store, clock, scope, rate: rate.max(1), report: ScrubReport::default(), unreadable: 0, progress }
+        Self {
+            store,
+            clock,
+            scope,
+            rate: rate.max(1),
+            ahead: Duration::ZERO,
+            report: ScrubReport::default(),
+            unreadable: 0,
+            progress,
+        }
     }
 
     /// Sends the number of blobs read so far to `progress`.
@@ -254,9 +271,13 @@ impl Scrub {
     }
 
     /// Sleeps as the rate limit requires for the bytes just read. Returns `false` if the scope stops meanwhile.
-    async fn pace(&self, read: usize, began: Duration) -> bool {
+    async fn pace(&mut self, read: usize, began: Duration) -> bool {
         let due = Duration::from_secs_f64(read as f64 / self.rate as f64);
-        let wait = due.saturating_sub(self.clock.monotonic().saturating_sub(began));
+        self.ahead = (self.ahead + due).saturating_sub(self.clock.monotonic().saturating_sub(began));
+        if self.ahead < SHORTEST_PAUSE {
+            return !self.scope.is_stopping();
+        }
+        let wait = std::mem::take(&mut self.ahead);
         tokio::select! {
             biased;
             () = self.scope.stopping() => false,
@@ -281,7 +302,7 @@ impl Scrub {
 
     /// One page of files; the position after it, or `None` when the scope stops.
     async fn files(&mut self, after: Option<Digest>) -> Result<Option<Position>, StoreError> {
-        let (page, more) = self.store.list_stored(after, PAGE).await?;
+        let (page, more) = self.store.list_stored(after, FILE_PAGE).await?;
         if !page.is_empty() && self.store.meta().counts().await?.blobs == 0 {
             // Not a single row: the metadata is lost, not every file an orphan.
             tracing::error!("there are blobs and no metadata at all: run `portolan rebuild-index`");
@@ -298,6 +319,7 @@ impl Scrub {
                 self.report.orphans += 1;
             }
             last = Some(listed.digest);
+            tokio::task::coop::consume_budget().await;
         }
         Ok(Some(if more { Position::Files(last) } else { Position::Rows(None) }))
     }

@@ -13,8 +13,10 @@ use crate::meta::{Candidate, GcDecision, MetaError};
 /// Candidates examined between two clock readings.
 const GC_BATCH: usize = 256;
 
-/// Candidates collected at once with a bucket, where each takes two writes. They share their transactions.
-const AT_ONCE: usize = 128;
+/// Candidates collected at once, which share their transactions. On a disk each takes a thread.
+const AT_ONCE: usize = 8;
+/// The same with a bucket, where each takes two writes.
+const AT_ONCE_IN_BUCKET: usize = 128;
 
 impl Store {
     /// Evaluates every due candidate and removes unneeded content. Runs concurrently with pushes and pulls, at a cost
@@ -52,10 +54,8 @@ impl Store {
                 self.make_room();
             }
             let batch = self.meta().candidates(due, after.take(), GC_BATCH).await?;
-            for group in batch.chunks(if self.objects.is_some() { AT_ONCE } else { 1 }) {
-                if stop() {
-                    return Ok(report);
-                }
+            for whole in batch.chunks(if self.objects.is_some() { AT_ONCE_IN_BUCKET } else { AT_ONCE }) {
+                let group = &whole[..whole.iter().take_while(|_| !stop()).count()];
                 let is_new = |it: &&Candidate| !dry_run || foreseen.insert((it.digest, it.link.clone()));
                 let work: Vec<_> = group.iter().filter(is_new).map(|it| self.examine(it, haste, now, doubt)).collect();
                 for verdict in join_all(work).await {
@@ -69,6 +69,9 @@ impl Store {
                             report.freed_bytes += size;
                         }
                     }
+                }
+                if group.len() < whole.len() {
+                    return Ok(report);
                 }
             }
             if batch.len() < GC_BATCH {
