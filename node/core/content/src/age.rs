@@ -13,7 +13,6 @@ use protocol::view::Topic;
 use protocol::{Digest, Manifest, Reference, RepositoryName, Timestamp};
 use serde::Deserialize;
 use storage::error::InternalError;
-use storage::meta::{MetaError, MetaStore};
 
 use crate::Content;
 use crate::stored::MAX_CONFIG;
@@ -38,13 +37,14 @@ struct StatedCreation {
 pub struct ManifestPushes(Vec<(StoredRecord, Option<Timestamp>)>);
 
 impl ManifestPushes {
-    /// Reads the heads of a manifest's topic.
-    pub async fn read(meta: &MetaStore, manifest: &Topic) -> Result<Self, MetaError> {
+    /// The pushes among the heads of a manifest's topic.
+    #[must_use]
+    pub fn of(heads: Vec<StoredRecord>) -> Self {
         let push = |head: StoredRecord| {
             let (value, _) = ManifestValue::decode(head.value.as_deref()?).ok()?;
             (!value.withdrawn).then_some((head, value.source_pushed))
         };
-        Ok(Self(meta.heads(manifest).await?.into_iter().filter_map(push).collect()))
+        Self(heads.into_iter().filter_map(push).collect())
     }
 
     /// The time of the latest push.
@@ -71,7 +71,7 @@ impl Content {
     async fn pushes_of(&self, name: &RepositoryName, digest: &Digest) -> Result<ManifestPushes, InternalError> {
         let scope = self.model.read(|snapshot| snapshot.project(&name.project()).map(|it| it.scope));
         let Some(scope) = scope else { return Ok(ManifestPushes(Vec::new())) };
-        Ok(ManifestPushes::read(self.store.meta(), &Topic::manifest(scope, name, digest)).await?)
+        Ok(ManifestPushes::of(self.store.meta().heads(&Topic::manifest(scope, name, digest)).await?))
     }
 
     /// The time that came with a copied manifest.

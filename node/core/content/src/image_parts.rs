@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::workers::yield_now;
 use cache::{ProxiedRepository, listed_platforms, select_children};
-use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
+use protocol::{Digest, Manifest, Reference, RepositoryName};
 use storage::error::InternalError;
-use storage::meta::{Page, StoredManifest};
+use storage::meta::StoredManifest;
 
 use crate::Content;
 use crate::errors::ArtifactError;
@@ -258,7 +258,8 @@ impl Content {
             }
             if is_accessory { &mut accessories } else { &mut own }.extend(children.into_iter().rev());
             if purpose == Purpose::Placement {
-                accessories.extend(self.accessories_of(name, &digest).await?);
+                let attached = self.store.meta().accessories_of(name, &digest, MAX_MANIFESTS);
+                accessories.extend(attached.await.map_err(InternalError::from)?);
             }
         }
         if let Some(mut matched) = matched.filter(|_| found.is_known()) {
@@ -325,16 +326,5 @@ impl Content {
             None => recorded().await?,
         };
         Ok(Some(ManifestContents { size, is_here: true, ..contents }))
-    }
-
-    /// The referrers of a manifest, cosign's attachments, and the index under the referrers' fallback tag.
-    async fn accessories_of(&self, name: &RepositoryName, subject: &Digest) -> Result<Vec<Digest>, InternalError> {
-        let meta = self.store.meta();
-        let mut found = self.attached_digests(name, subject).await?;
-        if let Ok(tag) = subject.to_string().replace(':', "-").parse::<Tag>() {
-            found.extend(meta.artifact(name, &Reference::Tag(tag)).await?.map(|view| view.digest));
-        }
-        found.extend(meta.referring(name, subject, Page { after: None, limit: MAX_MANIFESTS }).await?.items);
-        Ok(found)
     }
 }

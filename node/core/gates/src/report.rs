@@ -6,7 +6,7 @@ use content::{ArtifactError, ManifestError};
 use protocol::record::governed::GateMode;
 use protocol::{Digest, Reference, RepositoryName};
 use storage::error::InternalError;
-use storage::meta::{ArtifactOrder, ListingRange, Page};
+use storage::meta::Page;
 
 use crate::admit::EVIDENCE_WAIT;
 use crate::content::ContentClass;
@@ -106,23 +106,31 @@ impl Gates {
         if run.gates.is_empty() {
             return Ok(run);
         }
-        let (first, offset) = query.after.and_then(|after| after.rsplit_once('@')).unwrap_or_default();
+        let (first, last) = query.after.and_then(|after| after.rsplit_once('@')).unwrap_or_default();
         let visible =
             self.model.read(|snapshot| visibility.repositories(snapshot, LIST_ARTIFACTS, Some(permit.name())));
         let (mut left, mut looked) = (IMAGES_AT_ONCE, 0);
         let mut names = self.repositories_from(permit, first).await?;
         names.retain(|name| visible.has(name));
         for name in names {
-            let offset = if name.as_str() == first { offset.parse().unwrap_or(0) } else { 0 };
+            let last = if name.as_str() == first { last } else { "" };
             looked += 1;
             if left == 0 || looked > IMAGES_AT_ONCE {
-                run.next = Some(format!("{name}@{offset}"));
+                run.next = Some(format!("{name}@0"));
                 break;
             }
             let at = GuardedRepository::new(std::sync::Arc::clone(&rules), &name, self.cache.proxied(&name));
-            let images = self.listed_images(&at, offset, left).await?;
+            // A cursor may also count images, as all those of 0.3.0 do.
+            let (mut after, mut skip) = (last.parse::<Digest>().ok(), last.parse::<usize>().unwrap_or(0));
+            while skip > 0 {
+                let page = self.listed_images(&at, after, skip.min(IMAGES_AT_ONCE)).await?;
+                let Some(image) = page.last() else { break };
+                (after, skip) = (Some(image.digest), skip - page.len());
+                base::workers::yield_now().await;
+            }
+            let images = self.listed_images(&at, after, left).await?;
             left -= images.len();
-            let next = (left == 0).then(|| format!("{name}@{}", offset + images.len()));
+            let next = images.last().filter(|_| left == 0).map(|image| format!("{name}@{}", image.digest));
             Box::pin(self.try_images(&at, images, (question, query.only_here), &mut run)).await?;
             if next.is_some() {
                 run.next = next;
@@ -154,28 +162,26 @@ impl Gates {
         Ok(names)
     }
 
-    /// The pushed images of a repository, then the cached ones.
+    /// The pushed and cached images of a repository, by digest.
     async fn listed_images(
         &self,
         at: &GuardedRepository,
-        offset: usize,
+        after: Option<Digest>,
         limit: usize,
     ) -> Result<Vec<ListedImage>, InternalError> {
-        let range = ListingRange { offset: offset as u64, limit };
-        let page = self.store.meta().artifacts(&at.repository, ArtifactOrder::Digest, range).await?;
-        let (pushed, total) = page.map_or((Vec::new(), 0), |page| (page.items, page.total));
+        let pushed = self.store.meta().last_pulls(&at.repository, after.as_ref(), limit).await?;
         let mut images: Vec<_> =
-            pushed.iter().map(|view| ListedImage { digest: view.digest, tags: None, pulled: view.pulled }).collect();
+            pushed.into_iter().map(|(digest, pulled)| ListedImage { digest, tags: None, pulled }).collect();
         if at.proxy.is_some() {
             let mut cached = self.cache.images(&at.repository);
-            cached.retain(|image| image.is_listed);
-            cached.sort_unstable_by_key(|image| image.digest);
-            let cached = cached.into_iter().skip(offset.saturating_sub(usize::try_from(total).unwrap_or(usize::MAX)));
-            images.extend(cached.take(limit - images.len()).map(|image| ListedImage {
+            cached.retain(|image| image.is_listed && Some(image.digest) > after);
+            images.extend(cached.into_iter().map(|image| ListedImage {
                 digest: image.digest,
                 tags: Some(image.tags.iter().take(MAX_TOLD).map(ToString::to_string).collect()),
                 pulled: Some(image.used),
             }));
+            images.sort_unstable_by_key(|image| image.digest);
+            images.truncate(limit);
         }
         Ok(images)
     }

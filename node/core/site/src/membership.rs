@@ -411,10 +411,9 @@ impl Site {
     /// For each digest, whether its content is stored here whole.
     pub async fn has(&self, scope: &ScopeId, digests: &[protocol::Digest]) -> Result<Vec<bool>, MetaError> {
         let mut had = Vec::with_capacity(digests.len());
-        for digest in digests {
-            let is_here = self.store.meta().held(digest).await?.is_some_and(|row| row.quarantined.is_none());
+        for few in digests.chunks(64) {
+            had.extend(self.store.meta().are_served(scope, few).await?);
             base::workers::yield_now().await;
-            had.push(is_here && self.is_in(scope, digest).await?);
         }
         Ok(had)
     }

@@ -3,7 +3,7 @@
 //! All of it comes from records, so sites that have the same records have the same inventory, whatever they store.
 //! The images of a proxy cache are those that its policies name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::workers::yield_now;
@@ -29,7 +29,7 @@ const MAX_INDEXES: usize = 10_000;
 /// A repository with more images and tags is read on the blocking pool.
 const SMALL: u64 = 256;
 
-/// Repositories scanned for one page.
+/// Repositories scanned for one page, and images read in one transaction.
 const PAGE: usize = 256;
 
 /// One page of the repositories that any rule covers.
@@ -98,6 +98,16 @@ impl Placement {
         rules: &PlacementRules,
         name: &RepositoryName,
     ) -> Result<RepositoryInventory, ArtifactError> {
+        self.inventory_for(rules, name, None).await
+    }
+
+    /// The same for a verdict on `only` some manifests. The others are left out, unless a rule compares images.
+    pub(crate) async fn inventory_for(
+        &self,
+        rules: &PlacementRules,
+        name: &RepositoryName,
+        only: Option<&[Digest]>,
+    ) -> Result<RepositoryInventory, ArtifactError> {
         let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned()) else {
             return Ok(RepositoryInventory::default());
         };
@@ -107,7 +117,8 @@ impl Placement {
             let images = Box::pin(self.cached_images(&proxied, &covering)).await?;
             return Ok(RepositoryInventory { images, views: Vec::new() });
         }
-        let found = self.read_inventory(project.scope, name).await?;
+        let only = only.filter(|_| covering.iter().all(|rule| rule.policy().newest == 0));
+        let found = self.read_inventory(project.scope, name, only).await?;
         let asks_for_type = |rule: &&PlacementRule| rule.is_active() && !rule.policy().media_types.is_empty();
         let mut untyped = BTreeSet::new();
         for rule in covering.into_iter().filter(asks_for_type) {
@@ -121,7 +132,7 @@ impl Placement {
             return Ok(found);
         }
         self.content.fetch_for_page(name, &Vec::from_iter(untyped)).await?;
-        self.read_inventory(project.scope, name).await
+        self.read_inventory(project.scope, name, only).await
     }
 
     /// The sites at which clients pushed a manifest.
@@ -138,14 +149,15 @@ impl Placement {
         &self,
         scope: ScopeId,
         name: &RepositoryName,
+        only: Option<&[Digest]>,
     ) -> Result<RepositoryInventory, ArtifactError> {
         let repository = self.store.meta().repository(name).await.map_err(InternalError::from)?;
         let Some(repository) = repository else { return Ok(RepositoryInventory::default()) };
         if repository.artifacts.max(repository.tags) > MAX_IMAGES as u64 {
             return Err(ArtifactError::TooMany { what: "images or tags in one repository", most: MAX_IMAGES });
         }
-        let (store, own) = (Arc::clone(&self.store), name.clone());
-        let read = move || async move { read_images(&store, scope, &own).await };
+        let (store, own, only) = (Arc::clone(&self.store), name.clone(), only.map(<[Digest]>::to_vec));
+        let read = move || async move { read_images(&store, scope, &own, only).await };
         let found = if repository.artifacts + repository.tags <= SMALL {
             read().await
         } else {
@@ -163,43 +175,67 @@ impl Placement {
 }
 
 /// The images of a repository without their labels. Each list is one read, so a push can't make a page skip an image.
-async fn read_images(store: &Store, scope: ScopeId, name: &RepositoryName) -> Result<RepositoryInventory, MetaError> {
+async fn read_images(
+    store: &Store,
+    scope: ScopeId,
+    name: &RepositoryName,
+    only: Option<Vec<Digest>>,
+) -> Result<RepositoryInventory, MetaError> {
     let (meta, all) = (store.meta(), ListingRange { offset: 0, limit: 2 * MAX_IMAGES });
-    let views = meta.artifacts(name, ArtifactOrder::Newest, all).await?.map(|page| page.items).unwrap_or_default();
-    let mut tags_of = BTreeMap::<Digest, Vec<TagView>>::new();
-    for tag in meta.shown_tags(name, all).await?.into_iter().flat_map(|page| page.items) {
-        tags_of.entry(tag.digest).or_default().push(tag);
-    }
-    let mut found = RepositoryInventory::default();
-    for view in views {
-        let (mut tags, mut is_attached) = (Vec::new(), false);
-        for tag in tags_of.remove(&view.digest).unwrap_or_default() {
-            // A signature whose image is in another repository counts as an image of its own.
-            match attached_to(&tag.name).filter(|subject| *subject != view.digest) {
-                Some(subject) if meta.artifact(name, &Reference::Digest(subject)).await?.is_some() => {
-                    is_attached = true;
-                }
-                _ => tags.push(tag),
-            }
+    let (mut views, mut all_tags) = (Vec::<ArtifactView>::new(), Vec::<TagView>::new());
+    if let Some(only) = only {
+        for digest in only {
+            views.extend(meta.listed_artifact(name, &Reference::Digest(digest)).await?);
+            all_tags.extend(meta.tags_of(name, &digest, all.limit).await?);
         }
-        if is_attached && tags.is_empty() {
-            continue;
-        }
-        // The time in the image's row is that of the first record that reached this site, and differs between sites.
-        let pushes = ManifestPushes::read(meta, &Topic::manifest(scope, name, &view.digest)).await?;
-        let pushed = tags.iter().map(|tag| tag.pushed).max().or_else(|| pushes.pushed()).unwrap_or(view.pushed);
-        found.images.push(PlacedImage {
-            digest: view.digest,
-            tags: tags.iter().map(|tag| tag.name.to_string()).collect(),
-            labels: Vec::new(),
-            types: [&view.media_type].into_iter().chain(&view.artifact_type).map(ToString::to_string).collect(),
-            pushed,
-            first_pushed: pushes.first_pushed(pushed),
-            indexes: indexes_of(meta, name, view.digest).await?,
-        });
-        found.views.push(view);
+    } else {
+        views = meta.artifacts(name, ArtifactOrder::Newest, all).await?.map(|page| page.items).unwrap_or_default();
+        all_tags = meta.shown_tags(name, all).await?.map(|page| page.items).unwrap_or_default();
     }
-    Ok(found)
+    all_tags.sort_unstable_by(|one, other| (&one.digest, one.name.as_str()).cmp(&(&other.digest, other.name.as_str())));
+    let mut images = Vec::with_capacity(views.len());
+    for page in views.chunks(PAGE) {
+        let digests: Vec<_> = page.iter().map(|view| view.digest).collect();
+        for (view, (heads, is_child)) in page.iter().zip(meta.manifest_heads((scope, name), &digests).await?) {
+            let Some(tags) = own_tags(meta, name, view.digest, &all_tags).await? else { continue };
+            // The time in the image's row is that of the first record that reached this site, and differs between sites.
+            let pushes = ManifestPushes::of(heads);
+            let pushed = tags.iter().map(|tag| tag.pushed).max().or_else(|| pushes.pushed()).unwrap_or(view.pushed);
+            let indexes = if is_child { indexes_of(meta, name, view.digest).await? } else { Vec::new() };
+            images.push(PlacedImage {
+                digest: view.digest,
+                tags: tags.iter().map(|tag| tag.name.to_string()).collect(),
+                labels: Vec::new(),
+                types: [&view.media_type].into_iter().chain(&view.artifact_type).map(ToString::to_string).collect(),
+                pushed,
+                first_pushed: pushes.first_pushed(pushed),
+                indexes,
+            });
+        }
+    }
+    let mut listed = images.iter().peekable();
+    views.retain(|view| listed.next_if(|image| image.digest == view.digest).is_some());
+    Ok(RepositoryInventory { images, views })
+}
+
+/// The tags of a manifest among `all`, which are sorted by digest. `None` if they only attach it to another image.
+async fn own_tags<'a>(
+    meta: &MetaStore,
+    name: &RepositoryName,
+    digest: Digest,
+    all: &'a [TagView],
+) -> Result<Option<Vec<&'a TagView>>, MetaError> {
+    let (mut tags, mut is_attached) = (Vec::new(), false);
+    let (start, end) =
+        (all.partition_point(|tag| tag.digest < digest), all.partition_point(|tag| tag.digest <= digest));
+    for tag in &all[start..end] {
+        // A signature whose image is in another repository counts as an image of its own.
+        match attached_to(&tag.name).filter(|subject| *subject != digest) {
+            Some(subject) if meta.artifact(name, &Reference::Digest(subject)).await?.is_some() => is_attached = true,
+            _ => tags.push(tag),
+        }
+    }
+    Ok((!is_attached || !tags.is_empty()).then_some(tags))
 }
 
 /// The indexes that name a manifest, directly or through others, by digest.

@@ -130,7 +130,10 @@ impl PartLedger {
 
     fn by_scope(&self, ids: &[PartId]) -> BTreeMap<ScopeId, (Vec<PartId>, Vec<Digest>)> {
         let mut by_scope = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
-        for (id, (scope, part)) in ids.iter().filter_map(|id| Some((*id, self.parts.get(*id as usize)?))) {
+        let mut parts: Vec<_> = ids.iter().filter_map(|id| Some((*id, self.parts.get(*id as usize)?))).collect();
+        // In this order a site reads each page of its tables once.
+        parts.sort_unstable_by_key(|(_, (_, part))| part.digest);
+        for (id, (scope, part)) in parts {
             let (ids, digests) = by_scope.entry(*scope).or_default();
             ids.push(id);
             digests.push(part.digest);

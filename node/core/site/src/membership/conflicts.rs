@@ -1,4 +1,5 @@
-//! Counts the open conflicts for callers who ask every few seconds. A count reads every topic, so the last one is kept.
+//! Counts the open conflicts for callers who ask every few seconds. A count reads every topic with several heads, also
+//! where they agree, so the last one is kept.
 
 use std::time::Duration;
 

@@ -150,7 +150,7 @@ fn record_deleted(
     lifecycle.audit.log_event(event, Some(&job.act().actor));
 }
 
-/// Deletes the images that are not kept, oldest first. Afterwards, even after an error, `verdicts` reflect the outcome.
+/// Deletes the images that are not kept. Afterwards, even after an error, `verdicts` reflect the outcome.
 async fn delete(
     lifecycle: &Lifecycle,
     job: &JobHandle,
@@ -159,8 +159,9 @@ async fn delete(
     verdicts: &mut [RetentionVerdict],
 ) -> Result<(), RetentionError> {
     let mut doomed: Vec<&mut RetentionVerdict> = verdicts.iter_mut().filter(|verdict| !verdict.kept).collect();
-    // The store spares a child for as long as an index names it, so indexes go first.
-    doomed.sort_by_cached_key(|verdict| Reverse(survey.index_counts.get(&verdict.digest).copied()));
+    // The store spares a child for as long as an index names it, so indexes go first. Most tables are ordered by digest,
+    // so that order halves the pages written.
+    doomed.sort_unstable_by_key(|verdict| Reverse((survey.index_counts.get(&verdict.digest).copied(), verdict.digest)));
     let mut outcome = Ok(());
     while !doomed.is_empty() && outcome.is_ok() && !job.should_stop() {
         if lifecycle.model.is_read_only() {

@@ -25,6 +25,12 @@ async fn a_dry_run_and_a_warning_tell_what_the_refusal_then_says() {
     assert_eq!((&run["checked"], &run["next"]), (&json!(4), &Value::Null));
     let rest = edge.order("GET", "/mesh/projects/shop/dry-run?after=shop/app@2", Value::Null).await.json();
     assert_eq!(rest["checked"], 2);
+    let after = format!("/mesh/projects/shop/dry-run?after=shop/app@{}", run["images"][0]["digest"].as_str().unwrap());
+    let rest = edge.order("GET", &after, Value::Null).await.json();
+    assert_eq!(
+        rest["images"].as_array().unwrap().iter().map(row).collect::<Vec<_>>(),
+        [1, 2].map(|at| row(&run["images"][at]))
+    );
     assert_eq!(edge.get_as(&till(), "shop/app", "old").await.header("warning"), None);
 
     let objection = "blocked by the gate clean: it has CVE-2099-1 (critical) in openssl 3.1.4, fixed in 3.1.5";

@@ -13,6 +13,7 @@ mod changes;
 mod checkpoint;
 mod claims;
 mod compact;
+mod conflict_index;
 mod copy;
 mod derived;
 mod entries;
@@ -23,11 +24,16 @@ mod fill;
 mod fill_tests;
 mod history;
 mod holds;
+mod image_reads;
 mod ingest;
 mod intents;
 #[cfg(test)]
 mod kept_tests;
+mod list_index;
+#[cfg(test)]
+mod list_index_tests;
 mod listing;
+mod lists;
 #[cfg(any(test, feature = "testing"))]
 pub(super) mod memory_disk;
 mod operations;
@@ -36,6 +42,7 @@ mod prune;
 mod publish;
 mod pull_reads;
 mod reads;
+mod recent_rows;
 mod records;
 mod referring;
 mod remote;
@@ -76,7 +83,7 @@ use super::{AuditContext, Author, MetaError, MetaFuture};
 use crate::Health;
 
 pub use checkpoint::Checkpoint;
-pub(crate) use copy::{CopiedBlob, forget_bucket};
+pub(crate) use copy::{CopiedBlob, CopiedTables, forget_bucket, mark_as_restored};
 pub use copy::{MetadataCopy, mark_as_copy};
 pub use fill::Fill;
 pub use history::{CutPlan, HistoryCounts, HistoryFill, HistoryStep, OldRecords, SuspectCuts};
@@ -282,11 +289,15 @@ fn bring_up_to_date(
     writing.trust.levels(author.key()).check_start()?;
     if format.is_some_and(|format| format < FORMAT) {
         writing.index_late_arrivals()?;
+        writing.tables.index_all_conflicts()?;
     }
     if format == Some(OLDEST_FORMAT) {
         writing.upgrade(transaction)?;
     }
     writing.ensure_remote_index()?;
+    if format != Some(FORMAT) || !writing.tables.repository_times.any(&[])? {
+        writing.rebuild_list_index()?;
+    }
     // Store the proof of this node's grant before it writes under that grant.
     let membership = author.membership();
     if !membership.chain.is_empty() {

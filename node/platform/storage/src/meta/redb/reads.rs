@@ -4,7 +4,7 @@
 //! lookup.
 
 use protocol::record::{RecordId, ScopeId, StoredRecord};
-use protocol::view::{ProjectFacts, Topic, TopicView};
+use protocol::view::{Topic, TopicView};
 use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
 use super::failure::Failure;
@@ -193,26 +193,6 @@ impl View {
         Ok(found)
     }
 
-    pub(super) fn is_in_project(&self, digest: &Digest, scope: &ScopeId) -> Result<bool, Failure> {
-        let Some(project) = self.project_number(scope)? else { return Ok(false) };
-        let Some(name) = self.facts()?.get::<ProjectFacts>(&scope.0)?.and_then(|facts| facts.name) else {
-            return Ok(false);
-        };
-        let (holders, mut is_there) = (self.holders()?, false);
-        for kind in [Kind::Blob, Kind::Manifest] {
-            // The project's repository names are contiguous.
-            let below = tables::join(&[&tables::holders(digest, kind), name.as_str().as_bytes(), b"/"]);
-            holders.scan(&below, None, |rest, _| {
-                is_there = rest.ends_with(&project.key());
-                Ok(!is_there)
-            })?;
-            if is_there {
-                break;
-            }
-        }
-        Ok(is_there)
-    }
-
     pub(super) fn holders_in(
         &self,
         scope: &ScopeId,
@@ -335,7 +315,7 @@ impl View {
     }
 
     pub(super) fn conflicts(&self, limit: usize) -> Result<Vec<Conflict>, Failure> {
-        let (numbers, records, kept, topics) = (self.numbers()?, self.records()?, self.kept()?, self.topics()?);
+        let (numbers, records, kept, topics) = (self.numbers()?, self.records()?, self.kept()?, self.conflicting()?);
         let library = Library { numbers: &numbers, records: &records };
         let mut conflicts = Vec::new();
         topics.scan(&[], None, |key, number| {

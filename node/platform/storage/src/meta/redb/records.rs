@@ -205,8 +205,7 @@ pub(super) struct Library<'a, T> {
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Library<'_, T> {
     fn at(&self, number: u64) -> Result<Option<StoredRecord>, Failure> {
         let key = number.to_be_bytes();
-        let Some(row) = self.records.raw(&key)? else { return Ok(None) };
-        read_stored(&row).map(Some).map_err(|why| self.records.damaged(&key, why))
+        self.records.with(&key, read_stored)?.transpose().map_err(|why| self.records.damaged(&key, why))
     }
 
     /// Reads by number a record that must exist, because another row references it.
@@ -250,8 +249,8 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
 
     /// Reads a row that is a number.
     pub(super) fn number(&self, key: &[u8]) -> Result<Option<u64>, Failure> {
-        let Some(number) = self.raw(key)? else { return Ok(None) };
-        read_number(&number).map(Some).ok_or_else(|| self.damaged(key, "the number can't be read"))
+        let Some(number) = self.with(key, read_number)? else { return Ok(None) };
+        number.map(Some).ok_or_else(|| self.damaged(key, "the number can't be read"))
     }
 
     /// Reads a topic's view from the table of per-topic state.

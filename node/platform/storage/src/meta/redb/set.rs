@@ -230,8 +230,9 @@ impl ViewStore for &Set<'_, '_> {
 
     fn put_topic(&mut self, topic: &Topic, view: TopicView) {
         self.with(|open| {
-            let key = records::view(open.made(topic)?);
-            open.tables.kept.put(&key, &view)
+            let number = open.made(topic)?;
+            open.tables.index_conflict(topic, view.is_conflict().then_some(number))?;
+            open.tables.kept.put(&records::view(number), &view)
         });
     }
 
@@ -240,6 +241,7 @@ impl ViewStore for &Set<'_, '_> {
             let Some(number) = open.number(topic)? else { return Ok(()) };
             open.last = None;
             open.tables.kept.remove(&records::view(number))?;
+            open.tables.index_conflict(topic, None)?;
             open.tables.topics.remove(&records::topic(topic)).map(drop)
         });
     }

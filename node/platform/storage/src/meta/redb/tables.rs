@@ -6,9 +6,11 @@
 //! Keys are bytes, joined so that key order is listing order. Repository names and tags contain no NUL, so NUL
 //! terminates them. A digest's first key byte gives its length, so it needs no terminator.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use base::cost::{CostUnit, spend};
 use bytes::Bytes;
 use protocol::record::ScopeId;
 use protocol::{Digest, ProjectName, RepositoryName, Tag, Timestamp};
@@ -21,6 +23,7 @@ use serde::de::DeserializeOwned;
 
 use super::changes;
 use super::failure::Failure;
+use super::recent_rows::RecentRows;
 use super::row_cache::{ChangedKeys, PullTable};
 use crate::meta::{Listing, ListingRange, rows};
 
@@ -54,6 +57,7 @@ macro_rules! tables {
             pub(super) fn write(transaction: &'t WriteTransaction) -> Result<Self, Failure> {
                 let mut all = Self { $($field: Rows::new(transaction.open_table(TableDefinition::new($name))?, $name),)+ };
                 $($(all.$field.changed_keys = Some((PullTable::$kept, ChangedKeys::default()));)?)+
+                $(all.$field.recent = Some(RefCell::default());)+
                 Ok(all)
             }
 
@@ -118,6 +122,8 @@ tables! {
     records = "records_1";
     /// [`super::records::topic`] → its number, eight bytes.
     topics = "record_topics_1";
+    /// The same for the topics with several live heads.
+    conflicting = "topics_conflicting_1";
     /// Per-topic state, by topic number: [`super::records::view`] → [`protocol::view::TopicView`],
     /// [`super::records::version`] → [`super::records::VersionRow`], [`super::records::head`] → nothing.
     kept = "topics_kept_1";
@@ -165,7 +171,11 @@ tables! {
     repository_ids = "repository_ids_1";
     /// [`project_repository`] → name of a repository, by project, newest first.
     project_repositories = "project_repositories_2";
-    /// [`shelved`] → digest of a listed artifact, by repository, most recently pushed first.
+    /// The totals of each project and of the site, and their repositories by last update (`list_index.rs`).
+    repository_times = "repository_times_1";
+    /// [`shelved`] of a tag → its name.
+    tag_times = "tag_times_1";
+    /// [`shelved`] → [`super::list_index::ShelfRow`]: the listed artifacts by repository, most recently pushed first.
     shelf = "artifact_shelf_2";
     /// [`tag`] → [`rows::TagRow`].
     tags = "tags_2", Tags;
@@ -341,9 +351,9 @@ pub(super) fn project_repository(project: ProjectNumber, id: u32) -> Vec<u8> {
     join(&[&project.key(), &repository_id(id)])
 }
 
-/// The key of a listed artifact, newest first.
+/// The key of a listed artifact or tag, newest first.
 pub(super) fn shelved(at: &StoredRepository, pushed: Timestamp, id: u32) -> Vec<u8> {
-    join(&[&repository(at), &(u64::MAX - pushed.0).to_be_bytes(), &(u32::MAX - id).to_be_bytes()])
+    join(&[&repository(at), &super::list_index::newest_first(pushed, id)])
 }
 
 /// The prefix of all keys of one repository.
@@ -512,11 +522,13 @@ pub(super) struct Rows<T> {
     changed_keys: Option<(PullTable, ChangedKeys)>,
     /// Set in a write transaction of a cluster's leader.
     captured: Option<Vec<u8>>,
+    /// Set in a write transaction.
+    recent: Option<RefCell<RecentRows>>,
 }
 
 impl<T> Rows<T> {
     const fn new(table: T, name: &'static str) -> Self {
-        Self { table, name, changed: false, changed_keys: None, captured: None }
+        Self { table, name, changed: false, changed_keys: None, captured: None, recent: None }
     }
 
     /// The error for a row that can't be read.
@@ -526,12 +538,24 @@ impl<T> Rows<T> {
 }
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
+    /// Passes the value of a row to `read`. Returns `None` if there is no such row.
+    pub(super) fn with<V>(&self, key: &[u8], read: impl FnOnce(&[u8]) -> V) -> Result<Option<V>, Failure> {
+        spend(CostUnit::StoreRow, 1);
+        let mut recent = self.recent.as_ref().and_then(|recent| recent.try_borrow_mut().ok());
+        if let Some(row) = recent.as_mut().and_then(|recent| recent.get(key)) {
+            return Ok(row.value().map(read));
+        }
+        let row = self.table.get(key)?;
+        let value = row.as_ref().map(|row| row.value());
+        if let Some(recent) = &mut recent {
+            recent.put(key, value);
+        }
+        Ok(value.map(read))
+    }
+
     /// Reads a row.
     pub(super) fn get<V: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<V>, Failure> {
-        match self.table.get(key)? {
-            Some(value) => rows::decode(value.value()).map(Some).map_err(|why| self.damaged(key, &why)),
-            None => Ok(None),
-        }
+        self.with(key, |value| rows::decode(value).map_err(|why| self.damaged(key, &why)))?.transpose()
     }
 
     /// Reads a row that must exist, because another row references it.
@@ -541,12 +565,12 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
 
     /// Reads a value as raw bytes.
     pub(super) fn raw(&self, key: &[u8]) -> Result<Option<Bytes>, Failure> {
-        Ok(self.table.get(key)?.map(|value| Bytes::copy_from_slice(value.value())))
+        self.with(key, Bytes::copy_from_slice)
     }
 
     /// Whether there is a row.
     pub(super) fn has(&self, key: &[u8]) -> Result<bool, Failure> {
-        Ok(self.table.get(key)?.is_some())
+        Ok(self.with(key, |_| ())?.is_some())
     }
 
     /// Returns the number of rows, without a scan.
@@ -562,12 +586,35 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
         after: Option<&[u8]>,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool, Failure>,
     ) -> Result<(), Failure> {
-        let start = after.map_or_else(|| prefix.to_vec(), |after| join(&[prefix, after]));
-        let bound = if after.is_some() { Bound::Excluded(&*start) } else { Bound::Included(&*start) };
+        let start = after.map(|after| join(&[prefix, after]));
+        let bound = start.as_deref().map_or(Bound::Included(prefix), Bound::Excluded);
         for entry in self.table.range::<&[u8]>((bound, Bound::Unbounded))? {
+            spend(CostUnit::StoreRow, 1);
             let (key, value) = entry?;
             let Some(rest) = key.value().strip_prefix(prefix) else { break };
             if !visit(rest, value.value())? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Like [`Rows::scan`], from the first row with this prefix, or `backwards` from the last.
+    pub(super) fn walk(
+        &self,
+        prefix: &[u8],
+        backwards: bool,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool, Failure>,
+    ) -> Result<(), Failure> {
+        if !backwards {
+            return self.scan(prefix, None, visit);
+        }
+        let end = prefix.iter().rposition(|byte| *byte < u8::MAX).map(|at| join(&[&prefix[..at], &[prefix[at] + 1]]));
+        let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        for row in self.table.range::<&[u8]>((Bound::Included(prefix), end))?.rev() {
+            spend(CostUnit::StoreRow, 1);
+            let (key, value) = row?;
+            if !visit(&key.value()[prefix.len()..], value.value())? {
                 break;
             }
         }
@@ -622,25 +669,24 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
         Ok(any)
     }
 
-    /// Returns the items in a range of the rows with this prefix. `item` gets the key without the prefix, and the
-    /// value.
+    /// Returns a range of the rows with this prefix whose value `counts`. `item` gets the key without the prefix, and
+    /// the value.
     pub(super) fn slice<I>(
         &self,
-        prefix: &[u8],
+        (prefix, backwards): (&[u8], bool),
         slice: ListingRange,
+        counts: impl Fn(&[u8]) -> bool,
         mut item: impl FnMut(&[u8], &[u8]) -> Result<I, String>,
     ) -> Result<Vec<I>, Failure> {
-        let (mut items, mut left) = (Vec::new(), slice.offset);
-        self.scan(prefix, None, |rest, value| {
-            if items.len() >= slice.limit {
-                return Ok(false);
+        let (mut items, mut seen) = (Vec::new(), 0);
+        self.walk(prefix, backwards, |rest, value| {
+            if counts(value) && items.len() < slice.limit {
+                if seen >= slice.offset {
+                    items.push(item(rest, value).map_err(|why| self.damaged(&join(&[prefix, rest]), &why))?);
+                }
+                seen += 1;
             }
-            if left > 0 {
-                left -= 1;
-                return Ok(true);
-            }
-            items.push(item(rest, value).map_err(|why| self.damaged(&join(&[prefix, rest]), &why))?);
-            Ok(true)
+            Ok(items.len() < slice.limit)
         })?;
         Ok(items)
     }
@@ -695,7 +741,10 @@ impl Rows<Writable<'_>> {
         }
     }
 
-    fn record_change(&mut self, key: &[u8]) {
+    fn record_change(&mut self, key: &[u8], value: Option<&[u8]>) {
+        if let Some(recent) = &mut self.recent {
+            recent.get_mut().put(key, value);
+        }
         self.changed = true;
         if let Some((_, keys)) = &mut self.changed_keys {
             keys.add(key);
@@ -718,7 +767,7 @@ impl Rows<Writable<'_>> {
 
     /// Writes bytes as they are.
     pub(super) fn put_raw(&mut self, key: &[u8], value: &[u8]) -> Result<(), Failure> {
-        self.record_change(key);
+        self.record_change(key, Some(value));
         self.capture(changes::PUT, key, value);
         self.table.insert(key, value)?;
         Ok(())
@@ -734,7 +783,7 @@ impl Rows<Writable<'_>> {
         let there = self.table.remove(key)?.is_some();
         if there {
             self.capture(changes::REMOVE, key, &[]);
-            self.record_change(key);
+            self.record_change(key, None);
         }
         Ok(there)
     }
@@ -771,6 +820,7 @@ impl Rows<Writable<'_>> {
             false
         })?;
         self.changed |= removed;
+        self.recent = self.recent.take().map(|_| RefCell::default());
         self.capture(changes::REMOVE_THROUGH, key, &[]);
         if let Some((_, keys)) = &mut self.changed_keys {
             *keys = ChangedKeys::All;

@@ -162,6 +162,32 @@ async fn a_store_of_this_format_without_rows_for_remote_manifests_gets_them() {
 }
 
 #[tokio::test]
+async fn conflicts_in_an_earlier_format_are_listed() {
+    let disk = MemoryDisk::default();
+    let (site, meta, scope) = open(&disk);
+    site.project("shop").await;
+    push(&site, "shop/till").await;
+    let name = repository("shop/till");
+    let topic = protocol::view::Topic::tag(meta.scope(&name.project()).await.unwrap().unwrap(), &name, &tag("t"));
+    let disputed = topic.clone();
+    let written = meta.write(move |writing| {
+        // Another incarnation, which has not seen the first version.
+        writing.author_state = writing.author.take_up(writing.author_state.last);
+        let value = crate::meta::author::tagged(Some(blob("other")), writing.tagging(disputed.scope, true)?.unwrap());
+        writing.write_trust_record(disputed.clone(), Some(value), Some(&[]), at(400), &act(20))?;
+        writing.tables.conflicting.remove_below(&[])
+    });
+    written.await.unwrap();
+    age(&meta);
+    drop((site, meta));
+    assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
+    let (site, meta, scope) = open(&disk);
+    assert_eq!(Vec::from_iter(meta.conflicts(9).await.unwrap().into_iter().map(|conflict| conflict.topic)), [topic]);
+    drop((site, meta));
+    assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
+}
+
+#[tokio::test]
 async fn projects_that_shared_their_rows_get_what_their_records_keep() {
     let disk = MemoryDisk::default();
     let (site, meta, scope) = open(&disk);

@@ -44,7 +44,7 @@ impl MetaStore {
     /// Whether any repository of a scope's project holds the bytes, as a blob or a manifest, even if the project has
     /// lost its name.
     pub fn is_in_project<'a>(&'a self, digest: &'a Digest, project: &'a ScopeId) -> MetaFuture<'a, bool> {
-        self.read(|view| view.is_in_project(digest, project))
+        self.read(|view| Ok(view.are_in_project(std::slice::from_ref(digest), project)? == [true]))
     }
 
     /// Links durable bytes into a repository. Writes the link, the lease and a GC candidate due when the lease ends.
