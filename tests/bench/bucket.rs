@@ -63,19 +63,24 @@ fn transfers(ground: &Ground, plan: &Plan, store: &ObjectStore, report: &mut Rep
         "cache": {"blobdescriptor": "inmemory"},
     });
     let variant = variant(store, &[("REGISTRY_STORAGE", &storage.to_string())]);
+    plan.warm(ground)?;
     let field = Field::start_as(ground, "bucket", &[Portolan, Registry], &variant);
     for (size, count, clients, unit) in [
-        (plan.small, plan.pushes / 5, CLIENTS, Unit::Requests),
-        (plan.layer, 12, 3, Unit::Bytes),
+        (plan.small, plan.pushes / 10, CLIENTS, Unit::Requests),
+        (plan.layer, 6, 3, Unit::Bytes),
         (plan.weighed, 1, 1, Unit::Bytes),
     ] {
+        let case = format!("{count} × {}, {clients} {}", Plan::size(size), plural(clients));
+        if !plan.wants_case(&case) {
+            continue;
+        }
         let mut source = Source::new(20, size);
         let blobs: Vec<_> = (0..plan.rounds).map(|_| source.blobs(count)).collect();
         let pushes =
             field.rounds(plan.rounds, |_| true, |round, server| push_all(server, clients, &blobs[round], plan.style));
         let pulls = field.rounds(plan.rounds, |_| true, |round, server| pull_cold(server, clients, &blobs[round]));
         for (way, series, bar) in [("push into", pushes, 2.0), ("cold pull from", pulls, 1.0)] {
-            let what = format!("{way} a bucket, {count} × {}, {clients} {}", Plan::size(size), plural(clients));
+            let what = format!("{way} a bucket, {case}");
             let rate = ratio(&series, Portolan, Registry, Sample::per_second);
             report.bar(&what, "rate / docker-registry", Bar::AtLeast(bar), " ×", rate);
             report.figures(&what, unit, &series);

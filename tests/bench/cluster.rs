@@ -12,17 +12,16 @@ use crate::bucket::{variant, with_store};
 use crate::client::Client;
 use crate::contest::{Field, Spread, ratio};
 use crate::data::{Image, Source};
+use crate::generator::{Load, wrk};
 use crate::load::{Sample, now};
 use crate::plan::{Plan, Row};
-use crate::pull::{MANIFEST_CLIENTS, SMALL_BLOBS, SMALL_CLIENTS, ends_in, fill_manifests, repeat_until, tag};
+use crate::pull::{MANIFEST_CLIENTS, SMALL_BLOBS, SMALL_CLIENTS, fill_manifests, tag};
 use crate::push::fill;
 use crate::report::{Bar, Report, Unit};
 use crate::server::Contestant::{Follower, Portolan};
 use crate::server::{Ground, Server};
 
 const APP: &str = "library/app";
-
-type Pull<'a> = &'a (dyn Fn(&mut Client<'_>, usize) -> io::Result<u64> + Sync);
 
 /// Measures the rows that the plan wants.
 pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
@@ -48,41 +47,35 @@ fn warm_pulls(ground: &Ground, plan: &Plan, space: &Space, store: &ObjectStore, 
     let leader = Server::start_as(ground, "site", Portolan, &variant)?;
     let mut field = Field::start(ground, "lone", &[Portolan]);
     field.add(Server::start_as(ground, "site", Follower, &variant)?);
-    let image = Image::over(Source::new(23, plan.small).blobs(SMALL_BLOBS));
+    let blobs = Source::new(23, plan.small).blobs(SMALL_BLOBS);
+    let image = Image::over(blobs[..4].to_vec());
     let tags: Vec<String> = (0..plan.manifests / 10).map(tag).collect();
-    let digest = image.digest().to_string();
     field.prepare(|server| {
+        fill(server, &blobs)?;
         fill(server, &image.blobs)?;
-        Client::connect(server)?.push_manifest(&image.manifest, "image", &[])?;
-        fill_manifests(server, tags.len())
+        fill_manifests(server, tags.len())?;
+        let mut client = Client::connect(server)?;
+        client.push_manifest(&image.manifest, "image", &[])?;
+        blobs.iter().try_for_each(|blob| client.pull_blob(blob, None).map(drop))?;
+        tags.iter().try_for_each(|tag| client.pull_manifest(tag).map(drop))
     });
-    let by_tag: Pull<'_> = &|client, number| client.pull_manifest(&tags[number % tags.len()]);
-    let rows: [(&str, usize, f64, Pull<'_>); 4] = [
-        ("blob by digest", SMALL_CLIENTS, 0.95, &|client, number| {
-            client.pull_blob(&image.blobs[number % SMALL_BLOBS], None)
-        }),
-        ("manifest by digest", MANIFEST_CLIENTS, 0.95, &|client, _| client.pull_manifest(&digest)),
-        ("manifest by tag", MANIFEST_CLIENTS, 0.7, by_tag),
-        ("manifest by tag", SMALL_CLIENTS, 0.7, by_tag),
-    ];
-    for (name, clients, bar, pull) in rows {
-        field.prepare(|server| {
-            let mut client = Client::connect(server)?;
-            (0..tags.len().max(SMALL_BLOBS)).try_for_each(|number| pull(&mut client, number).map(drop))
-        });
-        let series = field.rounds(
-            plan.rounds,
-            |_| true,
-            |_, server| repeat_until(server, clients, &ends_in(plan.seconds / 2), pull),
-        );
-        let what = format!("GET {name} at a follower, {clients} connections");
-        report.bar(
-            &what,
-            "rate / a lone node",
-            Bar::AtLeast(bar),
-            " ×",
-            ratio(&series, Follower, Portolan, Sample::per_second),
-        );
+    let blobs: Vec<_> = blobs.iter().map(|blob| leader.blob_target(&blob.digest)).collect();
+    let by_digest = vec![leader.manifest_target(&image.digest().to_string())];
+    let by_tag: Vec<_> = tags.iter().map(|tag| leader.manifest_target(tag)).collect();
+    for (name, paths, body, connections, bar) in [
+        ("blob by digest", &blobs, plan.small, SMALL_CLIENTS, 0.95),
+        ("manifest by digest", &by_digest, image.manifest.len(), MANIFEST_CLIENTS, 0.95),
+        ("manifest by tag", &by_tag, image.manifest.len(), MANIFEST_CLIENTS, 0.7),
+        ("manifest by tag", &by_tag, image.manifest.len(), SMALL_CLIENTS, 0.7),
+    ] {
+        let what = format!("GET {name} at a follower, {connections} connections");
+        if !plan.wants_case(&what) {
+            continue;
+        }
+        let load = Load { paths, connections, time: plan.seconds / 2, body };
+        let series = field.rounds(plan.rounds, |_| true, |_, server| wrk(server, &load));
+        let rate = ratio(&series, Follower, Portolan, Sample::per_second);
+        report.bar(&what, "rate / a lone node", Bar::AtLeast(bar), " ×", rate);
         report.figures(&what, Unit::Requests, &series);
     }
     field.remove().and(leader.remove())
