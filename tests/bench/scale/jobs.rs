@@ -50,7 +50,7 @@ const ALL: &[Work] = &[
     repeated("plan of a policy, one repository", |at| expect(&at.plan(&["deep"])?, "images", at.tenths(1))),
     repeated("plan of a policy, many repositories", |at| expect(&at.plan(&["p0", "p1"])?, "images", at.tenths(1))),
     repeated("dry run of retention, one repository", |at| at.retention("deep", true, at.tenths(1) - 10)),
-    repeated("dry run of retention, many repositories", |at| at.retention("wide", true, at.tenths(4) / 10 * 9)),
+    repeated("dry run of retention, many repositories", |at| at.retention("wide", true, at.tenths(4) - at.tenths(4).div_ceil(100) * 10)),
     repeated("search for untagged manifests", |at| at.job("delete-untagged", &json!({"older_than": "1d"})).map(drop)),
     repeated("scrub", |at| expect(&at.job("scrub", &json!({}))?, "blobs", at.site.manifests)),
     repeated("first snapshot", |at| at.first_snapshot()),
