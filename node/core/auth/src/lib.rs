@@ -262,12 +262,6 @@ impl Principal {
         self.pass.as_ref().is_some_and(|pass| pass.project == project && pass.repository == *repository)
     }
 
-    /// Whether the credential is a scanner's pass.
-    #[must_use]
-    pub const fn is_scanner(&self) -> bool {
-        self.pass.is_some()
-    }
-
     /// Whether the credential's scopes cover this repository, with any actions.
     #[must_use]
     pub fn scope_names(&self, repository: &RepositoryName) -> bool {

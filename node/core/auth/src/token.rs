@@ -5,9 +5,9 @@
 //! `docs/internals/why/access.md`. A token is valid for minutes, at this site, for its scopes, and only while it carries the
 //! account's current generation.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
+use base::FastMap;
 use base::cost::Mutex;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -15,6 +15,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
+use subtle::ConstantTimeEq as _;
 
 use crate::TokenScope;
 
@@ -64,12 +65,22 @@ const REMEMBERED: usize = 4096;
 /// Longer tokens are not cached: anybody can request one with many long scopes.
 const REMEMBERED_LEN: usize = 1024;
 
-/// A token parser that caches recent claims, because a client presents the same token on every request of a pull. The
-/// MAC is verified each time; only the parsing is saved.
-#[derive(Debug)]
+/// A MAC in base64url.
+type EncodedMac = [u8; 43];
+
+/// The MAC and the claims of verified tokens, by the text before the MAC.
+type Verified = FastMap<Box<[u8]>, (EncodedMac, Arc<Claims>)>;
+
+/// A token parser that caches verified tokens, because a client presents the same one on every request of a pull.
 pub(super) struct Reader {
     key: Key,
-    read: Mutex<HashMap<[u8; 32], Arc<Claims>>>,
+    read: Mutex<Verified>,
+}
+
+impl std::fmt::Debug for Reader {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("[tokens]")
+    }
 }
 
 impl Reader {
@@ -85,11 +96,13 @@ impl Reader {
 
     /// Verifies and parses a token: `None` unless our key signed it. The caller checks expiry and audience.
     pub(super) fn open(&self, token: &str) -> Option<Arc<Claims>> {
-        let (payload, mac) = self.key.verified(token)?;
-        if let Some(claims) = self.read.lock().get(&mac) {
+        let (signed, mac): (_, &EncodedMac) = token.as_bytes().split_last_chunk()?;
+        if let Some((known, claims)) = self.read.lock().get(signed)
+            && is_same(known, mac)
+        {
             return Some(Arc::clone(claims));
         }
-        let claims = Arc::new(read(payload)?);
+        let claims = Arc::new(self.key.open(token)?);
         if token.len() > REMEMBERED_LEN {
             return Some(claims);
         }
@@ -97,13 +110,14 @@ impl Reader {
         if read.len() >= REMEMBERED {
             read.clear();
         }
-        read.insert(mac, Arc::clone(&claims));
+        read.insert(signed.into(), (*mac, Arc::clone(&claims)));
         Some(claims)
     }
 }
 
-fn read(payload: &str) -> Option<Claims> {
-    serde_json::from_slice(&BASE64.decode(payload).ok()?).ok()
+/// Compares in constant time.
+fn is_same(known: &EncodedMac, shown: &EncodedMac) -> bool {
+    known.iter().zip(shown).fold(0_u8, |difference, (a, b)| difference | (a ^ b)).ct_eq(&0).into()
 }
 
 /// The key that signs and verifies tokens.
@@ -146,13 +160,7 @@ impl Key {
     }
 
     /// Verifies and parses a token: `None` unless this key signed it. The caller checks expiry and audience.
-    #[cfg(test)]
     pub(super) fn open(&self, token: &str) -> Option<Claims> {
-        self.verified(token).and_then(|(payload, _)| read(payload))
-    }
-
-    /// Returns the payload and MAC of a token signed by this key.
-    fn verified<'t>(&self, token: &'t str) -> Option<(&'t str, [u8; 32])> {
         if token.len() > MAX_LEN {
             return None;
         }
@@ -162,7 +170,7 @@ impl Key {
         if len != tag.len() || !self.verify(signed.as_bytes(), &tag) {
             return None;
         }
-        Some((signed.strip_prefix("v1.")?, tag))
+        serde_json::from_slice(&BASE64.decode(signed.strip_prefix("v1.")?).ok()?).ok()
     }
 }
 
@@ -213,6 +221,18 @@ mod tests {
         for claims in [claims(), Claims { scopes: vec![TokenScope::Catalog; 64].into(), ..claims() }] {
             assert_eq!(*reader.open(&reader.sign(&claims).unwrap()).unwrap(), claims);
             assert_eq!(reader.read.lock().len(), 1);
+        }
+    }
+
+    #[test]
+    fn a_remembered_token_admits_no_other() {
+        let reader = Reader::new(Key::new(&[7; 32]).unwrap());
+        let token = reader.sign(&claims()).unwrap();
+        for at in 0..token.len() {
+            assert_eq!(*reader.open(&token).unwrap(), claims());
+            let mut changed = token.clone();
+            changed.replace_range(at..=at, if token[at..].starts_with('A') { "Q" } else { "A" });
+            assert!(reader.open(&changed).is_none() && reader.open(&token[..at]).is_none(), "{changed}");
         }
     }
 

@@ -376,7 +376,7 @@ impl ProxyCache {
     /// one first, so that patterns, lists and the store see one repository.
     pub fn proxied(&self, repository: &RepositoryName) -> Option<ProxiedRepository> {
         self.0.parts.model.read(|snapshot| {
-            let project = snapshot.project(&repository.project())?;
+            let project = snapshot.project_of_repository(repository)?;
             let proxied = project.proxied.clone()?;
             let upstreams = proxied.upstreams.iter().filter_map(|id| snapshot.upstreams().get(*id).cloned()).collect();
             let (repository, short) = match snapshot.both_names(repository) {

@@ -122,7 +122,7 @@ impl Content {
         digest: &Digest,
     ) -> Result<ReadableBlob, BlobError> {
         let found = self.read_blob_by_name(permit, proxied, digest).await?;
-        self.if_permitted(permit, found).await?.ok_or(BlobError::Unknown)
+        self.if_permitted(permit, found)?.ok_or(BlobError::Unknown)
     }
 
     async fn read_blob_by_name(
@@ -160,7 +160,7 @@ impl Content {
             return Ok(None);
         }
         let url = self.store.signed_url(digest).await.map_err(InternalError::from)?;
-        Ok(self.if_permitted(permit, url).await?.flatten())
+        Ok(self.if_permitted(permit, url)?.flatten())
     }
 
     /// Opens a blob that this site stores, once all of it is on the disk.

@@ -131,7 +131,7 @@ impl Content {
         // Content pushed before the project became a proxy takes precedence.
         for name in proxied.repositories() {
             if let Some(own) = self.pushed_manifest(name, reference).await? {
-                return self.if_permitted(permit, own.into()).await?.ok_or(ManifestError::Unknown);
+                return self.if_permitted(permit, own.into())?.ok_or(ManifestError::Unknown);
             }
         }
         let asked = without_slot(Box::pin(self.cache.manifest(&proxied, reference, head)));
@@ -146,7 +146,7 @@ impl Content {
     ) -> Result<StoredManifest, ManifestError> {
         match self.pushed_manifest(permit.repository(), reference).await {
             Err(ManifestError::Fetch(FetchError::Absent)) => Err(ManifestError::Unknown),
-            found => self.if_permitted(permit, found?).await?.flatten().ok_or(ManifestError::Unknown),
+            found => self.if_permitted(permit, found?)?.flatten().ok_or(ManifestError::Unknown),
         }
     }
 
@@ -171,9 +171,9 @@ impl Content {
 
     /// Returns a value just read by the permit's name, unless that name has passed to another project. The store learns
     /// of that before the model, which issues the permits.
-    pub async fn if_permitted<T>(&self, permit: &Permit<PullRight>, read: T) -> Result<Option<T>, InternalError> {
+    pub fn if_permitted<T>(&self, permit: &Permit<PullRight>, read: T) -> Result<Option<T>, InternalError> {
         let Some(project) = permit.project() else { return Ok(Some(read)) };
-        Ok(self.projects.keeps_name(project, &permit.repository().project()).await?.then_some(read))
+        Ok((self.store.meta().scope_of_repository(permit.repository())? == Some(project)).then_some(read))
     }
 
     /// Publishes a manifest, after fetching the parts of it that are only at other sites.

@@ -61,7 +61,7 @@ pub struct ModelSnapshot {
     block: IdBlock,
     last: u64,
     ids: BTreeMap<IdOf, u32>,
-    projects: BTreeMap<ProjectName, Arc<ProjectEntry>>,
+    projects: BTreeMap<Arc<str>, Arc<ProjectEntry>>,
     pub(super) project_ids: IdIndex<ScopeId, ProjectEntry>,
     scopes: BTreeMap<ScopeId, ProjectName>,
     pub(super) accounts: DetailIndex,
@@ -313,9 +313,9 @@ impl ModelSnapshot {
     /// Sets the project of a scope, and returns the scope that its name referred to before.
     fn set_project(&mut self, scope: ScopeId, value: Option<Value>) -> Option<ScopeId> {
         if let Some(name) = self.scopes.remove(&scope)
-            && self.projects.get(&name).is_some_and(|old| old.scope == scope)
+            && self.projects.get(name.as_str()).is_some_and(|old| old.scope == scope)
         {
-            self.projects.remove(&name);
+            self.projects.remove(name.as_str());
         }
         let Some(Value::Project(ProjectValue { name, nonce, life: ProjectLife::Open(settings) })) = value else {
             self.project_ids.take(&scope, None);
@@ -326,7 +326,7 @@ impl ModelSnapshot {
         let proxied = ProxySettings::of(&settings).map(Arc::new);
         let entry = Arc::new(ProjectEntry { name: name.clone(), scope, nonce, settings, proxied });
         self.project_ids.take(&scope, Some(Arc::clone(&entry)));
-        self.projects.insert(name, entry).map(|before| before.scope)
+        self.projects.insert(name.as_str().into(), entry).map(|before| before.scope)
     }
 
     fn take_user(&mut self, name: &Arc<str>, value: Option<Value>) {
@@ -386,7 +386,13 @@ impl ModelSnapshot {
     /// A project by name.
     #[must_use]
     pub fn project(&self, name: &ProjectName) -> Option<&Arc<ProjectEntry>> {
-        self.projects.get(name)
+        self.projects.get(name.as_str())
+    }
+
+    /// The project that a repository's name begins with.
+    #[must_use]
+    pub fn project_of_repository(&self, repository: &RepositoryName) -> Option<&Arc<ProjectEntry>> {
+        self.projects.get(repository.project_str())
     }
 
     /// Whether a project is a proxy for other registries, to which nobody can push.
@@ -404,7 +410,7 @@ impl ModelSnapshot {
     /// The open project of a scope.
     #[must_use]
     pub fn project_of(&self, scope: &ScopeId) -> Option<&Arc<ProjectEntry>> {
-        self.projects.get(self.scopes.get(scope)?)
+        self.project(self.scopes.get(scope)?)
     }
 
     /// All projects by name.

@@ -202,7 +202,7 @@ impl Registry {
     pub async fn blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.gates.admit_blob(permit, digest).await?;
         let found = self.content.blob_by_name(permit, digest).await?;
-        self.content.if_permitted(permit, found).await?.ok_or(BlobError::Unknown)
+        self.content.if_permitted(permit, found)?.ok_or(BlobError::Unknown)
     }
 
     /// Counts a pull that served the manifest's content, not just its name.

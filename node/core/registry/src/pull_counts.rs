@@ -3,9 +3,10 @@
 //! State: the unwritten counts, of which a crash loses a few seconds. If too many distinct manifests are pulled between
 //! two batches, the excess counts are dropped and their number is logged.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use base::FastMap;
 use base::cost::Mutex;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use storage::meta::{ManifestPulls, MetaError, MetaStore};
@@ -26,7 +27,7 @@ pub(super) type Counted = (Key, (u64, Timestamp));
 /// The pulls since the last batch.
 #[derive(Debug, Default)]
 pub(super) struct PullLog {
-    counted: Mutex<HashMap<Key, (u64, Timestamp)>>,
+    counted: Mutex<FastMap<Key, (u64, Timestamp)>>,
     dropped: AtomicU64,
 }
 

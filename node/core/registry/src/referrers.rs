@@ -58,7 +58,7 @@ impl Registry {
             Some(listing) => listing?,
             None => Box::pin(self.pushed_referrers(repository, subject, artifact_type, page)).await?,
         };
-        let listing = self.content.if_permitted(permit, listing).await?.ok_or(ManifestError::Unknown)?;
+        let listing = self.content.if_permitted(permit, listing)?.ok_or(ManifestError::Unknown)?;
         Ok(Referrers { listing, filtered: artifact_type.is_some() })
     }
 

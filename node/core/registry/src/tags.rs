@@ -12,7 +12,7 @@ use storage::meta::{DeletedTag, Listing, Page};
 use crate::Registry;
 
 /// Names read at once while a page of the catalog fills.
-const LOOKED_AT_ONCE: usize = 1000;
+const LOOKED_AT_ONCE: usize = 64;
 
 impl Registry {
     /// A page of the tags of a repository, in ASCII order.
@@ -30,7 +30,7 @@ impl Registry {
             return tags;
         }
         let tags = self.store.meta().tags(permit.repository(), page).await.map_err(InternalError::from)?;
-        self.content.if_permitted(permit, tags).await?.flatten().ok_or(TagError::UnknownRepository)
+        self.content.if_permitted(permit, tags)?.flatten().ok_or(TagError::UnknownRepository)
     }
 
     /// Removes a tag; the manifest it named stays.
@@ -63,15 +63,18 @@ impl Registry {
         let mut page = self.page(after, limit);
         let mut seen = Listing { items: Vec::new(), more: false };
         let visibility = self.model.read(|snapshot| permit.visibility().repositories(snapshot, PULL, None));
-        match visibility {
+        let projects = match &visibility {
             VisibleRepositories::Nothing => return Ok(seen),
             VisibleRepositories::Everything => return Ok(self.store.meta().repositories(page).await?),
-            VisibleRepositories::Parts(_) => {}
-        }
+            VisibleRepositories::Parts(parts) => parts.projects(),
+        };
         let wanted = std::mem::replace(&mut page.limit, LOOKED_AT_ONCE);
         loop {
             let listing = self.store.meta().repositories(page.clone()).await?;
-            page.after = listing.items.last().map(|name| name.as_str().to_owned());
+            // The rest of a hidden project is skipped: no name has a character after the tilde.
+            page.after = listing.items.last().map(|name| {
+                if projects.contains(&name.project()) { name.to_string() } else { format!("{}/~", name.project_str()) }
+            });
             for name in listing.items.into_iter().filter(|name| visibility.has(name)) {
                 if seen.items.len() == wanted {
                     seen.more = true;

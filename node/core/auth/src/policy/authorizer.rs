@@ -51,6 +51,13 @@ fn ignores_pulls(snapshot: &ModelSnapshot, account: PrincipalKind) -> bool {
     }
 }
 
+fn allows(snapshot: &ModelSnapshot, principal: &Principal, action: RepositoryAction, name: &RepositoryName) -> bool {
+    let (project, on) = (|| snapshot.project_of_repository(name), AccessTarget::Repository(name));
+    principal.key_allows(action, || project().map(|project| project.scope))
+        && (action != RepositoryAction::Push || project().is_none_or(|project| project.proxied.is_none()))
+        && rights::because_of_any_name(snapshot, principal.kind(), permission_of(action), on).is_some()
+}
+
 /// The authorizer, which issues permits.
 #[derive(Clone, Debug)]
 pub struct Authorizer {
@@ -73,22 +80,19 @@ impl Authorizer {
         principal: &Principal,
         repository: &RepositoryName,
     ) -> Result<Permit<R>, AccessDenial> {
-        let project = |snapshot: &ModelSnapshot| snapshot.project(&repository.project()).map(|project| project.scope);
-        if self.allows(principal, R::ACTION, repository) && principal.scope_allows(R::ACTION, repository) {
-            let (project, ignores_pulls) =
-                self.model.read(|snapshot| (project(snapshot), ignores_pulls(snapshot, principal.kind())));
-            return Ok(Permit { ignores_pulls, ..Permit::new(principal, repository, project) });
-        }
-        if R::ACTION == RepositoryAction::Pull
-            && principal.is_scanner()
-            && let Some(project) = self.model.read(project).filter(|project| principal.scans(*project, repository))
-        {
-            // A scanner pulls for the node itself.
-            let permit = Permit::new(principal, repository, Some(project));
-            let skips = self.model.read(|snapshot| snapshot.configured_flag("scanner_skip_update_pulltime"));
-            return Ok(Permit { holder: PrincipalKind::Operator, ignores_pulls: skips == Some(true), ..permit });
-        }
-        Err(denied(principal))
+        self.model.read(|snapshot| {
+            let project = snapshot.project_of_repository(repository).map(|project| project.scope);
+            let permit = Permit::<R>::new(principal, repository, project);
+            if allows(snapshot, principal, R::ACTION, repository) && principal.scope_allows(R::ACTION, repository) {
+                return Ok(Permit { ignores_pulls: ignores_pulls(snapshot, principal.kind()), ..permit });
+            }
+            if R::ACTION == RepositoryAction::Pull && project.is_some_and(|scope| principal.scans(scope, repository)) {
+                // A scanner pulls for the node itself.
+                let ignores_pulls = snapshot.configured_flag("scanner_skip_update_pulltime") == Some(true);
+                return Ok(Permit { holder: PrincipalKind::Operator, ignores_pulls, ..permit });
+            }
+            Err(denied(principal))
+        })
     }
 
     /// Issues the permit of a replication rule, whose author had rights in all projects. It has no holder, so it gets
@@ -121,12 +125,7 @@ impl Authorizer {
     /// token presented. The token service checks this, so that a token never holds a right that its bearer lacked.
     #[must_use]
     pub fn allows(&self, principal: &Principal, action: RepositoryAction, repository: &RepositoryName) -> bool {
-        let is_others = || self.model.read(|snapshot| snapshot.is_proxy_project(&repository.project()));
-        let project =
-            || self.model.read(|snapshot| snapshot.project(&repository.project()).map(|project| project.scope));
-        principal.key_allows(action, project)
-            && (action != RepositoryAction::Push || !is_others())
-            && self.may(principal, permission_of(action), AccessTarget::Repository(repository))
+        self.model.read(|snapshot| allows(snapshot, principal, action, repository))
     }
 
     /// Whether the account behind `principal` has a permission, regardless of the credential presented.

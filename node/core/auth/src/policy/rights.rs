@@ -36,6 +36,14 @@ impl AccessTarget<'_> {
             Self::Repository(name) => Some(name.project()),
         }
     }
+
+    fn project_in(self, snapshot: &ModelSnapshot) -> Option<&Arc<ProjectEntry>> {
+        match self {
+            Self::System => None,
+            Self::Project(name) => snapshot.project(name),
+            Self::Repository(name) => snapshot.project_of_repository(name),
+        }
+    }
 }
 
 /// The reason that an action is allowed.
@@ -76,11 +84,9 @@ pub fn because(
         return None;
     }
     if is_administrator(snapshot, who) {
-        return own(snapshot, who, permission, on);
+        return Some(if who == PrincipalKind::Operator { Because::Operator } else { Because::Administrator });
     }
-    let project = on.project();
-    let project = project.as_ref().and_then(|name| snapshot.project(name));
-    let public = project.filter(|project| is_open_to_all(project, permission)).map(|_| Because::Public);
+    let public = on.project_in(snapshot).filter(|project| is_open_to_all(project, permission)).map(|_| Because::Public);
     public.or_else(|| own(snapshot, who, permission, on))
 }
 
@@ -116,10 +122,7 @@ pub fn own(
         PrincipalKind::Operator => Some(Because::Operator),
         PrincipalKind::Anonymous => None,
         PrincipalKind::User(_) if is_administrator(snapshot, who) => Some(Because::Administrator),
-        PrincipalKind::User(id) => {
-            let project = on.project()?;
-            by_membership(snapshot, id, snapshot.project(&project)?, permission, on)
-        }
+        PrincipalKind::User(id) => by_membership(snapshot, id, on.project_in(snapshot)?, permission, on),
         PrincipalKind::Robot(id) => by_robot(snapshot, snapshot.robot_by_id(id)?, permission, on),
     }
 }

@@ -7,6 +7,9 @@ use protocol::io::Entropy;
 
 const SLOTS: usize = 1 << 15;
 
+/// The slots that a member may take. With only one, a quarter of 10,000 members would keep replacing each other.
+const WAYS: usize = 8;
+
 /// A hash under a secret key, so that clients can't choose values that collide.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KeyedHasher([u8; 16]);
@@ -25,7 +28,7 @@ impl KeyedHasher {
     }
 }
 
-/// A table of keyed 64-bit hashes, in which a new member replaces the one in its slot.
+/// A table of keyed 64-bit hashes, in which a new member replaces the oldest in its slots.
 #[derive(Debug)]
 pub(super) struct SettledSet {
     hasher: KeyedHasher,
@@ -47,19 +50,19 @@ impl SettledSet {
     /// `None` if the key is in the set.
     pub(super) fn miss(&self, key: impl Hash) -> Option<Unsettled> {
         let hash = self.hasher.hash_one((self.epoch.load(Ordering::Relaxed), key));
-        (self.slot(hash).load(Ordering::Relaxed) != hash).then_some(Unsettled(hash))
+        self.slots_of(hash).iter().all(|slot| slot.load(Ordering::Relaxed) != hash).then_some(Unsettled(hash))
     }
 
     pub(super) fn insert(&self, Unsettled(hash): Unsettled) {
-        self.slot(hash).store(hash, Ordering::Relaxed);
+        self.slots_of(hash).iter().fold(hash, |newer, slot| slot.swap(newer, Ordering::Relaxed));
     }
 
     pub(super) fn clear(&self) {
         self.epoch.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn slot(&self, hash: u64) -> &AtomicU64 {
-        &self.slots[(hash % SLOTS as u64) as usize]
+    fn slots_of(&self, hash: u64) -> &[AtomicU64] {
+        &self.slots[hash as usize % (SLOTS / WAYS) * WAYS..][..WAYS]
     }
 }
 
@@ -67,6 +70,14 @@ impl SettledSet {
 mod tests {
 
     use super::*;
+
+    #[test]
+    fn ten_thousand_members_hardly_replace_each_other() {
+        let set = SettledSet::new(KeyedHasher([1; 16]));
+        let misses = || (0..10_000).filter_map(|n| set.miss(n)).inspect(|key| set.insert(*key)).count();
+        assert_eq!(misses(), 10_000);
+        assert!(misses() < 150);
+    }
 
     #[test]
     fn a_result_from_before_a_clear_is_not_remembered() {

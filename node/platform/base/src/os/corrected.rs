@@ -83,8 +83,8 @@ impl CorrectedClock {
     }
 
     fn put_right(&self, system: Timestamp) -> Timestamp {
-        let (known, now) = (*self.known(), self.monotonic());
-        [known.passed, known.heard].into_iter().flatten().map(|mark| mark.at(now)).fold(system, Timestamp::max)
+        let Known { passed, heard } = *self.known();
+        [passed, heard].into_iter().flatten().map(|mark| mark.at(self.monotonic())).fold(system, Timestamp::max)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The metrics of the HTTP server, and the list of all other sources. Labels are route templates, methods and status classes.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +16,15 @@ use super::{Audience, ClientTotals, Level, MetricSource, Scrape};
 use crate::cost::Mutex;
 
 /// A static string as a label value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Word(&'static str);
+
+/// Each request hashes five words, and no client chooses them, so one byte of each is enough.
+impl Hash for Word {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u8(self.0.bytes().next().unwrap_or_default() ^ self.0.len() as u8);
+    }
+}
 
 impl EncodeLabelValue for Word {
     fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> fmt::Result {

@@ -32,8 +32,22 @@ impl RequestIds {
     pub fn take(&self, fetched: Option<&str>) -> Arc<str> {
         match fetched {
             Some(id) if is_sane(id) => id.into(),
-            Some(_) | None => format!("{:08x}-{:x}", self.prefix, self.next.fetch_add(1, Ordering::Relaxed)).into(),
+            Some(_) | None => self.generate(),
         }
+    }
+
+    fn generate(&self) -> Arc<str> {
+        let (number, mut text) = (self.next.fetch_add(1, Ordering::Relaxed), [b'-'; 25]);
+        let end = 10 + (number | 1).ilog2() as usize / 4;
+        write_hex(&mut text[..8], self.prefix.into());
+        write_hex(&mut text[9..end], number);
+        str::from_utf8(&text[..end]).unwrap_or_default().into()
+    }
+}
+
+fn write_hex(digits: &mut [u8], number: u64) {
+    for (place, digit) in digits.iter_mut().rev().enumerate() {
+        *digit = b"0123456789abcdef"[(number >> (4 * place)) as usize % 16];
     }
 }
 
@@ -61,5 +75,9 @@ mod tests {
         assert_eq!(&*ids.take(Some("")), "00000000-2");
         assert_eq!(&*ids.take(Some(&"a".repeat(65))), "00000000-3");
         assert_eq!(&*ids.take(None), "00000000-4");
+        for number in [0, 15, 16, 0xabc, u64::MAX] {
+            let ids = RequestIds { prefix: 0x0123_abcd, next: number.into() };
+            assert_eq!(*ids.take(None), format!("0123abcd-{number:x}"));
+        }
     }
 }

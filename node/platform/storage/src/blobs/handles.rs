@@ -5,10 +5,10 @@
 //! and an open that began earlier is not cached, which its epoch shows. Other programs and failing disks give no
 //! notice, so a handle expires after one second.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use base::FastMap;
 use base::cost::Mutex;
 use protocol::Digest;
 
@@ -31,7 +31,7 @@ pub(super) struct Handles {
 struct Shard {
     /// Incremented by each [`Handles::forget`].
     epoch: u64,
-    open: HashMap<Digest, Entry>,
+    open: FastMap<Digest, Entry>,
 }
 
 #[derive(Debug)]

@@ -5,11 +5,10 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use protocol::record::ScopeId;
-use protocol::{Digest, ProjectName, Reference, RepositoryName};
-use serde::de::DeserializeOwned;
+use protocol::{Digest, Reference, RepositoryName};
 
 use super::failure::Failure;
-use super::row_cache::{FoundRow, KeptRows, PullTable};
+use super::row_cache::{FoundRow, KeptRows, PullRow, PullTable};
 use super::shared::Shared;
 use super::tables;
 use super::tables::{ProjectNumber, StoredRepository, View};
@@ -43,33 +42,38 @@ impl Shared {
     }
 }
 
+fn decode(table: PullTable, value: Bytes) -> Result<PullRow, String> {
+    Ok(match table {
+        PullTable::Projects => PullRow::Scope(rows::decode::<ProjectRow>(&value)?.scope),
+        PullTable::NamedProjects => {
+            let number = value[..].try_into().map_err(|_| "the number can't be read")?;
+            PullRow::Number(ProjectNumber(u64::from_be_bytes(number)))
+        }
+        PullTable::Tags => PullRow::Target(rows::decode::<TagRow>(&value)?.digest),
+        PullTable::Manifests => PullRow::MediaType(rows::decode::<ManifestRow>(&value)?.media_type),
+        PullTable::ManifestBytes => PullRow::Bytes(value),
+        PullTable::Links => PullRow::Link,
+        PullTable::Held => PullRow::Blob(rows::decode::<HeldRow>(&value)?.blob),
+    })
+}
+
 impl PullRows<'_> {
-    /// Maps a row through `take`. Returns `None` if there is no such row.
-    fn with<T>(
-        &self,
-        table: PullTable,
-        key: &[u8],
-        take: impl FnOnce(&Bytes) -> Result<T, String>,
-    ) -> Result<Option<T>, Failure> {
+    fn get(&self, table: PullTable, key: &[u8]) -> Result<Option<PullRow>, Failure> {
         match self {
-            Self::Kept(rows) => Ok(rows.get(table, key).and_then(|value| take(value).ok())),
+            Self::Kept(rows) => Ok(rows.get(table, key).cloned()),
             Self::Stored(view, found) => {
                 let rows = view.pull_table(table)?;
                 let Some(value) = rows.raw(key)? else { return Ok(None) };
-                let taken = take(&value).map_err(|why| rows.damaged(key, &why))?;
-                found.borrow_mut().push(FoundRow { table, key: key.into(), value });
-                Ok(Some(taken))
+                let value = decode(table, value).map_err(|why| rows.damaged(key, &why))?;
+                found.borrow_mut().push(FoundRow { table, key: key.into(), value: value.clone() });
+                Ok(Some(value))
             }
         }
     }
 
-    fn get<V: DeserializeOwned>(&self, table: PullTable, key: &[u8]) -> Result<Option<V>, Failure> {
-        self.with(table, key, |value| rows::decode(value))
-    }
-
-    /// Requires a row that another row references. Its absence from the database is corruption.
-    fn promised<T>(&self, table: PullTable, key: &[u8], row: Option<T>) -> Result<Option<T>, Failure> {
-        match (self, row) {
+    /// Reads a row that another row references. Its absence from the database is corruption.
+    fn promised(&self, table: PullTable, key: &[u8]) -> Result<Option<PullRow>, Failure> {
+        match (self, self.get(table, key)?) {
             (Self::Stored(view, _), None) => Err(view.pull_table(table)?.damaged(key, "the row is gone")),
             (_, row) => Ok(row),
         }
@@ -77,14 +81,14 @@ impl PullRows<'_> {
 
     /// Resolves a repository in the project that now has its name.
     fn named(&self, name: &RepositoryName) -> Result<Option<StoredRepository>, Failure> {
-        self.with(PullTable::NamedProjects, name.project_str().as_bytes(), |value| {
-            let number = value[..].try_into().map_err(|_| "the number can't be read")?;
-            Ok(StoredRepository { project: ProjectNumber(u64::from_be_bytes(number)), name: name.clone() })
-        })
+        let key = name.project_str().as_bytes();
+        let Some(PullRow::Number(project)) = self.get(PullTable::NamedProjects, key)? else { return Ok(None) };
+        Ok(Some(StoredRepository { project, name: name.clone() }))
     }
 
-    pub(super) fn scope(&self, name: &ProjectName) -> Result<Option<ScopeId>, Failure> {
-        Ok(self.get::<ProjectRow>(PullTable::Projects, name.as_str().as_bytes())?.map(|row| row.scope))
+    pub(super) fn scope(&self, project: &str) -> Result<Option<ScopeId>, Failure> {
+        let Some(PullRow::Scope(scope)) = self.get(PullTable::Projects, project.as_bytes())? else { return Ok(None) };
+        Ok(Some(scope))
     }
 
     pub(super) fn manifest(
@@ -93,28 +97,27 @@ impl PullRows<'_> {
         reference: &Reference,
     ) -> Result<Option<StoredManifest>, Failure> {
         let Some(at) = self.named(repository)? else { return Ok(None) };
-        let digest = match reference {
-            Reference::Digest(digest) => Some(*digest),
-            Reference::Tag(tag) => self.get::<TagRow>(PullTable::Tags, &tables::tag(&at, tag))?.map(|row| row.digest),
+        let target = match reference {
+            Reference::Digest(digest) => Some(PullRow::Target(*digest)),
+            Reference::Tag(tag) => self.get(PullTable::Tags, &tables::tag(&at, tag))?,
         };
-        let Some(digest) = digest else { return Ok(None) };
+        let Some(PullRow::Target(digest)) = target else { return Ok(None) };
         let key = tables::item(&at, &digest);
-        let Some(row) = self.get::<ManifestRow>(PullTable::Manifests, &key)? else { return Ok(None) };
+        let Some(PullRow::MediaType(media_type)) = self.get(PullTable::Manifests, &key)? else { return Ok(None) };
         let key = digest_of_item(&key, &digest);
-        let bytes = self.with(PullTable::ManifestBytes, key, |bytes| Ok(bytes.clone()))?;
-        let bytes = self.promised(PullTable::ManifestBytes, key, bytes)?;
-        Ok(bytes.map(|bytes| StoredManifest { digest, media_type: row.media_type, bytes }))
+        let Some(PullRow::Bytes(bytes)) = self.promised(PullTable::ManifestBytes, key)? else { return Ok(None) };
+        Ok(Some(StoredManifest { digest, media_type, bytes }))
     }
 
     pub(super) fn blob(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<BlobRow>, Failure> {
         let Some(at) = self.named(repository)? else { return Ok(None) };
         let key = tables::item(&at, digest);
-        if self.with(PullTable::Links, &key, |_| Ok(()))?.is_none() {
+        if self.get(PullTable::Links, &key)?.is_none() {
             return Ok(None);
         }
         let key = digest_of_item(&key, digest);
-        let row = self.get::<HeldRow>(PullTable::Held, key)?;
-        Ok(self.promised(PullTable::Held, key, row)?.map(|row| row.blob))
+        let Some(PullRow::Blob(blob)) = self.promised(PullTable::Held, key)? else { return Ok(None) };
+        Ok(Some(blob))
     }
 }
 

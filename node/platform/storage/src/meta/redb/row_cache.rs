@@ -5,11 +5,17 @@
 //! one lock are one state of the store. Absent rows are not cached. Neither are rights: each pull gets its permit
 //! first.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::RwLockWriteGuard;
 
+use base::FastMap;
 use base::cost::RwLock;
 use bytes::Bytes;
+use protocol::record::ScopeId;
+use protocol::{Digest, MediaType};
+
+use super::tables::ProjectNumber;
+use crate::meta::BlobRow;
 
 /// A table whose rows are cached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +29,18 @@ pub(super) enum PullTable {
     Held,
 }
 
+/// The decoded part of a row that pulls need. There is one variant for each [`PullTable`].
+#[derive(Clone, Debug)]
+pub(super) enum PullRow {
+    Scope(ScopeId),
+    Number(ProjectNumber),
+    Target(Digest),
+    MediaType(MediaType),
+    Bytes(Bytes),
+    Link,
+    Blob(BlobRow),
+}
+
 /// The number of [`PullTable`]s.
 const TABLES: usize = PullTable::Held as usize + 1;
 
@@ -30,7 +48,7 @@ const TABLES: usize = PullTable::Held as usize + 1;
 const LARGEST_ROW: usize = 64 << 10;
 
 /// The memory per row besides key and value: its map slot and allocator overhead.
-const OVERHEAD: usize = 112;
+const OVERHEAD: usize = 176;
 
 /// A transaction that changes more rows of a table empties that table's cache.
 const MOST_CHANGED: usize = 16_384;
@@ -69,7 +87,7 @@ impl ChangedKeys {
 pub(super) struct FoundRow {
     pub(super) table: PullTable,
     pub(super) key: Box<[u8]>,
-    pub(super) value: Bytes,
+    pub(super) value: PullRow,
 }
 
 /// A counter that increases at the end of each commit. Rows read before that may be stale.
@@ -79,19 +97,24 @@ pub(super) struct Epoch(u64);
 /// The cached rows.
 #[derive(Debug, Default)]
 pub(super) struct KeptRows {
-    tables: [HashMap<Box<[u8]>, Bytes>; TABLES],
+    tables: [FastMap<Box<[u8]>, PullRow>; TABLES],
     bytes: usize,
     epoch: Epoch,
     /// The keys that the running commit changes.
     committing: Vec<(PullTable, ChangedKeys)>,
 }
 
-const fn weight(key: &[u8], value: &[u8]) -> usize {
-    key.len() + value.len() + OVERHEAD
+fn weight(key: &[u8], value: &PullRow) -> usize {
+    let on_heap = match value {
+        PullRow::MediaType(media_type) => media_type.as_str().len(),
+        PullRow::Bytes(bytes) => bytes.len(),
+        PullRow::Scope(_) | PullRow::Number(_) | PullRow::Target(_) | PullRow::Link | PullRow::Blob(_) => 0,
+    };
+    key.len() + on_heap + OVERHEAD
 }
 
 impl KeptRows {
-    pub(super) fn get(&self, table: PullTable, key: &[u8]) -> Option<&Bytes> {
+    pub(super) fn get(&self, table: PullTable, key: &[u8]) -> Option<&PullRow> {
         self.tables[table as usize].get(key)
     }
 
@@ -160,7 +183,7 @@ impl RowCache {
         }
         for FoundRow { table, key, value } in found {
             let is_changing = rows.committing.iter().any(|(of, keys)| *of == table && keys.contains(&key));
-            if is_changing || value.len() > LARGEST_ROW || rows.get(table, &key).is_some() {
+            if is_changing || weight(&key, &value) > LARGEST_ROW || rows.get(table, &key).is_some() {
                 continue;
             }
             rows.bytes += weight(&key, &value);
@@ -200,7 +223,7 @@ mod tests {
     use super::*;
 
     fn row(key: &[u8]) -> FoundRow {
-        FoundRow { table: PullTable::Tags, key: key.into(), value: Bytes::from_static(b"value") }
+        FoundRow { table: PullTable::Tags, key: key.into(), value: PullRow::Link }
     }
 
     fn has(cache: &RowCache, key: &[u8]) -> bool {
@@ -246,6 +269,6 @@ mod tests {
         let cache = RowCache::new(100_000);
         (0..10_000_u32).for_each(|n| cache.keep(Epoch(0), vec![row(&n.to_be_bytes())]));
         let kept = cache.read(|rows| rows.tables[PullTable::Tags as usize].len());
-        assert!((80_000..=100_000).contains(&(kept * weight(&[0; 4], b"value"))), "{kept}");
+        assert!((80_000..=100_000).contains(&(kept * weight(&[0; 4], &PullRow::Link))), "{kept}");
     }
 }
