@@ -21,6 +21,23 @@ fn curl_gets_heads_without_bodies_and_header_names_as_they_are_documented() {
 }
 
 #[test]
+fn the_last_bytes_of_a_blob_leave_over_tls_wherever_a_batch_ends() {
+    let node = TestNode::tls();
+    let registry = node.registry();
+    let root = registry.root.as_ref().unwrap().to_str().unwrap();
+    for kib in [1, 16, 64, 144, 1500] {
+        let text: String = (0..kib * 128).map(|n| format!("{n:08}")).collect();
+        let digest = push::blob(&node.admin(), "library/app", text.as_bytes());
+        let url = format!("{}/v2/library/app/blobs/{digest}", registry.address());
+        for version in ["--http1.1", "--http2"] {
+            // After 20 s a ping would flush the connection.
+            let arguments = ["--silent", "--max-time", "15", "--noproxy", "*", version, "--cacert", root, &url];
+            assert!(process::output("curl", &arguments) == text, "{kib} KiB, {version}");
+        }
+    }
+}
+
+#[test]
 fn images_that_a_tag_left_behind_go_by_rule() {
     let node =
         TestNode::with(Setup { config: "[gc]\nevery = \"1s\"\nuntagged_after = \"1s\"\n".into(), ..Setup::default() });

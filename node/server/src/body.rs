@@ -37,6 +37,9 @@ use crate::traffic::Exchange;
 /// Largest block read from a file at once.
 pub const BLOCK: usize = 512 * 1024;
 
+/// Most bytes copied from the page cache at once, so that they are still in the CPU's cache when they are encrypted.
+const INLINE_COPY: usize = 128 * 1024;
+
 /// Timeout for the whole of a small body ([`Receiving::collect_short`]), which fits into a packet or two. Anyone may
 /// send those, without log-in.
 const SHORT: Duration = Duration::from_secs(30);
@@ -263,6 +266,7 @@ impl Body {
             blocks: blocks.clone(),
             scope: scope.clone(),
             reading: None,
+            read_at: 0,
             queue: None,
         };
         Self { kind: Kind::File(Box::new(body)), exchange: None, share: None }
@@ -429,6 +433,8 @@ struct FileBody {
     scope: TaskScope,
     /// A disk read in progress.
     reading: Option<Reading>,
+    /// Its offset.
+    read_at: u64,
     queue: Option<PartQueue>,
 }
 
@@ -453,7 +459,10 @@ impl FileBody {
         self.reading = None;
         match read {
             Ok(Ok(block)) => {
-                let bytes = self.count(block.into_bytes());
+                // The read has filled the page cache, so this thread need not copy the block again.
+                let cached = || CachedPart::probe(&self.file, self.read_at, block.len());
+                let queued = self.queue.as_ref().and_then(|queue| Some(queue.push(cached()?)));
+                let bytes = self.count(queued.unwrap_or_else(|| block.into_bytes()));
                 self.read_ahead(cx);
                 Poll::Ready(Some(Ok(bytes)))
             }
@@ -488,7 +497,7 @@ impl FileBody {
             self.advance(want);
             return Ok(Some(placeholder));
         }
-        let mut block = self.blocks.take(want);
+        let mut block = self.blocks.take(want.min(INLINE_COPY));
         match self.file.read_cached_at(block.space(), part.start) {
             Ok(0) => Err(short()),
             Ok(read) => {
@@ -517,6 +526,7 @@ impl FileBody {
 
     fn begin(&mut self, block: Block, at: u64) {
         self.advance(block.len());
+        self.read_at = at;
         let (file, scope, blocks) = (Arc::clone(&self.file), self.scope.clone(), self.blocks.clone());
         self.reading = Some(Box::pin(async move {
             let reads = scope.clone();

@@ -21,9 +21,9 @@ const KEPT: usize = 4 << 20;
 /// Most large blocks in use at once; further callers get small ones.
 const MOST_LARGE: usize = (128 << 20) / BLOCK;
 
-/// Most concurrent disk reads of all downloads: enough to keep the disk busy, few enough that threads which copy cold
-/// blobs do not starve those that serve hot ones.
-const DISK_READS: usize = 4;
+/// The bounds on concurrent disk reads of all downloads, which is one for each core between them. Threads that copy cold
+/// blobs must not starve those that serve hot ones.
+const DISK_READS: (usize, usize) = (2, 4);
 
 /// The blocks not in use. Cheap to clone; all clones share them.
 #[derive(Clone, Debug, Default)]
@@ -41,7 +41,8 @@ struct Shelves {
 impl Default for Shelves {
     fn default() -> Self {
         let (small, large, lent) = (Mutex::default(), Mutex::default(), AtomicUsize::default());
-        Self { small, large, lent, disk: Semaphore::new(DISK_READS) }
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Self { small, large, lent, disk: Semaphore::new(cores.clamp(DISK_READS.0, DISK_READS.1)) }
     }
 }
 

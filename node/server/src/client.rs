@@ -14,7 +14,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use http::HeaderMap;
-use http::header::{FORWARDED, VIA};
+use http::header::FORWARDED;
 use ipnet::IpNet;
 
 const X_FORWARDED_FOR: &str = "x-forwarded-for";
@@ -73,9 +73,12 @@ impl Client {
     /// The client of a request with these headers, which came over a connection of `peer`, with TLS or not.
     pub(super) fn new(peer: Option<Peer>, tls: bool, headers: &HeaderMap, proxies: &Proxies) -> Self {
         let peer = peer.map(|peer| peer.0.ip().to_canonical());
+        let of_proxies = [X_FORWARDED_FOR, X_FORWARDED_PROTO, X_REAL_IP, "forwarded", "via"];
+        if !headers.keys().any(|name| of_proxies.contains(&name.as_str())) {
+            return Self { address: peer, secure: tls, silent_proxy: None };
+        }
         let schemes = schemes(headers);
-        let came_by_proxy = [X_FORWARDED_FOR, X_REAL_IP, FORWARDED.as_str(), VIA.as_str()];
-        let is_silent = !tls && schemes.is_empty() && came_by_proxy.iter().any(|name| headers.contains_key(*name));
+        let is_silent = !tls && schemes.is_empty();
         Self {
             address: peer.map(|peer| if proxies.have(peer) { behind(peer, headers, proxies) } else { peer }),
             secure: tls || schemes.iter().any(|scheme| scheme.eq_ignore_ascii_case("https")),

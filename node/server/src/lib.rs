@@ -29,6 +29,7 @@ mod sendfile;
 mod server;
 pub mod through;
 mod tls;
+mod tls_batches;
 pub mod token;
 mod trace;
 pub mod traffic;

@@ -57,7 +57,7 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
         }
     };
     // A cookie does not stop a caching proxy from giving an answer to the next caller, and nginx ignores `Authorization` too.
-    response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    response.headers_mut().entry(CACHE_CONTROL).or_insert(const { HeaderValue::from_static("no-store") });
     if unread && !is_http2 {
         // Announced, so that the client sends nothing more on a connection that is about to close.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

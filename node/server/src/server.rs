@@ -3,6 +3,7 @@
 //! resource that an unauthenticated client can hold is bounded in number and in time: connections in total and per
 //! address, handshakes, heads, streams, idle connections, and unread responses.
 
+use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -32,6 +33,7 @@ use crate::nodes::{NodeTls, inbound};
 use crate::respond::respond;
 use crate::sendfile::{PartQueue, SendfileStream};
 use crate::tls::TlsError;
+use crate::tls_batches::BatchedTls;
 use crate::traffic::{Look, Traffic};
 use crate::wake_filter::only_when_woken;
 use crate::{AppState, Origin, Surface, operator, tls};
@@ -51,6 +53,8 @@ const HTTP2_WINDOWS: (u32, u32) = (1 << 20, 2 << 20);
 const HTTP2_SEND: usize = 256 * 1024;
 /// The interval and the timeout of HTTP/2 keep-alive pings.
 const HTTP2_PING: Duration = Duration::from_secs(20);
+/// Samples of a connection's activity in each idle timeout.
+const SAMPLES: u32 = 10;
 /// Connections reserved for telemetry, and for the operator's socket, so that a full node can still be inspected.
 const RESERVED: usize = 64;
 /// Connections to the listener for HTTP-01 challenges: in all, and from one address.
@@ -458,7 +462,7 @@ impl ListenerState {
             }
             Ok(Ok(Some(stream))) => {
                 let h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-                self.http(stream, Some(h2), origin, place).await;
+                self.http(BatchedTls::new(stream, h2), Some(h2), origin, place).await;
             }
             Ok(Err(error)) => {
                 self.apps.get().metrics().refused("handshake");
@@ -478,7 +482,7 @@ impl ListenerState {
     {
         let metrics = Arc::clone(self.apps.get().metrics());
         metrics.connections.inc();
-        let builder = builder(self.times, h2, place.is_extra, Streams(self.scope.clone()));
+        let builder = builder(h2, place.is_extra, Streams(self.scope.clone()));
         let stream = TokioIo::new(Counted::new(stream, Arc::clone(&origin.traffic)));
         let (apps, of, is_of_node) = (self.apps.clone(), Arc::clone(&origin), self.nodes.is_some());
         let service = service_fn(move |request: Request<Incoming>| {
@@ -499,6 +503,10 @@ impl ListenerState {
                 Err("closed to make room for another client".into())
             }
             why = only_when_woken(self.watch(&origin.traffic)) => {
+                // An unused HTTP/1.1 connection is only the end of its keep-alive.
+                if why == End::Idle || (why == End::Unused && h2 == Some(true)) {
+                    metrics.refused("idle");
+                }
                 connection.as_mut().graceful_shutdown();
                 self.wind_down(connection, why).await
             }
@@ -518,10 +526,7 @@ impl ListenerState {
     {
         let limit = match why {
             End::Stopping => self.times.drain,
-            End::Idle => {
-                self.apps.get().metrics().refused("idle");
-                Duration::from_secs(1)
-            }
+            End::Idle | End::Unused => Duration::from_secs(1),
             End::Stalled => {
                 self.apps.get().metrics().refused("stalled");
                 return Err("the client stopped reading the response".into());
@@ -535,7 +540,7 @@ impl ListenerState {
 
     /// Returns when the connection has to end.
     async fn watch(&self, traffic: &Traffic) -> End {
-        let mut before: Option<Look> = None;
+        let mut samples = VecDeque::new();
         // A short first interval: a client that never sends a request must not hold a slot.
         let mut every = self.times.head;
         loop {
@@ -544,11 +549,12 @@ impl ListenerState {
                 () = self.scope.stopping() => return End::Stopping,
             }
             let now = traffic.look();
+            let before = if samples.len() < SAMPLES as usize { None } else { samples.pop_front() };
             if let Some(end) = evaluate(before, now, self.times.idle) {
                 return end;
             }
-            before = Some(now);
-            every = self.times.idle;
+            samples.push_back(now);
+            every = self.times.idle / SAMPLES;
         }
     }
 }
@@ -561,12 +567,15 @@ fn is_of_a_peer(begun: &StartHandshake<TcpStream>) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Stopping,
+    /// It never had a request.
     Idle,
+    /// It was kept open after its last request.
+    Unused,
     Stalled,
 }
 
-/// Decides whether a connection must end, from two samples taken `idle` apart (`before`: `None` on the first, which
-/// comes after the timeout for a head).
+/// Decides whether a connection must end, from two samples taken `idle` apart (`before`: `None` while there is none
+/// that old). The first comes after the timeout for a head.
 fn evaluate(before: Option<Look>, now: Look, idle: Duration) -> Option<End> {
     if now.requests == 0 {
         return Some(End::Idle);
@@ -579,17 +588,16 @@ fn evaluate(before: Option<Look>, now: Look, idle: Duration) -> Option<End> {
     }
     // Not by bytes: HTTP/2 pings keep moving some without any request.
     let unused = before.is_some_and(|before| before.requests == now.requests && before.active == 0);
-    (unused && now.active == 0).then_some(End::Idle)
+    (unused && now.active == 0).then_some(End::Unused)
 }
 
 /// Every bound on the two protocols. A time limit without a timer would be silently no limit.
-fn builder(times: Times, h2: Option<bool>, is_extra: bool, streams: Streams) -> auto::Builder<Streams> {
+fn builder(h2: Option<bool>, is_extra: bool, streams: Streams) -> auto::Builder<Streams> {
     let mut builder = auto::Builder::new(streams);
     builder
         .http1()
-        .timer(TokioTimer::new())
-        // `watch` times out the first head; before later ones this is the idle timeout.
-        .header_read_timeout(times.idle.max(times.head))
+        // `watch` times out heads. hyper would set a timer for each request.
+        .header_read_timeout(None)
         .title_case_headers(true)
         .max_buf_size(HTTP1_BUFFER)
         // `sendfile` needs its placeholders as they are.
@@ -645,9 +653,13 @@ mod tests {
     fn who_never_asks_and_who_stops_asking_must_go() {
         assert_eq!(evaluate(None, look(5, 0, 0, 0), IDLE), Some(End::Idle));
         assert_eq!(evaluate(None, look(5, 1, 0, 0), IDLE), None);
-        assert_eq!(evaluate(Some(look(5, 1, 0, 0)), look(5, 1, 0, 0), IDLE), Some(End::Idle));
+        assert_eq!(evaluate(Some(look(5, 1, 0, 0)), look(5, 1, 0, 0), IDLE), Some(End::Unused));
         assert_eq!(evaluate(Some(look(5, 1, 0, 0)), look(9, 2, 0, 0), IDLE), None);
-        assert_eq!(evaluate(Some(look(5, 1, 0, 0)), look(9, 1, 0, 0), IDLE), Some(End::Idle), "pings ask for nothing");
+        assert_eq!(
+            evaluate(Some(look(5, 1, 0, 0)), look(9, 1, 0, 0), IDLE),
+            Some(End::Unused),
+            "pings ask for nothing"
+        );
         assert_eq!(evaluate(Some(look(5, 1, 1, 0)), look(9, 1, 0, 0), IDLE), None, "it was busy a moment ago");
     }
 

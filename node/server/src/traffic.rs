@@ -132,7 +132,9 @@ impl Exchange {
     /// Starts watching that the client reads the response body.
     pub fn watch(&mut self) {
         let last = Arc::new(AtomicU64::new(self.traffic.now()));
-        self.traffic.sending.lock().push(Arc::clone(&last));
+        let mut sending = self.traffic.sending.lock();
+        sending.retain(|last| Arc::strong_count(last) > 1);
+        sending.push(Arc::clone(&last));
         self.last = Some(last);
     }
 

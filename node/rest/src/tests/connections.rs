@@ -36,6 +36,19 @@ async fn connections_that_do_nothing_are_ended() {
 }
 
 #[tokio::test]
+async fn a_second_head_that_trickles_is_ended() {
+    let edge = Edge::with(quick()).await;
+    let mut stream = edge.connect().await;
+    stream.write_all(b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\nGET /livez HTTP/1.1\r\nX-Slow: ").await.unwrap();
+    let trickle = async {
+        while stream.write_all(b"x").await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), trickle).await.expect("the connection is still open");
+}
+
+#[tokio::test]
 async fn an_answer_nobody_reads_is_given_up() {
     let edge = Edge::with(quick()).await;
     let bytes = pattern(7 << 20);

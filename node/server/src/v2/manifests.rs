@@ -86,7 +86,7 @@ pub(super) async fn get(
     if let Ok(kind) = HeaderValue::from_str(manifest.media_type.as_str()) {
         headers.insert(CONTENT_TYPE, kind);
     }
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static(CACHE));
+    headers.insert(CACHE_CONTROL, const { HeaderValue::from_static(CACHE) });
     for warning in warnings.into_iter().flatten() {
         headers.append(WARNING, warning);
     }

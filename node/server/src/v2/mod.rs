@@ -149,7 +149,7 @@ fn set(response: &mut Response, name: HeaderName, text: String) {
 /// Sets `Docker-Content-Digest` and the matching `ETag`.
 fn set_digest(response: &mut Response, digest: &Digest) {
     let tag = etag(digest);
-    let bare = HeaderValue::from_str(tag.trim_matches('"'));
+    let bare = HeaderValue::from_str(&tag[1..tag.len() - 1]);
     if let Ok(value) = bare {
         response.headers_mut().insert(DOCKER_CONTENT_DIGEST, value);
     }
@@ -158,7 +158,8 @@ fn set_digest(response: &mut Response, digest: &Digest) {
 
 /// The entity tag of content: its digest.
 fn etag(digest: &Digest) -> String {
-    let mut tag = String::with_capacity(Digest::MAX_TEXT + 2);
+    // With no room to spare it becomes a header value without another allocation.
+    let mut tag = String::with_capacity(digest.algorithm().as_str().len() + 2 * digest.hash().len() + 3);
     tag.push('"');
     let _ = std::fmt::Write::write_fmt(&mut tag, format_args!("{digest}"));
     tag.push('"');

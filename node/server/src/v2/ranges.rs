@@ -22,10 +22,10 @@ pub(super) struct Plan {
 /// Sets the headers common to all blob responses.
 pub(super) fn describe(headers: &mut HeaderMap, length: u64) {
     headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
+    headers.insert(CONTENT_TYPE, const { HeaderValue::from_static("application/octet-stream") });
+    headers.insert(ACCEPT_RANGES, const { HeaderValue::from_static("bytes") });
     // Not `public`: each read must be authorized.
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static(CACHE));
+    headers.insert(CACHE_CONTROL, const { HeaderValue::from_static(CACHE) });
 }
 
 /// Plans the response for a blob of `size` bytes. `boundary` is called only for a multipart response, and must return
