@@ -35,8 +35,24 @@ impl<'s> Client<'s> {
 
     /// Fetches a blob and discards it, stopping early at `until`. Returns the number of bytes received.
     pub(crate) fn pull_blob(&mut self, blob: &Blob, until: Option<Instant>) -> io::Result<u64> {
+        self.get_blob(blob, &[], 200, until)
+    }
+
+    /// The same as one range, for a large blob that is pulled again and again. Without a range, Portolan takes the
+    /// second download by one address for a sign of damage, and holds it back for a check.
+    pub(crate) fn pull_as_range(&mut self, blob: &Blob, until: Option<Instant>) -> io::Result<u64> {
+        self.get_blob(blob, &[("Range", "bytes=0-")], 206, until)
+    }
+
+    fn get_blob(
+        &mut self,
+        blob: &Blob,
+        headers: &[(&str, &str)],
+        status: u16,
+        until: Option<Instant>,
+    ) -> io::Result<u64> {
         let target = self.server.blob_target(&blob.digest);
-        let head = self.request("GET", &target, &[], &[], 200)?;
+        let head = self.request("GET", &target, headers, &[], status)?;
         if head.content_length() != Some(blob.len()) {
             return Err(io::Error::other(format!("{target} has another length than the blob pushed")));
         }
@@ -50,7 +66,7 @@ impl<'s> Client<'s> {
         self.connection.discard(&head, None)
     }
 
-    /// Pushes a blob; where there is no registry, writes and syncs the file.
+    /// Pushes a blob; where there is no registry, writes the file.
     pub(crate) fn push_blob(&mut self, blob: &Blob, style: PushStyle) -> io::Result<()> {
         if !self.server.is_registry() {
             return write_file(&self.server.blob_file(&blob.digest), &blob.parts());
@@ -185,8 +201,5 @@ fn write_file(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
         fs::create_dir_all(parent)?;
     }
     let mut file = File::create(path)?;
-    for part in parts {
-        file.write_all(part)?;
-    }
-    file.sync_all()
+    parts.iter().try_for_each(|part| file.write_all(part))
 }

@@ -1,5 +1,5 @@
-//! Rounds in which the contestants take turns (A B C, A B C, …), so that background load affects all alike. A [`Field`]
-//! owns the running servers of one stage, and a [`Series`] the samples of one of them.
+//! Rounds in which the contestants take turns (A B C, B C A, …), so that background load and going first affect all
+//! alike. A [`Field`] owns the running servers of one stage, and a [`Series`] the samples of one of them.
 
 use std::io;
 
@@ -78,7 +78,9 @@ impl Field {
             .map(|(who, entry)| Series { who: *who, samples: Vec::new(), failure: entry.as_ref().err().cloned() })
             .collect();
         for number in 0..rounds {
-            for series in all.iter_mut().filter(|series| series.failure.is_none()) {
+            let first = number % all.len().max(1);
+            let (late, early) = all.split_at_mut(first);
+            for series in early.iter_mut().chain(late).filter(|series| series.failure.is_none()) {
                 let server =
                     self.0.iter().find(|(who, _)| *who == series.who).and_then(|(_, entry)| entry.as_ref().ok());
                 match server.map(|server| round(number, server)) {

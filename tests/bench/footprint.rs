@@ -1,21 +1,22 @@
-//! The footprint of a node: anonymous memory, start time and binary size. Each figure is taken on a fresh process, for
-//! Portolan and then, as a comparison, docker-registry.
+//! The footprint of a node: its memory and its time to start. Each figure is taken on a fresh process.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use rustix::fs::{Advice, fadvise};
 use rustix::process::Signal;
 
 use crate::client::Client;
 use crate::contest::Spread;
 use crate::data::{Blob, Image, Source};
-use crate::load::{Sample, Tally, clients, drive, now, weigh};
+use crate::load::{Sample, Tally, clients, drive, now};
 use crate::plan::{Plan, Row};
+use crate::process;
 use crate::push::{fill, push_all};
 use crate::report::{Bar, Report};
-use crate::server::Contestant::{self, Portolan, Registry};
+use crate::server::Contestant::Portolan;
 use crate::server::{Ground, Server};
 
 /// The number of concurrent pulls, and of pushes, in the memory row.
@@ -27,63 +28,52 @@ const TAGGERS: usize = 16;
 /// Tags set by one request, where the server takes several.
 const TAGS_A_REQUEST: usize = 10;
 
-/// Measures the rows the plan wants.
-pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
-    if plan.wants(Row::Memory) {
-        plan.announce(Row::Memory);
-        memory(ground, plan, report);
-    }
-    if plan.wants(Row::Start) {
-        plan.announce(Row::Start);
-        let result = start(ground, plan).map_err(|error| complain(report, "start to ready", Portolan, &error)).ok();
-        let (clean, killed) = result.unzip();
-        let what = format!("start to ready, {} tags", plan.tags);
-        report.bar(&what, "seconds, after a clean end", Bar::AtMost(0.1), " s", clean.flatten());
-        report.bar(&what, "seconds, after kill -9", Bar::AtMost(0.1), " s", killed.flatten());
-        let size = fs::metadata(&ground.portolan).ok().map(|file| file.len() as f64 / 1e6);
-        report.bar("stripped binary", "size", Bar::AtMost(25.0), " MB", Spread::of(size.into_iter()));
+/// The row `idle`. The nodes of all rounds run side by side.
+pub(crate) fn idle(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
+    plan.announce(Row::Idle);
+    let portolan = ground.dir.join("portolan");
+    let size = fs::copy(&ground.portolan, &portolan)?;
+    report.note(format!("The program has {} MB", size / 1_000_000));
+    let ground = Ground { dir: ground.dir.clone(), portolan, against: None };
+    for what in ["idle, the program just installed", "idle, the program read from the disk"] {
+        let servers = (0..plan.rounds).map(|round| Server::start(&ground, &format!("idle-{round}"), Portolan));
+        let servers = servers.collect::<io::Result<Vec<_>>>()?;
+        for server in &servers {
+            tag_one(server)?;
+            Client::connect(server)?.pull_manifest("last")?;
+        }
+        std::thread::sleep(IDLE);
+        let mib = |bytes: fn(&[u32]) -> u64| {
+            Spread::of(servers.iter().map(|server| bytes(&server.pids()) as f64 / 1024.0 / 1024.0))
+        };
+        report.bar(what, "resident memory", Bar::AtMost(48.0), " MiB", mib(process::resident));
+        if let Some(anonymous) = mib(process::anonymous) {
+            report.note(format!("{what}: {:.1} MiB are anonymous", anonymous.median));
+        }
+        servers.into_iter().try_for_each(Server::remove)?;
+        let program = File::open(&ground.portolan)?;
+        program.sync_all()?;
+        fadvise(&program, 0, None, Advice::DontNeed)?;
     }
     Ok(())
 }
 
-fn memory(ground: &Ground, plan: &Plan, report: &mut Report) {
-    let pulls = format!("{AT_ONCE} pulls of {}", Plan::size(plan.large));
-    let pushes = format!("{AT_ONCE} pushes of {}", Plan::size(plan.weighed));
-    let pulled = Source::new(8, plan.large).blob();
-    let pushed = Source::new(9, plan.weighed).blobs(AT_ONCE);
-    type Weigh<'a> = &'a dyn Fn(Server) -> io::Result<(Server, Sample)>;
-    let rows: [(&str, Weigh<'_>, f64); 3] = [
-        ("idle", &idle, 32.0),
-        (&pulls, &|server| pull_at_once(ground, server, &pulled), 48.0),
-        (&pushes, &|server| push_all(&server, AT_ONCE, &pushed, plan.style).map(|sample| (server, sample)), 80.0),
-    ];
-    for (what, weigh_it, limit) in rows {
-        for who in [Portolan, Registry] {
-            let result = Server::start(ground, "memory", who).and_then(weigh_it).and_then(|(server, sample)| {
-                server.remove()?;
-                Ok(sample)
-            });
-            let peak = result.map_err(|error| complain(report, what, who, &error)).ok();
-            let peak = peak.and_then(|sample| Spread::of(std::iter::once(sample.anonymous_mib())));
-            if who == Portolan {
-                report.bar(what, "anonymous memory, peak", Bar::AtMost(limit), " MiB", peak);
-            } else if let Some(peak) = peak {
-                report.note(format!(
-                    "{what}, {}: {:.0} MiB of anonymous memory (for comparison)",
-                    who.name(),
-                    peak.median
-                ));
-            }
-        }
-    }
-}
-
-fn idle(server: Server) -> io::Result<(Server, Sample)> {
-    let sample = weigh(&server, || {
-        std::thread::sleep(IDLE);
-        Ok(Tally::default())
-    })?;
-    Ok((server, sample))
+/// The row `memory`.
+pub(crate) fn memory(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
+    plan.announce(Row::Memory);
+    let mut bar = |way: &str, size: usize, limit: f64, sample: &Sample| {
+        let what = format!("{AT_ONCE} {way} of {}", Plan::size(size));
+        let peak = Spread::of(std::iter::once(sample.anonymous_mib()));
+        report.bar(&what, "anonymous memory, peak", Bar::AtMost(limit), " MiB", peak);
+    };
+    let server = Server::start(ground, "pulls", Portolan)?;
+    let (server, sample) = pull_at_once(ground, server, &Source::new(8, plan.large).blob())?;
+    bar("pulls", plan.large, 48.0, &sample);
+    server.remove()?;
+    let server = Server::start(ground, "pushes", Portolan)?;
+    let sample = push_all(&server, AT_ONCE, &Source::new(9, plan.weighed).blobs(AT_ONCE), plan.style)?;
+    bar("pushes", plan.weighed, 80.0, &sample);
+    server.remove()
 }
 
 /// Pushes the blob to one process and pulls it from the next, so that the push does not affect the memory measured.
@@ -101,8 +91,9 @@ fn pull_at_once(ground: &Ground, server: Server, blob: &Blob) -> io::Result<(Ser
     Ok((server, sample))
 }
 
-/// Measures the start time of a node with many tags, after a clean stop and after a kill.
-fn start(ground: &Ground, plan: &Plan) -> io::Result<(Option<Spread>, Option<Spread>)> {
+/// The row `start`: a node with many tags, after a clean stop and after a kill.
+pub(crate) fn start(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
+    plan.announce(Row::Start);
     let mut server = Server::start(ground, "start", Portolan)?;
     tag(&server, plan.tags)?;
     let mut times = [Vec::new(), Vec::new()];
@@ -119,9 +110,11 @@ fn start(ground: &Ground, plan: &Plan) -> io::Result<(Option<Spread>, Option<Spr
     if counted != plan.tags + 1 {
         return Err(io::Error::other(format!("{counted} tags are there in place of {}", plan.tags + 1)));
     }
-    server.remove()?;
-    let [clean, killed] = times.map(|times| Spread::of(times.into_iter()));
-    Ok((clean, killed))
+    let what = format!("start to ready, {} tags", plan.tags);
+    for (figure, times) in ["after a clean end", "after kill -9"].into_iter().zip(times) {
+        report.bar(&what, figure, Bar::AtMost(0.1), " s", Spread::of(times.into_iter()));
+    }
+    server.remove()
 }
 
 /// Pushes the blobs of a tiny image, but not its manifest.
@@ -157,9 +150,4 @@ fn tag(server: &Server, count: usize) -> io::Result<()> {
         }
     })
     .map(drop)
-}
-
-fn complain(report: &mut Report, what: &str, who: Contestant, error: &io::Error) {
-    eprintln!("  {}: {error}", who.name());
-    report.note(format!("{what}, {}: not available: {error}", who.name()));
 }

@@ -111,7 +111,7 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
         },
     );
     if let Some(failure) = rounds.first().and_then(|series| series.failure.as_ref()) {
-        report.note(format!("gate: {failure}"));
+        report.failure(failure);
     }
     for (what, added) in ["GET manifest by tag, one client", "GET 2 KiB blob, one client"].into_iter().zip(added) {
         report.bar(what, "p50 under a gate, less p50 without", Bar::AtMost(50.0), " µs", Spread::of(added.into_iter()));

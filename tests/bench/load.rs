@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
 
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -38,11 +39,35 @@ impl Tally {
     }
 }
 
+/// A generator's summary of one round.
+#[derive(Default)]
+pub(crate) struct Totals {
+    pub(crate) bytes: u64,
+    /// Finished requests.
+    pub(crate) requests: u64,
+    pub(crate) p50: Option<Duration>,
+    pub(crate) p99: Option<Duration>,
+    /// The time of the load without the generator's start, if the generator reports it.
+    pub(crate) time: Option<Duration>,
+    /// CPU time of a daemon that worked for the generator.
+    pub(crate) daemon_cpu: Duration,
+}
+
+impl From<Tally> for Totals {
+    fn from(Tally { bytes, mut latencies }: Tally) -> Self {
+        latencies.sort_unstable();
+        let nearest_rank = |percent: usize| (latencies.len() * percent).div_ceil(100).saturating_sub(1);
+        let [p50, p99] = [50, 99].map(|percent| latencies.get(nearest_rank(percent)).copied());
+        Self { bytes, requests: latencies.len() as u64, p50, p99, ..Self::default() }
+    }
+}
+
 /// One round of one server.
 pub(crate) struct Sample {
-    tally: Tally,
+    totals: Totals,
     wall: Duration,
     cpu: Duration,
+    generator_cpu: Duration,
     anonymous_peak: u64,
     disk_read: u64,
 }
@@ -50,12 +75,12 @@ pub(crate) struct Sample {
 impl Sample {
     /// MiB a second.
     pub(crate) fn mib_per_second(&self) -> f64 {
-        self.tally.bytes as f64 / MIB / self.wall.as_secs_f64()
+        self.totals.bytes as f64 / MIB / self.wall.as_secs_f64()
     }
 
     /// Finished requests a second.
     pub(crate) fn per_second(&self) -> f64 {
-        self.tally.latencies.len() as f64 / self.wall.as_secs_f64()
+        self.totals.requests as f64 / self.wall.as_secs_f64()
     }
 
     /// Seconds from the first request to the last response.
@@ -63,14 +88,14 @@ impl Sample {
         self.wall.as_secs_f64()
     }
 
-    /// Processor seconds of the server for each GiB moved.
-    pub(crate) fn cpu_per_gib(&self) -> f64 {
-        self.cpu.as_secs_f64() / (self.tally.bytes as f64 / MIB / 1024.0)
+    /// CPU seconds for each GiB moved: the server's, and the generator's.
+    pub(crate) fn cpu_per_gib(&self) -> [f64; 2] {
+        [self.cpu, self.generator_cpu].map(|cpu| cpu.as_secs_f64() / (self.totals.bytes as f64 / MIB / 1024.0))
     }
 
-    /// Processor microseconds of the server for each request.
-    pub(crate) fn cpu_us_per_request(&self) -> f64 {
-        self.cpu.as_secs_f64() * 1e6 / self.tally.latencies.len() as f64
+    /// CPU microseconds for each request: the server's, and the generator's.
+    pub(crate) fn cpu_us_per_request(&self) -> [f64; 2] {
+        [self.cpu, self.generator_cpu].map(|cpu| cpu.as_secs_f64() * 1e6 / self.totals.requests as f64)
     }
 
     /// The most anonymous memory seen, in MiB.
@@ -85,19 +110,18 @@ impl Sample {
 
     /// The median latency in milliseconds.
     pub(crate) fn p50(&self) -> f64 {
-        self.percentile(0.50)
+        milliseconds(self.totals.p50)
     }
 
     /// The p99 latency in milliseconds.
     pub(crate) fn p99(&self) -> f64 {
-        self.percentile(0.99)
+        milliseconds(self.totals.p99)
     }
+}
 
-    /// By the nearest rank; NaN when nothing finished.
-    fn percentile(&self, share: f64) -> f64 {
-        let rank = (self.tally.latencies.len() as f64 * share).ceil() as usize;
-        self.tally.latencies.get(rank.saturating_sub(1)).map_or(f64::NAN, |latency| latency.as_secs_f64() * 1e3)
-    }
+/// NaN stands for a latency that was not measured.
+fn milliseconds(latency: Option<Duration>) -> f64 {
+    latency.map_or(f64::NAN, |latency| latency.as_secs_f64() * 1e3)
 }
 
 const MIB: f64 = 1024.0 * 1024.0;
@@ -133,8 +157,9 @@ where
     })
 }
 
-/// Runs `work` while measuring the CPU time, memory and disk reads of `server`.
-pub(crate) fn weigh(server: &Server, work: impl FnOnce() -> io::Result<Tally>) -> io::Result<Sample> {
+/// Runs `work` while measuring the CPU time, memory and disk reads of `server`. This process and the programs that
+/// `work` runs count as the generator.
+pub(crate) fn weigh<T: Into<Totals>>(server: &Server, work: impl FnOnce() -> io::Result<T>) -> io::Result<Sample> {
     if let Some(bearer) = &server.bearer {
         bearer.good_for(UNDISTURBED)?;
     }
@@ -153,16 +178,20 @@ pub(crate) fn weigh(server: &Server, work: impl FnOnce() -> io::Result<Tally>) -
             }
         });
         let (cpu, read) = (process::cpu(&pids), process::disk_read(&pids));
+        let own_cpu = process::cpu(&[std::process::id()]);
         let start = now();
-        let outcome = work();
+        // The scope waits for the sampler, so a panic has to end it too.
+        let outcome = catch_unwind(AssertUnwindSafe(work));
         let wall = start.elapsed();
-        let (cpu, disk_read) = (process::cpu(&pids).saturating_sub(cpu), process::disk_read(&pids) - read);
+        let own_cpu = process::cpu(&[std::process::id()]).saturating_sub(own_cpu);
+        let (cpu, disk_read) =
+            (process::cpu(&pids).saturating_sub(cpu), process::disk_read(&pids).saturating_sub(read));
         done.store(true, Ordering::Release);
         sampler.thread().unpark();
         let anonymous_peak = sampler.join().unwrap_or_default();
-        let mut tally = outcome?;
-        tally.latencies.sort_unstable();
-        Ok(Sample { tally, wall, cpu, anonymous_peak, disk_read })
+        let totals: Totals = outcome.map_err(|_| io::Error::other("the generator panicked"))??.into();
+        let (wall, generator_cpu) = (totals.time.unwrap_or(wall), own_cpu + totals.daemon_cpu);
+        Ok(Sample { totals, wall, cpu, generator_cpu, anonymous_peak, disk_read })
     })
 }
 
@@ -180,15 +209,10 @@ mod tests {
 
     #[test]
     fn percentiles_are_by_nearest_rank_and_nothing_has_none() {
-        let sample = |n: u64| Sample {
-            tally: Tally { bytes: 0, latencies: (1..=n).map(Duration::from_millis).collect() },
-            wall: Duration::from_secs(1),
-            cpu: Duration::ZERO,
-            anonymous_peak: 0,
-            disk_read: 0,
-        };
-        assert_eq!((sample(200).p50(), sample(200).p99()), (100.0, 198.0));
-        assert_eq!(sample(1).p99(), 1.0);
-        assert!(sample(0).p99().is_nan());
+        for (count, expected) in [(200, [Some(100), Some(198)]), (1, [Some(1); 2]), (0, [None; 2])] {
+            let latencies = (1..=count).rev().map(Duration::from_millis).collect();
+            let totals = Totals::from(Tally { bytes: 0, latencies });
+            assert_eq!([totals.p50, totals.p99], expected.map(|millis| millis.map(Duration::from_millis)));
+        }
     }
 }

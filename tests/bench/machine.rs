@@ -1,7 +1,7 @@
 //! A description of the benchmark machine, from `/proc` and each program's version output.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader};
+use std::io::{self, BufReader, Seek as _, SeekFrom};
 use std::path::Path;
 use std::process::Command;
 
@@ -12,28 +12,32 @@ use crate::server::Ground;
 /// The size of one read while the page cache is filled.
 const FILL: usize = 1 << 20;
 
-/// A markdown list: the machine, its system, the versions.
-pub(crate) fn describe(ground: &Ground) -> String {
+/// A Markdown list of the program, the machine and the other programs. It stays the same while they do.
+pub(crate) fn describe(ground: &Ground) -> io::Result<String> {
     let cpuinfo = read("/proc/cpuinfo");
     let model = value(&cpuinfo, "model name").unwrap_or("processor unknown");
     let cores = cpuinfo.lines().filter(|line| line.starts_with("processor")).count();
     let memory = value(&read("/proc/meminfo"), "MemTotal")
         .and_then(|kib| kib.split(' ').next()?.parse::<f64>().ok())
         .map_or_else(|| "memory unknown".to_owned(), |kib| format!("{:.1} GiB of memory", kib / 1024.0 / 1024.0));
-    let portolan = said(&ground.portolan, &["--version"]);
-    let commit = said(Path::new("git"), &["-C", env!("CARGO_MANIFEST_DIR"), "rev-parse", "--short", "HEAD"]);
-    format!(
-        "- Machine: {model}, {cores} cores, {memory}; Linux {}; the run's directory on {}\n\
-         - Portolan: {portolan}, commit {commit}; {}; {}; {}; zot: {}\n\
-         - Load average at the start: {}\n",
-        read("/proc/sys/kernel/osrelease").trim(),
+    let program = fs::read(&ground.portolan)
+        .map_err(|error| io::Error::other(format!("{}: {error}", ground.portolan.display())))?;
+    let others = ["nginx", "docker-registry", "zot", "wrk", "h2load", "skopeo", "dockerd", "containerd"].map(|name| {
+        let version = tests::tools::locate(name).map(|path| match name {
+            "zot" => version_of_zot(&path),
+            "nginx" => version(&path, "-v"),
+            _ => version(&path, "--version"),
+        });
+        format!("{name} {}", version.as_deref().unwrap_or("missing"))
+    });
+    Ok(format!(
+        "- Program: Portolan {}, BLAKE3 `{}`\n- Machine: {model}, {cores} cores, {memory}, Linux {}, {}\n- Others: {}\n",
+        version(&ground.portolan, "--version"),
+        &blake3::hash(&program).to_hex().as_str()[..16],
+        version_in(&read("/proc/sys/kernel/osrelease")),
         file_system(&ground.dir),
-        said(Path::new("/usr/sbin/nginx"), &["-v"]),
-        said(Path::new("/usr/bin/docker-registry"), &["--version"]),
-        said(Path::new("/usr/bin/skopeo"), &["--version"]),
-        tests::tools::locate("zot").map_or_else(|| "not available".to_owned(), |zot| version_of_zot(&zot)),
-        load(),
-    )
+        others.join(", "),
+    ))
 }
 
 /// A zot that was built without its Makefile does not know its version, but Go does.
@@ -41,12 +45,7 @@ fn version_of_zot(zot: &Path) -> String {
     let modules = Command::new("go").args(["version", "-m"]).arg(zot).output().map(|output| output.stdout);
     let modules = String::from_utf8_lossy(&modules.unwrap_or_default()).into_owned();
     let version = modules.lines().find_map(|line| line.split_once("zot/v2\t")?.1.split('\t').next());
-    version.unwrap_or("version unknown").to_owned()
-}
-
-/// The load averages of 1, 5 and 15 minutes.
-pub(crate) fn load() -> String {
-    read("/proc/loadavg").split(' ').take(3).collect::<Vec<_>>().join(" ")
+    version_in(version.unwrap_or_default()).to_owned()
 }
 
 /// Clock ticks of all processors since the start of the machine: the busy ones, and all.
@@ -61,12 +60,11 @@ pub(crate) fn ticks() -> (u64, u64) {
 /// Fills the page cache, as on a machine that has been up for a while. It reads the holes of a sparse file, so nothing
 /// is written. Otherwise a random contestant pays for memory that the hypervisor has to map again: a virtual machine
 /// may return free pages after seconds, and reclaiming one costs more than filling it.
-pub(crate) fn fill_page_cache(dir: &Path) -> io::Result<()> {
-    let kib = |name| value(&read("/proc/meminfo"), name).and_then(|kib| kib.split(' ').next()?.parse::<u64>().ok());
-    let (Some(total), Some(available)) = (kib("MemTotal"), kib("MemAvailable")) else { return Ok(()) };
-    let path = dir.join("page-cache");
-    let file = File::options().read(true).write(true).create(true).truncate(false).open(&path)?;
-    file.set_len((available + total / 50) * 1024)?;
+pub(crate) fn fill_page_cache(path: &Path) -> io::Result<()> {
+    let free = value(&read("/proc/meminfo"), "MemFree").and_then(|kib| kib.split(' ').next()?.parse::<u64>().ok());
+    let mut file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+    let filled = file.seek(SeekFrom::End(0))?;
+    file.set_len(filled + free.unwrap_or_default() * 1024)?;
     fadvise(&file, 0, None, Advice::Sequential)?;
     io::copy(&mut BufReader::with_capacity(FILL, &file), &mut io::sink())?;
     Ok(())
@@ -91,13 +89,16 @@ fn file_system(dir: &Path) -> String {
         .map_or_else(|| "an unknown file system".to_owned(), |(_, kind)| kind)
 }
 
-/// Returns the first line that a program prints, on stdout or else stderr.
-fn said(program: &Path, arguments: &[&str]) -> String {
-    let answer = Command::new(program).args(arguments).output().ok().map(|output| {
-        let bytes = if output.stdout.is_empty() { output.stderr } else { output.stdout };
-        String::from_utf8_lossy(&bytes).lines().next().unwrap_or_default().to_owned()
-    });
-    answer.filter(|line| !line.is_empty()).unwrap_or_else(|| "not available".to_owned())
+/// The version that a program prints, on stdout or stderr.
+fn version(program: &Path, flag: &str) -> String {
+    let printed = Command::new(program).arg(flag).output().map(|output| [output.stdout, output.stderr].concat());
+    version_in(&String::from_utf8_lossy(&printed.unwrap_or_default())).to_owned()
+}
+
+/// The first number with a dot inside.
+fn version_in(text: &str) -> &str {
+    let mut numbers = text.split(|c: char| c != '.' && !c.is_ascii_digit());
+    numbers.find(|number| number.trim_matches('.').contains('.')).unwrap_or("of unknown version")
 }
 
 fn read(path: &str) -> String {

@@ -1,17 +1,16 @@
-//! `cargo bench-node`: measures Portolan, nginx, docker-registry and zot in turns on this machine. The run's directory,
-//! with everything that the servers write, is removed at the end. Markdown for `docs/reference/benchmarks.md` goes to stdout, and
-//! progress to stderr.
+//! The benchmark: measures Portolan, nginx, docker-registry and zot in turns on this machine. Each row has its own
+//! servers and directory. Its Markdown goes to stdout as soon as it ends, and progress to stderr.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "tables and progress are what this tool is for")]
 
-use std::fs;
-use std::io;
-use std::path::Path;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
+use std::{fs, io};
 
-use tests::tools;
-
-use crate::plan::{Plan, USAGE, names};
+use crate::load::now;
+use crate::page::Page;
+use crate::plan::{Plan, USAGE};
 use crate::report::Report;
+use crate::rows::{Entry, ROWS};
 use crate::server::Ground;
 
 mod bucket;
@@ -19,16 +18,18 @@ mod client;
 mod cluster;
 mod contest;
 mod data;
-mod engines;
 mod footprint;
 mod gate;
+mod generator;
 mod history;
 mod http;
+mod images;
 mod links;
 mod listings;
 mod load;
 mod machine;
 mod mesh;
+mod page;
 mod plan;
 mod process;
 mod proxy;
@@ -37,9 +38,10 @@ mod push;
 mod records;
 mod report;
 mod rights;
+mod rows;
+mod scale;
 mod server;
 mod surveys;
-mod tls;
 mod token;
 mod upkeep;
 
@@ -50,7 +52,9 @@ fn main() -> ExitCode {
     let plan = match Plan::from_args(std::env::args().skip(1)) {
         Ok(Some(plan)) => plan,
         Ok(None) => {
-            println!("{USAGE}{}\n\nParts of links and deltas: {}", names(), links::names());
+            println!("{USAGE}");
+            ROWS.iter().for_each(|entry| println!("  {:14} {}", entry.name, entry.method));
+            println!("\nParts of links and deltas: {}", links::names());
             return ExitCode::SUCCESS;
         }
         Err(error) => {
@@ -58,76 +62,71 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    match run(&plan) {
-        Ok(markdown) => {
-            println!("{markdown}");
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            eprintln!("bench: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    run(plan).unwrap_or_else(|error| {
+        eprintln!("bench: {error}");
+        ExitCode::FAILURE
+    })
 }
 
-fn run(plan: &Plan) -> io::Result<String> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    // Beside this binary's profile directory, wherever the build puts its target directory.
-    let executable = std::env::current_exe()?;
-    let target = executable.ancestors().nth(2).map_or_else(|| root.join("target"), Path::to_path_buf);
+/// Measures the selected rows. A row that fails keeps its figures so far, and fails the run at its end.
+fn run(mut plan: Plan) -> io::Result<ExitCode> {
     if plan.build && plan.portolan.is_none() {
-        let built = tools::cargo().args(["build", "--release", "-p", "portolan"]).current_dir(&root).status()?;
-        if !built.success() {
+        let mut cargo = tests::tools::cargo();
+        cargo.args(["build", "--release", "-p", "portolan"]).current_dir(env!("CARGO_MANIFEST_DIR"));
+        if !cargo.status()?.success() {
             return Err(io::Error::other("the node could not be built"));
         }
     }
-    let parent = plan.dir.clone().unwrap_or_else(|| target.join("bench"));
-    let dir = parent.join(format!("run-{}", std::process::id()));
-    fs::create_dir_all(&dir)?;
-    let dir = fs::canonicalize(dir)?;
-    let against = plan.against.as_ref().map(fs::canonicalize).transpose()?;
-    let ground =
-        Ground { dir, against, portolan: plan.portolan.clone().unwrap_or_else(|| target.join("release/portolan")) };
-    eprintln!("the servers' directories are below {}", ground.dir.display());
-    let outcome = measure(&ground, plan);
-    let removed = fs::remove_dir_all(&ground.dir);
-    let markdown = outcome?;
-    removed?;
-    Ok(markdown)
+    let executable = std::env::current_exe()?;
+    let parent = plan.dir.clone().unwrap_or_else(|| executable.with_file_name("../bench"));
+    fs::create_dir_all(&parent)?;
+    if machine::in_memory(&parent) {
+        return Err(io::Error::other(format!("{} is in memory: choose a disk with --dir", parent.display())));
+    }
+    let dir = tempfile::Builder::new().prefix("run-").tempdir_in(fs::canonicalize(parent)?)?;
+    let ground = Ground {
+        dir: dir.path().join("row"),
+        portolan: std::path::absolute(
+            plan.portolan.clone().unwrap_or_else(|| executable.with_file_name("../release/portolan")),
+        )?,
+        against: plan.against.as_ref().map(fs::canonicalize).transpose()?,
+    };
+    let setting = machine::describe(&ground)?;
+    println!("{setting}");
+    let mut page = plan.record.then(|| Page::open(&setting)).transpose()?;
+    let (selected, mut code) = (std::mem::take(&mut plan.rows), ExitCode::SUCCESS);
+    for entry in ROWS.iter().filter(|entry| selected.contains(&entry.row)) {
+        plan.rows = vec![entry.row];
+        let (start, mut report) = (now(), Report::default());
+        if let Err(error) = measure(entry, &ground, &plan, &mut report) {
+            report.failure(&error.to_string());
+        }
+        if report.has_failed() {
+            code = ExitCode::FAILURE;
+        }
+        let Entry { name, method, .. } = entry;
+        let section = report.markdown(&format!(
+            "{name}{}\n\n{method}\n\n`cargo bench-node --only {name}{}` took {} s.\n",
+            if plan.against.is_some() { ", against another build" } else { "" },
+            plan.options,
+            start.elapsed().as_secs(),
+        ));
+        println!("## {section}");
+        if let Some(page) = &mut page {
+            page.record(&section)?;
+        }
+    }
+    dir.close().map(|()| code)
 }
 
-fn measure(ground: &Ground, plan: &Plan) -> io::Result<String> {
-    if machine::in_memory(&ground.dir) {
-        return Err(io::Error::other(format!("{} is in memory: choose a disk with --dir", ground.dir.display())));
+fn measure(entry: &Entry, ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
+    fs::create_dir_all(&ground.dir)?;
+    let free = rustix::fs::statvfs(&ground.dir).map(|disk| disk.f_bavail * disk.f_frsize)? >> 20;
+    let needed = ((entry.disk)(plan) as u64 / 10 * 11) >> 20;
+    if free < needed {
+        return Err(io::Error::other(format!("{free} MiB free, {needed} MiB needed: choose another disk with --dir")));
     }
-    let free = rustix::fs::statvfs(&ground.dir).map(|disk| disk.f_bavail * disk.f_frsize)?;
-    if free < plan.disk() {
-        let (free, need) = (free >> 20, plan.disk() >> 20);
-        return Err(io::Error::other(format!("{free} MiB free, {need} MiB needed: choose another disk with --dir")));
-    }
-    let mut machine = machine::describe(ground);
-    let mut report = Report::default();
-    pull::run(ground, plan, &mut report)?;
-    tls::run(ground, plan, &mut report)?;
-    upkeep::run(ground, plan, &mut report)?;
-    push::run(ground, plan, &mut report)?;
-    engines::run(ground, plan, &mut report)?;
-    footprint::run(ground, plan, &mut report)?;
-    records::run(ground, plan, &mut report)?;
-    rights::run(ground, plan, &mut report)?;
-    gate::run(ground, plan, &mut report)?;
-    listings::run(ground, plan, &mut report)?;
-    history::run(ground, plan, &mut report);
-    surveys::run(ground, plan, &mut report)?;
-    mesh::run(ground, plan, &mut report)?;
-    bucket::run(ground, plan, &mut report)?;
-    cluster::run(ground, plan, &mut report)?;
-    proxy::run(ground, plan, &mut report)?;
-    links::run(ground, plan, &mut report)?;
-    machine.push_str(&format!("- Load average at the end: {}\n- {} rounds", machine::load(), plan.rounds));
-    if plan.quick {
-        machine.push_str("; quick run: the sizes are too small to judge by");
-    }
-    machine.push('\n');
-    Ok(report.markdown(&machine))
+    // The test kit fails by panicking.
+    let outcome = catch_unwind(AssertUnwindSafe(|| (entry.measure)(ground, plan, report)));
+    outcome.unwrap_or_else(|_| Err(io::Error::other("see the error output"))).and(fs::remove_dir_all(&ground.dir))
 }

@@ -6,7 +6,6 @@ mod growth;
 mod simulated;
 
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -40,9 +39,8 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
         plan.announce(row);
         if matches!(row, Row::Mesh | Row::Newcomer) && !tests::net::present() {
             report.note(format!("{}: not available: no network namespaces can be made here", row.name()));
-        } else if catch_unwind(AssertUnwindSafe(|| part(ground, plan, report))).is_err() {
-            // The test kit fails by panicking. Keep the figures so far.
-            report.note(format!("{}: not available: see the error output", row.name()));
+        } else {
+            part(ground, plan, report);
         }
     }
     Ok(())

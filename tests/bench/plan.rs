@@ -4,181 +4,36 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::bucket;
 use crate::client::PushStyle;
-use crate::footprint::AT_ONCE;
-use crate::links;
-use crate::machine;
-use crate::push::LAYERS;
+use crate::rows::ROWS;
+pub(crate) use crate::rows::Row;
 use crate::server::{Contestant, Ground};
+use crate::{links, machine};
 
 /// The text of `--help`.
 pub(crate) const USAGE: &str = "\
-Measures Portolan side by side with nginx, docker-registry and zot, in turns, and prints markdown.
+Measures Portolan side by side with nginx, docker-registry and zot, in turns, and prints Markdown.
 
 Usage: cargo bench-node [OPTIONS]
 
-  --rounds N         rounds of each measurement [5, with --quick 1]
-  --seconds N        length of each timed pull measurement [4, with --quick 1]
   --only ROW[,ROW]   only these rows; may be repeated
   --part PART[,PART] only these parts of the rows links and deltas, which it selects; may be repeated
-  --case TEXT        only those cases of these rows whose name contains this; may be repeated
-  --logs DIR         keep the logs of the nodes of these rows there
-  --records N        records of the row of that name [1000000, with --quick 20000]
+  --case TEXT        of pulls, engines, links and deltas, only the cases whose name contains this; may be repeated
+  --record           write each row into docs/reference/benchmark-run.md of the current repository
+  --rounds N         rounds of each measurement [5, with --quick 1]
+  --seconds N        length of a server's turn in a timed measurement [2, with --quick 1]
+  --records N        size of the rows records, history and scale [1000000, with --quick 20000]
   --quick            small sizes: shows that everything runs, not how fast it is
   --monolithic       push by POST and PUT in place of POST, PATCH and PUT
-  --dir DIR          where the servers' directories go: a real disk, about 40 GiB of it free [target/bench]
+  --no-warm          don't fill the page cache before pushes
+  --logs DIR         keep the nodes' logs of the rows links and deltas there
+  --dir DIR          where the servers' directories go: a real disk [target/bench]
   --portolan FILE    the binary to measure [target/release/portolan]
   --against FILE     compare with another build, in place of the peers, in the pull and push rows;
                      in the row links, the build whose CPU time is the bar [PORTOLAN_PREVIOUS]
-  --no-build         don't build it first
+  --no-build         don't build first
 
-Rows: ";
-
-/// A row that can be selected by name.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Row {
-    /// Large blob, one connection.
-    Large1,
-    /// Large blob, 16 connections.
-    Large16,
-    /// Large blob, 64 connections.
-    Large64,
-    /// The three of them over TLS, by HTTP/1.1 and HTTP/2.
-    Tls,
-    /// Small blob, 64 connections.
-    Small,
-    /// The same beside readers of cold blobs.
-    Cold,
-    /// The same beside a scrub, a garbage collection and a joining site.
-    Upkeep,
-    /// Manifest by tag.
-    Manifest,
-    /// One very large blob pushed.
-    PushLarge,
-    /// Many small blobs pushed.
-    PushSmall,
-    /// A whole image, both ways.
-    Image,
-    /// The same by docker and containerd.
-    Engines,
-    /// Anonymous memory.
-    Memory,
-    /// Start to ready with many tags, and the binary's size.
-    Start,
-    /// The metadata engine's cost per record.
-    Records,
-    /// The cost of authentication.
-    Rights,
-    /// The cost of a gate for a pull.
-    Gate,
-    /// Lists of a large installation.
-    Listings,
-    /// A node with three years of history, and pushes while it is cut.
-    History,
-    /// Pulls and probes beside anonymous clients that request the costliest lists.
-    Surveys,
-    /// Eight sites.
-    Mesh,
-    /// A new site that joins one with many records.
-    Newcomer,
-    /// An idle site among many.
-    Rest,
-    /// The disk of a site that pulls nothing, after many pushes.
-    Growth,
-    /// Pushes into a bucket, and cold pulls from it.
-    Bucket,
-    /// Memory for large pushes into a bucket.
-    BucketMemory,
-    /// The delete requests of a large collection.
-    BucketGc,
-    /// Warm pulls at a follower.
-    Follower,
-    /// Pushes and pulls after the leader is killed.
-    Failover,
-    /// Pulls through a cache, compared with direct pulls from the upstream.
-    Proxy,
-    /// Images over thin, lossy and shared links.
-    Links,
-    /// Upgrades as deltas.
-    Deltas,
-}
-
-impl Row {
-    /// Every row, in the order in which they are measured.
-    pub(crate) const ALL: [Self; 32] = [
-        Self::Large1,
-        Self::Large16,
-        Self::Large64,
-        Self::Tls,
-        Self::Small,
-        Self::Cold,
-        Self::Upkeep,
-        Self::Manifest,
-        Self::PushLarge,
-        Self::PushSmall,
-        Self::Image,
-        Self::Engines,
-        Self::Memory,
-        Self::Start,
-        Self::Records,
-        Self::Rights,
-        Self::Gate,
-        Self::Listings,
-        Self::History,
-        Self::Surveys,
-        Self::Mesh,
-        Self::Newcomer,
-        Self::Rest,
-        Self::Growth,
-        Self::Bucket,
-        Self::BucketMemory,
-        Self::BucketGc,
-        Self::Follower,
-        Self::Failover,
-        Self::Proxy,
-        Self::Links,
-        Self::Deltas,
-    ];
-
-    /// The name on the command line.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Large1 => "large-1",
-            Self::Large16 => "large-16",
-            Self::Large64 => "large-64",
-            Self::Tls => "tls",
-            Self::Small => "small",
-            Self::Cold => "cold",
-            Self::Upkeep => "upkeep",
-            Self::Manifest => "manifest",
-            Self::PushLarge => "push-large",
-            Self::PushSmall => "push-small",
-            Self::Image => "image",
-            Self::Engines => "engines",
-            Self::Memory => "memory",
-            Self::Start => "start",
-            Self::Records => "records",
-            Self::Rights => "rights",
-            Self::Gate => "gate",
-            Self::Listings => "listings",
-            Self::History => "history",
-            Self::Surveys => "surveys",
-            Self::Mesh => "mesh",
-            Self::Newcomer => "newcomer",
-            Self::Rest => "rest",
-            Self::Growth => "growth",
-            Self::Bucket => "bucket",
-            Self::BucketMemory => "bucket-memory",
-            Self::BucketGc => "bucket-gc",
-            Self::Follower => "follower",
-            Self::Failover => "failover",
-            Self::Proxy => "proxy",
-            Self::Links => "links",
-            Self::Deltas => "deltas",
-        }
-    }
-}
+Rows:";
 
 /// The selected rows and their sizes.
 pub(crate) struct Plan {
@@ -224,6 +79,10 @@ pub(crate) struct Plan {
     pub(crate) rest: Duration,
     /// Build the node first.
     pub(crate) build: bool,
+    /// Whether the results go into the docs.
+    pub(crate) record: bool,
+    /// The options that affect the figures, as they were given.
+    pub(crate) options: String,
     /// The binary to measure, when not the usual one.
     pub(crate) portolan: Option<PathBuf>,
     /// Another build to compare it with.
@@ -234,7 +93,10 @@ pub(crate) struct Plan {
     pub(crate) quick: bool,
     /// The selection within the rows links and deltas.
     pub(crate) links: links::Options,
-    rows: Vec<Row>,
+    /// The selected rows. During a measurement, only the current one.
+    pub(crate) rows: Vec<Row>,
+    cases: Vec<String>,
+    warms: bool,
 }
 
 const KIB: usize = 1024;
@@ -244,19 +106,25 @@ impl Plan {
     /// Reads the command line; `None` when help was asked for.
     pub(crate) fn from_args(mut args: impl Iterator<Item = String>) -> Result<Option<Self>, String> {
         let (mut rounds, mut seconds, mut records, mut rows) = (None, None, None, Vec::new());
-        let (mut quick, mut build, mut style) = (false, true, PushStyle::Streamed);
+        let (mut quick, mut record, mut warms, mut style) = (false, false, true, PushStyle::Streamed);
+        let (mut options, mut cases, mut build) = (String::new(), Vec::new(), true);
         let (mut portolan, mut against, mut dir) = (None, None, None);
         let mut links = links::Options::default();
         while let Some(arg) = args.next() {
-            let mut value = || args.next().ok_or_else(|| format!("{arg} wants a value"));
+            let mut shown = format!(" {arg}");
+            let mut value = || {
+                let value = args.next().ok_or_else(|| format!("{arg} wants a value"))?;
+                shown += &if value.contains(' ') { format!(" '{value}'") } else { format!(" {value}") };
+                Ok::<_, String>(value)
+            };
             match arg.as_str() {
                 "--rounds" => rounds = Some(positive(&value()?)?),
                 "--seconds" => seconds = Some(positive(&value()?)?),
                 "--records" => records = Some(positive(&value()?)?),
                 "--only" => {
                     for name in value()?.split(',') {
-                        let row = Row::ALL.into_iter().find(|row| row.name() == name);
-                        rows.push(row.ok_or_else(|| format!("no row is called {name}; there are {}", names()))?);
+                        let row = ROWS.iter().find(|entry| entry.name == name).map(|entry| entry.row);
+                        rows.push(row.ok_or_else(|| format!("no row is called {name}; see --help"))?);
                     }
                 }
                 "--part" => {
@@ -264,10 +132,12 @@ impl Plan {
                         rows.push(links.select(name)?);
                     }
                 }
-                "--case" => links.cases.push(value()?),
+                "--case" => cases.push(value()?),
                 "--logs" => links.logs = Some(value()?.into()),
                 "--quick" => quick = true,
                 "--monolithic" => style = PushStyle::Monolithic,
+                "--record" => record = true,
+                "--no-warm" => warms = false,
                 "--no-build" => build = false,
                 "--portolan" => portolan = Some(value()?.into()),
                 "--against" => against = Some(value()?.into()),
@@ -275,11 +145,19 @@ impl Plan {
                 "--help" | "-h" => return Ok(None),
                 _ => return Err(format!("unknown argument {arg}; see --help")),
             }
+            match arg.as_str() {
+                "--only" | "--record" | "--no-build" | "--portolan" | "--dir" | "--logs" => {}
+                "--against" => options += " --against FILE",
+                _ => options += &shown,
+            }
+        }
+        if record && quick {
+            return Err("a quick run is too small to record".to_owned());
         }
         let scaled = |full: usize, quick_size: usize| if quick { quick_size } else { full };
         Ok(Some(Self {
             rounds: rounds.unwrap_or(scaled(5, 1)),
-            seconds: Duration::from_secs(seconds.unwrap_or(scaled(4, 1)) as u64),
+            seconds: Duration::from_secs(seconds.unwrap_or(scaled(2, 1)) as u64),
             style,
             large: scaled(512 * MIB, 32 * MIB),
             small: 64 * KIB,
@@ -299,39 +177,22 @@ impl Plan {
             projects: scaled(20, 2),
             rest: Duration::from_secs(scaled(600, 10) as u64),
             build,
+            record,
+            options,
+            cases,
+            warms: warms && !quick,
             portolan,
             against,
             dir,
             quick,
             links,
-            rows: if rows.is_empty() { Row::ALL.to_vec() } else { rows },
+            rows: if rows.is_empty() { ROWS.iter().map(|entry| entry.row).collect() } else { rows },
         }))
     }
 
-    /// Returns the run's peak disk usage in bytes, plus a tenth. The peak is the four servers of the pull stage, all
-    /// rounds of the push stage, one server's pushes of the memory row, or the records.
-    pub(crate) fn disk(&self) -> u64 {
-        if self.rows.iter().all(|row| matches!(row, Row::Links | Row::Deltas)) {
-            return links::DISK * if self.wants(Row::Deltas) { 4 } else { 1 };
-        }
-        let pull = 4 * (self.large + self.cold * self.cold_blobs);
-        let push = self.rounds * 5 * (self.pushed + self.small * self.pushes + 2 * LAYERS * self.layer);
-        let in_bucket = if self.wants(Row::BucketMemory) { 2 * bucket::CLIENTS * self.pushed } else { 0 };
-        let memory = (AT_ONCE * self.weighed).max(in_bucket);
-        // Twice what the bar allows.
-        let records = self.records * 2 * 1024;
-        let records =
-            if self.wants(Row::History) && !self.quick { records.max(crate::history::DISK as usize) } else { records };
-        (pull.max(push).max(memory).max(records) / 10 * 11) as u64
-    }
-
-    /// Fills the page cache, except in a quick run, which is too short for it to matter.
+    /// Fills the page cache, unless the run is quick or has `--no-warm`.
     pub(crate) fn warm(&self, ground: &Ground) -> io::Result<()> {
-        if self.quick {
-            return Ok(());
-        }
-        eprintln!("filling the page cache");
-        machine::fill_page_cache(&ground.dir)
+        if self.warms { machine::fill_page_cache(&ground.dir.with_file_name("page-cache")) } else { Ok(()) }
     }
 
     /// The servers of a stage: the usual ones, or the two builds that are compared.
@@ -344,9 +205,9 @@ impl Plan {
         self.rows.contains(&row)
     }
 
-    /// Whether any of these is.
-    pub(crate) fn wants_any(&self, rows: &[Row]) -> bool {
-        rows.iter().any(|row| self.wants(*row))
+    /// Whether `--case` admits the measurement of this name.
+    pub(crate) fn wants_case(&self, name: &str) -> bool {
+        self.cases.is_empty() || self.cases.iter().any(|text| name.contains(text))
     }
 
     /// Prints the next row to stderr, since a full run takes a while.
@@ -364,11 +225,6 @@ impl Plan {
     }
 }
 
-/// The names of all rows.
-pub(crate) fn names() -> String {
-    Row::ALL.map(Row::name).join(", ")
-}
-
 fn positive(text: &str) -> Result<usize, String> {
     text.parse().ok().filter(|n| *n > 0).ok_or_else(|| format!("{text} is no positive number"))
 }
@@ -384,9 +240,10 @@ mod tests {
     #[test]
     fn rows_are_chosen_by_name_and_a_wrong_one_is_said() {
         let some = plan("--only small,cold --only start --rounds 3").unwrap().unwrap();
-        assert!(some.wants(Row::Cold) && some.wants(Row::Start) && !some.wants(Row::Large1));
-        assert_eq!(some.rounds, 3);
-        assert!(Row::ALL.into_iter().all(|row| plan("--quick").unwrap().unwrap().wants(row)));
+        assert!(some.wants(Row::Cold) && some.wants(Row::Start) && !some.wants(Row::Large));
+        assert_eq!((some.rounds, some.options.as_str()), (3, " --rounds 3"));
+        assert!(plan("--quick --record").is_err());
+        assert!(ROWS.iter().all(|entry| plan("--quick").unwrap().unwrap().wants(entry.row)));
         assert!(plan("--only smal").is_err_and(|error| error.contains("smal;")));
         let part = plan("--part swarm,loss").unwrap().unwrap();
         assert!(part.wants(Row::Links) && !part.wants(Row::Mesh) && plan("--part swam").is_err());

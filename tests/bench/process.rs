@@ -16,13 +16,15 @@ pub(crate) fn family(pid: u32) -> Vec<u32> {
     std::iter::once(pid).chain(children).collect()
 }
 
-/// User and system time the processes have used.
+/// User and system time that the processes have used, with that of their finished children.
 pub(crate) fn cpu(pids: &[u32]) -> Duration {
-    let ticks: u64 = pids
-        .iter()
-        .map(|pid| stat_field(*pid, 11).unwrap_or_default() + stat_field(*pid, 12).unwrap_or_default())
-        .sum();
+    let ticks: u64 = pids.iter().flat_map(|pid| (11..=14).filter_map(move |field| stat_field(*pid, field))).sum();
     Duration::from_secs_f64(ticks as f64 / clock_ticks_per_second() as f64)
+}
+
+/// Resident memory of the processes, in bytes.
+pub(crate) fn resident(pids: &[u32]) -> u64 {
+    pids.iter().filter_map(|pid| keyed(&format!("/proc/{pid}/status"), "VmRSS:")).sum::<u64>() * 1024
 }
 
 /// Anonymous memory the processes hold now, in bytes.

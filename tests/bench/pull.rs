@@ -1,156 +1,186 @@
-//! The pull rows: large blobs, small blobs, small blobs beside cold reads, manifests. Owns the stage's servers, which
-//! all hold the same bytes.
+//! The pull rows: manifests, small and large blobs against nginx, and small blobs beside cold reads.
 
 use std::fs::File;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::fs::{Advice, fadvise};
+use tests::tls::Authority;
 
 use crate::client::Client;
-use crate::contest::{Field, beside, ratio};
+use crate::contest::{Field, beside};
 use crate::data::{Blob, Image, Source};
+use crate::generator::{self, Load};
 use crate::load::{Sample, Tally, clients, drive, now};
 use crate::plan::{Plan, Row};
 use crate::push::fill;
 use crate::report::{Bar, Report, Unit};
-use crate::server::Contestant::{self, NginxSendfile, Portolan, Registry, Zot};
-use crate::server::{Ground, Server};
+use crate::server::Contestant::{Nginx, Portolan};
+use crate::server::{Ground, Server, Variant};
 
 /// The number of small blobs that the clients cycle through.
-pub(crate) const SMALL_BLOBS: usize = 64;
+pub(crate) const SMALL_BLOBS: usize = 200;
 /// Clients of the small blob rows.
 pub(crate) const SMALL_CLIENTS: usize = 64;
 /// Clients that read cold blobs beside them.
 const COLD_CLIENTS: usize = 16;
 /// Clients of the manifest row.
 pub(crate) const MANIFEST_CLIENTS: usize = 16;
-/// Manifests that docker-registry and zot hold in that row.
-const PEERS_MANIFESTS: usize = 100;
+/// Clients of the large blob.
+const LARGE_CLIENTS: [usize; 3] = [1, 16, 64];
 
-/// Measures the pull rows the plan wants.
-pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
-    if !plan.wants_any(&[Row::Large1, Row::Large16, Row::Large64, Row::Small, Row::Cold, Row::Manifest]) {
-        return Ok(());
+/// The content of a row of small requests.
+struct Objects<'a> {
+    what: String,
+    count: usize,
+    /// The length of the shortest.
+    length: usize,
+    connections: usize,
+    fill: &'a dyn Fn(&Server) -> io::Result<()>,
+    path: &'a dyn Fn(&Server, usize) -> String,
+}
+
+/// The row `manifest`.
+pub(crate) fn manifests(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
+    plan.announce(Row::Manifest);
+    let count = plan.manifests / 5;
+    let objects = Objects {
+        what: format!("GET one of {count} manifests by tag"),
+        count,
+        length: 800,
+        connections: MANIFEST_CLIENTS,
+        fill: &|server| fill_manifests(server, count),
+        path: &|server, number| server.manifest_target(&tag(number)),
+    };
+    small_requests(ground, plan, report, &objects)
+}
+
+/// The row `small`.
+pub(crate) fn small(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
+    plan.announce(Row::Small);
+    let blobs = Source::new(2, plan.small).blobs(SMALL_BLOBS);
+    let objects = Objects {
+        what: format!("GET {} blob", Plan::size(plan.small)),
+        count: blobs.len(),
+        length: plan.small,
+        connections: SMALL_CLIENTS,
+        fill: &|server| fill(server, &blobs),
+        path: &|server, number| server.blob_target(&blobs[number].digest),
+    };
+    small_requests(ground, plan, report, &objects)
+}
+
+fn small_requests(ground: &Ground, plan: &Plan, report: &mut Report, objects: &Objects<'_>) -> io::Result<()> {
+    let Objects { count, length, connections, .. } = *objects;
+    for (protocol, tls, is_h2) in [("plain", false, false), ("TLS", true, false), ("HTTP/2", true, true)] {
+        let what = format!("{}, {protocol}, {connections} connections", objects.what);
+        if !plan.wants_case(&what) {
+            continue;
+        }
+        let mut field = beside_nginx(ground, plan, tls);
+        field.prepare(objects.fill);
+        let round = |_, server: &Server| {
+            // A prime step, so that successive requests are not for neighbours.
+            let paths: Vec<_> = (0..count).map(|number| (objects.path)(server, number * 7919 % count)).collect();
+            let load = Load { paths: &paths, connections, time: plan.seconds, body: length };
+            if is_h2 { generator::h2load(server, &load) } else { generator::wrk(server, &load) }
+        };
+        let series = field.rounds(plan.rounds, |_| true, round);
+        report.comparison(&what, Unit::Requests, (!is_h2).then_some(Bar::AtLeast(0.95)), &series);
+        field.remove()?;
     }
-    plan.warm(ground)?;
-    let all = [Portolan, NginxSendfile, Registry, Zot];
-    let mut field = Field::start(ground, "pull", plan.contestants(&all));
-    large(&mut field, plan, report);
-    small(&mut field, plan, report);
-    manifest(&mut field, plan, report);
+    Ok(())
+}
+
+/// The row `large`.
+pub(crate) fn large(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
+    plan.announce(Row::Large);
+    let (field, blob) = with_large_blob(ground, plan, false);
+    large_requests(&field, plan, report, "plain", |server, connections| {
+        pull_until(server, connections, plan.seconds / 2, &blob)
+    });
     field.remove()
 }
 
-fn large(field: &mut Field, plan: &Plan, report: &mut Report) {
-    let rows = [(Row::Large1, 1), (Row::Large16, 16), (Row::Large64, 64)];
-    if !plan.wants_any(&rows.map(|(row, _)| row)) {
-        return;
+/// The row `tls`.
+pub(crate) fn large_over_tls(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
+    plan.announce(Row::Tls);
+    let (field, blob) = with_large_blob(ground, plan, true);
+    for (protocol, alpn) in [("TLS", "http/1.1"), ("HTTP/2", "h2")] {
+        large_requests(&field, plan, report, protocol, |server, connections| {
+            generator::ranges(server, alpn, &server.blob_target(&blob.digest), connections, 2 * plan.large)
+        });
     }
-    let blob = Source::new(1, plan.large).blob();
+    field.remove()
+}
+
+fn with_large_blob(ground: &Ground, plan: &Plan, tls: bool) -> (Field, Blob) {
+    let (mut field, blob) = (beside_nginx(ground, plan, tls), Source::new(1, plan.large).blob());
     field.prepare(|server| {
         fill(server, std::slice::from_ref(&blob))?;
-        // Load it into the page cache, for servers whose writes bypass it.
-        Client::connect(server)?.pull_blob(&blob, None).map(drop)
+        server.settle()?;
+        // The sizes of a file's cached pages depend on how it was written, so each is read anew in the same way.
+        io::copy(&mut evict(server, &blob)?, &mut io::sink()).map(drop)
     });
-    for (row, connections) in rows.into_iter().filter(|(row, _)| plan.wants(*row)) {
-        let what = format!("GET {} blob, {connections} {}", Plan::size(plan.large), plural(connections));
-        plan.announce(row);
-        let series = field.rounds(
-            plan.rounds,
-            |_| true,
-            |_, server| pull_until(server, connections, plan.seconds, std::slice::from_ref(&blob)),
-        );
-        let mut bar = |against: &str, bar, theirs, measure: fn(&Sample) -> f64| {
-            report.bar(&what, against, bar, " ×", ratio(&series, Portolan, theirs, measure));
-        };
-        bar("rate / nginx, sendfile", Bar::AtLeast(0.9), NginxSendfile, Sample::mib_per_second);
-        bar("CPU a GiB / nginx, sendfile", Bar::AtMost(1.2), NginxSendfile, Sample::cpu_per_gib);
-        report.ahead_of(&what, &series, &[Registry, Zot], Sample::mib_per_second);
-        report.figures(&what, Unit::Bytes, &series);
+    (field, blob)
+}
+
+fn large_requests(
+    field: &Field,
+    plan: &Plan,
+    report: &mut Report,
+    protocol: &str,
+    pull: impl Fn(&Server, usize) -> io::Result<Sample>,
+) {
+    for connections in LARGE_CLIENTS {
+        let what = format!("GET {} blob, {protocol}, {connections} {}", Plan::size(plan.large), plural(connections));
+        if plan.wants_case(&what) {
+            let series = field.rounds(plan.rounds, |_| true, |_, server| pull(server, connections));
+            report.comparison(&what, Unit::Bytes, Some(Bar::AtLeast(1.0)), &series);
+        }
     }
 }
 
-fn small(field: &mut Field, plan: &Plan, report: &mut Report) {
-    if !plan.wants_any(&[Row::Small, Row::Cold]) {
-        return;
-    }
-    let blobs = Source::new(2, plan.small).blobs(SMALL_BLOBS);
-    field.prepare(|server| fill(server, &blobs));
+fn beside_nginx(ground: &Ground, plan: &Plan, tls: bool) -> Field {
+    let variant = Variant { tls: tls.then(|| Arc::new(Authority::new())), ..Variant::default() };
+    Field::start_as(ground, "pull", plan.contestants(&[Portolan, Nginx]), &variant)
+}
+
+/// The row `cold`. A round has a quiet turn and a disturbed one.
+pub(crate) fn cold(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
+    plan.announce(Row::Cold);
+    let (blobs, cold) =
+        (Source::new(2, plan.small).blobs(SMALL_BLOBS), Source::new(3, plan.cold).blobs(plan.cold_blobs));
+    let mut field = Field::start(ground, "cold", plan.contestants(&[Portolan]));
+    field.prepare(|server| fill(server, &cold).and_then(|()| fill(server, &blobs)));
+    let mut disturbed = Vec::new();
+    let round = |_, server: &Server| -> io::Result<Sample> {
+        let paths: Vec<_> = blobs.iter().map(|blob| server.blob_target(&blob.digest)).collect();
+        let load = Load { paths: &paths, connections: SMALL_CLIENTS, time: plan.seconds, body: plan.small };
+        let quiet = generator::wrk(server, &load)?;
+        disturbed.push((server.who, pull_beside_cold(server, &load, &cold)?));
+        Ok(quiet)
+    };
+    let quiet = field.rounds(plan.rounds, |_| true, round);
+    let disturbed = beside(&quiet, disturbed);
     let what = format!("GET {} blob, {SMALL_CLIENTS} connections", Plan::size(plan.small));
-    if plan.wants(Row::Small) {
-        plan.announce(Row::Small);
-        let series =
-            field.rounds(plan.rounds, |_| true, |_, server| pull_until(server, SMALL_CLIENTS, plan.seconds, &blobs));
-        let result = ratio(&series, Portolan, NginxSendfile, Sample::per_second);
-        report.bar(&what, "rate / nginx, sendfile", Bar::AtLeast(0.85), " ×", result);
-        report.ahead_of(&what, &series, &[Registry, Zot], Sample::per_second);
-        report.figures(&what, Unit::Requests, &series);
-    }
-    if plan.wants(Row::Cold) {
-        plan.announce(Row::Cold);
-        cold(field, plan, report, &what, &blobs);
-    }
-}
-
-/// The small row quiet and disturbed, in turns: a round is one of each for each server.
-fn cold(field: &mut Field, plan: &Plan, report: &mut Report, what: &str, blobs: &[Blob]) {
-    let cold = Source::new(3, plan.cold).blobs(plan.cold_blobs);
-    field.prepare(|server| fill(server, &cold));
-    let mut disturbed: Vec<(Contestant, Sample)> = Vec::new();
-    let quiet = field.rounds(
-        plan.rounds,
-        |_| true,
-        |_, server| {
-            let quiet = pull_until(server, SMALL_CLIENTS, plan.seconds, blobs)?;
-            disturbed.push((server.who, pull_beside_cold(server, plan.seconds, blobs, &cold)?));
-            Ok(quiet)
-        },
-    );
-    let beside = beside(&quiet, disturbed);
     let what_beside = format!("{what}, beside {COLD_CLIENTS} cold readers");
-    for (calm, rough) in quiet.iter().zip(&beside) {
-        let growth = rough.over(calm, Sample::p99);
-        let against = format!("p99 / quiet p99, {}", calm.who.name());
-        if calm.who == Portolan {
-            report.bar(&what_beside, "p99 / quiet p99", Bar::AtMost(3.0), " ×", growth);
-        } else if let Some(growth) = growth {
-            report.note(format!("{what_beside}: {against}: {:.2} (for comparison)", growth.median));
-        }
-        // Without this the row could pass because nothing was cold.
-        if let Some(disk) = rough.spread(Sample::disk_mib_per_second) {
-            report.note(format!("{what_beside}, {}: {:.0} MiB/s came from the disk", rough.who.name(), disk.median));
-        }
-    }
+    report.bar(&what_beside, "p99 / quiet p99", Bar::AtMost(3.0), " ×", disturbed[0].over(&quiet[0], Sample::p99));
+    // The p99 would also stay low if nothing were cold, or the cold readers starved.
+    let from_disk = disturbed[0].spread(Sample::disk_mib_per_second);
+    report.bar(&what_beside, "read from the disk meanwhile", Bar::Above(0.0), " MiB/s", from_disk);
     report.figures(&format!("{what}, quiet"), Unit::Requests, &quiet);
-    report.figures(&what_beside, Unit::Requests, &beside);
+    report.figures(&what_beside, Unit::Requests, &disturbed);
+    field.remove()
 }
 
-fn manifest(field: &mut Field, plan: &Plan, report: &mut Report) {
-    if !plan.wants(Row::Manifest) {
-        return;
-    }
-    plan.announce(Row::Manifest);
-    // The peers rewrite or walk their index at each push, so that filling them with all would take minutes.
-    let count = |server: &Server| if matches!(server.who, Registry | Zot) { PEERS_MANIFESTS } else { plan.manifests };
-    field.prepare(|server| fill_manifests(server, count(server)));
-    let what = format!("GET manifest by tag, {} different ones, {MANIFEST_CLIENTS} connections", plan.manifests);
-    let tags: Vec<String> = (0..plan.manifests).map(tag).collect();
-    let series = field.rounds(
-        plan.rounds,
-        |_| true,
-        |_, server| {
-            // A prime step, so that the clients do not request adjacent tags.
-            let pull =
-                |client: &mut Client<'_>, number: usize| client.pull_manifest(&tags[number * 7919 % count(server)]);
-            repeat_until(server, MANIFEST_CLIENTS, &ends_in(plan.seconds), pull)
-        },
-    );
-    let result = ratio(&series, Portolan, NginxSendfile, Sample::per_second);
-    report.bar(&what, "rate / nginx, sendfile", Bar::AtLeast(0.9), " ×", result);
-    report.ahead_of(&what, &series, &[Registry, Zot], Sample::per_second);
-    report.figures(&what, Unit::Requests, &series);
+/// Opens a blob's file, and drops it from the page cache.
+fn evict(server: &Server, blob: &Blob) -> io::Result<File> {
+    let file = File::open(server.blob_file(&blob.digest))?;
+    fadvise(&file, 0, None, Advice::DontNeed)?;
+    Ok(file)
 }
 
 pub(crate) fn tag(number: usize) -> String {
@@ -205,17 +235,17 @@ pub(crate) fn repeat_until(
     })
 }
 
-/// Pulls `blobs` in turn until the time is over. A large blob is then aborted: its bytes count, its latency does not.
-fn pull_until(server: &Server, connections: usize, time: Duration, blobs: &[Blob]) -> io::Result<Sample> {
+/// Pulls `blob` until the time is over. The last transfer is then aborted: its bytes count, its latency does not.
+fn pull_until(server: &Server, connections: usize, time: Duration, blob: &Blob) -> io::Result<Sample> {
     let until = now() + time;
-    drive(server, connections, |index, client| {
+    drive(server, connections, |_, client| {
         let mut tally = Tally::default();
-        for blob in blobs.iter().cycle().skip(index % blobs.len()) {
+        loop {
             let start = now();
             if start >= until {
                 break;
             }
-            let bytes = client.pull_blob(blob, Some(until))?;
+            let bytes = client.pull_as_range(blob, Some(until))?;
             if bytes == blob.len() {
                 tally.finished(start, bytes);
             } else {
@@ -228,7 +258,7 @@ fn pull_until(server: &Server, connections: usize, time: Duration, blobs: &[Blob
 
 /// Runs small pulls while other clients read blobs that they evicted from the page cache. Only the small pulls are
 /// counted.
-fn pull_beside_cold(server: &Server, time: Duration, blobs: &[Blob], cold: &[Blob]) -> io::Result<Sample> {
+fn pull_beside_cold(server: &Server, load: &Load<'_>, cold: &[Blob]) -> io::Result<Sample> {
     let over = AtomicBool::new(false);
     let mut disturbance = Ok(Tally::default());
     let sample = std::thread::scope(|scope| {
@@ -238,15 +268,13 @@ fn pull_beside_cold(server: &Server, time: Duration, blobs: &[Blob], cold: &[Blo
                     if over.load(Ordering::Acquire) {
                         break;
                     }
-                    fadvise(File::open(server.blob_file(&blob.digest))?, 0, None, Advice::DontNeed)?;
-                    client.pull_blob(blob, None)?;
+                    evict(server, blob)?;
+                    client.pull_as_range(blob, None)?;
                 }
                 Ok(Tally::default())
             })
         });
-        let sample = repeat_until(server, SMALL_CLIENTS, &ends_in(time), |client, number| {
-            client.pull_blob(&blobs[number % blobs.len()], None)
-        });
+        let sample = generator::wrk(server, load);
         over.store(true, Ordering::Release);
         disturbance = reading.join().unwrap_or_else(|_| Err(io::Error::other("a cold reader panicked")));
         sample

@@ -56,12 +56,22 @@ pub(crate) enum Unit {
     Requests,
 }
 
-/// The results so far.
+impl Unit {
+    fn rate(self) -> fn(&Sample) -> f64 {
+        match self {
+            Self::Bytes => Sample::mib_per_second,
+            Self::Requests => Sample::per_second,
+        }
+    }
+}
+
+/// The results of one row.
 #[derive(Default)]
 pub(crate) struct Report {
     bars: String,
     figures: String,
     notes: Vec<String>,
+    has_failed: bool,
 }
 
 impl Report {
@@ -79,44 +89,61 @@ impl Report {
         let _ = writeln!(self.bars, "{row}");
     }
 
-    /// One bar for each of the peers: Portolan's rate is above theirs.
-    pub(crate) fn ahead_of(&mut self, what: &str, all: &[Series], peers: &[Contestant], rate: fn(&Sample) -> f64) {
-        for peer in peers {
-            let result = ratio(all, Contestant::Portolan, *peer, rate);
-            self.bar(what, &format!("rate / {}", peer.name()), Bar::Above(1.0), " ×", result);
+    /// Portolan's rate over that of the peer with the highest median, and the figures of all.
+    pub(crate) fn comparison(&mut self, what: &str, unit: Unit, bar: Option<Bar>, all: &[Series]) {
+        // A peer that failed may have been the fastest, so it leaves the bar without a verdict.
+        let median = |series: &Series| {
+            series.spread(unit.rate()).filter(|_| series.failure.is_none()).map_or(f64::INFINITY, |rate| rate.median)
+        };
+        let peers = all.iter().filter(|series| !series.who.is_portolan());
+        if let Some(peer) = peers.max_by(|one, other| median(one).total_cmp(&median(other))) {
+            let against = format!("rate / {}", peer.who.name());
+            match (bar, ratio(all, Contestant::Portolan, peer.who, unit.rate())) {
+                (Some(bar), result) => self.bar(what, &against, bar, " ×", result),
+                (None, Some(result)) => self.row(&format!("| {what} | {against} | – | {} | – |", ranged(result))),
+                (None, None) => {}
+            }
         }
+        self.figures(what, unit, all);
     }
 
-    /// The figures of all contestants of one measurement.
+    /// The medians of all contestants of one measurement.
     pub(crate) fn figures(&mut self, what: &str, unit: Unit, all: &[Series]) {
-        let rate = match unit {
-            Unit::Bytes => Sample::mib_per_second,
-            Unit::Requests => Sample::per_second,
-        };
-        if let Some(result) = ratio(all, Contestant::Portolan, Contestant::OtherBuild, rate) {
+        if let Some(result) = ratio(all, Contestant::Portolan, Contestant::OtherBuild, unit.rate()) {
             self.bar(what, "rate / the other build", Bar::AtLeast(0.95), " ×", Some(result));
         }
-        for series in all {
-            let (rate, cpu) = match unit {
-                Unit::Bytes => {
-                    (cell(series, Sample::mib_per_second, " MiB/s"), cell(series, Sample::cpu_per_gib, " s/GiB"))
-                }
-                Unit::Requests => {
-                    (cell(series, Sample::per_second, " /s"), cell(series, Sample::cpu_us_per_request, " µs each"))
-                }
-            };
+        let (rate_unit, cpu_unit, cpu): (_, _, fn(&Sample) -> [f64; 2]) = match unit {
+            Unit::Bytes => (" MiB/s", " s/GiB", Sample::cpu_per_gib),
+            Unit::Requests => (" /s", " µs each", Sample::cpu_us_per_request),
+        };
+        for (index, series) in all.iter().enumerate() {
             let _ = writeln!(
                 self.figures,
-                "| {what} | {} | {rate} | {} | {} | {cpu} | {} |",
+                "| {} | {} | {} | {} | {} | {} | {} | {} |",
+                if index == 0 { what } else { "" },
                 series.who.name(),
+                cell(series, unit.rate(), rate_unit),
+                cell(series, |sample| cpu(sample)[0], cpu_unit),
+                cell(series, |sample| cpu(sample)[1], cpu_unit),
                 cell(series, Sample::p50, ""),
                 cell(series, Sample::p99, ""),
                 cell(series, Sample::anonymous_mib, ""),
             );
             if let Some(failure) = &series.failure {
-                self.note(format!("{}: {failure}", series.who.name()));
+                self.failure(&format!("{}: {failure}", series.who.name()));
             }
         }
+    }
+
+    /// Notes that a part of the row could not be measured.
+    pub(crate) fn failure(&mut self, reason: &str) {
+        self.has_failed = true;
+        self.note(format!("**Incomplete:** {reason}"));
+    }
+
+    /// Whether there was a [failure](Self::failure). A missed bar is none.
+    pub(crate) const fn has_failed(&self) -> bool {
+        self.has_failed
     }
 
     /// Adds a note below the tables. Duplicates are dropped, since a missing server is missing in many rows.
@@ -127,9 +154,9 @@ impl Report {
         }
     }
 
-    /// Renders the report, starting with the description of the machine.
-    pub(crate) fn markdown(&self, machine: &str) -> String {
-        let mut out = format!("{machine}\n");
+    /// Renders the report, after its introduction.
+    pub(crate) fn markdown(&self, introduction: &str) -> String {
+        let mut out = format!("{introduction}\n");
         if !self.bars.is_empty() {
             let _ = write!(
                 out,
@@ -140,8 +167,8 @@ impl Report {
         if !self.figures.is_empty() {
             let _ = write!(
                 out,
-                "| measurement | server | rate | p50 ms | p99 ms | processor | anonymous MiB, peak |\n\
-                 |---|---|---|---|---|---|---|\n{}\n",
+                "| measurement | server | rate | its CPU | generator's CPU | p50 ms | p99 ms | anonymous MiB |\n\
+                 |---|---|---|---|---|---|---|---|\n{}\n",
                 self.figures
             );
         }
@@ -154,7 +181,7 @@ impl Report {
 
 fn cell(series: &Series, measure: impl Fn(&Sample) -> f64, unit: &str) -> String {
     match series.spread(measure) {
-        Some(spread) => format!("{}{unit}", ranged(spread)),
+        Some(spread) => format!("{}{unit}", short(spread.median)),
         None if series.failure.is_some() => "not available".to_owned(),
         None => "–".to_owned(),
     }

@@ -40,22 +40,16 @@ const POLL: Duration = Duration::from_millis(2);
 pub(crate) enum Contestant {
     /// Portolan as it is meant to run: authentication on, syncing on.
     Portolan,
-    /// Portolan with `storage.sync` off, to see what durability costs.
-    PortolanUnsynced,
     /// Portolan as a follower in a site of several nodes.
     Follower,
     /// The build that `--against` names.
     OtherBuild,
-    /// nginx serving files through user-space buffers.
-    NginxBuffered,
-    /// nginx serving files by sendfile, descriptors cached.
-    NginxSendfile,
+    /// nginx serving files, with their descriptors cached.
+    Nginx,
     /// Debian's `docker-registry`.
     Registry,
-    /// zot with `commit` on: it syncs what it writes.
+    /// zot, which by default does not sync.
     Zot,
-    /// zot with its default, which does not sync.
-    ZotUnsynced,
 }
 
 impl Contestant {
@@ -63,26 +57,23 @@ impl Contestant {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Portolan => "Portolan",
-            Self::PortolanUnsynced => "Portolan, syncing off",
             Self::Follower => "Portolan, follower",
             Self::OtherBuild => "the other build",
-            Self::NginxBuffered => "nginx, no sendfile",
-            Self::NginxSendfile => "nginx, sendfile",
+            Self::Nginx => "nginx",
             Self::Registry => "docker-registry",
             Self::Zot => "zot",
-            Self::ZotUnsynced => "zot, syncing off",
         }
     }
 
     /// Whether it is a build of Portolan.
     pub(crate) const fn is_portolan(self) -> bool {
-        matches!(self, Self::Portolan | Self::Follower | Self::PortolanUnsynced | Self::OtherBuild)
+        matches!(self, Self::Portolan | Self::Follower | Self::OtherBuild)
     }
 }
 
-/// The paths of the run's directory and of the binary under test.
+/// The paths of the row's directory and of the binary under test.
 pub(crate) struct Ground {
-    /// Directory on a real disk; the run removes it.
+    /// Directory on a real disk; it is removed after the row.
     pub(crate) dir: PathBuf,
     /// The `portolan` binary.
     pub(crate) portolan: PathBuf,
@@ -145,17 +136,11 @@ impl Server {
         let addr = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
         let data = home.join("data");
         let mut command = match who {
-            Contestant::Portolan | Contestant::Follower | Contestant::PortolanUnsynced => {
-                portolan(&ground.portolan, &data, addr, who)
-            }
-            Contestant::NginxBuffered | Contestant::NginxSendfile => {
-                nginx(home, &data, addr, who, variant.tls.as_deref())?
-            }
-            Contestant::OtherBuild => {
-                portolan(ground.against.as_ref().ok_or(io::ErrorKind::NotFound)?, &data, addr, who)
-            }
+            Contestant::Portolan | Contestant::Follower => portolan(&ground.portolan, &data, addr),
+            Contestant::Nginx => nginx(home, &data, addr, variant.tls.as_deref())?,
+            Contestant::OtherBuild => portolan(ground.against.as_ref().ok_or(io::ErrorKind::NotFound)?, &data, addr),
             Contestant::Registry => registry(home, &data, addr)?,
-            Contestant::Zot | Contestant::ZotUnsynced => zot(home, &data, addr, who == Contestant::Zot)?,
+            Contestant::Zot => zot(home, &data, addr)?,
         };
         // The machine's own cloud settings must not reach a bucket client.
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("AWS_")) {
@@ -197,11 +182,9 @@ impl Server {
 
     fn wait_ready(&mut self, start: Instant) -> io::Result<()> {
         let (target, wanted) = match self.who {
-            Contestant::Portolan | Contestant::Follower | Contestant::PortolanUnsynced | Contestant::OtherBuild => {
-                ("/readyz", 200)
-            }
-            Contestant::Registry | Contestant::Zot | Contestant::ZotUnsynced => ("/v2/", 200),
-            Contestant::NginxBuffered | Contestant::NginxSendfile => ("/", 403),
+            Contestant::Portolan | Contestant::Follower | Contestant::OtherBuild => ("/readyz", 200),
+            Contestant::Registry | Contestant::Zot => ("/v2/", 200),
+            Contestant::Nginx => ("/", 403),
         };
         loop {
             let status =
@@ -226,7 +209,7 @@ impl Server {
 
     /// Whether it speaks the registry API, or only serves files.
     pub(crate) fn is_registry(&self) -> bool {
-        !matches!(self.who, Contestant::NginxBuffered | Contestant::NginxSendfile)
+        self.who != Contestant::Nginx
     }
 
     /// The path of a blob's URL.
@@ -247,14 +230,14 @@ impl Server {
     pub(crate) fn blob_file(&self, digest: &Digest) -> PathBuf {
         let hex = digest.hex();
         match self.who {
-            Contestant::Portolan | Contestant::Follower | Contestant::PortolanUnsynced | Contestant::OtherBuild => {
+            Contestant::Portolan | Contestant::Follower | Contestant::OtherBuild => {
                 self.data.join("blobs/sha256").join(&hex[..2]).join(&hex)
             }
             Contestant::Registry => {
                 self.data.join("docker/registry/v2/blobs/sha256").join(&hex[..2]).join(&hex).join("data")
             }
-            Contestant::Zot | Contestant::ZotUnsynced => self.data.join(REPOSITORY).join("blobs/sha256").join(&hex),
-            Contestant::NginxBuffered | Contestant::NginxSendfile => self.data.join("blobs").join(&hex),
+            Contestant::Zot => self.data.join(REPOSITORY).join("blobs/sha256").join(&hex),
+            Contestant::Nginx => self.data.join("blobs").join(&hex),
         }
     }
 
@@ -303,13 +286,10 @@ fn stop(child: &mut Child, how: Signal) -> io::Result<()> {
     child.wait().map(drop)
 }
 
-fn portolan(binary: &Path, data: &Path, addr: SocketAddr, who: Contestant) -> Command {
+fn portolan(binary: &Path, data: &Path, addr: SocketAddr) -> Command {
     let mut command = Command::new(binary);
     command.arg("serve").arg("--data").arg(data).args(["--listen", &addr.to_string()]);
     command.env("PORTOLAN_ADMIN_PASSWORD", PASSWORD);
-    if who == Contestant::PortolanUnsynced {
-        command.env("PORTOLAN__STORAGE__SYNC", "off");
-    }
     command
 }
 
@@ -331,9 +311,9 @@ fn registry(home: &Path, data: &Path, addr: SocketAddr) -> io::Result<Command> {
 }
 
 /// Without deduplication and collection, which is the fastest that zot can be.
-fn zot(home: &Path, data: &Path, addr: SocketAddr, syncs: bool) -> io::Result<Command> {
+fn zot(home: &Path, data: &Path, addr: SocketAddr) -> io::Result<Command> {
     let config = serde_json::json!({
-        "storage": { "rootDirectory": data, "commit": syncs, "dedupe": false, "gc": false },
+        "storage": { "rootDirectory": data, "dedupe": false, "gc": false },
         "http": { "address": addr.ip(), "port": addr.port().to_string(), "compat": ["docker2s2"] },
         "log": { "level": "error" },
     });
@@ -354,17 +334,13 @@ fn trust_in(authority: &Authority) -> io::Result<Arc<ClientConfig>> {
     Ok(Arc::new(versions.with_root_certificates(roots).with_no_client_auth()))
 }
 
-fn nginx(home: &Path, data: &Path, addr: SocketAddr, who: Contestant, tls: Option<&Authority>) -> io::Result<Command> {
+fn nginx(home: &Path, data: &Path, addr: SocketAddr, tls: Option<&Authority>) -> io::Result<Command> {
     let secure = tls.map_or_else(String::new, |tls| {
         let (certificate, key) = (tls.certificate(), tls.key());
         let (certificate, key) = (certificate.display(), key.display());
         format!(" ssl http2; ssl_protocols TLSv1.3; ssl_certificate {certificate}; ssl_certificate_key {key}")
     });
-    let reading = if who == Contestant::NginxSendfile {
-        "sendfile on; tcp_nopush on; open_file_cache max=20000 inactive=600s; open_file_cache_valid 600s;"
-    } else {
-        "sendfile off; output_buffers 2 256k;"
-    };
+    let reading = if tls.is_some() { "sendfile off; output_buffers 2 256k;" } else { "sendfile on; tcp_nopush on;" };
     // Workers of a root master drop to another user, who couldn't enter the run's directory.
     let user = if rustix::process::geteuid().is_root() { "user root;" } else { "" };
     let temp: String = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
@@ -378,6 +354,7 @@ fn nginx(home: &Path, data: &Path, addr: SocketAddr, who: Contestant, tls: Optio
             "{user} worker_processes {NGINX_WORKERS}; worker_rlimit_nofile 20000; daemon off; pid {home}/pid; error_log stderr crit;\n\
              events {{ worker_connections 1024; }}\n\
              http {{ access_log off; {temp}{reading} default_type application/octet-stream;\n\
+             open_file_cache max=20000 inactive=600s; open_file_cache_valid 600s;\n\
              keepalive_timeout 600s; keepalive_requests 1000000000;\n\
              server {{ listen {addr}{secure}; root {data}; }} }}\n",
             home = home.display(),

@@ -21,8 +21,8 @@ const READY: Duration = Duration::from_secs(60);
 /// A running containerd with an empty store.
 #[derive(Debug)]
 pub struct Containerd {
-    // Declared before the folder, so that the daemon stops before its files are removed. It is held only to be dropped.
-    _daemon: Daemon,
+    // Declared before the folder, so that the daemon stops before its files are removed.
+    daemon: Daemon,
     folder: TempDir,
 }
 
@@ -58,7 +58,12 @@ impl Containerd {
         let socket = at("containerd.sock");
         let probe = Client::new("ctr").leading(&["-a", &socket.display().to_string()]);
         daemon.await_ready(READY, || (socket.exists() && probe.run(&["version"]).succeeded()).then_some(()));
-        Self { _daemon: daemon, folder }
+        Self { daemon, folder }
+    }
+
+    /// The daemon's process id.
+    pub fn id(&self) -> u32 {
+        self.daemon.id()
     }
 
     /// ctr for this daemon, with hosts configuration for `registry`.

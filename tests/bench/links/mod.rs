@@ -68,8 +68,6 @@ pub(crate) fn names() -> String {
 pub(crate) struct Options {
     /// Names of parts; all if there is none.
     parts: Vec<&'static str>,
-    /// Texts of which a case's name must contain one; all cases if there is none.
-    pub(crate) cases: Vec<String>,
     /// The directory for the nodes' logs.
     pub(crate) logs: Option<PathBuf>,
 }
@@ -121,8 +119,7 @@ impl Rig<'_> {
 
     /// The case of this name, unless the command line leaves it out.
     fn case(&self, name: &str) -> Option<Case<'_>> {
-        let texts = &self.plan.links.cases;
-        (texts.is_empty() || texts.iter().any(|text| name.contains(text))).then(|| self.sheet.case(name))
+        self.plan.wants_case(name).then(|| self.sheet.case(name))
     }
 
     /// Runs `act` and catches a panic, keeping the figures so far.

@@ -1,0 +1,82 @@
+//! The page of the docs that holds a run. Rows of several calls add up while program and machine stay the same;
+//! otherwise the page starts anew, so it never mixes two builds.
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::{fs, io};
+
+use crate::rows::ROWS;
+
+const PATH: &str = "docs/reference/benchmark-run.md";
+const INTRODUCTION: &str = "# Benchmark run\n\n`cargo bench-node --record` writes this page. \
+    [Benchmarks](benchmarks.md) has the method that all rows share.";
+const HEADING: &str = "\n\n## ";
+
+/// The recorded run.
+pub(crate) struct Page {
+    path: PathBuf,
+    head: String,
+    /// One for each row, with its title as the first line.
+    sections: Vec<String>,
+}
+
+impl Page {
+    /// Opens the page of the current repository. `setting` describes the program and the machine.
+    pub(crate) fn open(setting: &str) -> io::Result<Self> {
+        let mut commit = git(&["log", "-1", "--format=%h of %cs"])?;
+        if !git(&["status", "--porcelain", "--", ":/", ":(top,exclude)*.md"])?.is_empty() {
+            commit += ", with uncommitted changes";
+        }
+        Ok(Self::at(PathBuf::from(git(&["rev-parse", "--show-toplevel"])?).join(PATH), &commit, setting))
+    }
+
+    fn at(path: PathBuf, commit: &str, setting: &str) -> Self {
+        let (text, setting) = (fs::read_to_string(&path).unwrap_or_default(), setting.trim_end());
+        let mut parts = text.trim_end().split(HEADING).map(str::to_owned);
+        match parts.next().filter(|head| head.ends_with(setting)) {
+            Some(head) => Self { path, head, sections: parts.collect() },
+            None => {
+                eprintln!("{PATH} is of another program or machine, and starts anew");
+                Self { path, head: format!("{INTRODUCTION}\n\n- Commit: {commit}\n{setting}"), sections: Vec::new() }
+            }
+        }
+    }
+
+    /// Writes a section, in place of an earlier one with its title.
+    pub(crate) fn record(&mut self, section: &str) -> io::Result<()> {
+        self.sections.retain(|earlier| earlier.lines().next() != section.lines().next());
+        self.sections.push(section.trim_end().to_owned());
+        self.sections.sort_by_key(|section| {
+            ROWS.iter().position(|entry| section.lines().next() == Some(entry.name)).unwrap_or(ROWS.len())
+        });
+        fs::write(&self.path, format!("{}{HEADING}{}\n", self.head, self.sections.join(HEADING)))
+    }
+}
+
+fn git(arguments: &[&str]) -> io::Result<String> {
+    let output = Command::new("git").args(arguments).output()?;
+    if !output.status.success() {
+        return Err(io::Error::other("--record works only inside the repository"));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_of_one_program_add_up_and_another_program_starts_anew() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("run.md");
+        for (commit, setting, section, expected) in [
+            ("a", "- one\n", "idle\n1\n", "a\n- one\n\n## idle\n1\n"),
+            ("b", "- one\n", "small\n2\n", "a\n- one\n\n## small\n2\n\n## idle\n1\n"),
+            ("b", "- one\n", "small\n3\n", "a\n- one\n\n## small\n3\n\n## idle\n1\n"),
+            ("c", "- two\n", "cold\n4\n", "c\n- two\n\n## cold\n4\n"),
+        ] {
+            Page::at(path.clone(), commit, setting).record(section).unwrap();
+            assert_eq!(fs::read_to_string(&path).unwrap(), format!("{INTRODUCTION}\n\n- Commit: {expected}"));
+        }
+    }
+}

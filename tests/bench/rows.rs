@@ -1,0 +1,321 @@
+//! The table of the benchmark's rows.
+
+use std::io;
+
+use crate::plan::Plan;
+use crate::report::Report;
+use crate::server::Ground;
+use crate::{
+    bucket, cluster, footprint, gate, history, images, links, listings, mesh, proxy, pull, push, records, rights,
+    scale, surveys, upkeep,
+};
+
+const GIB: usize = 1 << 30;
+
+/// A group of measurements with servers of its own. [`ROWS`] describes each.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Row {
+    Manifest,
+    Small,
+    Large,
+    Tls,
+    Cold,
+    Upkeep,
+    PushLarge,
+    PushSmall,
+    Image,
+    Engines,
+    Idle,
+    Scale,
+    Memory,
+    Start,
+    Records,
+    Rights,
+    Gate,
+    Listings,
+    History,
+    Surveys,
+    Mesh,
+    Newcomer,
+    Rest,
+    Growth,
+    Bucket,
+    BucketMemory,
+    BucketGc,
+    Follower,
+    Failover,
+    Proxy,
+    Links,
+    Deltas,
+}
+
+impl Row {
+    /// The name on the command line.
+    pub(crate) fn name(self) -> &'static str {
+        ROWS.iter().find(|entry| entry.row == self).map_or("", |entry| entry.name)
+    }
+}
+
+/// The definition of a row.
+pub(crate) struct Entry {
+    pub(crate) row: Row,
+    pub(crate) name: &'static str,
+    pub(crate) measure: fn(&Ground, &Plan, &mut Report) -> io::Result<()>,
+    /// Peak disk usage in bytes.
+    pub(crate) disk: fn(&Plan) -> usize,
+    /// The setup, shown by `--help` and above the results.
+    pub(crate) method: &'static str,
+}
+
+/// Every row, in the order of measurement.
+pub(crate) const ROWS: &[Entry] = &[
+    Entry {
+        row: Row::Manifest,
+        name: "manifest",
+        measure: pull::manifests,
+        disk: |_| GIB,
+        method: "Manifests of about 900 bytes, in scattered order; nginx serves them as files. The generator is `wrk \
+                 -t1`, and `h2load` for HTTP/2.",
+    },
+    Entry {
+        row: Row::Small,
+        name: "small",
+        measure: pull::small,
+        disk: |_| GIB,
+        method: "200 blobs in scattered order. The generator is `wrk -t1`, and `h2load` for HTTP/2.",
+    },
+    Entry {
+        row: Row::Large,
+        name: "large",
+        measure: pull::large,
+        disk: |plan| 2 * plan.large,
+        method: "The benchmark's own clients discard the bytes in the kernel (`MSG_TRUNC`). A turn takes half the \
+                 usual time, and unfinished transfers count.",
+    },
+    Entry {
+        row: Row::Tls,
+        name: "tls",
+        measure: pull::large_over_tls,
+        disk: |plan| 2 * plan.large,
+        method: "`h2load` fetches twice the size of the blob, in equal ranges from its start.",
+    },
+    Entry {
+        row: Row::Cold,
+        name: "cold",
+        measure: pull::cold,
+        disk: |plan| 2 * plan.cold * plan.cold_blobs,
+        method: "`wrk` pulls small blobs: alone, and then while other clients read blobs of 4 MiB that they have \
+                 evicted from the page cache. Its percentiles include the requests that a stall kept it from \
+                 sending.",
+    },
+    Entry {
+        row: Row::Upkeep,
+        name: "upkeep",
+        measure: upkeep::run,
+        disk: |_| 2 * GIB,
+        method: "Small pulls beside a collection of 2,000 blobs, a scrub at its default rate, and a new site on the \
+                 same machine that takes 10,000 images.",
+    },
+    Entry {
+        row: Row::PushLarge,
+        name: "push-large",
+        measure: push::large,
+        disk: |plan| 2 * plan.rounds * plan.pushed,
+        method: "New bytes in each round, by the benchmark's own client.",
+    },
+    Entry {
+        row: Row::PushSmall,
+        name: "push-small",
+        measure: push::small,
+        disk: |_| GIB,
+        method: "New bytes in each round, by the benchmark's own clients. Portolan syncs before each 201; zot does \
+                 not.",
+    },
+    Entry {
+        row: Row::Image,
+        name: "image",
+        measure: images::skopeo,
+        disk: images::disk,
+        method: "skopeo copies from and to a directory, and logs in at Portolan each time.",
+    },
+    Entry {
+        row: Row::Engines,
+        name: "engines",
+        measure: images::engines,
+        disk: images::disk,
+        method: "docker compresses and unpacks; containerd only moves the layers. An engine holds none of them when \
+                 it pulls, and its daemon counts as the generator. Needs root.",
+    },
+    Entry {
+        row: Row::Idle,
+        name: "idle",
+        measure: footprint::idle,
+        disk: |_| GIB,
+        method: "A new node with the default configuration for each round, after a login, a push and a pull. Resident \
+                 memory (`VmRSS`) includes pages of the program. The kernel maps more of them while the whole file is \
+                 in the page cache.",
+    },
+    Entry {
+        row: Row::Scale,
+        name: "scale",
+        measure: scale::run,
+        disk: |plan| plan.records * 18_000,
+        method: "Three nodes that are filled in bulk, each with ten times the manifests of the one before: a tenth \
+                 in one repository, the rest in repositories of 100. Each has twelve projects, and no scan results, \
+                 policies or audit entries. Lists are every GET route and `tests/bench/scale/requests.txt`; their \
+                 times are given smallest node first. Each plan and job gets a restarted node, and is repeated until it \
+                 has taken 4 s; those that delete run once. Memory is the peak of node and command; flat means at most \
+                 1.5 times.",
+    },
+    Entry {
+        row: Row::Memory,
+        name: "memory",
+        measure: footprint::memory,
+        disk: |plan| footprint::AT_ONCE * plan.weighed,
+        method: "Concurrent transfers, each kind at a fresh process.",
+    },
+    Entry {
+        row: Row::Start,
+        name: "start",
+        measure: footprint::start,
+        disk: |_| GIB,
+        method: "From the start of the process to the first 200 of `/readyz`.",
+    },
+    Entry {
+        row: Row::Records,
+        name: "records",
+        measure: records::run,
+        disk: |plan| plan.records * 2048,
+        method: "The metadata engine alone: five writes per tag, 101 records per change, 64 changes waiting. The \
+                 size includes derived rows.",
+    },
+    Entry {
+        row: Row::Rights,
+        name: "rights",
+        measure: rights::run,
+        disk: |_| GIB,
+        method: "The cost of tokens and passwords, and the time to refuse a forbidden resource against an absent \
+                 one.",
+    },
+    Entry {
+        row: Row::Gate,
+        name: "gate",
+        measure: gate::run,
+        disk: |_| GIB,
+        method: "One client pulls an image with a signature, and 1,000 findings that the gate has to look at.",
+    },
+    Entry {
+        row: Row::Listings,
+        name: "listings",
+        measure: listings::run,
+        disk: |_| 4 * GIB,
+        method: "One administrator lists 10,000 projects, 100,000 repositories and 1,000,000 artifacts.",
+    },
+    Entry {
+        row: Row::History,
+        name: "history",
+        measure: |ground, plan, report| {
+            history::run(ground, plan, report);
+            Ok(())
+        },
+        disk: |plan| if plan.quick { GIB } else { history::DISK as usize },
+        method: "The metadata of three years of pushes, kept for 30 days, is written in bulk, without blob files and \
+                 delete holds. Set-aside records and the names in old cuts are synthetic. The node then cuts a \
+                 window's records and restores them, while a client pushes.",
+    },
+    Entry {
+        row: Row::Surveys,
+        name: "surveys",
+        measure: surveys::run,
+        disk: |_| GIB,
+        method: "Pulls and probes beside anonymous lists: 10,000 artifacts by type, tags or size, 3 MiB of \
+                 referrers, and searches.",
+    },
+    Entry {
+        row: Row::Mesh,
+        name: "mesh",
+        measure: mesh::run,
+        disk: |_| GIB,
+        method: "Eight processes in separate networks, 20 ms apart. Needs root.",
+    },
+    Entry {
+        row: Row::Newcomer,
+        name: "newcomer",
+        measure: mesh::run,
+        disk: |_| GIB,
+        method: "A new site joins one with 100,000 records. Needs root.",
+    },
+    Entry {
+        row: Row::Rest,
+        name: "rest",
+        measure: mesh::run,
+        disk: |_| GIB,
+        method: "Two nodes and 48 members in one process hold 10,000 tags of 400 images in 20 projects, and idle for \
+                 ten minutes.",
+    },
+    Entry {
+        row: Row::Growth,
+        name: "growth",
+        measure: mesh::run,
+        disk: |_| GIB,
+        method: "The disk of a site that pulls nothing, after 9,000 pushes of images that share ten layers. Two \
+                 nodes, and 38 members in one process.",
+    },
+    Entry {
+        row: Row::Bucket,
+        name: "bucket",
+        measure: bucket::run,
+        disk: |plan| 8 * plan.rounds * plan.weighed,
+        method: "Portolan and docker-registry share a SeaweedFS on the same machine. Neither redirects. Needs root.",
+    },
+    Entry {
+        row: Row::BucketMemory,
+        name: "bucket-memory",
+        measure: bucket::run,
+        disk: |plan| 2 * bucket::CLIENTS * plan.pushed,
+        method: "Large pushes at once into a SeaweedFS on the same machine. Needs root.",
+    },
+    Entry {
+        row: Row::BucketGc,
+        name: "bucket-gc",
+        measure: bucket::run,
+        disk: |_| 2 * GIB,
+        method: "A proxy before the bucket counts the requests of a collection. Needs root.",
+    },
+    Entry {
+        row: Row::Follower,
+        name: "follower",
+        measure: cluster::run,
+        disk: |_| GIB,
+        method: "Warm pulls at a follower, against a lone node. PostgreSQL and SeaweedFS run on the same machine. \
+                 Needs root.",
+    },
+    Entry {
+        row: Row::Failover,
+        name: "failover",
+        measure: cluster::run,
+        disk: |_| GIB,
+        method: "The leader of three nodes behind nginx is killed. Needs root.",
+    },
+    Entry {
+        row: Row::Proxy,
+        name: "proxy",
+        measure: proxy::run,
+        disk: |plan| 16 * plan.pushed,
+        method: "Pulls through a cache whose upstream is docker-registry, behind `tc tbf`. Needs root.",
+    },
+    Entry {
+        row: Row::Links,
+        name: "links",
+        measure: links::run,
+        disk: |_| links::DISK as usize,
+        method: "Images over thin, lossy and shared links, which are emulated. Needs root.",
+    },
+    Entry {
+        row: Row::Deltas,
+        name: "deltas",
+        measure: links::run,
+        disk: |_| 4 * links::DISK as usize,
+        method: "Upgrades of real packages as deltas. Needs root.",
+    },
+];
