@@ -75,7 +75,7 @@ fn origin(server: &Server) -> String {
 
 fn generator(program: &str, server: &Server) -> io::Result<Command> {
     let missing = || io::Error::other(format!("{program} is missing: run tests/setup"));
-    let mut command = Command::new(tests::tools::locate(program).ok_or_else(missing)?);
+    let mut command = Command::new(::tests::tools::locate(program).ok_or_else(missing)?);
     command.args(["-H", &format!("accept: {MANIFEST}")]);
     if let Some(bearer) = &server.bearer {
         command.args(["-H", &format!("authorization: {}", bearer.header()?)]);
