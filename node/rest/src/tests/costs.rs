@@ -37,23 +37,23 @@ enum By {
 type HotRequest = (&'static str, By, &'static str, &'static str, u16, [u64; 5]);
 
 const HOT: [HotRequest; 10] = [
-    ("challenge", By::Nobody, "GET", "/v2/", 401, [35, 4100, 0, 0, 0]),
+    ("challenge", By::Nobody, "GET", "/v2/", 401, [33, 4000, 0, 0, 0]),
     (
         "token",
         By::Password,
         "GET",
         "/service/token?service=portolan&scope=repository:open/app:pull",
         200,
-        [87, 10100, 15, 0, 0],
+        [84, 10100, 15, 0, 0],
     ),
-    ("head of a manifest", By::Token, "HEAD", "/v2/open/app/manifests/1", 200, [31, 2800, 9, 0, 0]),
-    ("manifest by tag", By::Token, "GET", "/v2/open/app/manifests/1", 200, [31, 2800, 11, 0, 0]),
-    ("manifest by digest", By::Token, "GET", "/v2/open/app/manifests/MANIFEST", 200, [29, 2700, 11, 0, 0]),
-    ("manifest for nobody", By::Nobody, "GET", "/v2/open/app/manifests/1", 200, [32, 2600, 9, 0, 0]),
-    ("head of a blob", By::Token, "HEAD", "/v2/open/app/blobs/SMALL", 200, [29, 5000, 11, 0, 0]),
-    ("configuration", By::Token, "GET", "/v2/open/app/blobs/CONFIG", 200, [26, 2500, 12, 0, 1000]),
-    ("blob of 64 KiB", By::Token, "GET", "/v2/open/app/blobs/SMALL", 200, [26, 2600, 11, 0, 1]),
-    ("blob of 2 MiB", By::Token, "GET", "/v2/open/app/blobs/LARGE", 200, [29, 2800, 15, 0, 8]),
+    ("head of a manifest", By::Token, "HEAD", "/v2/open/app/manifests/1", 200, [17, 2300, 8, 0, 0]),
+    ("manifest by tag", By::Token, "GET", "/v2/open/app/manifests/1", 200, [17, 2300, 10, 0, 0]),
+    ("manifest by digest", By::Token, "GET", "/v2/open/app/manifests/MANIFEST", 200, [15, 2300, 10, 0, 0]),
+    ("manifest for nobody", By::Nobody, "GET", "/v2/open/app/manifests/1", 200, [17, 2200, 8, 0, 0]),
+    ("head of a blob", By::Token, "HEAD", "/v2/open/app/blobs/SMALL", 200, [17, 4500, 9, 0, 0]),
+    ("configuration", By::Token, "GET", "/v2/open/app/blobs/CONFIG", 200, [16, 2300, 11, 0, 1000]),
+    ("blob of 64 KiB", By::Token, "GET", "/v2/open/app/blobs/SMALL", 200, [16, 2300, 10, 0, 1]),
+    ("blob of 2 MiB", By::Token, "GET", "/v2/open/app/blobs/LARGE", 200, [19, 2500, 14, 0, 8]),
 ];
 
 /// Answers a request of a plain connection on this thread, body included. A hot request must not wait for anything.
