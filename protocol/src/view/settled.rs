@@ -10,7 +10,7 @@ use super::topic::{edges, named_edges, states};
 use super::withdrawal::reached;
 use super::{ProjectFacts, Topic, VersionState, cover};
 use crate::record::{Record, RecordId, RecordLookup, StoredRecord};
-use crate::trust::MeshTrust;
+use crate::trust::{Judge, MeshTrust};
 
 /// The fewest versions that are tried as a chain. Most topics have a push, and perhaps its delete.
 const MIN_CHAIN: usize = 3;
@@ -42,17 +42,17 @@ pub(crate) fn fates<'a, R: RecordLookup>(
 ) -> Box<dyn Iterator<Item = (StoredRecord, Fate)> + 'a> {
     let by = Circumstances { mesh: trust.mesh(), records, evaluate: trust, facts };
     let ids = records.versions(&topic.scope, topic.kind, &topic.key);
-    let of_graph = || fates_in_graph(&by, topic, &ids, is_let_go, is_old);
     let chain = if is_let_go || ids.len() < MIN_CHAIN { None } else { fates_in_chain(&by, topic, &ids, is_old) };
-    let Some(chain) = chain else { return Box::new(of_graph().into_iter()) };
-    debug_assert!(of_graph().iter().map(|(held, fate)| (held.record.id(), *fate)).eq(chain.iter().copied()));
-    Box::new(chain.into_iter().filter_map(move |(id, fate)| Some((records.get(&id)?, fate))))
+    match chain {
+        Some(chain) => Box::new(chain.into_iter().filter_map(move |(id, fate)| Some((records.get(&id)?, fate)))),
+        None => Box::new(fates_in_graph(&by, topic, &ids, is_let_go, is_old).into_iter()),
+    }
 }
 
 /// The result of [`fates_in_graph`] if each version is valid, is no delete, and overwrites just the one before. It holds
 /// one record at a time: a tag that moves with every build has 100,000 versions in a window.
-fn fates_in_chain<R: RecordLookup>(
-    by: &Circumstances<'_, R, MeshTrust>,
+pub(super) fn fates_in_chain<R: RecordLookup, J: Judge>(
+    by: &Circumstances<'_, R, J>,
     topic: &Topic,
     ids: &[RecordId],
     is_old: &dyn Fn(&Record) -> bool,
@@ -85,8 +85,8 @@ fn fates_in_chain<R: RecordLookup>(
 }
 
 /// The rules for any topic, with all its versions in memory.
-fn fates_in_graph<R: RecordLookup>(
-    by: &Circumstances<'_, R, MeshTrust>,
+pub(super) fn fates_in_graph<R: RecordLookup, J: Judge>(
+    by: &Circumstances<'_, R, J>,
     topic: &Topic,
     ids: &[RecordId],
     is_let_go: bool,

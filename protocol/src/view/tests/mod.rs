@@ -1,6 +1,7 @@
 //! Test fixtures: a few authors that write arbitrary records, and a configurable judge.
 
 mod by_definition;
+mod chains;
 mod costs;
 mod fitting;
 mod newer;
