@@ -8,5 +8,4 @@ pub mod redact;
 pub mod telemetry;
 pub mod workers;
 
-/// A map for the path of pulls. Its seeded hash resists chosen keys less well than the standard one, so bound its size.
-pub type FastMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
+pub use os::FastMap;

@@ -4,6 +4,10 @@ use protocol::io::Entropy;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 
+/// A map for the path of pulls. Its hash is seeded from the process's random addresses, and resists chosen keys less well
+/// than the standard one: bound its size, and do not show its order.
+pub type FastMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
+
 /// The operating system's generator. Unlike one inside the process, it is reseeded when a virtual machine is cloned.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealEntropy;

@@ -29,7 +29,7 @@ pub mod until;
 pub use clock::RealClock;
 pub use corrected::CorrectedClock;
 pub use disk::RealDisk;
-pub use entropy::RealEntropy;
+pub use entropy::{FastMap, RealEntropy};
 pub use machine::describe_machine;
 pub use memory::memory_limit;
 pub use network::{Connecting, Network, RealNetwork, Resolving, datagrams_to};
