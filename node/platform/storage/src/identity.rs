@@ -484,10 +484,13 @@ impl Folder<'_> {
     }
 }
 
+/// Follows symbolic links: Kubernetes mounts each file of a Secret as one.
 fn read(fs: &dyn FileSystem, path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let Some(len) = fs.file_len(path)? else { return Ok(None) };
-    let file = fs.open(path, Access::Read)?;
-    let mut bytes = vec![0; usize::try_from(len.min(MOST)).map_err(io::Error::other)?];
+    let file = match fs.open(path, Access::Read) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened?,
+    };
+    let mut bytes = vec![0; usize::try_from(file.len()?.min(MOST)).map_err(io::Error::other)?];
     let read = file.read_full_at(&mut bytes, 0)?;
     bytes.truncate(read);
     Ok(Some(bytes))
@@ -595,6 +598,8 @@ mod tests {
         assert!(matches!(open(&sealed).unwrap_err(), IdentityError::NoKey(_)));
         std::fs::rename(dir.path("identity/node.key"), &sealed).unwrap();
         assert_eq!(open(&sealed).unwrap().key(), key);
+        std::os::unix::fs::symlink(&sealed, dir.path("link")).unwrap();
+        assert_eq!(open(&dir.path("link")).unwrap().key(), key);
         for signed in [true, false] {
             assert!(matches!(open_in(&dir, signed).unwrap_err(), IdentityError::Missing(_)));
         }
