@@ -6,7 +6,8 @@
 {{- $files := include "portolan.applyFiles" . | fromYaml }}
 {{- $selector := dict "matchLabels" (include "portolan.selector" (list . "node") | fromYaml) }}
 {{- $affinity := deepCopy (.Values.affinity | default dict) }}
-{{- if and $pods (not (hasKey $affinity "podAntiAffinity")) }}
+{{- /* A lone pod that replaces replicas needs the term too, or the scheduler does not try it again when they have ended. */}}
+{{- if and (or $pods (.Values.database).existingSecret) (not (hasKey $affinity "podAntiAffinity")) }}
 {{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector }}
 {{- $_ := set $affinity "podAntiAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" (list $apart)) }}
 {{- end }}

@@ -24,7 +24,7 @@ crane pull "$image" image.tar
 same "$(portolan project list -o json | jq -r '.[].name')" library
 shown 'the released installation is upgraded, keeps its image, and gets no public cache'
 
-printed 'portolan backup'
+printed '>node.backup'
 block 'kind: Pod' | sed "s/:VERSION/:$VERSION/" >restore.yaml
 printed 'kubectl attach'
 echo 'persistence: {existingClaim: portolan-restored}' >>values.yaml
