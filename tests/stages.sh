@@ -7,7 +7,12 @@ stages=(setup fmt docs deny build lint conformance clients harbor end_to_end fuz
 
 # Seconds after which a stage counts as hung. Those of simulate and examples allow for their low priority.
 declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=2400 [end_to_end]=3000 [units]=2400 [conformance]=1200 [clients]=1500
-    [harbor]=1500 [console]=2700 [manual]=1200 [install]=1200 [fuzz]=1200 [lint]=2400 [simulate]=3600 [examples]=3600)
+    [harbor]=1500 [console]=2700 [manual]=1200 [install]=1200 [fuzz]=1200 [lint]=2400 [simulate]=3600 [examples]=3600 [slow]=5000)
+
+# Parts of the names of the tests that only the stage `slow` runs.
+mapfile -t slow < <(grep '^[^#]' tests/slow.txt)
+slow_pattern=$(IFS='|' && echo "${slow[*]}")
+selection=("${slow[@]/#/--skip=}")
 
 # The priority that a node gives its scanner. Beside tests of a higher one, scans would starve.
 niceness=10
@@ -21,8 +26,8 @@ everything() {
     # These have no deadlines inside, so they take the processor time that the other tests leave while they wait.
     in_background 19 simulate examples
     # These have networks of their own, or let the system choose their ports, so they can't take those of the end-to-end tests.
-    in_background "$niceness" console manual install units
-    in_order conformance clients harbor end_to_end fuzz
+    in_background "$niceness" console manual units
+    in_order conformance clients harbor end_to_end install fuzz
     wait
 }
 
@@ -35,7 +40,7 @@ stage_build() {
         2>&1 >"$scratch/build.json" | tee "$scratch/build.messages"
 }
 
-# The build has run clippy and rustdoc through tests/compiler. Cargo repeats their warnings for crates that are up to date.
+# The build has run clippy through tests/compiler. Cargo repeats its warnings for crates that are up to date.
 stage_lint() {
     built || return 1
     grep -q '^warning: .* generated [0-9]* warning' "$scratch/build.messages" || return 0
@@ -62,7 +67,8 @@ stage_units() {
     for program in "${!folders[@]}"; do
         [[ ${program##*/} == @(it|faults)-* ]] || is_simulation "$program" || others+=("$program")
     done
-    run_each "${others[@]}"
+    # Several of them wait for timeouts.
+    RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))} run_each "${others[@]}"
 }
 
 # The end-to-end tests that other stages do not pick by name. They mostly wait for other processes.
@@ -98,8 +104,20 @@ stage_console() {
     npm run --silent check || failed=1
     npm run --silent compare || failed=1
     in_memory
-    CONSOLE_WORKERS=${CONSOLE_WORKERS:-2} npm test --silent || failed=1
+    CONSOLE_WORKERS=${CONSOLE_WORKERS:-2} npm test --silent -- --grep-invert "$slow_pattern" || failed=1
     return "$failed"
+}
+
+# The tests of tests/slow.txt. Not part of a full run: tests/long calls it.
+stage_slow() {
+    built && in_memory || return 1
+    local failed=0 program name names selection=("${slow[@]}")
+    names=$(for program in "${!folders[@]}"; do "$program" --list; done && npm test --silent --prefix node/ui -- --list)
+    for name in "${slow[@]}"; do
+        [[ $names == *"$name"* ]] || { echo "error: tests/slow.txt: no test matches $name" && failed=1; }
+    done
+    RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 3))} run_each "${!folders[@]}" || failed=1
+    CONSOLE_WORKERS=${CONSOLE_WORKERS:-2} npm test --silent --prefix node/ui -- --grep "$slow_pattern" && return "$failed"
 }
 
 stage_manual() { built && tests/manual/run; }
@@ -185,10 +203,10 @@ built() {
     export PORTOLAN_BIN=${PORTOLAN_BIN:-$program}
 }
 
-# run_program PATH ARGUMENT...: runs a test program in its package's folder, as cargo does.
+# run_program PATH ARGUMENT...: runs the `selection` of a test program in its package's folder, as cargo does.
 run_program() {
     echo "Running ${1#"$PWD"/}"
-    CARGO_MANIFEST_DIR=${folders[$1]} env -C "${folders[$1]}" "$@"
+    CARGO_MANIFEST_DIR=${folders[$1]} env -C "${folders[$1]}" "$@" "${selection[@]}"
 }
 
 run_each() {
@@ -201,7 +219,7 @@ run_each() {
 run_named() {
     local program
     for program in "${!folders[@]}"; do
-        if [[ ${program##*/} == "$1"-* && $("$program" --list "${@:2}") == *': test'* ]]; then
+        if [[ ${program##*/} == "$1"-* && $("$program" --list "${@:2}" "${selection[@]}") == *': test'* ]]; then
             run_program "$program" "${@:2}"
             return
         fi

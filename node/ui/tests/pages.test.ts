@@ -1,8 +1,10 @@
 // What holds for every page. The pages are found by their links, and a route that no link reaches fails the test.
+import type { Page } from '@playwright/test';
 import { createServer } from 'node:http';
 import { expect, open, settled, test } from './kit';
 import { violations } from './kit/axe';
 import { crawl, ROUTES } from './kit/crawl';
+import type { Nodes } from './kit/mesh';
 import { addIdentity, addReplication, addSecurity, makeSample } from './kit/sample';
 
 const MARKUP = `<img src=x id=planted><b onclick=alert(1)>"'</td><script id=planted>alert(1)</script>{{7*7}}`;
@@ -23,10 +25,8 @@ const STARTS = [
   '/images/shop/till@1.5?tab=findings',
 ];
 
-test('every page opens by its address, is accessible, fits a phone, and shows markup as text', async ({
-  page,
-  nodes,
-}) => {
+/** Opens every page, and runs axe where `needsAxe` says so. */
+async function checkPages(page: Page, nodes: Nodes, needsAxe: (view: string) => boolean) {
   test.slow();
   const sample = await makeSample(nodes, MARKUP);
   await addReplication(sample, MARKUP);
@@ -58,7 +58,7 @@ test('every page opens by its address, is accessible, fits a phone, and shows ma
     expect.soft(await page.locator('[data-failed]').allTextContents(), view).toEqual([]);
     expect.soft(await page.locator('#planted').count(), view).toBe(0);
     if ((await page.locator('main').innerText()).includes(MARKUP)) withMarkup.push(view);
-    expect.soft(await violations(page), view).toEqual([]);
+    if (needsAxe(view)) expect.soft(await violations(page), view).toEqual([]);
     await page.setViewportSize({ width: 360, height: 800 });
     expect.soft(await page.evaluate(() => document.documentElement.scrollWidth), view).toBeLessThanOrEqual(360);
     await page.setViewportSize({ width: 1360, height: 860 });
@@ -66,7 +66,13 @@ test('every page opens by its address, is accessible, fits a phone, and shows ma
   // That page only leads on.
   expect(ROUTES.filter((route) => !shown.has(route))).toEqual(['/sign-in']);
   expect(withMarkup.length, withMarkup.join('\n')).toBeGreaterThanOrEqual(12);
-});
+}
+
+test('every page opens, fits a phone and shows markup as text, and a sample is accessible', ({ page, nodes }) =>
+  checkPages(page, nodes, (view) => STARTS.includes(view.slice('/ui'.length))));
+
+test('every page opens, fits a phone and shows markup as text, and all are accessible', ({ page, nodes }) =>
+  checkPages(page, nodes, () => true));
 
 test('dialogs and the sign-in form are accessible', async ({ page, sample }) => {
   for (const [path, button] of [

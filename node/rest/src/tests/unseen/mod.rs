@@ -334,16 +334,17 @@ async fn ask_all(world: &World, outsider: &Outsider, askings: &[Asking]) -> Vec<
 /// Whether a request applies to a caller. An administrator may change data that every site knows through any site.
 fn is_for(outsider: &Outsider, asking: &Asking) -> bool {
     let path = asking.target.split('?').next().unwrap_or_default();
-    let route = find(&asking.method.parse().unwrap(), path).map(|matched| matched.route);
+    let route = || find(&asking.method.parse().unwrap(), path).map(|matched| matched.route);
     matches!(outsider.by, By::Headers(_))
-        || route.is_ok_and(|route| route.reach() != Reach::Everything || asking.method == "GET")
+        || route().is_ok_and(|route| route.reach() != Reach::Everything || asking.method == "GET")
 }
 
 /// The responses that differ from those without the private data.
 fn differing(outsider: &Outsider, askings: &[Asking], there: &[Option<Told>], gone: &[Option<Told>]) -> Vec<String> {
     let all = askings.iter().zip(there.iter().zip(gone));
     let differ = all.filter(|(asking, (there, gone))| {
-        let says = SAID.iter().any(|said| !asking.target.contains(said) && format!("{there:?}").contains(said));
+        let text = format!("{there:?}");
+        let says = SAID.iter().any(|said| !asking.target.contains(said) && text.contains(said));
         there != gone || says
     });
     differ
