@@ -242,3 +242,22 @@ fn locks_in_the_database_cost_neither_connections_nor_a_checkpoint() {
     await_sql(&site, "log_bytes < 1e12 from portolan_site");
     assert!(!leader.log().contains("no checkpoint was written"));
 }
+
+#[test]
+#[ignore = "tests/long nodes"]
+fn reads_stay_current_when_a_pooler_loses_their_statement() {
+    let Some(site) = Cluster::start(2) else { return };
+    // Each query leaves its session as empty as the next one of a pooler would be.
+    site.database.sql(
+        "create function forget() returns bool language plpgsql as $$ begin execute 'deallocate all'; return true; end $$; \
+         create policy forget on portolan_site using (forget()); \
+         alter table portolan_site enable row level security, force row level security",
+    );
+    let follower = &site.nodes[site.follower()];
+    for tag in ["one", "two", "three", "four"] {
+        push_tag(&site, tag);
+        assert!(has_tag(follower, tag), "{tag}");
+    }
+    await_log(follower, "keeps no prepared statements");
+    assert_eq!(follower.log().matches("keeps no prepared statements").count(), 1);
+}

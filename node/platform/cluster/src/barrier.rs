@@ -11,7 +11,7 @@ use storage::meta::MetaStore;
 use storage::meta::redb::{LogPosition, ReplicaState};
 use tokio::sync::{Notify, oneshot};
 
-use crate::connection::{Connection, SHORT, within};
+use crate::connection::{Connection, within};
 use crate::{ClusterError, Node, RETRY, lease};
 
 /// The longest wait for the database's answer, and then for the entries.
@@ -64,7 +64,7 @@ impl Barrier {
 }
 
 async fn read_head(connection: &mut Connection) -> Result<LogPosition, ClusterError> {
-    lease::head(&connection.query_one(SHORT, "select log, seq, entry from portolan_site", &[]).await?)
+    lease::head(&connection.head().await?)
 }
 
 impl Node {

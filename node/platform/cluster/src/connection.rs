@@ -1,7 +1,7 @@
 //! A connection to PostgreSQL that opens on demand, and closes when a statement fails, times out or is cancelled.
 //!
-//! Each statement is a transaction of its own and has no name. So a paused node holds no lock on the lease, and a
-//! pooler may hand each statement to another session.
+//! Each statement is a transaction of its own. So a paused node holds no lock on the lease, and a pooler may hand each
+//! statement to another session.
 
 use std::error::Error as _;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use protocol::io::Clock;
 use tokio::sync::oneshot;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Row};
+use tokio_postgres::{Client, Row, Statement};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use crate::ClusterError;
@@ -22,6 +22,12 @@ use crate::settings::DatabaseSettings;
 pub(crate) const SHORT: Duration = Duration::from_secs(3);
 /// Timeout of a statement that moves megabytes.
 pub(crate) const LONG: Duration = Duration::from_secs(30);
+
+/// The only statement that is prepared, so a name means the same in every session of a pooler.
+const HEAD: &str = "select log, seq, entry from portolan_site";
+
+/// The errors of a pooler that does not carry prepared statements from one session to the next.
+const POOLED: [SqlState; 2] = [SqlState::INVALID_SQL_STATEMENT_NAME, SqlState::DUPLICATE_PSTATEMENT];
 
 /// The source of connections.
 #[derive(Debug)]
@@ -37,18 +43,21 @@ pub(crate) struct Database {
 pub(crate) struct Connection {
     database: Arc<Database>,
     session: Option<Session>,
+    /// Set by an error in [`POOLED`]. No statement is prepared after that.
+    is_pooled: bool,
 }
 
 #[derive(Debug)]
 struct Session {
     client: Client,
+    head: Option<Statement>,
     /// Closes the socket when dropped, without waiting for outstanding answers.
     _open: oneshot::Sender<()>,
 }
 
 impl Database {
     pub(crate) fn connection(self: &Arc<Self>) -> Connection {
-        Connection { database: Arc::clone(self), session: None }
+        Connection { database: Arc::clone(self), session: None, is_pooled: false }
     }
 
     async fn connect(&self) -> Result<Session, ClusterError> {
@@ -61,7 +70,7 @@ impl Database {
                 _ = closed => {}
             }
         });
-        Ok(Session { client, _open })
+        Ok(Session { client, head: None, _open })
     }
 
     async fn timed<T>(
@@ -102,6 +111,37 @@ impl Connection {
     ) -> Result<Row, ClusterError> {
         let row = self.query(limit, statement, parameters).await?.pop();
         row.ok_or_else(|| ClusterError::Database("a row of the site's tables is missing".into()))
+    }
+
+    /// Reads the position of the log's last entry, for which each pull by tag waits.
+    pub(crate) async fn head(&mut self) -> Result<Row, ClusterError> {
+        if !self.is_pooled {
+            match self.prepared_head().await {
+                Err(_) if self.is_pooled => tracing::info!("the database's pooler keeps no prepared statements"),
+                outcome => return outcome,
+            }
+        }
+        self.query_one(SHORT, HEAD, &[]).await
+    }
+
+    async fn prepared_head(&mut self) -> Result<Row, ClusterError> {
+        let mut session = self.take_session().await?;
+        let query = async {
+            let statement = match session.head.take() {
+                Some(statement) => statement,
+                None => session.client.prepare(HEAD).await?,
+            };
+            let row = session.client.query_one(&statement, &[]).await;
+            session.head = Some(statement);
+            row
+        };
+        let checked = async {
+            let row: Result<Row, tokio_postgres::Error> = query.await;
+            row.inspect_err(|error| self.is_pooled = error.code().is_some_and(|code| POOLED.contains(code)))
+        };
+        let row = self.database.timed(SHORT, Box::pin(checked)).await?;
+        self.session = Some(session);
+        Ok(row)
     }
 
     /// Creates the tables, in one transaction. Of several nodes that try at once, all but one fail.
