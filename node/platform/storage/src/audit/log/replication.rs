@@ -16,10 +16,11 @@ impl AuditLog {
     /// Restores the files at a follower, and at the beginning of a term. Returns whether this node leads.
     pub(super) fn follow_or_lead(&mut self, meta: &MetaStore) -> Result<bool, AuditError> {
         let state = *meta.replica_state().borrow();
-        if state.term != self.term {
+        let resets = *meta.resets().borrow();
+        if state.term != self.term || (resets != self.resets && state.position.is_some()) {
             self.restore(meta, true)?;
             self.find_end()?;
-            self.term = state.term;
+            (self.term, self.resets) = (state.term, resets);
         } else if state.term.is_none() && state.position.is_some() && self.restore(meta, false)? {
             self.head = self.last_entry()?;
         }

@@ -229,3 +229,21 @@ async fn the_audit_log_goes_on_at_the_next_leader_and_at_a_lone_node() {
     let report = verify_now(&fs, &dir.path("alone"), anchor(&alone).await.unwrap()).unwrap();
     assert!(report.broken.is_none(), "{report:?}");
 }
+
+#[tokio::test]
+async fn the_audit_log_goes_back_with_a_database_that_gives_the_same_term_again() {
+    let (dir, (log, leader, _)) = (Scratch::new(), MemoryLog::with_replicas(&MemoryDisk::default()));
+    let mut audit = AuditLog::open(Arc::new(RealDisk), dir.path("audit"), Health::new()).unwrap();
+    log_in(&audit, 0..10);
+    audit.drain(&leader).await.unwrap();
+    let (mut chunks, entries) = (rows(&leader).into_iter(), log.entries.lock().len());
+    log_in(&audit, 10..20);
+    audit.drain(&leader).await.unwrap();
+    let term = leader.replica_state().borrow().term.unwrap();
+    leader.demote("the database has lost entries".into());
+    log.entries.lock().truncate(entries);
+    leader.install(|| Ok(chunks.next())).unwrap();
+    leader.promote(term, Box::new(log)).unwrap();
+    audit.drain(&leader).await.unwrap();
+    assert_eq!(audit.head().seq, 10);
+}
