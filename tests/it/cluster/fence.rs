@@ -8,6 +8,7 @@ use super::RECOVERY;
 use super::history::History;
 
 const TAG: &str = "fenced";
+const DAMAGED: &str = "the log in the database is damaged";
 
 #[test]
 fn the_history_holds_with_the_fence_and_breaks_without_it() {
@@ -27,7 +28,9 @@ fn the_history_holds_with_the_fence_and_breaks_without_it() {
     // The old leader may find out by a read before it writes.
     let violation = wait::until("a violation", RECOVERY, || {
         let old = replace_paused_leader(&mut site, &history);
-        history.stale_pull().or_else(|| history.loss_at(&site.nodes[old].web()))
+        // If its first write is not a push, it breaks the log, and may never lead again.
+        let damage = || site.nodes.iter().any(|node| node.log().contains(DAMAGED)).then(|| DAMAGED.to_owned());
+        history.stale_pull().or_else(|| history.loss_at(&site.nodes[old].web())).or_else(damage)
     });
     println!("without the fence: {violation}");
 }
