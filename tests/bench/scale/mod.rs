@@ -76,7 +76,13 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
     // The scrub is measured on its own, and not at its default pace.
     let scrub =
         [("EVERY", "0s"), ("RATE", "1GiB")].map(|(key, value)| (format!("PORTOLAN__SCRUB__{key}"), value.to_owned()));
-    let (variant, mut sites) = (Variant { environment: [&scrub[..], &[("PORTOLAN__AUTH__CREDENTIAL_CACHE".into(), "1h".into())]].concat(), ..Variant::default() }, Vec::new());
+    let (variant, mut sites) = (
+        Variant {
+            environment: [&scrub[..], &[("PORTOLAN__AUTH__CREDENTIAL_CACHE".into(), "1h".into())]].concat(),
+            ..Variant::default()
+        },
+        Vec::new(),
+    );
     for manifests in [plan.records / 100, plan.records / 10, plan.records] {
         let (stage, start) = (format!("scale-{manifests}"), now());
         let data = ground.dir.join(format!("{stage}-Portolan/data"));

@@ -146,10 +146,16 @@ impl Placement {
     }
 
     /// The manifest that a reference names, and then those that it belongs to. The first image among them stands for it.
-    pub(super) async fn lineage(&self, name: &RepositoryName, reference: &Reference) -> Result<Vec<Digest>, InternalError> {
+    pub(super) async fn lineage(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Vec<Digest>, InternalError> {
         let (meta, mut reference, mut lineage) = (self.store.meta(), reference.clone(), Vec::<Digest>::new());
         for _ in 0..MAX_DEPTH {
-            let Some(view) = meta.artifact(name, &reference).await?.filter(|it| !lineage.contains(&it.digest)) else { break };
+            let Some(view) = meta.artifact(name, &reference).await?.filter(|it| !lineage.contains(&it.digest)) else {
+                break;
+            };
             lineage.push(view.digest);
             let attached = meta.tags_of(name, &view.digest, 1).await?.first().and_then(|tag| attached_to(&tag.name));
             let Some(above) = view.subject.or(attached).or(meta.named_by(name, &view.digest).await?) else { break };

@@ -46,7 +46,8 @@ impl View {
         if let Some(only) = find.wanted.as_ref().and_then(|wanted| wanted.only()) {
             let is_searched =
                 |it: &RepositoryName| find.projects.as_ref().is_none_or(|all| all.contains(&it.project()));
-            let name = only.parse::<RepositoryName>().ok().filter(|name| is_searched(name) && find.takes(name.as_str()));
+            let name =
+                only.parse::<RepositoryName>().ok().filter(|name| is_searched(name) && find.takes(name.as_str()));
             let found = name.map_or(Ok(None), |name| self.repository(&name))?;
             let total = u64::from(found.is_some());
             let items = found.into_iter().take(find.slice.end()).skip(find.slice.start()).collect();
