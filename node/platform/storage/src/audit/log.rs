@@ -100,6 +100,8 @@ pub struct AuditLog {
     anchored: Option<Head>,
     /// The term for which a cluster's leader has restored the files.
     term: Option<u64>,
+    /// [`MetaStore::resets`] at that restore. A database that went back gives the same term again.
+    resets: u64,
     /// Whether a restore changed lines that the index may know.
     pub(super) was_rewritten: bool,
 }
@@ -130,6 +132,7 @@ impl AuditLog {
             latest: Timestamp(0),
             anchored: None,
             term: None,
+            resets: 0,
             was_rewritten: false,
         };
         log.find_end()?;
