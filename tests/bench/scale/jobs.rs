@@ -50,7 +50,9 @@ const ALL: &[Work] = &[
     repeated("plan of a policy, one repository", |at| expect(&at.plan(&["deep"])?, "images", at.tenths(1))),
     repeated("plan of a policy, many repositories", |at| expect(&at.plan(&["p0", "p1"])?, "images", at.tenths(1))),
     repeated("dry run of retention, one repository", |at| at.retention("deep", true, at.tenths(1) - 10)),
-    repeated("dry run of retention, many repositories", |at| at.retention("wide", true, at.tenths(4) - at.tenths(4).div_ceil(100) * 10)),
+    repeated("dry run of retention, many repositories", |at| {
+        at.retention("wide", true, at.tenths(4) - at.tenths(4).div_ceil(100) * 10)
+    }),
     repeated("search for untagged manifests", |at| at.job("delete-untagged", &json!({"older_than": "1d"})).map(drop)),
     repeated("scrub", |at| expect(&at.job("scrub", &json!({}))?, "blobs", at.site.manifests)),
     repeated("first snapshot", |at| at.first_snapshot()),
@@ -79,9 +81,16 @@ pub(super) fn measure(ground: &Ground, sites: &mut Vec<Site>, plan: &Plan, repor
     }
     if let Some(site) = sites.last().filter(|_| plan.wants_case(WHOLE_PLAN)) {
         // A plan ends at its limits, and says so.
-        let images = Target::new(ground, site).plan(&["*"]).map_err(|error| report.failure(&format!("{WHOLE_PLAN}: {error}")));
+        let images =
+            Target::new(ground, site).plan(&["*"]).map_err(|error| report.failure(&format!("{WHOLE_PLAN}: {error}")));
         let images = images.ok().and_then(|plan| plan["images"].as_f64());
-        report.bar(WHOLE_PLAN, "images covered", Bar::AtLeast(site.manifests as f64), "", Spread::of(images.into_iter()));
+        report.bar(
+            WHOLE_PLAN,
+            "images covered",
+            Bar::AtLeast(site.manifests as f64),
+            "",
+            Spread::of(images.into_iter()),
+        );
     }
     for work in ALL.iter().filter(|work| plan.wants_case(work.name)) {
         let mut costs = Vec::new();
