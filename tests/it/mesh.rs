@@ -132,7 +132,7 @@ fn three_sites_are_one_mesh_until_one_of_them_is_out() {
     }
     push::image(&first.admin(), "library/app", "3", "app three");
     wait::until("the third tag", SOON, || (tags(&second, "library/app").len() == 3).then_some(()));
-    assert!(third.cli(&["status"]).succeeded(), "it goes on serving its own");
+    assert!(tags(&third, "library/app").iter().any(|tag| tag == "1"), "it goes on serving its own");
     assert!(tags(&third, "library/app").len() < 3);
 }
 
