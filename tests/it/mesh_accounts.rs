@@ -416,6 +416,7 @@ fn any_site_is_administered_from_any_other() {
     enrol(&admin, "ann");
     appoint(&admin, "library", "ann", 1);
     until_let_in(&second, "ann", PILOT);
+    until_let_in(&third, "ann", PILOT);
     let file = password.path().display().to_string();
     let as_ann = ["--user", "ann", "--password-file", file.as_str()];
     for target in [name.as_str(), "plant"] {

@@ -209,6 +209,7 @@ fn who_is_in_a_mesh_with_others_leaves_it_first() {
     let mut shop = TestNode::with(setup(Some(invite(&other, "shop", &[]))));
     push::image(&other.admin(), "library/app", "1", "of the mesh it leaves");
     wait::until("the image", SOON, || pulls_freely(&shop, "library/app"));
+    shop.await_kept();
     shop.setup_mut().environment.clear();
     shop.stop();
     let token = invite(&first, "shop", &[]);

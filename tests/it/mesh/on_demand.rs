@@ -216,6 +216,8 @@ fn an_undelete_says_when_the_site_lacks_layers() {
     let hub = TestNode::with(setup(None));
     let plant = TestNode::with(setup(Some(invite(&hub, "plant", &["--authority"]))));
     let image = large(&hub.admin(), "1");
+    // A delete removes only the tags that its site has seen.
+    wait::until("the tag", SOON, || (tags(&plant, APP) == ["1"]).then_some(()));
     let (name, path) = (format!("{APP}@{}", image.digest), format!("/v2/{APP}/manifests/{}", image.digest));
     for (node, lacks_layers) in [(&plant, true), (&hub, false)] {
         wait::until("the manifest", SOON, || (node.web().get(&path).status == 200).then_some(()));

@@ -177,6 +177,7 @@ fn a_client_that_pushes_the_earlier_version_is_not_told_that_the_tag_has_it() {
     let old = image(&sites.hub, "library/app", "latest", &["old"]);
     sites.sync();
     pull(&sites.shop, "library/app").unwrap();
+    sites.shop.await_kept();
     image(&sites.hub, "library/app", "latest", &["new"]);
     sites.cut();
     let is_old = |actions: &str| {

@@ -125,7 +125,12 @@ fn an_image_that_arrives_after_a_report_is_not_covered_by_it() {
     until_shown(&hub, "rollout", "/rollouts/0/stored", 1);
     stop(&hub, &mut far);
     near.restart();
-    assert_eq!(until_shown(&hub, "rollout library/app:early", "/total", 1)["offline"], 1);
+    let rollout = "rollout library/app:early";
+    let arrived = until_shown(&hub, rollout, "/total", 1);
+    assert_eq!(arrived["stored"], 0, "{arrived:#}");
+    // Without any link the hub counts shop-10 as offline, even if it missed the notice of its shutdown.
+    near.stop();
+    assert_eq!(until_shown(&hub, rollout, "/offline", 1)["total"], 1);
 }
 
 #[test]
@@ -180,6 +185,7 @@ fn a_policy_brings_a_cached_image_to_every_shop_keeps_it_and_follows_its_tag() {
     // The cache is over its limit, and evicts all but the policy's image, which it could not fetch again.
     let layer = |image: &PushedImage| format!("/v2/cache/{APP}/blobs/{}", digest_of(&image.layers[0]));
     near.web().get(&layer(&other)).expect(200);
+    near.await_kept();
     upstream.stop();
     far.stop();
     assert!(blob_file(&near, &other.layers[0]).exists());
