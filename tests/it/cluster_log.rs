@@ -153,6 +153,10 @@ fn lost_and_changed_entries_are_noticed() {
     await_log(&site.nodes[follower], "the log in the database is damaged");
     let metrics = site.nodes[follower].telemetry().get("/metrics").text();
     assert!(metrics.contains("portolan_cluster_rewinds_total 1"), "the loss is still reported after a restart");
+    // A node is ready before it has found its leader, and with a damaged log it does not wait for one.
+    wait::until("the link to the leader", PATIENCE, || {
+        (site.nodes[follower].admin().get("/api/v2.0/projects").status == 200).then_some(())
+    });
     assert!(has_tag(&site.nodes[follower], "tag-last"), "a follower that is behind asks the leader");
 }
 

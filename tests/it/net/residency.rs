@@ -42,6 +42,7 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
     in_step(&far.node, &paris.node);
     run(&far.node, "policy create eu-only --repository eu-* --to paris --tag none --allowed-region eu");
     in_step(&far.node, &paris.node);
+    in_step(&far.node, &lyon.node);
 
     let received = || far.host.link().counts(Way::Down).bytes;
     let start = received();

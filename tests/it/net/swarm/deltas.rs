@@ -182,6 +182,7 @@ fn a_recipe_is_made_once_and_passed_on() {
     release(&old, &hub, &all);
     pull(&old, &late);
     all.iter().for_each(|site| old.await_at(site));
+    all.iter().for_each(|site| site.node.await_kept());
 
     let moved = carried(lan.link(), Way::Down, || {
         release(&new, &hub, &all);
@@ -189,6 +190,7 @@ fn a_recipe_is_made_once_and_passed_on() {
     });
     assert!(moved < DELTA, "{moved} bytes for two sites behind one uplink");
     assert_eq!(recipes_made(&hub), 1);
+    shop.node.await_kept();
     hub.node.stop();
     drop(tills);
     let moved = pull(&new, &late);
