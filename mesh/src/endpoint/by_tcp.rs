@@ -205,6 +205,17 @@ async fn shutting_says_so_over_tcp_and_ends_all_tasks() {
     assert_eq!(two.endpoint.inner.setting.tasks.count() + two.endpoint.inner.tasks.count(), 0);
 }
 
+#[tokio::test]
+async fn a_reset_stream_does_not_hide_the_close_code_of_the_peer() {
+    let (one, two) = (site(2, Guards::default()), site(3, Guards::default()));
+    let addresses = [tcp(&two)];
+    let (ours, theirs) = tokio::join!(dial(&one, two.key, &addresses, Lane::Control), two.accept());
+    let ours = ours.unwrap().link;
+    theirs.link.close(CloseCode::STOPS);
+    soon(ours.close_after(crate::link::StreamError::Reset)).await;
+    assert_eq!(ours.end(), Some(LinkEnd::Theirs(CloseCode::STOPS)));
+}
+
 /// Connects an admitted peer whose process then freezes with its connections open.
 async fn frozen(site: &Site) -> Link {
     let (key, addresses, (freeze, frozen)) = (site.key, [tcp(site)], tokio::sync::oneshot::channel::<()>());

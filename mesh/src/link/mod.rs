@@ -244,6 +244,18 @@ impl Link {
         self.0.close(code);
     }
 
+    /// Closes the link because a stream that it needs has failed. Over TCP, the resets of a closing peer's streams can
+    /// arrive before its close code, so a reset waits for that.
+    pub(crate) async fn close_after(&self, error: StreamError) {
+        if error == StreamError::Reset {
+            tokio::select! {
+                _ = self.closed() => {}
+                () = self.0.terms.clock.sleep(tcp::LINGER) => {}
+            }
+        }
+        self.close(error.code());
+    }
+
     /// Breaks the connection without a close code on either side.
     #[cfg(test)]
     pub(crate) fn lose(&self) {

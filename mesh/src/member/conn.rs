@@ -257,7 +257,7 @@ impl Carrier {
                     }
                 }
                 Ok(None) => return,
-                Err(broken) => return link.close(broken.code()),
+                Err(broken) => return link.close_after(broken).await,
             }
         }
     }
@@ -440,7 +440,7 @@ async fn write(link: Link, head: &'static [u8], mut queue: mpsc::Receiver<Bytes>
     while let Some(frame) = next {
         if let Err(broken) = send.send(frame).await {
             // A broken stream makes the link useless to both sides.
-            return link.close(broken.code());
+            return link.close_after(broken).await;
         }
         next = queue.recv().await;
     }
