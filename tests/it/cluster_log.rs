@@ -137,6 +137,7 @@ fn lost_and_changed_entries_are_noticed() {
     }
     push_tag(&site, "tag-later");
     for node in &site.nodes {
+        wait::until("the database's state", PATIENCE, || (!has_tag(node, "tag-lost")).then_some(()));
         assert!(has_tag(node, "tag-later") && !has_tag(node, "tag-lost"));
     }
     let (leader, follower) = (site.leader(), site.follower());

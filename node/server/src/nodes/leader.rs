@@ -31,6 +31,9 @@ use crate::{AppState, Origin, Response};
 /// The longest time for which requests wait for a leader. It covers the end of a lease and a promotion.
 pub(super) const ELECTION: Duration = Duration::from_secs(12);
 
+/// The fault of a node whose heartbeats reach the database, while it can't read or write the log there.
+const NO_LOG: &str = "it can't use the log in the database";
+
 /// The interval between reports.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
@@ -85,12 +88,13 @@ impl LeaderClient {
         if let LinkState::Up(link) = self.state.borrow().clone() { Some(link) } else { None }
     }
 
-    /// The fault of a follower that has not reached its leader for longer than a dead one keeps its lease.
+    /// The fault of a node that can't use the log, or has not reached its leader for longer than a lease lasts.
     #[must_use]
     pub fn fault(&self) -> Option<&'static str> {
         let is_down = matches!(*self.state.borrow(), LinkState::Down(since) if since.elapsed() > cluster::LEASE);
-        let has_leader = matches!(self.cluster.status().role, Role::Follower { leader: Some(_) });
-        (is_down && has_leader).then_some(cluster::CUT_OFF)
+        let status = self.cluster.status();
+        let has_leader = matches!(status.role, Role::Follower { leader: Some(_) });
+        status.problem.map(|_| NO_LOG).or_else(|| (is_down && has_leader).then_some(cluster::CUT_OFF))
     }
 
     /// The standing of this node while it does not lead.
@@ -273,6 +277,15 @@ impl LeaderClient {
     /// The error for a request that needs a leader while there is none.
     pub(super) fn unavailable(&self) -> Error {
         let status = self.cluster.status();
+        // Only the nodes that have tried to lead know that the database is full.
+        let lacks_log =
+            |node: &cluster::NodeStatus| node.silent <= cluster::LEASE && node.fault.as_deref() == Some(NO_LOG);
+        if status.problem.is_none() && status.nodes.iter().any(lacks_log) {
+            return Error::unavailable(
+                5,
+                "no leader answers, and a node can't use the database: see `portolan status`",
+            );
+        }
         if status.problem.is_none() && self.address(&status.role).is_some() {
             return Error::unavailable(5, "this node can't reach its site's leader: try again, or see this node's log");
         }
