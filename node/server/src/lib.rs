@@ -11,6 +11,7 @@ mod buffer_pool;
 pub mod challenge;
 pub mod client;
 mod connection_limits;
+mod connections;
 pub mod context;
 mod counted;
 pub mod credentials;
@@ -29,7 +30,6 @@ mod sendfile;
 mod server;
 pub mod through;
 mod tls;
-mod tls_batches;
 pub mod token;
 mod trace;
 pub mod traffic;
@@ -56,8 +56,9 @@ use registry::Registry;
 use site::Site;
 use storage::Health;
 
+pub use connections::PeerAcceptor;
 pub use respond::respond;
-pub use server::{BindError, BoundAddresses, PeerAcceptor, Server};
+pub use server::{BindError, BoundAddresses, Server};
 
 /// Pushes of large manifests at the same time. The memory budget bounds the bytes of those that wait.
 const LARGE_PUSHES: WorkLimits = WorkLimits { slots: 8, slots_each: 1, waiting: 1024, waiting_each: 256 };
