@@ -14,6 +14,7 @@ mod restore;
 mod tests;
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
 use protocol::Timestamp;
@@ -30,6 +31,9 @@ pub use restore::MetadataSnapshot;
 
 /// The disk space that a snapshot leaves free: enough for several full commit groups.
 const LEAVES: u64 = 128 * 1024 * 1024;
+
+/// Bytes between two syncs of a new file. Commits wait for the disk while it takes them.
+const SYNC_STEP: u64 = 2 << 20;
 
 /// A file of differences is merged with those after it when they are this many times as large. So the length of a chain, and
 /// how often a row is written again, grow with the logarithm of its size.
@@ -72,8 +76,13 @@ impl MetaStore {
     fn write_differences(&self, dir: &Path, part: &Path, parents: &[CheckedFile]) -> Result<(), MetaError> {
         let failed = |error: io::Error| opening(part, &error);
         let file = self.fs.open(part, Access::CreateNew).map_err(failed)?;
-        let has_room = |len| check_room(&*self.fs, dir, len);
-        let mut writer = ChangeWriter::begin(&file, parents.last(), &has_room).map_err(failed)?;
+        let prepare = |next: Range<u64>| {
+            if self.sync && next.start / SYNC_STEP < next.end / SYNC_STEP {
+                file.sync()?;
+            }
+            check_room(&*self.fs, dir, next.end - next.start)
+        };
+        let mut writer = ChangeWriter::begin(&file, parents.last(), &prepare).map_err(failed)?;
         compare(&self.shared.begin_read()?, parents, |key, value| writer.add(key, value).map(|()| true))?;
         writer.finish().map_err(failed)?;
         if self.sync { file.sync().map_err(failed) } else { Ok(()) }

@@ -9,6 +9,7 @@
 //! The rows are in [`super::blocks`], or in one gzip stream if 0.3.0 wrote them.
 
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::ops::Range;
 use std::sync::Arc;
 
 use flate2::read::GzDecoder;
@@ -106,18 +107,18 @@ impl Write for FileCursor {
     }
 }
 
-/// Fails if the disk can't spare this many bytes.
-type RoomCheck<'a> = &'a dyn Fn(u64) -> io::Result<()>;
+/// Called before these bytes of the file are written. Its error ends the snapshot.
+type BeforeWrite<'a> = &'a dyn Fn(Range<u64>) -> io::Result<()>;
 
 struct HashedOutput<'a> {
     cursor: FileCursor,
     hasher: blake3::Hasher,
-    check_room: RoomCheck<'a>,
+    before_write: BeforeWrite<'a>,
 }
 
 impl Write for HashedOutput<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        (self.check_room)(bytes.len() as u64)?;
+        (self.before_write)(self.cursor.at..self.cursor.at + bytes.len() as u64)?;
         self.cursor.write_all(bytes)?;
         self.hasher.update(bytes);
         Ok(bytes.len())
@@ -135,9 +136,9 @@ impl<'a> ChangeWriter<'a> {
     pub(super) fn begin(
         file: &Arc<dyn File>,
         parent: Option<&CheckedFile>,
-        check_room: RoomCheck<'a>,
+        before_write: BeforeWrite<'a>,
     ) -> io::Result<Self> {
-        let mut output = HashedOutput { cursor: FileCursor::at(file, 0), hasher: hasher(parent), check_room };
+        let mut output = HashedOutput { cursor: FileCursor::at(file, 0), hasher: hasher(parent), before_write };
         output.write_all(&header_of(FORMAT))?;
         Ok(Self(BufWriter::with_capacity(BLOCK, BlockWriter(output))))
     }

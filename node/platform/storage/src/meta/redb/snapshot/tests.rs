@@ -276,3 +276,14 @@ async fn without_commits_the_snapshot_counts_as_current_and_is_checked_once_a_da
     site.change([(1, None)]).await;
     assert!(is_intact_at(2).await, "the clock went back");
 }
+
+#[tokio::test]
+async fn a_large_snapshot_is_synced_in_steps() {
+    let site = Site::with_rows(2 * SYNC_STEP / 128).await;
+    let before = site.disk.op_count();
+    assert!(site.snapshot(1).unwrap() > 2 * SYNC_STEP);
+    for step in site.disk.ops()[before..].split(|op| op.kind == OpKind::Sync) {
+        let unsynced: u64 = step.iter().filter(|op| op.kind == OpKind::Write).map(|op| op.range.1).sum();
+        assert!(unsynced <= SYNC_STEP + blocks::BLOCK as u64, "{unsynced}");
+    }
+}
