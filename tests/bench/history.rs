@@ -34,7 +34,7 @@ const DAY: u64 = 86_400_000;
 const STARTS: usize = 3;
 
 /// The longest time for which pushes are measured beside a cut, and beside its undoing.
-const CUT: Duration = Duration::from_secs(480);
+const CUT: Duration = Duration::from_secs(900);
 const UNDO: Duration = Duration::from_secs(20);
 
 /// Measures the row if the plan wants it.

@@ -1,14 +1,14 @@
 //! Announces to other sites which images are stored here, as a hint for choosing sources.
 //!
-//! State: [`Told`], in memory. All stored images are read once at the start, and then only those that the store reports
-//! as changed.
+//! State: [`Announced`], in memory. Stored images are read at the start until each project's set is full, and then only
+//! those that the store reports as changed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::workers::yield_now;
 use mesh::member::MeshMember;
-use protocol::holdings::HoldingState;
+use protocol::holdings::{HoldingState, MAX_ITEMS};
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName};
 use storage::meta::{Listing, ManifestLocation, MetaError, Page};
@@ -24,20 +24,61 @@ const RETRY: Duration = Duration::from_secs(600);
 /// Repositories, or images of one, read at once.
 const PAGE: usize = 256;
 
-/// For each announced image, the repositories that hold it. Other sites receive the best state in a project.
-type Told = BTreeMap<Digest, Vec<(RepositoryName, ScopeId, HoldingState)>>;
+/// The announced images. A project has at most [`MAX_ITEMS`]; other sites find the rest by asking.
+#[derive(Debug, Default)]
+struct Announced {
+    /// The repositories that hold each image.
+    places: BTreeMap<Digest, Vec<(RepositoryName, ScopeId, HoldingState)>>,
+    counts: BTreeMap<ScopeId, usize>,
+}
+
+impl Announced {
+    fn is_full(&self, scope: &ScopeId) -> bool {
+        self.counts.get(scope).is_some_and(|count| *count >= MAX_ITEMS)
+    }
+
+    /// The best state of an image in a project.
+    fn state(&self, scope: ScopeId, image: &Digest) -> Option<HoldingState> {
+        self.places.get(image)?.iter().filter(|place| place.1 == scope).map(|place| place.2).max()
+    }
+
+    /// Returns the project under which the image was announced for this repository.
+    fn remove(&mut self, repository: &RepositoryName, image: &Digest) -> Option<ScopeId> {
+        let places = self.places.get_mut(image)?;
+        let (_, scope, _) = places.swap_remove(places.iter().position(|place| place.0 == *repository)?);
+        if places.is_empty() {
+            self.places.remove(image);
+        }
+        if self.state(scope, image).is_none() {
+            self.counts.entry(scope).and_modify(|count| *count -= 1);
+        }
+        Some(scope)
+    }
+
+    /// Returns whether the project's set had room.
+    fn insert(&mut self, repository: RepositoryName, image: Digest, scope: ScopeId, state: HoldingState) -> bool {
+        if self.state(scope, &image).is_none() {
+            if self.is_full(&scope) {
+                return false;
+            }
+            *self.counts.entry(scope).or_default() += 1;
+        }
+        self.places.entry(image).or_insert_with(|| Vec::with_capacity(1)).push((repository, scope, state));
+        true
+    }
+}
 
 impl Transfers {
     /// Announces the stored images, as long as it is polled.
     pub async fn announce_holdings(&self) {
-        let (mut told, mut is_current) = (Told::new(), false);
+        let (mut announced, mut is_current) = (Announced::default(), false);
         loop {
             let changes = self.0.parts.store.meta().take_image_changes();
             if let Some(member) = self.0.parts.site.member() {
                 let outcome = if is_current && !changes.everything {
-                    self.tell(member, changes.images.into_iter().collect(), &mut told).await
+                    self.announce(member, changes.images.into_iter().collect(), &mut announced).await
                 } else {
-                    self.report_all(member, &mut told).await
+                    self.report_all(member, &mut announced).await
                 };
                 is_current = outcome.is_ok();
                 if let Err(error) = outcome {
@@ -49,29 +90,30 @@ impl Transfers {
         }
     }
 
-    /// Checks every image that was announced or is stored.
-    async fn report_all(&self, member: &MeshMember, told: &mut Told) -> Result<(), MetaError> {
-        let mut announced = Vec::new();
-        for (image, places) in &*told {
-            announced.extend(places.iter().map(|(name, ..)| (name.clone(), *image)));
+    /// Checks every announced image, and adds stored ones.
+    async fn report_all(&self, member: &MeshMember, announced: &mut Announced) -> Result<(), MetaError> {
+        let mut earlier = Vec::new();
+        for (image, places) in &announced.places {
+            earlier.extend(places.iter().map(|(name, ..)| (name.clone(), *image)));
         }
-        self.tell(member, announced, told).await?;
+        self.announce(member, earlier, announced).await?;
         let meta = self.0.parts.store.meta();
         let mut page = Page { after: None, limit: PAGE };
         loop {
             let Listing { items, more } = meta.repositories(page).await?;
             for repository in &items {
-                let mut after = None;
-                loop {
+                let (scope, mut after) = (meta.scope(&repository.project()).await?, None);
+                while scope.is_some_and(|scope| !announced.is_full(&scope)) {
                     let stored = meta.manifests_in(repository, ManifestLocation::Stored, after, PAGE).await?;
                     after = stored.items.last().copied();
                     let images = stored.items.into_iter().map(|image| (repository.clone(), image)).collect();
-                    self.tell(member, images, told).await?;
+                    self.announce(member, images, announced).await?;
                     if !stored.more {
                         break;
                     }
                 }
             }
+            yield_now().await;
             if !more {
                 return Ok(());
             }
@@ -79,25 +121,20 @@ impl Transfers {
         }
     }
 
-    async fn tell(
+    async fn announce(
         &self,
         member: &MeshMember,
         images: Vec<(RepositoryName, Digest)>,
-        told: &mut Told,
+        announced: &mut Announced,
     ) -> Result<(), MetaError> {
         for (repository, image) in images {
             let scope = self.0.parts.store.meta().scope(&repository.project()).await?;
             let now = scope.zip(self.holding(&repository, image).await?);
-            let mut places = told.remove(&image).unwrap_or_default();
-            let before = places.iter().position(|place| place.0 == repository).map(|at| places.swap_remove(at).1);
-            places.extend(now.map(|(scope, state)| (repository, scope, state)));
-            for scope in [before, now.map(|now| now.0)].into_iter().flatten() {
-                let best = places.iter().filter(|place| place.1 == scope).map(|place| place.2).max();
-                member.hold(scope, image, best).await;
-            }
-            if !places.is_empty() {
-                places.shrink_to_fit();
-                told.insert(image, places);
+            let before = announced.remove(&repository, &image);
+            let after =
+                now.and_then(|(scope, state)| announced.insert(repository, image, scope, state).then_some(scope));
+            for scope in before.into_iter().chain(after) {
+                member.hold(scope, image, announced.state(scope, &image)).await;
             }
             yield_now().await;
         }
@@ -122,5 +159,28 @@ impl Transfers {
             (0 | 1, _) => None,
             (_, _) => Some(HoldingState::InProgress),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_project_announces_a_bounded_number_of_images() {
+        let (mut announced, scope, state) = (Announced::default(), ScopeId([1; 32]), HoldingState::Complete);
+        let [one, other] = ["p/one", "p/other"].map(|name| name.parse::<RepositoryName>().unwrap());
+        let image = |number: usize| Digest::sha256(&number.to_be_bytes());
+        for number in 0..=MAX_ITEMS {
+            assert_eq!(announced.insert(one.clone(), image(number), scope, state), number < MAX_ITEMS);
+        }
+        assert_eq!(announced.places.len(), MAX_ITEMS);
+        assert!(!announced.is_full(&ScopeId([2; 32])));
+        // An image takes one place, until its last repository has lost it.
+        assert!(announced.insert(other.clone(), image(0), scope, state));
+        for (repository, stays) in [(one, true), (other, false)] {
+            assert_eq!(announced.remove(&repository, &image(0)), Some(scope));
+            assert_eq!((announced.state(scope, &image(0)).is_some(), announced.is_full(&scope)), (stays, stays));
+        }
     }
 }

@@ -22,8 +22,10 @@ use crate::meta::{AuditContext, MetaError, MetaStore};
 /// Topics per read transaction. A long one would keep the writer from reusing pages.
 const PAGE: usize = 512;
 
-/// Most names of one plan. A larger backlog takes several.
-const MOST_NAMES: usize = 500_000;
+/// A plan takes this many names, or one in [`SHARE`] of all records if that is more. So its memory is a fraction of that
+/// of the mesh's index, and a large backlog takes several plans.
+const NAMES: usize = 250_000;
+const SHARE: usize = 6;
 
 /// The records that a cut may rely on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -154,7 +156,8 @@ impl MetaStore {
         unmarked: &Unmarked,
         stops: &dyn Fn() -> bool,
     ) -> Result<Option<CutPlanner>, Failure> {
-        let mut planner = CutPlanner::new(basis.facts.clone(), basis.is_let_go, MOST_NAMES);
+        let held = self.shared.view()?.records()?.count()? as usize;
+        let mut planner = CutPlanner::new(basis.facts.clone(), basis.is_let_go, NAMES.max(held / SHARE));
         let others = RecordKind::ALL.iter().copied().filter(|kind| kind.ends() && *kind != RecordKind::TAG);
         for kind in [RecordKind::TAG].into_iter().chain(others) {
             let (prefix, mut after) = (records::of_kind(&basis.scope, kind), None::<RecordKey>);
