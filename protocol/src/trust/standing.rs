@@ -184,10 +184,17 @@ impl MeshTrust {
     /// Returns the nodes whose records may differ in validity between this trust and `earlier`.
     #[must_use]
     pub fn changed_since(&self, earlier: &Self) -> BTreeSet<NodeKey> {
+        self.changed_apart_from(earlier, &BTreeSet::new())
+    }
+
+    /// The same, without the nodes that have only gained some of these grants, as by a renewal. Of their records, only
+    /// those that name such a grant may differ.
+    #[must_use]
+    pub fn changed_apart_from(&self, earlier: &Self, gained: &BTreeSet<RecordId>) -> BTreeSet<NodeKey> {
         let nodes: BTreeSet<&NodeKey> = self.nodes.keys().chain(earlier.nodes.keys()).collect();
         let differs = |node: &&NodeKey| {
-            let (own, other) = (self.nodes.get(*node), earlier.nodes.get(*node));
-            own != other
+            let own = self.nodes.get(*node).map(|own| Standing { grants: &own.grants - gained, ..own.clone() });
+            own.as_ref() != earlier.nodes.get(*node)
                 || own.is_some_and(|standing| standing.grants.iter().any(|id| self.chain(id).ne(earlier.chain(id))))
         };
         // A revocation of one node can let another endorse, which that node's own state does not show.

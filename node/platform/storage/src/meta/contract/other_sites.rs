@@ -35,6 +35,8 @@ checks! {
     tags_of_a_project_with_a_home_are_written_there
     a_project_closed_elsewhere_is_gone_and_comes_back_with_its_tags
     a_value_that_was_missing_comes_later
+    a_record_counts_when_its_grant_arrives
+    a_renewal_does_not_read_the_records_of_its_site
     two_machines_under_one_key_part_ways
     what_a_clock_that_was_ahead_wrote_is_said_again
     older_pushes_of_a_fast_clock_do_not_return_when_their_time_comes
@@ -463,6 +465,49 @@ async fn a_value_that_was_missing_comes_later(site: Site) {
     assert_eq!(site.names("t").await, Some(blob("n")));
     assert_eq!(hear(&site.meta, vec![said]).await, Ingested::default(), "again is no harm");
     site.sound().await;
+}
+
+/// Gives the first site a new grant, and returns its record.
+fn renew(others: &mut Others, serial: u64) -> StoredRecord {
+    let grant = Grant { serial, ..grant_of(8, &[GrantAction::Tag]) };
+    let id = others.operator.grant(&grant, "operator", at(50)).unwrap();
+    emit(&others.operator, &mut others.sites[0]);
+    others.sites[0].renew(id);
+    others.operator.set().iter().find(|held| held.record.id() == id).cloned().unwrap()
+}
+
+async fn a_record_counts_when_its_grant_arrives(site: Site) {
+    let (mut others, scope) = site.among_others().await;
+    // Batches of the tag, the grant, and the grant's header without its value.
+    for (serial, order) in (2..).zip(["t-g", "g-t", "tg", "gt", "t-h-g", "h-t-g"]) {
+        let grant = renew(&mut others, serial);
+        let id = others.sites[0].tag(scope, &repository("p/a"), &tag(order), Some(blob("n")), "one", at(50)).unwrap();
+        let tagged = others.sites[0].set().iter().find(|held| held.record.id() == id).unwrap();
+        for batch in order.split('-') {
+            assert_eq!(site.names(order).await, None, "{order}");
+            let records = batch.chars().map(|record| match record {
+                't' => tagged.clone(),
+                'g' => grant.clone(),
+                _ => StoredRecord { value: None, ..grant.clone() },
+            });
+            hear(&site.meta, records.collect()).await;
+            site.sound().await;
+        }
+        assert_eq!(site.names(order).await, Some(blob("n")), "{order}");
+    }
+}
+
+async fn a_renewal_does_not_read_the_records_of_its_site(site: Site) {
+    const TAGS: u64 = 500;
+    let (mut others, scope) = site.among_others().await;
+    for name in (0..TAGS).map(|number| tag(&number.to_string())) {
+        others.sites[0].tag(scope, &repository("p/a"), &name, Some(blob("n")), "one", at(50)).unwrap();
+    }
+    meet(&site.meta, &mut others.sites[0]).await;
+    let before = site.meta.rows_read_by_writer().await;
+    assert_eq!(hear(&site.meta, vec![renew(&mut others, 2)]).await.taken.len(), 1);
+    let read = site.meta.rows_read_by_writer().await - before;
+    assert!((1..TAGS).contains(&read), "{read}");
 }
 
 async fn settings_that_contradict_each_other_are_settled_by_a_choice(site: Site) {

@@ -16,8 +16,9 @@ use protocol::view::{StaleJudgements, Topic, View, ViewChanges};
 use super::failure::Failure;
 use super::history::{CutNames, Fate};
 use super::records;
-use super::records::{NumberRow, Place, VersionRow};
+use super::records::{NumberRow, Place, VersionRow, read_id};
 use super::set::{Set, next};
+use super::tables::join;
 use super::writing::Writing;
 use crate::meta::{AuditContext, Ingested};
 
@@ -184,11 +185,10 @@ impl Writing<'_> {
 
     /// Updates trust, the view and the rows for newly stored records.
     fn see(&mut self, fresh: &[RecordId], bears_on_trust: bool, due: Timestamp) -> Result<(), Failure> {
-        let authors = if bears_on_trust { self.trust_after(fresh)? } else { BTreeSet::new() };
-        self.recount_cuts(&authors)?;
+        let (authors, admitted) = if bears_on_trust { self.trust_after(fresh)? } else { Default::default() };
         let mut changed = self.view(|view, set, trust| {
             // Insert the new records first: a re-evaluation would add them without checking their successors.
-            let mut changed = view.insert_all(set, trust, fresh);
+            let mut changed = view.insert_all(set, trust, &[fresh, &admitted[..]].concat());
             if !authors.is_empty() {
                 let again = view.rejudge(set, trust, &StaleJudgements { authors, ..StaleJudgements::default() });
                 changed.topics.extend(again.topics);
@@ -270,32 +270,37 @@ impl Writing<'_> {
         Ok(())
     }
 
-    /// As [`Writing::trust_again`], without an evaluation if the new records allow it.
-    fn trust_after(&mut self, fresh: &[RecordId]) -> Result<BTreeSet<NodeKey>, Failure> {
-        let mut acts = Vec::new();
+    /// Updates trust for new records. Returns the authors, and the single records, whose validity may have changed. So
+    /// the renewal of a grant does not read all that its site has ever written.
+    fn trust_after(&mut self, fresh: &[RecordId]) -> Result<(BTreeSet<NodeKey>, Vec<RecordId>), Failure> {
+        let (earlier, mut acts, mut admitted) = (Arc::clone(&self.trust), Vec::new(), Vec::new());
         for id in fresh {
             if self.tables.acts.has(&id.0)? {
                 acts.push(self.tables.library().promised_id(id)?);
             }
         }
-        let Some(trust) = self.trust.extended(&acts) else { return self.trust_again() };
-        let changed = trust.changed_since(&self.trust);
-        self.trust = Arc::new(trust);
-        Ok(changed)
+        match earlier.extended(&acts) {
+            Some(trust) => self.trust = Arc::new(trust),
+            None => self.trust_again()?,
+        }
+        self.recount_cuts(&self.trust.changed_since(&earlier))?;
+        let is_gained = |id: &RecordId| self.trust.grant(id).is_some() && earlier.grant(id).is_none();
+        let gained: BTreeSet<RecordId> = fresh.iter().copied().filter(is_gained).collect();
+        for grant in &gained {
+            let waiting = self.tables.awaiting_grant.page(&grant.0, None, usize::MAX, |id, _| read_id(id).map(Some))?;
+            admitted.extend(waiting.items);
+            self.tables.awaiting_grant.remove_below(&grant.0)?;
+        }
+        Ok((self.trust.changed_apart_from(&earlier, &gained), admitted))
     }
 
-    /// Re-evaluates trust. Returns the authors whose records may have changed in validity.
-    pub(super) fn trust_again(&mut self) -> Result<BTreeSet<NodeKey>, Failure> {
-        let acts = self.tables.acts.page(&[], None, usize::MAX, |id, _| {
-            let id = id.try_into().map_err(|_| "the record's name can't be read")?;
-            Ok(Some(RecordId(id)))
-        })?;
+    /// Re-evaluates trust from all its records.
+    pub(super) fn trust_again(&mut self) -> Result<(), Failure> {
+        let acts = self.tables.acts.page(&[], None, usize::MAX, |id, _| read_id(id).map(Some))?;
         let library = self.tables.library();
         let acts: Vec<StoredRecord> = acts.items.iter().map(|id| library.promised_id(id)).collect::<Result<_, _>>()?;
-        let trust = MeshTrust::from_records(*self.trust.root(), &acts);
-        let changed = trust.changed_since(&self.trust);
-        self.trust = Arc::new(trust);
-        Ok(changed)
+        self.trust = Arc::new(MeshTrust::from_records(*self.trust.root(), &acts));
+        Ok(())
     }
 
     /// Writes the rows of a record, or rewrites the existing ones if only its value is new.
@@ -307,6 +312,12 @@ impl Writing<'_> {
         if !self.tables.records.has(&number.to_be_bytes())? {
             let arrival = next(&mut self.totals.numbers);
             self.put_arrival(number, arrival)?;
+        }
+        if let Some(body) = record.body()
+            && body.grant != RecordId::NONE
+            && self.trust.grant(&body.grant).is_none()
+        {
+            self.tables.awaiting_grant.mark(&join(&[&body.grant.0, &id.0]))?;
         }
         let numbers = &mut self.totals.numbers;
         self.tables.records.put_raw(&number.to_be_bytes(), &records::stored(record, value))?;

@@ -60,6 +60,11 @@ impl MetaStore {
 }
 
 impl MetaStore {
+    /// Returns the number of rows that the writer's thread has read so far.
+    pub(in crate::meta) async fn rows_read_by_writer(&self) -> u64 {
+        self.write(|_| Ok(base::cost::spent(base::cost::CostUnit::StoreRow))).await.unwrap()
+    }
+
     /// Returns the number of scopes that a push to a project must visit.
     pub(in crate::meta) fn held_scopes(&self, project: &str) -> usize {
         let transaction = self.shared.begin_read().unwrap();

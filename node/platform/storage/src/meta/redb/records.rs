@@ -180,6 +180,10 @@ pub(super) fn places(author: u64, position: Position) -> Vec<u8> {
     tables::join(&[&author.to_be_bytes(), &incarnation.0.to_be_bytes(), &seq.to_be_bytes()])
 }
 
+pub(super) fn read_id(bytes: &[u8]) -> Result<RecordId, String> {
+    bytes.try_into().map(RecordId).map_err(|_| "the record's id can't be read".into())
+}
+
 /// Reads a number at the end of a key.
 pub(super) fn read_number(bytes: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(bytes.try_into().ok()?))

@@ -143,6 +143,8 @@ tables! {
     arrivals = "record_arrivals_1";
     /// Record → nothing: the records that affect trust.
     acts = "trust_acts_1";
+    /// Grant, record → nothing: the records that were stored while the grant that they name did not count.
+    awaiting_grant = "records_awaiting_grant_1";
     /// [`super::records::moment`] → nothing: the records of a scope by time.
     moments = "record_times_1";
     /// [`PEN`] → [`crate::meta::author::AuthorState`], which copies omit; [`CLOCK`] → the last time issued; [`KEY`] → the key

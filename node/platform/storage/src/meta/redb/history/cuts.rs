@@ -16,6 +16,7 @@ use redb::ReadableTable;
 use super::steps::Queued;
 use super::{QUEUE, Review};
 use crate::meta::redb::failure::Failure;
+use crate::meta::redb::records::read_id;
 use crate::meta::redb::set::next;
 use crate::meta::redb::tables::{Rows, Tables, join};
 use crate::meta::redb::writing::Writing;
@@ -86,10 +87,6 @@ fn day(scope: &ScopeId, day: u32) -> Vec<u8> {
 
 fn key(scope: &ScopeId, cut: &RecordId) -> Vec<u8> {
     join(&[&scope.0, &cut.0])
-}
-
-pub(super) fn read_id(bytes: &[u8]) -> Result<RecordId, String> {
-    bytes.try_into().map(RecordId).map_err(|_| "the record's id can't be read".into())
 }
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {

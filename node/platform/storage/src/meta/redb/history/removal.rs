@@ -94,6 +94,9 @@ impl Writing<'_> {
         self.tables.records.remove(&number.to_be_bytes())?;
         self.tables.moments.remove(&records::moment(&record.scope(), record.time(), &id))?;
         self.tables.places.remove(&records::place(place.author, place.position, number))?;
+        if let Some(body) = record.body() {
+            self.tables.awaiting_grant.remove(&join(&[&body.grant.0, &id.0]))?;
+        }
         if !self.forget_unfollowed(&id, number)? {
             self.tables.numbers.put(&id.0, &NumberRow { number, place: None })?;
             self.change_mark(&id, |mark| *mark = Mark { dropped_by: Some(by), is_anchor: false, ..*mark })?;

@@ -12,10 +12,10 @@ use protocol::view::{ProjectFacts, Topic, ViewChanges};
 use redb::ReadableTable;
 use serde::{Deserialize, Serialize};
 
-use super::cuts::read_id;
 use super::removal::AsideRow;
 use super::{CutNames, Fate, Mark, QUEUE, Review, SuspectCuts};
 use crate::meta::redb::failure::Failure;
+use crate::meta::redb::records::read_id;
 use crate::meta::redb::tables::{self, Tables, join};
 use crate::meta::redb::writing::Writing;
 use crate::meta::{AuditContext, MetaError, MetaStore, rows};
