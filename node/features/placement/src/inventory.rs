@@ -13,12 +13,13 @@ use protocol::identity::NodeKey;
 use protocol::placement::{ImageMismatch, PlacedImage, PlacementRule};
 use protocol::record::ScopeId;
 use protocol::view::Topic;
-use protocol::{Digest, Reference, RepositoryName, Tag};
+use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use storage::Store;
 use storage::error::InternalError;
 use storage::meta::{ArtifactOrder, ArtifactView, ListingRange, MetaError, MetaStore, Page, TagView};
 
 use crate::Placement;
+use crate::sync::cached::bare_image;
 
 /// Most images, and most tags, of one repository.
 const MAX_IMAGES: usize = 500_000;
@@ -46,8 +47,19 @@ pub struct CoveredRepositories {
 pub struct RepositoryInventory {
     /// The images in the form that rules evaluate.
     pub images: Vec<PlacedImage>,
-    /// For each image, its size with all platforms and its last pull at this site. Empty in a proxy cache.
-    pub views: Vec<ArtifactView>,
+    /// One for each image. Empty in a proxy cache.
+    pub details: Vec<ImageDetails>,
+}
+
+/// The facts about an image that rules don't evaluate.
+#[derive(Clone, Copy, Debug)]
+pub struct ImageDetails {
+    /// Its size with all platforms.
+    pub total: u64,
+    /// Its last pull at this site.
+    pub pulled: Option<Timestamp>,
+    /// Whether its artifact type is known.
+    pub is_typed: bool,
 }
 
 /// The manifest to which a tag attaches something: by cosign's convention, or as the referrers' fallback tag.
@@ -115,16 +127,17 @@ impl Placement {
         covering.retain(|rule| rule.covers_repository(name.path()));
         if let Some(proxied) = self.cache.proxied(name).filter(|_| !covering.is_empty()) {
             let images = Box::pin(self.cached_images(&proxied, &covering)).await?;
-            return Ok(RepositoryInventory { images, views: Vec::new() });
+            return Ok(RepositoryInventory { images, details: Vec::new() });
         }
         let only = only.filter(|_| covering.iter().all(|rule| rule.policy().newest == 0));
         let found = self.read_inventory(project.scope, name, only).await?;
         let asks_for_type = |rule: &&PlacementRule| rule.is_active() && !rule.policy().media_types.is_empty();
         let mut untyped = BTreeSet::new();
         for rule in covering.into_iter().filter(asks_for_type) {
-            for (view, mismatch) in found.views.iter().zip(rule.mismatches(&found.images, self.clock.now())) {
-                if mismatch == Some(ImageMismatch::MediaType) && view.artifact_type.is_none() {
-                    untyped.insert(view.digest);
+            let mismatches = rule.mismatches(&found.images, self.clock.now());
+            for ((image, details), mismatch) in found.images.iter().zip(&found.details).zip(mismatches) {
+                if mismatch == Some(ImageMismatch::MediaType) && !details.is_typed {
+                    untyped.insert(image.digest);
                 }
             }
         }
@@ -182,40 +195,47 @@ async fn read_images(
     only: Option<Vec<Digest>>,
 ) -> Result<RepositoryInventory, MetaError> {
     let (meta, all) = (store.meta(), ListingRange { offset: 0, limit: 2 * MAX_IMAGES });
-    let (mut views, mut all_tags) = (Vec::<ArtifactView>::new(), Vec::<TagView>::new());
+    let (mut listed, mut all_tags) = ((Vec::<PlacedImage>::new(), Vec::<ImageDetails>::new()), Vec::<TagView>::new());
     if let Some(only) = only {
         for digest in only {
-            views.extend(meta.listed_artifact(name, &Reference::Digest(digest)).await?);
+            listed.extend(meta.listed_artifact(name, &Reference::Digest(digest)).await?.map(untagged_image));
             all_tags.extend(meta.tags_of(name, &digest, all.limit).await?);
         }
     } else {
-        views = meta.artifacts(name, ArtifactOrder::Newest, all).await?.map(|page| page.items).unwrap_or_default();
+        let views = meta.artifacts(name, ArtifactOrder::Newest, all).await?.map(|page| page.items).unwrap_or_default();
+        listed.extend(views.into_iter().map(untagged_image));
         all_tags = meta.shown_tags(name, all).await?.map(|page| page.items).unwrap_or_default();
     }
     all_tags.sort_unstable_by(|one, other| (&one.digest, one.name.as_str()).cmp(&(&other.digest, other.name.as_str())));
-    let mut images = Vec::with_capacity(views.len());
-    for page in views.chunks(PAGE) {
-        let digests: Vec<_> = page.iter().map(|view| view.digest).collect();
-        for (view, (heads, is_child)) in page.iter().zip(meta.manifest_heads((scope, name), &digests).await?) {
-            let Some(tags) = own_tags(meta, name, view.digest, &all_tags).await? else { continue };
+    let ((mut images, mut details), mut attachments) = (listed, BTreeSet::new());
+    for page in images.chunks_mut(PAGE) {
+        let digests: Vec<_> = page.iter().map(|image| image.digest).collect();
+        for (image, (heads, is_child)) in page.iter_mut().zip(meta.manifest_heads((scope, name), &digests).await?) {
+            let Some(tags) = own_tags(meta, name, image.digest, &all_tags).await? else {
+                attachments.insert(image.digest);
+                continue;
+            };
             // The time in the image's row is that of the first record that reached this site, and differs between sites.
             let pushes = ManifestPushes::of(heads);
-            let pushed = tags.iter().map(|tag| tag.pushed).max().or_else(|| pushes.pushed()).unwrap_or(view.pushed);
-            let indexes = if is_child { indexes_of(meta, name, view.digest).await? } else { Vec::new() };
-            images.push(PlacedImage {
-                digest: view.digest,
-                tags: tags.iter().map(|tag| tag.name.to_string()).collect(),
-                labels: Vec::new(),
-                types: [&view.media_type].into_iter().chain(&view.artifact_type).map(ToString::to_string).collect(),
-                pushed,
-                first_pushed: pushes.first_pushed(pushed),
-                indexes,
-            });
+            image.pushed = tags.iter().map(|tag| tag.pushed).max().or_else(|| pushes.pushed()).unwrap_or(image.pushed);
+            image.first_pushed = pushes.first_pushed(image.pushed);
+            image.tags = tags.iter().map(|tag| tag.name.to_string()).collect();
+            if is_child {
+                image.indexes = indexes_of(meta, name, image.digest).await?;
+            }
         }
     }
-    let mut listed = images.iter().peekable();
-    views.retain(|view| listed.next_if(|image| image.digest == view.digest).is_some());
-    Ok(RepositoryInventory { images, views })
+    let mut stays = images.iter().map(|image| !attachments.contains(&image.digest));
+    details.retain(|_| stays.next() == Some(true));
+    images.retain(|image| !attachments.contains(&image.digest));
+    Ok(RepositoryInventory { images, details })
+}
+
+/// Consumes the row, so that a large repository is not in memory twice.
+fn untagged_image(view: ArtifactView) -> (PlacedImage, ImageDetails) {
+    let details = ImageDetails { total: view.total, pulled: view.pulled, is_typed: view.artifact_type.is_some() };
+    let types = [view.media_type].into_iter().chain(view.artifact_type).map(|it| it.as_str().to_owned()).collect();
+    (PlacedImage { types, ..bare_image(view.digest, view.pushed) }, details)
 }
 
 /// The tags of a manifest among `all`, which are sorted by digest. `None` if they only attach it to another image.

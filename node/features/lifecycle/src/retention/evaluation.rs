@@ -233,11 +233,10 @@ impl RetentionSurvey {
     /// The images of a repository. Records lack the artifact type, so manifests are fetched if a rule counts by it.
     async fn images(&self, view: &PlacementView, name: &RepositoryName) -> Result<Vec<PlacedImage>, ArtifactError> {
         let found = self.lifecycle.placement.inventory(view.rules(), name).await?;
-        let untyped = found
-            .views
-            .iter()
-            .filter(|it| it.artifact_type.is_none() && ![OCI_INDEX, DOCKER_LIST].contains(&it.media_type.as_str()));
-        let untyped: Vec<Digest> = untyped.map(|it| it.digest).collect();
+        let is_index =
+            |image: &PlacedImage| image.types.iter().any(|it| [OCI_INDEX, DOCKER_LIST].contains(&it.as_str()));
+        let untyped = found.images.iter().zip(&found.details).filter(|(image, it)| !it.is_typed && !is_index(image));
+        let untyped: Vec<Digest> = untyped.map(|(image, _)| image.digest).collect();
         if untyped.is_empty() || !self.rules.count_in(name.path()) {
             return Ok(found.images);
         }
@@ -384,8 +383,9 @@ impl RepositoryJudging {
         images.sort_unstable_by(|a, b| b.cmp_age(a));
         let (mut found, path) = (RepositoryVerdicts::default(), self.name.path());
         let reasons = self.reasons(&images, &mut found.guarded).await;
-        let stays: BTreeMap<Digest, bool> =
-            images.iter().zip(&reasons).map(|(it, why)| (it.digest, why.is_some())).collect();
+        let named: BTreeSet<Digest> = images.iter().flat_map(|image| &image.indexes).copied().collect();
+        let indexes = images.iter().zip(&reasons).filter(|(image, _)| named.contains(&image.digest));
+        let stays: BTreeMap<Digest, bool> = indexes.map(|(index, why)| (index.digest, why.is_some())).collect();
         for (image, reason) in images.into_iter().zip(reasons) {
             // An index that is not an image, such as a list of referrers, is not evaluated and stays.
             let unjudged = image.indexes.first().filter(|_| !image.indexes.iter().any(|it| stays.contains_key(it)));

@@ -126,8 +126,8 @@ impl Placement {
         let wanted = self.rules_wanting_here(view, placement, name, &inventory).await?;
         let forerunners = Box::pin(self.forerunners(name, &inventory, &wanted)).await?;
         let (mut needed, all_platforms) = (BTreeSet::new(), BTreeSet::new());
-        for (at, image) in inventory.views.iter().enumerate() {
-            if wanted.contains_key(&at) || forerunners.contains(&at) || self.is_recent(image.pulled, unused_for) {
+        for (at, (image, details)) in inventory.images.iter().zip(&inventory.details).enumerate() {
+            if wanted.contains_key(&at) || forerunners.contains(&at) || self.is_recent(details.pulled, unused_for) {
                 let parts = self.content.image_parts(name, image.digest, &all_platforms).await?.parts;
                 needed.extend(parts.iter().map(|part| part.digest));
             }
@@ -195,7 +195,7 @@ impl Placement {
         let last_pull = self.store.meta().repository(name).await?.and_then(|repository| repository.last_pull);
         let (mut wanted, now) = (BTreeMap::<_, Vec<_>>::new(), self.clock.now());
         for assigned in placement.at_site(view.me(), name.path(), &inventory.images, now) {
-            let pulled = inventory.views.get(assigned.image).and_then(|image| image.pulled);
+            let pulled = inventory.details.get(assigned.image).and_then(|image| image.pulled);
             if assigned.rule.suits_pulls(pulled, last_pull, now) {
                 wanted.entry(assigned.image).or_default().push(assigned.rule);
             }

@@ -107,7 +107,7 @@ impl Placement {
             let mut counted = BTreeSet::new();
             for at in assigned.iter().filter(|to| std::ptr::eq(to.rule, *rule)).map(|to| to.image) {
                 let Some(image) = images.get(at) else { continue };
-                if !rule.suits_pulls(inventory.views.get(at).and_then(|it| it.pulled), last_pull, now) {
+                if !rule.suits_pulls(inventory.details.get(at).and_then(|it| it.pulled), last_pull, now) {
                     continue;
                 }
                 let is_known = known.contains_key(&image.digest) && !recheck.includes(&image.digest);

@@ -358,8 +358,8 @@ impl Placement {
                         let tally = tallies.entry((*site, key)).or_default();
                         tally.wanted += 1;
                         if is_missing {
-                            let pending_bytes = match inventory.views.get(to.image) {
-                                Some(view) => view.total,
+                            let pending_bytes = match inventory.details.get(to.image) {
+                                Some(details) => details.total,
                                 None => {
                                     let parts =
                                         self.content.image_parts(name, image.digest, &to.rule.policy().platforms);
