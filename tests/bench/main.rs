@@ -93,7 +93,7 @@ fn run(mut plan: Plan) -> io::Result<ExitCode> {
     };
     let setting = machine::describe(&ground)?;
     println!("{setting}");
-    let mut page = plan.record.then(|| Page::open(&setting)).transpose()?;
+    let page = plan.record.then(|| Page::open(&setting)).transpose()?;
     let (selected, mut code) = (std::mem::take(&mut plan.rows), ExitCode::SUCCESS);
     for entry in ROWS.iter().filter(|entry| selected.contains(&entry.row)) {
         plan.rows = vec![entry.row];
@@ -112,7 +112,7 @@ fn run(mut plan: Plan) -> io::Result<ExitCode> {
             start.elapsed().as_secs(),
         ));
         println!("## {section}");
-        if let Some(page) = &mut page {
+        if let Some(page) = &page {
             page.record(&section)?;
         }
     }

@@ -15,9 +15,8 @@ const HEADING: &str = "\n\n## ";
 /// The recorded run.
 pub(crate) struct Page {
     path: PathBuf,
-    head: String,
-    /// One for each row, with its title as the first line.
-    sections: Vec<String>,
+    commit: String,
+    setting: String,
 }
 
 impl Page {
@@ -31,25 +30,23 @@ impl Page {
     }
 
     fn at(path: PathBuf, commit: &str, setting: &str) -> Self {
-        let (text, setting) = (fs::read_to_string(&path).unwrap_or_default(), setting.trim_end());
-        let mut parts = text.trim_end().split(HEADING).map(str::to_owned);
-        match parts.next().filter(|head| head.ends_with(setting)) {
-            Some(head) => Self { path, head, sections: parts.collect() },
-            None => {
-                eprintln!("{PATH} is of another program or machine, and starts anew");
-                Self { path, head: format!("{INTRODUCTION}\n\n- Commit: {commit}\n{setting}"), sections: Vec::new() }
-            }
-        }
+        Self { path, commit: commit.to_owned(), setting: setting.trim_end().to_owned() }
     }
 
-    /// Writes a section, in place of an earlier one with its title.
-    pub(crate) fn record(&mut self, section: &str) -> io::Result<()> {
-        self.sections.retain(|earlier| earlier.lines().next() != section.lines().next());
-        self.sections.push(section.trim_end().to_owned());
-        self.sections.sort_by_key(|section| {
+    /// Writes a section, in place of an earlier one with its title, which is its first line.
+    pub(crate) fn record(&self, section: &str) -> io::Result<()> {
+        let (Self { path, commit, setting }, title) = (self, section.lines().next());
+        let mut text = fs::read_to_string(path).unwrap_or_default();
+        if !text.split(HEADING).next().is_some_and(|head| head.ends_with(setting)) {
+            eprintln!("{PATH} is of another program or machine, and starts anew");
+            text = format!("{INTRODUCTION}\n\n- Commit: {commit}\n{setting}");
+        }
+        let mut parts: Vec<_> = text.trim_end().split(HEADING).filter(|part| part.lines().next() != title).collect();
+        parts.push(section.trim_end());
+        parts[1..].sort_by_key(|section| {
             ROWS.iter().position(|entry| section.lines().next() == Some(entry.name)).unwrap_or(ROWS.len())
         });
-        fs::write(&self.path, format!("{}{HEADING}{}\n", self.head, self.sections.join(HEADING)))
+        fs::write(path, parts.join(HEADING) + "\n")
     }
 }
 

@@ -18,7 +18,8 @@ Usage: cargo bench-node [OPTIONS]
 
   --only ROW[,ROW]   only these rows; may be repeated
   --part PART[,PART] only these parts of the rows links and deltas, which it selects; may be repeated
-  --case TEXT        of pulls, engines, links and deltas, only the cases whose name contains this; may be repeated
+  --case TEXT        of pulls, engines, links, deltas and the jobs of scale, only the cases whose name contains
+                     this; may be repeated
   --record           write each row into docs/reference/benchmark-run.md of the current repository
   --rounds N         rounds of each measurement [5, with --quick 1]
   --seconds N        length of a server's turn in a timed measurement [2, with --quick 1]

@@ -135,7 +135,9 @@ fn add_rows(report: &mut Report, name: &str, sites: &[Site], sizes: &[f64], cost
         report.bar(&what, "seconds", Bar::AtMost(30.0), " s", one(cost.as_ref().map(|cost| cost.seconds)));
     }
     let shown = |cost: &Cost| format!("{} s and {} MiB at {}", short(cost.seconds), short(cost.mib), cost.manifests);
-    report.note(format!("{name}: {}", Vec::from_iter(costs.iter().flatten().map(shown)).join("; ")));
+    let note = format!("{name}: {}", Vec::from_iter(costs.iter().flatten().map(shown)).join("; "));
+    eprintln!("{note}");
+    report.note(note);
 }
 
 /// Fails unless the work has covered at least this many things.
