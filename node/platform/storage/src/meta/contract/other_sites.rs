@@ -479,12 +479,16 @@ fn renew(others: &mut Others, serial: u64) -> StoredRecord {
 async fn a_record_counts_when_its_grant_arrives(site: Site) {
     let (mut others, scope) = site.among_others().await;
     // Batches of the tag, the grant, and the grant's header without its value.
-    for (serial, order) in (2..).zip(["t-g", "g-t", "tg", "gt", "t-h-g", "h-t-g"]) {
+    for (serial, order) in (2..).zip(["t-g", "g-t", "tg", "gt", "t-h-g", "h-t-g", "t-upgrade-g"]) {
         let grant = renew(&mut others, serial);
         let id = others.sites[0].tag(scope, &repository("p/a"), &tag(order), Some(blob("n")), "one", at(50)).unwrap();
         let tagged = others.sites[0].set().iter().find(|held| held.record.id() == id).unwrap();
         for batch in order.split('-') {
             assert_eq!(site.names(order).await, None, "{order}");
+            if batch == "upgrade" {
+                site.meta.upgrade_without_awaited_grants().await;
+                continue;
+            }
             let records = batch.chars().map(|record| match record {
                 't' => tagged.clone(),
                 'g' => grant.clone(),

@@ -229,7 +229,8 @@ impl Writing<'_> {
                 self.keep_cut(&StoredRecord { record, value })?;
                 continue;
             }
-            // A record in a previously unknown format gets its position among its topic's versions.
+            // A record in a previously unknown format gets its position among its topic's versions. One that lacks its
+            // grant gets its row in `awaiting_grant`, which formats before 9 don't have.
             self.keep(&record, value.as_deref())?;
             bears_on_trust |= self.weigh(&record, value.as_deref())?;
             idle.push(record.id());

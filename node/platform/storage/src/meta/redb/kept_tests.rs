@@ -60,6 +60,12 @@ impl MetaStore {
 }
 
 impl MetaStore {
+    /// Drops the index of records that lack their grant, and reads the records as an upgrade does.
+    pub(in crate::meta) async fn upgrade_without_awaited_grants(&self) {
+        self.write(|writing| writing.tables.awaiting_grant.remove_below(&[])).await.unwrap();
+        self.write(|writing| writing.read_again()).await.unwrap();
+    }
+
     /// Returns the number of rows that the writer's thread has read so far.
     pub(in crate::meta) async fn rows_read_by_writer(&self) -> u64 {
         self.write(|_| Ok(base::cost::spent(base::cost::CostUnit::StoreRow))).await.unwrap()
