@@ -14,6 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
+use tests::node::READY;
 use tests::tls::Authority;
 
 use crate::http::{Connection, Trust};
@@ -30,8 +31,6 @@ const NGINX: &str = "/usr/sbin/nginx";
 const REGISTRY: &str = "/usr/bin/docker-registry";
 /// Workers of nginx.
 const NGINX_WORKERS: usize = 2;
-/// A server that isn't ready by then is counted as not available.
-const READY: Duration = Duration::from_secs(60);
 /// The polling interval for readiness, which is the resolution of the start-up row.
 const POLL: Duration = Duration::from_millis(2);
 

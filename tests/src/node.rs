@@ -27,8 +27,8 @@ pub const ADMIN: &str = "admin";
 /// The first administrator's password in every test.
 pub const PASSWORD: &str = "Harbour-Pilot-4711";
 
-/// The start-up timeout, for two cores that also run other tests.
-const READY: Duration = Duration::from_secs(60);
+/// The start-up timeout, for two busy cores and a store of a million records.
+pub const READY: Duration = Duration::from_secs(180);
 
 /// The timeout after SIGTERM, longer than the node's own drain deadline.
 const DRAIN: Duration = Duration::from_secs(60);
