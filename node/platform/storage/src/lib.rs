@@ -31,6 +31,7 @@ mod crash_tests;
 pub mod disk_space;
 pub mod error;
 pub mod footprint;
+mod hasher;
 pub mod health;
 pub mod identity;
 pub mod layout;

@@ -4,9 +4,10 @@ use std::io;
 
 use base::workers::{LostTask, TaskScope};
 use bytes::Bytes;
-use protocol::{ContentRoot, Digest, Hasher};
+use protocol::{ContentRoot, Digest};
 
 use super::blobs::OpenBlob;
+use crate::hasher::BlobHasher;
 
 /// Bytes read in one go: a few milliseconds of a slow disk.
 const PIECE: usize = 1 << 20;
@@ -17,7 +18,7 @@ pub(super) struct Reading {
     blob: OpenBlob,
     expected: Digest,
     at: u64,
-    hash: Hasher,
+    hash: BlobHasher,
     root: blake3::Hasher,
     buf: Vec<u8>,
 }
@@ -32,7 +33,7 @@ pub(super) struct Found {
 
 impl Reading {
     pub(super) fn new(blob: OpenBlob, expected: &Digest) -> Self {
-        let hash = Hasher::new(expected.algorithm());
+        let hash = BlobHasher::new(expected.algorithm());
         Self { blob, expected: *expected, at: 0, hash, root: blake3::Hasher::new(), buf: Vec::new() }
     }
 

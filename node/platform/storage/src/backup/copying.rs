@@ -5,11 +5,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 
+use protocol::Digest;
 use protocol::io::File;
 use protocol::tree::TreeHasher;
-use protocol::{Digest, Hasher};
 
 use super::{BackupError, about};
+use crate::hasher::BlobHasher;
 
 /// Bytes read at a time. It is also the size of a sealed chunk, so a change makes the next back-up copy all chunks anew.
 pub(super) const PIECE: usize = 1 << 20;
@@ -46,14 +47,14 @@ pub(super) fn append_to(path: &Path, file: &dyn File) -> impl FnMut(&[u8]) -> Re
 /// Compares a blob with its digest, and builds its tree.
 pub(super) struct BlobCheck {
     digest: Digest,
-    hasher: Hasher,
+    hasher: BlobHasher,
     tree_hasher: TreeHasher,
     tree: Vec<u8>,
 }
 
 impl BlobCheck {
     pub(super) fn new(digest: Digest) -> Self {
-        Self { digest, hasher: Hasher::new(digest.algorithm()), tree_hasher: TreeHasher::new(), tree: Vec::new() }
+        Self { digest, hasher: BlobHasher::new(digest.algorithm()), tree_hasher: TreeHasher::new(), tree: Vec::new() }
     }
 
     pub(super) fn add(&mut self, bytes: &[u8]) {

@@ -9,13 +9,14 @@ use std::sync::Arc;
 use base::cost::Mutex;
 use protocol::io::{Access, File};
 use protocol::tree::{GROUP, TreeHasher};
-use protocol::{Algorithm, Digest, Hasher};
+use protocol::{Algorithm, Digest};
 
 use super::record::{Origin, Record};
 use super::session::SessionInfo;
 use super::table::Claim;
 use super::write_behind::SyncPace;
 use super::{StagedBlob, StagingError};
+use crate::hasher::BlobHasher;
 
 /// Bytes between two writeback hints. Each also checks for free space.
 const WRITEBACK: u64 = 8 << 20;
@@ -37,7 +38,7 @@ pub(super) struct UploadFile {
     opened: Arc<Record>,
     saved: Arc<Record>,
     data: Arc<dyn File>,
-    hash: Hasher,
+    hash: BlobHasher,
     tree: TreeHasher,
     tree_file: Option<Arc<dyn File>>,
     nodes: Vec<u8>,
@@ -54,9 +55,10 @@ impl UploadFile {
     pub(super) fn open(mut claim: Claim, record: Arc<Record>) -> Result<Self, StagingError> {
         claim.home.check_health()?;
         claim.touch();
-        if record.origin == Origin::Earlier {
-            return Self::take_over(claim, record);
-        }
+        let hash = match record.origin.clone() {
+            Origin::Ours(hash) => hash,
+            Origin::Earlier(expected) => return Self::take_over(claim, record, expected),
+        };
         let data =
             claim.home.fs.open(&claim.home.data_path(&record.info.id), Access::Create).map_err(StagingError::disk)?;
         let len = data.len()?;
@@ -67,7 +69,7 @@ impl UploadFile {
             data.set_len(record.info.offset)?;
         }
         claim.writes_to(&data);
-        let mut upload_file = Self::at_start(claim, record, data);
+        let mut upload_file = Self { hash, ..Self::at_start(claim, record, data) };
         upload_file.restore()?;
         Ok(upload_file)
     }
@@ -75,7 +77,7 @@ impl UploadFile {
     fn at_start(claim: Claim, record: Arc<Record>, data: Arc<dyn File>) -> Self {
         Self {
             claim,
-            hash: Hasher::new(record.algorithm),
+            hash: BlobHasher::new(record.algorithm),
             opened: Arc::clone(&record),
             saved: record,
             data,
@@ -90,15 +92,12 @@ impl UploadFile {
         }
     }
 
-    /// Restores the saved hash and tree states. The tree's state is from the last group boundary, so the rest is
-    /// reread.
+    /// Restores the saved state of the tree. It is from the last group boundary, so the rest is reread.
     fn restore(&mut self) -> Result<(), StagingError> {
         let end = self.saved.info.offset;
         if end == 0 {
             return Ok(());
         }
-        let hash = Hasher::restore(self.saved.algorithm, &self.saved.hash);
-        self.hash = hash.ok_or_else(|| io::Error::other("the hash state of the upload can't be read"))?;
         self.tree = TreeHasher::restore(self.saved.tree.clone());
         self.nodes_at = self.saved.tree.outboard_len();
         let at = self.saved.tree.offset();
@@ -113,7 +112,7 @@ impl UploadFile {
 
     /// Takes over a session of an earlier process, by copying its bytes into a new file and hashing them. If they don't
     /// match the sidecar, the session ends.
-    fn take_over(claim: Claim, record: Arc<Record>) -> Result<Self, StagingError> {
+    fn take_over(claim: Claim, record: Arc<Record>, expected: Digest) -> Result<Self, StagingError> {
         let home = Arc::clone(&claim.home);
         let id = &record.info.id;
         let (path, copy) = (home.data_path(id), home.path(id, "copy"));
@@ -122,7 +121,7 @@ impl UploadFile {
         data.set_len(0)?;
         let mut upload_file = Self::at_start(claim, Arc::clone(&record), data);
         let intact = match read_all(&*earlier, 0, record.info.offset, |bytes| upload_file.absorb(bytes)) {
-            Ok(()) => upload_file.hash.save() == record.hash,
+            Ok(()) => upload_file.hash.clone().finish() == expected,
             Err(StagingError::Io(error)) if error.kind() == io::ErrorKind::UnexpectedEof => false,
             Err(error) => {
                 let _ = home.fs.remove_file(&copy);
@@ -139,7 +138,7 @@ impl UploadFile {
         upload_file.claim.writes_to(&upload_file.data);
         // The next writer resumes the tree at the sidecar's position, so its nodes must be in the file by then.
         upload_file.write_nodes()?;
-        let ours = Arc::new(Record { origin: Origin::Ours, ..(*record).clone() });
+        let ours = Arc::new(Record { origin: Origin::Ours(upload_file.hash.clone()), ..(*record).clone() });
         upload_file.claim.update(Arc::clone(&ours));
         (upload_file.opened, upload_file.saved) = (Arc::clone(&ours), ours);
         Ok(upload_file)
@@ -248,7 +247,7 @@ impl UploadFile {
         let mut record = (*self.saved).clone();
         record.info.offset = self.offset;
         record.info.expires = self.claim.home.expiry(record.info.created);
-        record.hash = self.hash.save();
+        record.origin = Origin::Ours(self.hash.clone());
         record.tree = self.tree.save();
         self.put(record)
     }
@@ -295,7 +294,7 @@ impl UploadFile {
             Some((digest, root)) if self.tree.clone().finish(&mut Vec::new()) == *root => return Ok(*digest),
             None | Some(_) => {}
         }
-        let mut hash = Hasher::new(algorithm);
+        let mut hash = BlobHasher::new(algorithm);
         read_all(&*self.data, 0, self.offset, |bytes| {
             hash.update(bytes);
             Ok(())

@@ -1,7 +1,7 @@
 //! Upload sessions: blobs that are still being received.
 //!
 //! A session is a file `uploads/<id>`, its tree `uploads/<id>.tree`, and a sidecar `uploads/<id>.session` with its
-//! owner and hash state. The sidecar is extended or replaced after each PATCH and at checkpoints within a long one, so
+//! owner and checksum. The sidecar is extended or replaced after each PATCH and at checkpoints within a long one, so
 //! a session survives kill -9: after a restart it reports the last checkpoint, never more. A power cut may lose a
 //! session.
 //!

@@ -6,23 +6,33 @@
 use std::sync::Arc;
 
 use protocol::tree::TreeState;
-use protocol::{Algorithm, Hasher, RepositoryName, Timestamp};
+use protocol::{Algorithm, Digest, Hasher, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::session::{NewUpload, SessionInfo, UploadId};
 use super::write_behind::BackgroundSync;
+use crate::hasher::BlobHasher;
 
 /// The sidecar format. A session in another format is discarded.
 const FORMAT: u8 = 1;
 
-/// The origin of the session's file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The origin of the session's file, with the hash of its bytes up to the checkpoint.
+#[derive(Clone, Debug)]
 pub(super) enum Origin {
     /// This process made it, or will.
-    Ours,
+    Ours(BlobHasher),
     /// An earlier process created it. A power cut may have lost part of it, and it may be a hard link to a blob
     /// committed just before the crash. It is reread and rehashed, and never written to.
-    Earlier,
+    Earlier(Digest),
+}
+
+impl Origin {
+    fn digest(&self) -> Digest {
+        match self {
+            Self::Ours(hash) => hash.clone().finish(),
+            Self::Earlier(digest) => *digest,
+        }
+    }
 }
 
 /// A session as of its last checkpoint.
@@ -30,9 +40,7 @@ pub(super) enum Origin {
 pub(super) struct Record {
     pub(super) info: SessionInfo,
     pub(super) algorithm: Algorithm,
-    /// State of the running hash at `info.offset`.
-    pub(super) hash: Vec<u8>,
-    /// State of the tree at the last boundary before it.
+    /// State of the tree at the last boundary before `info.offset`.
     pub(super) tree: TreeState,
     pub(super) origin: Origin,
     /// Shared by all checkpoints of the session.
@@ -48,6 +56,7 @@ struct Sidecar {
     offset: u64,
     created: Timestamp,
     expires: Timestamp,
+    /// The hash of the bytes up to `offset`. Versions before 0.4.0 wrote the state of a [`Hasher`], which is longer.
     hash: Vec<u8>,
     tree: TreeState,
 }
@@ -67,9 +76,8 @@ impl Record {
     pub(super) fn new(id: UploadId, begin: NewUpload, created: Timestamp, expires: Timestamp) -> Self {
         let NewUpload { principal, repository, algorithm } = begin;
         let info = SessionInfo { id, principal, repository, offset: 0, created, expires };
-        let hash = Hasher::new(algorithm).save();
         let tree = TreeState { groups: 0, stack: Vec::new() };
-        Self { info, algorithm, hash, tree, origin: Origin::Ours, sync: Arc::default() }
+        Self { info, algorithm, tree, origin: Origin::Ours(BlobHasher::new(algorithm)), sync: Arc::default() }
     }
 
     /// The sidecar's content.
@@ -82,7 +90,7 @@ impl Record {
             offset: self.info.offset,
             created: self.info.created,
             expires: self.info.expires,
-            hash: self.hash.clone(),
+            hash: self.origin.digest().hash().to_vec(),
             tree: self.tree.clone(),
         })?;
         let seal = blake3::hash(&bytes);
@@ -95,16 +103,35 @@ impl Record {
         let (first, rest) = Sidecar::take(bytes)?;
         let sidecar = Sidecar::take(rest).map_or(first, |(second, _)| second);
         let algorithm = sidecar.algorithm.parse().ok()?;
-        Hasher::restore(algorithm, &sidecar.hash)?;
         let Sidecar { principal, repository, offset, created, expires, hash, tree, .. } = sidecar;
         let info = SessionInfo { id, principal, repository, offset, created, expires };
-        Some(Self { info, algorithm, hash, tree, origin: Origin::Earlier, sync: Arc::default() })
+        let digest = Digest::from_hash(algorithm, &hash)
+            .ok()
+            .or_else(|| Hasher::restore(algorithm, &hash).map(Hasher::finish))?;
+        // An empty session has nothing to take over: its file is made anew.
+        let origin = if offset == 0 { Origin::Ours(BlobHasher::new(algorithm)) } else { Origin::Earlier(digest) };
+        Some(Self { info, algorithm, tree, origin, sync: Arc::default() })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_sidecar_with_a_hash_state_gives_its_digest() {
+        let id: UploadId = "0123456789abcdef0123456789abcdef".parse().unwrap();
+        for algorithm in Algorithm::ALL {
+            let begin = NewUpload { principal: "alice".into(), repository: "a/b".parse().unwrap(), algorithm };
+            let empty = Record::new(id.clone(), begin, Timestamp(5), Timestamp(9)).encode().unwrap();
+            let mut hasher = Hasher::new(algorithm);
+            hasher.update(b"begun");
+            let sidecar = Sidecar { offset: 5, hash: hasher.save(), ..Sidecar::take(&empty).unwrap().0 };
+            let bytes = postcard::to_stdvec(&sidecar).unwrap();
+            let back = Record::decode(id.clone(), &[&bytes[..], blake3::hash(&bytes).as_bytes()].concat()).unwrap();
+            assert!(matches!(back.origin, Origin::Earlier(digest) if digest == Digest::of(algorithm, b"begun")));
+        }
+    }
 
     #[test]
     fn a_sidecar_is_read_back_whole_or_not_at_all() {
@@ -116,8 +143,8 @@ mod tests {
         record.tree = TreeState { groups: 1, stack: vec![[7; 32]] };
         let bytes = record.encode().unwrap();
         let back = Record::decode(id.clone(), &bytes).unwrap();
-        assert_eq!((&back.info, &back.hash, &back.tree), (&record.info, &record.hash, &record.tree));
-        assert_eq!((back.algorithm, back.origin), (Algorithm::Sha512, Origin::Earlier));
+        assert_eq!((&back.info, back.algorithm, &back.tree), (&record.info, Algorithm::Sha512, &record.tree));
+        assert!(matches!(back.origin, Origin::Earlier(digest) if digest == record.origin.digest()));
         for end in 0..bytes.len() {
             assert!(Record::decode(id.clone(), &bytes[..end]).is_none());
         }

@@ -20,7 +20,7 @@ use protocol::io::{Access, Clock, Entropy, EntryKind, File, FileSystem};
 use protocol::{Algorithm, ContentRoot, Digest, Timestamp};
 use tokio::sync::{Notify, oneshot};
 
-use super::record::{Origin, Record};
+use super::record::Record;
 use super::session::{NewUpload, SessionInfo, UploadId};
 use super::{OpenUploads, StagingError, UploadLimits};
 use crate::{DiskSpace, Health};
@@ -230,12 +230,7 @@ impl Home {
         let mut bytes = vec![0; usize::try_from(len).ok()?];
         // If it was truncated meanwhile, its hash check fails.
         file.read_full_at(&mut bytes, 0).ok()?;
-        let mut record = Record::decode(id, &bytes)?;
-        if record.info.offset == 0 {
-            // Nothing to take over: the file is made anew.
-            record.origin = Origin::Ours;
-        }
-        Some(record)
+        Record::decode(id, &bytes)
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {

@@ -274,7 +274,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Ends a PATCH: everything appended is in the file and in the sidecar's hash state. Returns the session.
+    /// Ends a PATCH: everything appended is in the file and in the sidecar's checksum. Returns the session.
     pub async fn checkpoint(self) -> Result<SessionInfo, StagingError> {
         self.end(UploadFile::checkpoint).await
     }

@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use base::cost::Mutex;
 use bucket::{BucketError, ObjectReader};
-use protocol::{Digest, Hasher};
+use protocol::Digest;
 use tokio::sync::{Semaphore, watch};
 
 use super::{BucketBlobs, failure};
 use crate::blobs::object::StoredObject;
 use crate::blobs::{BlobStoreError, OpenBlob};
+use crate::hasher::BlobHasher;
 use crate::meta::AuditContext;
 use crate::store::{Store, StoreError};
 
@@ -187,7 +188,7 @@ impl BucketBlobs {
     /// Reads an object at `rate` bytes a second, past the working copy. Returns whether it matches its digest.
     pub(crate) async fn verify(&self, digest: &Digest, object: &StoredObject, rate: u64) -> Result<bool, StoreError> {
         let Some(mut reader) = self.read(digest, object).await? else { return Ok(false) };
-        let (mut hash, mut due) = (Hasher::new(digest.algorithm()), self.clock.monotonic());
+        let (mut hash, mut due) = (BlobHasher::new(digest.algorithm()), self.clock.monotonic());
         while let Some(bytes) = reader.next().await? {
             hash.update(&bytes);
             due += Duration::from_secs_f64(bytes.len() as f64 / rate as f64);
