@@ -10,7 +10,7 @@ use gates::verdict_topic;
 use protocol::record::{Record, RecordKind, ScopeId};
 use protocol::trust::MeshTrust;
 use protocol::{Digest, Reference, RepositoryName};
-use storage::meta::MetaError;
+use storage::meta::{MetaError, MetaStore};
 use tokio::sync::{MappedMutexGuard, MutexGuard};
 
 use super::index::{FindingIndex, ImagePlace};
@@ -39,6 +39,23 @@ pub(super) struct Follower {
 }
 
 impl Follower {
+    /// Marks every image with a verdict as changed, and skips the records so far.
+    async fn start(&mut self, meta: &MetaStore) -> Result<(), MetaError> {
+        let (place, mut after) = (meta.last_cursor().await?, None);
+        loop {
+            let mut topics = meta.topics_of_kind(RecordKind::VERDICT, after.as_ref(), PAGE).await?;
+            for topic in &topics {
+                self.changed.extend(topic.key.as_manifest().map(|(name, digest)| (topic.scope, name, digest)));
+            }
+            after = topics.pop();
+            if after.is_none() {
+                self.place = place;
+                return Ok(());
+            }
+            yield_now().await;
+        }
+    }
+
     fn record(&mut self, record: &Record) {
         let (Some(body), scope) = (record.body(), record.scope()) else { return };
         let known = self.index.projects.get(&scope);
@@ -87,10 +104,13 @@ impl Scanning {
         if follower.index.is_worn() {
             *follower = Follower::default();
         }
+        if follower.place == 0 {
+            follower.start(meta).await?;
+        }
         loop {
-            let (held, proxied) = meta.kept(follower.place, PAGE).await?;
+            let (held, place) = meta.kept(follower.place, PAGE).await?;
             held.iter().for_each(|held| follower.record(&held.record));
-            follower.place = proxied;
+            follower.place = place;
             if held.is_empty() {
                 break;
             }
@@ -105,25 +125,25 @@ impl Scanning {
         while let Some((scope, repository)) = follower.touched.first().cloned() {
             let images = follower.index.projects.get_mut(&scope).and_then(|all| all.get_mut(&repository));
             for (digest, image) in images.into_iter().flatten() {
-                let proxied = self.place_of_image(&repository, digest).await?;
-                if proxied.is_some() != image.place.is_some() {
+                let place = self.place_of_image(&repository, digest).await?;
+                if place.is_some() != image.place.is_some() {
                     follower.changed.insert((scope, repository.clone(), *digest));
                 }
-                image.place = proxied;
+                image.place = place;
                 yield_now().await;
             }
             follower.touched.pop_first();
         }
         while let Some(key) = follower.changed.first().cloned() {
             let (scope, repository, digest) = &key;
-            let proxied = self.place_of_image(repository, digest).await?;
+            let place = self.place_of_image(repository, digest).await?;
             // The verdicts of deleted images are dropped. Caches change without records, so theirs are all kept.
-            let is_wanted = proxied.is_some() || self.cache.proxied(repository).is_some();
+            let is_wanted = place.is_some() || self.cache.proxied(repository).is_some();
             let verdicts =
                 if is_wanted { self.gates.verdicts_of(*scope, repository, digest).await? } else { Vec::new() };
             let heads =
                 if is_wanted { meta.heads(&verdict_topic(*scope, repository, digest)).await? } else { Vec::new() };
-            follower.index.set((*scope, repository, *digest), verdicts.first().map(|one| &*one.verdict), proxied);
+            follower.index.set((*scope, repository, *digest), verdicts.first().map(|one| &*one.verdict), place);
             follower.changed.pop_first();
             if heads.iter().any(|head| head.record.value().is_some() && head.value.is_none()) {
                 follower.awaited.insert(key);

@@ -18,6 +18,7 @@ checks! {
     an_index_with_too_many_children_is_refused_by_name
     a_deleted_tag_comes_back_when_someone_says_so
     records_are_told_in_the_order_in_which_they_came
+    topics_of_a_kind_are_those_of_its_records
 }
 
 impl Site {
@@ -56,6 +57,25 @@ impl Site {
 
     async fn check(&self) {
         assert_eq!(rows_follow_records(&self.meta).await.unwrap().differences, [""; 0]);
+    }
+}
+
+async fn topics_of_a_kind_are_those_of_its_records(site: Site) {
+    for (project, tags) in [("p", vec![tag("a"), tag("b"), tag("c")]), ("q", Vec::new()), ("r", vec![tag("a")])] {
+        site.project(project).await;
+        let mut push = manifest(&format!("{project}/a"), "manifest");
+        push.tags = tags;
+        site.published(push).await;
+    }
+    let all = Vec::from_iter(site.records().await.iter().filter_map(|held| Topic::of(&held.record)));
+    for (kind, count) in [(RecordKind::TAG, 4), (RecordKind::MANIFEST, 3), (RecordKind::VERDICT, 0)] {
+        let mut found = Vec::new();
+        for _ in 0..3 {
+            let page = site.meta.topics_of_kind(kind, found.last(), 2).await.unwrap();
+            found.extend(page);
+        }
+        assert_eq!(found.len(), count, "{kind}");
+        assert!(all.iter().all(|topic| found.contains(topic) == (topic.kind == kind)), "{kind}");
     }
 }
 

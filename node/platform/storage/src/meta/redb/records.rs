@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::failure::Failure;
 use super::tables;
-use super::tables::{Rows, Tables};
+use super::tables::{Rows, Tables, View};
 use crate::meta::rows;
 
 /// The size of a header's length prefix.
@@ -114,6 +114,33 @@ pub(super) fn read_topic(bytes: &[u8]) -> Option<Topic> {
     let (kind, rest) = rest.split_first_chunk::<2>()?;
     let key = RecordKey::from_bytes(rest.to_vec())?;
     Some(Topic { scope: ScopeId(*scope), kind: RecordKind(u16::from_be_bytes(*kind)), key })
+}
+
+impl View {
+    /// See [`crate::meta::MetaStore::topics_of_kind`].
+    pub(super) fn topics_of_kind(
+        &self,
+        kind: RecordKind,
+        after: Option<&Topic>,
+        limit: usize,
+    ) -> Result<Vec<Topic>, Failure> {
+        let (topics, mut found) = (self.topics()?, Vec::new());
+        let mut seek = Some(after.map(topic).unwrap_or_default());
+        while let Some(after) = seek.take() {
+            topics.scan(&[], Some(&after), |key, _| {
+                let next = read_topic(key).ok_or_else(|| topics.damaged(key, "the topic can't be read"))?;
+                if next.kind == kind {
+                    found.push(next);
+                } else {
+                    // Skips to the wanted kind, or to the end of the scope, and never back.
+                    let target = if next.kind.0 < kind.0 { kind } else { RecordKind(u16::MAX) };
+                    seek = Some(of_kind(&next.scope, target).max(key.to_vec()));
+                }
+                Ok(seek.is_none() && found.len() < limit)
+            })?;
+        }
+        Ok(found)
+    }
 }
 
 /// The tags of a topic's rows. The rows are adjacent, so that a new version touches one page.

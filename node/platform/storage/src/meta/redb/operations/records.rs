@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::{RecordId, StoredRecord};
+use protocol::record::{RecordId, RecordKind, StoredRecord};
 use protocol::trust::MeshTrust;
 use tokio::sync::watch;
 
@@ -154,6 +154,11 @@ impl MetaStore {
     /// Lists the stored records after `after`, in the order of [`RecordAt`].
     pub fn records(&self, after: Option<RecordAt>, limit: usize) -> MetaFuture<'_, Listing<StoredRecord>> {
         self.read(|view| view.record_page(after.as_ref(), limit))
+    }
+
+    /// Lists up to `limit` topics of a kind that has keys, across all scopes. Other kinds cost two rows for each scope.
+    pub fn topics_of_kind(&self, kind: RecordKind, after: Option<&Topic>, limit: usize) -> MetaFuture<'_, Vec<Topic>> {
+        self.read(|view| view.topics_of_kind(kind, after, limit))
     }
 
     /// Returns the heads of a topic, the live one first and deletes last. Empty if the topic has no records.
