@@ -80,7 +80,7 @@ impl Registry {
         };
         Ok((head && self.copies_need_leader(permit, &digest).await)
             || self.lacks_parts(name, digest).await?
-            || self.gates.objects_to(permit, &digest).await?)
+            || (self.gates.is_guarded(permit) && Box::pin(self.gates.objects_to(permit, &digest)).await?))
     }
 
     /// Whether a blob of a proxy project has to be fetched, or judged by the leader's index of the cache.

@@ -262,29 +262,38 @@ impl NodeRouter {
         self.leader.forward(call, body, ELECTION).await?.ok_or_else(|| self.leader.unavailable())
     }
 
-    /// Answers an authenticated pull at a follower. Only the leader has the mesh, the upstreams and the scanners.
-    pub(crate) fn pull<'a>(
+    /// Forwards an authenticated pull that needs the mesh, an upstream or a scanner, which only the leader has.
+    pub(crate) fn route_pull<'a>(
         &'a self,
         call: &'a RequestContext,
         route: &'a Route,
         body: &'a mut Receiving,
-    ) -> ApiFuture<'a, Answer> {
+    ) -> ApiFuture<'a, Option<Answer>> {
         Box::pin(async move {
-            let patience = prefers_leader(call, route).await;
-            if let Some(patience) = patience
-                && let Some(response) = Box::pin(self.leader.forward(call, body, patience)).await?
-            {
-                return Ok(response);
-            }
-            match v2::handle(call, route, body).await {
-                Err(error) => Box::pin(self.after_failure(call, route, body, (error, patience.is_some()))).await,
-                answer => answer,
-            }
+            let patience = prefers_leader(call, route).await?;
+            Some(Box::pin(self.pull_at_leader(call, route, body, patience)).await)
         })
     }
 
+    /// Without a leader, this follower gives the best answer that it has.
+    async fn pull_at_leader(
+        &self,
+        call: &RequestContext,
+        route: &Route,
+        body: &mut Receiving,
+        patience: Duration,
+    ) -> Answer {
+        if let Some(response) = Box::pin(self.leader.forward(call, body, patience)).await? {
+            return Ok(response);
+        }
+        match v2::handle(call, route, body).await {
+            Err(error) => Box::pin(self.after_failure(call, route, body, (error, true))).await,
+            answer => answer,
+        }
+    }
+
     /// Asks the leader if it may have what this node lacks. Without a leader such content is unavailable, not absent.
-    async fn after_failure(
+    pub(crate) async fn after_failure(
         &self,
         call: &RequestContext,
         route: &Route,

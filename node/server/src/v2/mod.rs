@@ -68,9 +68,17 @@ pub(super) async fn answer(call: &mut RequestContext, body: &mut Receiving) -> (
         Some(None) => return (label, mirror_routes::nothing(call, &route)),
         None => route,
     };
-    let answer = match call.app.router.get().filter(|router| action == RepositoryAction::Pull && !router.leads()) {
-        Some(follower) => follower.pull(call, &route, body).await,
-        None => handle(call, &route, body).await,
+    let follower = call.app.router.get().filter(|router| action == RepositoryAction::Pull && !router.leads());
+    let answer = 'answer: {
+        if let Some(follower) = follower
+            && let Some(answer) = follower.route_pull(call, &route, body).await
+        {
+            break 'answer answer;
+        }
+        match (handle(call, &route, body).await, follower) {
+            (Err(error), Some(follower)) => Box::pin(follower.after_failure(call, &route, body, (error, false))).await,
+            (answer, _) => answer,
+        }
     };
     match (answer, mirror) {
         (Ok(answer), _) if answer.body().is_forwarded() => (crate::nodes::routing::FORWARDED, Ok(answer)),
