@@ -1,6 +1,7 @@
 //! The rows of a single node with a bucket. Each has a SeaweedFS of its own, in a network namespace without a route out.
 
 use std::process::Command;
+use std::time::Duration;
 use std::{fs, io};
 
 use tests::engines::{self, BUCKET, ObjectStore};
@@ -94,6 +95,8 @@ fn pull_cold(server: &Server, clients: usize, blobs: &[Blob]) -> io::Result<Samp
     let before = bucket_reads(server);
     if server.who == Portolan {
         blobs.iter().try_for_each(|blob| fs::remove_file(server.blob_file(&blob.digest)))?;
+        // The node keeps a file open for a second after any read, such as the scrub's.
+        std::thread::sleep(Duration::from_secs(1));
     }
     server.settle()?;
     let sample = drive(server, clients, |index, client| {

@@ -213,7 +213,7 @@ impl Plan {
 
     /// Prints the next row to stderr, since a full run takes a while.
     pub(crate) fn announce(&self, row: Row) {
-        eprintln!("{} ({} rounds)", row.name(), self.rounds);
+        eprintln!("{} (rounds: {})", row.name(), self.rounds);
     }
 
     /// Formats a length in bytes.
