@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use http::header::{CONTENT_TYPE, LINK};
 use http::{HeaderName, HeaderValue, Uri};
+use registry::ArtifactError;
 use serde::Serialize;
 use server::Response;
 use server::body::Body;
@@ -14,6 +15,9 @@ use crate::error::Error;
 use crate::q::{MAX_PAGE_SIZE, PAGE_SIZE};
 
 const X_TOTAL_COUNT: HeaderName = HeaderName::from_static("x-total-count");
+
+/// The most items up to the end of a page that is selected from batches.
+const MAX_SELECTED: usize = 50_000;
 
 /// The number and size of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +88,41 @@ impl Page {
         rest.truncate(size);
         rest.sort_unstable_by(&mut by);
         Paged { items: rest.into_iter().map(|(_, item)| item).collect(), total, page: self }
+    }
+}
+
+/// Selects a page from items that arrive in batches. It drops those that are known to come after the page.
+pub(crate) struct PageSelection<T, C> {
+    page: Page,
+    compare: C,
+    kept: Vec<T>,
+    dropped: u64,
+}
+
+impl<T, C: Fn(&T, &T) -> Ordering> PageSelection<T, C> {
+    /// Starts a selection. `compare` must find no two items equal.
+    pub(crate) const fn new(page: Page, compare: C) -> Self {
+        Self { page, compare, kept: Vec::new(), dropped: 0 }
+    }
+
+    /// Adds items. Fails if more than [`MAX_SELECTED`] would have to be kept.
+    pub(crate) fn add(&mut self, items: impl IntoIterator<Item = T>) -> Result<(), ArtifactError> {
+        let end = usize::try_from(self.page.before().saturating_add(self.page.size)).unwrap_or(usize::MAX);
+        self.kept.extend(items);
+        if self.kept.len().min(end) > MAX_SELECTED {
+            return Err(ArtifactError::TooMany { what: "matches up to this page", most: MAX_SELECTED });
+        }
+        if self.kept.len() > end.saturating_add(end / 4) {
+            self.kept.select_nth_unstable_by(end, &self.compare);
+            self.dropped += self.kept.drain(end..).len() as u64;
+        }
+        Ok(())
+    }
+
+    /// The page, with the count of all items.
+    pub(crate) fn finish(self) -> Paged<T> {
+        let page = self.page.sorted(self.kept, self.compare);
+        Paged { total: page.total + self.dropped, ..page }
     }
 }
 
@@ -187,6 +226,15 @@ mod tests {
     }
 
     #[test]
+    fn a_selection_is_limited_by_its_page_and_not_by_its_list() {
+        for (number, items, fits) in [(1, 60_000, true), (500, 60_000, true), (501, 60_000, false), (900, 50_000, true)]
+        {
+            let mut selection = PageSelection::new(Page { number, size: 100 }, u32::cmp);
+            assert_eq!(selection.add(0..items).is_ok(), fits, "page {number} of {items}");
+        }
+    }
+
+    #[test]
     fn pages_have_a_size_whatever_is_asked() {
         assert_eq!(page(""), Ok((1, 10)));
         assert_eq!(page("page=3&page_size=100"), Ok((3, 100)));
@@ -237,6 +285,21 @@ mod tests {
             whole.sort_by_key(|(_, key)| *key);
             let page = Page { number, size };
             prop_assert_eq!(page.sorted(items, |a, b| a.1.cmp(&b.1)), page.of(whole));
+        }
+
+        #[test]
+        fn batches_give_the_page_of_the_whole_list(
+            batches in prop::collection::vec(prop::collection::vec(any::<u32>(), 0..20), 0..10),
+            number in 1..8_u64,
+            size in 1..12_u64,
+        ) {
+            let page = Page { number, size };
+            let mut selection = PageSelection::new(page, u32::cmp);
+            for batch in &batches {
+                selection.add(batch.iter().copied()).unwrap();
+                prop_assert!(selection.kept.len() as u64 <= 2 * number * size);
+            }
+            prop_assert_eq!(selection.finish(), page.sorted(batches.concat(), u32::cmp));
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::Artifacts;
 use crate::repositories::RepositoryQuery;
 
 /// The most images of one repository that are read for a list, taking the newest.
-const MAX_IMAGES: usize = 2000;
+pub(super) const MAX_IMAGES: usize = 2000;
 
 /// Names of repositories that are read at once.
 const NAMES_AT_ONCE: usize = 1000;

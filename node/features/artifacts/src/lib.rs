@@ -16,6 +16,7 @@ mod listing;
 mod pages;
 pub mod repositories;
 mod search;
+mod survey;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
@@ -44,9 +45,10 @@ pub use history::{MOST, RecordsError, history_entry};
 pub use inspect::contents::{InspectedImage, MAX_DOCUMENT};
 pub use inspect::transfers::TransferFilter;
 pub use label_kind::LabelKind;
-pub use listing::{Artifact, ArtifactExtras, Candidate, HARBOR_SBOM, LIST_TAGS, READ_ARTIFACT, SearchedFields};
+pub use listing::{Artifact, ArtifactExtras, HARBOR_SBOM, LIST_TAGS, READ_ARTIFACT};
 pub use repositories::{LIST_REPOSITORIES, RepositoryQuery, survey};
 pub use search::terms::SearchTerms;
+pub use survey::{Candidate, SearchedFields, SurveySink};
 
 /// Lists, describes, labels and copies artifacts.
 #[derive(Clone, Debug)]

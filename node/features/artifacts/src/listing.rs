@@ -1,23 +1,19 @@
 //! Artifact listings, with details from manifests and configs, tags and accessories.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use auth::policy::{LIST_ARTIFACTS, Permission, ProjectPermit, Resource, Verb, Visibility};
+use auth::policy::{Permission, ProjectPermit, Resource, Verb};
 use base::workers::yield_now;
 use cache::Image;
-use content::{ArtifactError, MAX_LOOKED, ManifestError, manifests_unavailable, proven};
+use content::{ArtifactError, MAX_LOOKED, ManifestError, proven};
 use model::LabelEntry;
-use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
+use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName};
 use storage::error::InternalError;
-use storage::meta::{
-    ArtifactOrder, ArtifactView, CountedPage, ListingRange, ManifestLocation, Page, RepositoryKey, RepositoryView,
-    StoredManifest, TagView,
-};
+use storage::meta::{ArtifactView, CountedPage, ListingRange, Page, RepositoryView, StoredManifest, TagView};
 
 use crate::describe::{Described, MADE_BY, ReadBudget, SBOM_TYPES};
 use crate::repositories::{MAX_PAGE, part};
-use crate::{Artifacts, cached, describe};
+use crate::{Artifacts, Candidate, cached, describe};
 
 /// The permission to read one artifact.
 pub const READ_ARTIFACT: Permission = Permission::new(Resource::Artifact, Verb::Read);
@@ -61,152 +57,10 @@ pub struct Artifact {
     pub source_pushed: Option<protocol::Timestamp>,
 }
 
-/// A list query: the artifacts to scan and the fields to load for each.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct SearchedFields {
-    /// Whether to include every manifest, or only top-level artifacts.
-    pub all: bool,
-    /// Whether to load tags.
-    pub tags: bool,
-    /// Whether to load types, which requires reading the manifests.
-    pub types: bool,
-    /// Whether to load artifact types, which are known for stored manifests.
-    pub artifact_types: bool,
-}
-
-/// An artifact to be matched against a filter.
-#[derive(Clone, Debug)]
-pub struct Candidate {
-    /// Its stored row.
-    pub view: ArtifactView,
-    /// Its repository.
-    pub repository: Arc<RepositoryView>,
-    /// Its tags, if requested.
-    pub tags: Vec<Tag>,
-    /// Its media type and kind, if requested.
-    pub types: Option<(String, String)>,
-}
-
-/// Remote manifests of a repository that are fetched in one round.
-const ROUND: usize = 256;
-
 /// The artifact type of an SBOM that Harbor made.
 pub const HARBOR_SBOM: &str = "application/vnd.goharbor.harbor.sbom.v1";
 
 impl Artifacts {
-    /// Returns all artifacts of a repository for filtering, newest push first. If the filter accepts `only` one, the
-    /// others may be left out.
-    ///
-    /// # Errors
-    /// `ArtifactError::TooMany`.
-    pub async fn survey(
-        &self,
-        permit: &ProjectPermit,
-        name: &RepositoryName,
-        survey: SearchedFields,
-        only: Option<Reference>,
-    ) -> Result<Vec<Candidate>, ArtifactError> {
-        proven(permit, LIST_ARTIFACTS, name)?;
-        let repository = match self.repository_view(name).await {
-            Err(ArtifactError::UnknownRepository) => return Ok(Vec::new()),
-            found => Arc::new(found?),
-        };
-        let needs_all = survey.all || survey.types || survey.artifact_types;
-        if let Some(only) = only.filter(|_| !needs_all && !self.content.is_proxy_project(permit.name())) {
-            return Ok(Vec::from_iter(self.candidate(repository, &only).await?));
-        }
-        self.fetch_for_survey(&repository, survey).await?;
-        let mut found = Vec::new();
-        self.look_through(&repository, survey, &mut found).await?;
-        Ok(found)
-    }
-
-    /// Returns all visible artifacts of a project for filtering, grouped by repository, newest push first in each.
-    ///
-    /// # Errors
-    /// `ArtifactError::TooMany`.
-    pub async fn survey_project(
-        &self,
-        permit: &ProjectPermit,
-        visibility: &Visibility,
-        survey: SearchedFields,
-    ) -> Result<Vec<Candidate>, ArtifactError> {
-        let seen = self.model.read(|snapshot| visibility.repositories(snapshot, LIST_ARTIFACTS, Some(permit.name())));
-        if seen.is_nothing() {
-            return Ok(Vec::new());
-        }
-        let find = storage::meta::FindRepositories {
-            projects: Some(Arc::new([permit.name().clone()].into())),
-            wanted: Some(Arc::new(seen)),
-            by: RepositoryKey::Name,
-            ..storage::meta::FindRepositories::containing(String::new(), ListingRange { offset: 0, limit: 0 })
-        };
-        let read = |slice| {
-            let find = storage::meta::FindRepositories { slice, ..find.clone() };
-            async move { Ok(self.store.meta().find_repositories(find).await?) }
-        };
-        let items = crate::repositories::survey(read, |_| true).await?;
-        for repository in &items {
-            self.fetch_for_survey(repository, survey).await?;
-        }
-        let mut found = Vec::new();
-        for repository in items {
-            self.look_through(&Arc::new(repository), survey, &mut found).await?;
-        }
-        Ok(found)
-    }
-
-    async fn look_through(
-        &self,
-        repository: &Arc<RepositoryView>,
-        survey: SearchedFields,
-        found: &mut Vec<Candidate>,
-    ) -> Result<(), ArtifactError> {
-        let (meta, name) = (self.store.meta(), &repository.name);
-        let budget = ListingRange { offset: 0, limit: MAX_LOOKED - found.len() };
-        let order = if survey.all { ArtifactOrder::Digest } else { ArtifactOrder::Listed { oldest_first: false } };
-        let shown = meta.artifacts(name, order, budget).await.map_err(InternalError::from)?;
-        // The repository may have been deleted since it was listed.
-        let CountedPage { items: mut views, total } = shown.unwrap_or(CountedPage { items: Vec::new(), total: 0 });
-        views.extend(self.cached_artifacts(name, survey.all).await?);
-        if total > views.len() as u64 || views.len() > budget.limit {
-            return Err(ArtifactError::TooMany { what: "artifacts", most: MAX_LOOKED });
-        }
-        if survey.all {
-            views.sort_unstable_by_key(|view| std::cmp::Reverse((view.pushed, view.id)));
-        }
-        let mut tags = if survey.tags { self.tags_by_digest(name).await? } else { HashMap::new() };
-        for view in views {
-            let tags = tags.remove(&view.digest).unwrap_or_default();
-            let types = if survey.types { Some(self.types(name, &view).await?) } else { None };
-            yield_now().await;
-            found.push(Candidate { view, repository: Arc::clone(repository), tags, types });
-        }
-        Ok(())
-    }
-
-    async fn tags_by_digest(&self, name: &RepositoryName) -> Result<HashMap<Digest, Vec<Tag>>, ArtifactError> {
-        let mut tags: HashMap<_, Vec<_>> = HashMap::new();
-        for image in self.images(name) {
-            tags.insert(image.digest, image.tags);
-        }
-        for TagView { digest, name, .. } in self.pushed_tags(name).await? {
-            tags.entry(digest).or_default().push(name);
-        }
-        Ok(tags)
-    }
-
-    /// Returns all tags pushed to a repository, sorted by name.
-    pub(super) async fn pushed_tags(&self, name: &RepositoryName) -> Result<Vec<TagView>, ArtifactError> {
-        let all = ListingRange { offset: 0, limit: MAX_LOOKED };
-        let shown = self.store.meta().shown_tags(name, all).await.map_err(InternalError::from)?;
-        let Some(shown) = shown else { return Ok(Vec::new()) };
-        if shown.total > shown.items.len() as u64 {
-            return Err(ArtifactError::TooMany { what: "tags", most: MAX_LOOKED });
-        }
-        Ok(shown.items)
-    }
-
     pub(super) async fn types(
         &self,
         name: &RepositoryName,
@@ -493,30 +347,6 @@ impl Artifacts {
         }
         self.transfers.manifests_for_page(items).await.map_err(ManifestError::from)?;
         Ok(())
-    }
-
-    /// Fetches all remote manifests of a repository, for a search by type: records do not have it.
-    pub(super) async fn fetch_for_survey(
-        &self,
-        repository: &RepositoryView,
-        survey: SearchedFields,
-    ) -> Result<(), ManifestError> {
-        // A search through more artifacts is rejected.
-        if !(survey.types || survey.artifact_types) || repository.artifacts > MAX_LOOKED as u64 {
-            return Ok(());
-        }
-        let (name, mut after) = (&repository.name, None);
-        loop {
-            let remote = self.store.meta().manifests_in(name, ManifestLocation::Remote, after, ROUND).await;
-            let remote = remote.map_err(InternalError::from)?;
-            if !self.content.fetch_for_page(name, &remote.items).await? {
-                return Err(manifests_unavailable());
-            }
-            if !remote.more {
-                return Ok(());
-            }
-            after = remote.items.last().copied();
-        }
     }
 
     /// The rows of referrers that are shown as accessories. An SBOM that a scan made gets the type of Harbor's own.

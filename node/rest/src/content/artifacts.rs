@@ -1,7 +1,8 @@
 //! Handlers that list, show, copy and delete artifacts, and return their accessories and build history.
 
+use std::cell::LazyCell;
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use api_types::content::LabelReq;
 use artifacts::{ArtifactExtras, ArtifactText, Candidate, ChartPart, CopySource, READ_ARTIFACT, SearchedFields};
@@ -16,7 +17,7 @@ use server::body::Body;
 use super::{flag, lists, reference, repository, show};
 use crate::context::list_query;
 use crate::error::Error;
-use crate::paged::Paged;
+use crate::paged::{Page, PageSelection, Paged};
 use crate::q::{Field, Filter, ListQuery, Pattern, SortKey};
 use crate::request::ApiRequest;
 use crate::{error, sorted};
@@ -145,7 +146,7 @@ impl<'a> Wanted<'a> {
 
     fn matches(&self, candidate: &Candidate) -> bool {
         let view = &candidate.view;
-        let digest = view.digest.to_string();
+        let digest = LazyCell::new(|| view.digest.to_string());
         self.filter.matches(|key| match key {
             "digest" | "Digest" => Some(Field::Text(&digest)),
             "id" => Some(Field::Number(view.id.into())),
@@ -175,9 +176,16 @@ impl<'a> Wanted<'a> {
             _ => Ordering::Equal,
         };
         let asked = self.sort.iter().map(|key| if key.descending { by(&key.key).reverse() } else { by(&key.key) });
-        let newest = || (b.view.pushed, b.view.id).cmp(&(a.view.pushed, a.view.id));
-        asked.fold(Ordering::Equal, Ordering::then).then_with(newest)
+        asked.fold(Ordering::Equal, Ordering::then).then_with(|| newest_first(a, b))
     }
+
+    fn selection(&self, page: Page) -> PageSelection<Candidate, impl Fn(&Candidate, &Candidate) -> Ordering> {
+        PageSelection::new(page, |a: &Candidate, b: &Candidate| self.compare(a, b))
+    }
+}
+
+fn newest_first(a: &Candidate, b: &Candidate) -> Ordering {
+    (b.view.pushed, b.view.id, b.repository.id).cmp(&(a.view.pushed, a.view.id, a.repository.id))
 }
 
 /// The sort keys of artifacts.
@@ -192,9 +200,10 @@ pub(crate) async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
         let shown = services.artifacts.artifacts(permit, &name, oldest_first, list.page.parts()).await?;
         (shown.items, shown.total)
     } else {
-        let all = services.artifacts.survey(permit, &name, wanted.survey(), wanted.only()).await?;
-        let all = wanted.of(req, all);
-        let page = list.page.sorted(all, |a, b| wanted.compare(a, b));
+        let mut selection = wanted.selection(list.page);
+        let mut select = |batch| selection.add(wanted.of(req, batch));
+        services.artifacts.survey(permit, &name, (wanted.survey(), wanted.only()), &mut select).await?;
+        let page = selection.finish();
         (page.items, page.total)
     };
     let shown = services.artifacts.details(permit, candidates, with).await?;
@@ -250,11 +259,21 @@ pub(crate) async fn list_of_project(req: &ApiRequest<'_>) -> Result<Response, Er
     let found = if let Some(kept) = kept {
         Paged { items: kept.items, total: kept.total, page: list.page }
     } else {
-        let all = artifacts.survey_project(&permit, &visibility, wanted.survey()).await?;
-        let mut told = HashSet::new();
-        // The artifacts of a repository come newest first.
-        let all = wanted.of(req, all).into_iter().filter(|candidate| !latest || told.insert(candidate.repository.id));
-        list.page.sorted(all, |a, b| wanted.compare(a, b))
+        let (mut selection, mut newest) = (wanted.selection(list.page), BTreeMap::new());
+        let mut select = |batch| {
+            if !latest {
+                return selection.add(wanted.of(req, batch));
+            }
+            for candidate in wanted.of(req, batch) {
+                if newest.get(&candidate.repository.id).is_none_or(|other| newest_first(&candidate, other).is_lt()) {
+                    newest.insert(candidate.repository.id, candidate);
+                }
+            }
+            Ok(())
+        };
+        artifacts.survey_project(&permit, &visibility, wanted.survey(), &mut select).await?;
+        selection.add(newest.into_values())?;
+        selection.finish()
     };
     let shown = artifacts.details(&permit, found.items, with).await?;
     lists::respond(req, list.page, with_scans(req, &permit, shown).await?, found.total)

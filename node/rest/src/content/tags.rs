@@ -11,7 +11,7 @@ use storage::meta::{TagKey, TagView};
 use super::{flag, reference, repository, show};
 use crate::error;
 use crate::error::Error;
-use crate::paged::Paged;
+use crate::paged::{PageSelection, Paged};
 use crate::q::{Field, ListQuery, SortKey};
 use crate::request::ApiRequest;
 
@@ -42,7 +42,8 @@ pub(crate) async fn list(req: &ApiRequest<'_>) -> Result<Response, Error> {
     let (home, artifact, tags) =
         services.artifacts.tags_of(req.project()?, &repository(req)?, &reference(req)?).await?;
     let immutable = services.projects.immutable_tags(&home.name);
-    page_of(&list, tags).map(|tag| show::tag(&home, &artifact, &tag, &immutable)).respond(&req.call.head.uri)
+    let page = list.page.sorted(matching(&list, tags), |a, b| compare(&list.sort, a, b));
+    page.map(|tag| show::tag(&home, &artifact, &tag, &immutable)).respond(&req.call.head.uri)
 }
 
 /// The page of a repository's tags that a query asks for: from the store, if it keeps that order.
@@ -58,13 +59,14 @@ pub(crate) async fn page_of_repository(req: &ApiRequest<'_>, list: &ListQuery) -
     {
         return Ok(Paged { items: kept.items, total: kept.total, page: list.page });
     }
-    Ok(page_of(list, artifacts.repository_tags(permit, &name).await?))
+    let mut selection = PageSelection::new(list.page, |a: &TagView, b: &TagView| compare(&list.sort, a, b));
+    artifacts.survey_tags(permit, &name, &mut |batch| selection.add(matching(list, batch))).await?;
+    Ok(selection.finish())
 }
 
-/// The page of these tags that a query asks for.
-fn page_of(list: &ListQuery, tags: Vec<TagView>) -> Paged<TagView> {
-    let wanted = tags.into_iter().filter(|tag| list.filter.matches(|key| field(tag, key)));
-    list.page.sorted(wanted, |a, b| compare(&list.sort, a, b))
+/// The tags that the filter of a query accepts.
+fn matching(list: &ListQuery, tags: Vec<TagView>) -> impl Iterator<Item = TagView> {
+    tags.into_iter().filter(|tag| list.filter.matches(|key| field(tag, key)))
 }
 
 fn field<'a>(tag: &'a TagView, key: &str) -> Option<Field<'a>> {

@@ -87,6 +87,10 @@ fn no_page_reads_more_rows_in_a_larger_store() {
         let (edge, requests, mut before, mut wrong) = (Edge::start().await, requests(), Vec::new(), Vec::new());
         let start = edge.app.clock().now();
         fill(&edge, 0..SIZES[0], start).await;
+        ROWS.store(0, Ordering::Relaxed);
+        assert_eq!(edge.send("GET", &format!("{PREFIX}/security/vul"), &basic(), b"").await.status, 200);
+        let first_search = ROWS.load(Ordering::Relaxed);
+        assert!(first_search < 2 * SIZES[0] as usize, "the first search of findings read {first_search} rows");
         for (kind, path) in &requests {
             before.push(rows_of(&edge, kind, path).await);
         }
@@ -99,4 +103,25 @@ fn no_page_reads_more_rows_in_a_larger_store() {
         }
         assert!(wrong.is_empty(), "{wrong:#?}");
     });
+}
+
+#[tokio::test]
+async fn a_survey_of_several_batches_finds_each_item_once() {
+    let edge = Edge::start().await;
+    fill(&edge, 0..270, edge.app.clock().now()).await;
+    let (artifacts, tags) = ("/projects/deep/repositories/app/artifacts", "/mesh/projects/deep/repositories/app/tags");
+    for (list, query, total, first) in [
+        (artifacts, "q=tags%3D~v", 270, "v269"),
+        (artifacts, "q=tags%3D~v1&sort=push_time", 111, "v1"),
+        (artifacts, "q=tags%3D~v,base%3D*&page=27", 270, "v9"),
+        (artifacts, "sort=size", 270, "v9"),
+        ("/projects/deep/artifacts", "q=tags%3D~v&page=2", 270, "v259"),
+        (tags, "q=name%3D~v&sort=-name", 270, "v99"),
+    ] {
+        let answer = edge.send("GET", &format!("{PREFIX}{list}?{query}"), &basic(), b"").await;
+        let page = answer.json();
+        let tag = if list == tags { &page[0] } else { &page[0]["tags"][0] };
+        assert_eq!(answer.header("x-total-count").unwrap(), total.to_string(), "{list}?{query}");
+        assert_eq!(tag["name"], first, "{list}?{query}");
+    }
 }

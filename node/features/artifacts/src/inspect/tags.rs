@@ -13,34 +13,14 @@ use protocol::{Digest, Reference, RepositoryName, Tag};
 use storage::error::InternalError;
 use storage::meta::TagView;
 
+use crate::Artifacts;
 use crate::listing::LIST_TAGS;
-use crate::{Artifacts, cached};
 
 /// The permission needed to see who pushed, since the history names members.
 const LIST_MEMBERS: Permission = Permission::new(Resource::Member, Verb::List);
 
 impl Artifacts {
-    /// Returns all pushed and cached tags of a repository, for filtering.
-    ///
-    /// # Errors
-    /// `ArtifactError::UnknownRepository`, `ArtifactError::TooMany`.
-    pub async fn repository_tags(
-        &self,
-        permit: &ProjectPermit,
-        name: &RepositoryName,
-    ) -> Result<Vec<TagView>, ArtifactError> {
-        proven(permit, LIST_TAGS, name)?;
-        self.repository_view(name).await?;
-        let mut tags = self.pushed_tags(name).await?;
-        // A pull prefers what was pushed before the project became a cache.
-        let is_pushed = |tag: &Tag| tags.binary_search_by(|pushed| pushed.name.as_str().cmp(tag.as_str())).is_ok();
-        let cached: Vec<_> =
-            self.images(name).iter().flat_map(cached::tags).filter(|it| !is_pushed(&it.name)).collect();
-        tags.extend(cached);
-        Ok(tags)
-    }
-
-    /// Returns a page of these tags with their artifacts. Tags that were just deleted are omitted.
+    /// Returns a page of tags with their artifacts. Tags that were just deleted are omitted.
     pub async fn tag_details(
         &self,
         permit: &ProjectPermit,

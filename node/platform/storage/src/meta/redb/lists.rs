@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
+use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
 use super::failure::Failure;
 use super::list_index::{SITE, ShelfRow, by_update, newest_first, time_and_id, totals_key};
@@ -222,6 +222,51 @@ impl View {
             Ok(!page.more)
         })?;
         Ok(page)
+    }
+
+    pub(super) fn artifact_batch(
+        &self,
+        repository: &RepositoryName,
+        all: bool,
+        after: Option<&ArtifactView>,
+        (rows, most_tags): (usize, usize),
+    ) -> Result<Listing<(ArtifactView, Vec<Tag>)>, Failure> {
+        let Some(at) = self.named(repository)? else { return Ok(Listing { items: Vec::new(), more: false }) };
+        let (views, more): (Vec<_>, _) = if all {
+            let range = (after.map(|view| &view.digest), rows);
+            let page = self.listed_page(&at, &ManifestLocation::BOTH, range, |_, _| Ok(true))?;
+            (page.items.into_iter().map(|(digest, row)| artifact(digest, row)).collect(), page.more)
+        } else {
+            let after = after.map(|view| newest_first(view.pushed, view.id));
+            let page = self.shelf()?.page(&tables::repository(&at), after.as_deref(), rows, |_, row| {
+                ShelfRow::read(row).map(|row| (!row.is_accessory).then_some(row.digest))
+            })?;
+            (self.artifact_views(page.items.into_iter().map(|digest| (&at, digest)))?, page.more)
+        };
+        let (tags_of, mut items, mut tags_read) = (self.tags_of()?, Vec::with_capacity(views.len()), 0);
+        for view in views {
+            if tags_read > most_tags {
+                return Ok(Listing { items, more: true });
+            }
+            let read =
+                || tags_of.page(&tables::item(&at, &view.digest), None, most_tags, |tag, _| tag_name(tag).map(Some));
+            let tags = if most_tags > 0 { read()?.items } else { Vec::new() };
+            tags_read += tags.len();
+            items.push((view, tags));
+        }
+        Ok(Listing { items, more })
+    }
+
+    pub(super) fn tag_batch(
+        &self,
+        repository: &RepositoryName,
+        after: Option<&Tag>,
+        rows: usize,
+    ) -> Result<Listing<TagView>, Failure> {
+        let Some(at) = self.named(repository)? else { return Ok(Listing { items: Vec::new(), more: false }) };
+        self.tags()?.page(&tables::repository(&at), after.map(|tag| tag.as_str().as_bytes()), rows, |tag, row| {
+            Ok(Some(tag_view(tag_name(tag)?, rows::decode(row)?)))
+        })
     }
 
     pub(super) fn ordered_tags(

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
+use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
 use crate::meta::redb::tables::View;
 use crate::meta::{
@@ -119,6 +119,28 @@ impl MetaStore {
         (rows, most_tags): (usize, usize),
     ) -> MetaFuture<'a, Listing<TaggedArtifact>> {
         self.read(|view| view.tagged_artifacts(repository, after, (rows, most_tags)))
+    }
+
+    /// The next batch of a scan over the artifacts of [`ArtifactOrder::Listed`], or over `all` manifests. Each comes with
+    /// at most `most_tags`. The batch ends after `rows` artifacts, or once it has more tags than that limit.
+    pub fn artifact_batch<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        all: bool,
+        after: Option<&'a ArtifactView>,
+        (rows, most_tags): (usize, usize),
+    ) -> MetaFuture<'a, Listing<(ArtifactView, Vec<Tag>)>> {
+        self.read(|view| view.artifact_batch(repository, all, after, (rows, most_tags)))
+    }
+
+    /// The next batch of a scan over the tags of a repository, by name.
+    pub fn tag_batch<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        after: Option<&'a Tag>,
+        rows: usize,
+    ) -> MetaFuture<'a, Listing<TagView>> {
+        self.read(|view| view.tag_batch(repository, after, rows))
     }
 
     /// The totals of a project, or of all. Costs no scan.
