@@ -95,7 +95,7 @@ fn pull_cold(server: &Server, clients: usize, blobs: &[Blob]) -> io::Result<Samp
     let before = bucket_reads(server);
     if server.who == Portolan {
         blobs.iter().try_for_each(|blob| fs::remove_file(server.blob_file(&blob.digest)))?;
-        // The node keeps a file open for a second after any read, such as the scrub's.
+        // The node keeps a file open for a second after any read.
         std::thread::sleep(Duration::from_secs(1));
     }
     server.settle()?;

@@ -289,6 +289,8 @@ fn portolan(binary: &Path, data: &Path, addr: SocketAddr) -> Command {
     let mut command = Command::new(binary);
     command.arg("serve").arg("--data").arg(data).args(["--listen", &addr.to_string()]);
     command.env("PORTOLAN_ADMIN_PASSWORD", PASSWORD);
+    // A new node starts its monthly scrub after a minute, which would fall into the later rounds of a row.
+    command.env("PORTOLAN__SCRUB__EVERY", "0s");
     command
 }
 

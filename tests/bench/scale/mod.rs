@@ -73,16 +73,11 @@ impl Site {
 
 /// Measures the row. A part that fails does not keep the others from running.
 pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
-    // The scrub is measured on its own, and not at its default pace.
-    let scrub =
-        [("EVERY", "0s"), ("RATE", "1GiB")].map(|(key, value)| (format!("PORTOLAN__SCRUB__{key}"), value.to_owned()));
-    let (variant, mut sites) = (
-        Variant {
-            environment: [&scrub[..], &[("PORTOLAN__AUTH__CREDENTIAL_CACHE".into(), "1h".into())]].concat(),
-            ..Variant::default()
-        },
-        Vec::new(),
-    );
+    // At its default pace, the scrub's time would show only that limit.
+    let settings = [("PORTOLAN__SCRUB__RATE", "1GiB"), ("PORTOLAN__AUTH__CREDENTIAL_CACHE", "1h")];
+    let environment = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    let variant = Variant { environment, ..Variant::default() };
+    let mut sites = Vec::new();
     for manifests in [plan.records / 100, plan.records / 10, plan.records] {
         let (stage, start) = (format!("scale-{manifests}"), now());
         let data = ground.dir.join(format!("{stage}-Portolan/data"));
