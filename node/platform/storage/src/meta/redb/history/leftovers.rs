@@ -73,14 +73,14 @@ impl Writing<'_> {
         if !self.is_named(&at, &digest)? {
             return Ok(());
         }
-        // The cut's author did not know this site's index or tag, which keeps the deleted manifest alive.
+        // The cut's author did not know this site's index or tag, which keeps the deleted manifest alive. Only the
+        // push is repeated: the cut may be forged, and its revocation would not undo a delete signed by this site.
         let said = self.view(|view, _, _| view.topic(&topic).said)?;
         if said.is_some_and(|said| said.id == held.record.id())
             && held.value.is_some()
             && self.is_named_by_this_site(&topic, &at, digest)?
         {
-            self.try_to_write(topic.clone(), held.value.as_deref(), step)?;
-            self.try_to_write(topic, None, step)?;
+            self.try_to_write(topic, held.value.as_deref(), step)?;
         }
         Ok(())
     }

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use base::os::RealEntropy;
 use base::workers::TaskScope;
 use protocol::cut::{Cut, RecordName};
 use protocol::identity::NodeSecret;
@@ -16,7 +15,7 @@ use protocol::trust::{
 };
 use protocol::view::Topic;
 use protocol::{Digest, Reference};
-use simulations::{Rng, SimDisk};
+use simulations::{Rng, SimDisk, SimEntropy};
 
 use super::*;
 use crate::Health;
@@ -179,7 +178,8 @@ async fn mesh<const N: usize>() -> (Ledger, [Node; N]) {
         };
         let grant = root.grant(&grant, "root", at(1)).unwrap();
         let membership = MeshMembership::by(key, vec![root.set().get(&grant).unwrap()]).unwrap();
-        Node::open(SimDisk::new(), &Author::new(secret, membership, Arc::new(RealEntropy)))
+        let entropy = Arc::new(SimEntropy::new(Rng::from_seed(number as u64)));
+        Node::open(SimDisk::new(), &Author::new(secret, membership, entropy))
     });
     nodes[0].site.project("p").await;
     for node in &nodes {
@@ -289,6 +289,21 @@ async fn any_cut_leaves_the_set_that_a_ledger_has_and_can_be_undone() {
         hub.settle().await;
         assert_eq!((hub.shown().await, hub.counted().await.aside), (before, 0), "seed {seed}");
     }
+}
+
+#[tokio::test]
+async fn an_image_that_a_revoked_cut_took_outlives_its_tag() {
+    let (mut root, [hub, thief]) = mesh().await;
+    hub.push("old", &["latest"], 20).await;
+    let mut pushes = hub.everything().await;
+    pushes.retain(|held| held.record.body().is_some_and(|body| body.kind == RecordKind::MANIFEST));
+    thief.forge(&pushes, &[]).await;
+    hub.hear(&thief).await;
+    hub.settle().await;
+    revoke(&mut root, &thief, &hub).await;
+    hub.settle().await;
+    hub.push("new", &["latest"], 9000).await;
+    assert!(hub.artifact(&repository("p/a"), &Reference::Digest(blob("old"))).await.unwrap().is_some());
 }
 
 #[tokio::test]
