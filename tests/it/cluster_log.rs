@@ -124,20 +124,28 @@ fn lost_and_changed_entries_are_noticed() {
     site.database.crash();
     process::output("cp", &["-a", &data.to_string_lossy(), &standby.to_string_lossy()]);
     site.database.restart();
-    push_tag(&site, "tag-lost");
+    // More entries are lost than are written afterwards, so that a node with them seems to be ahead.
+    for tag in ["tag-lost", "lost-2", "lost-3", "lost-4"] {
+        push_tag(&site, tag);
+    }
+    let (leader, follower) = (site.leader(), site.follower());
+    // A file in the folder's place keeps the follower from saving the lost rows, and so from going back.
+    let obstacle = site.nodes[follower].data().join("snapshots.rewound");
+    fs::write(&obstacle, "").unwrap();
     let seq = site.database.sql("select seq from portolan_site");
     await_sql(&site, &format!("min(applied) >= {seq} from portolan_nodes"));
     site.database.crash();
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&standby, &data).unwrap();
     site.database.restart();
+    await_log(&site.nodes[leader], "the database has lost acknowledged writes");
+    push_tag(&site, "tag-later");
+    await_log(&site.nodes[follower], "can't be saved");
+    assert!(has_tag(&site.nodes[follower], "tag-later"), "a follower with lost entries asks the leader");
+    fs::remove_file(obstacle).unwrap();
     for node in &site.nodes {
         await_log(node, "the database has lost acknowledged writes");
         assert_eq!(fs::read_dir(node.data().join("snapshots.rewound")).unwrap().count(), 1);
-    }
-    push_tag(&site, "tag-later");
-    for node in &site.nodes {
-        wait::until("the database's state", PATIENCE, || (!has_tag(node, "tag-lost")).then_some(()));
         assert!(has_tag(node, "tag-later") && !has_tag(node, "tag-lost"));
     }
     let (leader, follower) = (site.leader(), site.follower());

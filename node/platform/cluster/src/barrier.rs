@@ -25,7 +25,7 @@ const STEPS: u32 = 10;
 pub enum Freshness {
     /// They have every write that was acknowledged before.
     Current,
-    /// They lack entries of the log.
+    /// They lack entries of the log, or have entries that it has lost.
     Behind,
     /// The database is away.
     Unknown,
@@ -69,12 +69,13 @@ async fn read_head(connection: &mut Connection) -> Result<LogPosition, ClusterEr
 
 impl Node {
     pub(crate) async fn pass_barrier(&self, meta: &MetaStore) -> Freshness {
+        let mut state = meta.replica_state();
+        let before = state.borrow().position;
         let Some(answer) = self.barrier.ask() else { return Freshness::Unknown };
         let Ok(head) = answer.await else { return Freshness::Unknown };
-        let has_head = |state: &ReplicaState| {
-            state.position.is_some_and(|own| own == head || (own.log == head.log && own.seq > head.seq))
-        };
-        let mut state = meta.replica_state();
+        // A node that was past the head before the query has entries that the database has lost.
+        let has_passed = |own: LogPosition| own.log == head.log && own.seq > head.seq && Some(own) != before;
+        let has_head = |state: &ReplicaState| state.position.is_some_and(|own| own == head || has_passed(own));
         if has_head(&state.borrow()) {
             return Freshness::Current;
         }
