@@ -292,7 +292,8 @@ impl Edge {
         stream.write_all(request.as_ref()).await.unwrap();
         let mut bytes = Vec::new();
         let read = stream.read_to_end(&mut bytes);
-        let _ = tokio::time::timeout(Duration::from_secs(20), read).await.unwrap();
+        // A limit for hangs. Beside the other stages of CI, a request can take over ten times as long as alone.
+        let _ = tokio::time::timeout(Duration::from_secs(120), read).await.unwrap();
         Answer::read(&bytes)
     }
 
