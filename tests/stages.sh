@@ -24,7 +24,7 @@ everything() {
     in_order build lint
     wait
     # These have no deadlines inside, so they take the processor time that the other tests leave while they wait.
-    in_background 19 simulate examples
+    in_background 19 examples simulate
     # These have networks of their own, or let the system choose their ports, so they can't take those of the end-to-end tests.
     in_background "$niceness" console manual units
     in_order conformance clients harbor end_to_end install fuzz

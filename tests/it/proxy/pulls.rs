@@ -39,7 +39,7 @@ fn thirty_two_clients_pull_a_cold_blob_and_the_upstream_sends_it_once() {
         for _ in 0..32 {
             scope.spawn(|| {
                 let blob = edge.web().get(&format!("/v2/hub/library/big/blobs/{digest}")).expect(200);
-                assert_eq!(tests::image::digest_of(&blob.body), digest);
+                assert!(blob.body == layer, "the blob has other bytes");
             });
         }
     });
