@@ -18,6 +18,10 @@ pub(super) const PIECE: usize = 1 << 20;
 /// The blobs under way at once, which hides the latency of a bucket or a sync.
 const AT_ONCE: usize = 4;
 
+/// The same for blobs of up to [`SMALL`] bytes, whose time is nearly all latency.
+const SMALL_AT_ONCE: usize = 32;
+const SMALL: u64 = 64 << 10;
+
 /// Receives the pieces of a file, in order.
 pub(super) type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), BackupError>;
 
@@ -69,21 +73,27 @@ impl BlobCheck {
     }
 }
 
-/// Runs `work` on a few items at once, and `done` with each index and result on this thread. The first error ends it.
+/// Runs `work` on several items at once, the small ones first, and `done` with each index and result on this thread.
+/// The first error ends it.
 pub(super) fn in_parallel<T: Sync, R: Send>(
     items: &[T],
+    size: impl Fn(&T) -> u64,
     work: impl Fn(&T) -> Result<R, BackupError> + Sync,
     mut done: impl FnMut(usize, R),
 ) -> Result<(), BackupError> {
-    let (next, work) = (&AtomicUsize::new(0), &work);
-    std::thread::scope(|threads| {
-        let (results, finished) = mpsc::sync_channel(AT_ONCE);
-        for results in std::iter::repeat_n(results, AT_ONCE.min(items.len())) {
-            threads.spawn(move || {
-                let indexes = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-                indexes.map_while(|at| Some((at, work(items.get(at)?)))).all(|result| results.send(result).is_ok())
-            });
-        }
-        finished.into_iter().try_for_each(|(at, result)| result.map(|result| done(at, result)))
-    })
+    let (small, large): (Vec<_>, Vec<_>) = items.iter().enumerate().partition(|(_, item)| size(item) <= SMALL);
+    for (items, at_once) in [(&small, SMALL_AT_ONCE), (&large, AT_ONCE)] {
+        let (next, work) = (&AtomicUsize::new(0), &work);
+        std::thread::scope(|threads| {
+            let (results, finished) = mpsc::sync_channel(at_once);
+            for results in std::iter::repeat_n(results, at_once.min(items.len())) {
+                threads.spawn(move || {
+                    let mut taken = std::iter::from_fn(|| items.get(next.fetch_add(1, Ordering::Relaxed)));
+                    taken.all(|&(at, item)| results.send((at, work(item))).is_ok())
+                });
+            }
+            finished.into_iter().try_for_each(|(at, result)| result.map(|result| done(at, result)))
+        })?;
+    }
+    Ok(())
 }

@@ -117,7 +117,8 @@ impl BackupStore {
                     new.push((at, blob.clone()));
                 }
             }
-            in_parallel(&new, copy, |index, condition| {
+            let size = |(_, blob): &(usize, CopiedBlob)| blob.row.size;
+            in_parallel(&new, size, copy, |index, condition| {
                 let (at, blob) = &new[index];
                 conditions[*at] = condition;
                 if condition == Condition::Intact {

@@ -11,11 +11,15 @@ use std::sync::Arc;
 use protocol::io::{Access, File, FileSystem};
 
 use super::archive::Unpack;
+use super::copying::in_parallel;
 use super::{BackupError, BackupReport, Progress, about, archive, each_file, unless_absent};
 use crate::blobs::files::{blob_path, tree_of};
 use crate::layout;
 use crate::layout::{InBackup, LOCK, METADATA, OF_THE_DISK, UNFINISHED_RESTORE};
 use crate::meta::redb::{CopiedBlob, MetadataCopy, forget_bucket, mark_as_restored};
+
+/// Files that are synced together. Concurrent syncs share the flushes of the disk.
+const SYNC_BATCH: usize = 128;
 
 /// Reads a whole back-up and compares it with its checksum. Writes nothing.
 pub fn check(input: &mut dyn Read, progress: Progress<'_>) -> Result<BackupReport, BackupError> {
@@ -34,7 +38,8 @@ pub fn restore(
     progress: Progress<'_>,
 ) -> Result<BackupReport, BackupError> {
     fill_directory(fs, data, |metadata| {
-        Target { fs, data, metadata: Arc::clone(metadata), open: None, folders: BTreeSet::new() }.fill(input, progress)
+        Target { fs, data, metadata: Arc::clone(metadata), open: Vec::new(), folders: BTreeSet::new() }
+            .fill(input, progress)
     })
 }
 
@@ -95,8 +100,8 @@ struct Target<'a> {
     fs: &'a dyn FileSystem,
     data: &'a Path,
     metadata: Arc<dyn File>,
-    /// The file being written.
-    open: Option<(PathBuf, Arc<dyn File>)>,
+    /// The files that need a sync. The last is being written.
+    open: Vec<(PathBuf, Arc<dyn File>)>,
     /// Folders with new entries, which need a sync.
     folders: BTreeSet<PathBuf>,
 }
@@ -104,7 +109,7 @@ struct Target<'a> {
 impl Target<'_> {
     fn fill(&mut self, input: &mut dyn Read, progress: Progress<'_>) -> Result<BackupReport, BackupError> {
         let report = archive::read(input, Some(self), progress)?;
-        self.sync_open_file()?;
+        self.sync_open_files()?;
         let blobs = self.data.join("blobs");
         let damaged: BTreeSet<_> = report.contents.damaged.iter().collect();
         let check = |CopiedBlob { digest, row, .. }: &CopiedBlob| {
@@ -125,14 +130,16 @@ impl Target<'_> {
         Ok(report)
     }
 
-    fn sync_open_file(&mut self) -> Result<(), BackupError> {
-        self.open.take().map_or(Ok(()), |(path, file)| file.sync().map_err(about(&path)))
+    fn sync_open_files(&mut self) -> Result<(), BackupError> {
+        in_parallel(&std::mem::take(&mut self.open), |_| 0, |(path, file)| file.sync().map_err(about(path)), |_, ()| ())
     }
 }
 
 impl Unpack for Target<'_> {
     fn begin(&mut self, name: &Path) -> Result<(), BackupError> {
-        self.sync_open_file()?;
+        if self.open.len() == SYNC_BATCH {
+            self.sync_open_files()?;
+        }
         for folder in name.ancestors().skip(1).map(|folder| self.data.join(folder)) {
             if self.folders.insert(folder.clone()) {
                 self.fs.create_dir_all(&folder).map_err(about(&folder))?;
@@ -144,11 +151,11 @@ impl Unpack for Target<'_> {
         } else {
             self.fs.open(&path, Access::CreateNew).map_err(about(&path))?
         };
-        self.open = Some((path, file));
+        self.open.push((path, file));
         Ok(())
     }
 
     fn write(&mut self, bytes: &[u8], at: u64) -> Result<(), BackupError> {
-        self.open.as_ref().map_or(Ok(()), |(path, file)| file.write_all_at(bytes, at).map_err(about(path)))
+        self.open.last().map_or(Ok(()), |(path, file)| file.write_all_at(bytes, at).map_err(about(path)))
     }
 }

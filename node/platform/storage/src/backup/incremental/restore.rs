@@ -37,7 +37,7 @@ impl BackupStore {
         let check = |(digest, size): &(Digest, u64)| self.read_blob(*digest, *size, &mut |_| Ok(()));
         for chunk in &index.blobs {
             let blobs = self.blobs_in(chunk)?;
-            in_parallel(&blobs, check, |at, tree| tally.add(blobs[at].0, blobs[at].1, tree.is_some()))?;
+            in_parallel(&blobs, |blob| blob.1, check, |at, tree| tally.add(blobs[at].0, blobs[at].1, tree.is_some()))?;
         }
         Ok(backup)
     }
@@ -80,9 +80,12 @@ impl BackupStore {
             let mut markers = BTreeSet::new();
             MetadataCopy::open(Arc::clone(metadata))?.each_blob_page(|page| {
                 markers.extend(page.iter().filter_map(|blob| Some(blob.object?.marker())));
-                in_parallel(page, restore_blob, |at, is_intact| {
-                    tally.add(page[at].digest, page[at].row.size, is_intact)
-                })
+                in_parallel(
+                    page,
+                    |blob| blob.row.size,
+                    restore_blob,
+                    |at, is_intact| tally.add(page[at].digest, page[at].row.size, is_intact),
+                )
             })?;
             match target.bucket {
                 Some(bucket) => markers.iter().try_for_each(|marker| bucket.put(marker, Vec::new()))?,
