@@ -244,9 +244,7 @@ impl Placement {
         // Every covered repository has now been compared with the present policies and sites.
         let mut work_queue = self.work_queue();
         work_queue.is_stale = false;
-        for work in work_queue.policies.values_mut() {
-            work.shares.retain(|_, share| share.serial >= first_serial);
-        }
+        work_queue.policies.values_mut().for_each(|work| work.drop_shares_before(first_serial));
         if work_queue.policies.values().flat_map(|work| work.shares.values()).all(|share| share.missing.is_empty()) {
             self.sync.partial.lock().clear();
         }

@@ -179,7 +179,7 @@ impl<'a> Run<'a> {
         }
         work.refresh(placement.clock.now());
         let barrier = work.barrier.map(|(state, _)| state);
-        let left = work.due(0).count() as u64;
+        let left = work.left() as u64;
         let is_outranked = work_queue.policies.get(&key).is_some_and(|work| work_queue.is_outranked(work));
         for (claim, pace) in &self.running {
             pace.rests.store(is_outranked && barrier.is_none(), Ordering::Relaxed);

@@ -1,8 +1,8 @@
 //! Fetches the images that replication policies want at this site, and reports the progress of every site.
 //!
 //! One task watches records, policies and the roster (`follow`), and compares wanted with present images for each
-//! changed repository (`compare`). The result goes into the work queue (`board`). While a policy has work, a job
-//! (`run`) claims images from the queue and fetches them (`image`), within the policy's `windows` and its rate and
+//! changed repository (`compare`). The result goes into the `work_queue`. While a policy has work, a
+//! `job` claims images from the queue and fetches them (`image`), within the policy's `windows` and its rate and
 //! budget (`meter`). `status` reports on this site, `sites` polls the others, and `last_known` stores their responses,
 //! which `collect` keeps current and `totals` sums up. `cached` adapts all this to proxy caches.
 //!

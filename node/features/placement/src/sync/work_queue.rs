@@ -57,6 +57,30 @@ pub(super) struct Missing {
     pub(super) attempts: Attempts,
 }
 
+/// The stages of missing images, in the order of their turns. The time is that of the next attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Unhindered,
+    AwaitingSpace(Duration),
+    Failed(Duration),
+}
+
+/// The position of a missing image in its policy's order: by stage, and then the newest first. `None` begins a range.
+type Turn = (Stage, Reverse<Timestamp>, Option<(RepositoryName, Digest)>);
+
+type DueImage<'a> = (&'a RepositoryName, &'a Digest, &'a Missing);
+
+impl Missing {
+    fn turn(&self, repository: &RepositoryName, digest: &Digest) -> Turn {
+        let stage = match self.attempts {
+            Attempts { obstacle: None, .. } => Stage::Unhindered,
+            Attempts { failures: 0, next, .. } => Stage::AwaitingSpace(next),
+            Attempts { next, .. } => Stage::Failed(next),
+        };
+        (stage, Reverse(self.pushed), Some((repository.clone(), *digest)))
+    }
+}
+
 /// The images that one policy wants from one repository.
 #[derive(Clone, Debug)]
 pub(super) struct Share {
@@ -81,6 +105,10 @@ impl Share {
         let (held, missing) = Default::default();
         Self { scope, fingerprint: 0, serial: 0, held, missing, error: None, is_pending: false, last_release: None }
     }
+
+    fn turns(&self, repository: &RepositoryName) -> impl Iterator<Item = Turn> {
+        self.missing.iter().map(|(digest, image)| image.turn(repository, digest))
+    }
 }
 
 /// One policy at this site.
@@ -89,6 +117,8 @@ pub(super) struct PolicyWork {
     pub(super) project: Option<ProjectName>,
     pub(super) meter: Arc<PolicyMeter>,
     pub(super) shares: BTreeMap<RepositoryName, Share>,
+    /// An index of the shares' missing images, so that a claim does not visit them all.
+    turns: BTreeSet<Turn>,
     /// The reason that transfers are blocked, and the time the block ends.
     pub(super) barrier: Option<(State, Option<Timestamp>)>,
     /// Images that were pushed later wait for the schedule.
@@ -155,6 +185,7 @@ impl PolicyWork {
             project: None,
             meter,
             shares: BTreeMap::new(),
+            turns: BTreeSet::new(),
             barrier: None,
             due_up_to: Timestamp(0),
             stopped_until: Timestamp(0),
@@ -183,32 +214,58 @@ impl PolicyWork {
 
     /// Cancels the backoff after failures.
     pub(super) fn retry_now(&mut self) {
-        self.attempts().for_each(|attempts| attempts.next = Duration::ZERO);
+        let images = self.shares.values_mut().flat_map(|share| share.missing.values_mut());
+        images.for_each(|image| image.attempts.next = Duration::ZERO);
+        self.index_turns();
     }
 
-    fn attempts(&mut self) -> impl Iterator<Item = &mut Attempts> {
-        self.shares.values_mut().flat_map(|share| share.missing.values_mut()).map(|image| &mut image.attempts)
+    /// Removes the shares that were made before a serial.
+    pub(super) fn drop_shares_before(&mut self, serial: u64) {
+        self.shares.retain(|_, share| share.serial >= serial);
+        self.index_turns();
+    }
+
+    fn index_turns(&mut self) {
+        self.turns = self.shares.iter().flat_map(|(name, share)| share.turns(name)).collect();
     }
 
     pub(super) fn is_due(&self, image: &Missing) -> bool {
         image.pushed <= self.due_up_to
     }
 
-    /// The missing images that do not wait for the schedule, in shares from a serial on.
-    pub(super) fn due(&self, from: u64) -> impl Iterator<Item = (&RepositoryName, &Digest, &Missing)> {
-        let shares = self.shares.iter().filter(move |(_, share)| share.serial >= from);
-        let all = shares.flat_map(|(name, share)| share.missing.iter().map(move |(at, image)| (name, at, image)));
-        all.filter(|(_, _, image)| self.is_due(image))
+    /// The number of missing images, without those that wait for the schedule.
+    pub(super) fn left(&self) -> usize {
+        self.turns.len() - self.turns.range(..(Stage::Unhindered, Reverse(self.due_up_to), None)).count()
+    }
+
+    /// The missing images of some stages that do not wait for the schedule, in shares from a serial on.
+    fn due(&self, (first, last): (Stage, Stage), from: u64) -> impl Iterator<Item = DueImage<'_>> {
+        let turns = self.turns.range((first, Reverse(self.due_up_to), None)..).take_while(move |turn| turn.0 <= last);
+        turns.filter_map(move |(_, _, image)| {
+            let (name, digest) = image.as_ref()?;
+            let image = self.shares.get(name).filter(|share| share.serial >= from)?.missing.get(digest)?;
+            self.is_due(image).then_some((name, digest, image))
+        })
+    }
+
+    /// Those whose pause has ended, in the order of their turns. Images that failed before come only with `may_retry`.
+    fn ready(&self, from: u64, may_retry: bool, now: Duration) -> impl Iterator<Item = DueImage<'_>> {
+        let failed = may_retry.then_some((Stage::Failed(Duration::ZERO), Stage::Failed(now)));
+        let stages = [(Stage::Unhindered, Stage::AwaitingSpace(now))].into_iter().chain(failed);
+        let due = stages.flat_map(move |stages| self.due(stages, from));
+        due.filter(move |(_, _, image)| image.attempts.next <= now && (may_retry || image.attempts.failures == 0))
+    }
+
+    fn has_unhindered(&self, from: u64) -> bool {
+        self.due((Stage::Unhindered, Stage::Unhindered), from).next().is_some()
     }
 
     /// Whether policies of a lower priority must yield the link to it. A rate-limited policy leaves bandwidth free
     /// anyway.
     fn needs_the_link(&self, from: u64) -> bool {
-        let is_untried = |(_, _, image): (_, _, &Missing)| image.attempts.obstacle.is_none();
         self.barrier.is_none()
             && self.policy().rate == 0
-            && (self.running > 0 && self.meter.is_moving()
-                || !self.last_attempt_failed && self.due(from).any(is_untried))
+            && (self.running > 0 && self.meter.is_moving() || !self.last_attempt_failed && self.has_unhindered(from))
     }
 }
 
@@ -218,6 +275,9 @@ impl WorkQueue {
         self.serial += 1;
         for (key, work) in &mut self.policies {
             let before = work.shares.remove(repository);
+            for turn in before.iter().flat_map(|before| before.turns(repository)) {
+                work.turns.remove(&turn);
+            }
             let Some(mut share) = shares.remove(key) else { continue };
             share.serial = self.serial;
             for (digest, earlier) in before.into_iter().flat_map(|before| before.missing) {
@@ -225,6 +285,7 @@ impl WorkQueue {
                     (image.since, image.attempts) = (earlier.since, earlier.attempts);
                 }
             }
+            work.turns.extend(share.turns(repository));
             work.shares.insert(repository.clone(), share);
         }
     }
@@ -236,14 +297,12 @@ impl WorkQueue {
 
     /// Whether a job of this policy would find an image to try.
     pub(super) fn has_work(&self, work: &PolicyWork, now: Duration) -> bool {
-        work.barrier.is_none() && work.due(self.valid_from).any(|(_, _, image)| image.attempts.next <= now)
+        work.barrier.is_none() && work.ready(self.valid_from, true, now).next().is_some()
     }
 
     /// Whether images are left that have neither failed nor found the disk full.
     pub(super) fn has_prospects(&self, key: &PolicyKey) -> bool {
-        let is_hopeful = |image: &Missing| image.attempts.obstacle.is_none();
-        let work = self.policies.get(key).filter(|work| work.barrier.is_none());
-        work.is_some_and(|work| work.due(0).any(|(_, _, image)| is_hopeful(image)))
+        self.policies.get(key).is_some_and(|work| work.barrier.is_none() && work.has_unhindered(0))
     }
 
     pub(super) fn still_wants(&self, key: &PolicyKey, claim: &Claim) -> bool {
@@ -264,15 +323,11 @@ impl WorkQueue {
         (work.running == 0 || has_share) && running(&|it| it.priority >= policy.priority).0 < MAX_RUNNING
     }
 
-    /// Claims the next image: the newest without an obstacle, or else the one that has waited longest for a retry.
-    /// Images that failed before are claimed only with `may_retry`.
+    /// Claims the ready image whose turn is next.
     pub(super) fn claim(&mut self, key: &PolicyKey, may_retry: bool, now: Duration) -> Option<Claim> {
         let work = self.policies.get(key).filter(|work| work.barrier.is_none() && self.has_place(work))?;
-        let is_ready = |it: &Attempts| !it.is_running && it.next <= now && (may_retry || it.failures == 0);
-        let ready = work.due(self.valid_from).filter(|(_, _, image)| is_ready(&image.attempts));
-        let (repository, digest, _) = ready.min_by_key(|(_, _, image)| {
-            (image.attempts.obstacle.is_some().then_some(image.attempts.next), Reverse(image.pushed))
-        })?;
+        let (repository, digest, _) =
+            work.ready(self.valid_from, may_retry, now).find(|(_, _, image)| !image.attempts.is_running)?;
         let (repository, digest) = (repository.clone(), *digest);
         let work = self.policies.get_mut(key)?;
         let share = work.shares.get_mut(&repository)?;
@@ -290,7 +345,9 @@ impl WorkQueue {
             (work.running.saturating_sub(1), work.running_bytes.saturating_sub(claim.bytes));
         work.last_attempt_failed = matches!(outcome, Outcome::Failed(..));
         let Some(share) = work.shares.get_mut(&claim.repository) else { return };
-        let Some(Missing { attempts, .. }) = share.missing.get_mut(&claim.digest) else { return };
+        let Some(image) = share.missing.get_mut(&claim.digest) else { return };
+        work.turns.remove(&image.turn(&claim.repository, &claim.digest));
+        let attempts = &mut image.attempts;
         attempts.is_running = false;
         let pause;
         (attempts.obstacle, pause) = match outcome {
@@ -308,6 +365,7 @@ impl WorkQueue {
             }
         };
         attempts.next = now + pause;
+        work.turns.insert(image.turn(&claim.repository, &claim.digest));
     }
 }
 
@@ -359,6 +417,42 @@ mod tests {
         work_queue.settle(&HIGH, &claims[1], Outcome::Whole, now, Timestamp(0));
         assert!(work_queue.claim(&HIGH, true, now).is_none(), "the pause after a failure");
         assert!(work_queue.claim(&HIGH, true, FIRST_PAUSE).unwrap().is_retry);
+    }
+
+    #[test]
+    fn the_index_follows_every_sequence_of_changes() {
+        fn attempt(work_queue: &mut WorkQueue, outcome: Outcome) {
+            if let Some(claim) = work_queue.claim(&HIGH, true, FIRST_PAUSE) {
+                work_queue.settle(&HIGH, &claim, outcome, Duration::ZERO, Timestamp(0));
+            }
+        }
+        let changes: [fn(&mut WorkQueue); 8] = [
+            |it| attempt(it, Outcome::Whole),
+            |it| attempt(it, Outcome::Paused),
+            |it| attempt(it, Outcome::DiskFull),
+            |it| attempt(it, Outcome::Failed(State::NoSource, "away".into())),
+            |it| it.policies.values_mut().for_each(PolicyWork::retry_now),
+            |it| it.policies.values_mut().for_each(|work| work.drop_shares_before(2)),
+            |it| it.replace(&"p/app".parse().unwrap(), BTreeMap::new()),
+            |it| {
+                let (name, share) = work_queue(&[2, 3]).policies.remove(&HIGH).unwrap().shares.pop_first().unwrap();
+                it.replace(&name, BTreeMap::from([(HIGH, share)]));
+            },
+        ];
+        for sequence in 0..changes.len().pow(4) {
+            let mut work_queue = work_queue(&[1, 2]);
+            for step in 0..4 {
+                changes[sequence / changes.len().pow(step) % changes.len()](&mut work_queue);
+                let work = &work_queue.policies[&HIGH];
+                let missing = || work.shares.values().flat_map(|share| share.missing.values());
+                assert_eq!(work.turns, work.shares.iter().flat_map(|(name, share)| share.turns(name)).collect());
+                assert_eq!(work.left(), missing().count());
+                for now in [Duration::ZERO, FIRST_PAUSE, DISK_PAUSE] {
+                    let ready = missing().filter(|image| image.attempts.next <= now);
+                    assert_eq!(work.ready(0, true, now).count(), ready.count(), "{sequence:o}");
+                }
+            }
+        }
     }
 
     #[test]
