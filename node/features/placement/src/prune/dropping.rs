@@ -57,7 +57,10 @@ impl Placement {
             tally.promised += (all - manifests.len()) as u64;
             job.log(format!("{name}: manifests kept as promised to another site: {}", all - manifests.len()));
         }
-        // A blob that several manifests share is dropped with the last of them.
+        // A blob that several manifests share is dropped with the last of them. The store reads all its pins for that,
+        // so it gets each blob once.
+        let mut unreleased = BTreeMap::<Digest, usize>::new();
+        manifests.values().flatten().for_each(|blob| *unreleased.entry(*blob).or_default() += 1);
         let (mut released, mut since) = (Arc::new(BTreeSet::new()), self.clock.monotonic());
         for batch in batches(manifests) {
             if self.clock.monotonic() > since + PROMISED_FOR / 2 {
@@ -75,14 +78,21 @@ impl Placement {
                 job.log(format!("{name}@{manifest} stays: {given} of {needed} other sites promised to keep it"));
             }
             Arc::make_mut(&mut released).extend(kept.iter().map(|((manifest, _), _)| *manifest));
-            for ((manifest, blobs), kept_at) in kept {
+            for blob in kept.iter().flat_map(|((_, blobs), _)| blobs) {
+                unreleased.entry(*blob).and_modify(|manifests| *manifests -= 1);
+            }
+            for ((manifest, mut blobs), kept_at) in kept {
+                blobs.retain(|blob| unreleased.get(blob) == Some(&0) && unreleased.remove(blob).is_some());
                 let (sites, released, policy) = (kept_at.join(", "), Arc::clone(&released), unwanted.policy.clone());
                 let (repository, project, act) = (name.clone(), unwanted.scope, job.act());
                 let prune = PruneBlobs { repository, project, manifest, blobs, released, policy, kept_at, act };
                 // The marks last until the transaction has ended, even if this job is cancelled.
                 let (store, marked) = (Arc::clone(&self.store), Arc::clone(&marked));
-                let (pruned, _) = self.scope.run("prune", async move { (store.prune(prune).await, marked) }).await?;
-                let pruned = pruned?;
+                let pruned = if prune.blobs.is_empty() {
+                    Vec::new()
+                } else {
+                    self.scope.run("prune", async move { (store.prune(prune).await, marked) }).await?.0?
+                };
                 if pruned.is_empty() {
                     job.log(format!("{name}@{manifest} frees nothing: its layers are shared, or arrived recently"));
                     continue;
