@@ -46,6 +46,11 @@ impl DepartureCheck {
         self.summary.reachable
     }
 
+    /// The number of further checks that it takes to list the images that this one left out.
+    pub(super) const fn further_lists(&self) -> u64 {
+        self.summary.total.saturating_sub(1) / MAX_FOUND as u64
+    }
+
     pub(super) fn report(self) -> LastCopies {
         let images = self.images.into_iter().take(MAX_LISTED).map(|image| image.shown).collect();
         let report = LastCopies { images, ..self.summary };

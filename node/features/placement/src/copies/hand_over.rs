@@ -17,8 +17,8 @@ use site::hand_over::{HandOverOutcome, HandOverRequest};
 use super::departure::EndangeredImage;
 use crate::Placement;
 
-/// Most rounds. Each is followed by a check, which also finds what was pushed meanwhile.
-const ROUNDS: usize = 3;
+/// Most rounds, if one check lists all images. Each is followed by a check, which also finds what was pushed meanwhile.
+const ROUNDS: u64 = 3;
 
 /// Most sites that may refuse an image before it is given up.
 const MAX_REFUSALS: usize = 4;
@@ -52,7 +52,7 @@ impl JobKind for HandOverJob {
         let mut run = HandOver { placement, job, source, silent: BTreeSet::new() };
         let (mut handed_over, mut receivers, mut problems) = (0, BTreeSet::new(), BTreeMap::new());
         let mut check = Box::pin(placement.check_departure(source)).await?;
-        for _ in 0..ROUNDS {
+        for _ in 0..ROUNDS + check.further_lists() {
             let open = Vec::from_iter(check.images.iter().filter(|it| !problems.contains_key(&it.shown.image)));
             if open.is_empty() || !check.is_reachable() {
                 break;

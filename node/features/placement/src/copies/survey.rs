@@ -140,13 +140,18 @@ pub(super) struct CopySurvey<'a> {
     pub(super) offline: BTreeSet<NodeKey>,
     /// Sites that have confirmed that they are not leaving.
     staying: BTreeSet<NodeKey>,
+    /// The result of [`Self::placed_sites`], which reads a whole repository and so is kept for its next batches.
+    placed: BTreeMap<Digest, BTreeSet<NodeKey>>,
+    /// Its repository, and the number of sites that were offline then.
+    placed_for: Option<(RepositoryName, usize)>,
 }
 
 impl<'a> CopySurvey<'a> {
     pub(super) async fn new(placement: &'a Placement, departing: Option<NodeKey>) -> Self {
         let peers = placement.site.neighbours(|peer| Some(*peer) != departing).await;
         let roster = placement.site.records().present();
-        Self { placement, roster, departing, peers, offline: BTreeSet::new(), staying: BTreeSet::new() }
+        let (offline, staying, placed, placed_for) = Default::default();
+        Self { placement, roster, departing, peers, offline, staying, placed, placed_for }
     }
 
     /// The other sites whose copies of a repository count.
@@ -188,7 +193,7 @@ impl<'a> CopySurvey<'a> {
     /// For each site, the parts of the images that it announces, has pushed or gets by a policy. An authority may well
     /// have any.
     async fn likely_parts(
-        &self,
+        &mut self,
         batch: &ImageBatch,
         holders: &[NodeKey],
         wanted: &BTreeMap<Digest, usize>,
@@ -196,7 +201,11 @@ impl<'a> CopySurvey<'a> {
         let mut likely = BTreeMap::<NodeKey, BTreeSet<Digest>>::new();
         let Some(member) = self.placement.site.member() else { return likely };
         let authorities: Vec<NodeKey> = holders.iter().copied().filter(|peer| self.roster.administers(peer)).collect();
-        let mut placed = Box::pin(self.placed_sites(&batch.repository)).await.unwrap_or_default();
+        let subject = Some((batch.repository.clone(), self.offline.len()));
+        if self.placed_for != subject {
+            self.placed = Box::pin(self.placed_sites(&batch.repository)).await.unwrap_or_default();
+            self.placed_for = subject;
+        }
         for image in &batch.images {
             if !image.parts.iter().any(|part| wanted.contains_key(&part.digest)) {
                 continue;
@@ -205,7 +214,7 @@ impl<'a> CopySurvey<'a> {
                 self.placement.transfers.pushers_of(&batch.repository, &image.digest).await.unwrap_or_default();
             let candidates = member.candidates(batch.scope, vec![image.digest]).await.into_iter();
             let hinted = candidates.filter(|(_, ground)| *ground == CandidateGround::Hint).map(|(peer, _)| peer);
-            let placed = placed.remove(&image.digest).unwrap_or_default();
+            let placed = self.placed.remove(&image.digest).unwrap_or_default();
             for peer in hinted.chain(pushers).chain(placed).chain(authorities.iter().copied()) {
                 likely.entry(peer).or_default().extend(image.parts.iter().map(|part| part.digest));
             }
