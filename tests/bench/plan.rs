@@ -18,12 +18,12 @@ Usage: cargo bench-node [OPTIONS]
 
   --only ROW[,ROW]   only these rows; may be repeated
   --part PART[,PART] only these parts of the rows links and deltas, which it selects; may be repeated
-  --case TEXT        of pulls, engines, links, deltas and the jobs of scale, only the cases whose name contains
+  --case TEXT        of pulls, engines, links, deltas and both scale rows, only the cases whose name contains
                      this; may be repeated
   --record           write each row into docs/reference/benchmark-run.md of the current repository
   --rounds N         rounds of each measurement [5, with --quick 1]
   --seconds N        length of a server's turn in a timed measurement [2, with --quick 1]
-  --records N        size of the rows records, history and scale [1000000, with --quick 20000]
+  --records N        size of the rows records, history, scale and scale-mesh [1000000, with --quick 20000]
   --quick            small sizes: shows that everything runs, not how fast it is
   --monolithic       push by POST and PUT in place of POST, PATCH and PUT
   --no-warm          don't fill the page cache before pushes

@@ -27,6 +27,7 @@ pub(crate) enum Row {
     Engines,
     Idle,
     Scale,
+    ScaleMesh,
     Memory,
     Start,
     Records,
@@ -158,14 +159,26 @@ pub(crate) const ROWS: &[Entry] = &[
     Entry {
         row: Row::Scale,
         name: "scale",
-        measure: scale::run,
-        disk: |plan| plan.records * 18_000,
+        measure: scale::alone,
+        disk: |plan| plan.records * 42_000,
         method: "Three nodes that are filled in bulk, each with ten times the manifests of the one before: a tenth \
-                 in one repository, the rest in repositories of 100. Each has twelve projects, and no scan results, \
-                 policies or audit entries. Lists are every GET route and `tests/bench/scale/requests.txt`; their \
-                 times are given smallest node first. Each plan and job gets a restarted node, and is repeated until it \
-                 has taken 4 s; those that delete run once. Memory is the peak of node and command; flat means at most \
-                 1.5 times.",
+                 in one repository, the rest in repositories of 100. Each has twelve projects, and an audit entry for \
+                 each manifest. Each plan and job gets a restarted node. Those that can be repeated are, until they \
+                 have taken 4 s. Memory is the peak of node and command; flat means at most 1.5 times. Lists are \
+                 every GET route and `tests/bench/scale/requests.txt`; their times are given smallest node first.",
+    },
+    Entry {
+        row: Row::ScaleMesh,
+        name: "scale-mesh",
+        measure: scale::connected,
+        disk: |plan| plan.records * 24_000,
+        method: "The nodes of `scale`, with Trivy, an outside registry, a second site and SeaweedFS on the same \
+                 machine. Each job runs once. The policy, the rule and the import cover the largest repository. Jobs \
+                 with a time for an item are stopped five turns (10 s) after their first progress; `rematch` and \
+                 `move-to-disk` get what such a job left. One image in 500 is handed over. \
+                 Memory is the sum of both nodes, which are \
+                 not restarted between jobs. Then come the lists, and the views of the console, which are found by \
+                 their links and loaded in up to three rounds. Needs root.",
     },
     Entry {
         row: Row::Memory,

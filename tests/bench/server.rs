@@ -123,11 +123,16 @@ impl Server {
     }
 
     /// Starts a server on the directory of one that ran before.
-    pub(crate) fn restart(self, ground: &Ground, how: Signal) -> io::Result<Self> {
-        let (who, home) = (self.who, self.data.parent().map(Path::to_path_buf).unwrap_or_default());
-        let variant = self.variant.clone();
-        self.end(how)?;
-        Self::open(ground, &home, who, variant)
+    pub(crate) fn restart(mut self, ground: &Ground, how: Signal) -> io::Result<Self> {
+        self.restart_with(ground, how, &[]).map(|()| self)
+    }
+
+    /// The same in place, with more variables from now on.
+    pub(crate) fn restart_with(&mut self, ground: &Ground, how: Signal, more: &[(String, String)]) -> io::Result<()> {
+        stop(&mut self.child, how)?;
+        self.variant.environment.extend_from_slice(more);
+        *self = Self::open(ground, self.data.parent().unwrap_or(&self.data), self.who, self.variant.clone())?;
+        Ok(())
     }
 
     fn open(ground: &Ground, home: &Path, who: Contestant, variant: Variant) -> io::Result<Self> {
@@ -181,6 +186,8 @@ impl Server {
 
     fn wait_ready(&mut self, start: Instant) -> io::Result<()> {
         let (target, wanted) = match self.who {
+            // A new site is ready only once it has all records.
+            _ if self.variant.environment.iter().any(|(name, _)| name == "PORTOLAN__MESH__JOIN") => ("/livez", 200),
             Contestant::Portolan | Contestant::Follower | Contestant::OtherBuild => ("/readyz", 200),
             Contestant::Registry | Contestant::Zot => ("/v2/", 200),
             Contestant::Nginx => ("/", 403),

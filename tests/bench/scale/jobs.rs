@@ -1,236 +1,178 @@
-//! Time and memory of plans, dry runs and jobs at each size. Each gets a freshly started node.
+//! The tables of plans and jobs. Each entry works on the state that those before it leave.
 
-use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::path::Path;
+use std::process::Command;
 use std::{fs, io};
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
-use tests::wait;
+use tests::port;
+use tests::scanning::DATABASE;
 
-use super::Site;
-use crate::contest::Spread;
-use crate::plan::Plan;
-use crate::process;
-use crate::report::{Bar, Report, short};
-use crate::server::Ground;
+use super::node::{Node, Outcome, expect};
+use super::{DEEP, Site, pushes};
+use crate::server::PASSWORD;
 
-/// Work is not repeated at one size once it has taken this many seconds.
-const ENOUGH: f64 = 4.0;
-
-/// The interval between two samples of the memory.
-const POLL: Duration = Duration::from_millis(10);
-
-/// The most manifests for work that syncs a file for each.
-const MAX_SYNCED: usize = 100_000;
-
-const WHOLE_PLAN: &str = "plan of a policy for all images";
-const RETENTION: &str = "retention, one repository";
+pub(super) const RETENTION: &str = "retention, one repository";
 
 /// One measurement.
-struct Work {
-    name: &'static str,
+pub(super) struct Work {
+    /// Begins with the kind of its job, if it has one.
+    pub(super) name: &'static str,
     /// Whether a second run does the same.
-    repeats: bool,
-    max_manifests: usize,
-    run: fn(&Target<'_>) -> io::Result<()>,
+    pub(super) repeats: bool,
+    /// Runs first, and is not measured.
+    pub(super) prepare: fn(&mut Site<'_>) -> io::Result<()>,
+    pub(super) run: fn(&Site<'_>) -> Outcome,
 }
 
-const fn repeated(name: &'static str, run: fn(&Target<'_>) -> io::Result<()>) -> Work {
-    Work { name, repeats: true, max_manifests: usize::MAX, run }
+const fn once(name: &'static str, run: fn(&Site<'_>) -> Outcome) -> Work {
+    Work { name, repeats: false, prepare: |_| Ok(()), run }
 }
 
-const fn once(name: &'static str, run: fn(&Target<'_>) -> io::Result<()>) -> Work {
-    Work { repeats: false, ..repeated(name, run) }
+const fn repeated(name: &'static str, run: fn(&Site<'_>) -> Outcome) -> Work {
+    Work { repeats: true, ..once(name, run) }
 }
 
-/// Work that deletes comes last.
-const ALL: &[Work] = &[
-    repeated("plan of a policy, one repository", |at| expect(&at.plan(&["deep"])?, "images", at.tenths(1))),
-    repeated("plan of a policy, many repositories", |at| expect(&at.plan(&["p0", "p1"])?, "images", at.tenths(1))),
-    repeated("dry run of retention, one repository", |at| at.retention("deep", true, at.tenths(1) - 10)),
-    repeated("dry run of retention, many repositories", |at| {
-        at.retention("wide", true, at.tenths(4) - at.tenths(4).div_ceil(100) * 10)
+impl Work {
+    const fn after(self, prepare: fn(&mut Site<'_>) -> io::Result<()>) -> Self {
+        Self { prepare, ..self }
+    }
+}
+
+/// Work that needs only the node.
+pub(super) const LOCAL: &[Work] = &[
+    repeated("plan of a policy, one repository", |at| expect(&at.node.plan(&["deep"])?, "images", at.tenths(1))),
+    repeated("plan of a policy, many repositories", |at| expect(&at.node.plan(&["p0", "p1"])?, "images", at.tenths(1))),
+    repeated("retention, dry run, one repository", |at| retention(at, "deep", true, at.tenths(1) - 10)),
+    repeated("retention, dry run, many repositories", |at| {
+        retention(at, "wide", true, at.tenths(4) - at.tenths(4).div_ceil(100) * 10)
     }),
-    repeated("search for untagged manifests", |at| at.job("delete-untagged", &json!({"older_than": "1d"})).map(drop)),
-    repeated("scrub", |at| expect(&at.job("scrub", &json!({}))?, "blobs", at.site.manifests)),
-    repeated("first snapshot", |at| at.first_snapshot()),
-    repeated("full back-up", |at| at.command("backup /dev/null")),
-    Work { max_manifests: MAX_SYNCED, ..once("first back-up into a folder", |at| at.command("backup backups/")) },
-    Work { max_manifests: MAX_SYNCED, ..repeated("next back-up there", |at| at.command("backup backups/ --keep 1")) },
-    once(RETENTION, |at| at.retention("deep", false, at.tenths(1) - 10)),
-    once("collection after it", |at| expect(&at.job("gc", &json!({"now": true}))?, "freed", at.tenths(1) - 10)),
+    repeated("delete-untagged", |at| at.node.job("delete-untagged", &json!({ "older_than": "1d" })).map(|_| None)),
+    repeated("scrub", |at| expect(&at.node.job("scrub", &json!({}))?, "blobs", at.manifests)),
+    repeated("snapshot, the first", first_snapshot),
+    repeated("back-up into a file", |at| at.node.command("backup node.backup --yes")),
+    once("restore from a file", |at| at.node.command("restore node.backup --data from-file")),
+    once("backup, the first", |at| expect(&at.node.job("backup", &json!({}))?, "new_blobs", at.manifests))
+        .after(|at| fs::write(at.node.home().join("node.backup"), [])),
+    repeated("backup, the next", |at| expect(&at.node.job("backup", &json!({}))?, "blobs", at.manifests)),
+    once("restore from a folder", |at| at.node.command("restore backups/ --data from-folder")),
+    once("audit-purge", |at| {
+        let parameters = json!({ "audit_retention_hour": 11, "include_event_types": "push" });
+        expect(&at.node.job("audit-purge", &parameters)?, "purged", at.tenths(5))
+    }),
+    once(RETENTION, |at| retention(at, "deep", false, at.tenths(1) - 10)),
+    once("gc, after it", |at| expect(&at.node.job("gc", &json!({ "now": true }))?, "freed", at.tenths(1) - 10)),
 ];
 
-/// The median time of some work, and the peak of anonymous memory in node and command.
-struct Cost {
-    manifests: usize,
-    seconds: f64,
-    mib: f64,
+/// Work with a scanner, an outside registry or a second site.
+pub(super) const CONNECTED: &[Work] = &[
+    once("scan-all", |at| {
+        let job = at.node.start_job("scan-all", &json!({}))?;
+        at.node.sample(&job, None)
+    })
+    .after(|at| {
+        push_database(&at.node, "database")?;
+        at.node.command(&format!("settings set scanner_database={DATABASE}")).map(drop)
+    }),
+    once("rematch", rematch),
+    once("replication", |at| {
+        at.node.command("replication rule run out")?;
+        at.node.sample(&at.node.current_job("replication")?, Some(at.other()?))
+    })
+    .after(add_outside_registry),
+    once("records for a new site", |at| {
+        let (shop, all) = (at.other()?, at.node.manifests()?);
+        Node::poll(|| Ok((shop.is_ready()? && shop.manifests()? >= all).then_some(None)))
+    })
+    .after(add_second_site),
+    once("prefetch", |at| expect(&at.other()?.job("prefetch", &json!({ "image": "wide/app-0:v1" }))?, "blobs", 1)),
+    once("replicate", |at| {
+        at.node.command("replication policy create all --project deep --to shop")?;
+        let shop = at.other()?;
+        expect(&shop.result(&shop.current_job("replicate")?)?, "images", at.tenths(1))
+    }),
+    once("rebuild", |at| expect(&at.other()?.job("rebuild", &json!({}))?, "images", at.tenths(1))),
+    once("import", import),
+    once("hand-over", |at| {
+        expect(&at.node.job("hand-over", &json!({ "site": "shop" }))?, "handed_over", at.manifests / 500)
+    })
+    .after(|at| pushes::push(at.other()?, 0..at.manifests / 500, |_| DEEP.to_owned()).map(drop)),
+];
+
+/// Work that takes apart what [`CONNECTED`] has built.
+pub(super) const MOVES: &[Work] = &[
+    once("prune", |at| {
+        at.node.command("replication policy edit all --project deep --tag none --prune-copies --yes")?;
+        let shop = at.other()?;
+        expect(&shop.result(&shop.current_job("prune")?)?, "pruned", 1)
+    }),
+    once("move-to-bucket", |at| at.node.sample(&at.node.current_job("move-to-bucket")?, None)).after(|at| {
+        at.other = None;
+        at.node.restart(&at.bucket)
+    }),
+    once("move-to-disk", |at| at.node.sample(&at.node.start_job("move-to-disk", &json!({}))?, None)),
+];
+
+fn retention(at: &Site<'_>, project: &str, dry_run: bool, deleted: usize) -> Outcome {
+    expect(&at.node.job("retention", &json!({ "project": project, "dry_run": dry_run }))?, "deleted_images", deleted)
 }
 
-pub(super) fn measure(ground: &Ground, sites: &mut Vec<Site>, plan: &Plan, report: &mut Report) -> io::Result<()> {
-    let mut sizes = Vec::new();
-    for site in &*sites {
-        let status = site.api("GET", "/mesh/node/status", &Value::Null)?;
-        sizes.push(status["counts"]["manifests"].as_f64().ok_or_else(|| io::Error::other("the status has no counts"))?);
-        for project in ["deep", "wide"] {
-            Target::new(ground, site).command(&format!("project retention {project} create last --newest 10"))?;
-        }
+fn first_snapshot(at: &Site<'_>) -> Outcome {
+    for file in fs::read_dir(at.node.server.data.join("snapshots"))? {
+        fs::remove_file(file?.path())?;
     }
-    if let Some(site) = sites.last().filter(|_| plan.wants_case(WHOLE_PLAN)) {
-        // A plan ends at its limits, and says so.
-        let images =
-            Target::new(ground, site).plan(&["*"]).map_err(|error| report.failure(&format!("{WHOLE_PLAN}: {error}")));
-        let images = images.ok().and_then(|plan| plan["images"].as_f64());
-        report.bar(
-            WHOLE_PLAN,
-            "images covered",
-            Bar::AtLeast(site.manifests as f64),
-            "",
-            Spread::of(images.into_iter()),
-        );
-    }
-    for work in ALL.iter().filter(|work| plan.wants_case(work.name)) {
-        let mut costs = Vec::new();
-        for mut site in std::mem::take(sites) {
-            if site.manifests <= work.max_manifests {
-                site.server = site.server.restart(ground, Signal::TERM)?;
-                // The first request hashes the password, which takes time and memory.
-                site.api("GET", "/mesh/jobs", &Value::Null)?;
-                site.wait_until_idle()?;
-                let cost = Target::new(ground, &site).cost(work, if work.repeats { plan.rounds } else { 1 });
-                let cost = cost
-                    .map_err(|error| report.failure(&format!("{}, {} manifests: {error}", work.name, site.manifests)));
-                costs.push(cost.ok());
-            }
-            sites.push(site);
-        }
-        add_rows(report, work.name, sites, &sizes, &costs);
-    }
-    Ok(())
+    at.node.job("snapshot", &json!({})).map(|_| None)
 }
 
-/// `sizes` include the pushes of earlier measurements, so ratios of time are scaled to a factor of exactly ten.
-fn add_rows(report: &mut Report, name: &str, sites: &[Site], sizes: &[f64], costs: &[Option<Cost>]) {
-    let one = |figure: Option<f64>| Spread::of(figure.into_iter());
-    for (step, (sites, pair)) in sites.windows(2).zip(costs.windows(2)).enumerate() {
-        let what = format!("{name}: {} against {} manifests", sites[1].manifests, sites[0].manifests);
-        let pair = pair[0].as_ref().zip(pair[1].as_ref());
-        report.bar(
-            &what,
-            "time",
-            Bar::AtMost(12.0),
-            " ×",
-            one(pair.map(|(small, large)| large.seconds / small.seconds * 10.0 * sizes[step] / sizes[step + 1])),
-        );
-        // The smallest store does not fill the caches.
-        if step + 2 == costs.len() {
-            report.bar(&what, "memory", Bar::AtMost(1.5), " ×", one(pair.map(|(small, large)| large.mib / small.mib)));
-        }
-    }
-    if let Some((site, cost)) = sites.last().zip(costs.last()).filter(|_| name == RETENTION) {
-        let what = format!("retention over {} tags", site.manifests / 10);
-        report.bar(&what, "seconds", Bar::AtMost(30.0), " s", one(cost.as_ref().map(|cost| cost.seconds)));
-    }
-    let shown = |cost: &Cost| format!("{} s and {} MiB at {}", short(cost.seconds), short(cost.mib), cost.manifests);
-    let note = format!("{name}: {}", Vec::from_iter(costs.iter().flatten().map(shown)).join("; "));
-    eprintln!("{note}");
-    report.note(note);
+fn push_database(node: &Node<'_>, which: &str) -> io::Result<()> {
+    let mut push = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("scanning/push"));
+    node.execute(push.args([&node.url(), which, DATABASE]).env("LOGIN", format!("admin:{PASSWORD}"))).map(drop)
 }
 
-/// Fails unless the work has covered at least this many things.
-fn expect(result: &Value, field: &str, least: usize) -> io::Result<()> {
-    let is_whole = result[field].as_u64() >= Some(least as u64);
-    if is_whole { Ok(()) } else { Err(io::Error::other(format!("{field} is {} instead of {least}", result[field]))) }
+fn rematch(at: &Site<'_>) -> Outcome {
+    push_database(&at.node, "second-database")?;
+    // The node may have started one by itself.
+    at.node.start_job("rematch", &json!({}))?;
+    at.node.sample(&at.node.current_job("rematch")?, None)
 }
 
-/// A node under measurement.
-struct Target<'a> {
-    ground: &'a Ground,
-    site: &'a Site,
-    /// The process of the running command, or 0.
-    command: AtomicU32,
+fn add_outside_registry(at: &mut Site<'_>) -> io::Result<()> {
+    let url = at.add_other("outside", &[])?.url();
+    fs::write(at.node.home().join("password"), PASSWORD)?;
+    at.node
+        .command(&format!("upstream create out --url {url} --private-address --login admin --secret-file password"))?;
+    at.node.command("replication rule create out --to out --repository deep/** --namespace library").map(drop)
 }
 
-impl<'a> Target<'a> {
-    const fn new(ground: &'a Ground, site: &'a Site) -> Self {
-        Self { ground, site, command: AtomicU32::new(0) }
-    }
+fn add_second_site(at: &mut Site<'_>) -> io::Result<()> {
+    let invitation: Value = at.node.api("POST", "/mesh/invitations", &json!({ "site": "shop" }))?;
+    at.node.command("user login-at admin shop")?;
+    let (token, address) = (invitation["token"].as_str().unwrap_or_default(), format!("127.0.0.1:{}", port::free()));
+    at.add_other("shop", &[("MESH__JOIN", token), ("MESH__LISTEN", &address)]).map(drop)
+}
 
-    const fn tenths(&self, tenths: usize) -> usize {
-        self.site.manifests / 10 * tenths
-    }
+fn import(at: &Site<'_>) -> Outcome {
+    let (shop, line) = (at.other()?, format!("import registry {} --repository deep/app --to p0", at.node.url()));
+    std::thread::scope(|threads| {
+        // It fails when its job is stopped.
+        threads.spawn(|| shop.command(&line));
+        shop.sample(&shop.current_job("import")?, Some(shop))
+    })
+}
 
-    /// Memory is that of the first round, because the sizes differ in their numbers of rounds.
-    fn cost(&self, work: &Work, rounds: usize) -> io::Result<Cost> {
-        let timed = || {
-            let mut outcome = Ok(());
-            let took = wait::timed(|| outcome = (work.run)(self));
-            outcome.map(|()| took.as_secs_f64())
-        };
-        let mut peak = 0;
-        let first = std::thread::scope(|threads| {
-            let first = threads.spawn(timed);
-            while peak == 0 || !first.is_finished() {
-                let command = process::anonymous(&[self.command.load(Ordering::Relaxed)]);
-                peak = (process::anonymous(&self.site.server.pids()) + command).max(peak).max(1);
-                std::thread::sleep(POLL);
-            }
-            first.join().unwrap_or_else(|_| Err(io::Error::other("the work panicked")))
-        });
-        let mut times = vec![first?];
-        while times.len() < rounds && times.iter().sum::<f64>() < ENOUGH {
-            times.push(timed()?);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_kind_of_job_in_the_manual_is_measured() {
+        let rows = include_str!("../../../docs/how-to/jobs.md").lines().skip_while(|line| !line.starts_with("| `"));
+        let cells = rows.map_while(|row| row.split('|').nth(1));
+        let kinds = Vec::from_iter(cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)));
+        assert!(kinds.contains(&"scrub"), "{kinds:?}");
+        for kind in kinds {
+            let mut all = [LOCAL, CONNECTED, MOVES].into_iter().flatten();
+            assert!(all.any(|work| work.name.split(',').next() == Some(kind)), "{kind} has no entry");
         }
-        let seconds = Spread::of(times.into_iter()).map_or(f64::NAN, |spread| spread.median);
-        Ok(Cost { manifests: self.site.manifests, seconds, mib: peak as f64 / f64::from(1 << 20) })
-    }
-
-    /// Runs a command in the folder above the data directory.
-    fn command(&self, line: &str) -> io::Result<()> {
-        let data = &self.site.server.data;
-        let mut command = Command::new(&self.ground.portolan);
-        command.arg("--data").arg(data).args(line.split(' ')).current_dir(data.join(".."));
-        let child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
-        self.command.store(child.id(), Ordering::Relaxed);
-        let output = child.wait_with_output()?;
-        self.command.store(0, Ordering::Relaxed);
-        let failure = || io::Error::other(String::from_utf8_lossy(&output.stderr).into_owned());
-        output.status.success().then_some(()).ok_or_else(failure)
-    }
-
-    /// Runs a job to its end, and returns its result.
-    fn job(&self, kind: &str, parameters: &Value) -> io::Result<Value> {
-        let mut job = self.site.api("POST", "/mesh/jobs", &json!({ "kind": kind, "parameters": parameters }))?;
-        let path = format!("/mesh/jobs/{}", job["id"].as_str().unwrap_or_default());
-        // The pause grows with the time so far, and so adds at most 2 % to a long job.
-        let mut pause = Duration::from_millis(1);
-        while job["state"] == "waiting" || job["state"] == "running" {
-            if pause > Duration::from_secs(30) {
-                return Err(io::Error::other("the job does not end"));
-            }
-            std::thread::sleep(pause);
-            pause += pause / 50;
-            job = self.site.api("GET", &path, &Value::Null)?;
-        }
-        if job["state"] == "succeeded" { Ok(job["result"].take()) } else { Err(io::Error::other(job.to_string())) }
-    }
-
-    fn plan(&self, projects: &[&str]) -> io::Result<Value> {
-        let request = json!({ "policy": { "name": "all", "scope": "g", "projects": projects } });
-        self.site.api("POST", "/mesh/placement/plan", &request)
-    }
-
-    fn retention(&self, project: &str, dry_run: bool, deleted: usize) -> io::Result<()> {
-        expect(&self.job("retention", &json!({ "project": project, "dry_run": dry_run }))?, "deleted_images", deleted)
-    }
-
-    fn first_snapshot(&self) -> io::Result<()> {
-        for file in fs::read_dir(self.site.server.data.join("snapshots"))? {
-            fs::remove_file(file?.path())?;
-        }
-        self.job("snapshot", &json!({})).map(drop)
     }
 }

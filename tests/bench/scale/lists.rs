@@ -3,8 +3,6 @@
 use std::io;
 use std::time::Duration;
 
-use serde_json::Value;
-
 use super::{API, MAX_BODY, Site, authorization};
 use crate::contest::Spread;
 use crate::http::Connection;
@@ -13,6 +11,7 @@ use crate::plan::Plan;
 use crate::report::{Bar, Report, short};
 
 const BAR: Bar = Bar::AtMost(2.0);
+const FIGURE: &str = "time at ten times the size, the worse step";
 
 /// A sample is the median of this many requests, or of those that fit into this time.
 const SAMPLE: (usize, Duration) = (15, Duration::from_millis(20));
@@ -21,8 +20,8 @@ const SAMPLE: (usize, Duration) = (15, Duration::from_millis(20));
 const OTHERS: [&str; 6] = ["/mesh/events", "/stream", "/mesh/ping", "/reachability", "/retention-preview", "/dry-run"];
 
 /// Each request with its kind: `route`, or that of its line.
-fn requests(site: &Site) -> io::Result<Vec<(&'static str, String)>> {
-    let document = site.api("GET", "/mesh/openapi.json", &Value::Null)?;
+fn requests(site: &Site<'_>) -> io::Result<Vec<(&'static str, String)>> {
+    let document = site.node.get("/mesh/openapi.json")?;
     let paths = document["paths"].as_object().into_iter().flatten();
     let reads = paths.filter(|(path, item)| item.get("get").is_some() && !OTHERS.iter().any(|end| path.ends_with(end)));
     let routes = reads.map(|(path, _)| {
@@ -42,15 +41,15 @@ fn requests(site: &Site) -> io::Result<Vec<(&'static str, String)>> {
 }
 
 /// The time of a request at one size.
-struct Timing {
-    millis: f64,
+pub(super) struct Timing {
+    pub(super) millis: f64,
     /// The way in which the answer falls short, if it does.
-    flaw: Option<String>,
+    pub(super) flaw: Option<String>,
 }
 
-fn time(site: &Site, kind: &str, path: &str, most: usize) -> io::Result<Timing> {
+fn time(site: &Site<'_>, kind: &str, path: &str, most: usize) -> io::Result<Timing> {
     let target = if path.starts_with("/v2/") { path.to_owned() } else { format!("{API}{path}") };
-    let (mut connection, login) = (Connection::open(site.server.addr)?, authorization());
+    let (mut connection, login) = (Connection::open(site.node.server.addr)?, authorization());
     let headers = Vec::from_iter((kind != "public").then_some(("Authorization", login.as_str())));
     let (began, mut times) = (now(), Vec::new());
     loop {
@@ -74,9 +73,39 @@ fn shown(timings: &[Timing]) -> String {
 }
 
 /// Reports each request that misses the bar, and the worst of the others. A refused or partial answer misses it.
-pub(super) fn measure(sites: &[Site], plan: &Plan, report: &mut Report) -> io::Result<()> {
-    let Some(smallest) = sites.first() else { return Ok(()) };
-    let (figure, mut met, mut unanswered) = ("time at ten times the size, the worse step", Vec::new(), 0);
+#[derive(Default)]
+pub(super) struct Verdicts {
+    met: Vec<Spread>,
+}
+
+impl Verdicts {
+    pub(super) fn add(&mut self, report: &mut Report, path: &str, first: &[Timing], rounds: &[Vec<Timing>]) {
+        let steps =
+            (1..first.len()).filter_map(|at| Spread::of(rounds.iter().map(|it| it[at].millis / it[at - 1].millis)));
+        let Some((worse, last)) = steps.max_by(|a, b| a.median.total_cmp(&b.median)).zip(rounds.last()) else { return };
+        let times = format!("`{path}`: {}; the first call {}", shown(last), shown(first));
+        eprintln!("{:.2} × {times}", worse.median);
+        let (is_whole, is_fast) = (last.iter().all(|timing| timing.flaw.is_none()), BAR.is_met_by(worse.median));
+        if is_whole && is_fast {
+            self.met.push(worse);
+        } else {
+            report.bar(&format!("GET `{path}`"), FIGURE, BAR, " ×", (!is_fast).then_some(worse));
+        }
+        if !(is_whole && is_fast) || first.iter().any(|timing| timing.millis > 1000.0) {
+            report.note(times);
+        }
+    }
+
+    pub(super) fn finish(self, report: &mut Report, things: &str) {
+        let what = format!("the worst of the {} other {things}", self.met.len());
+        report.bar(&what, FIGURE, BAR, " ×", self.met.into_iter().max_by(|a, b| a.median.total_cmp(&b.median)));
+    }
+}
+
+pub(super) fn measure(sites: &[Site<'_>], plan: &Plan, report: &mut Report) -> io::Result<()> {
+    let Some(smallest) = sites.first().filter(|_| plan.wants_case("lists")) else { return Ok(()) };
+    sites.iter().try_for_each(|site| site.node.wait_until_idle())?;
+    let (mut verdicts, mut unanswered) = (Verdicts::default(), 0);
     for (kind, path) in requests(smallest)? {
         let round = |most| sites.iter().map(|site| time(site, kind, &path, most)).collect::<io::Result<Vec<_>>>();
         let first = round(1)?;
@@ -85,25 +114,9 @@ pub(super) fn measure(sites: &[Site], plan: &Plan, report: &mut Report) -> io::R
             continue;
         }
         let rounds = (0..plan.rounds).map(|_| round(SAMPLE.0)).collect::<io::Result<Vec<_>>>()?;
-        let steps =
-            (1..sites.len()).filter_map(|at| Spread::of(rounds.iter().map(|it| it[at].millis / it[at - 1].millis)));
-        let Some((worse, last)) = steps.max_by(|a, b| a.median.total_cmp(&b.median)).zip(rounds.last()) else {
-            continue;
-        };
-        let times = format!("`{path}`: {}; the first call {}", shown(last), shown(&first));
-        eprintln!("{:.2} × {times}", worse.median);
-        let (is_whole, is_fast) = (last.iter().all(|timing| timing.flaw.is_none()), BAR.is_met_by(worse.median));
-        if is_whole && is_fast {
-            met.push(worse);
-        } else {
-            report.bar(&format!("GET `{path}`"), figure, BAR, " ×", (!is_fast).then_some(worse));
-        }
-        if !(is_whole && is_fast) || first.iter().any(|timing| timing.millis > 1000.0) {
-            report.note(times);
-        }
+        verdicts.add(report, &path, &first, &rounds);
     }
-    let what = format!("the worst of the {} other lists, searches and reads", met.len());
-    report.bar(&what, figure, BAR, " ×", met.into_iter().max_by(|a, b| a.median.total_cmp(&b.median)));
+    verdicts.finish(report, "lists, searches and reads");
     report.note(format!("{unanswered} GET routes need a parameter, or an item that these nodes lack"));
     Ok(())
 }

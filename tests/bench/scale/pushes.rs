@@ -2,10 +2,12 @@
 //! repository. Its blobs are there already, so no cost that is the same at every size hides the difference.
 
 use std::io;
+use std::ops::Range;
 
 use serde_json::{Value, json};
 
 use super::fill::{base_image, place};
+use super::node::Node;
 use super::{Site, authorization};
 use crate::contest::Spread;
 use crate::data::MANIFEST;
@@ -21,16 +23,20 @@ const PUSHES: usize = 320;
 /// A prime that spreads consecutive pushes over the repositories.
 const STRIDE: usize = 104_729;
 
-/// Returns the pushes a second of one round.
-fn rate(site: &Site, round: usize) -> io::Result<f64> {
+/// Pushes a manifest for each number, and returns the pushes a second.
+pub(super) fn push(
+    node: &Node<'_>,
+    numbers: Range<usize>,
+    repository: impl Fn(usize) -> String + Sync,
+) -> io::Result<f64> {
     let (template, login) = (serde_json::from_slice::<Value>(&base_image().manifest)?, authorization());
     let headers = [("Authorization", login.as_str()), ("Content-Type", MANIFEST)];
     // The first check of a password is slow on purpose.
-    site.api("GET", "/users/current", &Value::Null)?;
-    let sample = drive(&site.server, CLIENTS, |index, client| {
+    node.get("/users/current")?;
+    let sample = drive(&node.server, CLIENTS, |index, client| {
         let (mut manifest, mut tally) = (template.clone(), Tally::default());
-        for number in (round * PUSHES + index..(round + 1) * PUSHES).step_by(CLIENTS) {
-            let (repository, _) = place(number * STRIDE % site.manifests, site.manifests);
+        for number in numbers.clone().skip(index).step_by(CLIENTS) {
+            let repository = repository(number);
             manifest["annotations"] = json!({ "build": number.to_string() });
             let (body, start) = (manifest.to_string(), now());
             client.ask("PUT", &format!("/v2/{repository}/manifests/build-{number}"), &headers, body.as_bytes())?;
@@ -38,11 +44,15 @@ fn rate(site: &Site, round: usize) -> io::Result<f64> {
         }
         Ok(tally)
     })?;
-    site.wait_until_idle()?;
+    node.wait_until_idle()?;
     Ok(sample.per_second())
 }
 
-pub(super) fn measure(sites: &[Site], plan: &Plan, report: &mut Report) -> io::Result<()> {
+fn rate(site: &Site<'_>, round: usize) -> io::Result<f64> {
+    push(&site.node, round * PUSHES..(round + 1) * PUSHES, |n| place(n * STRIDE % site.manifests, site.manifests).0)
+}
+
+pub(super) fn measure(sites: &[Site<'_>], plan: &Plan, report: &mut Report) -> io::Result<()> {
     let [small, .., large] = sites else { return Ok(()) };
     let mut rounds = Vec::new();
     for round in 0..plan.rounds {

@@ -275,7 +275,7 @@ impl AuditLog {
     }
 
     /// Numbers, chains, writes and syncs entries; returns how many.
-    pub(super) fn append(&mut self, entries: Vec<AuditEntry>) -> Result<u64, AuditError> {
+    pub fn append(&mut self, entries: Vec<AuditEntry>) -> Result<u64, AuditError> {
         if let Some(fallen) = self.health.read_only() {
             return Err(AuditError::ReadOnly(fallen.cause.clone()));
         }
