@@ -4,9 +4,9 @@ use std::path::Path;
 use std::process::Command;
 use std::{fs, io};
 
+use ::tests::port;
+use ::tests::scanning::DATABASE;
 use serde_json::{Value, json};
-use tests::port;
-use tests::scanning::DATABASE;
 
 use super::node::{Node, Outcome, expect};
 use super::{DEEP, Site, pushes};
