@@ -61,6 +61,7 @@ impl JobKind for ScanAllJob {
                     && scanning.seems_an_image(&image).await.map_err(failure)?
                 {
                     images.push(image);
+                    job.progress(0, Some(tally.images + images.len() as u64), "images");
                 }
             }
             tally.images += images.len() as u64;
