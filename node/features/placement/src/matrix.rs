@@ -18,7 +18,7 @@ use crate::{Placement, SHOWN_TAGS};
 
 /// Rows of a page: by default, and at most.
 const ROWS: usize = 25;
-const MAX_ROWS: usize = 100;
+pub(crate) const MAX_ROWS: usize = 100;
 
 /// Columns of a page.
 const COLUMNS: usize = 50;
@@ -96,7 +96,10 @@ impl MatrixPage<'_> {
         {
             return Ok(false);
         }
-        let images = service.inventory(view.rules(), name).await?.images;
+        // Waiting for the comparison pays only where the newest images fill the page.
+        let fills_page = after.is_none() && service.newest_selected(name).is_some_and(|it| it.len() > MAX_ROWS);
+        let only = if fills_page && service.catch_up().await { service.newest_selected(name) } else { None };
+        let images = service.inventory_for(view.rules(), name, only.as_deref()).await?.images;
         let mut selected = BTreeMap::new();
         for rule in rules {
             for ((at, image), mismatch) in images.iter().enumerate().zip(rule.mismatches(&images, now)) {

@@ -78,12 +78,16 @@ async fn rows_of(edge: &Edge, kind: &str, path: &str) -> usize {
     if first > SLACK { first.min(once().await) } else { first }
 }
 
+/// Runs a test whose threads all count their rows in `rows`.
+fn counting(rows: &'static AtomicUsize, test: impl Future<Output = ()>) {
+    count_rows_in(rows);
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().on_thread_start(move || count_rows_in(rows)).build().unwrap().block_on(test);
+}
+
 #[test]
 fn no_page_reads_more_rows_in_a_larger_store() {
-    count_rows_in(&ROWS);
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().on_thread_start(|| count_rows_in(&ROWS)).build();
-    runtime.unwrap().block_on(async {
+    counting(&ROWS, async {
         let (edge, requests, mut before, mut wrong) = (Edge::start().await, requests(), Vec::new(), Vec::new());
         let start = edge.app.clock().now();
         fill(&edge, 0..SIZES[0], start).await;
@@ -102,6 +106,40 @@ fn no_page_reads_more_rows_in_a_larger_store() {
             }
         }
         assert!(wrong.is_empty(), "{wrong:#?}");
+    });
+}
+
+#[test]
+fn the_newest_images_of_a_policy_cost_the_same_in_a_larger_repository() {
+    static ROWS: AtomicUsize = AtomicUsize::new(0);
+    counting(&ROWS, async {
+        let edge = Edge::start().await;
+        let policy = json!({ "name": "all", "scope": "g", "projects": ["deep"] }).to_string();
+        let created = edge.send("POST", &format!("{PREFIX}/mesh/policies"), &basic(), policy.as_bytes()).await;
+        assert_eq!(created.status, 201, "{created:?}");
+        let (start, mut before) = (edge.app.clock().now(), std::collections::BTreeMap::new());
+        let pages = async {
+            for numbers in [0..SIZES[0], SIZES[0]..SIZES[1]] {
+                fill(&edge, numbers.clone(), start).await;
+                for (path, newest) in [("rollouts", "/rollouts/0/tag"), ("placement/matrix", "/images/0/tags/0")] {
+                    // The first calls share the counter with the comparison of the new images.
+                    let (mut rows, mut page) = (usize::MAX, json!(null));
+                    for _ in 0..5 {
+                        ROWS.store(0, Ordering::Relaxed);
+                        page = edge.send("GET", &format!("{PREFIX}/mesh/{path}"), &basic(), b"").await.json();
+                        rows = rows.min(ROWS.load(Ordering::Relaxed));
+                    }
+                    assert_eq!(page.pointer(newest), Some(&json!(format!("v{}", numbers.end - 1))), "{page}");
+                    let before = *before.entry(path).or_insert(rows);
+                    // The page of repositories has a row more for each number. A scan adds at least four.
+                    assert!(rows <= before + numbers.clone().count() + SLACK, "{path}: {before} rows, then {rows}");
+                }
+            }
+        };
+        tokio::select! {
+            () = Box::pin(pages) => {}
+            () = Box::pin(edge.services.placement.follow_placement()) => unreachable!(),
+        }
     });
 }
 

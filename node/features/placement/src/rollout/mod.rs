@@ -95,7 +95,8 @@ impl Placement {
     ) -> Result<RecentRollouts, ArtifactError> {
         self.refresh_reports().await;
         let (view, limit) = (self.content.placement_view().await, query.limit.unwrap_or(RECENT).clamp(1, MAX_RECENT));
-        let (mut names, mut newest) = (self.repositories_by_release().await, Vec::new());
+        let is_current = self.catch_up().await;
+        let (mut names, mut newest) = (self.repositories_by_release(), Vec::new());
         names.retain(|name| {
             query.project.is_none_or(|project| name.project().as_str() == project)
                 && query.repository.is_none_or(|part| name.as_str().contains(part))
@@ -104,7 +105,8 @@ impl Placement {
             let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned()) else {
                 continue;
             };
-            let releases = Box::pin(self.releases(&view, &project, name, None)).await?;
+            let only = self.newest_selected(name).filter(|_| is_current);
+            let releases = Box::pin(self.releases(&view, &project, name, only.as_deref())).await?;
             newest.extend(releases.into_iter().filter(|it| !it.rules.is_empty()).map(|it| (project.clone(), it)));
             newest.sort_by_key(|(_, release)| Reverse(release.image.pushed));
             newest.truncate(limit);

@@ -1,5 +1,6 @@
 //! Compares the images that policies want from one repository with those present at this site.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use content::{ArtifactError, PlacementView};
@@ -10,9 +11,9 @@ use protocol::{Digest, RepositoryName};
 use serde_json::json;
 use storage::error::InternalError;
 
-use super::PolicyKey;
 use super::changes::Recheck;
 use super::work_queue::{Attempts, Missing, Share};
+use super::{NEWEST, PolicyKey};
 use crate::Placement;
 use crate::rollout::sends;
 
@@ -94,10 +95,12 @@ impl Placement {
         let recheck = self.with_owners(name, recheck).await.map_err(InternalError::from)?;
         for (key, rule, share) in shares {
             share.fingerprint = hash;
+            let selected = images.iter().zip(rule.mismatches(images, now)).filter(|(_, mismatch)| mismatch.is_none());
+            let mut selected: Vec<_> = selected.map(|(image, _)| image).collect();
+            selected.sort_unstable_by_key(|image| (Reverse(image.pushed), &image.digest));
+            share.newest = (images.len() > NEWEST).then(|| selected.iter().take(NEWEST).map(|it| it.digest).collect());
             if sends(rule) && view.sites_for(project).any(|site| rule.selects_site(site)) {
-                let selected =
-                    images.iter().zip(rule.mismatches(images, now)).filter(|(_, mismatch)| mismatch.is_none());
-                share.last_release = selected.map(|(image, _)| image.pushed).max();
+                share.last_release = selected.first().map(|image| image.pushed);
             }
             let known = {
                 let work_queue = self.work_queue();

@@ -51,6 +51,9 @@ const NO_POLICY: PolicyKey = (None, 0);
 /// The time a caller waits for the comparison to cover the latest changes.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
+/// The images that fill any first page of the matrix or of rollouts, and show that there are more.
+const NEWEST: usize = crate::matrix::MAX_ROWS + 1;
+
 #[derive(Debug, Default)]
 pub(super) struct SyncState {
     work_queue: Mutex<work_queue::WorkQueue>,
@@ -78,7 +81,7 @@ impl Placement {
     }
 
     /// Waits until the work queue reflects everything committed before this call. Returns `false` on timeout.
-    async fn catch_up(&self) -> bool {
+    pub(crate) async fn catch_up(&self) -> bool {
         let ticket = self.sync.asked.fetch_add(1, Ordering::AcqRel) + 1;
         let mut answered = self.sync.answered.subscribe();
         self.sync.wake.notify_one();
@@ -89,12 +92,20 @@ impl Placement {
     }
 
     /// The repositories of which policies send images, the one with the newest such image first.
-    pub(crate) async fn repositories_by_release(&self) -> Vec<RepositoryName> {
-        self.catch_up().await;
+    pub(crate) fn repositories_by_release(&self) -> Vec<RepositoryName> {
         let (work_queue, mut seen) = (self.work_queue(), BTreeSet::new());
         let shares = work_queue.policies.values().flat_map(|work| &work.shares);
         let all: BTreeSet<_> = shares.filter_map(|(name, share)| Some((share.last_release?, name))).collect();
         all.into_iter().rev().map(|(_, name)| name).filter(|name| seen.insert(*name)).cloned().collect()
+    }
+
+    /// The images of a repository that can be on a first page, as of its last comparison. `None`: any of them.
+    pub(crate) fn newest_selected(&self, name: &RepositoryName) -> Option<Vec<Digest>> {
+        let (work_queue, mut all) = (self.work_queue(), BTreeSet::<Digest>::new());
+        for share in work_queue.policies.values().filter_map(|work| work.shares.get(name)) {
+            all.extend(share.newest.as_ref()?);
+        }
+        (!all.is_empty()).then(|| Vec::from_iter(all))
     }
 
     /// Stores the pull counts. Call it periodically, and before the store closes.

@@ -98,12 +98,14 @@ pub(super) struct Share {
     pub(super) is_pending: bool,
     /// The push of the newest image that the policy sends to any site.
     pub(super) last_release: Option<Timestamp>,
+    /// In a large repository, the [`super::NEWEST`] images that the policy selects.
+    pub(super) newest: Option<Vec<Digest>>,
 }
 
 impl Share {
     pub(super) fn new(scope: ScopeId) -> Self {
-        let (held, missing) = Default::default();
-        Self { scope, fingerprint: 0, serial: 0, held, missing, error: None, is_pending: false, last_release: None }
+        let (held, missing, last_release, newest) = Default::default();
+        Self { scope, fingerprint: 0, serial: 0, held, missing, error: None, is_pending: false, last_release, newest }
     }
 
     fn turns(&self, repository: &RepositoryName) -> impl Iterator<Item = Turn> {
