@@ -8,6 +8,7 @@
 
 mod absence;
 mod arrivals;
+mod authored;
 mod catch_up;
 pub mod certify;
 pub mod conflicts;

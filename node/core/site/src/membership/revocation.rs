@@ -1,6 +1,5 @@
 //! Revocation of retired and compromised sites, and suspension of authorities.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use api_types::membership::{AdmittedSite, RemovedSite};
@@ -8,8 +7,8 @@ use protocol::Timestamp;
 use protocol::cut::is_cut;
 use protocol::identity::NodeKey;
 use protocol::record::{
-    FormatLevel, GrantAction, HybridTime, Incarnation, Position, Record, RecordId, RecordKey, RecordKind, ScopeId,
-    StoredRecord, TOLERATED_AHEAD, ValueLayout as _,
+    FormatLevel, GrantAction, HybridTime, RecordId, RecordKey, RecordKind, ScopeId, StoredRecord, TOLERATED_AHEAD,
+    ValueLayout as _,
 };
 use protocol::trust::{
     Handshake, MeshTrust, Revocation, RevocationVerdict, Suspension, Target, VerdictDraft, VerdictOrder, VerdictTerms,
@@ -194,16 +193,6 @@ impl Site {
         MeshError::NotBelow(format!("this site has no authority over that site: {advice}"))
     }
 
-    /// Visits each local record that a node wrote.
-    pub(super) async fn each_of(&self, node: NodeKey, mut look: impl FnMut(&Record) + Send) -> Result<(), MeshError> {
-        self.each_seen(Seen::UNKNOWN, |held, _| {
-            if held.record.author() == node {
-                look(&held.record);
-            }
-        })
-        .await
-    }
-
     /// Visits each local record, with whether it had arrived by the moment of `seen`; `None` if unknown.
     pub(super) async fn each_seen(
         &self,
@@ -225,23 +214,6 @@ impl Site {
             base::workers::yield_now().await;
             (place, page) = (last, PAGE);
         }
-    }
-
-    /// The last positions of a node that are known here.
-    pub(super) async fn places_of(&self, node: NodeKey) -> Result<Vec<Position>, MeshError> {
-        let mut last: BTreeMap<Incarnation, u64> = BTreeMap::new();
-        self.each_of(node, |record| {
-            if let Some(body) = record.body() {
-                let seq = last.entry(body.position.incarnation).or_default();
-                *seq = body.position.seq.max(*seq);
-            }
-        })
-        .await?;
-        for removed in self.store.meta().last_removed(node).await? {
-            let seq = last.entry(removed.incarnation).or_default();
-            *seq = removed.seq.max(*seq);
-        }
-        Ok(last.into_iter().map(|(incarnation, seq)| Position { incarnation, seq }).collect())
     }
 
     /// Drafts a revocation from all local records, also those that are set aside.

@@ -8,6 +8,7 @@ mod duplicate_projects;
 mod entries;
 mod garbage;
 mod holds;
+pub(super) mod indexed_reads;
 mod listing;
 mod manifests;
 mod other_sites;

@@ -156,6 +156,7 @@ impl Site {
 
     pub(super) async fn sound(&self) {
         assert_eq!(rows_follow_records(&self.meta).await.unwrap().differences, [""; 0]);
+        super::indexed_reads::agree_with_scans(&self.meta).await;
     }
 }
 

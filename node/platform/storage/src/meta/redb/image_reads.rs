@@ -69,6 +69,29 @@ impl MetaStore {
         })
     }
 
+    /// Whether this site serves all live manifests of a repository, and all their blobs. It reads three rows for each
+    /// distinct blob, and none for a manifest.
+    pub fn is_fully_stored(&self, name: &RepositoryName) -> MetaFuture<'static, bool> {
+        self.read(|view| {
+            let Some(at) = view.named(name)? else { return Ok(false) };
+            if view.absent()?.any(&tables::join(&[name.as_str().as_bytes(), b"\0"]))? {
+                return Ok(false);
+            }
+            let (pins, links, held) = (view.pins()?, view.links()?, view.held()?);
+            let (prefix, mut end) = (tables::repository(&at), vec![u8::MAX]);
+            while let Some(pin) = pins.last_below(&prefix, &end)? {
+                let (blob, _) =
+                    tables::split_digest(&pin).ok_or_else(|| pins.damaged(&pin, "the digest can't be read"))?;
+                end = blob.to_key();
+                if !links.has(&tables::item(&at, &blob))? || held.promised::<HeldRow>(&end)?.blob.quarantined.is_some()
+                {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        })
+    }
+
     /// For each digest, whether a repository of the project holds it, and it is not in quarantine.
     pub fn are_served(&self, project: &ScopeId, digests: &[Digest]) -> MetaFuture<'static, Vec<bool>> {
         self.read(|view| {

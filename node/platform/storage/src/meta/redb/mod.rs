@@ -8,6 +8,7 @@
 //! and reads continue on the committed state. A write that finds the disk full fails only its group.
 
 pub(crate) mod audit_files;
+mod author_reads;
 pub(crate) mod backend;
 mod changes;
 mod checkpoint;

@@ -125,6 +125,7 @@ async fn what_the_first_released_program_wrote_opens_whole() {
         let (site, meta, scope) = open(&disk);
         assert_eq!([told(&meta, "shop/till").await, told(&meta, "shop-2/till").await], before);
         assert_eq!(check::rows_follow_records(&meta).await.unwrap().differences, [""; 0]);
+        crate::meta::contract::indexed_reads::agree_with_scans(&meta).await;
         push(&site, "shop/new").await;
         drop((site, meta));
         assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
@@ -219,6 +220,7 @@ async fn projects_that_shared_their_rows_get_what_their_records_keep() {
         assert!(meta.blob(&web, &blob(part)).await.unwrap().is_some(), "{part}");
     }
     assert_eq!(check::rows_follow_records(&meta).await.unwrap().differences, [""; 0]);
+    crate::meta::contract::indexed_reads::agree_with_scans(&meta).await;
     // Unreferenced content can be collected, and nothing waits forever.
     for candidate in meta.candidates(at(u64::MAX), None, 99).await.unwrap() {
         meta.collect(&candidate, at(u64::MAX)).await.unwrap();

@@ -329,6 +329,7 @@ async fn check_history(steps: &[Step]) {
             Step::Part(who, seed) => drop(hear(meta, part(others.ledger(who), seed)).await),
         }
         let report = rows_follow_records(meta).await.unwrap();
+        crate::meta::contract::indexed_reads::agree_with_scans(meta).await;
         assert_eq!(report.differences, [""; 0], "after {step:?}");
         meta.kept_is_from_scratch();
     }

@@ -123,6 +123,7 @@ impl Node {
     async fn settle(&self) {
         while self.step().await {}
         assert_eq!(rows_follow_records(self).await.unwrap().differences, [""; 0]);
+        crate::meta::contract::indexed_reads::agree_with_scans(self).await;
     }
 
     async fn pass_window(&self) {

@@ -1,0 +1,70 @@
+//! Reads that use an index give the answers of a scan.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::record::Record;
+
+use super::{Site, act, all, blob, checks, manifest, needed, repository};
+use crate::meta::{ManifestLocation, MetaStore, PublishManifest};
+
+checks! {
+    one_missing_or_damaged_blob_ends_full_storage
+}
+
+/// Holds in any state of a store.
+pub(in crate::meta) async fn agree_with_scans(meta: &MetaStore) {
+    let (mut by_author, position) =
+        (BTreeMap::<_, BTreeSet<_>>::new(), |record: &Record| Some(record.body()?.position));
+    for held in meta.kept(0, usize::MAX).await.unwrap().0 {
+        let entry = position(&held.record).map(|at| (at.incarnation, at.seq, held.record.id()));
+        by_author.entry(held.record.author()).or_default().extend(entry);
+    }
+    for (author, scanned) in by_author {
+        let mut listed = Vec::new();
+        loop {
+            let page = meta.records_by(author, listed.last().and_then(position), 1).await.unwrap();
+            if page.is_empty() {
+                break;
+            }
+            listed.extend(page);
+        }
+        assert_eq!(listed.len(), scanned.len());
+        assert_eq!(
+            BTreeSet::from_iter(listed.iter().map(Record::id)),
+            BTreeSet::from_iter(scanned.iter().map(|it| it.2))
+        );
+        let last = meta.last_stored(author).await.unwrap().into_iter().map(|at| (at.incarnation, at.seq));
+        assert_eq!(BTreeMap::from_iter(last), BTreeMap::from_iter(scanned.iter().map(|it| (it.0, it.1))));
+    }
+    for name in meta.repositories(all()).await.unwrap().items {
+        if !meta.is_fully_stored(&name).await.unwrap() {
+            continue;
+        }
+        assert!(meta.manifests_in(&name, ManifestLocation::Remote, None, 1).await.unwrap().items.is_empty());
+        for manifest in meta.manifests_in(&name, ManifestLocation::Stored, None, 1000).await.unwrap().items {
+            for blob in meta.pinned_blobs(&name, &manifest).await.unwrap() {
+                assert!(meta.blob(&name, &blob).await.unwrap().is_some_and(|row| row.quarantined.is_none()));
+            }
+        }
+    }
+}
+
+async fn one_missing_or_damaged_blob_ends_full_storage(site: Site) {
+    site.project("p").await;
+    let blobs = ["a", "b", "c"];
+    for late in blobs {
+        let name = format!("p/{late}");
+        for blob in blobs.iter().filter(|blob| **blob != late) {
+            site.link(&name, blob, 50).await;
+        }
+        for image in ["one", "two"] {
+            site.published(PublishManifest { blobs: blobs.map(needed).into(), sparse: true, ..manifest(&name, image) })
+                .await;
+        }
+        assert!(!site.meta.is_fully_stored(&repository(&name)).await.unwrap(), "without {late}");
+        site.link(&name, late, 50).await;
+        assert!(site.meta.is_fully_stored(&repository(&name)).await.unwrap(), "with {late}");
+    }
+    site.meta.quarantine(&blob("b"), act(20)).await.unwrap();
+    assert!(!site.meta.is_fully_stored(&repository("p/a")).await.unwrap());
+}
