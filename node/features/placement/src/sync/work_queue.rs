@@ -57,23 +57,23 @@ pub(super) struct Missing {
     pub(super) attempts: Attempts,
 }
 
-/// The stages of missing images, in the order of their turns. The time is that of the next attempt.
+/// The stages of missing images, in queue order. The time is that of the next attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
-    Unhindered,
+    Pending,
     AwaitingSpace(Duration),
     Failed(Duration),
 }
 
 /// The position of a missing image in its policy's order: by stage, and then the newest first. `None` begins a range.
-type Turn = (Stage, Reverse<Timestamp>, Option<(RepositoryName, Digest)>);
+type QueueKey = (Stage, Reverse<Timestamp>, Option<(RepositoryName, Digest)>);
 
 type DueImage<'a> = (&'a RepositoryName, &'a Digest, &'a Missing);
 
 impl Missing {
-    fn turn(&self, repository: &RepositoryName, digest: &Digest) -> Turn {
+    fn queue_key(&self, repository: &RepositoryName, digest: &Digest) -> QueueKey {
         let stage = match self.attempts {
-            Attempts { obstacle: None, .. } => Stage::Unhindered,
+            Attempts { obstacle: None, .. } => Stage::Pending,
             Attempts { failures: 0, next, .. } => Stage::AwaitingSpace(next),
             Attempts { next, .. } => Stage::Failed(next),
         };
@@ -108,8 +108,8 @@ impl Share {
         Self { scope, fingerprint: 0, serial: 0, held, missing, error: None, is_pending: false, last_release, newest }
     }
 
-    fn turns(&self, repository: &RepositoryName) -> impl Iterator<Item = Turn> {
-        self.missing.iter().map(|(digest, image)| image.turn(repository, digest))
+    fn queue_keys(&self, repository: &RepositoryName) -> impl Iterator<Item = QueueKey> {
+        self.missing.iter().map(|(digest, image)| image.queue_key(repository, digest))
     }
 }
 
@@ -120,7 +120,7 @@ pub(super) struct PolicyWork {
     pub(super) meter: Arc<PolicyMeter>,
     pub(super) shares: BTreeMap<RepositoryName, Share>,
     /// An index of the shares' missing images, so that a claim does not visit them all.
-    turns: BTreeSet<Turn>,
+    index: BTreeSet<QueueKey>,
     /// The reason that transfers are blocked, and the time the block ends.
     pub(super) barrier: Option<(State, Option<Timestamp>)>,
     /// Images that were pushed later wait for the schedule.
@@ -187,7 +187,7 @@ impl PolicyWork {
             project: None,
             meter,
             shares: BTreeMap::new(),
-            turns: BTreeSet::new(),
+            index: BTreeSet::new(),
             barrier: None,
             due_up_to: Timestamp(0),
             stopped_until: Timestamp(0),
@@ -218,17 +218,17 @@ impl PolicyWork {
     pub(super) fn retry_now(&mut self) {
         let images = self.shares.values_mut().flat_map(|share| share.missing.values_mut());
         images.for_each(|image| image.attempts.next = Duration::ZERO);
-        self.index_turns();
+        self.rebuild_index();
     }
 
     /// Removes the shares that were made before a serial.
     pub(super) fn drop_shares_before(&mut self, serial: u64) {
         self.shares.retain(|_, share| share.serial >= serial);
-        self.index_turns();
+        self.rebuild_index();
     }
 
-    fn index_turns(&mut self) {
-        self.turns = self.shares.iter().flat_map(|(name, share)| share.turns(name)).collect();
+    fn rebuild_index(&mut self) {
+        self.index = self.shares.iter().flat_map(|(name, share)| share.queue_keys(name)).collect();
     }
 
     pub(super) fn is_due(&self, image: &Missing) -> bool {
@@ -237,29 +237,30 @@ impl PolicyWork {
 
     /// The number of missing images, without those that wait for the schedule.
     pub(super) fn left(&self) -> usize {
-        self.turns.len() - self.turns.range(..(Stage::Unhindered, Reverse(self.due_up_to), None)).count()
+        self.index.len() - self.index.range(..(Stage::Pending, Reverse(self.due_up_to), None)).count()
     }
 
     /// The missing images of some stages that do not wait for the schedule, in shares from a serial on.
     fn due(&self, (first, last): (Stage, Stage), from: u64) -> impl Iterator<Item = DueImage<'_>> {
-        let turns = self.turns.range((first, Reverse(self.due_up_to), None)..).take_while(move |turn| turn.0 <= last);
-        turns.filter_map(move |(_, _, image)| {
+        let entries =
+            self.index.range((first, Reverse(self.due_up_to), None)..).take_while(move |entry| entry.0 <= last);
+        entries.filter_map(move |(_, _, image)| {
             let (name, digest) = image.as_ref()?;
             let image = self.shares.get(name).filter(|share| share.serial >= from)?.missing.get(digest)?;
             self.is_due(image).then_some((name, digest, image))
         })
     }
 
-    /// Those whose pause has ended, in the order of their turns. Images that failed before come only with `may_retry`.
+    /// Those whose pause has ended, in queue order. Images that failed before come only with `may_retry`.
     fn ready(&self, from: u64, may_retry: bool, now: Duration) -> impl Iterator<Item = DueImage<'_>> {
         let failed = may_retry.then_some((Stage::Failed(Duration::ZERO), Stage::Failed(now)));
-        let stages = [(Stage::Unhindered, Stage::AwaitingSpace(now))].into_iter().chain(failed);
+        let stages = [(Stage::Pending, Stage::AwaitingSpace(now))].into_iter().chain(failed);
         let due = stages.flat_map(move |stages| self.due(stages, from));
         due.filter(move |(_, _, image)| image.attempts.next <= now && (may_retry || image.attempts.failures == 0))
     }
 
-    fn has_unhindered(&self, from: u64) -> bool {
-        self.due((Stage::Unhindered, Stage::Unhindered), from).next().is_some()
+    fn has_pending(&self, from: u64) -> bool {
+        self.due((Stage::Pending, Stage::Pending), from).next().is_some()
     }
 
     /// Whether policies of a lower priority must yield the link to it. A rate-limited policy leaves bandwidth free
@@ -267,7 +268,7 @@ impl PolicyWork {
     fn needs_the_link(&self, from: u64) -> bool {
         self.barrier.is_none()
             && self.policy().rate == 0
-            && (self.running > 0 && self.meter.is_moving() || !self.last_attempt_failed && self.has_unhindered(from))
+            && (self.running > 0 && self.meter.is_moving() || !self.last_attempt_failed && self.has_pending(from))
     }
 }
 
@@ -277,8 +278,8 @@ impl WorkQueue {
         self.serial += 1;
         for (key, work) in &mut self.policies {
             let before = work.shares.remove(repository);
-            for turn in before.iter().flat_map(|before| before.turns(repository)) {
-                work.turns.remove(&turn);
+            for entry in before.iter().flat_map(|before| before.queue_keys(repository)) {
+                work.index.remove(&entry);
             }
             let Some(mut share) = shares.remove(key) else { continue };
             share.serial = self.serial;
@@ -287,7 +288,7 @@ impl WorkQueue {
                     (image.since, image.attempts) = (earlier.since, earlier.attempts);
                 }
             }
-            work.turns.extend(share.turns(repository));
+            work.index.extend(share.queue_keys(repository));
             work.shares.insert(repository.clone(), share);
         }
     }
@@ -304,7 +305,7 @@ impl WorkQueue {
 
     /// Whether images are left that have neither failed nor found the disk full.
     pub(super) fn has_prospects(&self, key: &PolicyKey) -> bool {
-        self.policies.get(key).is_some_and(|work| work.barrier.is_none() && work.has_unhindered(0))
+        self.policies.get(key).is_some_and(|work| work.barrier.is_none() && work.has_pending(0))
     }
 
     pub(super) fn still_wants(&self, key: &PolicyKey, claim: &Claim) -> bool {
@@ -325,7 +326,7 @@ impl WorkQueue {
         (work.running == 0 || has_share) && running(&|it| it.priority >= policy.priority).0 < MAX_RUNNING
     }
 
-    /// Claims the ready image whose turn is next.
+    /// Claims the first ready image.
     pub(super) fn claim(&mut self, key: &PolicyKey, may_retry: bool, now: Duration) -> Option<Claim> {
         let work = self.policies.get(key).filter(|work| work.barrier.is_none() && self.has_place(work))?;
         let (repository, digest, _) =
@@ -348,7 +349,7 @@ impl WorkQueue {
         work.last_attempt_failed = matches!(outcome, Outcome::Failed(..));
         let Some(share) = work.shares.get_mut(&claim.repository) else { return };
         let Some(image) = share.missing.get_mut(&claim.digest) else { return };
-        work.turns.remove(&image.turn(&claim.repository, &claim.digest));
+        work.index.remove(&image.queue_key(&claim.repository, &claim.digest));
         let attempts = &mut image.attempts;
         attempts.is_running = false;
         let pause;
@@ -367,7 +368,7 @@ impl WorkQueue {
             }
         };
         attempts.next = now + pause;
-        work.turns.insert(image.turn(&claim.repository, &claim.digest));
+        work.index.insert(image.queue_key(&claim.repository, &claim.digest));
     }
 }
 
@@ -447,7 +448,7 @@ mod tests {
                 changes[sequence / changes.len().pow(step) % changes.len()](&mut work_queue);
                 let work = &work_queue.policies[&HIGH];
                 let missing = || work.shares.values().flat_map(|share| share.missing.values());
-                assert_eq!(work.turns, work.shares.iter().flat_map(|(name, share)| share.turns(name)).collect());
+                assert_eq!(work.index, work.shares.iter().flat_map(|(name, share)| share.queue_keys(name)).collect());
                 assert_eq!(work.left(), missing().count());
                 for now in [Duration::ZERO, FIRST_PAUSE, DISK_PAUSE] {
                     let ready = missing().filter(|image| image.attempts.next <= now);
