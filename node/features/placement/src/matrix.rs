@@ -74,6 +74,8 @@ struct MatrixPage<'a> {
     rows: Vec<(MatrixImage, Vec<Option<Vec<PartId>>>)>,
     /// The cursor after the last row.
     last: Option<String>,
+    /// The result of the one wait for the comparison.
+    is_caught_up: Option<bool>,
 }
 
 impl MatrixPage<'_> {
@@ -98,7 +100,10 @@ impl MatrixPage<'_> {
         }
         // Waiting for the comparison pays only where the newest images fill the page.
         let fills_page = after.is_none() && service.newest_selected(name).is_some_and(|it| it.len() > MAX_ROWS);
-        let only = if fills_page && service.catch_up().await { service.newest_selected(name) } else { None };
+        if fills_page && self.is_caught_up.is_none() {
+            self.is_caught_up = Some(service.catch_up().await);
+        }
+        let only = if fills_page && self.is_caught_up == Some(true) { service.newest_selected(name) } else { None };
         let images = service.inventory_for(view.rules(), name, only.as_deref()).await?.images;
         let mut selected = BTreeMap::new();
         for rule in rules {
@@ -209,6 +214,7 @@ impl Placement {
             reports,
             rows: Vec::new(),
             last: None,
+            is_caught_up: None,
         };
         let has_more = page.fill(self).await?;
         let MatrixPage { sites, ledger, rows, last, .. } = page;
