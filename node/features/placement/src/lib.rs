@@ -29,6 +29,7 @@ mod rollout;
 mod shared_downloads;
 mod site_list;
 mod sync;
+mod walk;
 mod warnings;
 
 use std::sync::Arc;

@@ -7,19 +7,17 @@ use std::time::Duration;
 use api_types::membership::SiteRebuildReport;
 use content::{ArtifactError, ManifestError};
 use jobs::{JobHandle, JobKind, JobRules};
+use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::placement::PlacementRule;
 use protocol::record::governed::PlacementMode;
 use protocol::{Digest, RepositoryName};
 use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
-use storage::meta::Page;
 use transfer::FetchError;
 
 use crate::Placement;
-
-/// Repositories that are listed at once.
-const PAGE: usize = 256;
+use crate::walk::RepositoryWalk;
 
 /// Most missing images that a report names.
 const MAX_NAMED: usize = 1000;
@@ -57,18 +55,13 @@ impl JobKind for RebuildJob {
         if earlier.is_empty() {
             job.log("no removed site had this site's name, so only what policies want here is fetched");
         }
-        let (mut run, mut after) = (Rebuild { placement, job, earlier, report: SiteRebuildReport::default() }, None);
-        loop {
-            let page = placement.store.meta().repositories(Page { after, limit: PAGE }).await;
-            let page = page.map_err(InternalError::from)?;
-            for name in &page.items {
-                Box::pin(run.repository(name)).await?;
-            }
-            if !page.more {
-                return Ok(run.report);
-            }
-            after = page.items.last().map(ToString::to_string);
+        let written = placement.site.repositories_written_by(&earlier).await.map_err(InternalError::from)?;
+        let mut run = Rebuild { placement, job, earlier, written, report: SiteRebuildReport::default() };
+        let mut repositories = RepositoryWalk::default();
+        while let Some((project, name)) = repositories.next(placement).await? {
+            Box::pin(run.repository(&project, &name)).await?;
         }
+        Ok(run.report)
     }
 
     fn check_names(&self, placement: &Placement) -> Result<(), String> {
@@ -100,17 +93,22 @@ struct Rebuild<'a> {
     job: &'a JobHandle,
     /// This site's previous keys.
     earlier: Vec<NodeKey>,
+    /// The repositories in which they have written.
+    written: BTreeSet<RepositoryName>,
     report: SiteRebuildReport,
 }
 
 impl Rebuild<'_> {
-    async fn repository(&mut self, name: &RepositoryName) -> Result<(), ArtifactError> {
+    async fn repository(&mut self, project: &ProjectEntry, name: &RepositoryName) -> Result<(), ArtifactError> {
         let service = self.placement;
-        let Some(project) = service.model.read(|snapshot| snapshot.project(&name.project()).cloned()) else {
-            return Ok(());
-        };
         let view = service.content.placement_view().await;
-        let (placement, inventory) = (view.for_project(&project), service.inventory(view.rules(), name).await?);
+        let placement = view.for_project(project);
+        if !self.written.contains(name) && placement.rules_of(name.path()).next().is_none() {
+            return Ok(());
+        }
+        let unit = format!("images, at {name}");
+        self.job.progress(self.report.images, None, &unit);
+        let inventory = service.inventory(view.rules(), name).await?;
         let mut wanted = service.rules_wanting_here(&view, &placement, name, &inventory).await?;
         for (at, image) in inventory.images.iter().enumerate() {
             base::workers::yield_now().await;
@@ -139,7 +137,7 @@ impl Rebuild<'_> {
                     self.record_missing(format!("{shown}: {why}"));
                 }
             }
-            self.job.progress(self.report.images, None, &format!("images, at {name}"));
+            self.job.progress(self.report.images, None, &unit);
         }
         Ok(())
     }

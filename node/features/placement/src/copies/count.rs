@@ -7,9 +7,11 @@ use api_types::copies::CopyCounts;
 use content::ArtifactError;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
+use storage::error::InternalError;
 
-use super::survey::{CopySurvey, ImageWalk};
+use super::survey::CopySurvey;
 use crate::Placement;
+use crate::walk::{ImageBatch, ImageWalk, RepositoryWalk};
 
 /// The interval between checks for changes.
 const LOOK: Duration = Duration::from_secs(5);
@@ -83,35 +85,47 @@ impl Placement {
     }
 
     async fn count_copies(&self, offline: &BTreeSet<NodeKey>) -> Result<CopyCounts, ArtifactError> {
-        let (mut survey, mut walk) = (CopySurvey::new(self, None).await, ImageWalk::default());
+        let (mut survey, mut repositories) = (CopySurvey::new(self, None).await, RepositoryWalk::default());
         survey.offline.extend(offline);
         let sites = survey.roster.keys().len() as u64;
         let mut counts = CopyCounts { counted: self.clock.now(), sites, ..CopyCounts::default() };
-        while let Some(batch) = Box::pin(walk.next(self)).await? {
-            // Other sites deny having bytes that may not enter this region.
-            if total(&counts) >= MAX_IMAGES || self.projects.check_region(&batch.repository).is_err() {
-                counts.uncounted += batch.images.len() as u64;
+        while let Some((project, name)) = repositories.next(self).await? {
+            if total(&counts) >= MAX_IMAGES {
+                let row = self.store.meta().repository(&name).await.map_err(InternalError::from)?;
+                counts.uncounted += row.map_or(0, |row| row.artifacts);
                 continue;
             }
-            let mut copies: BTreeMap<_, _> = batch.parts().map(|it| (it.digest, usize::from(it.is_here))).collect();
-            Box::pin(survey.add_copies(&batch, &mut copies, 2)).await;
-            let holders = survey.holders(&batch.scope, &batch.repository);
-            let is_certain = !holders.iter().any(|peer| survey.offline.contains(peer));
-            for image in batch.images {
-                let (count, names) = match image.parts.iter().filter_map(|part| copies.get(&part.digest)).min() {
-                    None => (&mut counts.uncounted, None),
-                    Some(0) if is_certain => (&mut counts.no_copy, Some(&mut counts.no_copy_images)),
-                    Some(0) => (&mut counts.unknown, Some(&mut counts.unknown_images)),
-                    Some(1) => (&mut counts.one_copy, Some(&mut counts.one_copy_images)),
-                    Some(_) => (&mut counts.several_copies, None),
-                };
-                *count += 1;
-                if let Some(names) = names.filter(|names| names.len() < MAX_NAMED) {
-                    names.push(image.name);
+            let mut images = ImageWalk::open(self, project.scope, &name).await?;
+            while let Some(batch) = Box::pin(images.next(self)).await? {
+                // Other sites deny having bytes that may not enter this region.
+                if total(&counts) >= MAX_IMAGES || self.projects.check_region(&name).is_err() {
+                    counts.uncounted += batch.images.len() as u64;
+                } else {
+                    count_batch(&mut survey, batch, &mut counts).await;
                 }
             }
         }
         Ok(CopyCounts { offline: survey.offline_names(), ..counts })
+    }
+}
+
+async fn count_batch(survey: &mut CopySurvey<'_>, batch: ImageBatch, counts: &mut CopyCounts) {
+    let mut copies: BTreeMap<_, _> = batch.parts().map(|it| (it.digest, usize::from(it.is_here))).collect();
+    Box::pin(survey.add_copies(&batch, &mut copies, 2)).await;
+    let holders = survey.holders(&batch.scope, &batch.repository);
+    let is_certain = !holders.iter().any(|peer| survey.offline.contains(peer));
+    for image in batch.images {
+        let (count, names) = match image.parts.iter().filter_map(|part| copies.get(&part.digest)).min() {
+            None => (&mut counts.uncounted, None),
+            Some(0) if is_certain => (&mut counts.no_copy, Some(&mut counts.no_copy_images)),
+            Some(0) => (&mut counts.unknown, Some(&mut counts.unknown_images)),
+            Some(1) => (&mut counts.one_copy, Some(&mut counts.one_copy_images)),
+            Some(_) => (&mut counts.several_copies, None),
+        };
+        *count += 1;
+        if let Some(names) = names.filter(|names| names.len() < MAX_NAMED) {
+            names.push(image.name);
+        }
     }
 }
 

@@ -6,6 +6,8 @@ use std::sync::atomic::AtomicU64;
 
 use api_types::copies::{LastCopies, LastCopy, first_of};
 use auth::policy::AdminPermit;
+use content::ArtifactError;
+use jobs::JobHandle;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
@@ -13,10 +15,12 @@ use protocol::{Digest, RepositoryName};
 use serde_json::json;
 use site::hand_over::HandOverRequest;
 use site::{MeshError, taken_out};
+use storage::error::InternalError;
 use storage::meta::MetaError;
 
-use super::survey::{CopySurvey, ImageBatch, ImageWalk};
+use super::survey::CopySurvey;
 use crate::Placement;
+use crate::walk::{ImageBatch, ImageWalk, RepositoryWalk};
 
 /// Most images that one check remembers, and so most that one round of a hand-over moves.
 const MAX_FOUND: usize = 50_000;
@@ -47,8 +51,28 @@ impl DepartureCheck {
     }
 
     /// The number of further checks that it takes to list the images that this one left out.
-    pub(super) const fn further_lists(&self) -> u64 {
+    pub(super) const fn extra_rounds(&self) -> u64 {
         self.summary.total.saturating_sub(1) / MAX_FOUND as u64
+    }
+
+    /// Adds the images that need any of the parts that `only` the departing site has.
+    fn add(&mut self, batch: ImageBatch, only: &BTreeSet<Digest>) {
+        let sizes: BTreeMap<Digest, u64> = batch.parts().map(|part| (part.digest, part.size)).collect();
+        self.summary.bytes =
+            only.iter().filter_map(|it| sizes.get(it).copied()).fold(self.summary.bytes, u64::saturating_add);
+        for image in batch.images {
+            let lost = image.parts.iter().filter(|part| only.contains(&part.digest));
+            let bytes = lost.map(|part| part.size).reduce(u64::saturating_add);
+            let problem = image.parts.is_empty().then(|| "it has too many parts to be checked".to_owned());
+            if bytes.is_none() && problem.is_none() {
+                continue;
+            }
+            self.summary.total += 1;
+            if self.images.len() < MAX_FOUND {
+                let shown = LastCopy { image: image.name, digest: image.digest, bytes: bytes.unwrap_or(0), problem };
+                self.images.push(EndangeredImage { scope: batch.scope, repository: batch.repository.clone(), shown });
+            }
+        }
     }
 
     pub(super) fn report(self) -> LastCopies {
@@ -83,7 +107,7 @@ impl Placement {
     /// # Errors
     /// [`MeshError`], also if this site could not remove that site, or could not leave.
     pub async fn last_copies(&self, _permit: &AdminPermit, site: Option<&str>) -> Result<LastCopies, MeshError> {
-        Ok(Box::pin(self.check_departure(self.departing_node(site)?)).await?.report())
+        Ok(Box::pin(self.check_departure(self.departing_node(site)?, None)).await?.report())
     }
 
     /// Takes this site out of the mesh, and returns the name of the authority that confirmed it. Without `force`, it has
@@ -110,14 +134,18 @@ impl Placement {
         if force {
             return Ok(());
         }
-        let found = Box::pin(self.check_departure(node)).await?.report();
+        let found = Box::pin(self.check_departure(node, None)).await?.report();
         let advice = if found.reachable { "Run the job hand-over" } else { "Bring it online" };
         found.refusal.map_or(Ok(()), |cause| {
             Err(MeshError::LastCopies(format!("{cause}. {advice} first, or accept the loss with force")))
         })
     }
 
-    pub(super) async fn check_departure(&self, node: NodeKey) -> Result<DepartureCheck, MeshError> {
+    pub(super) async fn check_departure(
+        &self,
+        node: NodeKey,
+        job: Option<&JobHandle>,
+    ) -> Result<DepartureCheck, MeshError> {
         let (site, checked_by) = (self.site.name_of(&node), self.site.name());
         let summary = LastCopies { site, checked_by, reachable: true, ..LastCopies::default() };
         let (mut found, is_here) = (DepartureCheck { summary, images: Vec::new() }, node == self.store.meta().author());
@@ -127,47 +155,54 @@ impl Placement {
         {
             return Ok(found);
         }
-        let (mut survey, mut walk) = (CopySurvey::new(self, Some(node)).await, ImageWalk::default());
+        let mut survey = CopySurvey::new(self, Some(node)).await;
         if !is_here && !Box::pin(self.site.await_records_of(node)).await? {
             survey.offline.insert(node);
         }
         self.model.refresh().await.map_err(|error| MetaError::Engine(error.to_string()))?;
-        let mut unable = BTreeSet::new();
-        while let Some(batch) = Box::pin(walk.next(self)).await.map_err(|error| MetaError::Engine(error.to_string()))? {
-            // The roster knows nothing of a site whose grant has lapsed.
-            if survey.roster.place(&node).is_some() && !survey.roster.may_hold(&node, &batch.scope) {
-                continue;
-            }
-            let only = if self.projects.check_region(&batch.repository).is_ok() {
-                Box::pin(parts_only_at(&mut survey, &batch, node)).await
-            } else {
-                Box::pin(self.unconfirmed_parts(&survey, &batch, is_here, &mut unable)).await
-            };
-            let sizes: BTreeMap<Digest, u64> = batch.parts().map(|part| (part.digest, part.size)).collect();
-            found.summary.bytes =
-                only.iter().filter_map(|it| sizes.get(it).copied()).fold(found.summary.bytes, u64::saturating_add);
-            for image in batch.images {
-                let lost = image.parts.iter().filter(|part| only.contains(&part.digest));
-                let bytes = lost.map(|part| part.size).reduce(u64::saturating_add);
-                let problem = image.parts.is_empty().then(|| "it has too many parts to be checked".to_owned());
-                if bytes.is_none() && problem.is_none() {
-                    continue;
-                }
-                found.summary.total += 1;
-                if found.images.len() < MAX_FOUND {
-                    let shown =
-                        LastCopy { image: image.name, digest: image.digest, bytes: bytes.unwrap_or(0), problem };
-                    found.images.push(EndangeredImage {
-                        scope: batch.scope,
-                        repository: batch.repository.clone(),
-                        shown,
-                    });
-                }
-            }
-        }
+        let walked = Box::pin(self.find_endangered(&mut survey, node, job, &mut found)).await;
+        walked.map_err(|error| MetaError::Engine(error.to_string()))?;
         found.summary.reachable = !survey.offline.remove(&node);
         found.summary.offline = survey.offline_names();
         Ok(found)
+    }
+
+    async fn find_endangered(
+        &self,
+        survey: &mut CopySurvey<'_>,
+        node: NodeKey,
+        job: Option<&JobHandle>,
+        found: &mut DepartureCheck,
+    ) -> Result<(), ArtifactError> {
+        let is_leaving = node == self.store.meta().author();
+        let (mut repositories, mut unable, mut checked) = (RepositoryWalk::default(), BTreeSet::new(), 0);
+        while let Some((project, name)) = repositories.next(self).await? {
+            // The roster knows nothing of a site whose grant has lapsed.
+            let is_excluded = survey.roster.place(&node).is_some() && !survey.roster.may_hold(&node, &project.scope);
+            if is_excluded || (!is_leaving && self.is_fully_stored(&name).await?) {
+                continue;
+            }
+            let mut images = ImageWalk::open(self, project.scope, &name).await?;
+            while let Some(batch) = Box::pin(images.next(self)).await? {
+                let only = if self.projects.check_region(&name).is_ok() {
+                    Box::pin(parts_only_at(survey, &batch, node)).await
+                } else {
+                    Box::pin(self.unconfirmed_parts(survey, &batch, is_leaving, &mut unable)).await
+                };
+                checked += batch.images.len() as u64;
+                if let Some(job) = job {
+                    job.progress(checked, None, "images checked for last copies");
+                }
+                found.add(batch, &only);
+            }
+        }
+        Ok(())
+    }
+
+    async fn is_fully_stored(&self, name: &RepositoryName) -> Result<bool, InternalError> {
+        let (store, name) = (Arc::clone(&self.store), name.clone());
+        let read = move || async move { store.meta().is_fully_stored(&name).await };
+        Ok(self.scope.drive("check the blobs of a repository", read).await??)
     }
 
     /// The parts of the images that no remaining site confirms as whole. This is for a repository that may not be in this

@@ -51,8 +51,8 @@ impl JobKind for HandOverJob {
         let source = placement.departing_node(self.site.as_deref())?;
         let mut run = HandOver { placement, job, source, silent: BTreeSet::new() };
         let (mut handed_over, mut receivers, mut problems) = (0, BTreeSet::new(), BTreeMap::new());
-        let mut check = Box::pin(placement.check_departure(source)).await?;
-        for _ in 0..ROUNDS + check.further_lists() {
+        let mut check = Box::pin(placement.check_departure(source, Some(job))).await?;
+        for _ in 0..ROUNDS + check.extra_rounds() {
             let open = Vec::from_iter(check.images.iter().filter(|it| !problems.contains_key(&it.shown.image)));
             if open.is_empty() || !check.is_reachable() {
                 break;
@@ -72,7 +72,7 @@ impl JobKind for HandOverJob {
                 }
             }
             job.progress(open.len() as u64, Some(open.len() as u64), "images");
-            check = Box::pin(placement.check_departure(source)).await?;
+            check = Box::pin(placement.check_departure(source, Some(job))).await?;
         }
         let mut remaining = check.report();
         for image in &mut remaining.images {

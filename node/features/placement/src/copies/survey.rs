@@ -1,132 +1,27 @@
-//! Walks the images that this site knows, and asks other sites for their parts. State: one walk, one survey.
+//! Asks other sites for the parts of images. State: one survey.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use content::{ArtifactError, ImagePart};
 use mesh::exchange::MAX_ASKED;
 use mesh::member::CandidateGround;
-use model::PlacementRules;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName};
 use site::keep::KeepRequest;
 use site::roster::SiteRoster;
-use storage::error::InternalError;
-use storage::meta::{ArtifactOrder, ListingRange, Page};
 use tokio::sync::mpsc;
 
 use crate::Placement;
 use crate::holders::{ANSWER, has_parts};
-
-/// Repositories that are listed at once.
-const PAGE: usize = 256;
-
-/// Manifests of one repository that are listed.
-const MAX_MANIFESTS: usize = 1_000_000;
-
-/// A batch ends once its images have this many parts.
-const BATCH_PARTS: usize = 4096;
+use crate::walk::ImageBatch;
 
 /// Sites that are asked at the same time.
 const AT_ONCE: usize = 16;
 
 /// Most sites that are asked for an image because a policy sends it there.
 const MAX_PLACED: usize = 4;
-
-/// An image with all its platforms and accessories.
-pub(super) struct ListedImage {
-    pub(super) digest: Digest,
-    /// With its first tag, or else with its digest.
-    pub(super) name: String,
-    /// Empty if it has too many.
-    pub(super) parts: Vec<ImagePart>,
-}
-
-/// Some images of one repository.
-pub(super) struct ImageBatch {
-    pub(super) scope: ScopeId,
-    pub(super) repository: RepositoryName,
-    pub(super) images: Vec<ListedImage>,
-}
-
-impl ImageBatch {
-    pub(super) fn parts(&self) -> impl Iterator<Item = &ImagePart> {
-        self.images.iter().flat_map(|image| &image.parts)
-    }
-}
-
-/// A walk over the images that were pushed. Cached content is left out: its upstream has it.
-#[derive(Default)]
-pub(super) struct ImageWalk {
-    repositories: VecDeque<RepositoryName>,
-    after: Option<String>,
-    is_on_last_page: bool,
-    current: Option<(ScopeId, RepositoryName)>,
-    /// The images of the current repository that are still to come, with their names.
-    images: VecDeque<(Digest, String)>,
-    /// Its manifests that no image has included so far. At the end these are referrers whose subject is missing.
-    unreached: BTreeSet<Digest>,
-}
-
-impl ImageWalk {
-    pub(super) async fn next(&mut self, placement: &Placement) -> Result<Option<ImageBatch>, ArtifactError> {
-        while self.images.is_empty() && self.unreached.is_empty() {
-            if !self.next_repository(placement).await? {
-                return Ok(None);
-            }
-        }
-        let Some((scope, repository)) = self.current.clone() else { return Ok(None) };
-        let (mut images, mut size, all_platforms) = (Vec::new(), 0, BTreeSet::new());
-        while size < BATCH_PARTS {
-            let by_digest = |digest| (digest, format!("{repository}@{digest}"));
-            let next = self.images.pop_front().or_else(|| self.unreached.first().copied().map(by_digest));
-            let Some((digest, name)) = next else { break };
-            self.unreached.remove(&digest);
-            let parts = match placement.content.image_parts(&repository, digest, &all_platforms).await {
-                // Deleted since it was listed.
-                Ok(found) if found.parts.is_empty() => continue,
-                Ok(found) => found.parts,
-                Err(ArtifactError::TooMany { .. }) => Vec::new(),
-                Err(error) => return Err(error),
-            };
-            for part in &parts {
-                self.unreached.remove(&part.digest);
-            }
-            size += parts.len().max(1);
-            images.push(ListedImage { digest, name, parts });
-        }
-        Ok(Some(ImageBatch { scope, repository, images }))
-    }
-
-    /// Lists the images of the next repository. Returns whether there was one.
-    async fn next_repository(&mut self, placement: &Placement) -> Result<bool, ArtifactError> {
-        base::workers::yield_now().await;
-        if self.repositories.is_empty() && !self.is_on_last_page {
-            let page = placement.store.meta().repositories(Page { after: self.after.take(), limit: PAGE }).await;
-            let page = page.map_err(InternalError::from)?;
-            (self.after, self.is_on_last_page) = (page.items.last().map(ToString::to_string), !page.more);
-            self.repositories = page.items.into();
-        }
-        let Some(name) = self.repositories.pop_front() else { return Ok(false) };
-        let project = placement.model.read(|snapshot| snapshot.project(&name.project()).cloned());
-        if let Some(project) = project {
-            let all = ListingRange { offset: 0, limit: MAX_MANIFESTS };
-            let all = placement.store.meta().artifacts(&name, ArtifactOrder::Digest, all).await;
-            let all = all.map_err(InternalError::from)?.into_iter().flat_map(|page| page.items);
-            self.unreached = all.map(|view| view.digest).collect();
-            let inventory = Box::pin(placement.inventory(&PlacementRules::default(), &name)).await?;
-            for image in inventory.images {
-                let reference =
-                    image.tags.first().map_or_else(|| format!("@{}", image.digest), |tag| format!(":{tag}"));
-                self.images.push_back((image.digest, format!("{name}{reference}")));
-            }
-            self.current = Some((project.scope, name));
-        }
-        Ok(true)
-    }
-}
 
 /// The queries to other sites during one walk.
 pub(super) struct CopySurvey<'a> {
@@ -199,7 +94,7 @@ impl<'a> CopySurvey<'a> {
         wanted: &BTreeMap<Digest, usize>,
     ) -> BTreeMap<NodeKey, BTreeSet<Digest>> {
         let mut likely = BTreeMap::<NodeKey, BTreeSet<Digest>>::new();
-        let Some(member) = self.placement.site.member() else { return likely };
+        let Some(member) = self.placement.site.member().filter(|_| !wanted.is_empty()) else { return likely };
         let authorities: Vec<NodeKey> = holders.iter().copied().filter(|peer| self.roster.administers(peer)).collect();
         let subject = Some((batch.repository.clone(), self.offline.len()));
         if self.placed_for != subject {

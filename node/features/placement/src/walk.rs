@@ -1,0 +1,127 @@
+//! Walks over this site's repositories, and over the images of one. Cached content is left out: its upstream has it.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use content::{ArtifactError, ImagePart};
+use model::{PlacementRules, ProjectEntry};
+use protocol::record::ScopeId;
+use protocol::{Digest, RepositoryName};
+use storage::error::InternalError;
+use storage::meta::{ArtifactOrder, ListingRange, Page};
+
+use crate::Placement;
+
+/// Repositories that are listed at once.
+const PAGE: usize = 256;
+
+/// Manifests of one repository that are listed.
+const MAX_MANIFESTS: usize = 1_000_000;
+
+/// A batch ends once its images have this many parts.
+const BATCH_PARTS: usize = 4096;
+
+/// A walk over all repositories, by name.
+#[derive(Default)]
+pub(super) struct RepositoryWalk {
+    page: VecDeque<RepositoryName>,
+    after: Option<String>,
+    is_on_last_page: bool,
+}
+
+impl RepositoryWalk {
+    pub(super) async fn next(
+        &mut self,
+        placement: &Placement,
+    ) -> Result<Option<(Arc<ProjectEntry>, RepositoryName)>, InternalError> {
+        loop {
+            base::workers::yield_now().await;
+            if self.page.is_empty() && !self.is_on_last_page {
+                let page = placement.store.meta().repositories(Page { after: self.after.take(), limit: PAGE }).await?;
+                (self.after, self.is_on_last_page) = (page.items.last().map(ToString::to_string), !page.more);
+                self.page = page.items.into();
+            }
+            let Some(name) = self.page.pop_front() else { return Ok(None) };
+            if let Some(project) = placement.model.read(|snapshot| snapshot.project(&name.project()).cloned()) {
+                return Ok(Some((project, name)));
+            }
+        }
+    }
+}
+
+/// An image with all its platforms and accessories.
+pub(super) struct ListedImage {
+    pub(super) digest: Digest,
+    /// With its first tag, or else with its digest.
+    pub(super) name: String,
+    /// Empty if it has too many.
+    pub(super) parts: Vec<ImagePart>,
+}
+
+/// Some images of one repository.
+pub(super) struct ImageBatch {
+    pub(super) scope: ScopeId,
+    pub(super) repository: RepositoryName,
+    pub(super) images: Vec<ListedImage>,
+}
+
+impl ImageBatch {
+    pub(super) fn parts(&self) -> impl Iterator<Item = &ImagePart> {
+        self.images.iter().flat_map(|image| &image.parts)
+    }
+}
+
+/// A walk over the images of one repository.
+pub(super) struct ImageWalk {
+    scope: ScopeId,
+    repository: RepositoryName,
+    /// The images that are still to come, with their names.
+    images: VecDeque<(Digest, String)>,
+    /// The manifests that no image has included so far. At the end these are referrers whose subject is missing.
+    unreached: BTreeSet<Digest>,
+}
+
+impl ImageWalk {
+    pub(super) async fn open(
+        placement: &Placement,
+        scope: ScopeId,
+        name: &RepositoryName,
+    ) -> Result<Self, ArtifactError> {
+        let all = ListingRange { offset: 0, limit: MAX_MANIFESTS };
+        let all = placement.store.meta().artifacts(name, ArtifactOrder::Digest, all).await;
+        let all = all.map_err(InternalError::from)?.into_iter().flat_map(|page| page.items);
+        let (unreached, mut images) = (all.map(|view| view.digest).collect(), VecDeque::new());
+        for image in Box::pin(placement.inventory(&PlacementRules::default(), name)).await?.images {
+            let reference = image.tags.first().map_or_else(|| format!("@{}", image.digest), |tag| format!(":{tag}"));
+            images.push_back((image.digest, format!("{name}{reference}")));
+        }
+        Ok(Self { scope, repository: name.clone(), images, unreached })
+    }
+
+    pub(super) async fn next(&mut self, placement: &Placement) -> Result<Option<ImageBatch>, ArtifactError> {
+        if self.images.is_empty() && self.unreached.is_empty() {
+            return Ok(None);
+        }
+        let (scope, repository) = (self.scope, self.repository.clone());
+        let (mut images, mut size, all_platforms) = (Vec::new(), 0, BTreeSet::new());
+        while size < BATCH_PARTS {
+            let by_digest = |digest| (digest, format!("{repository}@{digest}"));
+            let next = self.images.pop_front().or_else(|| self.unreached.first().copied().map(by_digest));
+            let Some((digest, name)) = next else { break };
+            self.unreached.remove(&digest);
+            let parts = match placement.content.image_parts(&repository, digest, &all_platforms).await {
+                // Deleted since it was listed.
+                Ok(found) if found.parts.is_empty() => continue,
+                Ok(found) => found.parts,
+                Err(ArtifactError::TooMany { .. }) => Vec::new(),
+                Err(error) => return Err(error),
+            };
+            for part in &parts {
+                self.unreached.remove(&part.digest);
+            }
+            size += parts.len().max(1);
+            images.push(ListedImage { digest, name, parts });
+        }
+        Ok(Some(ImageBatch { scope, repository, images }))
+    }
+}
