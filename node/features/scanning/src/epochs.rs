@@ -8,7 +8,7 @@ use gates::epoch_topic;
 use protocol::identity::NodeKey;
 use protocol::record::governed::{ScanEpoch, ScanVerdict};
 use protocol::record::value::Value;
-use protocol::record::{HybridTime, RecordId, RecordKind, ScopeId};
+use protocol::record::{HybridTime, RecordId, RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
 use protocol::{Digest, Timestamp};
 use scanners::{DatabaseKind, ScannerName};
@@ -198,9 +198,16 @@ impl Scanning {
 
     /// The images of a project that have or once had a verdict.
     pub(super) async fn images_with_verdicts(&self, scope: ScopeId) -> Result<BTreeSet<ScanTarget>, MetaError> {
-        let topics = self.topics_since(scope, RecordKind::VERDICT, Timestamp(0)).await?.into_iter();
-        let images = topics.filter_map(|topic| topic.key.as_manifest());
-        Ok(images.map(|(repository, digest)| ScanTarget { scope, repository, digest }).collect())
+        let (kind, mut images) = (RecordKind::VERDICT, BTreeSet::new());
+        let mut after = Topic { scope, kind, key: RecordKey::single() };
+        loop {
+            let mut topics = self.store.meta().topics_of_kind(kind, Some(&after), PAGE).await?;
+            let own = topics.iter().filter(|topic| topic.scope == scope).filter_map(|topic| topic.key.as_manifest());
+            images.extend(own.map(|(repository, digest)| ScanTarget { scope, repository, digest }));
+            let Some(last) = topics.pop().filter(|last| last.scope == scope) else { return Ok(images) };
+            after = last;
+            yield_now().await;
+        }
     }
 
     /// The topics of one kind in a project that have a record from this time on.

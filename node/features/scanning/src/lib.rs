@@ -21,6 +21,7 @@ mod scan_all;
 mod scanner_kind;
 mod settings;
 mod sweep;
+mod walk;
 mod work_queue;
 mod worker;
 

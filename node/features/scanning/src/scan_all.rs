@@ -7,7 +7,6 @@ use std::time::Duration;
 use api_types::jobs::{JobInfo, JobParameters, JobRequest, JobState, JobTrigger};
 use api_types::scanning::{ScanAllMetrics, ScanPhase};
 use auth::policy::SystemPermit;
-use base::workers::yield_now;
 use jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, StoredSchedule};
 use protocol::{ProjectName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -18,6 +17,7 @@ use storage::meta::Operation;
 use crate::engine::{ScanFailure, ScanWants};
 use crate::requests::ScanRefusal;
 use crate::settings::{Engine, ScanObstacle, ScanSettings};
+use crate::walk::ManifestWalk;
 use crate::work_queue::{Queued, ScanOrder, Urgency};
 use crate::{ScanTarget, Scanning, failure};
 
@@ -50,24 +50,17 @@ impl JobKind for ScanAllJob {
 
     async fn run(&self, scanning: &Scanning, job: &JobHandle) -> Result<ScanTally, ScanFailure> {
         let (mut work, mut tally) = (Vec::new(), ScanTally::default());
+        // The images are counted first and listed again while they are scanned, so that memory does not grow with them.
         for (scan_settings, engine) in scanning.scannable_projects(self.project.as_ref()).await? {
-            let mut images = Vec::new();
-            for image in scanning.manifests_of_project(scan_settings.scope).await.map_err(failure)? {
-                yield_now().await;
-                if job.should_stop() {
-                    return Ok(tally);
-                }
-                if scanning.projects.check_region(&image.repository).is_ok()
-                    && scanning.seems_an_image(&image).await.map_err(failure)?
-                {
-                    images.push(image);
-                    job.progress(0, Some(tally.images + images.len() as u64), "images");
-                }
+            let (mut manifests, mut counted) = (ManifestWalk::new(scanning, scan_settings.scope), 0);
+            while scanning.next_image(&mut manifests, job).await?.is_some() {
+                counted += 1;
+                job.progress(0, Some(tally.images + counted), "images");
             }
-            tally.images += images.len() as u64;
-            work.push((scan_settings, engine, images));
+            tally.images += counted;
+            work.push((scan_settings, engine, counted));
         }
-        for (scan_settings, engine, images) in work {
+        for (scan_settings, engine, counted) in work {
             let (began, is_adapter) = (scanning.clock.now(), matches!(engine, Engine::Adapter(_)));
             let order = ScanOrder {
                 wants: ScanWants { report: true, ..scan_settings.wants },
@@ -75,7 +68,8 @@ impl JobKind for ScanAllJob {
                 is_requested: true,
                 epoch_follows: is_adapter,
             };
-            let scanned = scanning.scan_in_turn(images, order, job, &mut tally).await?;
+            let manifests = ManifestWalk::new(scanning, scan_settings.scope);
+            let scanned = Box::pin(scanning.scan_in_turn((manifests, counted), order, job, &mut tally)).await?;
             // Trivy's epochs are written by `rematch`.
             if is_adapter {
                 scanning.state_adapter_epoch(&scanned, began).await?;
@@ -112,16 +106,35 @@ impl Scanning {
         obstacle.filter(|_| able.is_empty()).map_or(Ok(able), Err)
     }
 
-    /// Scans images a few at a time, so that other scans can interleave. Returns those that were scanned.
+    /// The next image that this site may scan; `None` at the end, and once the job has to stop.
+    async fn next_image(
+        &self,
+        manifests: &mut ManifestWalk<'_>,
+        job: &JobHandle,
+    ) -> Result<Option<ScanTarget>, ScanFailure> {
+        while !job.should_stop()
+            && let Some(image) = manifests.next().await.map_err(failure)?
+        {
+            if self.projects.check_region(&image.repository).is_ok()
+                && Box::pin(self.seems_an_image(&image)).await.map_err(failure)?
+            {
+                return Ok(Some(image));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Scans images a few at a time, so that other scans can interleave. `tally` includes `counted` images for the walk,
+    /// and is corrected by pushes and deletes since. Returns those that were scanned, if an epoch follows.
     async fn scan_in_turn(
         &self,
-        images: Vec<ScanTarget>,
+        (mut manifests, mut counted): (ManifestWalk<'_>, u64),
         order: ScanOrder,
         job: &JobHandle,
         tally: &mut ScanTally,
     ) -> Result<BTreeSet<ScanTarget>, ScanFailure> {
         let (at_once, mut ended) = (self.scan_setup()?.config.at_once as usize, self.state.ended.subscribe());
-        let (mut images, mut open, mut scanned) = (images.into_iter(), VecDeque::new(), BTreeSet::new());
+        let (mut open, mut scanned) = (VecDeque::new(), BTreeSet::new());
         loop {
             *self.state.tally.lock() = Some((job.info().number, *tally));
             job.progress(tally.succeeded + tally.failed + tally.stopped, Some(tally.images), "images");
@@ -131,13 +144,22 @@ impl Scanning {
                 }
                 return Ok(scanned);
             }
-            for image in images.by_ref().take(at_once - open.len()) {
+            while open.len() < at_once
+                && let Some(image) = self.next_image(&mut manifests, job).await?
+            {
+                tally.images += u64::from(counted == 0);
+                counted = counted.saturating_sub(1);
                 if self.queue_scan(&image, order, Duration::ZERO) == Queued::Full {
                     return Err(failure(ScanRefusal::Full));
                 }
                 open.push_back(image);
             }
-            let Some(image) = open.pop_front() else { return Ok(scanned) };
+            let Some(image) = open.pop_front() else {
+                if !job.should_stop() {
+                    tally.images -= counted;
+                }
+                return Ok(scanned);
+            };
             ended.mark_unchanged();
             let state = self.scan_queue().state(&image).map(|state| (state.phase, state.error.clone()));
             match state {
@@ -150,7 +172,7 @@ impl Scanning {
                 }
                 Some((ScanPhase::Success, _)) => {
                     tally.succeeded += 1;
-                    scanned.insert(image);
+                    scanned.extend(order.epoch_follows.then_some(image));
                 }
                 Some((ScanPhase::Error, cause)) => {
                     tally.failed += 1;

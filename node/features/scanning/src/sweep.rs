@@ -3,21 +3,18 @@
 use std::time::Duration;
 
 use api_types::scanning::ScanPhase;
-use base::workers::yield_now;
 use protocol::record::value::Value;
 use protocol::record::{RecordKind, ScopeId, StoredRecord};
 use protocol::{RepositoryName, Timestamp};
-use storage::meta::{ManifestLocation, MetaError, Page};
+use storage::meta::MetaError;
 
 use crate::content::manifest_topic;
 use crate::engine::{ScanFailure, ScanWants};
 use crate::evidence::EvidenceKind;
 use crate::settings::ScanSettings;
+use crate::walk::ManifestWalk;
 use crate::work_queue::{Queued, ScanOrder, Urgency};
 use crate::{ScanTarget, Scanning, failure};
-
-/// Names and digests read at once.
-const PAGE: usize = 256;
 
 /// The period during which a tag that another site pulled through a proxy cache triggers a scan.
 const OBSERVED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -110,38 +107,10 @@ impl Scanning {
         self.cache.repositories(&name).into_iter().flat_map(of).collect()
     }
 
-    /// The manifests of a project: pushed at any site, or cached at this one.
-    pub(super) async fn manifests_of_project(&self, scope: ScopeId) -> Result<Vec<ScanTarget>, MetaError> {
-        let (meta, mut found) = (self.store.meta(), self.cached_manifests(scope));
-        let Some(name) = self.model.read(|snapshot| snapshot.project_of(&scope).map(|it| it.name.clone())) else {
-            return Ok(found);
-        };
-        let mut after = Some(format!("{name}/"));
-        while after.is_some() {
-            let page = meta.repositories(Page { after: after.take(), limit: PAGE }).await?;
-            for repository in page.items.iter().filter(|repository| repository.project() == name) {
-                for location in [ManifestLocation::Stored, ManifestLocation::Remote] {
-                    let mut last = None;
-                    loop {
-                        yield_now().await;
-                        let digests = meta.manifests_in(repository, location, last, PAGE).await?;
-                        found.extend(digests.items.iter().map(|digest| self.scan_target(scope, repository, digest)));
-                        last = digests.items.last().copied();
-                        if !digests.more {
-                            break;
-                        }
-                    }
-                }
-            }
-            after = page.items.last().filter(|last| page.more && last.project() == name).map(ToString::to_string);
-        }
-        Ok(found)
-    }
-
     /// Considers all images of a project, until the queue is full.
     pub(super) async fn sweep(&self, scan_settings: &ScanSettings) -> Result<(), ScanFailure> {
-        for image in self.manifests_of_project(scan_settings.scope).await.map_err(failure)? {
-            yield_now().await;
+        let mut manifests = ManifestWalk::new(self, scan_settings.scope);
+        while let Some(image) = manifests.next().await.map_err(failure)? {
             if self.consider_scan(scan_settings, &image, Urgency::Background).await? == Queued::Full {
                 return Ok(());
             }

@@ -9,6 +9,7 @@ use crate::meta::{ManifestLocation, MetaStore, PublishManifest};
 
 checks! {
     one_missing_or_damaged_blob_ends_full_storage
+    a_walk_over_a_project_stays_inside_it
 }
 
 /// Holds in any state of a store.
@@ -36,7 +37,13 @@ pub(in crate::meta) async fn agree_with_scans(meta: &MetaStore) {
         let last = meta.last_stored(author).await.unwrap().into_iter().map(|at| (at.incarnation, at.seq));
         assert_eq!(BTreeMap::from_iter(last), BTreeMap::from_iter(scanned.iter().map(|it| (it.0, it.1))));
     }
+    let mut by_project = BTreeMap::<_, Vec<_>>::new();
     for name in meta.repositories(all()).await.unwrap().items {
+        let mut digests = BTreeSet::new();
+        for location in ManifestLocation::BOTH {
+            digests.extend(meta.manifests_in(&name, location, None, 100_000).await.unwrap().items);
+        }
+        by_project.entry(name.project()).or_default().extend(digests.into_iter().map(|it| (name.clone(), it)));
         if !meta.is_fully_stored(&name).await.unwrap() {
             continue;
         }
@@ -46,6 +53,36 @@ pub(in crate::meta) async fn agree_with_scans(meta: &MetaStore) {
                 assert!(meta.blob(&name, &blob).await.unwrap().is_some_and(|row| row.quarantined.is_none()));
             }
         }
+    }
+    for (name, scanned) in by_project {
+        let Some(scope) = meta.scope(&name).await.unwrap() else { continue };
+        let mut walked = Vec::new();
+        loop {
+            let page = meta.project_manifests((scope, &name), walked.last(), 2).await.unwrap();
+            if page.is_empty() {
+                break;
+            }
+            walked.extend(page);
+        }
+        assert_eq!(walked, scanned);
+    }
+}
+
+async fn a_walk_over_a_project_stays_inside_it(site: Site) {
+    for project in ["p", "p-2", "q"] {
+        site.project(project).await;
+        for (path, images) in [("a", 3), ("a/b", 1), ("b", 4)] {
+            for image in 0..images {
+                site.published(manifest(&format!("{project}/{path}"), &format!("image {image}"))).await;
+            }
+        }
+        site.link(&format!("{project}/a-empty"), "blob", 50).await;
+    }
+    agree_with_scans(&site.meta).await;
+    let (p, q) = ("p".parse().unwrap(), "q".parse().unwrap());
+    let scope = site.meta.scope(&p).await.unwrap().unwrap();
+    for (name, limit, count) in [(&p, 99, 8), (&p, 5, 5), (&q, 99, 0)] {
+        assert_eq!(site.meta.project_manifests((scope, name), None, limit).await.unwrap().len(), count);
     }
 }
 

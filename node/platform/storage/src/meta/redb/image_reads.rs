@@ -4,11 +4,12 @@
 use protocol::record::{ScopeId, StoredRecord};
 use protocol::selection::ATTACHMENT_SUFFIXES;
 use protocol::view::{ProjectFacts, Topic};
-use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
+use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
 use super::failure::Failure;
+use super::listing::repository_name;
 use super::records::Library;
-use super::tables::{Kind, View};
+use super::tables::{Kind, StoredRepository, View};
 use super::{MetaStore, records, tables};
 use crate::meta::rows::HeldRow;
 use crate::meta::{ManifestLocation, MetaFuture, Page};
@@ -45,6 +46,35 @@ impl MetaStore {
             let Some(at) = view.named(name)? else { return Ok(Vec::new()) };
             let page = view.listed_page(&at, &ManifestLocation::BOTH, (after, limit), |_, _| Ok(true))?;
             Ok(page.items.into_iter().map(|(digest, row)| (digest, row.pulled)).collect())
+        })
+    }
+
+    /// A page of a project's manifests, stored or remote, by repository and digest. Empty once the project has lost its
+    /// name, so a long walk never enters a successor's repositories.
+    pub fn project_manifests(
+        &self,
+        (scope, name): (ScopeId, &ProjectName),
+        after: Option<&(RepositoryName, Digest)>,
+        limit: usize,
+    ) -> MetaFuture<'static, Vec<(RepositoryName, Digest)>> {
+        self.read(|view| {
+            let (own, mut found) = (view.project_number(&scope)?, Vec::new());
+            let Some(project) = view.project_named(name)?.filter(|it| Some(*it) == own) else { return Ok(found) };
+            let mut add = |name: RepositoryName, after: Option<&Digest>| -> Result<bool, Failure> {
+                let at = StoredRepository { project, name };
+                let page =
+                    view.listed_page(&at, &ManifestLocation::BOTH, (after, limit - found.len()), |_, _| Ok(true));
+                found.extend(page?.items.into_iter().map(|(digest, _)| (at.name.clone(), digest)));
+                Ok(found.len() < limit)
+            };
+            if after.map_or(Ok(true), |(name, digest)| add(name.clone(), Some(digest)))? {
+                let (names, prefix) = (view.named_repositories()?, format!("{name}/"));
+                names.scan(prefix.as_bytes(), after.map(|(name, _)| name.path().as_bytes()), |path, _| {
+                    let key = tables::join(&[prefix.as_bytes(), path]);
+                    add(repository_name(&key).map_err(|why| names.damaged(&key, &why))?, None)
+                })?;
+            }
+            Ok(found)
         })
     }
 
