@@ -115,6 +115,8 @@ fn run(mut plan: Plan) -> io::Result<ExitCode> {
         if let Some(page) = &page {
             page.record(&section)?;
         }
+        // Last, because millions of files take long to remove.
+        fs::remove_dir_all(&ground.dir)?;
     }
     dir.close().map(|()| code)
 }
@@ -128,5 +130,5 @@ fn measure(entry: &Entry, ground: &Ground, plan: &Plan, report: &mut Report) -> 
     }
     // The test kit fails by panicking.
     let outcome = catch_unwind(AssertUnwindSafe(|| (entry.measure)(ground, plan, report)));
-    outcome.unwrap_or_else(|_| Err(io::Error::other("see the error output"))).and(fs::remove_dir_all(&ground.dir))
+    outcome.unwrap_or_else(|_| Err(io::Error::other("see the error output")))
 }

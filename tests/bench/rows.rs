@@ -160,7 +160,7 @@ pub(crate) const ROWS: &[Entry] = &[
         row: Row::Scale,
         name: "scale",
         measure: scale::alone,
-        disk: |plan| plan.records * 42_000,
+        disk: |plan| plan.records * 18_000,
         method: "Three nodes that are filled in bulk, each with ten times the manifests of the one before: a tenth \
                  in one repository, the rest in repositories of 100. Each has twelve projects, and an audit entry for \
                  each manifest. Each plan and job gets a restarted node. Those that can be repeated are, until they \
@@ -171,14 +171,13 @@ pub(crate) const ROWS: &[Entry] = &[
         row: Row::ScaleMesh,
         name: "scale-mesh",
         measure: scale::connected,
-        disk: |plan| plan.records * 24_000,
-        method: "The nodes of `scale`, with Trivy, an outside registry, a second site and SeaweedFS on the same \
-                 machine. Each job runs once. The policy, the rule and the import cover the largest repository. Jobs \
+        disk: |plan| plan.records * 52_000,
+        method: "The nodes of `scale`, with a backup folder, Trivy, an outside registry, a second site and SeaweedFS \
+                 on the same machine. The policy, the rule and the import cover the largest repository. Jobs \
                  with a time for an item are stopped five turns (10 s) after their first progress; `rematch` and \
-                 `move-to-disk` get what such a job left. One image in 500 is handed over. \
-                 Memory is the sum of both nodes, which are \
-                 not restarted between jobs. Then come the lists, and the views of the console, which are found by \
-                 their links and loaded in up to three rounds. Needs root.",
+                 `move-to-disk` get what such a job left. One image in 500 is handed over. Memory is the sum of both \
+                 nodes, which are not restarted between jobs. Then come the lists, and the views of the console, \
+                 which are found by their links and loaded in up to three rounds. Needs root.",
     },
     Entry {
         row: Row::Memory,

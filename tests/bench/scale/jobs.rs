@@ -50,8 +50,15 @@ pub(super) const LOCAL: &[Work] = &[
     repeated("delete-untagged", |at| at.node.job("delete-untagged", &json!({ "older_than": "1d" })).map(|_| None)),
     repeated("scrub", |at| expect(&at.node.job("scrub", &json!({}))?, "blobs", at.manifests)),
     repeated("snapshot, the first", first_snapshot),
-    repeated("back-up into a file", |at| at.node.command("backup node.backup --yes")),
-    once("restore from a file", |at| at.node.command("restore node.backup --data from-file")),
+    repeated("back-up into a file", back_up),
+    once(RETENTION, |at| retention(at, "deep", false, at.tenths(1) - 10)),
+    once("gc, after it", |at| expect(&at.node.job("gc", &json!({ "now": true }))?, "freed", at.tenths(1) - 10)),
+];
+
+/// Work with a backup, and the purge of what it has saved.
+pub(super) const BACKUPS: &[Work] = &[
+    once("restore from a file", |at| at.node.command("restore node.backup --data from-file"))
+        .after(|at| back_up(at).map(drop)),
     once("backup, the first", |at| expect(&at.node.job("backup", &json!({}))?, "new_blobs", at.manifests))
         .after(|at| fs::write(at.node.home().join("node.backup"), [])),
     repeated("backup, the next", |at| expect(&at.node.job("backup", &json!({}))?, "blobs", at.manifests)),
@@ -60,8 +67,6 @@ pub(super) const LOCAL: &[Work] = &[
         let parameters = json!({ "audit_retention_hour": 11, "include_event_types": "push" });
         expect(&at.node.job("audit-purge", &parameters)?, "purged", at.tenths(5))
     }),
-    once(RETENTION, |at| retention(at, "deep", false, at.tenths(1) - 10)),
-    once("gc, after it", |at| expect(&at.node.job("gc", &json!({ "now": true }))?, "freed", at.tenths(1) - 10)),
 ];
 
 /// Work with a scanner, an outside registry or a second site.
@@ -124,6 +129,10 @@ fn first_snapshot(at: &Site<'_>) -> Outcome {
     at.node.job("snapshot", &json!({})).map(|_| None)
 }
 
+fn back_up(at: &Site<'_>) -> Outcome {
+    at.node.command("backup node.backup --yes")
+}
+
 fn push_database(node: &Node<'_>, which: &str) -> io::Result<()> {
     let mut push = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("scanning/push"));
     node.execute(push.args([&node.url(), which, DATABASE]).env("LOGIN", format!("admin:{PASSWORD}"))).map(drop)
@@ -171,7 +180,7 @@ mod tests {
         let kinds = Vec::from_iter(cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)));
         assert!(kinds.contains(&"scrub"), "{kinds:?}");
         for kind in kinds {
-            let mut all = [LOCAL, CONNECTED, MOVES].into_iter().flatten();
+            let mut all = [LOCAL, BACKUPS, CONNECTED, MOVES].into_iter().flatten();
             assert!(all.any(|work| work.name.split(',').next() == Some(kind)), "{kind} has no entry");
         }
     }

@@ -117,7 +117,8 @@ pub(crate) fn connected(ground: &Ground, plan: &Plan, report: &mut Report) -> io
             let settings = [("PORTOLAN__STORAGE__BUCKET", &*prefix), ("PORTOLAN__STORAGE__WORKING_COPY", "1MiB")];
             sites.push(Site { restarts: false, bucket: bucket::variant(store, &settings).environment, ..site });
         }
-        let jobs = costs::measure(jobs::CONNECTED, &mut sites, plan, report);
+        let backups = costs::measure(jobs::BACKUPS, &mut sites, plan, report);
+        let jobs = backups.and(costs::measure(jobs::CONNECTED, &mut sites, plan, report));
         let (lists, pages) = (lists::measure(&sites, plan, report), pages::measure(&sites, plan, report));
         jobs.and(lists).and(pages).and(costs::measure(jobs::MOVES, &mut sites, plan, report))
     })

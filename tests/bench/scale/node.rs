@@ -20,7 +20,7 @@ use crate::server::{Ground, Server, Variant};
 const MAX_WAIT: Duration = Duration::from_secs(3600);
 
 /// The time that a node gets to finish its background work, or to start a job.
-const MAX_BUSY: Duration = Duration::from_secs(300);
+const MAX_BUSY: Duration = Duration::from_secs(600);
 
 /// The longest pause between two looks at a job's progress.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
