@@ -140,6 +140,12 @@ fn the_newest_images_of_a_policy_cost_the_same_in_a_larger_repository() {
             () = Box::pin(pages) => {}
             () = Box::pin(edge.services.placement.follow_placement()) => unreachable!(),
         }
+        // The comparison has stopped, and does not answer.
+        ROWS.store(0, Ordering::Relaxed);
+        let page = edge.send("GET", &format!("{PREFIX}/mesh/rollouts"), &basic(), b"").await.json();
+        assert_eq!(page["rollouts"][0]["tag"], format!("v{}", SIZES[1] - 1), "{page}");
+        let rows = ROWS.load(Ordering::Relaxed);
+        assert!(rows < before["rollouts"] + 2 * SIZES[1] as usize, "{before:?}, then {rows}");
     });
 }
 

@@ -95,7 +95,8 @@ impl Placement {
     ) -> Result<RecentRollouts, ArtifactError> {
         self.refresh_reports().await;
         let (view, limit) = (self.content.placement_view().await, query.limit.unwrap_or(RECENT).clamp(1, MAX_RECENT));
-        let is_current = self.catch_up().await;
+        // After a timeout the previous comparison counts: reading a large repository here would take as long as comparing it.
+        self.catch_up().await;
         let (mut names, mut newest) = (self.repositories_by_release(), Vec::new());
         names.retain(|name| {
             query.project.is_none_or(|project| name.project().as_str() == project)
@@ -105,7 +106,7 @@ impl Placement {
             let Some(project) = self.model.read(|snapshot| snapshot.project(&name.project()).cloned()) else {
                 continue;
             };
-            let only = self.newest_selected(name).filter(|_| is_current);
+            let only = self.newest_selected(name);
             let releases = Box::pin(self.releases(&view, &project, name, only.as_deref())).await?;
             newest.extend(releases.into_iter().filter(|it| !it.rules.is_empty()).map(|it| (project.clone(), it)));
             newest.sort_by_key(|(_, release)| Reverse(release.image.pushed));
