@@ -213,6 +213,24 @@ async fn a_pull_counts_when_the_manifest_was_given() {
     }
 }
 
+#[tokio::test]
+async fn a_flush_of_pull_counts_waits_for_the_one_in_flight() {
+    let edge = Edge::start().await;
+    let kind = "application/vnd.oci.image.index.v1+json";
+    let body = format!(r#"{{"schemaVersion":2,"mediaType":"{kind}","manifests":[]}}"#);
+    let header = format!("Content-Type: {kind}\r\n");
+    assert_eq!(edge.admin("PUT", "/v2/a/b/manifests/t", &header, body.as_bytes()).await.status, 201);
+    let name = "a/b".parse().unwrap();
+    for pulls in 1..=20 {
+        assert_eq!(edge.admin("GET", "/v2/a/b/manifests/t", "", b"").await.status, 200);
+        let stored = || async {
+            edge.services.placement.record_pulls().await.unwrap();
+            edge.model.store().meta().repository(&name).await.unwrap().unwrap().pulls
+        };
+        assert_eq!(tokio::join!(stored(), stored()), (pulls, pulls));
+    }
+}
+
 /// BuildKit keeps its cache (`--cache-to type=registry`) as an index of layers.
 #[tokio::test]
 async fn an_index_of_layers_is_taken_when_they_are_here_and_keeps_them() {

@@ -73,6 +73,8 @@ pub(super) struct SyncState {
     answered: watch::Sender<u64>,
     /// Held while a start is stored.
     starting: tokio::sync::Mutex<()>,
+    /// Held while pull counts are stored: they are then neither in the registry's log nor in the store.
+    storing_pulls: tokio::sync::Mutex<()>,
 }
 
 impl Placement {
@@ -115,8 +117,10 @@ impl Placement {
         }
     }
 
-    /// Stores the pull counts, and schedules a new comparison of the pulled repositories.
+    /// Stores the pull counts, and schedules a new comparison of the pulled repositories. On return this holds for all
+    /// earlier pulls, also those that a concurrent call has taken. Status, pruning and retention rely on that.
     pub async fn record_pulls(&self) -> Result<(), InternalError> {
+        let _storing = self.sync.storing_pulls.lock().await;
         let repositories = self.registry.flush_pull_counts().await?;
         if !repositories.is_empty() && self.model.placement_rules().all().any(|(_, rule)| rule.depends_on_pulls()) {
             self.sync.touched.lock().extend(repositories);
