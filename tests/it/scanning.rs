@@ -217,6 +217,44 @@ fn a_scan_ends_when_it_is_stopped_or_too_slow_and_is_made_up_for_after_kill_9() 
 }
 
 #[test]
+fn scan_all_reaches_later_pages_and_corrects_its_total_after_pushes_and_deletes() {
+    if !tools::present(&["trivy"]) {
+        return;
+    }
+    let trivy = WatchedTrivy::new();
+    let node = TestNode::with(with_scanner(Setup::default(), &trivy.program()));
+    let web = node.admin();
+    with_database(&node);
+    scanning::push(&node, "clean", "library/app:1");
+    // More than a page of manifests that are no images lies between the first image and the others.
+    for n in 0..300 {
+        let mut index = push::index(&[]);
+        index["annotations"] = json!({ "n": n.to_string() });
+        push::manifest(&web, "library/filler", &n.to_string(), index.to_string().as_bytes()).expect(201);
+    }
+    scanning::push(&node, "vulnerable", "library/old:1");
+
+    let metrics = || web.get("/api/v2.0/scans/all/metrics").expect(200).json();
+    let scan_all = |counted: u64, meanwhile: &dyn Fn()| {
+        let read = trivy.calls("image").len();
+        trivy.hold(true);
+        web.post_json("/api/v2.0/system/scanAll/schedule", &json!({ "schedule": { "type": "Manual" } })).expect(201);
+        trivy.until_reading(read + 1);
+        assert_eq!(metrics()["total"], counted);
+        meanwhile();
+        trivy.hold(false);
+        wait::until("the end of the job", SOON, || Some(metrics()).filter(|it| it["ongoing"] == false))
+    };
+    let ended = scan_all(2, &|| drop(scanning::push(&node, "debian", "library/new:1")));
+    assert!(ended["total"] == 3 && ended["metrics"] == json!({ "Success": 3 }), "{ended}");
+    let delete = |name| {
+        drop(web.send("DELETE", &format!("/api/v2.0/projects/library/repositories/{name}"), &[], b"").expect(200))
+    };
+    let ended = scan_all(3, &|| ["old", "new"].into_iter().for_each(delete));
+    assert!(ended["total"] == 1 && ended["metrics"] == json!({ "Success": 1 }), "{ended}");
+}
+
+#[test]
 fn every_platform_of_an_index_is_scanned_and_a_full_project_still_gets_verdicts() {
     if !tools::present(&["trivy", "python3"]) {
         return;
