@@ -173,11 +173,11 @@ pub(crate) const ROWS: &[Entry] = &[
         measure: scale::connected,
         disk: |plan| plan.records * 52_000,
         method: "The nodes of `scale`, with a backup folder, Trivy, an outside registry, a second site and SeaweedFS \
-                 on the same machine. The policy, the rule and the import cover the largest repository. Jobs \
-                 with a time for an item are stopped five turns (10 s) after their first progress; `rematch` and \
-                 `move-to-disk` get what such a job left. One image in 500 is handed over. Memory is the sum of both \
-                 nodes, which are not restarted between jobs. Then come the lists, and the views of the console, \
-                 which are found by their links and loaded in up to three rounds. Needs root.",
+                 on the same machine. The policy, the rule and the import cover the largest repository; a small \
+                 import comes first. Jobs with a time for an item are stopped five turns (10 s) after their first \
+                 progress; `rematch` and `move-to-disk` get what such a job left. One image in 500 is handed over. \
+                 Memory is the sum of both nodes, which are not restarted between jobs. Then come the lists, and the \
+                 views of the console, which are found by their links and loaded in up to three rounds. Needs root.",
     },
     Entry {
         row: Row::Memory,

@@ -97,7 +97,7 @@ pub(super) const CONNECTED: &[Work] = &[
         expect(&shop.result(&shop.current_job("replicate")?)?, "images", at.tenths(1))
     }),
     once("rebuild", |at| expect(&at.other()?.job("rebuild", &json!({}))?, "images", at.tenths(1))),
-    once("import", import),
+    once("import", import).after(first_import),
     once("hand-over", |at| {
         expect(&at.node.job("hand-over", &json!({ "site": "shop" }))?, "handed_over", at.manifests / 500)
     })
@@ -160,11 +160,21 @@ fn add_second_site(at: &mut Site<'_>) -> io::Result<()> {
     at.add_other("shop", &[("MESH__JOIN", token), ("MESH__LISTEN", &address)]).map(drop)
 }
 
+/// A site's first import raises the format level that it states. On that change of trust every site compares all its
+/// images with the policies once, which a short sample would count as the cost of each image.
+fn first_import(at: &mut Site<'_>) -> io::Result<()> {
+    let shop = at.other()?;
+    shop.command(&format!("import registry {} --repository wide/app-0 --to p1", at.node.url()))?;
+    shop.wait_until_idle()?;
+    at.node.wait_until_idle()
+}
+
 fn import(at: &Site<'_>) -> Outcome {
     let (shop, line) = (at.other()?, format!("import registry {} --repository deep/app --to p0", at.node.url()));
     std::thread::scope(|threads| {
         // It fails when its job is stopped.
         threads.spawn(|| shop.command(&line));
+        Node::poll(|| Ok(shop.get("/mesh/jobs?kind=import")?.get(1).map(drop)))?;
         shop.sample(&shop.current_job("import")?, Some(shop))
     })
 }
