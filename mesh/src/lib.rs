@@ -30,5 +30,5 @@ mod tasks;
 #[cfg(test)]
 mod test_support;
 
-pub use endpoint::socket::tcp_controller;
+pub use endpoint::socket::{connect as connect_tcp, tcp_controller};
 pub use rate_limit::RateLimit;

@@ -12,6 +12,7 @@ mod last_copy;
 mod limits;
 mod migration;
 mod monitoring;
+mod names;
 mod offline_sites;
 mod on_demand;
 mod outage;

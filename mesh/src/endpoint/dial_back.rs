@@ -10,7 +10,7 @@ use rustls_pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
 use super::dial::NAME;
-use super::{Endpoint, PeerAddress};
+use super::{Endpoint, PeerAddress, socket};
 use crate::certificate::ExpectedPeer;
 use crate::link::Lane;
 
@@ -22,10 +22,14 @@ impl Endpoint {
             PeerAddress::Quic(address) => {
                 let any: IpAddr =
                     if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-                let socket = UdpSocket::bind(SocketAddr::new(any, 0)).ok()?;
-                let endpoint =
-                    quinn::Endpoint::new(quinn::EndpointConfig::default(), None, socket, Arc::new(TokioRuntime))
-                        .ok()?;
+                let socket = UdpSocket::bind(SocketAddr::new(any, 0)).and_then(socket::counted).ok()?;
+                let endpoint = quinn::Endpoint::new_with_abstract_socket(
+                    quinn::EndpointConfig::default(),
+                    None,
+                    socket,
+                    Arc::new(TokioRuntime),
+                )
+                .ok()?;
                 let config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).ok()?));
                 endpoint.connect_with(config, address, NAME).ok()?.await.ok().map(drop)
             }

@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use metering::{CountedStream, Meter};
 use protocol::io::Sleep;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{Accept, StartHandshake, TlsAcceptor, TlsStream};
@@ -22,9 +23,9 @@ impl Endpoint {
     pub fn take_over(&self, begun: Begun) {
         let Ok(remote) = begun.io.peer_addr() else { return };
         let config = self.inner.by_tcp();
-        self.inner.take(remote, || {
+        self.inner.take(remote, |meter| {
             socket::tune(&begun.io).ok()?;
-            Some(begun.into_stream(config))
+            Some(StartHandshake::from_parts(begun.accepted, CountedStream::new(begun.io, meter)).into_stream(config))
         });
     }
 }
@@ -37,20 +38,26 @@ impl Inner {
                 self.setting.clock.sleep(STAGGER).await;
                 continue;
             };
-            self.take(remote, || {
+            self.take(remote, |meter| {
                 socket::tune(&stream).ok()?;
-                Some(TlsAcceptor::from(self.by_tcp()).accept(stream))
+                Some(TlsAcceptor::from(self.by_tcp()).accept(CountedStream::new(stream, meter)))
             });
         }
     }
 
     /// Accepts an inbound connection if a slot is free.
-    fn take(self: &Arc<Self>, remote: SocketAddr, begin: impl FnOnce() -> Option<Accept<TcpStream>>) {
+    fn take(
+        self: &Arc<Self>,
+        remote: SocketAddr,
+        begin: impl FnOnce(Meter) -> Option<Accept<CountedStream<TcpStream>>>,
+    ) {
+        let meter = Meter::site(remote.ip());
+        meter.connection();
         let clock = &self.setting.clock;
         let late = clock.sleep(HELLO_TIME);
         // The TCP handshake has validated its address.
         if let Ok(place) = self.places.arrive(remote.ip(), true, clock.monotonic())
-            && let Some(connecting) = begin()
+            && let Some(connecting) = begin(meter)
         {
             self.tasks.spawn("arrival of a peer", Arc::clone(self).arrive_by_tcp(connecting, remote, place, late));
         }
@@ -58,7 +65,7 @@ impl Inner {
 
     async fn arrive_by_tcp(
         self: Arc<Self>,
-        connecting: Accept<TcpStream>,
+        connecting: Accept<CountedStream<TcpStream>>,
         remote: SocketAddr,
         place: Place,
         mut late: Sleep,

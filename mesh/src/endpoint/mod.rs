@@ -9,11 +9,13 @@
 mod by_tcp;
 mod caps;
 mod circuit;
+mod counted;
 mod dial;
 mod dial_back;
 #[cfg(test)]
 mod hostile;
 mod listener;
+mod probe;
 #[cfg(test)]
 mod punch;
 mod routes;
@@ -42,8 +44,10 @@ use crate::tasks::Tasks;
 use caps::{Pass, Place, Places};
 
 pub use caps::Caps;
+pub(crate) use circuit::Circuit;
 pub use dial::{MAX_TRIED, PeerAddress, PeerAddressError, STAGGER, TCP_AFTER};
 pub use listener::Begun;
+pub(crate) use probe::ProbeKind;
 pub use routes::LOOK_EVERY;
 pub use tunnel::{OpeningTunnel, TuneSocket, TunnelDialer, TunnelStream};
 
@@ -57,7 +61,7 @@ pub const MAX_DIALS: usize = 64;
 pub const JOIN_TIME: Duration = Duration::from_secs(30);
 
 /// The maximum number of admitted peers queued for [`Endpoint::accept`].
-pub const MAX_ARRIVED: usize = 64;
+pub const MAX_ARRIVED: usize = 256;
 
 /// The time [`Endpoint::shut`] waits for peers to be notified.
 pub const FAREWELL_TIME: Duration = Duration::from_secs(3);
@@ -117,6 +121,8 @@ pub struct Endpoint {
 
 struct Inner {
     quic: quinn::Endpoint,
+    /// Weak, so that the port closes with `quic`.
+    socket: std::sync::Weak<counted::CountedSocket>,
     tls: PeerTls,
     /// The TLS configuration for inbound TCP links from any listener, and whether newcomers are accepted.
     by_tcp: Mutex<(Arc<ServerConfig>, bool)>,
@@ -171,9 +177,16 @@ impl Endpoint {
         let mut seed = [0; 32];
         entropy.fill(&mut seed);
         let failed = |error| EndpointError::Socket(config.listen, error);
-        let socket = socket::udp(config.listen).map_err(failed)?;
+        let socket = socket::udp(config.listen).and_then(socket::counted).map_err(failed)?;
+        let for_probes = Arc::downgrade(&socket);
         let runtime = Arc::new(TokioRuntime);
-        let quic = quinn::Endpoint::new(quic::socket(seed)?, Some(server), socket, runtime).map_err(failed)?;
+        let quic = quinn::Endpoint::new_with_abstract_socket(
+            probe::answering(quic::socket(seed)?, secret, seed),
+            Some(server),
+            socket,
+            runtime,
+        )
+        .map_err(failed)?;
         let listener = match config.listen_tcp {
             Some(address) => Some(socket::tcp(address).map_err(|error| EndpointError::Socket(address, error))?),
             None => None,
@@ -182,6 +195,7 @@ impl Endpoint {
         let (limits, tasks) = (config.limits, Tasks::default());
         let inner = Arc::new(Inner {
             quic,
+            socket: for_probes,
             tls,
             by_tcp: Mutex::new((by_tcp, config.newcomers)),
             config,

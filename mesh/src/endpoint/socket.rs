@@ -2,9 +2,13 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::sync::Arc;
 
+use metering::{Meter, SITE_SEGMENT};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+use super::counted::CountedSocket;
 
 /// Connections that wait for the accept loop.
 const BACKLOG: i32 = 256;
@@ -23,9 +27,32 @@ pub(super) fn udp(address: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket.into())
 }
 
+/// Hands a UDP socket to the runtime, and counts its datagrams.
+pub(super) fn counted(socket: UdpSocket) -> io::Result<Arc<CountedSocket>> {
+    CountedSocket::new(socket).map(Arc::new)
+}
+
+/// Dials a site, or a proxy on the way to one, and counts the dial.
+///
+/// # Errors
+/// Any error of the operating system.
+pub async fn connect(to: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    limit_segments(&SockRef::from(&socket));
+    metering::dial(Meter::site, to.ip(), socket.connect(to)).await
+}
+
+/// Keeps packets small, because some paths drop large ones without notice. The SYN tells the other end, so this holds
+/// for both directions and for any listener.
+fn limit_segments(socket: &Socket) {
+    // A kernel without the option still serves every sound path.
+    let _ = socket.set_tcp_mss(SITE_SEGMENT.into());
+}
+
 /// Binds a TCP listener, dual-stack like `udp`.
 pub(super) fn tcp(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = bound(address, Type::STREAM, Protocol::TCP)?;
+    limit_segments(&socket);
     socket.listen(BACKLOG)?;
     socket.set_nonblocking(true)?;
     TcpListener::from_std(socket.into())
@@ -121,6 +148,21 @@ mod tests {
         let later = SocketAddr::from(([192, 0, 2, 7], 0));
         assert_eq!(udp(later).unwrap().local_addr().unwrap().ip(), later.ip());
         assert_eq!(tcp(later).unwrap().local_addr().unwrap().ip(), later.ip());
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn either_end_limits_the_segments_of_both() {
+        let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        for (dialler, listener) in [(true, false), (false, true), (false, false)] {
+            let socket = if listener { tcp(any) } else { TcpListener::bind(any).await }.unwrap();
+            let at = socket.local_addr().unwrap();
+            let dialled = if dialler { connect(at).await } else { TcpStream::connect(at).await }.unwrap();
+            for end in [&dialled, &socket.accept().await.unwrap().0] {
+                let size = SockRef::from(end).tcp_mss().unwrap();
+                assert_eq!(size <= u32::from(SITE_SEGMENT), dialler || listener, "{size}");
+            }
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use metering::{CountedStream, Meter};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -41,7 +42,7 @@ impl Inner {
     /// proxies refuse ports that the firewall allows.
     pub(super) fn tcp_ways(&self, to: SocketAddr) -> impl Iterator<Item = TcpWay<'_>> {
         let direct: OpeningTunnel<'_> = Box::pin(async move {
-            let stream = TcpStream::connect(to).await?;
+            let stream = socket::connect(to).await?;
             socket::tune(&stream)?;
             Ok(Box::new(stream) as Box<dyn TunnelStream>)
         });
@@ -58,13 +59,13 @@ pub(super) struct TcpWay<'a> {
 
 impl TcpWay<'_> {
     pub(super) async fn connect(self) -> io::Result<Dialled> {
-        Ok(Dialled { stream: self.opening.await?, to: self.to })
+        Ok(Dialled { stream: CountedStream::new(self.opening.await?, Meter::site(self.to.ip())), to: self.to })
     }
 }
 
 /// A connection with the peer's address, which the socket of a tunnel does not know.
 pub(super) struct Dialled {
-    stream: Box<dyn TunnelStream>,
+    stream: CountedStream<Box<dyn TunnelStream>>,
     to: SocketAddr,
 }
 

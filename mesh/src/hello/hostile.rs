@@ -90,7 +90,7 @@ async fn sites_of_a_mesh_meet() {
         let (ours, theirs) = (host(network, Versions::OURS, Guards::default()), site(Guards::default()));
         let (ours, theirs) = tokio::join!(soon(ours.greet(near, late())), soon(theirs.receive(far, late())));
         let (ours, theirs) = (ours.unwrap(), theirs.unwrap());
-        assert_eq!((ours.received, ours.version, theirs.version), (Some(PeerReception::Full), 2, 2));
+        assert_eq!((ours.received, ours.version, theirs.version), (Some(PeerReception::Full), 3, 3));
         assert_eq!((theirs.grant, theirs.received), (Some(grant), None));
         assert_eq!(theirs.chain.len(), if under.is_some() { 2 } else { 1 });
         // Now each may begin exchanges.
@@ -98,6 +98,48 @@ async fn sites_of_a_mesh_meet() {
             let _open = soon(one.open(b"question")).await.unwrap();
             assert_eq!(soon(other.accept()).await.unwrap().head, "question");
         }
+    }
+}
+
+/// An admission policy that sends the names that it has, and keeps those that it receives.
+#[derive(Debug)]
+struct Named(TestAdmission, std::sync::Mutex<SiteNames>);
+
+impl Admission for Named {
+    fn mesh(&self) -> MeshId {
+        self.0.mesh()
+    }
+
+    fn chain(&self) -> Vec<StoredRecord> {
+        self.0.chain()
+    }
+
+    fn evaluate(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
+        self.0.evaluate(peer, chain)
+    }
+
+    fn names(&self) -> SiteNames {
+        self.1.lock().unwrap().clone()
+    }
+
+    fn linked(&self, _: &Link, names: SiteNames) {
+        self.1.lock().unwrap().extend(names);
+    }
+}
+
+#[tokio::test]
+async fn names_reach_only_a_dialler_that_can_decode_them() {
+    let names = vec![(secret(SITE).key(), vec!["tcp:hub.example.org:443".to_owned()])];
+    let named = |node, newest, names: SiteNames| {
+        let policy = TestAdmission::new(&MeshOf::root(1), node, &ManualClock::new());
+        let admission = Arc::new(Named(policy.clone(), names.into()));
+        HelloContext { admission, ..host(policy, Versions { oldest: 1, newest }, Guards::default()) }
+    };
+    for (newest, expected) in [(2, Vec::new()), (3, names.clone())] {
+        let (near, far) = links(PEER, SITE, [Guards::default(); 2]);
+        let (leaf, hub) = (named(PEER, newest, Vec::new()), named(SITE, 3, names.clone()));
+        let (met, _kept) = tokio::join!(soon(leaf.greet(near, late())), soon(hub.receive(far, late())));
+        assert_eq!((met.unwrap().version, leaf.admission.names()), (newest, expected));
     }
 }
 

@@ -34,7 +34,13 @@ pub const HEAD: &[u8] = b"hello";
 pub const MAX_HELLO: usize = 64 * 1024;
 
 /// The timeout for admitting a peer, counted from its first datagram.
-pub const HELLO_TIME: Duration = Duration::from_secs(10);
+pub const HELLO_TIME: Duration = protocol::liveness::DIAL_TIMEOUT;
+
+/// The first version whose welcome may carry DNS names.
+const NAMES_VERSION: u16 = 3;
+
+/// The DNS names of some sites, each as `quic:NAME:PORT` or `tcp:NAME:PORT`. They are unchecked hints.
+pub type SiteNames = Vec<(NodeKey, Vec<String>)>;
 
 /// An inclusive range of versions of the protocol that follows the hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,7 +53,7 @@ pub struct Versions {
 
 impl Versions {
     /// The versions that this build supports.
-    pub const OURS: Self = Self { oldest: 1, newest: 2 };
+    pub const OURS: Self = Self { oldest: 1, newest: 3 };
 
     /// Returns the highest version that both support.
     #[must_use]
@@ -71,7 +77,17 @@ struct Introduction {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Message {
     Hello(Introduction),
-    Welcome { by: Introduction, version: u16, received: PeerReception },
+    Welcome {
+        by: Introduction,
+        version: u16,
+        received: PeerReception,
+    },
+    /// The welcome for a fully admitted peer on the control lane, from [`NAMES_VERSION`] on.
+    NamedWelcome {
+        by: Introduction,
+        version: u16,
+        names: SiteNames,
+    },
 }
 
 /// The access that a dialled peer granted to this site.
@@ -109,6 +125,14 @@ pub trait Admission: Debug + std::marker::Send + Sync + 'static {
     /// # Errors
     /// The site could not decide; the peer is rejected.
     fn evaluate(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult>;
+
+    /// The names that a dialling peer is told, so that it finds its way back when addresses change.
+    fn names(&self) -> SiteNames {
+        Vec::new()
+    }
+
+    /// Reports a new link with a fully admitted peer, and the names that the peer sent.
+    fn linked(&self, _link: &Link, _names: SiteNames) {}
 }
 
 /// A peer after mutual admission.
@@ -263,14 +287,16 @@ impl HelloContext {
     async fn dialler(&self, link: &Link) -> Result<Part, HelloError> {
         let (send, recv) = link.open(HEAD).await?;
         say(send, &Message::Hello(self.introduction(link.peer()))).await?;
-        let Message::Welcome { by, version, received } = self.read_message(recv).await? else {
-            return Err(HelloError::Malformed("expected a welcome, received a hello"));
+        let (by, version, received, names) = match self.read_message(recv).await? {
+            Message::Welcome { by, version, received } => (by, version, received, Vec::new()),
+            Message::NamedWelcome { by, version, names } => (by, version, PeerReception::Full, names),
+            Message::Hello(_) => return Err(HelloError::Malformed("expected a welcome, received a hello")),
         };
         let (grant, chain, common) = self.evaluate(link, by).await?;
         if version != common && self.guards.has(Guard::Version) {
             return Err(HelloError::Version);
         }
-        self.admit(link, grant, version);
+        self.admit(link, grant, version, names);
         Ok(Part { grant, received: Some(received), version, chain })
     }
 
@@ -283,9 +309,14 @@ impl HelloContext {
             return Err(HelloError::Malformed("expected a hello, received a welcome"));
         };
         let (grant, chain, version) = self.evaluate(link, by).await?;
-        self.admit(link, grant, version);
+        self.admit(link, grant, version, Vec::new());
         let received = if grant.is_some() { PeerReception::Full } else { PeerReception::RenewOnly };
-        let welcome = Message::Welcome { by: self.introduction(link.peer()), version, received };
+        let by = self.introduction(link.peer());
+        let welcome = if version >= NAMES_VERSION && grant.is_some() && link.lane() == Lane::Control {
+            Message::NamedWelcome { by, version, names: self.admission.names() }
+        } else {
+            Message::Welcome { by, version, received }
+        };
         say(exchange.send, &welcome).await?;
         Ok(Part { grant, received: None, version, chain })
     }
@@ -336,7 +367,10 @@ impl HelloContext {
         }
     }
 
-    fn admit(&self, link: &Link, grant: Option<RecordId>, version: u16) {
+    fn admit(&self, link: &Link, grant: Option<RecordId>, version: u16, names: SiteNames) {
+        if grant.is_some() {
+            self.admission.linked(link, names);
+        }
         link.set_version(version);
         link.admit(&match grant {
             Some(_) if link.lane() == Lane::Blob && link.is_dialled() => self.limits.for_downloads(),

@@ -10,6 +10,7 @@ use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -19,11 +20,14 @@ use h2::server::SendResponse;
 use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
 use http::{Method, Request, Response};
 use protocol::identity::NodeKey;
+use protocol::liveness::TCP_KEEP_ALIVE;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio_rustls::TlsStream;
+use tokio_util::io::InspectReader;
 
+use super::keep_alive::{Due, KeepAlive};
 use super::{
     CloseCode, Facts, Lane, Link, LinkContext, LinkEnd, LinkLimits, LinkTransport, Source, StreamError, Terms, plain,
     stream,
@@ -61,6 +65,14 @@ impl ByteStream for TcpStream {
 
     fn remote(&self) -> Option<SocketAddr> {
         self.peer_addr().ok().map(plain)
+    }
+}
+
+impl<S: ByteStream> ByteStream for metering::CountedStream<S> {
+    const TRANSPORT: LinkTransport = S::TRANSPORT;
+
+    fn remote(&self) -> Option<SocketAddr> {
+        self.get_ref().remote()
     }
 }
 
@@ -258,20 +270,27 @@ fn first_window(setting: &LinkContext) -> u32 {
     if setting.guards.has(Guard::Quiet) { LinkLimits::STRANGER_WINDOW } else { setting.limits.window }
 }
 
+/// Counts the bytes from the peer, because h2 does not report its pings.
+fn counting_reads<S: ByteStream>(tls: TlsStream<S>, terms: &Terms) -> impl AsyncRead + AsyncWrite + Unpin + use<S> {
+    let meter = Arc::clone(&terms.meter);
+    InspectReader::new(tls, move |bytes: &[u8]| {
+        meter.read.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+    })
+}
+
 /// Creates the link on the dialling side.
 pub(crate) async fn dialled(tls: TlsStream<impl ByteStream>, setting: &LinkContext) -> Option<Link> {
     let proven = Proven::of(&tls)?;
-    let limits = setting.limits;
+    let (limits, terms) = (setting.limits, Terms::new(proven.lane, setting));
     let (requests, connection) = h2::client::Builder::new()
         .enable_push(false)
         .initial_window_size(limits.stream_window)
         .initial_connection_window_size(first_window(setting))
         .max_header_list_size(MAX_HEADERS)
         .max_send_buffer_size(SEND_BUFFER)
-        .handshake(tls)
+        .handshake(counting_reads(tls, &terms))
         .await
         .ok()?;
-    let terms = Terms::new(proven.lane, setting);
     let (window, windows) = watch::channel(first_window(setting));
     let (farewell, said) = watch::channel(None);
     let slots = Arc::new(Semaphore::new(0));
@@ -285,7 +304,7 @@ pub(crate) async fn dialled(tls: TlsStream<impl ByteStream>, setting: &LinkConte
 /// Creates the link on the accepting side.
 pub(crate) async fn accepted(tls: TlsStream<impl ByteStream>, setting: &LinkContext) -> Option<Link> {
     let proven = Proven::of(&tls)?;
-    let limits = setting.limits;
+    let (limits, terms) = (setting.limits, Terms::new(proven.lane, setting));
     // Requests, answered calls, and the open `/calls` request.
     let most = limits.streams.saturating_mul(2).saturating_add(1);
     let connection = h2::server::Builder::new()
@@ -294,10 +313,9 @@ pub(crate) async fn accepted(tls: TlsStream<impl ByteStream>, setting: &LinkCont
         .max_concurrent_streams(most)
         .max_header_list_size(MAX_HEADERS)
         .max_send_buffer_size(SEND_BUFFER)
-        .handshake(tls)
+        .handshake(counting_reads(tls, &terms))
         .await
         .ok()?;
-    let terms = Terms::new(proven.lane, setting);
     let (window, windows) = watch::channel(first_window(setting));
     let (farewell, said) = watch::channel(None);
     let slots = Arc::new(Semaphore::new(LinkLimits::STRANGER_STREAMS as usize));
@@ -320,17 +338,31 @@ async fn said(farewell: &mut watch::Receiver<Option<CloseCode>>) -> CloseCode {
     }
 }
 
-/// Pings the peer at each interval, and resolves when it stops responding.
-async fn silence(ping: Option<PingPong>, terms: Terms) {
+/// Pings the peer at each interval, and resolves when it stops responding. After the first ping, which measures the
+/// round trip, a control link pings only a silent peer.
+async fn silence(ping: Option<PingPong>, dialled: bool, terms: Terms) {
     let Some(mut ping) = ping else { return std::future::pending().await };
+    let (mut state, opened) = (KeepAlive::new(terms.limits, dialled), terms.clock.monotonic());
+    terms.clock.sleep(terms.limits.keep_alive).await;
     loop {
-        terms.clock.sleep(terms.limits.keep_alive).await;
         let sent = terms.clock.monotonic();
         tokio::select! {
             pong = ping.ping(Ping::opaque()) => if pong.is_err() { return std::future::pending().await },
             () = terms.clock.sleep(terms.limits.idle) => return,
         }
         terms.meter.record_round_trip(terms.clock.monotonic().saturating_sub(sent));
+        if terms.lane != Lane::Control {
+            terms.clock.sleep(terms.limits.keep_alive).await;
+            continue;
+        }
+        loop {
+            terms.clock.sleep(state.step()).await;
+            let (read, age) =
+                (terms.meter.read.load(Ordering::Relaxed), terms.clock.monotonic().saturating_sub(opened));
+            if state.poll((read, 0), terms.ceiling(TCP_KEEP_ALIVE), age) != Due::Nothing {
+                break;
+            }
+        }
     }
 }
 
@@ -350,13 +382,13 @@ fn reason(code: CloseCode) -> Reason {
 
 /// Drives the dialler's connection until it ends.
 async fn drive(
-    mut connection: h2::client::Connection<TlsStream<impl ByteStream>, Bytes>,
+    mut connection: h2::client::Connection<impl AsyncRead + AsyncWrite + Unpin, Bytes>,
     mut calls: SendStream<Bytes>,
     terms: Terms,
     mut windows: watch::Receiver<u32>,
     mut farewell: watch::Receiver<Option<CloseCode>>,
 ) {
-    let mut silent = Box::pin(silence(connection.ping_pong(), terms.clone()));
+    let mut silent = Box::pin(silence(connection.ping_pong(), true, terms.clone()));
     loop {
         tokio::select! {
             reset = poll_fn(|cx| calls.poll_reset(cx)) => {
@@ -400,11 +432,11 @@ impl Serving {
     /// Drives the connection until it ends.
     async fn serve(
         mut self,
-        mut connection: h2::server::Connection<TlsStream<impl ByteStream>, Bytes>,
+        mut connection: h2::server::Connection<impl AsyncRead + AsyncWrite + Unpin, Bytes>,
         mut windows: watch::Receiver<u32>,
         mut farewell: watch::Receiver<Option<CloseCode>>,
     ) {
-        let mut silent = Box::pin(silence(connection.ping_pong(), self.terms.clone()));
+        let mut silent = Box::pin(silence(connection.ping_pong(), false, self.terms.clone()));
         let end = loop {
             tokio::select! {
                 request = connection.accept() => match request {

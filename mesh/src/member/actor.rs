@@ -13,7 +13,8 @@ use protocol::broadcast::RecordArrival;
 use protocol::cut::CUT_TIME;
 use protocol::holdings::HoldingState;
 use protocol::identity::NodeKey;
-use protocol::overlay::RememberedPeer;
+use protocol::liveness::NatTimeout;
+use protocol::overlay::{RememberedPeer, Role};
 use protocol::presence;
 use protocol::record::{RecordId, ScopeId};
 use protocol::rng::SeededRandom;
@@ -111,6 +112,9 @@ pub(super) struct Actor {
     born: Duration,
     pub(super) serial: u64,
     pub(super) dialling: BTreeMap<NodeKey, u64>,
+    /// The number of probes of each site since its last link.
+    pub(super) probes: BTreeMap<NodeKey, usize>,
+    pub(super) nat_timeout: NatTimeout,
     pub(super) address_book: AddressBook,
     next_remember: Duration,
     remember: bool,
@@ -206,6 +210,8 @@ impl Actor {
             born: now,
             serial: 0,
             dialling: BTreeMap::new(),
+            probes: BTreeMap::new(),
+            nat_timeout: NatTimeout::default(),
             address_book,
             next_remember: now + REMEMBER_SOON,
             remember: false,
@@ -220,6 +226,9 @@ impl Actor {
     /// Runs until its task is cancelled.
     pub(super) async fn run(mut self, mut events: mpsc::Receiver<Event>) {
         let clock = Arc::clone(&self.carrier.clock);
+        for (peer, _) in self.address_book.all() {
+            self.drive(SiteInput::Located { peer, is_nearby: false }, clock.monotonic());
+        }
         loop {
             let now = clock.monotonic();
             let due = self.site.due(now).map_or(self.next_tick, |due| due.min(self.next_tick));
@@ -250,7 +259,7 @@ impl Actor {
     fn tick(&mut self, now: Duration) {
         if now >= self.next_tick {
             self.next_tick = now + TICK;
-            self.linked = if self.conns.is_empty() { self.linked } else { now };
+            self.linked = if self.site.neighbours().next().is_none() { self.linked } else { now };
             // A removal moves a whole rack, so stale records are collected for a tick.
             self.is_refresh_due = !self.stale.is_empty();
             if self.is_refresh_due {
@@ -394,12 +403,18 @@ impl Actor {
                 known.truncate(MAX_TOLD);
                 drop(reply.send(known));
             }
-            Event::Found(peer, serial, addresses) => self.found(peer, serial, addresses, now),
+            Event::Found(peer, serial, attempt, addresses) => self.found(peer, serial, attempt, addresses, now),
+            Event::DialledBack(id, peer, is_reached) if self.is_current(id, &peer) => {
+                self.drive(SiteInput::DialledBack(peer, is_reached), now);
+            }
+            Event::DialBackDue(id, peer) if self.is_current(id, &peer) => self.dial_back(peer, true),
+            Event::DialledBack(..) | Event::DialBackDue(..) => {}
             Event::Seen(by, at) if self.conns.contains_key(&by) => self.mirror.received(by, at),
             Event::Seen(..) => {}
             Event::Near(NearbySite { site, at }) => {
                 if site != self.me && self.roster.place(&site).is_some() {
                     self.address_book.near(site, at, now);
+                    self.drive(SiteInput::Located { peer: site, is_nearby: true }, now);
                 }
             }
             Event::Introduce { peer, site, reply } => drop(reply.send(self.introduce(peer, site, now))),
@@ -426,8 +441,14 @@ impl Actor {
                 let link = self.conns.get(&peer).map(|conn| conn.link.clone());
                 drop(reply.send((link, self.way(&peer))));
             }
+            Command::Neighbours(reply) => drop(reply.send(self.neighbours())),
             Command::There(most, reply) => drop(reply.send(self.some_there(most, now))),
-            Command::IsAt(site, addresses) => self.address_book.told(site, &addresses, now),
+            Command::IsAt(site, addresses) => {
+                if self.address_book.resolved(site, &addresses, now) {
+                    self.probes.remove(&site);
+                    self.drive(SiteInput::Located { peer: site, is_nearby: false }, now);
+                }
+            }
             Command::Misled(peer, scope, asked, had) => self.site.holdings.answered(peer, scope, asked, had, now),
             Command::Hold(scope, image, holding) => drop(self.site.holdings.hold(scope, image, holding)),
             Command::Has(record, reply) => drop(reply.send(self.index.has(&record))),
@@ -445,6 +466,7 @@ impl Actor {
         let is_there = |site: &NodeKey| self.conns.contains_key(site) || self.site.presence.is_fresh(site, now);
         let all = (0..roster.count()).filter_map(|number| roster.nth(number));
         let mut there: Vec<NodeKey> = all.filter(|site| *site != self.me && is_there(site)).collect();
+        there.retain(|site| self.site.role(site) != Some(Role::Leaf));
         let most = most.min(there.len());
         self.draw.shuffle(&mut there, most);
         let located = there.into_iter().take(most).map(|site| {
@@ -457,8 +479,7 @@ impl Actor {
 
     fn picture(&mut self, now: Duration) -> MeshSnapshot {
         let keys: BTreeSet<NodeKey> = (0..self.roster.count()).filter_map(|number| self.roster.nth(number)).collect();
-        let neighbours: BTreeSet<NodeKey> = self.site.neighbours().collect();
-        let alone = self.conns.is_empty().then(|| now.saturating_sub(self.linked));
+        let alone = self.site.neighbours().next().is_none().then(|| now.saturating_sub(self.linked));
         let is_alone = alone.is_some_and(|time| time >= ALONE);
         let is_there =
             |key: &NodeKey| !is_alone && self.site.presence.is_fresh(key, now) && !self.site.presence.is_lost(key);
@@ -466,8 +487,9 @@ impl Actor {
             seen: self.site.presence.seen(&key, now),
             status: self.site.presence.status(&key).cloned(),
             fresh: key == self.me || is_there(&key),
-            neighbour: neighbours.contains(&key),
-            link: self.conns.get(&key).map(|conn| (conn.link.path(), conn.link.remote())),
+            role: self.site.role(&key),
+            agreed: self.site.agreed_with(&key).map(|at| now.saturating_sub(at)),
+            link: self.site.role(&key).and(self.conns.get(&key)).map(|conn| (conn.link.path(), conn.link.remote())),
             blamed: self.blamed.get(&key).copied(),
             is_lost: self.site.presence.is_lost(&key),
             absence: self.absences.of(&key, now),
@@ -481,6 +503,9 @@ impl Actor {
             place: self.place,
             alone,
             refused_by: self.refused_by.iter().copied().collect(),
+            leaves: self.site.overlay().leaf_count(),
+            refused_leaves: self.site.overlay().refused_leaves(),
+            full_hubs: self.site.overlay().full_hubs().collect(),
             limited: self.limited.states.clone(),
         }
     }
@@ -508,6 +533,7 @@ impl Actor {
         self.index.roster_changed();
         self.swaps.keep(|peer| roster.place(peer).is_some());
         self.absences.keep(|peer| roster.place(peer).is_some());
+        self.probes.retain(|peer, _| roster.place(peer).is_some());
         self.refused_by.retain(|peer| roster.place(peer).is_some());
         let ended: Vec<NodeKey> = self.conns.keys().filter(|peer| roster.place(peer).is_none()).copied().collect();
         // Do this before notifying the overlay, which would close the same links without giving the peers a reason.

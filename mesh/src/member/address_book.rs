@@ -71,6 +71,20 @@ impl AddressBook {
         self.changed |= has_new;
     }
 
+    /// Adds the addresses of a peer's name, to be tried right after the one that worked. Returns whether any is new.
+    pub(super) fn resolved(&mut self, peer: NodeKey, addresses: &[PeerAddress], now: Duration) -> bool {
+        let known = &mut self.entry(peer, now).addresses;
+        let before = std::mem::take(known);
+        for address in before.iter().take(1).chain(addresses).chain(&before) {
+            if known.len() < MAX_EACH && !known.contains(address) {
+                known.push(*address);
+            }
+        }
+        let has_new = known.iter().any(|address| !before.contains(address));
+        self.changed |= has_new;
+        has_new
+    }
+
     /// Records the peer's LAN address, which is tried first until the peer is reached elsewhere.
     pub(super) fn near(&mut self, peer: NodeKey, address: PeerAddress, now: Duration) {
         self.entry(peer, now).near = Some(address);
@@ -135,6 +149,15 @@ mod tests {
         assert_eq!(address_book.all().len(), MAX_PEERS);
         assert!(address_book.of(&peer).is_empty(), "the one that was of use longest ago went");
         assert_eq!(AddressBook::new(address_book.all()).all(), address_book.all());
+    }
+
+    #[test]
+    fn resolved_addresses_precede_stale_ones_and_are_new_once() {
+        let (peer, mut address_book) = (NodeKey([1; 32]), AddressBook::default());
+        address_book.told(peer, &[at(1), at(2)], Duration::ZERO);
+        let many: Vec<_> = (10..30).map(at).collect();
+        assert_eq!([(); 2].map(|()| address_book.resolved(peer, &many, Duration::ZERO)), [true, false]);
+        assert_eq!(address_book.of(&peer)[..3], [at(1), at(10), at(11)]);
     }
 
     #[test]

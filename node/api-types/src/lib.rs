@@ -48,6 +48,7 @@ pub mod sites;
 pub mod storage;
 pub mod system;
 pub mod traffic;
+pub mod uplink;
 pub mod users;
 pub mod webhooks;
 pub mod workloads;

@@ -14,6 +14,7 @@ use crate::in_use::ImageSets;
 use crate::replication_status::ReplicationTrouble;
 use crate::scanning::ScanningStatus;
 use crate::storage::{BucketStatus, ClusterStatus, HistoryStatus};
+use crate::uplink::{AllowanceState, UplinkUsage};
 
 // How the ailments begin that a site tells others. Other versions read them, so they stay as they are.
 pub(crate) const READ_ONLY: &str = "read-only: ";
@@ -95,6 +96,9 @@ pub struct NodeStatus {
     /// Null from nodes before 0.4.0.
     #[serde(default)]
     pub history: Option<HistoryStatus>,
+    /// Null from followers, and from nodes before 0.5.0.
+    #[serde(default)]
+    pub uplink: Option<UplinkUsage>,
 }
 
 /// The HTTP proxies of a node, without their logins.
@@ -138,7 +142,12 @@ impl NodeStatus {
 
     /// The node's most serious problem. It names no content, so every site may see it.
     pub fn problem(&self) -> Option<String> {
-        self.faults().into_iter().find_map(|fault| match fault {
+        let allowance = self.uplink.as_ref().and_then(|uplink| uplink.state).and_then(AllowanceState::problem);
+        let fault = self.faults().into_iter().find_map(|fault| match fault {
+            // These may last for weeks, and must not hide a bill.
+            NodeFault::ScrubFailed(..) | NodeFault::GcFailed(..) | NodeFault::Replication(_) if allowance.is_some() => {
+                None
+            }
             NodeFault::ReadOnly(cause) => Some(format!("{READ_ONLY}{cause}")),
             NodeFault::RefusesUploads(cause) => Some(format!("{REFUSES_UPLOADS}{cause}")),
             NodeFault::Damage(count) => Some(format!("{LAST_RUN}checks found {} damaged or missing", blobs(count))),
@@ -153,7 +162,8 @@ impl NodeStatus {
             | NodeFault::CatchingUp
             | NodeFault::DuplicateId(_)
             | NodeFault::MadeTwice(_) => None,
-        })
+        });
+        fault.or_else(|| allowance.map(str::to_owned))
     }
 }
 

@@ -167,6 +167,10 @@ problem_kinds! {
     Grant = "grant", "Expiring admissions", local: false;
     /// A site is at or near a limit on its records.
     RecordLimit = "record_limit", "Record limits", local: false;
+    /// A site's monthly allowance of bytes is low or used up.
+    Allowance = "allowance", "Monthly allowances", local: false;
+    /// This site refuses sites because it has its maximum of leaves, or was refused for that cause.
+    HubFull = "hub_full", "Full hubs", local: true;
     /// A site was disconnected for breaking the protocol.
     Blamed = "blamed", "Protocol violations", local: false;
     /// This site's HTTPS certificate is missing, ends soon or can't be renewed.

@@ -252,6 +252,7 @@ impl SiteReport {
         [READ_ONLY, REFUSES_UPLOADS, LAST_RUN, REPLICATION, NO_BUCKET]
             .iter()
             .any(|start| self.last_error.starts_with(start))
+            || crate::uplink::AllowanceState::reported(&self.last_error).is_some()
     }
 }
 

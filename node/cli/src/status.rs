@@ -5,6 +5,7 @@ use api_types::images::{IncompleteImage, OutageStatus};
 use api_types::in_use::{ImageSets, InUseState};
 use api_types::node::{LastRun, NodeStatus};
 use api_types::sites::MeshOverview;
+use api_types::uplink::{AllowanceState, UplinkUsage};
 use protocol::Timestamp;
 use serde_json::json;
 
@@ -13,7 +14,7 @@ use super::deleted::held_text;
 use super::doctor::checks::{Check, State};
 use super::exit::Exit;
 use super::failure::Failure;
-use super::format::{ago, bytes, columns, count, period};
+use super::format::{ago, bytes, columns, count, day_of, period};
 use super::maintenance::{coming_text, gc_text, scrub_text};
 use super::mesh::overview;
 use super::terminal::{Terminal, Tone};
@@ -88,6 +89,7 @@ fn screen(
         row("scrub", last(status.scrub.as_ref(), now, scrub_text)),
         row("snapshot", status.snapshot.map_or_else(|| "none yet".into(), |at| ago(now, at))),
     ]);
+    rows.extend(status.uplink.iter().flat_map(uplink));
     rows.extend(super::doctor::storage::rows(status, mesh.has_other_sites(), now));
     rows.extend(held_text(&status.held).lines().map(|line| row("deleted", line.into())));
     for name in &status.deleted_unseen {
@@ -107,6 +109,23 @@ fn screen(
     }
     // Add colours last, because a cell would escape them.
     columns(&rows).replacen(health, &terminal.word(tone, health), 1)
+}
+
+/// The month's bytes, the allowance, and the classes that have any bytes.
+fn uplink(usage: &UplinkUsage) -> Vec<Vec<String>> {
+    let expected = |projected: Option<u64>| {
+        projected.map(|all| format!(", about {} by the end of the month", bytes(all))).unwrap_or_default()
+    };
+    let of = usage.allowance.map(|all| format!(" of {}", bytes(all))).unwrap_or_default();
+    let total = format!("{}{of} since {}{}", bytes(usage.bytes), day_of(usage.since.0), expected(usage.projected));
+    let mut rows = vec![row("uplink", total)];
+    rows.extend(usage.count_lost.then(|| row("", "the earlier count of this month was lost".into())));
+    rows.extend(usage.state.and_then(AllowanceState::problem).map(|problem| row("", format!("the site {problem}"))));
+    for class in usage.classes.iter().filter(|class| class.bytes > 0) {
+        let rest = if class.class == "lan" { ", not in the total".into() } else { expected(class.projected) };
+        rows.push(row("", format!("{}: {}{rest}", class.class, bytes(class.bytes))));
+    }
+    rows
 }
 
 /// The figure of the images in use, the stale sets, and the first few images that need the uplink.

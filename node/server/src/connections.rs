@@ -114,6 +114,9 @@ impl ListenerState {
             // A proxy's connections belong to many clients, and the proxy must limit them.
             let one = Some(peer.ip()).filter(|peer| !self.apps.get().parts.settings.proxies.have(*peer));
             let origin = self.origin(surface.clone(), tls.is_some(), local, Some(Peer::new(peer)));
+            if let Some(meter) = stream.local_addr().ok().and_then(|own| metering::Meter::client(peer.ip(), own.ip())) {
+                origin.traffic.meter.get_or_init(|| meter).connection();
+            }
             let Some(place) = self.place(one, &origin).await else { continue };
             let (admission, tls) = (self.clone(), tls.clone());
             self.scope.spawn("connection", async move { admission.connection(stream, tls, origin, place).await });

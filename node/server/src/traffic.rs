@@ -27,6 +27,8 @@ pub struct Traffic {
     sending: Mutex<Vec<Arc<AtomicU64>>>,
     /// Set for a connection without TLS.
     pub parts: OnceLock<PartQueue>,
+    /// Set for a client beyond the uplink.
+    pub(crate) meter: OnceLock<metering::Meter>,
 }
 
 /// A snapshot of a connection's activity.
@@ -54,12 +56,16 @@ impl Traffic {
             unread: AtomicBool::new(false),
             sending: Mutex::new(Vec::new()),
             parts: OnceLock::new(),
+            meter: OnceLock::new(),
         })
     }
 
     /// Counts bytes transferred in either direction.
     pub fn moved(&self, bytes: usize) {
         self.moved.fetch_add(bytes as u64, Ordering::Relaxed);
+        if let Some(meter) = self.meter.get() {
+            meter.segments(bytes);
+        }
     }
 
     /// Records that a request was answered before its body was fully read, so the connection will close with unread

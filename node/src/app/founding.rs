@@ -111,7 +111,7 @@ impl EmptyNode<'_> {
     /// may lead to one of them.
     async fn ask(&self, peer: &str, met: &mut Vec<NodeKey>) -> Result<Option<Admitted>, String> {
         let (clock, root) = (&self.env.clock, self.founders.root.key());
-        let addresses = site::membership::names::resolve(&RealNetwork, peer).await;
+        let addresses = site::membership::names::resolve(&RealNetwork, &**clock, peer).await;
         if addresses.is_empty() {
             return Err("the name has no address".into());
         }
@@ -134,7 +134,8 @@ impl EmptyNode<'_> {
         link.close(CloseCode::DONE);
         match answer {
             Ok((chain, others)) => {
-                let token = InvitationToken { root, inviter, addresses, secret, expires: clock.now() };
+                let token =
+                    InvitationToken { root, inviter, addresses, names: Vec::new(), secret, expires: clock.now() };
                 Ok(Some((chain, seeds::text(&token, &others))))
             }
             Err(MeshJoinError::Refused(JoinRefusal::Waits)) => Ok(None),

@@ -18,7 +18,6 @@ use site::admission::SiteAdmission;
 use site::blobs::SiteBlobs;
 use site::damage::DamageChecks;
 use site::membership::leaving::has_left;
-use site::membership::names;
 use site::services::SiteServices;
 
 use super::sites::MeshStart;
@@ -148,14 +147,23 @@ impl Running {
             newcomers: site.may_issue(),
             ..mesh::endpoint::EndpointConfig::new(listen)
         };
+        // Peer addresses are only hints: a node without any is found by its peers, or finds them from its own stored
+        // data.
+        let seeds = identity::seeds(&*env.fs, &config.storage.data, &env.entropy).unwrap_or_else(|error| {
+            tracing::warn!(%error, "the peer addresses saved when this site joined can't be read");
+            None
+        });
+        let (seeds, names) = (seeds.unwrap_or_default(), HostName::configured(&config.mesh));
+        site.open_names(names.clone(), seeds::names(&seeds)).await;
+        let seeds = seeds::read(&seeds);
         let admission = Arc::new(SiteAdmission {
             store: Arc::clone(store),
-            records: Arc::clone(site.records()),
+            site: Arc::downgrade(site),
             clock: Arc::clone(&env.clock),
         });
         let endpoint = Arc::new(Endpoint::open(at, secret, admission, Arc::clone(&env.clock), &*env.entropy)?);
         tunnels::ProxyTunnels::install(&endpoint, config, &env.clock);
-        let names = config.mesh.names().into_iter().map(|name| names::said(&name));
+        let names = names.iter().map(ToString::to_string);
         let addresses: Vec<String> =
             names.chain(advertised(config).iter().map(ToString::to_string)).take(presence::MAX_ADDRESSES).collect();
         // The first call waits for the disk, which `fields` can't.
@@ -168,13 +176,6 @@ impl Running {
             model: Arc::clone(model),
             scope: scope.clone(),
         });
-        // Peer addresses are only hints: a node without any is found by its peers, or finds them from its own stored
-        // data.
-        let seeds = identity::seeds(&*env.fs, &config.storage.data, &env.entropy).unwrap_or_else(|error| {
-            tracing::warn!(%error, "the peer addresses saved when this site joined can't be read");
-            None
-        });
-        let seeds = seeds::read(&seeds.unwrap_or_default());
         let trust = site.records().trust();
         let news =
             seeds.held().into_iter().filter(|grant| trust.grant(&grant.record.id()).is_none()).collect::<Vec<_>>();

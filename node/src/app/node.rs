@@ -65,6 +65,9 @@ impl Node {
             advertised: mesh_runtime::advertised(config),
         });
         site.open_catch_up(first_start && !is_founder).await?;
+        if leads {
+            site.open_uplink(StateFile::at(Arc::clone(&env.fs), data, UPLINK), &requests).await;
+        }
         let fetch = Transfers::new(OpenTransfers {
             store: Arc::clone(&store),
             model: Arc::clone(&model),
@@ -227,6 +230,8 @@ impl Node {
 
     /// Stores what a stopping leader has only in memory.
     pub(super) async fn save(&self) {
+        self.handles.site.save_names().await;
+        self.handles.site.save_uplink(&TaskScope::new(), true).await;
         self.services.placement.save_pull_counts().await;
         self.handles.cache.maintain(true).await;
         self.services.admin.sample_series(self.app.metrics()).await;

@@ -216,7 +216,8 @@ async fn ask(
     env: &Environment,
     tell: &mut dyn FnMut(&str),
 ) -> Result<(Vec<StoredRecord>, FallbackSites), MeshStart> {
-    let any: IpAddr = if token.addresses.iter().all(|address| socket(address).is_ipv6()) {
+    let mut addresses = current_addresses(token, env).await;
+    let any: IpAddr = if addresses.iter().all(|address| socket(address).is_ipv6()) {
         Ipv6Addr::UNSPECIFIED.into()
     } else {
         Ipv4Addr::UNSPECIFIED.into()
@@ -228,7 +229,7 @@ async fn ask(
     let mut told = false;
     let (marker, mut marked) = (config.storage.data.join(cli::WAITING), None);
     let outcome = loop {
-        let outcome = ask_once(&endpoint, secret.key(), token, env).await;
+        let outcome = ask_once(&endpoint, secret.key(), token, &addresses, env).await;
         if !is_to_wait(&outcome, told) || token.expires < env.clock.now() {
             break outcome;
         }
@@ -242,6 +243,9 @@ async fn ask(
             ));
         }
         env.clock.sleep(ASK_AGAIN).await;
+        if matches!(outcome, Err(MeshStart::NotMet(_))) {
+            addresses = current_addresses(token, env).await;
+        }
     };
     if let (Err(MeshStart::NotMet(_)), Some(failure)) = (&outcome, tunnels.and_then(|tunnels| tunnels.last_failure())) {
         tell(&failure);
@@ -257,6 +261,16 @@ async fn ask(
     outcome
 }
 
+/// The addresses of the token, in turn with those to which its names have moved: only the first few are dialled.
+async fn current_addresses(token: &InvitationToken, env: &Environment) -> Vec<PeerAddress> {
+    let resolved = site::membership::names::resolve_names(&RealNetwork, &*env.clock, &token.names).await;
+    let mut all = token.addresses.clone();
+    for (number, address) in resolved.into_iter().filter(|at| !token.addresses.contains(at)).enumerate() {
+        all.insert(all.len().min(2 * number), address);
+    }
+    all
+}
+
 /// Whether to retry: a user has to approve this machine, or the approving site is temporarily unreachable.
 const fn is_to_wait<T>(outcome: &Result<T, MeshStart>, waits: bool) -> bool {
     match outcome {
@@ -270,9 +284,10 @@ async fn ask_once(
     endpoint: &Endpoint,
     me: NodeKey,
     token: &InvitationToken,
+    addresses: &[PeerAddress],
     env: &Environment,
 ) -> Result<(Vec<StoredRecord>, FallbackSites), MeshStart> {
-    let link = endpoint.dial_to_join(ExpectedPeer::Node(token.inviter), &token.addresses).await?;
+    let link = endpoint.dial_to_join(ExpectedPeer::Node(token.inviter), addresses).await?;
     let late = env.clock.sleep(mesh::endpoint::JOIN_TIME);
     let outcome = tokio::select! {
         outcome = join::ask(&link, token.secret, token.root, me) => outcome,

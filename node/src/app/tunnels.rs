@@ -7,9 +7,9 @@ use std::time::Duration;
 use base::config::Config;
 use base::cost::Mutex;
 use base::egress::{EgressTarget, OutboundProxy};
+use base::os::connect_to_host;
 use mesh::endpoint::{Endpoint, OpeningTunnel, TuneSocket, TunnelDialer, TunnelStream};
 use protocol::io::Clock;
-use tokio::net::TcpStream;
 
 /// The shortest time between two warnings.
 const WARN_EVERY: Duration = Duration::from_secs(600);
@@ -52,7 +52,9 @@ impl TunnelDialer for ProxyTunnels {
         Some(Box::pin(async move {
             let opening = async {
                 let at = server.address();
-                let socket = TcpStream::connect((at.host, at.port)).await.map_err(|why| server.unreachable(why))?;
+                let socket = connect_to_host(at.host, at.port, mesh::connect_tcp)
+                    .await
+                    .map_err(|why| server.unreachable(why))?;
                 tune(&socket)?;
                 server.enter(socket, EgressTarget { secure: true, host: &host, port: to.port() }).await
             };

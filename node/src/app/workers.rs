@@ -91,12 +91,12 @@ impl Node {
 
     fn register_mesh(&self, config: &Config, node: &mut Registrations) {
         let Handles { site, transfers, .. } = &self.handles;
-        let (kept, names, model) = (config.mesh.manifests, config.mesh.names(), Arc::clone(&self.handles.model));
+        let (kept, model) = (config.mesh.manifests, Arc::clone(&self.handles.model));
         node.worker("roster", site.records(), async |records| records.follow().await);
         node.worker("manifests of other sites", transfers, async move |transfers| transfers.follow(kept).await);
         node.worker("images told to other sites", transfers, async |transfers| transfers.announce_holdings().await);
         node.worker("first reconciliation", site, async move |site| site.follow_catch_up(&model).await);
-        node.worker("names of sites", site, async move |site| site.follow_names(&RealNetwork, &names).await);
+        node.worker("names of sites", site, async |site| site.follow_names(&RealNetwork).await);
         if let Ok(Some(group)) = config.mesh.peer_group() {
             node.worker("peer group", site, async move |site| site.follow_peers(&RealNetwork, &group.others).await);
         }
@@ -137,6 +137,10 @@ impl Node {
             jobs.tick().await;
         });
         node.periodic("mesh", MESH_PERIOD, site, async |site| site.save_contacts().await);
+        node.periodic("uplink", MESH_PERIOD, &(Arc::clone(site), self.workers.clone()), async |(site, scope)| {
+            site.refresh_lan_sites();
+            site.save_uplink(&scope, false).await;
+        });
         let parts = (self.workers.clone(), Arc::clone(audit), Arc::clone(&self.services.admin));
         node.periodic("audit", AUDIT_PERIOD, &parts, async |(scope, audit, admin)| {
             // Other sites change settings, too.

@@ -98,6 +98,11 @@ test('sites are invited, enrolled, labelled, removed and revoked', async ({ page
   await page.getByRole('dialog').getByRole('button', { name: 'Revoke' }).click();
   await expect(page.getByText('There are none.')).toBeVisible();
 
+  await office.run('mesh', 'label', 'kiosk', 'monthly-bytes=2GiB');
+  await open(page, office, '/mesh/sites/kiosk');
+  await expect(page.getByText(/^0\sB of 2(\.0)?\sGiB$/)).toBeVisible();
+  await expect(page.getByRole('table', { name: 'Uplink this month' })).toContainText('LAN (not in the total)');
+
   await open(page, office, '/mesh/sites/van-7');
   await page.getByRole('button', { name: 'Edit labels' }).click();
   await page.getByRole('textbox', { name: 'Labels' }).fill('metered=true');

@@ -1,12 +1,14 @@
 //! Real sites on real networks: bad lines, NAT, no UDP, partitions, kills; each site in a network of its own.
 
 mod company_proxy;
+mod leaves;
 mod nat;
 mod residency;
 mod schedules;
 mod sites;
 mod squid;
 mod swarm;
+mod uplink_usage;
 mod versions;
 
 use std::path::PathBuf;

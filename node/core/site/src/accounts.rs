@@ -37,6 +37,9 @@ const MAX_ANSWER: usize = ASKED * 128;
 /// The most sites asked in one round.
 const SITES: usize = 8;
 
+/// Once the backoff is at its longest, metered sites are asked only in one of this many rounds.
+const METERED_EVERY: usize = 61;
+
 /// The timeout for one site.
 const ANSWER: Duration = Duration::from_secs(10);
 
@@ -45,6 +48,9 @@ const SETTLE: Duration = Duration::from_millis(100);
 
 /// The first and the longest backoff before requesting verifiers that no site had.
 const AGAIN: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
+
+/// The longest backoff at a metered site.
+const AGAIN_METERED: Duration = Duration::from_secs(3600);
 
 /// The interval between checks without a change notification.
 const LOOK: Duration = Duration::from_secs(30);
@@ -123,12 +129,18 @@ impl VerifierExchange {
             let last = self.model.read(ModelSnapshot::last);
             let is_same = |(was, then): &(Arc<SiteRoster>, u64)| Arc::ptr_eq(was, &roster) && *then == last;
             let is_old = looked.as_ref().is_some_and(is_same);
-            if !is_old || lacking > 0 {
-                again = if is_old { (again * 2).min(AGAIN.1) } else { AGAIN.0 };
-                lacking = self.catch_up(&roster, round).await.unwrap_or_else(|error| {
-                    tracing::warn!(%error, "password verifiers could not be stored");
-                    1
-                });
+            if is_old && lacking > 0 && self.site.waits_for_link().await {
+                again = (again * 2).min(LOOK);
+            } else if !is_old || lacking > 0 {
+                let longest = if self.site.is_metered_here() { AGAIN_METERED } else { AGAIN.1 };
+                again = if is_old { (again * 2).min(longest) } else { AGAIN.0 };
+                lacking = self
+                    .catch_up(&roster, round, again < AGAIN.1 || round % METERED_EVERY == 0)
+                    .await
+                    .unwrap_or_else(|error| {
+                        tracing::warn!(%error, "password verifiers could not be stored");
+                        1
+                    });
                 (looked, round) = (Some((roster, last)), round + 1);
             }
             tokio::select! {
@@ -142,10 +154,11 @@ impl VerifierExchange {
     }
 
     /// Requests missing verifiers from other sites, and returns how many are still missing.
-    async fn catch_up(&self, roster: &SiteRoster, round: usize) -> Result<usize, ModelError> {
+    async fn catch_up(&self, roster: &SiteRoster, round: usize, asks_metered: bool) -> Result<usize, ModelError> {
         let mut lacking = self.model.lacking(&At(roster, roster.me())).await?;
         let Some(member) = self.site.member().filter(|_| !lacking.is_empty()) else { return Ok(0) };
-        let mut peers = self.site.neighbours(|_| true).await;
+        let mut peers =
+            self.site.neighbours(|site| asks_metered || roster.administers(site) || !self.site.is_metered(site)).await;
         let first = (round * SITES) % peers.len().max(1);
         peers.rotate_left(first);
         for peer in peers.into_iter().take(SITES) {
@@ -205,7 +218,7 @@ impl VerifierExchange {
 }
 
 async fn ask(member: &MeshMember, peer: NodeKey, asked: &[Account]) -> io::Result<Vec<(Account, Vec<u8>)>> {
-    let (mut send, mut recv) = member.open(peer, HEAD).await?;
+    let (mut send, mut recv) = crate::request_link(member, peer).await?.open(HEAD).await.map_err(io::Error::other)?;
     recv.allow(2 * MAX_ANSWER as u64);
     send.send(canonical::encode(&asked.to_vec()).into()).await.map_err(io::Error::other)?;
     send.finish().await.map_err(io::Error::other)?;

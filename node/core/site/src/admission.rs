@@ -1,8 +1,9 @@
 //! Admission of peers, based on the grants that they present and the local trust state.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use mesh::hello::{Admission, HandshakeResult};
+use mesh::hello::{Admission, HandshakeResult, SiteNames};
+use mesh::link::Link;
 use mesh::ports::{PortFuture, RecordStore as _};
 use protocol::identity::NodeKey;
 use protocol::io::Clock;
@@ -11,15 +12,15 @@ use protocol::record_rate::RecordAllowance;
 use protocol::trust::Handshake;
 use storage::Store;
 
-use crate::records::SiteRecords;
+use crate::Site;
 
 /// The admission check for connecting peers.
 #[derive(Debug)]
 pub struct SiteAdmission {
     /// The store.
     pub store: Arc<Store>,
-    /// The records, and the roster built from them.
-    pub records: Arc<SiteRecords>,
+    /// The site. The reference is weak because the site holds the endpoint.
+    pub site: Weak<Site>,
     /// The clock.
     pub clock: Arc<dyn Clock>,
 }
@@ -33,9 +34,20 @@ impl Admission for SiteAdmission {
         self.store.meta().membership().chain.clone()
     }
 
+    fn names(&self) -> SiteNames {
+        self.site.upgrade().map(|site| site.names_for_hello()).unwrap_or_default()
+    }
+
+    fn linked(&self, link: &Link, names: SiteNames) {
+        if let Some(site) = self.site.upgrade() {
+            site.note_peer_address(link);
+            site.learn_names(link.peer(), &names);
+        }
+    }
+
     fn evaluate(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HandshakeResult> {
         Box::pin(async move {
-            let meta = self.store.meta();
+            let (meta, site) = (self.store.meta(), self.site.upgrade().ok_or(std::io::ErrorKind::NotConnected)?);
             // A self-consistent chain may be new here: another authority may have admitted the site a moment ago.
             for held in chain {
                 let (trust, id, author) = (meta.trust(), held.record.id(), held.record.author());
@@ -49,7 +61,7 @@ impl Admission for SiteAdmission {
                     break;
                 }
                 // On a full disk the stored state decides: the peer's earlier grant may still be valid.
-                if let Err(error) = self.records.ingest(vec![held]).await {
+                if let Err(error) = site.records().ingest(vec![held]).await {
                     tracing::warn!(?peer, %error, "a peer's new grants can't be stored");
                     break;
                 }

@@ -1,5 +1,7 @@
 //! Invitations: the token that a user gives to a joining machine, and its stored form.
 
+mod packed_names;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
@@ -14,6 +16,8 @@ use protocol::trust::RightExtent;
 use protocol::{Timestamp, canonical};
 use serde::{Deserialize, Serialize};
 
+use crate::HostName;
+
 /// The prefix of a token: its kind and version.
 const PREFIX: &str = "portolan-join-1.";
 
@@ -22,6 +26,9 @@ const MAX_TOKEN: usize = 4096;
 
 /// Most addresses in a token.
 pub const MAX_ADDRESSES: usize = 8;
+
+/// The addresses that names never displace: one for each transport.
+const MIN_ADDRESSES: usize = 3;
 
 /// The token for a joining machine: the inviter's addresses, the keys to trust, and the secret to present.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +39,9 @@ pub struct InvitationToken {
     pub inviter: NodeKey,
     /// The inviter's addresses.
     pub addresses: Vec<PeerAddress>,
+    /// The inviter's DNS names. As text, they share the room of the addresses.
+    #[serde(skip)]
+    pub names: Vec<HostName>,
     /// The secret of the invitation.
     pub secret: InvitationSecret,
     /// The expiry time.
@@ -47,7 +57,9 @@ pub struct InvitationTokenError;
 
 impl fmt::Display for InvitationToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{PREFIX}{}", BASE64.encode(canonical::encode(self)))
+        let names = packed_names::pack(&self.names, MAX_ADDRESSES - self.addresses.len().min(MIN_ADDRESSES));
+        let addresses = self.addresses.iter().copied().take(MAX_ADDRESSES - names.len()).chain(names).collect();
+        write!(f, "{PREFIX}{}", BASE64.encode(canonical::encode(&Self { addresses, ..self.clone() })))
     }
 }
 
@@ -57,9 +69,10 @@ impl FromStr for InvitationToken {
     fn from_str(text: &str) -> Result<Self, InvitationTokenError> {
         let text = text.trim();
         let rest = text.strip_prefix(PREFIX).filter(|_| text.len() <= MAX_TOKEN).ok_or(InvitationTokenError)?;
-        let token: Self = canonical::decode(&BASE64.decode(rest).map_err(|_| InvitationTokenError)?)
+        let mut token: Self = canonical::decode(&BASE64.decode(rest).map_err(|_| InvitationTokenError)?)
             .map_err(|_| InvitationTokenError)?;
-        if token.addresses.is_empty() || token.addresses.len() > MAX_ADDRESSES {
+        token.names = packed_names::unpack(&mut token.addresses);
+        if token.addresses.is_empty() && token.names.is_empty() || token.addresses.len() > MAX_ADDRESSES {
             Err(InvitationTokenError)
         } else {
             Ok(token)
@@ -129,6 +142,7 @@ mod tests {
             root: NodeKey([1; 32]),
             inviter: NodeKey([2; 32]),
             addresses: vec!["quic:10.0.0.1:7420".parse().unwrap(), "tcp:10.0.0.1:7420".parse().unwrap()],
+            names: Vec::new(),
             secret: InvitationSecret([3; 32]),
             expires: Timestamp(5000),
         }
@@ -143,6 +157,24 @@ mod tests {
         let nowhere = InvitationToken { addresses: Vec::new(), ..token() }.to_string();
         for bad in ["", "portolan-join-1.", &text[1..], &text[..text.len() - 2], &long, &nowhere] {
             assert_eq!(bad.parse::<InvitationToken>(), Err(InvitationTokenError), "{bad}");
+        }
+    }
+
+    #[test]
+    fn names_fit_into_the_layout_that_older_releases_read() {
+        type OldToken = (NodeKey, NodeKey, Vec<PeerAddress>, InvitationSecret, Timestamp);
+        let (a, b) = ("a".repeat(52), "b".repeat(52));
+        let usual = HostName::among(["quic:hub.example.org:7420", "tcp:hub.example.org:443"]);
+        let longest = HostName::among([format!("quic:{a}:65535"), format!("tcp:{a}:443"), format!("quic:{b}:1")]);
+        for (names, count, kept_names, kept) in
+            [(&usual, 3, 2, 3), (&usual, 0, 2, 0), (&usual, 8, 2, 6), (&longest, 8, 2, 4)]
+        {
+            let addresses: Vec<_> = (0..count).map(|port| PeerAddress::Quic(([10, 0, 0, 1], port).into())).collect();
+            let text = InvitationToken { names: names.clone(), addresses: addresses.clone(), ..token() }.to_string();
+            let read: InvitationToken = text.parse().unwrap();
+            assert_eq!((&read.names[..], &read.addresses[..]), (&names[..kept_names], &addresses[..kept]));
+            let old: OldToken = canonical::decode(&BASE64.decode(&text[PREFIX.len()..]).unwrap()).unwrap();
+            assert!(old.2.len() <= MAX_ADDRESSES && old.2.starts_with(&read.addresses));
         }
     }
 

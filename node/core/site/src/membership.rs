@@ -34,6 +34,7 @@ pub mod revocation;
 mod revocation_preview;
 pub mod root_statements;
 pub mod time;
+mod uplink;
 mod welcome;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -160,8 +161,8 @@ pub struct Site {
     entropy: Arc<dyn Entropy>,
     certificates: Arc<Certificates>,
     advertised: Vec<PeerAddress>,
-    /// The addresses that this site's name resolves to, if it has one.
-    named: Mutex<Vec<PeerAddress>>,
+    names: Mutex<names::KnownNames>,
+    uplink: uplink::Uplink,
     member: OnceLock<Arc<MeshMember>>,
     /// The peer group that founded the mesh, if this site belongs to it.
     founders: OnceLock<founders::Founders>,
@@ -213,7 +214,8 @@ impl Site {
             entropy,
             certificates,
             advertised,
-            named: Mutex::default(),
+            names: Mutex::default(),
+            uplink: uplink::Uplink::default(),
             member: OnceLock::new(),
             founders: OnceLock::new(),
             https: OnceLock::new(),
@@ -347,18 +349,6 @@ impl Site {
             )));
         }
         there.pop().or_else(|| gone.into_iter().next()).ok_or_else(|| MeshError::NoSite(site.into()))
-    }
-
-    fn named(&self) -> std::sync::MutexGuard<'_, Vec<PeerAddress>> {
-        self.named.lock()
-    }
-
-    /// Records the addresses that this site's name resolves to. If resolution failed, the list is empty and the
-    /// previous addresses stay.
-    fn is_named(&self, at: Vec<PeerAddress>) {
-        if !at.is_empty() {
-            *self.named() = at;
-        }
     }
 
     /// Replaces the names of private projects in a grant by their opaque scopes, because all sites read grants,

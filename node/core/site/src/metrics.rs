@@ -1,6 +1,7 @@
 //! The metrics of the mesh as this site sees it.
 
 use api_types::sites::{MeshOverview, SiteOverview, SiteState};
+use api_types::uplink::UplinkUsage;
 use base::telemetry::{MetricSource, Scrape};
 use protocol::Timestamp;
 
@@ -15,14 +16,29 @@ impl MetricSource for Site {
         } else {
             totals(&mesh, out);
             each_site(&mesh, out);
+            let picture = if let Some(member) = self.member() { member.picture().await } else { None };
+            let (leaves, refused) = picture.map_or((0, 0), |it| (it.leaves as u64, it.refused_leaves as u64));
+            out.gauge("portolan_mesh_leaves", "Sites that have this site as their hub", leaves);
+            out.gauge("portolan_mesh_leaves_refused", "Sites refused lately because this hub is full", refused);
             if self.administers() { "authority" } else { "member" }
         };
+        uplink(&self.uplink_usage().unwrap_or_default(), out);
         let is_out = u64::from(self.kept_out().is_some());
         out.gauge("portolan_mesh_kept_out", "1 while this site should take part in the mesh but does not", is_out);
         let values = [mesh.site.as_str(), mesh.root.get(..8).unwrap_or_default(), role, env!("CARGO_PKG_VERSION")];
         let labels = ["site", "mesh", "role", "version"];
         out.gauges("portolan_node_info", "Always 1; the labels describe the scraped node", labels, [(values, 1)]);
     }
+}
+
+fn uplink(usage: &UplinkUsage, out: &mut Scrape) {
+    let total = metering::on_uplink(&metering::counts());
+    out.counter("portolan_uplink_bytes", "IP bytes over the uplink, both directions together", total);
+    let rows = usage.classes.iter().map(|it| ([it.class.as_str()], it.bytes));
+    out.gauges("portolan_uplink_month_bytes", "IP bytes in this month; the class lan costs nothing", ["class"], rows);
+    let rows = usage.classes.iter().filter_map(|it| Some(([it.class.as_str()], it.projected?)));
+    out.gauges("portolan_uplink_month_projected_bytes", "IP bytes expected by the end of this month", ["class"], rows);
+    out.gauge("portolan_uplink_allowance_bytes", "This month's allowance, if the site has one", usage.allowance);
 }
 
 fn totals(mesh: &MeshOverview, out: &mut Scrape) {

@@ -30,6 +30,11 @@ impl Traffic {
     }
 
     pub(super) fn add(&self, peer: &str, kind: Kind, bytes: u64) {
+        match kind {
+            (_, TrafficLink::Lan | TrafficLink::Upstream, _) => {}
+            (.., TransferClass::Pull) => metering::Counter::Pull.add(bytes),
+            (.., TransferClass::Replication) => metering::Counter::Replication.add(bytes),
+        }
         let mut peers = self.0.lock();
         let name = if peers.len() < MAX_PEERS { peer } else { OTHERS };
         let counts =

@@ -66,6 +66,7 @@ impl Admin {
             cluster: self.cluster_status(),
             bucket: self.bucket_status().await?,
             history: None,
+            uplink: self.site.uplink_usage(),
         })
     }
 

@@ -38,6 +38,7 @@ pub fn healthy() -> Status {
         cluster: None,
         bucket: None,
         history: None,
+        uplink: None,
     }
 }
 

@@ -274,7 +274,7 @@ fn holder(site: String, has: Option<Parts>, seen: Option<u64>) -> ImageHolder {
 
 /// Returns for each part whether a site has it; `None` if the site does not respond.
 pub async fn has_parts(member: &MeshMember, peer: NodeKey, scope: ScopeId, parts: &[Digest]) -> Option<Vec<bool>> {
-    let link = member.link(peer).await.ok()?;
+    let link = site::request_link(member, peer).await.ok()?;
     let mut had = Vec::with_capacity(parts.len());
     for few in parts.chunks(MAX_ASKED) {
         had.extend(have(&link, &scope, few).await.ok()?);

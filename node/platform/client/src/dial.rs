@@ -9,6 +9,7 @@ use std::time::Duration;
 use base::egress::cidr::{AddressBlock, is_open};
 use base::egress::{EgressTarget, ProxyServer};
 use base::os::Network;
+use metering::{CountedStream, Meter};
 use protocol::io::Clock;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
@@ -72,7 +73,7 @@ impl Dial {
         let open = self.terms.networks_for(to);
         let is_allowed = |address| !self.guards.has(Guard::Address) || is_open(address, &open);
         let reaching = async {
-            let socket = self.socket(to, to.target(), is_allowed).await?;
+            let socket = self.socket(to, to.target(), Meter::server, is_allowed).await?;
             self.secured(to, Box::new(socket)).await
         };
         within(&*self.clock, to, Stage::Connect, self.terms.patience.connect, Box::pin(reaching)).await?
@@ -80,7 +81,7 @@ impl Dial {
 
     async fn enter(&self, proxy: &ProxyServer, to: &RemoteOrigin) -> Result<Box<dyn Stream>, UpstreamError> {
         // The operator named the proxy, so it may have any address.
-        let socket = self.socket(to, proxy.address(), |_| true).await.map_err(|error| {
+        let socket = self.socket(to, proxy.address(), Meter::proxied, |_| true).await.map_err(|error| {
             unreachable(
                 to,
                 std::error::Error::source(&error).map_or_else(|| proxy.late(), |why| proxy.unreachable(why)),
@@ -112,8 +113,9 @@ impl Dial {
         &self,
         to: &RemoteOrigin,
         at: EgressTarget<'_>,
+        meter: fn(IpAddr) -> Meter,
         is_allowed: impl Fn(IpAddr) -> bool,
-    ) -> Result<TcpStream, UpstreamError> {
+    ) -> Result<CountedStream<TcpStream>, UpstreamError> {
         let found = match at.host.parse() {
             Ok(address) => vec![address],
             Err(_) => self.network.resolve(at.host).await.map_err(|error| unreachable(to, error))?,
@@ -128,7 +130,7 @@ impl Dial {
         for address in addresses {
             let connecting = self.network.connect(SocketAddr::new(address, at.port));
             match within(&*self.clock, to, Stage::Connect, share, connecting).await {
-                Ok(Ok(stream)) => return Ok(stream),
+                Ok(Ok(stream)) => return Ok(CountedStream::new(stream, meter(address))),
                 Ok(Err(error)) => last = unreachable(to, error),
                 Err(late) => last = late,
             }

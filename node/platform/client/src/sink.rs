@@ -142,7 +142,10 @@ impl LogConnection {
         let sending = async {
             match carrier {
                 Carrier::Stream(stream) => stream.write_all(message).await.and(stream.flush().await),
-                Carrier::Datagrams(socket) => socket.send(message).await.map(drop),
+                Carrier::Datagrams(socket) => {
+                    let sent = socket.send(message).await?;
+                    socket.peer_addr().map(|to| metering::Meter::server(to.ip()).datagrams(1, sent))
+                }
             }
         };
         let sent = within(&*io.clock, origin, Stage::Body, PATIENCE, Box::pin(sending)).await?;

@@ -6,6 +6,8 @@ pub const METADATA: &str = "meta.redb";
 pub const LOCK: &str = "lock";
 /// The history of the node's metrics.
 pub const SERIES: &str = "series";
+/// The bytes that crossed the uplink, by month.
+pub const UPLINK: &str = "uplink";
 /// The scanner's databases and working folders.
 pub const SCANNER: &str = "scanner";
 /// The metadata's name until a restore is complete. No node starts in a directory that has it.
@@ -25,7 +27,7 @@ pub enum InBackup {
 }
 
 /// The top-level entries of a data directory, by their name up to the first dot.
-pub const ENTRIES: [(&str, InBackup); 18] = [
+pub const ENTRIES: [(&str, InBackup); 19] = [
     ("identity", InBackup::AsFound),
     ("caches", InBackup::AsFound),
     ("logins", InBackup::AsFound),
@@ -44,6 +46,7 @@ pub const ENTRIES: [(&str, InBackup); 18] = [
     ("earlier", InBackup::LeftOut),
     ("ballast", InBackup::LeftOut),
     (SERIES, InBackup::LeftOut),
+    (UPLINK, InBackup::LeftOut),
     (SCANNER, InBackup::LeftOut),
 ];
 

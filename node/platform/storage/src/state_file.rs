@@ -34,6 +34,11 @@ impl StateFile {
         Self { fs: Arc::clone(&self.fs), path: self.path.with_file_name(name), turn: Arc::default() }
     }
 
+    /// Whether the file exists, sound or not. Blocks on the disk.
+    pub fn exists(&self) -> io::Result<bool> {
+        Ok(self.fs.file_len(&self.path)?.is_some())
+    }
+
     /// Reads the last content written. Returns `None` if the file is absent or damaged. Blocks on the disk.
     pub fn read(&self) -> io::Result<Option<Vec<u8>>> {
         let Some(len) = self.fs.file_len(&self.path)?.filter(|len| *len <= MOST) else { return Ok(None) };

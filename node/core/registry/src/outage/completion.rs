@@ -252,6 +252,9 @@ impl Registry {
             return Ok(Attempt::Done);
         }
         for part in parts.missing() {
+            if self.site.background_paused_until().is_some() {
+                return Ok(Attempt::Failed(api_types::replication_status::ReplicationState::BudgetUsed.words().into()));
+            }
             match self.cache.fetch_blob(&cache, &part.digest).await {
                 Ok(_) => {}
                 Err(CacheError::Absent(_) | CacheError::NotTaken(_) | CacheError::Pinned) => {

@@ -79,6 +79,8 @@ impl Site {
         };
         if present.is_some_and(|authority| is_good(authority.certified())) {
             return true;
+        } else if self.waits_for_link().await {
+            return false;
         }
         for authority in self.authorities(&trust, &own, |_| true) {
             let asked = tokio::select! {
@@ -96,7 +98,7 @@ impl Site {
     async fn ask_to_certify(&self, authority: NodeKey) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let member = self.member.get().ok_or("this node is not connected to a mesh")?;
         let key = new_key()?;
-        let (mut send, mut recv) = member.open(authority, HEAD).await?;
+        let (mut send, mut recv) = crate::request_link(member, authority).await?.open(HEAD).await?;
         recv.allow(2 * MAX_ANSWER as u64);
         send.send(key.der_bytes().to_vec().into()).await?;
         send.finish().await?;

@@ -78,6 +78,7 @@ impl Site {
         self.running()?;
         let enrol = NewEnrolmentKey { labels: normalised(enrol.labels), ..enrol };
         let over = check(&enrol.name, &enrol.labels, &enrol.projects, false)?;
+        self.resolve_own_names().await;
         let addresses = self.reached_at(enrol.addresses)?;
         let _turn = self.turn.lock().await;
         let now = self.clock.now();

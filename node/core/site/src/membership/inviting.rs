@@ -12,6 +12,7 @@ use storage::meta::MetaError;
 use super::delete_right::read_with_flags;
 use super::editing::normalised;
 use super::ids::{blocks, free_blocks};
+use super::uplink::{ALLOWANCE_LABEL, parse_allowance};
 use super::{MeshError, Site, taken};
 use crate::invitation::{Invitation, InvitationToken, MAX_ADDRESSES};
 
@@ -65,6 +66,7 @@ impl Site {
     pub async fn invite(&self, invite: SiteToInvite) -> Result<InvitationToken, MeshError> {
         self.issues()?;
         self.running()?;
+        self.resolve_own_names().await;
         let _turn = self.turn.lock().await;
         let mut adding = self.adding().await?;
         let token = self.add(&mut adding, invite)?;
@@ -79,6 +81,7 @@ impl Site {
         if invites.is_empty() || invites.len() > MAX_AT_ONCE {
             return Err(MeshError::Invalid(format!("invite 1 to {MAX_AT_ONCE} sites at a time")));
         }
+        self.resolve_own_names().await;
         let _turn = self.turn.lock().await;
         let mut adding = self.adding().await?;
         let (mut tokens, mut wrong) = (Vec::new(), Vec::new());
@@ -161,15 +164,16 @@ impl Site {
         secret: InvitationSecret,
         expires: Timestamp,
     ) -> InvitationToken {
-        let meta = self.store.meta();
-        InvitationToken { root: meta.membership().root, inviter: meta.author(), addresses, secret, expires }
+        let (meta, names) = (self.store.meta(), self.names.lock().own.clone());
+        InvitationToken { root: meta.membership().root, inviter: meta.author(), addresses, names, secret, expires }
     }
 
     /// Returns the addresses to give to a joining machine.
     pub(super) fn reached_at(&self, asked: Vec<PeerAddress>) -> Result<Vec<PeerAddress>, MeshError> {
-        let own = || self.named().iter().chain(&self.advertised).take(MAX_ADDRESSES).copied().collect();
+        let names = self.names.lock();
+        let own = || self.advertised.iter().chain(&names.resolved).take(MAX_ADDRESSES).copied().collect();
         let addresses: Vec<PeerAddress> = if asked.is_empty() { own() } else { asked };
-        if addresses.is_empty() || addresses.len() > MAX_ADDRESSES {
+        if addresses.is_empty() && names.own.is_empty() || addresses.len() > MAX_ADDRESSES {
             return Err(MeshError::Invalid(format!(
                 "this node's address is unknown: give 1 to {MAX_ADDRESSES} addresses, or set mesh.advertise"
             )));
@@ -210,6 +214,9 @@ pub(super) fn check(
     }
     if protocol::record_rate::limit_of(labels).is_err() {
         return Err(MeshError::Invalid("the label record-limit takes a whole number, such as 40000000".into()));
+    }
+    if labels.get(ALLOWANCE_LABEL).is_some_and(|text| parse_allowance(text).is_none()) {
+        return Err(MeshError::Invalid(format!("the label {ALLOWANCE_LABEL} takes a size above zero, such as 500MB")));
     }
     if labels.len() > MAX_LABELS {
         return Err(MeshError::Invalid(format!("a site may have at most {MAX_LABELS} labels")));

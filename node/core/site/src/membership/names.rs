@@ -1,24 +1,30 @@
-//! DNS names of sites whose address changes (`mesh.advertise`). A name is resolved while its site is missing. The
-//! result is tried like any address: the peer has to prove its key. The names are stored in the node's settings.
+//! DNS names of sites whose address changes. They come from invitations, hellos and statuses, and are stored in the
+//! node's settings. A name is resolved while its site is missing. The result is tried like any address: the peer has to
+//! prove its key.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
+mod schedule;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use base::os::Network;
+use base::os::{Network, RealNetwork};
 use mesh::endpoint::PeerAddress;
-use mesh::member::{MeshSnapshot, SitePresence};
+use mesh::hello::SiteNames;
+use mesh::member::{MeshMember, MeshSnapshot};
 use protocol::identity::NodeKey;
+use protocol::io::Clock;
 use protocol::roster::Roster as _;
-use storage::meta::MetaError;
 
+use self::schedule::LookupSchedule;
 use super::Site;
+use crate::HostName;
 
 /// The setting that keeps them.
 const NAMES: &str = "mesh.names";
 
 /// The interval between checks for missing sites.
-const LOOK: Duration = Duration::from_secs(30);
+const LOOK: Duration = Duration::from_secs(3);
 
 /// The interval between checks for missing sites of the peer group.
 const LOOK_FOR_PEERS: Duration = Duration::from_secs(2);
@@ -26,66 +32,172 @@ const LOOK_FOR_PEERS: Duration = Duration::from_secs(2);
 /// The timeout of a lookup.
 const WITHIN: Duration = Duration::from_secs(5);
 
-/// The most sites whose names are stored, and the most resolved in one round.
+/// The most sites whose names are stored, and the most names resolved in one round.
 const MOST: usize = 1024;
 const AT_ONCE: usize = 16;
 
 /// The most addresses used for one name.
 const MOST_MEANT: usize = 4;
 
-/// Formats `quic:NAME:PORT`, as a site advertises itself.
-#[must_use]
-pub fn said(name: &str) -> String {
-    format!("quic:{name}")
+/// The most sites that a hello names: the sender, and other authorities.
+const MAX_IN_HELLO: usize = 4;
+
+/// The names of this site and of others.
+#[derive(Debug, Default)]
+pub(super) struct KnownNames {
+    pub(super) own: Vec<HostName>,
+    /// The last addresses of `own`.
+    pub(super) resolved: Vec<PeerAddress>,
+    others: BTreeMap<NodeKey, Vec<HostName>>,
 }
 
-/// Parses the name and port of an advertised address; `None` for an IP address.
-fn named(word: &str) -> Option<(&str, u16)> {
-    let at = word.strip_prefix("quic:").filter(|at| at.parse::<SocketAddr>().is_err())?;
-    let (name, port) = at.rsplit_once(':')?;
-    Some((name, port.parse().ok()?)).filter(|_| base::config::is_name(name))
+impl KnownNames {
+    /// Records the names that a site states itself, in place of all earlier ones.
+    fn replace(&mut self, site: NodeKey, words: &[String]) {
+        self.others.remove(&site);
+        self.suggest(site, HostName::among(words));
+    }
+
+    /// Records names for a site that has none.
+    fn suggest(&mut self, site: NodeKey, names: Vec<HostName>) {
+        if !names.is_empty() && self.others.len() < MOST {
+            self.others.entry(site).or_insert(names);
+        }
+    }
 }
 
-/// Resolves a name.
-async fn meant(network: &dyn Network, name: &str, port: u16) -> Vec<PeerAddress> {
-    let found = network.resolve(name).await.unwrap_or_else(|error| {
-        tracing::debug!(name, %error, "the name of a site means nothing now");
-        Vec::new()
-    });
-    let at = found.into_iter().take(MOST_MEANT).map(|ip| SocketAddr::new(ip, port));
-    at.flat_map(|at| [PeerAddress::Quic(at), PeerAddress::Tcp(at)]).collect()
+fn words(names: &[HostName]) -> Vec<String> {
+    names.iter().map(ToString::to_string).collect()
+}
+
+/// Looks a host up. `None`: no name server answered.
+async fn look_up(network: &dyn Network, clock: &dyn Clock, host: &str) -> Option<Vec<IpAddr>> {
+    let found = tokio::select! {
+        found = network.resolve(host) => found,
+        () = clock.sleep(WITHIN) => return None,
+    };
+    match found {
+        Ok(found) => Some(found.into_iter().take(MOST_MEANT).collect()),
+        Err(error) => {
+            tracing::debug!(host, %error, "the name of a site was not resolved");
+            // The resolver's `EAI_AGAIN` arrives only as text, in the words of glibc or musl.
+            let is_silent = ["Temporary failure", "Try again"].iter().any(|words| error.to_string().contains(words));
+            (!is_silent).then(Vec::new)
+        }
+    }
+}
+
+/// The addresses of those names that have this host, with all ports of the best address first.
+fn addresses(names: &[HostName], host: &str, found: &[IpAddr]) -> Vec<PeerAddress> {
+    let names = || names.iter().filter(|name| name.host == host);
+    found.iter().flat_map(|ip| names().flat_map(move |name| name.at(*ip))).collect()
+}
+
+/// Resolves names, each host once.
+pub async fn resolve_names(network: &dyn Network, clock: &dyn Clock, names: &[HostName]) -> Vec<PeerAddress> {
+    let (mut all, mut seen) = (Vec::new(), BTreeSet::new());
+    for HostName { host, .. } in names {
+        if seen.insert(host) {
+            all.extend(addresses(names, host, &look_up(network, clock, host).await.unwrap_or_default()));
+        }
+    }
+    all
+}
+
+fn names_of_peer(peer: &str) -> Vec<HostName> {
+    HostName::among([format!("quic:{peer}")])
 }
 
 /// Resolves `NAME:PORT` or `ADDRESS:PORT`.
-pub async fn resolve(network: &dyn Network, peer: &str) -> Vec<PeerAddress> {
-    let word = said(peer);
-    match (peer.parse::<SocketAddr>(), named(&word)) {
-        (Ok(at), _) => vec![PeerAddress::Quic(at), PeerAddress::Tcp(at)],
-        (Err(_), Some((name, port))) => meant(network, name, port).await,
-        (Err(_), None) => Vec::new(),
+pub async fn resolve(network: &dyn Network, clock: &dyn Clock, peer: &str) -> Vec<PeerAddress> {
+    match peer.parse::<SocketAddr>() {
+        Ok(at) => vec![PeerAddress::Quic(at), PeerAddress::Tcp(at)],
+        Err(_) => resolve_names(network, clock, &names_of_peer(peer)).await,
     }
 }
 
 impl Site {
+    /// Sets this site's names, and loads those of others: the stored ones, or else those of its invitation.
+    pub async fn open_names(&self, own: Vec<HostName>, invited: Vec<(NodeKey, Vec<HostName>)>) {
+        let stored = self.stored_names().await;
+        let mut names = self.names.lock();
+        names.own = own;
+        match stored {
+            Some(stored) => stored.iter().for_each(|(site, words)| names.replace(*site, words)),
+            None => invited.into_iter().for_each(|(site, hosts)| names.suggest(site, hosts)),
+        }
+    }
+
+    async fn stored_names(&self) -> Option<SiteNames> {
+        let row = self.store.meta().setting(NAMES).await;
+        let row = row.inspect_err(|error| tracing::debug!(%error, "the names of other sites can't be read"));
+        postcard::from_bytes(&row.ok()??).ok()
+    }
+
+    /// Stores the names of other sites, if they have changed.
+    pub async fn save_names(&self) {
+        let row: SiteNames = self.names.lock().others.iter().map(|(site, names)| (*site, words(names))).collect();
+        // Without a member, the stored ones may not have been loaded.
+        if self.member().is_some()
+            && row != self.stored_names().await.unwrap_or_default()
+            && let Err(error) =
+                self.store.meta().put_setting(NAMES, postcard::to_allocvec(&row).unwrap_or_default()).await
+        {
+            tracing::debug!(%error, "the names of other sites can't be saved");
+        }
+    }
+
+    /// The names for a hello. A metered site gets no statuses, and would not know the names of its other hubs.
+    pub(crate) fn names_for_hello(&self) -> SiteNames {
+        let (roster, names) = (self.records.present(), self.names.lock());
+        let others = names.others.iter().filter(|(site, _)| roster.administers(site));
+        let others = others.map(|(site, names)| (*site, words(names)));
+        std::iter::once((roster.me(), words(&names.own))).chain(others).take(MAX_IN_HELLO).collect()
+    }
+
+    /// Takes the names of a peer's hello. Only an authority speaks for other sites.
+    pub(crate) fn learn_names(&self, peer: NodeKey, sent: &SiteNames) {
+        let (roster, mut names) = (self.records.present(), self.names.lock());
+        for (site, words) in sent.iter().take(MAX_IN_HELLO) {
+            if *site == peer {
+                names.replace(peer, words);
+            } else if *site != roster.me() && roster.administers(&peer) {
+                names.suggest(*site, HostName::among(words));
+            }
+        }
+    }
+
+    /// Resolves this site's names for an invitation. If that fails, the previous addresses stay.
+    pub(super) async fn resolve_own_names(&self) {
+        let own = self.names.lock().own.clone();
+        let mut found = resolve_names(&RealNetwork, &*self.clock, &own).await;
+        // A machine often resolves its own name to loopback.
+        found.retain(|(PeerAddress::Quic(at) | PeerAddress::Tcp(at))| {
+            !at.ip().is_loopback() && !at.ip().is_unspecified()
+        });
+        if !found.is_empty() {
+            self.names.lock().resolved = found;
+        }
+    }
+
     /// Keeps links to the other sites of the peer group, for as long as it is polled. All may have new addresses at once.
     pub async fn follow_peers(&self, network: &dyn Network, peers: &[String]) {
         loop {
             self.clock.sleep(LOOK_FOR_PEERS).await;
             let Some(member) = self.member() else { continue };
             let Some(picture) = member.picture().await else { continue };
-            // The search for all missing sites reports a failure.
-            let names = self.saved_names(&picture).await.unwrap_or_default();
+            let (names, me) = (self.current_names(&picture), self.store.meta().author());
             for site in &picture.sites {
                 let peer = match names.get(&site.key) {
-                    Some(names) => peers.iter().find(|peer| names.contains(&said(peer))),
+                    Some(names) => peers.iter().find(|peer| names_of_peer(peer).iter().any(|it| names.contains(it))),
                     // It may have moved before this site learned its name.
-                    None if self.founders_with(&site.key).is_some() => {
+                    None if site.key != me && self.founders_with(&site.key).is_some() => {
                         peers.get(self.random() as usize % peers.len().max(1))
                     }
                     None => None,
                 };
                 let Some(peer) = peer.filter(|_| site.link.is_none()) else { continue };
-                member.is_at(site.key, self.in_time(resolve(network, peer)).await).await;
+                member.is_at(site.key, resolve(network, &*self.clock, peer).await).await;
                 tokio::select! {
                     _ = Box::pin(member.link(site.key)) => {}
                     () = self.clock.sleep(WITHIN) => {}
@@ -94,80 +206,68 @@ impl Site {
         }
     }
 
-    /// Looks up the names of sites that are missing, and this site's own for its invitations, for as long as it is polled.
-    pub async fn follow_names(&self, network: &dyn Network, own: &[String]) {
+    /// Stores the names of other sites and looks up those of missing ones, for as long as it is polled.
+    pub async fn follow_names(&self, network: &dyn Network) {
+        let (mut schedule, mut was_cut_off) = (LookupSchedule::default(), false);
         loop {
-            let mut at = Vec::new();
-            for (name, port) in own.iter().filter_map(|own| own.rsplit_once(':')) {
-                at.extend(self.in_time(meant(network, name, port.parse().unwrap_or(0))).await);
-            }
-            // A machine often resolves its own name to loopback.
-            at.retain(|(PeerAddress::Quic(at) | PeerAddress::Tcp(at))| {
-                !at.ip().is_loopback() && !at.ip().is_unspecified()
-            });
-            self.is_named(at);
-            if let Err(error) = self.look_up(network).await {
-                tracing::warn!(%error, "the names of other sites can't be saved");
-            }
             self.clock.sleep(LOOK).await;
+            let Some(member) = self.member() else { continue };
+            let Some(picture) = member.picture().await else { continue };
+            let (mut names, roster) = (self.current_names(&picture), self.records.present());
+            self.save_names().await;
+            let is_cut_off = picture.sites.iter().all(|site| site.link.is_none() || roster.shares_uplink(&site.key));
+            if std::mem::replace(&mut was_cut_off, is_cut_off) != is_cut_off {
+                schedule = LookupSchedule::default();
+            }
+            let is_metered = self.is_metered_here();
+            for site in &picture.sites {
+                if site.link.is_some() || site.fresh && !is_cut_off {
+                    names.remove(&site.key);
+                }
+            }
+            let missing = if is_metered && !is_cut_off { Vec::new() } else { Vec::from_iter(names) };
+            self.look_up_due(network, member, &missing, &mut schedule, is_cut_off).await;
         }
     }
 
-    async fn in_time(&self, looked_up: impl Future<Output = Vec<PeerAddress>>) -> Vec<PeerAddress> {
-        tokio::select! {
-            at = looked_up => at,
-            () = self.clock.sleep(WITHIN) => Vec::new(),
-        }
-    }
-
-    /// Saves the names that sites advertise now, and returns all that are known.
-    async fn saved_names(&self, picture: &MeshSnapshot) -> Result<BTreeMap<NodeKey, Vec<String>>, MetaError> {
-        let meta = self.store.meta();
-        let kept = meta.setting(NAMES).await?;
-        let mut names: BTreeMap<NodeKey, Vec<String>> =
-            kept.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default();
-        let roster = self.records.present();
-        let before = names.clone();
-        names.retain(|site, _| roster.place(site).is_some());
-        learn(&mut names, picture);
-        if names != before {
-            meta.put_setting(NAMES, postcard::to_allocvec(&names).unwrap_or_default()).await?;
-        }
-        Ok(names)
-    }
-
-    async fn look_up(&self, network: &dyn Network) -> Result<(), MetaError> {
-        let Some(member) = self.member() else { return Ok(()) };
-        let Some(picture) = member.picture().await else { return Ok(()) };
-        let names = self.saved_names(&picture).await?;
-        let is_cut_off = picture.sites.iter().all(|site| site.link.is_none());
-        let is_missing =
-            |site: &&SitePresence| site.link.is_none() && (is_cut_off || !site.fresh) && names.contains_key(&site.key);
-        let mut missing: Vec<&SitePresence> = picture.sites.iter().filter(is_missing).collect();
-        if !missing.is_empty() {
-            // Rotate, so that every site gets a turn.
-            let turn = usize::try_from(self.random() % missing.len() as u64).unwrap_or(0);
-            missing.rotate_left(turn);
-        }
-        for site in missing.into_iter().take(AT_ONCE) {
-            for (name, port) in names.get(&site.key).into_iter().flatten().filter_map(|word| named(word)) {
-                let at = self.in_time(meant(network, name, port)).await;
-                member.is_at(site.key, at).await;
+    /// Takes the names of recent statuses, forgets those of removed sites, and returns all.
+    fn current_names(&self, picture: &MeshSnapshot) -> BTreeMap<NodeKey, Vec<HostName>> {
+        let (roster, is_catching_up, mut names) = (self.records.present(), self.is_catching_up(), self.names.lock());
+        for site in picture.sites.iter().filter(|site| site.fresh && site.key != roster.me()) {
+            // The first status after a start may be empty.
+            if let Some(status) = site.status.as_ref().filter(|status| !status.fields.addresses.is_empty()) {
+                names.replace(site.key, &status.fields.addresses);
             }
         }
-        Ok(())
+        // An expired grant is no removal: a box from the shelf knows no newer one of its hub.
+        let trust = self.records.trust();
+        names.others.retain(|site, _| *site != roster.me() && (is_catching_up || trust.lasting(site).is_some()));
+        names.others.clone()
     }
-}
 
-/// Records the names that sites advertise.
-fn learn(names: &mut BTreeMap<NodeKey, Vec<String>>, picture: &MeshSnapshot) {
-    for site in &picture.sites {
-        let Some(status) = &site.status else { continue };
-        let said: Vec<String> = status.fields.addresses.iter().filter(|word| named(word).is_some()).cloned().collect();
-        if said.is_empty() {
-            names.remove(&site.key);
-        } else if names.len() < MOST || names.contains_key(&site.key) {
-            names.insert(site.key, said);
+    async fn look_up_due(
+        &self,
+        network: &dyn Network,
+        member: &MeshMember,
+        missing: &[(NodeKey, Vec<HostName>)],
+        schedule: &mut LookupSchedule,
+        is_cut_off: bool,
+    ) {
+        schedule.set_missing(missing.iter().flat_map(|(_, names)| names).map(|name| name.host.clone()).collect());
+        for _ in 0..AT_ONCE {
+            let now = self.clock.monotonic();
+            let Some(host) = schedule.due(now) else { return };
+            let found = look_up(network, &*self.clock, &host).await;
+            if found.is_none() && is_cut_off {
+                return schedule.line_is_down(&host, now);
+            }
+            schedule.back_off(&host, self.is_metered_here(), now);
+            for (site, names) in missing {
+                let at = addresses(names, &host, found.as_deref().unwrap_or_default());
+                if !at.is_empty() {
+                    member.is_at(*site, at).await;
+                }
+            }
         }
     }
 }
@@ -177,10 +277,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_is_a_name_or_an_address() {
-        assert_eq!(named(&said("hub.example.org:7420")), Some(("hub.example.org", 7420)));
-        for other in ["quic:10.0.0.1:7420", "quic:[::1]:7420", "tcp:hub:7420", "quic:hub", "quic:a b:1", "quic:hub:x"] {
-            assert_eq!(named(other), None, "{other}");
-        }
+    fn a_lookup_gives_every_port_of_its_host() {
+        let names = HostName::among(["quic:hub:7420", "tcp:hub:443", "quic:other:1"]);
+        let found: Vec<_> = addresses(&names, "hub", &[[10, 0, 0, 1].into()]).iter().map(ToString::to_string).collect();
+        assert_eq!(found, ["quic:10.0.0.1:7420", "tcp:10.0.0.1:7420", "tcp:10.0.0.1:443"]);
+    }
+
+    #[test]
+    fn only_a_site_itself_changes_its_names() {
+        let (site, mut names) = (NodeKey([1; 32]), KnownNames::default());
+        names.suggest(site, HostName::among(["quic:old:1"]));
+        names.replace(site, &["quic:own:1".into()]);
+        names.suggest(site, HostName::among(["quic:other:1"]));
+        assert_eq!(words(&names.others[&site]), ["quic:own:1"]);
+        names.replace(site, &["quic:10.0.0.1:1".into()]);
+        assert!(names.others.is_empty());
     }
 }

@@ -86,6 +86,10 @@ impl Site {
                     patience = (patience * 2).min(SELDOM);
                     wait
                 }
+                OwnClock::Off if self.is_metered_here() => {
+                    patience = (patience * 2).clamp(LATER, SELDOM);
+                    patience
+                }
                 OwnClock::Off => LATER,
                 OwnClock::Right => {
                     self.write_again().await;

@@ -6,6 +6,7 @@ use api_types::overview::ProblemSeverity::{Error, Warning};
 use api_types::overview::storage_rules::{self, StorageFinding};
 use api_types::overview::{ProblemKind as Kind, rules};
 use api_types::sites::MeshOverview;
+use api_types::uplink::AllowanceState;
 use protocol::Timestamp;
 use site::period;
 
@@ -23,6 +24,7 @@ pub(super) fn problems(status: &NodeStatus, mesh: &MeshOverview, now: Timestamp)
         let tags = [format!("stale tags: {}", site::some(status.outage.stale.iter().map(|tag| tag.image.as_str())))];
         found.push(Problem::new(Kind::StaleTags, Warning, summary, advice).because(tags).command("portolan status"));
     }
+    found.extend(status.uplink.as_ref().and_then(|uplink| allowance(site, uplink.state?)));
     found.extend(clock(site, mesh.clock_behind));
     found.extend(mesh.https.as_ref().and_then(|https| certificate(https, now)));
     found.extend(rules::root_key(mesh).map(|finding| {
@@ -114,6 +116,19 @@ pub(super) fn disk(site: &str, used: u64, refusing_uploads: Option<&str>) -> Opt
             .because(refusing_uploads)
             .command_for("portolan gc --site", site),
     )
+}
+
+pub(super) fn allowance(site: &str, state: AllowanceState) -> Option<Problem> {
+    let (severity, cause) = match state {
+        AllowanceState::Enough => return None,
+        AllowanceState::Low => (Warning, "Four fifths are used, or half at a rate that will exceed it"),
+        AllowanceState::UsedUp => (Error, "Background transfers have stopped until the next month"),
+        AllowanceState::Unknown => (Warning, "This month's count was lost, or the label monthly-bytes is not a size"),
+    };
+    let advice = "Records and pulls go on beyond the allowance. See what uses the bytes, then replicate less to the \
+                  site or raise its label monthly-bytes.";
+    let problem = Problem::new(Kind::Allowance, severity, format!("{site} {}.", state.problem()?), advice);
+    Some(problem.because([cause]).command_for("portolan status --site", site))
 }
 
 pub(super) fn clock(site: &str, behind: i64) -> Option<Problem> {

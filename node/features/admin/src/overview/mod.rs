@@ -8,6 +8,7 @@ pub(crate) mod acknowledgements;
 mod copies;
 mod here;
 mod in_use;
+mod leaves;
 mod missing;
 mod newest;
 mod problem;
@@ -90,6 +91,12 @@ impl Admin {
         local.extend(self.accounts.source_states().await.iter().filter_map(|it| work::identity_source(&mesh.site, it)));
         local.extend(self.scanning.database_in_use().and_then(|made| work::scanner_database(&mesh.site, made, now)));
         local.extend(self.webhooks.backlogs().await?.iter().filter_map(|backlog| work::webhook(backlog, now)));
+        if let Some(member) = self.site.member()
+            && let Some(picture) = member.picture().await
+        {
+            let hubs: Vec<_> = picture.full_hubs.iter().map(|hub| self.site.name_of(hub)).collect();
+            local.extend(leaves::problems(&mesh.site, picture.refused_leaves, &hubs));
+        }
         local.extend(work::pending_joins(&machines));
         found.extend(local.into_iter().map(|problem| problem.at(&mesh.site)));
         found.extend(self.site.conflict_summary().await?.as_ref().map(work::conflicts));

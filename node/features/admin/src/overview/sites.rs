@@ -7,6 +7,7 @@ use api_types::overview::ProblemSeverity::{Error, Notice, Warning};
 use api_types::overview::acknowledgements::ClosedSite;
 use api_types::overview::{LinkPath, MeshLink, ProblemKind as Kind, rules};
 use api_types::sites::{MeshOverview, SiteOverview, SiteState};
+use api_types::uplink::AllowanceState;
 use protocol::Timestamp;
 use site::{before, period, some};
 
@@ -224,7 +225,9 @@ fn reported(site: &SiteOverview) -> Vec<Problem> {
         status.read_only().map(|cause| here::read_only(name, cause)),
         here::disk(name, used, status.refusing_uploads()),
         here::clock(name, -i64::try_from(status.clock_ahead).unwrap_or(i64::MAX)),
-        error.filter(|_| status.read_only().or(status.refusing_uploads()).is_none()).map(problem),
+        error.filter(|_| status.read_only().or(status.refusing_uploads()).is_none()).and_then(|error| {
+            AllowanceState::reported(error).map_or_else(|| Some(problem(error)), |state| here::allowance(name, state))
+        }),
     ];
     found.into_iter().flatten().collect()
 }

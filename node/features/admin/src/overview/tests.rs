@@ -10,7 +10,7 @@ use protocol::Timestamp;
 
 use super::problem::{self, MAX_OF_KIND, Problem};
 use super::sites::SiteFacts;
-use super::{missing, sites, work};
+use super::{leaves, missing, sites, work};
 use crate::testing::healthy;
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);
@@ -92,6 +92,18 @@ fn many_absent_sites_are_summed_up_and_hide_no_other_problem() {
 }
 
 #[test]
+fn a_full_hub_is_a_problem_at_both_ends() {
+    for (refused, hubs, expected) in [
+        (0, vec![], vec![]),
+        (2, vec![], vec!["here is full, and has refused 2 sites."]),
+        (0, vec!["north".to_owned()], vec!["here has found no hub with room: it was refused by north."]),
+    ] {
+        let found = ranked(leaves::problems("here", refused, &hubs).collect()).problems;
+        assert_eq!(found.iter().map(|problem| problem.summary.as_str()).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
 fn a_lagging_site_has_its_causes() {
     let lagging = |site: SiteOverview, links: &[MeshLink]| {
         let problems = found(None, [site], links).problems;
@@ -140,6 +152,8 @@ fn what_a_site_reports_becomes_one_problem_of_the_right_kind() {
     for (site, kind, severity) in [
         (reporting(|it| it.last_error = "read-only: sync failed".into()), Kind::ReadOnly, Error),
         (reporting(|it| it.last_error = "refuses uploads: no room".into()), Kind::Disk, Error),
+        (reporting(|it| it.last_error = "is running out of its monthly allowance".into()), Kind::Allowance, Warning),
+        (reporting(|it| it.last_error = "has used up its monthly allowance".into()), Kind::Allowance, Error),
         (reporting(|it| it.disk_used = 92), Kind::Disk, Warning),
         (reporting(|it| it.last_error = "the last scrub failed".into()), Kind::Ailment, Warning),
         (reporting(|it| it.clock_ahead = u64::MAX), Kind::Clock, Error),

@@ -86,6 +86,7 @@ impl Placement {
 
     async fn count_copies(&self, offline: &BTreeSet<NodeKey>) -> Result<CopyCounts, ArtifactError> {
         let (mut survey, mut repositories) = (CopySurvey::new(self, None).await, RepositoryWalk::default());
+        self.copies.metered_answers.lock().expire(self.clock.monotonic());
         survey.offline.extend(offline);
         let sites = survey.roster.keys().len() as u64;
         let mut counts = CopyCounts { counted: self.clock.now(), sites, ..CopyCounts::default() };

@@ -14,6 +14,7 @@
 mod count;
 mod departure;
 pub(crate) mod hand_over;
+mod metered_answers;
 mod receive;
 mod survey;
 
@@ -28,6 +29,7 @@ const RECEIVING: usize = 4;
 #[derive(Debug)]
 pub(super) struct CopiesState {
     counts: Mutex<Option<CopyCounts>>,
+    metered_answers: Mutex<metered_answers::MeteredAnswers>,
     receiving: Semaphore,
     /// Held from the check of a site until its removal, so that two removals do not rely on each other's copies.
     removal: tokio::sync::Mutex<()>,
@@ -35,6 +37,11 @@ pub(super) struct CopiesState {
 
 impl Default for CopiesState {
     fn default() -> Self {
-        Self { counts: Mutex::default(), receiving: Semaphore::new(RECEIVING), removal: tokio::sync::Mutex::default() }
+        Self {
+            counts: Mutex::default(),
+            metered_answers: Mutex::default(),
+            receiving: Semaphore::new(RECEIVING),
+            removal: tokio::sync::Mutex::default(),
+        }
     }
 }

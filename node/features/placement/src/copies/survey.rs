@@ -149,9 +149,12 @@ impl<'a> CopySurvey<'a> {
         for (peer, parts) in questions {
             self.offline.insert(peer);
             let (placement, answers) = (self.placement.clone(), answers.clone());
+            // A departure relies on the answers, so it always asks.
+            let reuses =
+                self.departing.is_none() && (placement.site.is_metered(&peer) || placement.site.is_metered_here());
             self.placement.scope.spawn("copies at a site", async move {
                 let held = tokio::select! {
-                    held = Box::pin(parts_at(&placement, peer, scope, &parts)) => held,
+                    held = Box::pin(parts_at(&placement, peer, scope, parts, reuses)) => held,
                     () = placement.scope.stopping() => None,
                 };
                 if let Some(held) = held {
@@ -186,13 +189,23 @@ impl<'a> CopySurvey<'a> {
 }
 
 /// Returns those of the parts that a site has; `None` if it does not respond.
-async fn parts_at(placement: &Placement, peer: NodeKey, scope: ScopeId, parts: &[Digest]) -> Option<Vec<Digest>> {
-    let (member, mut held) = (placement.site.member()?, Vec::new());
+async fn parts_at(
+    placement: &Placement,
+    peer: NodeKey,
+    scope: ScopeId,
+    parts: Vec<Digest>,
+    reuses: bool,
+) -> Option<Vec<Digest>> {
+    let (member, earlier) = (placement.site.member()?, &placement.copies.metered_answers);
+    let [mut held, parts] = if reuses { earlier.lock().split(peer, scope, &parts) } else { [Vec::new(), parts] };
     for some in parts.chunks(MAX_ASKED) {
         let had = tokio::select! {
             had = has_parts(member, peer, scope, some) => had?,
             () = placement.clock.sleep(ANSWER) => return None,
         };
+        if reuses {
+            earlier.lock().record(peer, scope, some, &had, placement.clock.monotonic());
+        }
         held.extend(some.iter().zip(had).filter(|(_, had)| *had).map(|(part, _)| *part));
     }
     Some(held)

@@ -92,8 +92,13 @@ impl Placement {
         }
     }
 
+    fn check_allowance(&self) -> Result<(), &'static str> {
+        self.site.background_paused_until().map_or(Ok(()), |_| Err(ReplicationState::BudgetUsed.words()))
+    }
+
     /// Fetches no more than a pull could: the filters of a cache, and its limit to prefetched images, apply.
     async fn fetch_target(&self, target: &Target) -> Result<(), String> {
+        self.check_allowance()?;
         let Target { scope, repository: name, version, platforms } = target;
         let cache = self.cache.proxied(name).map(ProxiedRepository::uncounted);
         if let (Some(cache), Version::Tag(tag)) = (&cache, version) {
@@ -125,6 +130,7 @@ impl Placement {
             return Err(ReplicationState::DiskFull.words().into());
         }
         for part in missing {
+            self.check_allowance()?;
             Box::pin(self.cache.fetch_blob(cache, &part.digest)).await.map_err(|error| error.summary())?;
         }
         Ok(())

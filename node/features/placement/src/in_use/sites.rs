@@ -35,6 +35,10 @@ const HAS_SENT: &str = "sent-in-use";
 const PAUSE: Duration = Duration::from_secs(2);
 const REPEAT: Duration = Duration::from_secs(600);
 
+/// The same interval at a metered site, and its pause after an authority did not answer.
+const REPEAT_METERED: Duration = Duration::from_secs(12 * 3600);
+const RETRY_METERED: Duration = Duration::from_secs(2 * 3600);
+
 /// Sites asked concurrently, the timeout for one, and the time after which no further one is asked.
 const AT_ONCE: usize = 32;
 const ANSWER: Duration = Duration::from_secs(6);
@@ -87,7 +91,8 @@ impl Placement {
                 return Some(SiteInUse { figures: self.in_use_figures()?, as_of: now });
             }
             let mut last = *received.get(&site.node).filter(|_| site.state() != SiteState::Removed)?;
-            last.figures.stale |= !site.is_online() || now.since(last.as_of) > 3 * REPEAT;
+            last.figures.stale |=
+                !site.is_online() || now.since(last.as_of) > 3 * if site.metered { REPEAT_METERED } else { REPEAT };
             Some(last)
         };
         Ok(sites.iter().filter_map(|site| Some((site.node.clone(), of(site)?))).collect())
@@ -166,7 +171,7 @@ impl Placement {
         }
     }
 
-    /// `sent` has the figures that each authority has confirmed, with the monotonic time.
+    /// `sent` has the figures last sent to each authority, and the monotonic time to repeat them.
     async fn send_due_figures(
         &self,
         sent: &mut BTreeMap<NodeKey, (Option<InUseFigures>, Duration)>,
@@ -182,13 +187,24 @@ impl Placement {
         let roster = self.site.records().present();
         let mut due = roster.keys().to_vec();
         due.retain(|site| *site != roster.me() && roster.administers(site));
-        due.retain(|site| sent.get(site).is_none_or(|(last, at)| *last != figures || now >= *at + REPEAT));
-        let (count, request) = (due.len(), Request::Figures(figures));
-        let answers = Box::pin(self.ask_about_use(due, &request)).await;
-        if figures.is_none() && answers.len() == count {
+        due.retain(|site| sent.get(site).is_none_or(|(last, at)| *last != figures || now >= *at));
+        if self.site.waits_for_link().await {
+            return Ok(());
+        }
+        let request = Request::Figures(figures);
+        let (repeat, retry) = match self.site.is_metered_here() {
+            // The end of the reports is repeated until all have confirmed it.
+            true if figures.is_some() => (REPEAT_METERED, RETRY_METERED),
+            true | false => (REPEAT, Duration::ZERO),
+        };
+        let answers = Box::pin(self.ask_about_use(due.clone(), &request)).await;
+        if figures.is_none() && answers.len() == due.len() {
             meta.put_locals(vec![(HAS_SENT.into(), None)]).await?;
         }
-        sent.extend(answers.into_keys().map(|site| (site, (figures, now))));
+        for site in due {
+            let pause = if answers.contains_key(&site) { repeat } else { retry };
+            sent.insert(site, (figures, now + pause));
+        }
         Ok(())
     }
 
@@ -222,7 +238,7 @@ impl Placement {
     async fn ask_one_about_use(&self, site: NodeKey, request: &Request) -> Option<(NodeKey, Answer)> {
         let exchange = async {
             let member = self.site.member()?;
-            let (mut send, mut recv) = member.open(site, HEAD).await.ok()?;
+            let (mut send, mut recv) = site::request_link(member, site).await.ok()?.open(HEAD).await.ok()?;
             recv.allow(MAX_ANSWER);
             send.send(json!(request).to_string().into()).await.ok()?;
             send.finish().await.ok()?;

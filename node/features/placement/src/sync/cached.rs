@@ -149,7 +149,8 @@ impl Placement {
         let digest = self.cache.newest(&proxied, tag).await.ok().flatten();
         let last = self.sync.tag_checks.lock().get(key).cloned().unwrap_or_default();
         let has_moved = digest != last.digest || recorded != last.recorded && recorded != digest;
-        if !has_moved && last.platforms == platforms && !last.is_due(&proxied, tag, at) {
+        let is_current = !has_moved && last.platforms == platforms && !last.is_due(&proxied, tag, at);
+        if is_current || self.site.background_paused_until().is_some() {
             return;
         }
         let failure = Box::pin(self.resolve_tag(&proxied, tag, platforms)).await.err();

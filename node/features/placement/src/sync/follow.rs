@@ -174,7 +174,7 @@ impl Placement {
             if !self.work_queue().policies.contains_key(&key) {
                 let meter = PolicyMeter::open(&self.store, key, rule.policy(), Arc::clone(&self.clock)).await?;
                 let mut work_queue = self.work_queue();
-                work_queue.policies.insert(key, PolicyWork::new(Arc::new(meter)));
+                work_queue.policies.insert(key, PolicyWork::new(Arc::new(meter.at(&self.site))));
                 (work_queue.is_stale, has_edits) = (true, true);
             }
             let mut work_queue = self.work_queue();

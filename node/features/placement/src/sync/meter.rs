@@ -12,6 +12,7 @@ use protocol::Timestamp;
 use protocol::io::Clock;
 use protocol::record::governed::PlacementPolicy;
 use serde::{Deserialize, Serialize};
+use site::Site;
 use storage::Store;
 use storage::meta::MetaError;
 
@@ -93,6 +94,8 @@ pub(super) struct PolicyMeter {
     readings: Mutex<Readings>,
     saving: tokio::sync::Mutex<()>,
     clock: Arc<dyn Clock>,
+    /// The site whose allowance applies as well.
+    site: Option<Arc<Site>>,
 }
 
 fn stored_name((scope, id): PolicyKey) -> String {
@@ -134,7 +137,12 @@ impl PolicyMeter {
             arrived: None,
             samples: Default::default(),
         };
-        Self { name: stored_name(key), readings: Mutex::new(readings), saving: Default::default(), clock }
+        Self { name: stored_name(key), readings: Mutex::new(readings), saving: Default::default(), clock, site: None }
+    }
+
+    /// Subjects the policy to the site's monthly allowance.
+    pub(super) fn at(self, site: &Arc<Site>) -> Self {
+        Self { site: Some(Arc::clone(site)), ..self }
     }
 
     /// Opens a policy's meter with its stored state.
@@ -167,10 +175,12 @@ impl PolicyMeter {
 
     /// Returns the reason that transfers are blocked now, and the time the block ends.
     pub(super) fn barrier(&self, now: Timestamp) -> Option<(State, Option<Timestamp>)> {
+        let paused = self.site.as_ref().and_then(|site| site.background_paused_until());
         let mut readings = self.readings.lock();
         readings.turn_month(now);
         match &readings.windows {
             _ if readings.policy.disabled => Some((State::Disabled, None)),
+            _ if paused.is_some() => Some((State::BudgetUsed, paused)),
             Some(windows) if !readings.policy.unreadable => {
                 if readings.left() < readings.refused.max(1) {
                     Some((State::BudgetUsed, windows.next_month(now)))

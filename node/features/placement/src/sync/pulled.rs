@@ -91,6 +91,7 @@ impl Placement {
             }
         }
         let unlimited = || PolicyMeter::new(NO_POLICY, &PlacementPolicy::default(), None, Arc::clone(&self.clock));
-        obstacle.map_or_else(|| Ok((NO_POLICY, Arc::new(unlimited()))), Err)
+        let obstacle = obstacle.or_else(|| self.site.background_paused_until().map(|_| State::BudgetUsed));
+        obstacle.map_or_else(|| Ok((NO_POLICY, Arc::new(unlimited().at(&self.site)))), Err)
     }
 }

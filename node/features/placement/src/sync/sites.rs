@@ -326,7 +326,8 @@ impl Placement {
         let broken = |error| if error == StreamError::Reset { State::OldVersion } else { State::Silent };
         let (member, mut reports) = (self.site.member().ok_or(State::Silent)?, BTreeMap::new());
         for policies in question.policies.chunks(MAX_POLICIES) {
-            let (mut send, mut recv) = member.open(site, PLACEMENT_HEAD).await.map_err(|_| State::Silent)?;
+            let link = site::request_link(member, site).await.map_err(|_| State::Silent)?;
+            let (mut send, mut recv) = link.open(PLACEMENT_HEAD).await.map_err(|_| State::Silent)?;
             recv.allow((policies.len() * (MAX_REPORT + 16)) as u64);
             let text = json!(Question { policies: policies.to_vec(), start: question.start }).to_string();
             send.send(text.into()).await.map_err(broken)?;

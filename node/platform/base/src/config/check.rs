@@ -147,7 +147,10 @@ impl Check<'_> {
             }
         }
         if let Some(https) = &config.mesh.https {
-            self.address("mesh.https", https);
+            if https.parse::<SocketAddr>().is_err() && config.mesh.https_name().is_none() {
+                let hint = Some("for example 203.0.113.7:443 or hub.example.org:443");
+                self.refuse("mesh.https", format!("{https:?} is not ADDRESS:PORT or NAME:PORT"), hint);
+            }
             if !http.is_secure() {
                 self.refuse("mesh.https", "needs an HTTPS listener", Some("set http.acme, http.names or http.tls"));
             }

@@ -95,8 +95,9 @@ pub struct Mesh {
     /// wildcard address.
     #[schemars(example = "203.0.113.7:7420", transform = keys::or_list)]
     pub advertise: Option<String>,
-    /// Address and port at which other sites reach this node's HTTPS listener. If set, that listener serves sites as
-    /// well as clients, which helps where only port 443 is open. Needs `http.acme`, `http.names` or `http.tls`.
+    /// Address or host name, with port, at which other sites reach this node's HTTPS listener. If set, that listener
+    /// serves sites as well as clients, which helps where only port 443 is open.
+    /// Needs `http.acme`, `http.names` or `http.tls`.
     #[schemars(example = "203.0.113.7:443")]
     pub https: Option<String>,
     /// Discovery of sites on the same LAN, by multicast to UDP port 7421: `off`, or this machine's address on the LAN
@@ -178,7 +179,13 @@ impl Mesh {
         }
     }
 
-    /// The names among them, with their ports.
+    /// `mesh.https`, if it is a name with a port.
+    #[must_use]
+    pub fn https_name(&self) -> Option<&str> {
+        self.https.as_deref().map(str::trim).filter(|text| is_named(text))
+    }
+
+    /// The names in `mesh.advertise`, with their ports.
     #[must_use]
     pub fn names(&self) -> Vec<String> {
         let texts = self.advertise.iter().flat_map(|texts| texts.split(','));

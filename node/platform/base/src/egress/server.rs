@@ -10,7 +10,6 @@ use http::{HeaderValue, Request, StatusCode, Uri};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::EgressTarget;
@@ -94,7 +93,7 @@ impl ProxyServer {
     ///
     /// # Errors
     /// A [`ProxyFailure`].
-    pub async fn enter(&self, socket: TcpStream, to: EgressTarget<'_>) -> io::Result<Box<dyn Duplex>> {
+    pub async fn enter(&self, socket: impl Duplex + 'static, to: EgressTarget<'_>) -> io::Result<Box<dyn Duplex>> {
         let mut stream: Box<dyn Duplex> = if self.secure {
             Box::pin(self.handshake(socket))
                 .await
@@ -154,7 +153,7 @@ impl ProxyServer {
     }
 
     /// Verifies the proxy by the system's CAs. The trust settings of a target don't apply, or an insecure one would expose the login.
-    async fn handshake(&self, socket: TcpStream) -> io::Result<Box<dyn Duplex>> {
+    async fn handshake(&self, socket: impl Duplex + 'static) -> io::Result<Box<dyn Duplex>> {
         static CONFIG: OnceLock<Result<Arc<ClientConfig>, rustls::Error>> = OnceLock::new();
         let config = CONFIG.get_or_init(|| {
             let mut roots = RootCertStore::empty();

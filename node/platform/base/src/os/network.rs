@@ -41,18 +41,53 @@ pub async fn datagrams_to(to: SocketAddr) -> io::Result<tokio::net::UdpSocket> {
     Ok(socket)
 }
 
+/// Connects to the first address of a host that accepts.
+///
+/// # Errors
+/// That of the lookup, or of the last address.
+pub async fn connect_to_host<F: Future<Output = io::Result<TcpStream>>>(
+    host: &str,
+    port: u16,
+    connect: impl Fn(SocketAddr) -> F,
+) -> io::Result<TcpStream> {
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    for address in RealNetwork.resolve(host).await? {
+        match connect(SocketAddr::new(address, port)).await {
+            Ok(stream) => return Ok(stream),
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
+}
+
+/// A lookup, which is counted when it ends or is given up.
+struct Lookup<'a> {
+    name: &'a str,
+    found: Vec<IpAddr>,
+}
+
+impl Drop for Lookup<'_> {
+    fn drop(&mut self) {
+        metering::count_lookup(self.name, &self.found);
+    }
+}
+
 /// This machine's network, with the system's resolver.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealNetwork;
 
 impl Network for RealNetwork {
     fn resolve<'a>(&'a self, name: &'a str) -> Resolving<'a> {
-        Box::pin(async move { Ok(tokio::net::lookup_host((name, 0)).await?.map(|found| found.ip()).collect()) })
+        Box::pin(async move {
+            let mut lookup = Lookup { name, found: Vec::new() };
+            lookup.found.extend(tokio::net::lookup_host((name, 0)).await?.map(|found| found.ip()));
+            Ok(lookup.found.clone())
+        })
     }
 
     fn connect(&self, to: SocketAddr) -> Connecting<'_> {
         Box::pin(async move {
-            let stream = TcpStream::connect(to).await?;
+            let stream = metering::dial(metering::Meter::server, to.ip(), TcpStream::connect(to)).await?;
             // Requests are one small write each.
             stream.set_nodelay(true)?;
             Ok(stream)

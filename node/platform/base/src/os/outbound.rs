@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::fmt::Debug;
 use std::future::Future;
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
@@ -20,6 +21,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::{Body, Frame};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use metering::{CountedStream, Meter};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
@@ -28,7 +30,7 @@ use tokio::sync::mpsc;
 use tokio_rustls::TlsConnector;
 
 use super::trusted_certificates::believing;
-use super::{Network, RealNetwork};
+use super::{Network, RealNetwork, connect_to_host};
 use crate::egress::{Duplex, EgressTarget, OutboundProxy, ProxyServer};
 
 /// The wait for the addresses that decide between the proxy and a direct connection.
@@ -322,14 +324,14 @@ impl OutboundHttp for HttpClient {
 }
 
 async fn reach(to: EgressTarget<'_>, proxy: Option<&ProxyServer>) -> io::Result<Box<dyn Duplex>> {
-    let Some(proxy) = proxy else { return Ok(Box::new(connect_tcp(to).await?)) };
-    proxy.enter(connect_tcp(proxy.address()).await.map_err(|why| proxy.unreachable(why))?, to).await
+    let Some(proxy) = proxy else { return Ok(Box::new(connect_tcp(to, Meter::server).await?)) };
+    proxy.enter(connect_tcp(proxy.address(), Meter::proxied).await.map_err(|why| proxy.unreachable(why))?, to).await
 }
 
-async fn connect_tcp(to: EgressTarget<'_>) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect((to.host, to.port)).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+async fn connect_tcp(to: EgressTarget<'_>, meter: fn(IpAddr) -> Meter) -> io::Result<CountedStream<TcpStream>> {
+    let stream = connect_to_host(to.host, to.port, |at| RealNetwork.connect(at)).await?;
+    let meter = meter(stream.peer_addr()?.ip());
+    Ok(CountedStream::new(stream, meter))
 }
 
 async fn whole(response: Response<hyper::body::Incoming>, limit: usize) -> Result<Response<Bytes>, OutboundError> {

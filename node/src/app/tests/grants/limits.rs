@@ -12,8 +12,8 @@ async fn a_grant_shown_in_a_hello_is_stored_only_if_an_authority_signed_it() {
     let calendar = Calendar::new();
     let first = Running::start(&calendar, None).await;
     let shop = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
-    let (store, records) = (Arc::clone(&first.node.handles.store), Arc::clone(first.node.handles.site.records()));
-    let admission = SiteAdmission { store, records, clock: Arc::clone(&first.env.clock) };
+    let (store, site) = (Arc::clone(&first.node.handles.store), Arc::downgrade(&first.node.handles.site));
+    let admission = SiteAdmission { store, site, clock: Arc::clone(&first.env.clock) };
     let guest = NodeSecret::from_seed([7; 32]).key();
     let value = Grant::of_first_site(guest, "guest".into(), calendar.now()).to_bytes();
     for (signer, counts) in [(&shop, false), (&first, true)] {

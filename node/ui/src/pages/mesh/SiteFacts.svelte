@@ -15,12 +15,14 @@
   import LinkTable from './LinkTable.svelte';
   import SiteReplication from './SiteReplication.svelte';
   import { isMember, watchLinks, type JudgedSite } from './sites';
+  import UplinkUsage from './UplinkUsage.svelte';
 
   let { site, isReachable }: { site: JudgedSite; isReachable: boolean } = $props();
 
   const name = $derived(site.site);
   const node = resource(async () => (isReachable ? body(api.GET('/mesh/node/status', at(name))) : null), {
-    every: 10_000,
+    // A metered site pays for each answer.
+    every: () => (site.metered && !site.here ? 300_000 : 10_000),
   });
   const links = watchLinks();
   const key = $derived(isMember(site) ? site.node : undefined);
@@ -103,6 +105,7 @@
     </Card>
   {/if}
 </div>
+{#if node.data?.uplink}<UplinkUsage usage={node.data.uplink} />{/if}
 {#if isMember(site)}
   <Card title={t.links}>
     <Load from={links}>
