@@ -19,6 +19,7 @@ pub mod io;
 pub mod json;
 #[cfg(any(test, feature = "testing"))]
 pub mod ledger;
+pub mod liveness;
 pub mod manifest;
 pub mod media_type;
 pub mod name;

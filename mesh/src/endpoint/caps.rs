@@ -10,6 +10,8 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use protocol::overlay::MAX_LEAVES;
+
 use crate::guard::{Guard, Guards};
 use crate::rate_limit::{Bucket, RateLimit};
 
@@ -30,6 +32,8 @@ pub struct Caps {
     pub strangers_per_address: usize,
     /// The rate limit for new connections from one address.
     pub pace: RateLimit,
+    /// The factor on the last two limits for an address with an earlier admission: a carrier's NAT has many leaves.
+    pub known_factor: u16,
     /// The number of addresses whose rate is tracked.
     pub addresses: usize,
 }
@@ -37,13 +41,15 @@ pub struct Caps {
 impl Default for Caps {
     fn default() -> Self {
         Self {
-            links: 1024,
-            links_per_address: 256,
+            // A leaf has a control link, and at times one or two for blobs.
+            links: 4 * MAX_LEAVES,
+            links_per_address: 3 * MAX_LEAVES,
             links_per_peer: 2,
             strangers: 256,
             reserved: 64,
             strangers_per_address: 8,
             pace: RateLimit { per_second: 8, burst: 64 },
+            known_factor: 8,
             addresses: 4096,
         }
     }
@@ -106,14 +112,17 @@ impl Counts {
         }
         let fresh = Share { strangers: 0, links: 0, known: false, pace: Bucket::new(caps.pace, now) };
         let share = self.shares.entry(origin).or_insert(fresh);
+        // A faster clock refills the bucket faster.
+        let pace_time = if share.known { now * u32::from(caps.known_factor) } else { now };
         let scarce = self.strangers * 4 >= caps.strangers
             || share.strangers * 2 >= caps.strangers_per_address
-            || share.pace.is_low(now);
+            || share.pace.is_low(pace_time);
         if scarce && !proven && self.guards.has(Guard::Retry) {
             return Pass::Retry;
         }
-        let own = share.strangers >= caps.strangers_per_address || share.links >= caps.links_per_address;
-        if self.guards.has(Guard::Address) && (own || share.pace.take(now).is_err()) {
+        let factor = if share.known { usize::from(caps.known_factor) } else { 1 };
+        let own = share.strangers >= caps.strangers_per_address * factor || share.links >= caps.links_per_address;
+        if self.guards.has(Guard::Address) && (own || share.pace.take(pace_time).is_err()) {
             return Pass::Refuse;
         }
         let reserved = if share.known { 0 } else { caps.reserved };
@@ -221,6 +230,7 @@ mod tests {
         reserved: 4,
         strangers_per_address: 4,
         pace: RateLimit { per_second: 1, burst: 20 },
+        known_factor: 1,
         addresses: 40,
     };
 
@@ -293,6 +303,18 @@ mod tests {
         assert!(places.arrive(four(1), true, Duration::ZERO).is_ok());
         drop(known);
         assert!(places.arrive(four(1), true, Duration::ZERO).is_ok(), "also when it left");
+    }
+
+    #[test]
+    fn leaves_behind_one_address_return_within_seconds() {
+        let (places, mut links) = (Places::new(Caps::default(), Guards::default()), Vec::new());
+        for second in 0..10 {
+            let waiting = links.len()..500;
+            let arrive = |_| places.arrive(four(1), true, Duration::from_secs(second)).ok();
+            let handshakes: Vec<Place> = waiting.filter_map(arrive).collect();
+            links.extend(handshakes.into_iter().filter_map(Place::admit));
+        }
+        assert_eq!(links.len(), 500);
     }
 
     proptest! {

@@ -2,7 +2,7 @@
 //!
 //! [`Terms`] is shared by the link, its streams and its tasks; it holds the signal that ends them all.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use protocol::io::Clock;
@@ -23,6 +23,8 @@ pub(super) struct Terms {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) tasks: Tasks,
     pub(super) meter: Arc<Meter>,
+    /// The longest keep-alive interval that this site's NAT allows.
+    pub(super) nat_ceiling: Arc<OnceLock<Duration>>,
     end: watch::Sender<Option<LinkEnd>>,
     admitted: watch::Sender<bool>,
     frames: Arc<Mutex<Bucket>>,
@@ -43,12 +45,17 @@ impl Terms {
         let frames = Arc::new(Mutex::new(Bucket::new(limits.frame_pace, clock.monotonic())));
         let (end, admitted) = (watch::Sender::new(None), watch::Sender::new(false));
         let meter = Arc::new(Meter::new(clock.monotonic()));
-        Self { lane, limits, guards, clock, tasks, meter, end, admitted, frames }
+        Self { lane, limits, guards, clock, tasks, meter, nat_ceiling: Arc::default(), end, admitted, frames }
     }
 
     /// Records how the link ended; the first call wins. Returns whether this was the first.
     pub(super) fn note(&self, end: LinkEnd) -> bool {
         note(&self.end, end)
+    }
+
+    /// The longest keep-alive interval, given that of the transport.
+    pub(super) fn ceiling(&self, usual: Duration) -> Duration {
+        self.nat_ceiling.get().map_or(usual, |ceiling| usual.min(*ceiling))
     }
 
     /// The signal that ends the link.
@@ -149,7 +156,7 @@ pub(super) fn note(to: &watch::Sender<Option<LinkEnd>>, end: LinkEnd) -> bool {
 
 /// The source of a peer's streams.
 pub(super) enum Source {
-    Quic(quinn::Connection),
+    Quic(quic::Carrier),
     Tcp(tcp::Streams),
     Memory(mpsc::Receiver<memory::Raw>),
 }
@@ -157,7 +164,7 @@ pub(super) enum Source {
 impl Source {
     async fn next(&mut self) -> Option<(stream::ToPeer, stream::FromPeer)> {
         match self {
-            Self::Quic(connection) => quic::next(connection).await,
+            Self::Quic(carrier) => quic::next(carrier).await,
             Self::Tcp(streams) => streams.next().await,
             Self::Memory(queue) => queue.recv().await.map(memory::streams),
         }

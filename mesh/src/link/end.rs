@@ -29,6 +29,8 @@ impl CloseCode {
     pub const MISBOUND: Self = Self(8);
     /// The peer is shutting down and counts as away from now on.
     pub const STOPS: Self = Self(9);
+    /// Keep-alives got no answer. The link counts as lost at both ends.
+    pub const SILENT: Self = Self(10);
 }
 
 impl fmt::Debug for CloseCode {
@@ -44,6 +46,7 @@ impl fmt::Debug for CloseCode {
             Self::DROPPED => f.write_str("dropped"),
             Self::MISBOUND => f.write_str("misbound"),
             Self::STOPS => f.write_str("stops"),
+            Self::SILENT => f.write_str("silent"),
             Self(other) => write!(f, "code {other}"),
         }
     }

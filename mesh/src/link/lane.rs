@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use protocol::liveness::{ANSWER_TIMEOUT, MIN_KEEP_ALIVE};
+
 use crate::rate_limit::RateLimit;
 
 /// The purpose of a link. Each lane has its own connection, so that bulk data never blocks records.
@@ -72,7 +74,7 @@ pub struct LinkLimits {
     pub stream_pace: RateLimit,
     /// The rate limit for reading the peer's frames across all streams; the excess waits.
     pub frame_pace: RateLimit,
-    /// The idle time after which a keep-alive is sent.
+    /// The idle time after which a keep-alive is sent. On a control link, this and `idle` grow with its age.
     pub keep_alive: Duration,
     /// The idle time after which the link is lost.
     pub idle: Duration,
@@ -86,8 +88,8 @@ impl Default for LinkLimits {
             window: 16 << 20,
             stream_pace: RateLimit { per_second: 1_000, burst: 1_000 },
             frame_pace: RateLimit { per_second: 10_000, burst: 10_000 },
-            keep_alive: Duration::from_secs(5),
-            idle: Duration::from_secs(20),
+            keep_alive: MIN_KEEP_ALIVE,
+            idle: MIN_KEEP_ALIVE + ANSWER_TIMEOUT,
         }
     }
 }

@@ -62,6 +62,8 @@ pub(super) struct Meter {
     opened: Duration,
     sent: AtomicU64,
     received: AtomicU64,
+    /// The bytes read from a TCP connection, with the peer's keep-alives.
+    pub(super) read: AtomicU64,
     round_trip: Mutex<Option<Duration>>,
     readings: Mutex<Readings>,
 }
@@ -73,6 +75,7 @@ impl Meter {
             opened,
             sent: AtomicU64::default(),
             received: AtomicU64::default(),
+            read: AtomicU64::default(),
             round_trip: Mutex::default(),
             readings: Mutex::new(Readings { older: start, newer: start, packets: 0.0, lost: 0.0, heard: (opened, 0) }),
         }
@@ -115,8 +118,9 @@ impl Meter {
         let (last_at, last) = readings.newer;
         let packets = readings.packets + totals.packets.saturating_sub(last.packets) as f64;
         let lost = readings.lost + totals.lost.saturating_sub(last.lost) as f64;
-        if totals.received > readings.heard.1 {
-            readings.heard = (now, totals.received);
+        let received = totals.received + self.read.load(Ordering::Relaxed);
+        if received > readings.heard.1 {
+            readings.heard = (now, received);
         }
         if now >= last_at + PERIOD {
             let (packets, lost) = (packets * FADE, lost * FADE);

@@ -8,6 +8,7 @@ mod congestion;
 mod driver;
 mod end;
 pub mod frame;
+mod keep_alive;
 mod lane;
 pub mod memory;
 mod meter;
@@ -27,6 +28,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::identity::NodeKey;
 use protocol::io::Clock;
+use protocol::liveness::{QUIC_KEEP_ALIVE, TCP_KEEP_ALIVE, keep_alive_interval};
 use spans::{SpanKind, TraceContext};
 use tokio::sync::{Mutex, mpsc};
 
@@ -174,6 +176,17 @@ impl Link {
         if let Some(carrier) = Self::quic(&self.0.carrier) {
             carrier.prepare_bulk(is_urgent, &self.0.terms.limits);
         }
+    }
+
+    /// Shortens the keep-alive interval of a control link.
+    pub(crate) fn limit_keep_alive(&self, ceiling: Duration) {
+        self.0.terms.nat_ceiling.get_or_init(|| ceiling);
+    }
+
+    /// The keep-alive interval of a control link of this age.
+    pub(crate) fn keep_alive(&self, age: Duration) -> Duration {
+        let usual = if self.path() == LinkTransport::Quic { QUIC_KEEP_ALIVE } else { TCP_KEEP_ALIVE };
+        keep_alive_interval(age, self.0.terms.ceiling(usual))
     }
 
     /// The time the peer was last seen alive, to the second.

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
+use protocol::liveness::QUIC_KEEP_ALIVE;
 use quinn::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};
 use quinn::{
     AckFrequencyConfig, ClientConfig, Connection, ConnectionError, EndpointConfig, IdleTimeout, MtuDiscoveryConfig,
@@ -12,6 +14,7 @@ use quinn::{
 use rustls_pki_types::CertificateDer;
 
 use super::congestion::{self, DelayWindow};
+use super::keep_alive::{Due, KeepAlive};
 use super::meter::Totals;
 use super::stream::{FromPeer, ToPeer};
 use super::{
@@ -28,6 +31,12 @@ pub const MAX_DATAGRAM: u16 = 6500;
 const PACKETS_PER_ACK: u32 = 10;
 const ACK_DELAY: Duration = Duration::from_millis(5);
 
+/// The interval between searches for a larger packet size. Each costs kilobytes, as much as ten minutes of keep-alives.
+const MTU_SEARCH: Duration = Duration::from_secs(24 * 3600);
+
+/// The buffer for keep-alives, which are datagrams of one byte.
+const KEEP_ALIVE_BUFFER: usize = 256;
+
 /// The maximum number of incoming connections that await our first reply.
 pub const MAX_WAITING: usize = 256;
 
@@ -37,12 +46,16 @@ pub const WAITING_BYTES: (u64, u64) = (16 * 1024, 2 << 20);
 /// The lifetime of a retry token.
 pub const RETRY_TIME: Duration = Duration::from_secs(10);
 
+/// The bytes that other streams may add to a send buffer that blobs have filled.
+const RESERVE: u64 = 256 * 1024;
+
+#[derive(Clone)]
 pub(super) struct Carrier(Connection, Arc<congestion::Shared>);
 
 impl Carrier {
     pub(super) async fn open(&self) -> Result<(ToPeer, FromPeer), StreamError> {
         let (send, recv) = self.0.open_bi().await.map_err(|error| StreamError::Ended(end_of(&error)))?;
-        Ok((ToPeer::Quic(send), FromPeer::Quic(recv)))
+        Ok((ToPeer::Quic(send, self.clone()), FromPeer::Quic(recv)))
     }
 
     /// The round trip and the totals, as quinn counts them.
@@ -59,7 +72,30 @@ impl Carrier {
     pub(super) fn prepare_bulk(&self, is_urgent: bool, limits: &LinkLimits) {
         self.1.is_urgent.store(is_urgent, Ordering::Relaxed);
         let wanted = (2 * self.0.stats().path.cwnd).min(limits.for_downloads().window.into());
-        self.0.set_send_window(wanted.max(send_window(limits)));
+        let window = wanted.max(send_window(limits));
+        self.1.bulk_window.store(window, Ordering::Relaxed);
+        self.0.set_send_window(window);
+    }
+
+    /// Writes to a stream. Priorities order only the bytes in the send buffer, and quinn gives free space to any writer.
+    /// So records and manifests would starve beside layers without the [`RESERVE`].
+    pub(super) async fn write(
+        &self,
+        to: &mut quinn::SendStream,
+        bytes: Bytes,
+        is_bulk: bool,
+    ) -> Result<(), StreamError> {
+        let mut write = std::pin::pin!(to.write_chunk(bytes));
+        let written = std::future::poll_fn(|cx| {
+            let (mut polled, window) = (write.as_mut().poll(cx), self.1.bulk_window.load(Ordering::Relaxed));
+            if polled.is_pending() && !is_bulk && window > 0 {
+                self.0.set_send_window(window + RESERVE);
+                polled = write.as_mut().poll(cx);
+                self.0.set_send_window(window);
+            }
+            polled
+        });
+        written.await.map_err(|_| StreamError::Reset)
     }
 
     /// The cause of the connection's end, if it has ended.
@@ -78,16 +114,17 @@ impl Carrier {
 }
 
 /// The next stream of the peer; `None` at the end.
-pub(super) async fn next(connection: &Connection) -> Option<(ToPeer, FromPeer)> {
-    let (send, recv) = connection.accept_bi().await.ok()?;
-    Some((ToPeer::Quic(send), FromPeer::Quic(recv)))
+pub(super) async fn next(carrier: &Carrier) -> Option<(ToPeer, FromPeer)> {
+    let (send, recv) = carrier.0.accept_bi().await.ok()?;
+    Some((ToPeer::Quic(send, carrier.clone()), FromPeer::Quic(recv)))
 }
 
 /// Converts a connection error to a link's end.
 pub(crate) fn end_of(error: &ConnectionError) -> LinkEnd {
     match error {
         ConnectionError::ApplicationClosed(close) => {
-            u32::try_from(close.error_code.into_inner()).map_or(LinkEnd::Lost, |code| LinkEnd::Theirs(CloseCode(code)))
+            let code = u32::try_from(close.error_code.into_inner()).ok().map(CloseCode);
+            code.filter(|code| *code != CloseCode::SILENT).map_or(LinkEnd::Lost, LinkEnd::Theirs)
         }
         ConnectionError::LocallyClosed => LinkEnd::Ours(CloseCode::DONE),
         ConnectionError::VersionMismatch
@@ -109,12 +146,41 @@ pub(crate) fn link(connection: Connection, dialled: bool, setting: &LinkContext)
     let terms = Terms::new(lane, setting);
     let (ending, watched) = (terms.clone(), connection.clone());
     terms.tasks.spawn("end of a link", async move {
-        let error = watched.closed().await;
-        ending.note(end_of(&error));
+        tokio::select! {
+            error = watched.closed() => {
+                ending.note(end_of(&error));
+            }
+            () = silence(&watched, dialled, &ending), if lane == Lane::Control => {
+                ending.note(LinkEnd::Lost);
+                watched.close(VarInt::from_u32(CloseCode::SILENT.0), b"");
+            }
+            () = async {
+                while watched.read_datagram().await.is_ok() {}
+                std::future::pending().await
+            } => {}
+        }
     });
-    let source = Source::Quic(connection.clone());
     let shared = connection.congestion_state().into_any().downcast::<DelayWindow>().map(|it| it.shared);
-    Some(Link::new(facts, terms, super::Carrier::Quic(Carrier(connection, shared.unwrap_or_default())), source))
+    let carrier = Carrier(connection, shared.unwrap_or_default());
+    Some(Link::new(facts, terms, super::Carrier::Quic(carrier.clone()), Source::Quic(carrier)))
+}
+
+/// Sends a control link's keep-alives, and resolves when the peer stops answering. quinn's own have a fixed interval.
+/// Like them, these go by the runtime's time.
+async fn silence(connection: &Connection, dialled: bool, terms: &Terms) {
+    let (mut state, mut age) = (KeepAlive::new(terms.limits, dialled), Duration::ZERO);
+    loop {
+        tokio::time::sleep(state.step()).await;
+        age += state.step();
+        let stats = connection.stats();
+        let received = stats.frame_rx.acks + stats.frame_rx.datagram + stats.frame_rx.ping + stats.frame_rx.stream;
+        match state.poll((received, stats.frame_tx.stream), terms.ceiling(QUIC_KEEP_ALIVE), age) {
+            // A version without datagrams sends keep-alives of its own.
+            Due::Ping => drop(connection.send_datagram(Bytes::from_static(&[0]))),
+            Due::Timeout => return,
+            Due::Nothing => {}
+        }
+    }
 }
 
 /// The minimum send buffer. It is smaller than a stream's window, so a writer progresses with each acknowledgement.
@@ -125,29 +191,33 @@ fn send_window(limits: &LinkLimits) -> u64 {
 }
 
 /// Returns the transport settings that apply from the first datagram until admission.
-fn transport(limits: &LinkLimits, guards: Guards, dialled: bool) -> TransportConfig {
+/// `lane` is known only to the dialler.
+fn transport(limits: &LinkLimits, guards: Guards, lane: Option<Lane>) -> TransportConfig {
+    // The shorter idle timeout of the two ends counts. That of a control link only backs up `silence`.
+    let has_fixed_timers = lane.is_some_and(|lane| lane != Lane::Control);
+    let idle = if has_fixed_timers { limits.idle } else { limits.idle + 2 * QUIC_KEEP_ALIVE };
     let (streams, window) = match guards.has(Guard::Quiet) {
-        true if dialled => (0, LinkLimits::STRANGER_WINDOW),
+        true if lane.is_some() => (0, LinkLimits::STRANGER_WINDOW),
         true => (LinkLimits::STRANGER_STREAMS, LinkLimits::STRANGER_WINDOW),
         false => (limits.streams, limits.window),
     };
     let mut transport = TransportConfig::default();
     let mut mtu = MtuDiscoveryConfig::default();
-    mtu.upper_bound(MAX_DATAGRAM);
+    mtu.upper_bound(MAX_DATAGRAM).interval(MTU_SEARCH);
     let mut acks = AckFrequencyConfig::default();
     acks.ack_eliciting_threshold((PACKETS_PER_ACK - 1).into()).max_ack_delay(Some(ACK_DELAY));
     let send_window = if guards.has(Guard::Stall) { send_window(limits) } else { u64::MAX };
     transport
         .max_concurrent_bidi_streams(streams.into())
         .max_concurrent_uni_streams(0_u8.into())
-        .datagram_receive_buffer_size(None)
+        .datagram_receive_buffer_size(Some(KEEP_ALIVE_BUFFER))
         .stream_receive_window(limits.stream_window.into())
         .receive_window(window.into())
         .send_window(send_window)
         .congestion_controller_factory(Arc::new(congestion::Factory))
         .ack_frequency_config(Some(acks))
-        .keep_alive_interval(Some(limits.keep_alive))
-        .max_idle_timeout(IdleTimeout::try_from(limits.idle).ok())
+        .keep_alive_interval(has_fixed_timers.then_some(limits.keep_alive))
+        .max_idle_timeout(IdleTimeout::try_from(idle).ok())
         .mtu_discovery_config(Some(mtu));
     transport
 }
@@ -171,7 +241,7 @@ pub(crate) fn client(
 ) -> Result<ClientConfig, QuicTlsError> {
     let tls = tls.client(expect, lane.alpn()).map_err(no_tls)?;
     let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).map_err(no_tls)?));
-    config.transport_config(Arc::new(transport(limits, guards, true)));
+    config.transport_config(Arc::new(transport(limits, guards, Some(lane))));
     Ok(config)
 }
 
@@ -186,7 +256,7 @@ pub(crate) fn server(
     let tls = tls.server(&alpns).map_err(no_tls)?;
     let mut config = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls).map_err(no_tls)?));
     config
-        .transport_config(Arc::new(transport(limits, guards, false)))
+        .transport_config(Arc::new(transport(limits, guards, None)))
         // Quotas are per address, so the address must not change. A peer with a new address redials.
         .migration(false)
         .retry_token_lifetime(RETRY_TIME)

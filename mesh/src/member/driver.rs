@@ -16,6 +16,7 @@ use protocol::site::{OmittedRecords, ReconcileId, RecordIndex, ScopeSnapshot, Si
 
 use super::actor::Actor;
 use super::conn::{Conn, Out};
+use super::peers::Attempt;
 use super::record_index::IndexedRecords;
 use super::record_ingest::Job;
 use super::usage::Limited;
@@ -88,7 +89,10 @@ impl Actor {
 
     fn carry_out(&mut self, effect: SiteEffect, now: Duration) {
         match effect {
-            SiteEffect::Dial(peer) => self.dial(peer),
+            SiteEffect::Dial(peer) => self.dial(peer, Attempt::Dial),
+            SiteEffect::Probe(peer) => self.dial(peer, Attempt::Probe),
+            SiteEffect::DialBack(peer) => self.dial_back(peer, false),
+            SiteEffect::Locate(hub) => self.locate(hub),
             SiteEffect::Close(peer) => self.close(&peer, CloseCode::DONE),
             SiteEffect::Violation(peer, why) => self.blame(peer, why),
             SiteEffect::Remember(passive) => self.remember_peers(passive),

@@ -20,8 +20,10 @@ mod hostile;
 mod limit_tests;
 mod links;
 mod nat;
+mod neighbours;
 mod observed_addresses;
 mod peers;
+mod probes;
 mod rack;
 mod reach;
 mod record_index;
@@ -44,6 +46,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::io::{Clock, Entropy};
+use protocol::overlay::Role;
 use protocol::record::{MeshId, RecordId, ScopeId, StoredRecord};
 use protocol::site::{ReconcileFrame, ReconcileId};
 use protocol::{Digest, presence};
@@ -65,6 +68,7 @@ use reach::{Guide, Way};
 
 pub use absence::{FailedDial, PeerAbsence};
 pub use nat::{PortMapping, Reachability};
+pub use neighbours::Neighbours;
 pub use usage::RecordLimitState;
 
 /// The time [`MeshMember::stop`] waits for tasks to notice the shutdown.
@@ -188,8 +192,12 @@ enum Event {
     },
     /// A peer requests the addresses of a site.
     Where(NodeKey, oneshot::Sender<Vec<PeerAddress>>),
-    /// Peers reported the addresses of a site.
-    Found(NodeKey, u64, Vec<PeerAddress>),
+    /// Peers reported the addresses of a site that is being dialled.
+    Found(NodeKey, u64, peers::Attempt, Vec<PeerAddress>),
+    /// Whether a connected peer can be dialled.
+    DialledBack(ConnId, NodeKey, bool),
+    /// A failed dial-back is to be repeated.
+    DialBackDue(ConnId, NodeKey),
     /// The address at which a peer sees this site.
     Seen(NodeKey, SocketAddr),
     /// A site announced itself on this LAN.
@@ -233,6 +241,7 @@ enum Command {
     Figures(oneshot::Sender<Arc<[LinkFigures]>>),
     Claimed(NodeKey, Vec<(ScopeId, Digest)>, oneshot::Sender<Vec<bool>>),
     Way(NodeKey, oneshot::Sender<(Option<Link>, Way)>),
+    Neighbours(oneshot::Sender<Neighbours>),
     There(usize, oneshot::Sender<Vec<(NodeKey, Vec<PeerAddress>)>>),
     /// Reported addresses of a site.
     IsAt(NodeKey, Vec<PeerAddress>),
@@ -255,9 +264,11 @@ pub struct SitePresence {
     pub status: Option<presence::PresenceStatus>,
     /// Whether that status is recent, and nobody has since found the site unreachable.
     pub fresh: bool,
-    /// Whether it is a neighbour in the overlay.
-    pub neighbour: bool,
-    /// The transport and address of the current link to it.
+    /// Its role, if it is a neighbour in the overlay.
+    pub role: Option<Role>,
+    /// The time since this site last agreed with it on all records, over their current link.
+    pub agreed: Option<Duration>,
+    /// The transport and address of the link that carries records to it.
     pub link: Option<(LinkTransport, Option<SocketAddr>)>,
     /// The number of disconnections for protocol violations, and the last reason.
     pub blamed: Option<(u32, &'static str)>,
@@ -298,6 +309,12 @@ pub struct MeshSnapshot {
     pub alone: Option<Duration>,
     /// Sites that no longer admit this one.
     pub refused_by: Vec<NodeKey>,
+    /// The number of this site's leaves.
+    pub leaves: usize,
+    /// The number of sites that this one refused lately, because it has the most leaves.
+    pub refused_leaves: usize,
+    /// The hubs that refused this site for that cause, while it has none.
+    pub full_hubs: Vec<NodeKey>,
     /// Authors that are at or near a limit on their records, this site included.
     pub limited: BTreeMap<NodeKey, RecordLimitState>,
 }

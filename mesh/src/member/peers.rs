@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::identity::NodeKey;
+use protocol::liveness::ANSWER_TIMEOUT;
+use protocol::overlay::Role;
 use protocol::site::SiteInput;
 use tokio::sync::mpsc;
 
@@ -30,6 +32,18 @@ const SOUND: Duration = Duration::from_secs(10);
 /// The maximum number of peers asked for a site's address.
 const ASKED: usize = 3;
 
+/// The first link version with leaves and probes.
+pub(super) const LEAVES_VERSION: u16 = 3;
+
+/// The way in which a peer is tried.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Attempt {
+    /// At all its addresses, and by an introduction.
+    Dial,
+    /// Only if it answers a probe.
+    Probe,
+}
+
 impl Actor {
     pub(super) fn is_current(&self, id: ConnId, peer: &NodeKey) -> bool {
         self.conns.get(peer).is_some_and(|conn| conn.id == id)
@@ -50,30 +64,45 @@ impl Actor {
         self.address_book.of(peer)
     }
 
-    pub(super) fn dial(&mut self, peer: NodeKey) {
+    pub(super) fn dial(&mut self, peer: NodeKey, attempt: Attempt) {
         let way = self.way(&peer);
         self.serial += 1;
         let serial = self.serial;
         self.dialling.insert(peer, serial);
         if way.addresses.is_empty() {
-            return self.look_for(peer, serial);
+            return self.look_for(peer, serial, attempt);
         }
-        self.go_to(peer, serial, way);
+        self.go_to(peer, serial, attempt, way);
+    }
+
+    /// The peers to ask for a site's addresses.
+    pub(super) fn informants(&mut self, site: &NodeKey) -> Vec<Link> {
+        let mut links = self.way(site).through;
+        links.retain(|link| self.site.role(&link.peer()) != Some(Role::Leaf));
+        // Hubs know the most.
+        links.sort_by_key(|link| self.site.role(&link.peer()) != Some(Role::Hub));
+        links.truncate(ASKED);
+        links
     }
 
     /// Asks neighbours for the addresses of a site that has none.
-    fn look_for(&mut self, peer: NodeKey, serial: u64) {
-        let mut links: Vec<Link> = self.conns.values().map(|conn| conn.link.clone()).collect();
-        self.draw.shuffle(&mut links, ASKED);
-        links.truncate(ASKED);
+    fn look_for(&mut self, peer: NodeKey, serial: u64, attempt: Attempt) {
+        let links = self.informants(&peer);
         let (guide, events) = (self.carrier.guide(), self.carrier.events.clone());
         self.carrier.tasks.spawn("search for a peer", async move {
             let found = guide.search(links, peer).await;
-            drop(events.send(Event::Found(peer, serial, found)).await);
+            drop(events.send(Event::Found(peer, serial, attempt, found)).await);
         });
     }
 
-    pub(super) fn found(&mut self, peer: NodeKey, serial: u64, addresses: Vec<PeerAddress>, now: Duration) {
+    pub(super) fn found(
+        &mut self,
+        peer: NodeKey,
+        serial: u64,
+        attempt: Attempt,
+        addresses: Vec<PeerAddress>,
+        now: Duration,
+    ) {
         if self.dialling.get(&peer) != Some(&serial) {
             return;
         }
@@ -83,10 +112,13 @@ impl Actor {
         }
         // Do not store the addresses until they work, so that a wrong report is not reused.
         let through = self.way(&peer).through;
-        self.go_to(peer, serial, Way { addresses, through });
+        self.go_to(peer, serial, attempt, Way { addresses, through });
     }
 
-    fn go_to(&self, peer: NodeKey, serial: u64, way: Way) {
+    fn go_to(&mut self, peer: NodeKey, serial: u64, attempt: Attempt, way: Way) {
+        if attempt == Attempt::Probe {
+            return self.probe(peer, serial, way.addresses);
+        }
         let (network, events) = (Arc::clone(&self.network), self.carrier.events.clone());
         let guide = self.carrier.guide();
         self.carrier.tasks.spawn("dial of a peer", async move {
@@ -124,7 +156,9 @@ impl Actor {
                 self.absences.dial_failed(peer, why, self.address_book.of(&peer), now);
                 self.receive_refusal(peer, &why);
                 if is_wanted && !self.conns.contains_key(&peer) {
-                    self.drive(SiteInput::DialFailed(peer), now);
+                    // A busy hub and a captive portal both end the TLS handshake, which has cost little by then.
+                    let is_cheap = matches!(why, HelloError::NotReached | HelloError::NotProven | HelloError::Busy);
+                    self.drive(if is_cheap { SiteInput::DialFailed(peer) } else { SiteInput::DialRejected(peer) }, now);
                 }
             }
         }
@@ -180,10 +214,16 @@ impl Actor {
             self.renew_roster(now);
         }
         self.serial += 1;
+        self.probes.remove(&peer);
+        if dialled {
+            self.nat_timeout.dialled(now);
+            self.nat_timeout.ceiling(now).inspect(|ceiling| link.limit_keep_alive(*ceiling));
+        }
         self.look_into_mirror(&link);
+        let knows_leaves = link.version() >= LEAVES_VERSION;
         let conn = self.carrier.start(self.serial, link, now);
         self.conns.insert(peer, conn);
-        self.drive(SiteInput::Connected { peer, dialled }, now);
+        self.drive(SiteInput::Connected { peer, dialled, knows_leaves }, now);
     }
 
     /// Closes the connection to a peer, if there is one.
@@ -203,11 +243,25 @@ impl Actor {
             let received = self.conns.get(&peer).filter(|_| end == LinkEnd::Lost).map(|conn| conn.link.last_received());
             self.absences.link_ended(peer, end, received.unwrap_or(now));
         }
+        let role = self.site.role(&peer);
+        if let Some(conn) = self.conns.get(&peer).filter(|_| role == Some(Role::Hub) && end == Some(LinkEnd::Lost)) {
+            let silent_since = conn.link.last_received();
+            // A hub that has restarted ends the link without this timeout.
+            let interval = conn.link.keep_alive(silent_since.saturating_sub(conn.since));
+            if now >= silent_since + interval + ANSWER_TIMEOUT * 2 / 3 {
+                self.nat_timeout.link_lost(interval, now);
+            }
+        }
         self.leave(&peer, CloseCode::DONE);
         self.drive(SiteInput::Closed(peer), now);
         match end {
             Some(LinkEnd::Theirs(CloseCode::STOPS)) => self.site.presence.lost(&peer, now),
             Some(LinkEnd::Theirs(code)) => self.receive_refusal(peer, &HelloError::RefusedByPeer(code)),
+            // A leaf can't be dialled, and the overlay probes a hub.
+            Some(LinkEnd::Lost | LinkEnd::Ours(_)) if matches!(role, Some(Role::Leaf | Role::Hub)) => {
+                tracing::info!(?peer, "a site is lost: its link broke");
+                self.site.presence.lost(&peer, now);
+            }
             Some(LinkEnd::Lost) => self.sound(peer),
             Some(LinkEnd::Ours(_)) | None => {}
         }

@@ -14,10 +14,14 @@ use bytes::Bytes;
 use protocol::canonical;
 use protocol::identity::NodeKey;
 use protocol::io::Clock;
+use protocol::liveness::PROBE_TIMEOUT;
+use protocol::overlay::Role;
 use tokio::sync::{mpsc, oneshot};
 
 use super::actor::Actor;
 use super::conn::{Carrier, Conn};
+use super::peers::LEAVES_VERSION;
+use super::probes::probe_and_dial;
 use super::{Event, Network, wire};
 use crate::endpoint::{MAX_TRIED, PeerAddress};
 use crate::guard::{Guard, Guards};
@@ -272,7 +276,11 @@ impl Carrier {
 impl Actor {
     /// Returns a peer's addresses and the neighbours that may know it.
     pub(super) fn way(&mut self, peer: &NodeKey) -> Way {
-        let others = self.conns.iter().filter(|(key, _)| *key != peer);
+        // A leaf has no link that would help.
+        let others = self
+            .conns
+            .iter()
+            .filter(|(key, _)| *key != peer && (*peer == self.me || self.site.role(key) != Some(Role::Leaf)));
         let mut through: Vec<Link> = others.map(|(_, conn)| conn.link.clone()).collect();
         self.draw.shuffle(&mut through, MAX_INTRODUCERS);
         through.truncate(MAX_INTRODUCERS);
@@ -322,12 +330,13 @@ impl Actor {
     pub(super) fn introduced(&mut self, by: NodeKey, site: NodeKey, mut addresses: Vec<PeerAddress>, now: Duration) {
         let is_wanted = site != self.me && self.roster.place(&site).is_some() && !self.conns.contains_key(&site);
         let has_room = self.called < MAX_CALLED || !self.carrier.guards.has(Guard::Introductions);
-        if !is_wanted || !has_room || !self.has_its_turn(&by, now) {
+        let is_affordable = self.site.overlay().follows_introduction(&site, &*self.roster);
+        if !is_wanted || !is_affordable || !has_room || !self.has_its_turn(&by, now) {
             return;
         }
         addresses.retain(|at| matches!(at, PeerAddress::Quic(_)));
         addresses.truncate(MAX_INTRODUCED);
-        self.call(site, addresses);
+        self.call(site, addresses, false);
     }
 
     /// Retries QUIC for a TCP link, as UDP may no longer be blocked. The new link replaces the old.
@@ -339,16 +348,21 @@ impl Actor {
         }
         let mut addresses = self.addresses(&peer);
         addresses.retain(|at| matches!(at, PeerAddress::Quic(_)));
-        if !addresses.is_empty() && self.called < MAX_CALLED {
-            self.call(peer, addresses);
+        if !addresses.is_empty() && self.called < MAX_CALLED && self.site.role(&peer) != Some(Role::Leaf) {
+            let answers_probes = self.conns.get(&peer).is_some_and(|conn| conn.link.version() >= LEAVES_VERSION);
+            self.call(peer, addresses, answers_probes);
         }
     }
 
-    fn call(&mut self, site: NodeKey, addresses: Vec<PeerAddress>) {
+    fn call(&mut self, site: NodeKey, addresses: Vec<PeerAddress>, probes_first: bool) {
         self.called += 1;
         let (network, events) = (Arc::clone(&self.network), self.carrier.events.clone());
         self.carrier.tasks.spawn("dial beside others", async move {
-            let outcome = network.dial(site, addresses, Lane::Control).await;
+            let outcome = if probes_first {
+                probe_and_dial(&*network, site, addresses, PROBE_TIMEOUT).await
+            } else {
+                network.dial(site, addresses, Lane::Control).await
+            };
             drop(events.send(Event::Called(site, outcome)).await);
         });
     }

@@ -48,6 +48,11 @@ impl Broadcast {
         }
     }
 
+    /// Changes the parameters. A neighbour keeps its own until it is added again.
+    pub const fn set_plan(&mut self, plan: BroadcastPlan) {
+        self.plan = plan;
+    }
+
     /// Adds a neighbour. Its links are eager both ways until they prove redundant.
     pub fn up(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) {
         let metered = roster.place(&peer).is_some_and(|place| place.is_metered);

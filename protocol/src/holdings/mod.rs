@@ -89,7 +89,7 @@ pub const MAX_ASKED: usize = 256;
 pub const MAX_CANDIDATES: usize = 32;
 
 /// Most neighbours at a time.
-pub const MAX_LINKS: usize = 256;
+pub const MAX_LINKS: usize = crate::overlay::MAX_NEIGHBOURS;
 
 /// Most scopes of this site.
 pub const MAX_SCOPES: usize = 4096;
@@ -102,7 +102,7 @@ pub const BATCH: Duration = Duration::from_secs(5);
 
 /// The interval between reminders, which list [`REMINDED`] sets each. Open links lose nothing and a new link starts
 /// with all sets, so the cost to an idle site determines this value.
-pub const REMIND: Duration = Duration::from_secs(240);
+pub const REMIND: Duration = Duration::from_secs(3600);
 
 /// The number of sets in a reminder, once the neighbour has been sent all of them.
 pub const REMINDED: usize = 8;

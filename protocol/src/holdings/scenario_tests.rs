@@ -60,7 +60,7 @@ fn what_is_said_of_a_scope_that_was_taken_away_is_dropped_and_forgotten() {
     group.members.may = std::sync::Arc::new(may.collect());
     assert_eq!(group.candidates(2, EVEN, image(4)), Vec::<usize>::new());
     group.sites[4].hold(EVEN, image(777), Some(HoldingState::Complete));
-    group.run(secs(900));
+    group.run(2 * REMIND);
     assert!(group.sites[2].images(EVEN, taken).is_none());
     assert_eq!(group.leaks, 0);
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{ALONE_STAY, LOTS_STAY, MAX_TURNED_AWAY, TURNED_AWAY};
+use super::{LOTS_STAY, MAX_TURNED_AWAY, TURNED_AWAY};
 use crate::identity::NodeKey;
 use crate::rng::SeededRandom;
 
@@ -16,8 +16,6 @@ pub(super) struct Admission {
     lots: Lots,
     /// Rejected or displaced peers, and the time until which each is blocked.
     turned_away: BTreeMap<NodeKey, Duration>,
-    /// The holder of the slot reserved for isolated peers.
-    pub(super) alone: Option<NodeKey>,
     /// Whether the lottery is on. A test turns it off to show its effect.
     by_lot: bool,
 }
@@ -35,33 +33,27 @@ impl Admission {
     pub(super) fn new(draw: &mut SeededRandom, by_lot: bool) -> Self {
         let mut secret = [0; 32];
         secret.chunks_exact_mut(8).for_each(|word| word.copy_from_slice(&draw.bits().to_le_bytes()));
-        Self { lots: Lots(secret), turned_away: BTreeMap::new(), alone: None, by_lot }
+        Self { lots: Lots(secret), turned_away: BTreeMap::new(), by_lot }
     }
 
-    /// Returns the rank of a key in the current epoch of length `stay`. The lowest wins.
-    fn rank(&self, peer: &NodeKey, stay: Duration, now: Duration) -> [u8; 32] {
+    /// Returns the rank of a key in the current epoch. The lowest wins.
+    fn rank(&self, peer: &NodeKey, now: Duration) -> [u8; 32] {
         // Stagger epoch changes across sites.
-        let offset = u64::from(self.lots.0[0]) * stay.as_secs() / 256;
-        let epoch = (now.as_secs() + offset) / stay.as_secs();
+        let offset = u64::from(self.lots.0[0]) * LOTS_STAY.as_secs() / 256;
+        let epoch = (now.as_secs() + offset) / LOTS_STAY.as_secs();
         let mut hash = blake3::Hasher::new_keyed(&self.lots.0);
-        hash.update(&stay.as_secs().to_le_bytes()).update(&epoch.to_le_bytes()).update(&peer.0);
+        hash.update(&LOTS_STAY.as_secs().to_le_bytes()).update(&epoch.to_le_bytes()).update(&peer.0);
         *hash.finalize().as_bytes()
     }
 
     /// Returns the key with the worst rank.
     pub(super) fn last(&self, held: impl Iterator<Item = NodeKey>, now: Duration) -> Option<NodeKey> {
-        held.max_by_key(|key| self.rank(key, LOTS_STAY, now))
+        held.max_by_key(|key| self.rank(key, now))
     }
 
     /// Whether a requesting peer outranks the holder of a slot.
     pub(super) fn precedes(&self, peer: &NodeKey, held: &NodeKey, now: Duration) -> bool {
-        self.by_lot && self.rank(peer, LOTS_STAY, now) < self.rank(held, LOTS_STAY, now)
-    }
-
-    /// Whether a peer outranks the holder of the slot for isolated peers, whose lottery is redrawn more often.
-    pub(super) fn precedes_alone(&self, peer: &NodeKey, held: &NodeKey, now: Duration) -> bool {
-        // Without the lottery, the peer's claim is trusted.
-        !self.by_lot || self.rank(peer, ALONE_STAY, now) < self.rank(held, ALONE_STAY, now)
+        self.by_lot && self.rank(peer, now) < self.rank(held, now)
     }
 
     /// Blocks a rejected or displaced peer. An early retry does not extend the block.

@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use super::backoff::Did;
-use super::guard::Guard;
-use super::link::{Aim, Origin, State, Tally};
+use super::link::{Aim, Origin, Reach, State, Tally};
 use super::machine::{Fault, Overlay, OverlayEffect};
 use super::message::{Message, Why};
 use super::passive::{Entry, Source};
-use super::slots::Kind;
 use super::{MAX_OTHERS, MAX_SHUFFLE};
 use crate::identity::NodeKey;
 use crate::roster::Roster;
@@ -23,7 +21,7 @@ impl Overlay {
         effects: &mut Vec<OverlayEffect>,
     ) -> Result<(), Fault> {
         let Some(link) = self.links.get_mut(&peer) else { return Ok(()) };
-        let is_lan = link.kind == Kind::Lan;
+        let (is_lan, is_metered) = (link.is_local, link.is_metered);
         match (message, link.state) {
             (Message::Ask(_), State::Neighbour(_)) => effects.push(OverlayEffect::Send(peer, Message::Yes.encode())),
             // Simultaneous requests: both sides want the link, so a request counts as acceptance.
@@ -31,18 +29,34 @@ impl Overlay {
                 self.won(peer, aim, now, effects);
             }
             (Message::Ask(why), State::Waiting) => self.asked(peer, why, now, roster, effects),
+            (Message::Leaf(offer), State::Asking(_)) => {
+                self.accept(peer, Origin::Hub, now, effects);
+                self.offered(peer, offer);
+            }
+            (Message::Leaf(offer), State::Neighbour(_)) => self.offered(peer, offer),
+            (Message::Full(others), State::Asking(_)) => {
+                // The connection stays until it expires, so that the other hubs can be located over it.
+                link.state = State::Waiting;
+                self.refused_as_full(peer, &others, now, roster, effects);
+            }
             // Sent when requests crossed while one connection replaced another.
             (Message::Yes, State::Neighbour(_)) => {}
             (Message::No(others), State::Asking(aim)) => {
                 self.leave(&peer, effects);
                 // Peers behind one uplink are few, so they back off from each other only briefly.
                 let is_soon = aim == Aim::Audience || is_lan;
-                let did = if is_soon { Did::RefusedAudience } else { Did::Refused };
+                let did = if is_soon {
+                    Did::RefusedAudience
+                } else if is_metered || self.has_hub() {
+                    Did::Surplus
+                } else {
+                    Did::Refused
+                };
                 self.away.failed(peer, did, now, &mut self.draw);
                 self.audiences_at = Duration::ZERO;
                 self.hear(peer, others, roster);
             }
-            (Message::No(_), State::Neighbour(_)) => {
+            (Message::No(_) | Message::Full(_), State::Neighbour(_)) => {
                 self.leave(&peer, effects);
                 self.away.failed(peer, Did::Refused, now, &mut self.draw);
             }
@@ -73,7 +87,7 @@ impl Overlay {
     /// Makes a neighbour of a peer that accepted this site's request.
     fn won(&mut self, peer: NodeKey, aim: Aim, now: Duration, effects: &mut Vec<OverlayEffect>) {
         let origin = match aim {
-            Aim::Slot | Aim::Improve => Origin::Chosen,
+            Aim::Slot | Aim::Improve | Aim::Hub => Origin::Chosen,
             Aim::Audience => Origin::Audience,
         };
         self.accept(peer, origin, now, effects);
@@ -142,18 +156,27 @@ impl Overlay {
     fn asked(&mut self, peer: NodeKey, why: Why, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
         // The peer was rejected recently. A slot freed since then goes to others first.
         let is_early = self.admission.is_turned_away(&peer, now);
-        let origin = match !is_early && self.room_for(&peer, why, now, effects) {
-            true => Some(Origin::Asked),
-            false => {
-                (why == Why::Audience && self.has_room_for_member(&peer, roster)).then_some(Origin::AskedForAudience)
-            }
+        let is_full = is_early || self.tally().ordinary(&self.shares) >= self.shares.most;
+        // The dial-back decides between a slot and a leaf. Nobody is displaced or refused before that.
+        if let Some(link) = self.links.get_mut(&peer).filter(|link| is_full && link.reach == Reach::Testing) {
+            link.deferred = Some(why);
+            return;
+        }
+        let Some(link) = self.links.get(&peer) else { return };
+        let is_costly = self.plan.is_metered && !link.is_local && self.uplinks().any(|(_, up)| !up.is_metered);
+        let origin = if !is_early && !is_costly && !self.needs_hub(link) && self.room_for(&peer, why, now, effects) {
+            Some(Origin::Asked)
+        } else if self.admit_leaf(peer, why, now, effects) {
+            return;
+        } else {
+            (why == Why::Audience && self.has_room_for_member(&peer, roster)).then_some(Origin::AskedForAudience)
         };
         let answer = match origin {
             Some(_) => Message::Yes,
             None if is_early => Message::No(Vec::new()),
             None => Message::No(self.sample(MAX_OTHERS, &peer)),
         };
-        let is_lan = self.links.get(&peer).is_some_and(|link| link.kind == Kind::Lan);
+        let is_lan = self.links.get(&peer).is_some_and(|link| link.is_local);
         if origin.is_none() && !is_lan {
             self.admission.turn_away(peer, now);
         }
@@ -176,33 +199,21 @@ impl Overlay {
         }
         let has_share = tally.asked[kind] < shares.asked[kind]
             || shares.is_guarded && tally.of_kind(kind, &shares) < shares.plan[kind];
-        let kept = self.admission.alone.filter(|key| self.has_asked(key));
         // Candidates are those over their kind's share, and also those of the peer's kind if it has its full share.
         let slots: Vec<NodeKey> = self
             .neighbours()
-            .filter(|(key, held)| {
+            .filter(|(_, held)| {
                 let of = held.kind.index();
                 let is_lent = tally.asked[of] > shares.asked[of];
-                held.origin == Origin::Asked && Some(**key) != kept && (is_lent || !has_share && of == kind)
+                held.origin == Origin::Asked && (is_lent || !has_share && of == kind)
             })
             .map(|(key, _)| *key)
             .collect();
         let last = self.admission.last(slots.into_iter(), now);
-        let mut out = last.filter(|last| has_share || self.admission.precedes(peer, last, now));
-        if out.is_none() && why == Why::Alone && self.guards.has(Guard::Alone) {
-            out = kept.map_or(last, |kept| self.admission.precedes_alone(peer, &kept, now).then_some(kept));
-            if out.is_some() {
-                self.admission.alone = Some(*peer);
-            }
-        }
+        let out = last.filter(|last| has_share || self.admission.precedes(peer, last, now));
         let Some(out) = out else { return false };
         self.turn_out(out, now, effects);
         true
-    }
-
-    fn has_asked(&self, peer: &NodeKey) -> bool {
-        let held = self.links.get(peer).and_then(|link| link.neighbour());
-        held.is_some_and(|held| held.origin == Origin::Asked)
     }
 
     fn has_room_for_member(&self, peer: &NodeKey, roster: &dyn Roster) -> bool {

@@ -3,15 +3,22 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{MAX_AWAY, MAX_BACKOFF, TURNED_AWAY};
+use super::{MAX_AWAY, MAX_BACKOFF, PROBE_EVERY, TURNED_AWAY};
 use crate::identity::NodeKey;
+use crate::liveness::PROBE_TIMEOUT;
 use crate::rng::SeededRandom;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// The way in which a peer failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Did {
     /// Could not be reached, did not answer, or left.
     Silent,
+    /// Answered, but the handshake failed. Each retry costs another one.
+    Rejected,
+    /// Was a hub that this site did not need, or a metered site that did not need this one.
+    Surplus,
     /// Had no slot.
     Refused,
     /// Had no slot for an audience link.
@@ -26,6 +33,8 @@ struct Entry {
     times: u32,
     at: Duration,
     until: Duration,
+    /// The end of the shorter back-off for a site that lacks a hub.
+    probe_at: Duration,
 }
 
 /// The failed peers and the end of each backoff.
@@ -39,30 +48,34 @@ pub(super) struct Away {
 impl Away {
     /// Records a failure. Returns the number of consecutive failures.
     pub(super) fn failed(&mut self, peer: NodeKey, did: Did, now: Duration, draw: &mut SeededRandom) -> u32 {
-        let times = self.peers.get(&peer).map_or(0, |entry| entry.times).saturating_add(1);
+        let earlier = self.peers.get(&peer).filter(|entry| did != Did::Rejected || entry.did == did);
+        let times = earlier.map_or(0, |entry| entry.times).saturating_add(1);
         let first = Duration::from_secs(match did {
-            Did::Silent => 5,
+            Did::Silent | Did::Rejected => 5,
             Did::RefusedAudience => 20,
-            Did::Refused | Did::Fault => MAX_BACKOFF.as_secs(),
+            Did::Refused | Did::Surplus | Did::Fault => MAX_BACKOFF.as_secs(),
         });
         let usual = first.saturating_mul(1 << (times - 1).min(8)).min(MAX_BACKOFF);
         let wait = match did {
             // An earlier request would be rejected outright.
             Did::Refused => TURNED_AWAY + draw.up_to(TURNED_AWAY / 2),
-            Did::Silent | Did::RefusedAudience | Did::Fault => draw.about(usual),
+            Did::Surplus => draw.about(DAY),
+            Did::Silent | Did::Rejected | Did::RefusedAudience | Did::Fault => draw.about(usual),
         };
+        let soon = Duration::from_secs(1 << times.min(8)).min(PROBE_EVERY.saturating_sub(PROBE_TIMEOUT));
+        let probe_at = now + if did == Did::Silent { soon.saturating_sub(draw.up_to(soon / 4)) } else { wait };
         if self.peers.len() >= MAX_AWAY && !self.peers.contains_key(&peer) {
             // Evict the entry whose backoff ends soonest.
             let soonest = self.peers.iter().min_by_key(|(_, entry)| entry.until).map(|(peer, _)| *peer);
             soonest.map(|peer| self.peers.remove(&peer));
         }
-        self.peers.insert(peer, Entry { did, times, at: now, until: now + wait });
+        self.peers.insert(peer, Entry { did, times, at: now, until: now + wait, probe_at });
         times
     }
 
     /// Clears the backoff of a silent peer that has connected.
     pub(super) fn came(&mut self, peer: &NodeKey) {
-        if self.peers.get(peer).is_some_and(|entry| entry.did == Did::Silent) {
+        if self.peers.get(peer).is_some_and(|entry| matches!(entry.did, Did::Silent | Did::Rejected)) {
             self.peers.remove(peer);
         }
     }
@@ -72,17 +85,33 @@ impl Away {
         self.peers.remove(peer);
     }
 
+    /// Ends the back-offs of one kind.
+    pub(super) fn forget(&mut self, did: Did) {
+        self.peers.retain(|_, entry| entry.did != did);
+    }
+
+    /// The number of consecutive failures.
+    pub(super) fn failures(&self, peer: &NodeKey) -> u32 {
+        self.peers.get(peer).map_or(0, |entry| entry.times)
+    }
+
+    /// Whether it may be tried as a hub.
+    pub(super) fn may_probe(&self, peer: &NodeKey, now: Duration) -> bool {
+        self.peers.get(peer).is_none_or(|entry| entry.probe_at <= now) || self.may_try(peer, now)
+    }
+
     /// Whether it may be asked for a slot.
     pub(super) fn may_try(&self, peer: &NodeKey, now: Duration) -> bool {
         self.peers.get(peer).is_none_or(|entry| {
-            let soon = self.alone.filter(|_| entry.did == Did::Silent).map(|wait| entry.at + wait);
+            let soon =
+                self.alone.filter(|_| matches!(entry.did, Did::Silent | Did::Rejected)).map(|wait| entry.at + wait);
             soon.map_or(entry.until, |soon| soon.min(entry.until)) <= now
         })
     }
 
     /// Whether the peer may be asked for an audience link. A refused ordinary slot does not count.
     pub(super) fn may_try_for_audience(&self, peer: &NodeKey, now: Duration) -> bool {
-        self.peers.get(peer).is_none_or(|entry| entry.until <= now || entry.did == Did::Refused)
+        self.peers.get(peer).is_none_or(|entry| entry.until <= now || matches!(entry.did, Did::Refused | Did::Surplus))
     }
 
     /// Whether the peer violated the protocol recently.
@@ -99,23 +128,23 @@ impl Away {
 /// The dial rate limit: immediate after a change, and slower the longer no dial succeeds.
 #[derive(Debug)]
 pub(super) struct DialRate {
-    most: u32,
     credit: u32,
     at: Duration,
     failures: u32,
 }
 
 impl DialRate {
-    pub(super) const fn new(is_metered: bool) -> Self {
-        let most = if is_metered { 6 } else { 12 };
-        Self { most, credit: most, at: Duration::ZERO, failures: 0 }
+    const BURST: u32 = 12;
+
+    pub(super) const fn new() -> Self {
+        Self { credit: Self::BURST, at: Duration::ZERO, failures: 0 }
     }
 
     pub(super) fn is_ready(&mut self, now: Duration) -> bool {
         let interval = Duration::from_secs(2 << (self.failures / 8).min(5));
         let earned = now.saturating_sub(self.at).as_secs() / interval.as_secs();
         if earned > 0 {
-            self.credit = self.most.min(self.credit.saturating_add(u32::try_from(earned).unwrap_or(self.most)));
+            self.credit = Self::BURST.min(self.credit.saturating_add(u32::try_from(earned).unwrap_or(Self::BURST)));
             self.at = now;
         }
         self.credit > 0

@@ -27,8 +27,11 @@ impl Overlay {
 
     /// Returns the next peer to try. `None` if no slot needs filling or no candidate is known.
     fn candidate(&mut self, tally: &Tally, looks: &mut usize, now: Duration, roster: &dyn Roster) -> Option<NodeKey> {
-        let wanted = Kind::ALL.map(|kind| tally.wants(kind.index(), &self.shares));
-        let wants_any = tally.wants_any(&self.shares);
+        // A leaf is told about other hubs. It reaches the remaining sites only by hole punching.
+        let is_leaf = self.depends_on_hubs();
+        let may_fill = |kind: Kind| !is_leaf || kind == Kind::Lan || self.punches > 0 && kind != Kind::Authority;
+        let wanted = Kind::ALL.map(|kind| may_fill(kind) && tally.wants(kind.index(), &self.shares));
+        let wants_any = may_fill(Kind::Near) && tally.wants_any(&self.shares);
         let is_guarded = self.shares.is_guarded;
         let wants = |kind: Kind| wanted[kind.index()] || !is_guarded && wants_any;
         let reserved = Kind::ALL.iter().any(|kind| wants(*kind));
@@ -46,11 +49,7 @@ impl Overlay {
             }
         }
         for kind in Kind::ALL.into_iter().filter(|kind| wants(*kind)) {
-            let (links, away) = (&self.links, &self.away);
-            let fits = |key: &NodeKey, held: &Entry| {
-                held.kind == kind && !held.is_metered && !links.contains_key(key) && away.may_try(key, now)
-            };
-            if let Some(peer) = self.passive.pick(&mut self.draw, fits) {
+            if let Some(peer) = self.named(|held| held.kind == kind && !held.is_metered, now) {
                 self.is_named_before = true;
                 return Some(peer);
             }
@@ -59,7 +58,7 @@ impl Overlay {
             *looks -= 1;
             let Some(key) = self.search.next(now, roster) else { break };
             let Some((kind, is_metered)) = self.evaluate(&key, roster) else { continue };
-            if self.may_try(&key, now) && !is_metered && reserved && wanted[kind.index()] {
+            if self.may_try(&key, kind, now) && !is_metered && reserved && wanted[kind.index()] {
                 return Some(key);
             }
             if !self.links.contains_key(&key) && self.away.may_try(&key, now) {
@@ -76,7 +75,7 @@ impl Overlay {
             *looks = looks.checked_sub(1)?;
             let Some(key) = roster.nth(self.draw.below(roster.count())) else { continue };
             let Some((kind, is_metered)) = self.evaluate(&key, roster) else { continue };
-            if wanted[kind.index()] && !is_metered && self.may_try(&key, now) {
+            if wanted[kind.index()] && !is_metered && self.may_try(&key, kind, now) {
                 return Some(key);
             }
         }
@@ -86,13 +85,16 @@ impl Overlay {
     /// Draws any peer, preferably of a wanted kind. A metered peer is the last resort.
     fn any(&mut self, wanted: &[bool; 4], looks: &mut usize, now: Duration, roster: &dyn Roster) -> Option<NodeKey> {
         let (mut metered, mut other) = (None, None);
+        let may_be_metered = self.uplinks().next().is_none() && self.tally().open == 0;
         for _ in 0..8.min(*looks) {
             let Some(key) = roster.nth(self.draw.below(roster.count())) else { continue };
-            let Some((kind, is_metered)) = self.evaluate(&key, roster).filter(|_| self.may_try(&key, now)) else {
+            let Some((kind, is_metered)) =
+                self.evaluate(&key, roster).filter(|(kind, _)| self.may_try(&key, *kind, now))
+            else {
                 continue;
             };
             if is_metered {
-                metered = Some(key);
+                metered = Some(key).filter(|_| may_be_metered);
             } else if wanted[kind.index()] {
                 return Some(key);
             } else {
@@ -103,19 +105,25 @@ impl Overlay {
             return other;
         }
         *looks = looks.saturating_sub(8);
-        let (links, away) = (&self.links, &self.away);
-        let fits = |key: &NodeKey| !links.contains_key(key) && away.may_try(key, now);
-        let known = self.passive.pick(&mut self.draw, |key, held| !held.is_metered && fits(key));
-        known.or(metered).or_else(|| self.passive.pick(&mut self.draw, |key, _| fits(key)))
+        self.named(|held| !held.is_metered, now).or(metered).or_else(|| self.named(|_| may_be_metered, now))
+    }
+
+    /// Draws a peer from the passive view.
+    fn named(&mut self, is_wanted: impl Fn(&Entry) -> bool, now: Duration) -> Option<NodeKey> {
+        let fits = |(key, held): &(&NodeKey, &Entry)| {
+            is_wanted(held) && !self.links.contains_key(key) && self.may_try(key, held.kind, now)
+        };
+        let peers: Vec<NodeKey> = self.passive.iter().filter(fits).map(|(key, _)| *key).collect();
+        self.draw.one(&peers).copied()
     }
 
     /// Periodically replaces an outbound neighbour, so that partitions of the mesh reconnect and no neighbour stays
     /// forever. The old one is dropped once the new one has accepted.
     pub(super) fn improve(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
-        if now < self.improve_at {
+        if now < self.improve_at || self.depends_on_hubs() {
             return;
         }
-        self.improve_at = now + self.draw.about(self.pace(IMPROVE_EVERY));
+        self.improve_at = now + self.draw.about(IMPROVE_EVERY);
         let mut chosen: Vec<Kind> = self
             .neighbours()
             .filter(|(_, held)| held.origin == Origin::Chosen && matches!(held.kind, Kind::Far | Kind::Near))
@@ -125,7 +133,7 @@ impl Overlay {
         let Some(kind) = chosen.first().copied().filter(|_| self.rate.is_ready(now)) else { return };
         for _ in 0..LOOKS_A_TICK {
             let Some(key) = roster.nth(self.draw.below(roster.count())) else { continue };
-            if self.may_try(&key, now) && self.evaluate(&key, roster) == Some((kind, false)) {
+            if self.may_try(&key, kind, now) && self.evaluate(&key, roster) == Some((kind, false)) {
                 self.approach(key, Aim::Improve, now, roster, effects);
                 return;
             }

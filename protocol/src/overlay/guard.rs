@@ -7,7 +7,7 @@ pub(super) enum Guard {
     Shares,
     /// Inbound slots go by lottery, not by arrival order.
     Lots,
-    /// One slot is reserved for isolated peers.
+    /// Isolated peers are accepted as leaves.
     Alone,
     /// Every second candidate is drawn from the roster, not from those that peers named.
     Roster,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::message::{LeafOffer, Why};
 use super::slots::{Kind, Shares};
 
 /// A neighbour: both sides agreed.
@@ -26,6 +27,30 @@ pub enum Origin {
     Audience,
     /// The peer requested it for an audience, and no ordinary slot was free.
     AskedForAudience,
+    /// The peer is this site's leaf, outside the slots.
+    Leaf,
+    /// The peer is this site's hub, outside the slots.
+    Hub,
+}
+
+/// A neighbour's relation to this site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// An equal.
+    Peer,
+    /// It depends on this site, and is never dialled.
+    Leaf,
+    /// This site is its leaf.
+    Hub,
+}
+
+/// Whether this site can dial a connected peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reach {
+    Untested,
+    Testing,
+    Dialable,
+    Undialable,
 }
 
 /// The purpose of an outbound request.
@@ -34,6 +59,8 @@ pub(super) enum Aim {
     Slot,
     /// To replace another neighbour of its kind.
     Improve,
+    /// To enter the mesh.
+    Hub,
     Audience,
 }
 
@@ -56,11 +83,69 @@ pub(super) struct Link {
     pub(super) budget: Budget,
     /// The number of unanswered shuffles. A response may arrive after the next shuffle was sent.
     pub(super) shuffles: u32,
+    /// Whether the peer is on this site's LAN.
+    pub(super) is_local: bool,
+    pub(super) reach: Reach,
+    /// Whether the pending dial took one of the credits for hole punching.
+    pub(super) took_credit: bool,
+    /// The origin that a leaf or hub had while it held a slot.
+    pub(super) slot: Option<Origin>,
+    /// A request that waits for the dial-back.
+    pub(super) deferred: Option<Why>,
+    /// The last offer to the peer as a leaf, and the time at which it last held.
+    pub(super) sent_offer: Option<(Duration, LeafOffer)>,
+    pub(super) received_offer: Option<LeafOffer>,
+    pub(super) is_offer_new: bool,
 }
 
 impl Link {
-    pub(super) const fn new(kind: Kind, is_metered: bool, state: State, now: Duration) -> Self {
-        Self { kind, is_metered, state, since: now, budget: Budget { left: Budget::MOST, at: now }, shuffles: 0 }
+    pub(super) const fn new(kind: Kind, is_metered: bool, is_local: bool, state: State, now: Duration) -> Self {
+        Self {
+            kind,
+            is_metered,
+            state,
+            since: now,
+            budget: Budget { left: Budget::MOST, at: now },
+            shuffles: 0,
+            is_local,
+            reach: Reach::Untested,
+            took_credit: false,
+            deferred: None,
+            slot: None,
+            sent_offer: None,
+            received_offer: None,
+            is_offer_new: false,
+        }
+    }
+
+    pub(super) fn origin(&self) -> Option<Origin> {
+        Some(self.neighbour()?.origin)
+    }
+
+    pub(super) const fn set_origin(&mut self, origin: Origin) {
+        if let State::Neighbour(neighbour) = &mut self.state {
+            if !matches!(neighbour.origin, Origin::Leaf | Origin::Hub) {
+                self.slot = Some(neighbour.origin);
+            }
+            neighbour.origin = origin;
+        }
+    }
+
+    pub(super) fn role(&self) -> Option<Role> {
+        Some(match self.origin()? {
+            Origin::Leaf => Role::Leaf,
+            Origin::Hub => Role::Hub,
+            Origin::Chosen | Origin::Asked | Origin::Audience | Origin::AskedForAudience => Role::Peer,
+        })
+    }
+
+    pub(super) fn is_uplink(&self) -> bool {
+        !self.is_local && matches!(self.role(), Some(Role::Peer | Role::Hub))
+    }
+
+    /// Whether the peer is a hub, and no dial-back can still show that it is behind a NAT itself.
+    pub(super) fn is_confirmed_hub(&self) -> bool {
+        self.role() == Some(Role::Hub) && matches!(self.reach, Reach::Dialable | Reach::Untested)
     }
 
     pub(super) const fn neighbour(&self) -> Option<&Neighbour> {
@@ -79,7 +164,7 @@ impl Link {
     }
 }
 
-/// The message budget of a peer. Honest peers send about two messages a minute.
+/// The message budget of a peer. Honest peers send at most five messages a minute.
 #[derive(Debug)]
 pub(super) struct Budget {
     left: u64,
@@ -130,10 +215,11 @@ impl Tally {
                     Origin::Asked => tally.asked[kind] += 1,
                     Origin::Audience => tally.audience[kind] += 1,
                     Origin::AskedForAudience => tally.asked_audience += 1,
+                    Origin::Leaf | Origin::Hub => {}
                 }
             }
             match link.aim() {
-                Some(Aim::Slot) => tally.pending[kind] += 1,
+                Some(Aim::Slot | Aim::Hub) => tally.pending[kind] += 1,
                 Some(Aim::Audience) => tally.pending_audience += 1,
                 Some(Aim::Improve) | None => {}
             }

@@ -6,24 +6,39 @@ use std::time::Duration;
 use super::admission::Admission;
 use super::backoff::{Away, DialRate, Did};
 use super::guard::{Guard, Guards};
-use super::link::{Aim, Link, Neighbour, Origin, State, Tally};
+use super::hubs::Hubs;
+use super::leaves::Leaves;
+use super::link::{Aim, Link, Neighbour, Origin, Reach, Role, State, Tally};
 use super::message::{Message, Why};
 use super::passive::{Entry, Passive, RememberedPeer, Source};
 use super::search::Search;
 use super::slots::{Kind, Shares, Slots};
 use super::{
-    ALONE_RETRY, ANSWER_WITHIN, DIAL_WITHIN, IMPROVE_EVERY, MAX_PASSIVE, MAX_SHUFFLE, MAX_WAITING, METERED_SLOWER,
-    REMEMBER_EVERY, REMEMBER_PASSIVE_EVERY, SHUFFLE_EVERY,
+    ALONE_RETRY, ANSWER_WITHIN, DIAL_WITHIN, IMPROVE_EVERY, MAX_PASSIVE, MAX_SHUFFLE, MAX_WAITING, REMEMBER_EVERY,
+    REMEMBER_PASSIVE_EVERY, SHUFFLE_EVERY,
 };
 use crate::identity::NodeKey;
 use crate::rng::SeededRandom;
 use crate::roster::{Roster, SitePlacement};
+
+/// The number of dials that may fail while a neighbour could introduce the peer. Each costs both sites tens of kilobytes,
+/// so later attempts are probes. A site that was isolated gets half of them back, since its NAT may have changed.
+const PUNCHES: u32 = 4;
+
+/// The number of uplinks below which a site counts as alone: a few sites may be cut off together.
+pub(super) const FEW_UPLINKS: usize = 3;
 
 /// An action for the caller to perform, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OverlayEffect {
     /// Connect to this site; [`Overlay::connected`] or [`Overlay::dial_failed`] follows.
     Dial(NodeKey),
+    /// Like [`Self::Dial`], but only if the site answers a probe of a few bytes.
+    Probe(NodeKey),
+    /// Test whether a connected peer can be dialled; [`Overlay::dialled_back`] follows.
+    DialBack(NodeKey),
+    /// Ask a connected peer for this site's addresses, and store them.
+    Locate(NodeKey),
     /// Close the connection or cancel the dial. The peer sees it closed, but the close is not reported back to this
     /// side.
     Close(NodeKey),
@@ -77,6 +92,12 @@ pub struct Overlay {
     shuffle_at: Duration,
     pub(super) improve_at: Duration,
     pub(super) admission: Admission,
+    pub(super) leaves: Leaves,
+    pub(super) hubs: Hubs,
+    /// The peers that last ran a version without leaves and probes. Bounded by the roster.
+    pub(super) legacy: BTreeSet<NodeKey>,
+    /// The remaining [`PUNCHES`].
+    pub(super) punches: u32,
     /// Members this site wants links with now, for its audiences.
     pub(super) held: BTreeSet<NodeKey>,
     pub(super) audiences_at: Duration,
@@ -108,7 +129,7 @@ impl Overlay {
             passive: Passive::new(shares.is_guarded),
             away: Away::default(),
             search: Search::new(),
-            rate: DialRate::new(plan.is_metered),
+            rate: DialRate::new(),
             is_named_before: false,
             recalled: Vec::new(),
             remembered: Vec::new(),
@@ -117,6 +138,10 @@ impl Overlay {
             shuffle_at: Duration::ZERO,
             improve_at: Duration::ZERO,
             admission,
+            leaves: Leaves::default(),
+            hubs: Hubs::default(),
+            legacy: BTreeSet::new(),
+            punches: PUNCHES,
             held: BTreeSet::new(),
             audiences_at: Duration::ZERO,
             turn: 0,
@@ -127,7 +152,7 @@ impl Overlay {
     /// Restores the peers persisted by [`OverlayEffect::Remember`]. Call it before anything else.
     pub fn recall(&mut self, passive: Vec<RememberedPeer>) {
         self.recalled = passive;
-        // The most that are ever persisted. Neighbours come first.
+        // The most that are ever persisted. Hubs and neighbours come first.
         self.recalled.truncate(2 * MAX_PASSIVE);
     }
 
@@ -137,19 +162,25 @@ impl Overlay {
         self.start(now, roster);
         self.expire(now, &mut effects);
         if self.here.is_some() {
-            self.shuffle(now, roster, &mut effects);
+            self.away.alone = (self.is_isolated() && !self.plan.is_metered).then_some(ALONE_RETRY);
+            self.keep_leaves(now, &mut effects);
             self.keep_audiences(now, roster, &mut effects);
-            let is_alone = self.neighbours().next().is_none();
-            let wait = if self.plan.is_metered { 3 * ALONE_RETRY } else { ALONE_RETRY };
-            self.away.alone = is_alone.then_some(wait);
-            self.fill(now, roster, &mut effects);
-            self.improve(now, roster, &mut effects);
+            self.keep_hubs(now, roster, &mut effects);
+            if self.plan.is_metered || self.hubs.is_leaf {
+                self.keep_lan(now, roster, &mut effects);
+            }
+            if !self.plan.is_metered {
+                self.shuffle(now, roster, &mut effects);
+                self.fill(now, roster, &mut effects);
+                self.improve(now, roster, &mut effects);
+            }
             self.remember(now, &mut effects);
         }
         effects
     }
 
-    /// Handles a new authenticated connection. `initiated` is whether this site dialled.
+    /// Handles a new authenticated connection. `initiated` is whether this site dialled. [`Self::supports_leaves`]
+    /// follows, unless the peer runs an older version.
     pub fn connected(
         &mut self,
         peer: NodeKey,
@@ -169,10 +200,13 @@ impl Overlay {
             return effects;
         };
         self.away.came(&peer);
-        let alone = self.is_alone(kind);
+        self.legacy.insert(peer);
+        let alone = self.is_alone(&peer, kind, is_metered);
+        let mut new = Link::new(kind, is_metered, self.is_local(&peer, kind), State::Waiting, now);
+        new.reach = if initiated { Reach::Dialable } else { Reach::Untested };
         let Some(link) = self.links.get_mut(&peer) else {
             self.make_room(now, &mut effects);
-            self.links.insert(peer, Link::new(kind, is_metered, State::Waiting, now));
+            self.links.insert(peer, new);
             return effects;
         };
         let aim = match link.state {
@@ -185,11 +219,13 @@ impl Overlay {
                 match neighbour.origin {
                     Origin::Chosen => Some(Aim::Slot),
                     Origin::Audience => Some(Aim::Audience),
-                    Origin::Asked | Origin::AskedForAudience => None,
+                    Origin::Hub => Some(Aim::Hub),
+                    Origin::Asked | Origin::AskedForAudience | Origin::Leaf => None,
                 }
             }
         };
-        (link.since, link.shuffles) = (now, 0);
+        self.punches += u32::from(link.took_credit);
+        link.budget = std::mem::replace(link, new).budget;
         link.state = aim.map_or(State::Waiting, State::Asking);
         if let Some(aim) = aim {
             effects.push(ask(peer, aim, alone));
@@ -209,6 +245,15 @@ impl Overlay {
         Vec::new()
     }
 
+    /// Handles a dial that was answered, but whose handshake failed.
+    pub fn dial_rejected(&mut self, peer: NodeKey, now: Duration) {
+        if self.links.get(&peer).is_some_and(|link| matches!(link.state, State::Dialling(_))) {
+            self.links.remove(&peer);
+            self.rate.failed();
+            self.away.failed(peer, Did::Rejected, now, &mut self.draw);
+        }
+    }
+
     /// Handles a connection closed by the peer or the network.
     pub fn closed(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) -> Vec<OverlayEffect> {
         let mut effects = Vec::new();
@@ -216,6 +261,9 @@ impl Overlay {
         if let Some(link) = self.drop_link(&peer, &mut effects)
             && !matches!(link.state, State::Waiting)
         {
+            if link.role() == Some(Role::Hub) {
+                self.away.forget(Did::Surplus);
+            }
             self.is_silent(peer, now);
         }
         effects
@@ -249,13 +297,26 @@ impl Overlay {
         let mut effects = Vec::new();
         self.start(now, roster);
         self.here = roster.place(&roster.me());
+        if let Some(here) = self.here.as_ref().filter(|here| here.is_metered != self.plan.is_metered) {
+            self.plan = if here.is_metered { Slots::metered() } else { Slots::usual() };
+            (self.shares, self.hubs.is_leaf) = (Shares::new(self.plan, self.shares.is_guarded), false);
+            self.links.values_mut().for_each(|link| link.is_offer_new = link.received_offer.is_some());
+            self.away.forget(Did::Surplus);
+        }
+        self.review_hubs(roster);
+        self.legacy.retain(|site| roster.place(site).is_some());
+        self.leaves.known.retain(|site, _| roster.place(site).is_some());
         let peers: Vec<NodeKey> = self.links.keys().copied().collect();
         for peer in peers {
             match self.evaluate(&peer, roster) {
                 None => self.leave(&peer, &mut effects),
                 Some((kind, is_metered)) => {
+                    let is_local = self.is_local(&peer, kind);
                     if let Some(link) = self.links.get_mut(&peer) {
-                        (link.kind, link.is_metered) = (kind, is_metered);
+                        if link.is_metered && !is_metered && !is_local && !self.legacy.contains(&peer) {
+                            effects.push(OverlayEffect::DialBack(peer));
+                        }
+                        (link.kind, link.is_metered, link.is_local) = (kind, is_metered, is_local);
                         if let State::Neighbour(neighbour) = &mut link.state {
                             neighbour.kind = kind;
                         }
@@ -275,15 +336,22 @@ impl Overlay {
         self.links.iter().filter_map(|(key, link)| Some((key, link.neighbour()?)))
     }
 
-    fn start(&mut self, now: Duration, roster: &dyn Roster) {
+    /// The neighbours other than this site's leaves.
+    pub fn peers(&self) -> impl Iterator<Item = NodeKey> {
+        self.neighbours().filter(|(_, held)| held.origin != Origin::Leaf).map(|(key, _)| *key)
+    }
+
+    pub(super) fn start(&mut self, now: Duration, roster: &dyn Roster) {
         if self.started {
             return;
         }
         self.started = true;
         self.here = roster.place(&roster.me());
-        self.shuffle_at = now + self.draw.up_to(self.pace(SHUFFLE_EVERY));
-        self.improve_at = now + self.draw.about(self.pace(IMPROVE_EVERY));
+        self.shuffle_at = now + self.draw.up_to(SHUFFLE_EVERY);
+        self.improve_at = now + self.draw.about(IMPROVE_EVERY);
         self.remembered_at = now;
+        self.hubs.preferred = self.recalled.iter().take(2).filter(|known| known.met).map(|known| known.key).collect();
+        self.review_hubs(roster);
         for known in std::mem::take(&mut self.recalled) {
             if let Some((kind, is_metered)) = self.evaluate(&known.key, roster) {
                 let source = if known.met { Source::Met } else { Source::Heard(known.key) };
@@ -292,19 +360,35 @@ impl Overlay {
         }
     }
 
-    pub(super) const fn pace(&self, usual: Duration) -> Duration {
-        if self.plan.is_metered { usual.saturating_mul(METERED_SLOWER) } else { usual }
-    }
-
     /// Returns a peer's kind and whether it is metered. `None` if it is not admitted or is this site.
     pub(super) fn evaluate(&self, peer: &NodeKey, roster: &dyn Roster) -> Option<(Kind, bool)> {
         evaluate(self.here.as_ref()?, peer, roster)
     }
 
-    /// Whether this site is isolated in a way that a peer of this kind can fix: it has no neighbour, or none in another
-    /// region.
-    fn is_alone(&self, kind: Kind) -> bool {
-        self.neighbours().all(|(_, held)| kind == Kind::Far && held.kind != Kind::Far)
+    /// Whether this site needs a peer so much that it would be its leaf: it has no hub, and few uplinks or none to
+    /// another region. A metered or local peer is needed only by a site without any uplink.
+    fn is_alone(&self, peer: &NodeKey, kind: Kind, is_metered: bool) -> bool {
+        let mut others = self.uplinks().filter(|(key, _)| *key != peer).map(|(_, link)| link);
+        if is_metered || self.is_local(peer, kind) {
+            return others.next().is_none();
+        }
+        let has_few = self.hubs.is_leaf || others.clone().count() < FEW_UPLINKS;
+        others.clone().all(|link| link.role() != Some(Role::Hub))
+            && (has_few || kind == Kind::Far && others.all(|link| link.kind != Kind::Far))
+    }
+
+    /// Whether this site has no neighbour outside its LAN.
+    pub(super) fn is_isolated(&self) -> bool {
+        self.links.values().all(|link| link.is_local || link.neighbour().is_none())
+    }
+
+    pub(super) fn is_local(&self, peer: &NodeKey, kind: Kind) -> bool {
+        kind == Kind::Lan || self.hubs.nearby.contains(peer)
+    }
+
+    /// Whether a peer is neither a neighbour nor being asked.
+    pub(super) fn is_unlinked(&self, peer: &NodeKey) -> bool {
+        self.links.get(peer).is_none_or(|link| matches!(link.state, State::Waiting))
     }
 
     pub(super) fn tally(&self) -> Tally {
@@ -312,8 +396,9 @@ impl Overlay {
     }
 
     /// Whether a connection may be made to a peer for a slot.
-    pub(super) fn may_try(&self, peer: &NodeKey, now: Duration) -> bool {
-        self.links.get(peer).is_none_or(|link| matches!(link.state, State::Waiting)) && self.away.may_try(peer, now)
+    pub(super) fn may_try(&self, peer: &NodeKey, kind: Kind, now: Duration) -> bool {
+        let is_hopeless = self.is_known_leaf(peer, now) && !self.is_local(peer, kind);
+        !is_hopeless && self.is_unlinked(peer) && self.away.may_try(peer, now)
     }
 
     /// Dials a peer, or sends the request if it is already connected.
@@ -329,14 +414,38 @@ impl Overlay {
             self.passive.remove(&peer);
             return;
         };
-        let alone = self.is_alone(kind);
+        let alone = self.is_alone(&peer, kind, is_metered);
         if let Some(link) = self.links.get_mut(&peer) {
             (link.state, link.since) = (State::Asking(aim), now);
             effects.push(ask(peer, aim, alone));
         } else {
-            self.links.insert(peer, Link::new(kind, is_metered, State::Dialling(aim), now));
+            let mut link = Link::new(kind, is_metered, self.is_local(&peer, kind), State::Dialling(aim), now);
+            let failures = self.away.failures(&peer);
+            let is_dial = match aim {
+                _ if link.is_local => true,
+                // An older hub answers no probe over UDP, and a firewall may drop it for its source port.
+                Aim::Hub => {
+                    let every = if self.legacy.contains(&peer) {
+                        1
+                    } else if self.plan.is_metered {
+                        256
+                    } else {
+                        16
+                    };
+                    !is_metered && failures.is_multiple_of(every) && (failures > 0 || self.is_first_hub(&peer))
+                }
+                Aim::Audience => !self.plan.is_metered && failures == 0 || failures.is_power_of_two(),
+                Aim::Slot | Aim::Improve if is_metered => false,
+                Aim::Slot | Aim::Improve if self.is_isolated() => failures == 0 || self.legacy.contains(&peer),
+                Aim::Slot | Aim::Improve => {
+                    link.took_credit = self.punches > 0;
+                    link.took_credit || self.legacy.contains(&peer)
+                }
+            };
+            self.punches -= u32::from(link.took_credit);
+            self.links.insert(peer, link);
             self.rate.dialled();
-            effects.push(OverlayEffect::Dial(peer));
+            effects.push(if is_dial { OverlayEffect::Dial(peer) } else { OverlayEffect::Probe(peer) });
         }
     }
 
@@ -345,8 +454,18 @@ impl Overlay {
         let link = self.links.remove(peer)?;
         if link.neighbour().is_some() {
             effects.push(OverlayEffect::Down(*peer));
+            if link.role() == Some(Role::Leaf) && link.reach != Reach::Dialable {
+                self.note_leaf(*peer, link.sent_offer.as_ref().map_or(link.since, |(checked, _)| *checked));
+                return Some(link);
+            }
             let entry = Entry { kind: link.kind, is_metered: link.is_metered, source: Source::Met };
             self.passive.add(*peer, entry, &mut self.draw);
+            if link.is_uplink() && self.uplinks().next().is_none() {
+                // Those that had no slot accept a site that is alone.
+                self.away.forget(Did::Refused);
+                self.away.forget(Did::Surplus);
+                self.punches = self.punches.max(PUNCHES / 2);
+            }
             self.links_changed = true;
             self.audiences_at = Duration::ZERO;
         }
@@ -381,7 +500,7 @@ impl Overlay {
 
     /// Samples peers that are up or were reported to be.
     pub(super) fn sample(&mut self, count: usize, except: &NodeKey) -> Vec<NodeKey> {
-        let mut up: Vec<NodeKey> = self.neighbours().map(|(key, _)| *key).filter(|key| key != except).collect();
+        let mut up: Vec<NodeKey> = self.peers().filter(|key| key != except).collect();
         let mut known: Vec<NodeKey> = self
             .passive
             .iter()
@@ -433,17 +552,14 @@ impl Overlay {
         }
     }
 
-    /// Sends a sample of peers to a random neighbour, preferably not a metered one.
+    /// Sends a sample of peers to a random neighbour that is an equal, and not metered.
     fn shuffle(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
         if now < self.shuffle_at || roster.count() <= 2 {
             return;
         }
-        self.shuffle_at = now + self.draw.about(self.pace(SHUFFLE_EVERY));
-        let up = || self.links.iter().filter(|(_, link)| link.neighbour().is_some());
-        let mut with: Vec<NodeKey> = up().filter(|(_, link)| !link.is_metered).map(|(key, _)| *key).collect();
-        if with.is_empty() {
-            with = up().map(|(key, _)| *key).collect();
-        }
+        self.shuffle_at = now + self.draw.about(SHUFFLE_EVERY);
+        let peers = self.links.iter().filter(|(_, link)| link.role() == Some(Role::Peer) && !link.is_metered);
+        let with: Vec<NodeKey> = peers.map(|(key, _)| *key).collect();
         let Some(with) = self.draw.one(&with).copied() else { return };
         let keys = self.sample(MAX_SHUFFLE / 2, &with);
         if let Some(link) = self.links.get_mut(&with) {
@@ -459,13 +575,15 @@ impl Overlay {
             return;
         }
         (self.remembered_at, self.links_changed) = (now, false);
-        let up = self.neighbours().map(|(key, _)| RememberedPeer { key: *key, met: true });
+        let up = self.hubs.preferred.iter().copied().chain(self.peers()).map(|key| RememberedPeer { key, met: true });
+        let mut listed = BTreeSet::new();
         let known = self
             .passive
             .iter()
             .filter(|(_, held)| held.source != Source::Roster)
             .map(|(key, held)| RememberedPeer { key: *key, met: held.source == Source::Met });
-        let all: Vec<RememberedPeer> = up.chain(known).take(2 * MAX_PASSIVE).collect();
+        let all: Vec<RememberedPeer> =
+            up.chain(known).filter(|peer| listed.insert(peer.key)).take(2 * MAX_PASSIVE).collect();
         if all != self.remembered {
             self.remembered.clone_from(&all);
             effects.push(OverlayEffect::Remember(all));
@@ -476,7 +594,7 @@ impl Overlay {
 pub(super) fn ask(peer: NodeKey, aim: Aim, alone: bool) -> OverlayEffect {
     let why = match aim {
         Aim::Audience => Why::Audience,
-        Aim::Slot | Aim::Improve => {
+        Aim::Slot | Aim::Improve | Aim::Hub => {
             if alone {
                 Why::Alone
             } else {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{MAX_MESSAGE, MAX_OTHERS, MAX_SHUFFLE};
+use super::{MAX_MESSAGE, MAX_OTHER_HUBS, MAX_OTHERS, MAX_SHUFFLE};
 use crate::canonical;
 use crate::identity::NodeKey;
 
@@ -11,8 +11,7 @@ use crate::identity::NodeKey;
 pub(super) enum Why {
     /// It has a slot to fill.
     Slot,
-    /// It has a slot to fill and is isolated: it has no neighbour, or it has none in another region and the receiver is
-    /// in one.
+    /// It may have no other way into the mesh, or into other regions, and accepts being a leaf.
     Alone,
     /// Both are members of an audience. It is not named, since the requester and its permissions are known.
     Audience,
@@ -31,6 +30,19 @@ pub(super) enum Message {
     Shuffle(Vec<NodeKey>),
     /// The response to a shuffle.
     Shuffled(Vec<NodeKey>),
+    /// An acceptance as a leaf, or an update of it. Since 0.5.0.
+    Leaf(LeafOffer),
+    /// A rejection by a hub that has the most leaves, with other hubs to try. Since 0.5.0.
+    Full(Vec<NodeKey>),
+}
+
+/// A hub's terms for a leaf.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LeafOffer {
+    /// Whether the leaf is metered or can't be dialled. Otherwise it leaves once it has slots elsewhere.
+    pub(super) is_permanent: bool,
+    /// The hubs to change to if this one dies.
+    pub(super) hubs: Vec<NodeKey>,
 }
 
 impl Message {
@@ -43,6 +55,7 @@ impl Message {
         let message: Self = (bytes.len() <= MAX_MESSAGE).then(|| canonical::decode(bytes).ok())??;
         let fits = match &message {
             Self::Ask(_) | Self::Yes => true,
+            Self::Leaf(LeafOffer { hubs, .. }) | Self::Full(hubs) => hubs.len() <= MAX_OTHER_HUBS,
             Self::No(others) => others.len() <= MAX_OTHERS,
             Self::Shuffle(keys) | Self::Shuffled(keys) => keys.len() <= MAX_SHUFFLE,
         };
@@ -64,6 +77,8 @@ mod tests {
         prop_oneof![
             prop_oneof![Just(Why::Slot), Just(Why::Alone), Just(Why::Audience)].prop_map(Message::Ask),
             Just(Message::Yes),
+            keys(MAX_OTHER_HUBS).prop_map(Message::Full),
+            keys(MAX_OTHER_HUBS).prop_map(|hubs| Message::Leaf(LeafOffer { is_permanent: true, hubs })),
             keys(MAX_OTHERS).prop_map(Message::No),
             keys(MAX_SHUFFLE).prop_map(Message::Shuffle),
             keys(MAX_SHUFFLE).prop_map(Message::Shuffled),
@@ -79,7 +94,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_a_message_or_not(tag in 0..6_u8, rest in prop::collection::vec(any::<u8>(), 0..80)) {
+        fn any_bytes_are_a_message_or_not(tag in 0..8_u8, rest in prop::collection::vec(any::<u8>(), 0..80)) {
             let bytes = [vec![tag], rest].concat();
             if let Some(message) = Message::decode(&bytes) {
                 prop_assert_eq!(message.encode(), bytes);

@@ -10,14 +10,15 @@
 //!   other kinds and reclaimed when they can be filled.
 //! - Inbound slots go by lottery: each key has a secret rank at each site, and a better rank displaces a worse one. A
 //!   rejected or displaced peer is blocked there for [`TURNED_AWAY`]. So honest sites get slots in proportion to their
-//!   number, however often others request. One slot is reserved for peers without a neighbour in another region. Its
-//!   lottery is redrawn every [`ALONE_STAY`], so a loser soon gets another chance.
+//!   number, however often others request.
+//! - A site that can't be dialled, is metered or finds no slot becomes a *leaf* of one or two *hubs*, outside their
+//!   slots (`leaves`, `hubs`).
 //! - Every second candidate is drawn from the roster, not from those that peers named. If a few draws find none of a
 //!   rare kind, a named one is tried instead.
 //! - In each narrow audience, a site links to its successor on the ring of members and to two members in total, so that
 //!   member-only data reaches all members. Links that do not fit the ordinary slots take turns in extra ones.
 //! - Candidates come from the passive view, which is bounded per kind and per reporting peer, and from walks over the
-//!   roster. A site that does not respond is away: this site retries it with growing backoff and does nothing else.
+//!   roster. A site that does not respond is away: this site probes it with growing backoff and does nothing else.
 //!
 //! The transport must authenticate peers and keep one connection per peer. If both sides dialled, it keeps the one that
 //! the lower key began. It calls [`Overlay::connected`] for each connection it keeps, also when one replaces another
@@ -34,6 +35,10 @@ mod fill;
 mod guard;
 #[cfg(test)]
 mod hostile;
+mod hubs;
+#[cfg(test)]
+mod leaf_tests;
+mod leaves;
 mod link;
 mod machine;
 mod message;
@@ -48,7 +53,7 @@ mod test_network;
 
 use std::time::Duration;
 
-pub use link::{Neighbour, Origin};
+pub use link::{Neighbour, Origin, Role};
 pub use machine::{Fault, Overlay, OverlayEffect};
 pub use passive::RememberedPeer;
 pub use slots::{Kind, Slots};
@@ -68,8 +73,20 @@ pub const MAX_PASSIVE: usize = 60;
 /// Most peers whose silence or refusal is remembered.
 pub const MAX_AWAY: usize = 256;
 
-/// Most connections of peers that have not asked yet, or were refused and are still there.
-pub const MAX_WAITING: usize = 16;
+/// Most connections of peers that have not asked yet, or were refused and are still there. All leaves may return at once.
+pub const MAX_WAITING: usize = MAX_LEAVES;
+
+/// The most leaves of one hub.
+pub const MAX_LEAVES: usize = 1000;
+
+/// An upper bound on the neighbours of a site: its leaves, its slots and the links of its audiences.
+pub const MAX_NEIGHBOURS: usize = MAX_LEAVES + 256;
+
+/// The most other hubs that a hub names to a leaf.
+pub const MAX_OTHER_HUBS: usize = 3;
+
+/// The longest interval between two probes of a site's last hub.
+pub const PROBE_EVERY: Duration = Duration::from_secs(20);
 
 /// The most pending outbound dials and requests.
 pub const MAX_PENDING: usize = 6;
@@ -84,13 +101,10 @@ pub const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 pub const DIAL_WITHIN: Duration = Duration::from_secs(60);
 
 /// The approximate interval between shuffles.
-pub const SHUFFLE_EVERY: Duration = Duration::from_secs(60);
+pub const SHUFFLE_EVERY: Duration = Duration::from_secs(10 * 60);
 
-/// The approximate interval between replacements of a far or near neighbour.
-pub const IMPROVE_EVERY: Duration = Duration::from_secs(5 * 60);
-
-/// The factor by which a metered site lengthens its shuffle and replacement intervals.
-pub const METERED_SLOWER: u32 = 10;
+/// The approximate interval between replacements of a far or near neighbour. Each costs a handshake.
+pub const IMPROVE_EVERY: Duration = Duration::from_secs(60 * 60);
 
 /// The time for which a rejected or displaced peer is blocked. It does not request again before then.
 pub const TURNED_AWAY: Duration = Duration::from_secs(10 * 60);
@@ -101,14 +115,11 @@ pub const MAX_TURNED_AWAY: usize = 256;
 /// The length of a lottery epoch for inbound slots.
 pub const LOTS_STAY: Duration = Duration::from_secs(60 * 60);
 
-/// The length of a lottery epoch for the slot reserved for peers with no neighbour, or none in another region.
-pub const ALONE_STAY: Duration = Duration::from_secs(10 * 60);
-
 /// The time an audience link is kept before another audience gets its turn.
 pub const AUDIENCE_STAY: Duration = Duration::from_secs(60);
 
 /// The length of a visit to one member of an audience.
-pub const AUDIENCE_VISIT: Duration = Duration::from_secs(3 * 60);
+pub const AUDIENCE_VISIT: Duration = Duration::from_secs(30 * 60);
 
 /// The interval between checks of audience links when nothing has changed.
 pub const AUDIENCE_EVERY: Duration = Duration::from_secs(10);

@@ -110,13 +110,6 @@ impl Passive {
         }
     }
 
-    /// Picks a random peer that satisfies `wanted`.
-    pub(super) fn pick(&self, draw: &mut SeededRandom, wanted: impl Fn(&NodeKey, &Entry) -> bool) -> Option<NodeKey> {
-        let fit: Vec<NodeKey> =
-            self.entries.iter().filter(|(key, entry)| wanted(key, entry)).map(|(key, _)| *key).collect();
-        draw.one(&fit).copied()
-    }
-
     /// Reclassifies all entries, and removes those for which `evaluate` returns `None`.
     pub(super) fn rejudge(&mut self, evaluate: impl Fn(&NodeKey) -> Option<(Kind, bool)>) {
         self.entries.retain(|key, entry| {

@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::link::{Aim, Origin, State};
+use super::link::{Aim, Link, Origin, Reach, Role};
 use super::machine::{Overlay, OverlayEffect};
+use super::slots::Kind;
 use super::{AUDIENCE_EVERY, AUDIENCE_STAY, AUDIENCE_VISIT, MAX_PENDING};
 use crate::identity::NodeKey;
 use crate::roster::{Audience, Roster};
@@ -29,8 +30,7 @@ impl Overlay {
         for at in 0..audiences.len() {
             let number = (self.turn + at) % audiences.len();
             let Some(audience) = audiences.get(number) else { break };
-            let mut needs = self.needs(audience, roster.me(), now);
-            needs.extend(self.visit(audience, roster.me(), now).filter(|key| !needs.contains(key)));
+            let needs = self.hub_in(audience).map_or_else(|| self.ring(audience, roster, now), |hub| vec![hub]);
             let extra = needs.iter().filter(|key| !held.contains(*key) && !self.is_ordinary(key)).count();
             if spent + extra > room && at > 0 {
                 if self.next_turn.is_none_or(|(_, at)| now >= at) {
@@ -56,7 +56,7 @@ impl Overlay {
             .collect();
         over.iter().for_each(|key| self.leave(key, effects));
         for key in &held {
-            let is_free = self.links.get(key).is_none_or(|link| matches!(link.state, State::Waiting));
+            let is_free = self.is_unlinked(key);
             if is_free && self.tally().open < MAX_PENDING && self.rate.is_ready(now) {
                 self.approach(*key, Aim::Audience, now, roster, effects);
                 if !self.links.contains_key(key) {
@@ -71,20 +71,46 @@ impl Overlay {
         }
     }
 
+    /// A hub of this site that is a member. Its links serve the audience, so this site stays off the ring.
+    pub(super) fn hub_in(&self, audience: &Audience) -> Option<NodeKey> {
+        let is_hub = |link: &Link| {
+            let is_permanent = link.is_confirmed_hub() && self.depends_on_hubs();
+            is_permanent || self.plan.is_metered && !link.is_metered && link.reach != Reach::Undialable
+        };
+        let hubs = self.uplinks().filter(|(peer, link)| is_hub(link) && audience.members.binary_search(peer).is_ok());
+        hubs.min_by_key(|(_, link)| (link.kind != Kind::Authority, link.since)).map(|(peer, _)| *peer)
+    }
+
+    /// The members that this site links with on the ring.
+    fn ring(&self, audience: &Audience, roster: &dyn Roster, now: Duration) -> Vec<NodeKey> {
+        // A leaf looks for a hub first, which is usually a member.
+        let is_leaf = self.hubs.is_leaf || self.plan.is_metered;
+        if is_leaf && self.is_isolated() {
+            return Vec::new();
+        }
+        let me = roster.me();
+        let may_try = |key: &&NodeKey| match self.role(key) {
+            Some(role) => role != Role::Leaf,
+            // Leaves and metered sites dial out by themselves, so only another leaf has a reason to try them.
+            None => {
+                let dials_out = || self.is_known_leaf(key, now) || roster.place(key).is_some_and(|it| it.is_metered);
+                **key != me && self.away.may_try_for_audience(key, now) && (is_leaf && self.has_hub() || !dials_out())
+            }
+        };
+        let mut needs = self.needs(audience, me, &may_try);
+        needs.extend(self.visit(audience, me, &may_try, now).filter(|key| !needs.contains(key)));
+        needs
+    }
+
     /// Returns the next reachable member, and a second one if no other member is a neighbour.
-    fn needs(&self, audience: &Audience, me: NodeKey, now: Duration) -> Vec<NodeKey> {
+    fn needs(&self, audience: &Audience, me: NodeKey, may_try: &dyn Fn(&&NodeKey) -> bool) -> Vec<NodeKey> {
         let members = &audience.members;
         let after = members.partition_point(|member| *member <= me);
         let (before, behind) = members.split_at(after);
-        let may_try = |key: &&NodeKey| {
-            **key != me
-                && (self.links.get(*key).is_some_and(|link| link.neighbour().is_some())
-                    || self.away.may_try_for_audience(key, now))
-        };
         let mut ring = behind.iter().chain(before).filter(may_try);
         let Some(next) = ring.next() else { return Vec::new() };
         let mut own = None;
-        for (key, link) in self.neighbours().filter(|(key, _)| *key != next) {
+        for (key, link) in self.neighbours().filter(|(key, link)| *key != next && link.origin != Origin::Leaf) {
             if members.binary_search(key).is_ok() {
                 if link.origin != Origin::Audience {
                     return vec![*next];
@@ -97,7 +123,13 @@ impl Overlay {
 
     /// Returns a third member, a different one in each period. Two members that forward nothing would split the ring,
     /// and visits to others recover what they withheld.
-    fn visit(&self, audience: &Audience, me: NodeKey, now: Duration) -> Option<NodeKey> {
+    fn visit(
+        &self,
+        audience: &Audience,
+        me: NodeKey,
+        may_try: &dyn Fn(&&NodeKey) -> bool,
+        now: Duration,
+    ) -> Option<NodeKey> {
         let every = if self.plan.is_metered { AUDIENCE_VISIT * 3 } else { AUDIENCE_VISIT };
         let period = now.as_secs() / every.as_secs();
         let mut hasher = blake3::Hasher::new();
@@ -108,16 +140,11 @@ impl Overlay {
         let count = audience.members.len();
         let start = usize::try_from(start % count.max(1) as u64).unwrap_or(0);
         let (before, behind) = audience.members.split_at(start);
-        let may_try = |key: &&NodeKey| {
-            **key != me
-                && (self.links.get(*key).is_some_and(|link| link.neighbour().is_some())
-                    || self.away.may_try_for_audience(key, now))
-        };
         behind.iter().chain(before).find(may_try).copied()
     }
 
     fn is_ordinary(&self, key: &NodeKey) -> bool {
         let link = self.links.get(key).and_then(|link| link.neighbour());
-        link.is_some_and(|link| matches!(link.origin, Origin::Chosen | Origin::Asked))
+        link.is_some_and(|link| matches!(link.origin, Origin::Chosen | Origin::Asked | Origin::Hub))
     }
 }

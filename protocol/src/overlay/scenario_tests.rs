@@ -68,10 +68,10 @@ fn metered_sites_keep_to_their_plan_and_are_left_in_peace() {
     for site in network.honest() {
         let held = network.neighbours(site);
         if network.book.places[site].is_metered {
-            assert!((2..=3).contains(&held.len()), "{site}: {}", held.len());
+            assert_eq!(held.iter().filter(|(_, link)| link.kind != Kind::Lan).count(), 1, "{site}");
         } else {
             let metered = |(peer, link): &&(usize, Neighbour)| {
-                link.origin == Origin::Chosen && network.book.places[*peer].is_metered
+                link.origin == Origin::Chosen && link.kind != Kind::Lan && network.book.places[*peer].is_metered
             };
             assert_eq!(held.iter().filter(metered).count(), 0, "{site} asked one that pays");
             assert!(held.len() >= 8);
@@ -147,7 +147,7 @@ fn members_of_each_audience_are_linked_also_when_there_are_more_than_links() {
     network.run(15 * MINUTE);
     for site in 0..60 {
         let held = network.neighbours(site);
-        assert!(held.len() <= 12 + 16, "{site}: {}", held.len());
+        assert!(held.len() - network.overlay(site).leaf_count() <= 12 + 16, "{site}: {}", held.len());
         let ordinary = held.iter().filter(|(_, held)| matches!(held.origin, Origin::Chosen | Origin::Asked)).count();
         assert!(ordinary >= 6, "{site} has {ordinary} ordinary ones");
     }
@@ -204,7 +204,7 @@ fn far_neighbours_are_exchanged_slowly() {
             .collect()
     };
     let before: Vec<_> = (0..80).map(|site| chosen(&network, site)).collect();
-    network.run(HOUR);
+    network.run(IMPROVE_EVERY * 3 / 2);
     let gone = |site: &usize| before[*site].iter().any(|peer| !chosen(&network, *site).contains(peer));
     let exchanged = (0..80).filter(gone).count();
     assert!(exchanged > 60, "{exchanged}");
@@ -232,7 +232,7 @@ fn a_site_that_idles_costs_little() {
             "metered {metered}: {bytes} B an hour (most {most}), {messages} messages, {dials} dials, degree {degree}/{}",
             sites.len()
         );
-        assert!(bytes < if metered { 12_000 } else { 60_000 });
+        assert!(bytes < if metered { 100 } else { 6_000 });
     }
 }
 

@@ -51,7 +51,7 @@ pub struct Slots {
     pub authority: u8,
     /// The most extra links for narrow audiences. Half of them may be inbound.
     pub audience: u8,
-    /// Whether to keep strictly to the plan and send rarely, because traffic is paid by the byte.
+    /// Whether to leave the slots to sites of the same LAN, because traffic is paid by the byte.
     pub is_metered: bool,
 }
 
@@ -62,10 +62,10 @@ impl Slots {
         Self { lan: 2, near: 2, far: 3, authority: 1, audience: 16, is_metered: false }
     }
 
-    /// The metered plan: three neighbours, exceeded only for audiences.
+    /// The metered plan: one hub, which takes no slot, and sites of the same LAN.
     #[must_use]
     pub const fn metered() -> Self {
-        Self { lan: 1, near: 1, far: 1, authority: 0, audience: 4, is_metered: true }
+        Self { audience: 4, is_metered: true, ..Self::usual() }
     }
 }
 
@@ -100,7 +100,7 @@ impl Shares {
             plan[kind.index()] = usize::from(count);
         }
         let total: usize = plan.iter().sum();
-        let most = if slots.is_metered { total } else { total + total / 2 };
+        let most = total + total / 2;
         let mut own = plan.map(|count: usize| count.div_ceil(2));
         let mut asked = plan.map(|count| count / 2);
         // A single planned slot is this site's own. The spare slots beyond the plan still admit one inbound peer.

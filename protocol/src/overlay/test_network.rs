@@ -65,6 +65,7 @@ pub(super) enum Actor {
 #[derive(Debug)]
 enum Event {
     Dialled(usize, usize),
+    DialledBack(usize, usize),
     Arrived { from: usize, to: usize, connection: u64, bytes: Vec<u8> },
     Closed { site: usize, peer: usize },
 }
@@ -78,6 +79,11 @@ pub(super) struct TestNetwork {
     pub(super) bytes: Vec<usize>,
     pub(super) messages: Vec<usize>,
     pub(super) dials: Vec<usize>,
+    pub(super) probes: Vec<usize>,
+    /// The sites that only their own LAN can dial.
+    pub(super) hidden: BTreeSet<usize>,
+    /// The sites that can't reach each other.
+    pub(super) apart: BTreeSet<usize>,
     pub(super) faults: Vec<(usize, usize, Fault)>,
     /// Regions that can't reach others.
     pub(super) cut: BTreeSet<Arc<str>>,
@@ -118,6 +124,9 @@ impl TestNetwork {
             bytes: vec![0; count],
             messages: vec![0; count],
             dials: vec![0; count],
+            probes: vec![0; count],
+            hidden: BTreeSet::new(),
+            apart: BTreeSet::new(),
             faults: Vec::new(),
             cut: BTreeSet::new(),
             loss: 0,
@@ -195,6 +204,12 @@ impl TestNetwork {
         a == b || self.cut.contains(a) == self.cut.contains(b)
     }
 
+    fn can_dial(&self, from: usize, to: usize) -> bool {
+        let is_lan = Kind::of(&self.book.places[from], &self.book.places[to]) == Kind::Lan;
+        let is_blocked = self.hidden.contains(&to) || self.apart.contains(&from) && self.apart.contains(&to);
+        self.can_reach(from, to) && (is_lan || !is_blocked)
+    }
+
     fn later(&mut self, after: Duration, event: Event) {
         self.count += 1;
         self.queue.insert((self.now + after, self.count), event);
@@ -254,8 +269,20 @@ impl TestNetwork {
             match effect {
                 OverlayEffect::Dial(peer) => {
                     let peer = number(&peer);
+                    self.dials[site] += 1;
                     self.dial(site, peer);
                 }
+                OverlayEffect::Probe(peer) => {
+                    let peer = number(&peer);
+                    self.probes[site] += 1;
+                    self.dial(site, peer);
+                }
+                OverlayEffect::DialBack(peer) => {
+                    let peer = number(&peer);
+                    let after = if self.can_dial(site, peer) { self.delay(site, peer) * 2 } else { 2 * SECOND };
+                    self.later(after, Event::DialledBack(site, peer));
+                }
+                OverlayEffect::Locate(_) => {}
                 OverlayEffect::Close(peer) => {
                     let peer = number(&peer);
                     self.close(site, peer);
@@ -277,7 +304,6 @@ impl TestNetwork {
     }
 
     fn dial(&mut self, site: usize, peer: usize) {
-        self.dials[site] += 1;
         self.dialling.insert((site, peer));
         self.later(self.delay(site, peer) * 2, Event::Dialled(site, peer));
     }
@@ -303,7 +329,7 @@ impl TestNetwork {
                 if !self.dialling.remove(&(site, peer)) {
                     return;
                 }
-                if matches!(self.actors[peer], Actor::Down) || !self.can_reach(site, peer) {
+                if matches!(self.actors[peer], Actor::Down) || !self.can_dial(site, peer) {
                     let key = self.book.keys[peer];
                     self.with(site, |overlay, now, roster| overlay.dial_failed(key, now, roster));
                     return;
@@ -317,6 +343,10 @@ impl TestNetwork {
                 self.connections.insert(pair, self.count);
                 self.begin(peer, site, false);
                 self.begin(site, peer, true);
+            }
+            Event::DialledBack(site, peer) => {
+                let (key, is_reached) = (self.book.keys[peer], self.can_dial(site, peer));
+                self.with(site, |overlay, now, roster| overlay.dialled_back(key, is_reached, now, roster));
             }
             Event::Arrived { from, to, connection, bytes } => {
                 if self.connections.get(&(from.min(to), from.max(to))) != Some(&connection) {
@@ -342,6 +372,7 @@ impl TestNetwork {
     fn begin(&mut self, site: usize, peer: usize, initiated: bool) {
         let key = self.book.keys[peer];
         self.with(site, |overlay, now, roster| overlay.connected(key, initiated, now, roster));
+        self.with(site, |overlay, _, _| overlay.supports_leaves(key));
     }
 
     fn gang(&mut self) -> Vec<NodeKey> {
@@ -398,7 +429,8 @@ impl TestNetwork {
                 let gang = self.gang();
                 self.send(site, from, Message::Shuffled(gang).encode());
             }
-            Some(Message::Yes | Message::No(_) | Message::Shuffled(_)) | None => {}
+            Some(Message::Yes | Message::No(_) | Message::Shuffled(_) | Message::Leaf(_) | Message::Full(_)) | None => {
+            }
         }
     }
 }

@@ -17,6 +17,9 @@ const STRIDE: usize = 32;
 /// The interval between steps after the first complete walk.
 const AGAIN: Duration = Duration::from_secs(60);
 
+/// The factor by which a region in which nothing changes stays below its status budget.
+const IDLE_SHARE: u32 = 10;
+
 /// Times and budgets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PresencePlan {
@@ -80,6 +83,13 @@ pub(super) struct Census {
     /// The result of the last complete walk, or an extrapolation during the first.
     speakers: usize,
     is_whole: bool,
+    /// The same two counts with the metered sites.
+    met_members: usize,
+    members: usize,
+    /// The size of the roster when the walk last started over.
+    count: usize,
+    /// The number of statuses held whose sites run an older version.
+    legacy: usize,
     /// Bytes and number of the statuses held.
     bytes: usize,
     held: usize,
@@ -91,7 +101,12 @@ pub(super) struct Census {
 
 impl Census {
     /// Whether the next step is due.
-    pub(super) fn is_due(&mut self, now: Duration) -> bool {
+    pub(super) fn is_due(&mut self, count: usize, now: Duration) -> bool {
+        // A site that has just joined knew only a few others at its first walk.
+        if count > self.count + self.count / 4 {
+            (self.count, self.is_whole, self.next) = (count, false, now);
+            (self.at, self.met, self.met_members) = (0, 0, 0);
+        }
         let is_due = now >= self.next;
         if is_due {
             self.next = now + if self.is_whole { AGAIN } else { Duration::ZERO };
@@ -104,17 +119,20 @@ impl Census {
         let count = roster.count();
         for _ in 0..STRIDE.min(count) {
             let place = roster.nth(self.at).and_then(|site| roster.place(&site));
-            self.met += usize::from(place.is_some_and(|place| *place.region == *region && !place.is_metered));
+            let place = place.filter(|place| *place.region == *region);
+            self.met_members += usize::from(place.is_some());
+            self.met += usize::from(place.is_some_and(|place| !place.is_metered));
             self.at += 1;
             if self.at >= count {
-                (self.speakers, self.is_whole) = (self.met, true);
-                (self.at, self.met) = (0, 0);
+                (self.speakers, self.members, self.is_whole) = (self.met, self.met_members, true);
+                (self.at, self.met, self.met_members) = (0, 0, 0);
                 return;
             }
         }
         if !self.is_whole {
             // The order of a roster has nothing to do with regions.
             self.speakers = (self.met * count).div_ceil(self.at.max(1));
+            self.members = (self.met_members * count).div_ceil(self.at.max(1));
         }
     }
 
@@ -134,11 +152,13 @@ impl Census {
         }
         self.bytes += canonical::encode(status).len();
         self.held += 1;
+        self.legacy += usize::from(status.said.fields.is_legacy());
     }
 
     pub(super) fn drops(&mut self, status: &SignedStatement<PresenceStatus>) {
         self.bytes = self.bytes.saturating_sub(canonical::encode(status).len());
         self.held = self.held.saturating_sub(1);
+        self.legacy = self.legacy.saturating_sub(usize::from(status.said.fields.is_legacy()));
     }
 
     /// The number of stored statuses.
@@ -148,8 +168,23 @@ impl Census {
 
     /// Returns the shortest status interval that keeps the region within the budget.
     pub(super) fn floor(&self, plan: &PresencePlan) -> Duration {
+        self.round(self.speakers, plan)
+    }
+
+    /// The longest interval between unchanged statuses. Losses are reported, so these are only a safety net.
+    pub(super) fn idle_period(&self, plan: &PresencePlan) -> Duration {
+        plan.slow.max(self.round(self.members, plan) * IDLE_SHARE)
+    }
+
+    /// Whether a site is known that would take the idle period for an outage.
+    pub(super) const fn has_legacy(&self) -> bool {
+        self.legacy > 0
+    }
+
+    /// The time that one status of each of so many sites takes within the budget.
+    fn round(&self, sites: usize, plan: &PresencePlan) -> Duration {
         let mean = self.bytes.div_ceil(self.held.max(1)) as u64;
-        let round = self.speakers.saturating_sub(1) as u64 * mean * u64::from(plan.copies);
+        let round = sites.saturating_sub(1) as u64 * mean * u64::from(plan.copies);
         Duration::from_millis(round.saturating_mul(1000) / u64::from(plan.status_budget.max(1)))
     }
 

@@ -106,6 +106,16 @@ pub(super) struct Known {
     pub(super) changed: Duration,
     /// Whether it is in another region, so that its statuses are not relayed.
     pub(super) is_beyond: bool,
+    /// The time of the last contact, or at which its newest status last arrived.
+    pub(super) confirmed: Duration,
+    /// The time at which a status of it was last queued for other sites.
+    pub(super) relayed: Option<Duration>,
+    /// Whether it was a leaf when it was last reported or linked.
+    pub(super) is_leaf: bool,
+    /// Whether it is linked to this site as a leaf.
+    pub(super) is_own_leaf: bool,
+    /// The neighbours that report it as their leaf.
+    pub(super) hubs: Vec<NodeKey>,
 }
 
 impl Known {
@@ -116,7 +126,7 @@ impl Known {
     /// Records direct contact. Returns whether the site was lost until now.
     pub(super) fn spoke(&mut self, now: Duration) -> bool {
         self.first_hand = Some(Moment { learned: now, age: Duration::ZERO });
-        self.changed = now;
+        (self.changed, self.confirmed) = (now, now);
         self.lost.take().is_some()
     }
 
@@ -146,7 +156,7 @@ impl Known {
         // A newer status is later than an older one, whatever the clock did in between.
         let age = self.signed.map_or(age, |at| age.min(at.ago(now)));
         self.signed = Some(Moment { learned: now, age });
-        self.changed = now;
+        (self.changed, self.confirmed) = (now, now);
         self.lost.take().is_some()
     }
 
@@ -179,6 +189,11 @@ impl Known {
         }
     }
 
+    /// Drops the report that the site is running.
+    pub(super) fn forget_report(&mut self) {
+        self.told = self.told.filter(|_| self.is_lost());
+    }
+
     pub(super) fn seen(&self, now: Duration) -> SiteSightings {
         SiteSightings {
             first_hand: self.first_hand.map(|at| at.ago(now)),
@@ -190,15 +205,17 @@ impl Known {
     /// Returns the summary entry to send to `to`. A report that came from `to` is not used.
     pub(super) fn entry(&self, site: NodeKey, to: NodeKey, now: Duration) -> Option<Entry> {
         let told = self.told.filter(|told| told.by != to && told.depth < MAX_DEPTH);
-        let proven = self.seen(now).proven();
+        let proven = if self.is_own_leaf { Some(Duration::ZERO) } else { self.seen(now).proven() };
+        let is_leaf = self.is_own_leaf || self.is_leaf && self.is_lost();
+        let flagged = |ills: Ills| ills.with(Ills::LOST, self.is_lost()).with(Ills::LEAF, is_leaf);
         let ills = self.status().map_or(Ills::default(), |status| status.said.ills());
         match (proven, told) {
             (Some(ago), told) if told.is_none_or(|told| ago <= told.at.ago(now) + UNIT) => {
                 let ills = if self.status.is_some() { ills } else { self.told.map_or(ills, |told| told.ills) };
-                Some(Entry { site, age: Entry::units(ago), ills: ills.lost(self.is_lost()), depth: 0 })
+                Some(Entry { site, age: Entry::units(ago), ills: flagged(ills), depth: 0 })
             }
             (_, Some(told)) => {
-                let (age, ills) = (Entry::units(told.at.ago(now)), told.ills.lost(self.is_lost()));
+                let (age, ills) = (Entry::units(told.at.ago(now)), flagged(told.ills));
                 Some(Entry { site, age, ills, depth: told.depth + 1 })
             }
             (_, None) => None,

@@ -10,6 +10,7 @@ use super::status::Ills;
 use super::{MAX_STATUSES, MAX_SUMMARY, Presence, PresencePlan};
 use crate::canonical;
 use crate::identity::NodeKey;
+use crate::overlay::Role;
 use crate::rng::SeededRandom;
 use crate::roster::{Roster, SitePlacement};
 
@@ -33,6 +34,9 @@ const LOOK: usize = 4;
 /// The number of summary rounds after which unchanged sites are sent again, since messages get lost.
 const WHOLE_ROUNDS: u32 = 8;
 
+/// The most entries that a metered site gets unasked: in a routine summary, or when it connects.
+const METERED_ENTRIES: usize = 12;
+
 /// The data that a link carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Goes {
@@ -48,10 +52,16 @@ enum Goes {
 #[derive(Debug)]
 pub(super) struct Link {
     goes: Goes,
+    /// `None` until the overlay has settled it.
+    pub(super) role: Option<Role>,
+    /// Whether either end is metered.
+    pub(super) is_metered: bool,
     /// Statuses to relay. Each version is queued once, so it is sent once.
     pub(super) pending: BTreeSet<NodeKey>,
     /// Sites that were lost, recovered or discovered since the last message to this neighbour.
     pub(super) news: BTreeSet<NodeKey>,
+    /// The same for leaves. They are outside the budget, since hundreds come and go with one hub.
+    pub(super) leaf_news: BTreeSet<NodeKey>,
     /// The number of sites that may still be introduced to it. This leaves half of a summary for losses.
     introductions: usize,
     /// Whether another site reports this neighbour as lost.
@@ -72,6 +82,8 @@ pub(super) struct Link {
     since: Duration,
     /// The earliest time to serve this neighbour's request for all statuses.
     grants_from: Duration,
+    /// The number of messages that still belong to the response. It holds back no status.
+    responses: usize,
     /// Whether the next message requests all statuses.
     wants: bool,
 }
@@ -100,9 +112,18 @@ impl Link {
         cursor[..8].copy_from_slice(&draw.bits().to_be_bytes());
         Self {
             goes,
+            role: None,
+            is_metered: here.is_metered || there.is_metered,
+            leaf_news: BTreeSet::new(),
             pending: BTreeSet::new(),
             news: BTreeSet::new(),
-            introductions: if here.is_metered || there.is_metered { 0 } else { limit / 2 },
+            introductions: if here.is_metered {
+                0
+            } else if there.is_metered {
+                METERED_ENTRIES
+            } else {
+                limit / 2
+            },
             is_doubted: false,
             is_new: true,
             told: 0,
@@ -114,8 +135,20 @@ impl Link {
             round: (0, now),
             since: Duration::ZERO,
             grants_from: Duration::ZERO,
+            responses: 0,
             wants: false,
         }
+    }
+
+    /// Queues the news that a site was lost or is back.
+    pub(super) fn announce(&mut self, site: NodeKey, is_leaf: bool) {
+        if is_leaf && !self.is_metered { &mut self.leaf_news } else { &mut self.news }.insert(site);
+    }
+
+    /// Queues this site's new status. A hub gets it at once.
+    pub(super) fn queue_own(&mut self, me: NodeKey) {
+        self.pending.insert(me);
+        self.is_new |= self.role == Some(Role::Hub);
     }
 
     pub(super) fn takes_statuses(&self) -> bool {
@@ -138,7 +171,10 @@ impl Link {
 
     pub(super) fn next(&self) -> Duration {
         let is_awaited = self.is_new && !self.pending.is_empty();
-        let has_news = is_awaited || self.is_doubted || (!self.news.is_empty() && self.told < self.limit);
+        let has_news = is_awaited
+            || self.is_doubted
+            || !self.leaf_news.is_empty()
+            || (!self.news.is_empty() && self.told < self.limit);
         if self.goes == Goes::Statuses || has_news { self.next_batch.min(self.next_summary) } else { self.next_summary }
     }
 
@@ -152,7 +188,8 @@ impl Link {
     ) -> Vec<Entry> {
         let mut entries = Vec::new();
         let mut wrapped = false;
-        let limit = self.limit.saturating_sub(self.told);
+        let limit =
+            self.limit.saturating_sub(self.told).min(if self.is_metered { METERED_ENTRIES } else { MAX_SUMMARY });
         for _ in 0..limit * LOOK {
             let from = self.cursor.map_or(Bound::Unbounded, Bound::Excluded);
             let Some((site, about)) = known.range((from, Bound::Unbounded)).next() else {
@@ -189,6 +226,10 @@ impl Link {
             self.told += 1;
             entries.extend(known.get(&site).and_then(|about| about.entry(site, peer, now)));
         }
+        for _ in self.limit + 1..MAX_SUMMARY {
+            let Some(site) = self.leaf_news.pop_first() else { break };
+            entries.extend(known.get(&site).and_then(|about| about.entry(site, peer, now)));
+        }
         entries
     }
 }
@@ -213,10 +254,14 @@ impl Presence {
     /// Builds the message that is due for a neighbour.
     pub(super) fn serve(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) -> Option<Message> {
         let plan = self.plan;
-        let link = self.links.get_mut(&peer)?;
-        if now < link.next() {
-            return None;
+        let link = self.links.get(&peer).filter(|link| now >= link.next())?;
+        if link.role == Some(Role::Leaf) {
+            // Only a sighting later than its own loss convinces a leaf.
+            for site in link.news.iter().take(link.limit).filter(|site| self.links.contains_key(site)) {
+                self.known.entry(*site).or_default().spoke(now);
+            }
         }
+        let link = self.links.get_mut(&peer)?;
         // A link counts as alive until the transport reports otherwise.
         let place = roster.place(&peer)?;
         self.known.entry(peer).or_default().spoke(now);
@@ -244,7 +289,7 @@ impl Presence {
                     Some(about)
                         // Send a lost site's last status first, or its late arrival would make the site seem to be
                         // back.
-                        if about.relay_from.is_some_and(|from| from > now) && !about.is_lost()
+                        if about.relay_from.is_some_and(|from| from > now) && !about.is_lost() && link.responses == 0
                             || message.statuses.len() >= MAX_STATUSES =>
                     {
                         link.pending.insert(site);
@@ -260,6 +305,7 @@ impl Presence {
                 }
             }
         }
+        link.responses = link.responses.saturating_sub(1);
         link.next_batch = now + self.draw.about(plan.batch);
         let is_empty = message.statuses.is_empty() && message.summary.is_empty() && !message.wants;
         (!is_empty).then_some(message)
@@ -270,9 +316,16 @@ impl Presence {
     pub(super) fn want_when_due(&mut self, now: Duration) {
         let (left, from) = self.wants;
         let speakers = self.census.speakers();
-        let of_region = || self.known.values().filter(|about| about.status().is_some() && !about.is_beyond).count();
-        let has_enough =
-            || if speakers <= SMALL_REGION { of_region() >= speakers } else { self.census.held() * 2 >= speakers };
+        let is_current =
+            |about: &&Known| about.status().is_some() && !about.is_beyond && about.confirmed >= self.returned;
+        let of_region = || self.known.values().filter(is_current).count();
+        // After an outage, the first answer confirms which of the stored statuses still hold.
+        let is_unconfirmed = left == WANTS
+            && self
+                .known
+                .values()
+                .any(|about| about.status().is_some() && !about.is_beyond && about.confirmed < self.returned);
+        let has_enough = || !is_unconfirmed && of_region() * if speakers <= SMALL_REGION { 1 } else { 2 } >= speakers;
         if left == 0 || now < from || has_enough() {
             return;
         }
@@ -286,13 +339,15 @@ impl Presence {
 
     /// Serves a new neighbour's request for all statuses.
     pub(super) fn grant_update(&mut self, peer: &NodeKey, now: Duration) {
-        let Some(link) = self.links.get_mut(peer) else { return };
-        if link.takes_statuses() && now >= link.grants_from {
-            link.grants_from = now + ANSWER_AFTER;
+        if self.links.get(peer).is_some_and(|link| link.takes_statuses() && now >= link.grants_from) {
             // The last status of a lost site would make it seem online to a neighbour that has just restarted.
             let is_told = |about: &Known| about.status().is_some() && !about.is_beyond && !about.is_lost();
             let held = self.known.iter().filter(|(site, about)| *site != peer && is_told(about));
-            link.pending.extend(held.map(|(site, _)| *site));
+            let held: Vec<NodeKey> = held.map(|(site, _)| *site).filter(|site| self.is_fresh(site, now)).collect();
+            let Some(link) = self.links.get_mut(peer) else { return };
+            link.grants_from = now + ANSWER_AFTER;
+            link.pending.extend(held);
+            link.responses = link.pending.len().div_ceil(MAX_STATUSES);
         }
     }
 }

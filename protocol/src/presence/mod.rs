@@ -12,6 +12,7 @@
 //!   neighbours.
 //! - A site receives less than [`PresencePlan::budget`] bytes a second, whatever the size of its region: the status
 //!   period grows with the number of sites ([`Presence::period`]).
+//! - Unchanged statuses are rare. After a loss, the sites that may have been cut off with it are checked (`losses`).
 //! - State is bounded by the roster. Data about other sites is dropped.
 //!
 //! All state lives in [`Presence`]. After a restart it is empty, and a new process life begins.
@@ -25,17 +26,19 @@ mod hostile;
 mod intervals;
 mod known;
 mod link;
+mod losses;
 mod message;
 mod receive;
 #[cfg(test)]
 mod scenario_tests;
 mod status;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::Timestamp;
 use crate::identity::{NodeKey, NodeSecret};
+use crate::overlay::Role;
 use crate::rng::SeededRandom;
 use crate::roster::Roster;
 use intervals::Census;
@@ -68,8 +71,8 @@ pub const MAX_ADDRESSES: usize = 4;
 /// Most bytes of an address in a status.
 pub const MAX_ADDRESS: usize = 64;
 
-/// Most neighbours at a time; the overlay keeps far fewer.
-pub const MAX_LINKS: usize = 256;
+/// Most neighbours at a time.
+pub const MAX_LINKS: usize = crate::overlay::MAX_NEIGHBOURS;
 
 /// The resolution of ages in a summary.
 pub const UNIT: Duration = Duration::from_secs(600);
@@ -111,8 +114,18 @@ pub struct Presence {
     is_said_lost: bool,
     /// The fields last published, and the time by both clocks.
     told: Option<(PresenceFields, Duration, Timestamp)>,
-    /// The time of the last signed status, and of the next one if nothing changes.
-    signed: Option<(Duration, Duration)>,
+    /// The time of the last signed status, and the percentage of the interval after which the next is due.
+    signed: Option<(Duration, u32)>,
+    /// The time at which to sign a status that shows this site to have outlived a loss.
+    roll_call: Option<Duration>,
+    /// The time of the last loss of a site that was no leaf.
+    last_loss: Duration,
+    /// Such losses that this site has witnessed, while they last.
+    losses: BTreeMap<NodeKey, Duration>,
+    /// The time at which this site last got a neighbour after having none.
+    returned: Duration,
+    /// See [`Self::take_reported_leaves`].
+    reported_leaves: BTreeSet<NodeKey>,
     known: BTreeMap<NodeKey, Known>,
     links: BTreeMap<NodeKey, Link>,
     census: Census,
@@ -141,6 +154,11 @@ impl Presence {
             is_said_lost: false,
             told: None,
             signed: None,
+            roll_call: None,
+            last_loss: Duration::ZERO,
+            losses: BTreeMap::new(),
+            returned: Duration::ZERO,
+            reported_leaves: BTreeSet::new(),
             known: BTreeMap::new(),
             links: BTreeMap::new(),
             census: Census::default(),
@@ -175,7 +193,8 @@ impl Presence {
         }
         if self.links.is_empty() {
             // Also after a sleep, since many statuses may have been missed.
-            self.wants.0 = link::WANTS;
+            self.wants = (link::WANTS, now);
+            self.return_from_outage(now);
         }
         let is_first_contact = !self.known.contains_key(&peer);
         self.receives(peer, now);
@@ -195,16 +214,7 @@ impl Presence {
     /// Removes a neighbour, but keeps the time it was last seen.
     pub fn down(&mut self, peer: &NodeKey) {
         self.links.remove(peer);
-    }
-
-    /// Marks a site as unreachable after its link ended and reconnecting failed, and notifies the neighbours.
-    pub fn lost(&mut self, site: &NodeKey, now: Duration) {
-        if self.links.contains_key(site) {
-            return;
-        }
-        if self.known.get_mut(site).is_some_and(|about| about.is_gone(None, now)) {
-            self.spread(*site, None);
-        }
+        self.set_own_leaf(*peer, false);
     }
 
     /// Whether a site is unreachable, as detected locally or reported. A site that only sleeps is not seen and also
@@ -223,9 +233,13 @@ impl Presence {
 
     /// Queues the news that `site` was lost or recovered for all neighbours except the site itself and the reporter.
     fn spread(&mut self, site: NodeKey, by: Option<NodeKey>) {
+        let is_leaf = self.known.get(&site).is_some_and(|about| about.is_leaf);
+        if !self.is_lost(&site) {
+            self.losses.remove(&site);
+        }
         for (peer, link) in &mut self.links {
             if *peer != site && Some(*peer) != by {
-                link.news.insert(site);
+                link.announce(site, is_leaf);
             }
         }
     }
@@ -237,13 +251,15 @@ impl Presence {
             return effects;
         }
         let Some(here) = roster.place(&self.me) else { return effects };
-        if self.census.is_due(now) {
+        if self.census.is_due(roster.count(), now) {
             self.census.go_on(roster, &here.region);
             self.forget_strangers(roster);
+            let validity = self.validity();
+            self.losses.retain(|_, since| now < *since + validity);
         }
         if self.sign_when_due(now, here.is_metered) {
             for link in self.links.values_mut().filter(|link| link.takes_status_of_sender()) {
-                link.pending.insert(self.me);
+                link.queue_own(self.me);
             }
         }
         self.want_when_due(now);
@@ -280,7 +296,7 @@ impl Presence {
             return false;
         }
         let proven = self.seen(site, now).and_then(|seen| seen.proven());
-        proven.is_some_and(|ago| ago <= self.period() * FRESH_PERIODS)
+        proven.is_some_and(|ago| ago <= self.validity()) && !self.is_overdue(site, now)
     }
 
     /// Whether another machine uses this site's key, because a copy of its disk was started.
@@ -295,7 +311,12 @@ impl Presence {
         self.known.keys()
     }
 
-    /// The interval between statuses of a site in this region when nothing changes.
+    /// The time for which a proof counts if no loss is reported.
+    fn validity(&self) -> Duration {
+        self.census.idle_period(&self.plan) * FRESH_PERIODS
+    }
+
+    /// The time in which every site of this region can send a status.
     #[must_use]
     pub fn period(&self) -> Duration {
         self.plan.slow.max(self.census.floor(&self.plan))
@@ -313,10 +334,23 @@ impl Presence {
         };
         let own = self.known.get(&self.me).and_then(Known::status);
         let floor = self.census.floor(&self.plan);
-        let quick = if is_metered { self.plan.metered } else { self.plan.quick }.max(floor);
+        let is_error_new = own.is_some_and(|own| own.said.fields.last_error != fields.last_error);
+        let quick = if is_metered && !is_error_new { self.plan.metered } else { self.plan.quick };
+        // A hub holds back what its region has no budget for.
+        let quick = if self.links.values().all(|link| link.role == Some(Role::Hub)) { quick } else { quick.max(floor) };
+        let slow = if is_metered {
+            self.plan.metered.max(floor)
+        } else if self.census.has_legacy() {
+            self.period()
+        } else {
+            self.census.idle_period(&self.plan)
+        };
         let is_due = match (self.signed, own) {
-            (Some((at, next)), Some(own)) => {
-                now >= next.max(at + floor)
+            (Some((at, percent)), Some(own)) => {
+                now >= at + (slow * percent / 100).max(floor)
+                    || self.roll_call.is_some_and(|due| now >= due.max(at + floor))
+                    // The first status precedes any reconciliation, so it states no lag.
+                    || (self.seq == 1 && now >= at + quick)
                     || (now >= at + quick && (self.is_said_lost || fields.differs_noticeably(&own.said.fields)))
                     || own.said.life != life
             }
@@ -325,15 +359,17 @@ impl Presence {
         if is_due {
             self.seq += 1;
             self.is_said_lost = false;
+            // A status right after a loss may overtake the news of it.
+            self.roll_call =
+                self.roll_call.filter(|_| now < self.last_loss + self.plan.quick).map(|_| now + self.plan.slow);
             let status = PresenceStatus { site: self.me, life, seq: self.seq, wall, fields: fields.clone() };
             let status = status.sign(&self.secret);
             self.census.holds(&status, own);
             let own = self.known.entry(self.me).or_default();
             own.signs(status, now, Duration::ZERO);
             own.spoke(now);
-            let slow = if is_metered { self.plan.metered } else { self.plan.slow }.max(floor);
             // Jitter of 5 %, so that sites started together do not stay in step.
-            self.signed = Some((now, now + slow - slow / 20 + self.draw.up_to(slow / 10)));
+            self.signed = Some((now, 95 + u32::try_from(self.draw.below(11)).unwrap_or(0)));
         }
         is_due
     }

@@ -42,10 +42,9 @@ impl Presence {
             } else if let Some(link) = self.links.get_mut(&entry.site).filter(|_| is_lost) {
                 // It is connected, so notify it of the report.
                 link.is_doubted = true;
-            } else if (self.known.contains_key(&entry.site) || roster.place(&entry.site).is_some())
-                && self.known.entry(entry.site).or_default().told(entry, peer, now)
-            {
-                self.spread(entry.site, Some(peer));
+                self.refute(entry.site, peer);
+            } else if self.known.contains_key(&entry.site) || roster.place(&entry.site).is_some() {
+                self.take_report(entry, peer, now);
             }
         }
         for site in unheard {
@@ -84,6 +83,7 @@ impl Presence {
             if held.said.order() == status.said.order() {
                 // The peer already has the status that was queued for it.
                 self.links.get_mut(&peer).map(|link| link.pending.remove(&site));
+                self.known.entry(site).or_default().confirmed = now;
                 return Ok(None);
             }
             // The site is behind its own stored status: its clock was further ahead in an earlier life.
@@ -98,11 +98,21 @@ impl Presence {
             return Err(Fault::Signature);
         }
         let age = if site == peer { Duration::ZERO } else { self.age(&status.said, now) };
+        let is_unchanged = held.is_some_and(|held| {
+            held.said.seq > 1
+                && held.said.life == status.said.life
+                && !status.said.fields.differs_noticeably(&held.said.fields)
+        });
+        let is_routine = is_unchanged && site == peer && self.is_relayed_lately(&site, now);
         self.census.holds(&status, held);
         let hold = self.plan.quick.max(self.census.floor(&self.plan)) / 2;
         let about = self.known.entry(site).or_default();
         let is_found = about.signs(status, now, age);
         about.is_beyond = !is_of_region;
+        if is_routine && !is_found {
+            return Ok(None);
+        }
+        about.relayed = Some(now);
         if about.relay_from.is_none_or(|from| from <= now) {
             about.relay_from = Some(about.relay_from.map_or(now, |from| now.max(from + hold)));
         }
@@ -117,6 +127,17 @@ impl Presence {
             self.spread(site, Some(peer));
         }
         Ok(None)
+    }
+
+    /// Whether the region can do without a metered neighbour's next status. Such a site does not know the region's
+    /// period, so its hub keeps to that.
+    fn is_relayed_lately(&self, site: &NodeKey, now: Duration) -> bool {
+        let relayed = self.known.get(site).and_then(|about| about.relayed);
+        self.links.get(site).is_some_and(|link| link.is_metered)
+            && !self.census.has_legacy()
+            && relayed.is_some_and(|at| {
+                at >= self.last_loss && now + self.plan.metered < at + self.census.idle_period(&self.plan)
+            })
     }
 
     /// Handles a status that this site signed in a previous life. The current life must sort later, or peers would

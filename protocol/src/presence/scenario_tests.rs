@@ -37,7 +37,7 @@ fn each_version_is_sent_to_a_neighbour_once_at_most() {
     group.run(secs(600));
     group.sent = Some(Vec::new());
     group.run(secs(3600));
-    let mut said = std::collections::BTreeSet::new();
+    let mut said = BTreeSet::new();
     for (from, to, message) in group.sent.take().unwrap() {
         for status in &message.statuses {
             let is_own = status.said.site == group.keys[from];
@@ -211,7 +211,7 @@ fn neighbours_of_two_regions_soon_know_how_each_other_is_doing() {
 #[test]
 fn a_site_that_is_said_to_be_lost_and_is_not_says_so_itself() {
     let mut group = two_regions();
-    group.run(secs(900));
+    group.run(secs(600));
     let (liar, site) = (2, 7);
     group.unlink(liar, site);
     group.sites[liar].lost(&group.keys[site], group.now);
@@ -254,4 +254,74 @@ fn a_newcomer_with_many_neighbours_still_asks_for_the_other_statuses() {
     group.link(9, 2);
     group.run(secs(20));
     assert!((0..10).all(|site| group.sites[9].is_fresh(&group.keys[site], group.now)));
+}
+
+/// Two linked hubs, 0 and 1, in these regions. The other sites are leaves of 0.
+fn two_hubs(regions: [&'static str; 2], leaves: usize, are_metered: bool) -> Group {
+    let places: Vec<_> = (0..leaves + 2).map(|n| (regions[usize::from(n == 1)], n > 1 && are_metered)).collect();
+    let mut group = Group::new(&places);
+    group.sites.iter_mut().for_each(|site| site.believes_anyone = true);
+    (0..leaves + 2).for_each(|site| group.publish(site, fields(site as u64)));
+    attach(&mut group, 0, 1, [Role::Peer; 2]);
+    (2..leaves + 2).for_each(|leaf| attach(&mut group, 0, leaf, [Role::Hub, Role::Leaf]));
+    group.run(secs(60));
+    group
+}
+
+fn attach(group: &mut Group, a: usize, b: usize, [role_of_a, role_of_b]: [Role; 2]) {
+    group.link(a, b);
+    group.sites[a].set_role(group.keys[b], role_of_b);
+    group.sites[b].set_role(group.keys[a], role_of_a);
+}
+
+#[test]
+fn leaves_are_lost_with_their_hub_and_back_with_it() {
+    for (regions, are_metered) in [(["north"; 2], false), (["north"; 2], true), (["north", "south"], true)] {
+        let mut group = two_hubs(regions, 80, are_metered);
+        let lost = |group: &Group| group.keys[2..].iter().filter(|leaf| group.sites[1].is_lost(leaf)).count();
+        assert_eq!((lost(&group), group.sites[1].take_reported_leaves().len()), (0, 80));
+        group.unlink(0, 1);
+        group.sites[1].lost(&group.keys[0], group.now);
+        assert_eq!(lost(&group), 80, "{regions:?}");
+        group.run(secs(5));
+        attach(&mut group, 0, 1, [Role::Peer; 2]);
+        group.run(secs(20));
+        assert_eq!(lost(&group), 0, "{regions:?}");
+    }
+}
+
+#[test]
+fn leaf_that_changed_its_hub_is_not_lost() {
+    let mut group = two_hubs(["north", "south"], 3, true);
+    attach(&mut group, 1, 2, [Role::Hub, Role::Leaf]);
+    group.run(secs(20));
+    group.unlink(0, 2);
+    group.sites[0].lost(&group.keys[2], group.now);
+    group.run(secs(40));
+    assert_eq!(group.who_miss(2), 0);
+}
+
+#[test]
+fn site_lost_during_an_outage_is_not_fresh_after_it() {
+    let mut group = two_hubs(["north"; 2], 30, false);
+    group.unlink(0, 2);
+    group.lose(3);
+    group.run(secs(30));
+    attach(&mut group, 0, 2, [Role::Hub, Role::Leaf]);
+    group.run(secs(120));
+    let stale: Vec<_> = (0..32).filter(|site| !group.sites[2].is_fresh(&group.keys[*site], group.now)).collect();
+    assert_eq!(stale, [3]);
+}
+
+#[test]
+fn roll_call_finds_the_sites_behind_a_lost_one() {
+    let mut group = Group::new(&[("north", false); 20]);
+    (0..20).for_each(|site| group.publish(site, fields(site as u64)));
+    (1..20).for_each(|site| group.link(site - 1, site));
+    group.run(secs(900));
+    group.lose(10);
+    let wait = group.sites[0].period() * (FRESH_PERIODS + 1);
+    assert!(wait * 2 < group.sites[0].validity());
+    group.run(wait);
+    assert!((0..20).all(|site| group.sites[0].is_fresh(&group.keys[site], group.now) == (site < 10)));
 }

@@ -85,6 +85,11 @@ impl PresenceFields {
             && self.addresses.iter().all(|address| address.len() <= MAX_ADDRESS)
     }
 
+    /// Whether the site runs a version that expects a status of every site in each period.
+    pub(super) fn is_legacy(&self) -> bool {
+        ["0.2.", "0.3.", "0.4."].iter().any(|old| self.version.starts_with(old))
+    }
+
     /// Whether the change is significant enough to publish at once.
     pub(super) fn differs_noticeably(&self, from: &Self) -> bool {
         let words = |fields: &Self| {
@@ -117,6 +122,8 @@ impl Ills {
     pub const CERTIFICATE: Self = Self(8);
     /// Its links ended and it is unreachable. Its next signed status shows that it is back.
     pub const LOST: Self = Self(16);
+    /// It is the sender's leaf; together with [`Self::LOST`], it was some hub's leaf. Since 0.5.0.
+    pub const LEAF: Self = Self(32);
 
     /// Whether all flags of `other` are set.
     #[must_use]
@@ -124,10 +131,9 @@ impl Ills {
         self.0 & other.0 == other.0
     }
 
-    /// Returns the flags with [`Ills::LOST`] set or cleared.
-    pub(super) const fn lost(self, is_lost: bool) -> Self {
-        let others = self.0 & !Self::LOST.0;
-        Self(if is_lost { others | Self::LOST.0 } else { others })
+    /// Returns the flags with one of them set or cleared.
+    pub(super) const fn with(self, flag: Self, is_set: bool) -> Self {
+        Self(if is_set { self.0 | flag.0 } else { self.0 & !flag.0 })
     }
 }
 

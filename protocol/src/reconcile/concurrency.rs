@@ -7,16 +7,21 @@
 //! Exclusivity must be earned, or a silent or repetitive peer could cut the site off from all others. An exchange gets
 //! it briefly at the start and extends it with each new record. After a long time it loses exclusivity anyway.
 //!
+//! An exchange with a leaf starts without exclusivity: a leaf rarely has news, and hundreds may return together.
+//!
 //! A deferred exchange is retried with the same peer, because no other neighbour may offer its records, as in a small
 //! audience where some members withhold them. [`Meetings`] owns the active and the deferred exchanges.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::identity::NodeKey;
 
 /// Most exchanges at the same time.
 const MAX_ON: usize = 8;
+
+/// Most exchanges with leaves, besides those.
+const MAX_ON_WITH_LEAVES: usize = 32;
 
 /// The initial period of exclusivity, before any record has arrived.
 const FIRST: Duration = Duration::from_secs(10);
@@ -53,6 +58,10 @@ pub struct Meetings {
     on: BTreeMap<(NodeKey, ExchangeInitiator), On>,
     /// Deferred exchanges, with the retry time and count of each.
     put_off: BTreeMap<NodeKey, PutOff>,
+    /// The connected peers that are leaves of this site.
+    leaves: BTreeSet<NodeKey>,
+    /// The leaves that wait for this site to have time.
+    queued: BTreeSet<NodeKey>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -91,17 +100,37 @@ impl Meetings {
     }
 
     fn add(&mut self, peer: NodeKey, began: ExchangeInitiator, now: Duration) -> bool {
-        let alone = self.on.values().any(|on| on.keeps_others_out(now));
+        let is_leaf = self.leaves.contains(&peer);
         let is_on = self.on.keys().any(|(other, _)| *other == peer);
-        let fits = !alone && !is_on && self.on.len() < MAX_ON;
+        let fits = !is_on && self.has_time(is_leaf, now);
+        if is_leaf && !is_on && !fits {
+            self.queued.insert(peer);
+        }
         if fits {
-            self.on.insert((peer, began), On { since: now, until: Some(now + FIRST) });
+            self.queued.remove(&peer);
+            self.on.insert((peer, began), On { since: now, until: (!is_leaf).then_some(now + FIRST) });
             // It is not due while active. A rejection defers it further.
             if let Some(put_off) = self.put_off.get_mut(&peer) {
                 put_off.at = Duration::MAX;
             }
         }
         fits
+    }
+
+    fn has_time(&self, for_leaf: bool, now: Duration) -> bool {
+        let alike = self.on.keys().filter(|(peer, _)| self.leaves.contains(peer) == for_leaf).count();
+        alike < if for_leaf { MAX_ON_WITH_LEAVES } else { MAX_ON }
+            && !self.on.values().any(|on| on.keeps_others_out(now))
+    }
+
+    /// Notes that a connected peer is a leaf of this site.
+    pub fn add_leaf(&mut self, peer: NodeKey) {
+        self.leaves.insert(peer);
+    }
+
+    /// Takes a leaf that found this site busy, if there is time for it now. Call [`Self::begin`] next.
+    pub fn next_leaf(&mut self, now: Duration) -> Option<NodeKey> {
+        if !self.queued.is_empty() && self.has_time(true, now) { self.queued.pop_first() } else { None }
     }
 
     /// Notes that records were sent to the peer and none was received.
@@ -141,7 +170,7 @@ impl Meetings {
     /// backoff. Randomize `wait` each time, or two sites deferred together collide again.
     pub fn put_off(&mut self, peer: NodeKey, wait: Duration, now: Duration) {
         let tries = self.put_off.get(&peer).map_or(0, |put_off| put_off.tries);
-        if tries >= MAX_TRIES || self.put_off.len() >= MAX_PUT_OFF && tries == 0 {
+        if tries >= MAX_TRIES || self.put_off.len() >= MAX_PUT_OFF + self.leaves.len() && tries == 0 {
             self.put_off.remove(&peer);
             return;
         }
@@ -166,6 +195,8 @@ impl Meetings {
     /// Forgets a disconnected peer.
     pub fn down(&mut self, peer: &NodeKey) {
         self.on.retain(|(other, _), _| other != peer);
+        self.leaves.remove(peer);
+        self.queued.remove(peer);
         self.put_off.remove(peer);
     }
 

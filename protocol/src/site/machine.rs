@@ -11,12 +11,12 @@ use crate::Timestamp;
 use crate::broadcast::{Broadcast, BroadcastEffect, BroadcastPlan, Notice, RecordArrival};
 use crate::holdings::{Holdings, HoldingsEffect};
 use crate::identity::{NodeKey, NodeSecret};
-use crate::overlay::{Overlay, OverlayEffect, RememberedPeer, Slots};
+use crate::overlay::{Overlay, OverlayEffect, RememberedPeer, Role, Slots};
 use crate::presence::{Presence, PresenceEffect, PresencePlan, ProcessLife};
 use crate::reconcile::{ExchangeInitiator, Meetings};
 use crate::record::{RecordId, ScopeId};
 use crate::rng::SeededRandom;
-use crate::roster::Roster;
+use crate::roster::{Roster, SitePlacement};
 
 /// The parameters of a site. Tests switch off a safeguard to show that it is needed.
 #[derive(Debug)]
@@ -54,6 +54,15 @@ pub(super) struct Step<'a> {
     pub(super) effects: Vec<SiteEffect>,
 }
 
+/// The state of a neighbour that the machines share.
+#[derive(Debug)]
+pub(super) struct LinkedNeighbour {
+    /// The placements of this site and the neighbour, by which the machines have set up the link.
+    places: [Option<SitePlacement>; 2],
+    /// The end of the last complete reconciliation on this link.
+    pub(super) agreed: Option<Duration>,
+}
+
 /// The state of a site in one run of its process.
 #[derive(Debug)]
 pub struct SiteMachine {
@@ -61,7 +70,10 @@ pub struct SiteMachine {
     pub presence: Presence,
     /// The sites' images. The driver reads them, and reports its own images and false claims.
     pub holdings: Holdings,
-    overlay: Overlay,
+    pub(super) overlay: Overlay,
+    pub(super) linked: BTreeMap<NodeKey, LinkedNeighbour>,
+    /// The time at which a new record was last stored.
+    pub(super) last_stored: Duration,
     pub(super) broadcast: Broadcast,
     pub(super) me: NodeKey,
     pub(super) plan: SitePlan,
@@ -99,6 +111,8 @@ impl SiteMachine {
             presence: Presence::new(secret.clone(), PresencePlan::default(), rng.seed()),
             holdings: Holdings::new(secret, life, rng.seed()),
             overlay,
+            linked: BTreeMap::new(),
+            last_stored: now,
             broadcast: Broadcast::new(plan.broadcast, rng.seed()),
             plan,
             connected: BTreeSet::new(),
@@ -122,6 +136,9 @@ impl SiteMachine {
     ) -> Vec<SiteEffect> {
         let mut step = Step { records, roster, now, effects: Vec::new() };
         self.route(input, &mut step);
+        while let Some(leaf) = self.turns.next_leaf(now) {
+            self.initiate(leaf, &mut step);
+        }
         step.effects
     }
 
@@ -132,6 +149,7 @@ impl SiteMachine {
                 on_presence(self.presence.tick(now, roster), step);
                 on_holdings(self.holdings.tick(now, roster), step);
                 self.with_overlay(step, |overlay| overlay.tick(now, roster));
+                self.share_roles(now);
                 self.route(SiteInput::Wake, step);
                 self.tick_reconciliations(step);
             }
@@ -142,13 +160,22 @@ impl SiteMachine {
             SiteInput::RosterChanged => {
                 self.broadcast.roster_changed(step.records, roster);
                 self.with_overlay(step, |overlay| overlay.roster_changed(now, roster));
+                self.follow_labels(step);
             }
-            SiteInput::Connected { peer, dialled } => {
+            SiteInput::Connected { peer, dialled, knows_leaves } => {
                 if !self.connected.insert(peer) {
                     self.end_all_with(peer, step);
                 }
                 self.with_overlay(step, |overlay| overlay.connected(peer, dialled, now, roster));
+                if knows_leaves {
+                    self.with_overlay(step, |overlay| overlay.supports_leaves(peer));
+                }
             }
+            SiteInput::DialRejected(peer) => self.overlay.dial_rejected(peer, now),
+            SiteInput::DialledBack(peer, is_reached) => {
+                self.with_overlay(step, |overlay| overlay.dialled_back(peer, is_reached, now, roster));
+            }
+            SiteInput::Located { peer, is_nearby } => self.overlay.located(peer, is_nearby, now, roster),
             SiteInput::DialFailed(peer) => self.with_overlay(step, |overlay| overlay.dial_failed(peer, now, roster)),
             SiteInput::Closed(peer) => {
                 self.disconnect(peer, step);
@@ -188,6 +215,24 @@ impl SiteMachine {
         self.overlay.neighbours().map(|(peer, _)| *peer)
     }
 
+    /// A neighbour's role; `None` for any other site.
+    #[must_use]
+    pub fn role(&self, peer: &NodeKey) -> Option<Role> {
+        self.overlay.role(peer)
+    }
+
+    /// The overlay, for its leaves and refusals.
+    #[must_use]
+    pub const fn overlay(&self) -> &Overlay {
+        &self.overlay
+    }
+
+    /// The end of the last complete reconciliation with a neighbour, over its present link.
+    #[must_use]
+    pub fn agreed_with(&self, peer: &NodeKey) -> Option<Duration> {
+        self.linked.get(peer)?.agreed
+    }
+
     /// Holds back ordinary broadcast to a peer whose connection is congested.
     pub fn congested(&mut self, peer: &NodeKey, until: Duration) {
         self.broadcast.hold(peer, until);
@@ -225,6 +270,43 @@ impl SiteMachine {
         self.backoff.since()
     }
 
+    /// Tells the other machines which neighbours are leaves or hubs, and the overlay about the leaves of other hubs.
+    fn share_roles(&mut self, now: Duration) {
+        for (peer, role) in self.overlay.settled_roles(now) {
+            if self.presence.set_role(peer, role) && role == Role::Leaf {
+                self.turns.add_leaf(peer);
+            }
+        }
+        self.presence.take_reported_leaves().into_iter().for_each(|site| self.overlay.note_leaf(site, now));
+    }
+
+    /// Sets up the links again whose ends have changed their labels.
+    fn follow_labels(&mut self, step: &Step<'_>) {
+        let here = step.roster.place(&self.me);
+        if let Some(here) = here.as_ref().filter(|here| here.is_metered != self.plan.slots.is_metered) {
+            let plan = SitePlan::new(self.plan.trust_scope, here.is_metered);
+            (self.plan.slots, self.plan.broadcast) = (plan.slots, plan.broadcast);
+            self.broadcast.set_plan(plan.broadcast);
+        }
+        let changed = self.linked.iter().filter(|(peer, it)| it.places != [here.clone(), step.roster.place(peer)]);
+        for peer in changed.map(|(peer, _)| *peer).collect::<Vec<_>>() {
+            self.link(peer, step);
+            // The broadcast has dropped its queues.
+            self.reconcile_soon(peer, step.now);
+        }
+    }
+
+    fn link(&mut self, peer: NodeKey, step: &Step<'_>) {
+        let places = [&self.me, &peer].map(|site| step.roster.place(site));
+        self.linked.insert(peer, LinkedNeighbour { places, agreed: self.agreed_with(&peer) });
+        self.broadcast.up(peer, step.now, step.roster);
+        self.presence.up(peer, step.now, step.roster);
+        self.holdings.up(peer, step.now, step.roster);
+        if self.role(&peer) == Some(Role::Leaf) {
+            self.turns.add_leaf(peer);
+        }
+    }
+
     fn disconnect(&mut self, peer: NodeKey, step: &mut Step<'_>) {
         self.connected.remove(&peer);
         self.end_all_with(peer, step);
@@ -232,6 +314,12 @@ impl SiteMachine {
 
     fn stored(&mut self, records: &[(Notice, bool)], came: RecordArrival, step: &mut Step<'_>) {
         let new = records.iter().filter(|(_, is_new)| *is_new).count();
+        if new > 0 {
+            self.last_stored = step.now;
+            if !self.plan.slots.is_metered {
+                self.next_periodic = self.next_periodic.min(step.now + INTERVAL + self.rng.up_to(INTERVAL / 3));
+            }
+        }
         if let RecordArrival::Bulk(peer) | RecordArrival::Reconciled(peer) = came
             && new > 0
         {
@@ -254,6 +342,9 @@ impl SiteMachine {
         for effect in call(&mut self.overlay) {
             match effect {
                 OverlayEffect::Dial(peer) => step.effects.push(SiteEffect::Dial(peer)),
+                OverlayEffect::Probe(peer) => step.effects.push(SiteEffect::Probe(peer)),
+                OverlayEffect::DialBack(peer) => step.effects.push(SiteEffect::DialBack(peer)),
+                OverlayEffect::Locate(peer) => step.effects.push(SiteEffect::Locate(peer)),
                 OverlayEffect::Close(peer) => {
                     step.effects.push(SiteEffect::Close(peer));
                     self.disconnect(peer, step);
@@ -266,15 +357,14 @@ impl SiteMachine {
                     step.effects.push(SiteEffect::Violation(peer, "an invalid overlay message"));
                 }
                 OverlayEffect::Up(peer) => {
-                    self.broadcast.up(peer, step.now, step.roster);
-                    self.presence.up(peer, step.now, step.roster);
-                    self.holdings.up(peer, step.now, step.roster);
+                    self.link(peer, step);
                     // Only one of two new neighbours initiates.
                     if self.me < peer {
                         self.initiate(peer, step);
                     }
                 }
                 OverlayEffect::Down(peer) => {
+                    self.linked.remove(&peer);
                     self.broadcast.down(&peer);
                     self.presence.down(&peer);
                     self.holdings.down(&peer);

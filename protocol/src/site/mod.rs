@@ -60,9 +60,22 @@ pub enum SiteInput<'a> {
         peer: NodeKey,
         /// Whether this site dialled.
         dialled: bool,
+        /// Whether the peer understands leaves and answers probes, as all do since 0.5.0.
+        knows_leaves: bool,
     },
     /// A [`SiteEffect::Dial`] has failed.
     DialFailed(NodeKey),
+    /// A dial was answered, but its handshake failed.
+    DialRejected(NodeKey),
+    /// The result of a [`SiteEffect::DialBack`]: whether the peer was reached.
+    DialledBack(NodeKey, bool),
+    /// The driver has a new address of a site.
+    Located {
+        /// The site.
+        peer: NodeKey,
+        /// Whether it announced itself on this LAN.
+        is_nearby: bool,
+    },
     /// The connection to a peer has ended.
     Closed(NodeKey),
     /// The driver has closed a connection. The overlay learns of it by the `Connected` or `RosterChanged` that follows.
@@ -99,6 +112,12 @@ pub enum SiteInput<'a> {
 pub enum SiteEffect {
     /// Dial a peer, and answer with [`SiteInput::Connected`] or [`SiteInput::DialFailed`].
     Dial(NodeKey),
+    /// Like [`Self::Dial`], but only if the peer answers a probe of a few bytes.
+    Probe(NodeKey),
+    /// Test whether a connected peer can be dialled, and answer with [`SiteInput::DialledBack`].
+    DialBack(NodeKey),
+    /// Ask a connected peer for a site's addresses, and store them. No input follows.
+    Locate(NodeKey),
     /// Close the connection to a peer, or stop dialling it. No input follows.
     Close(NodeKey),
     /// Disconnect a peer that violated the protocol, and answer with [`SiteInput::Closed`].

@@ -6,11 +6,15 @@ use super::machine::{SiteMachine, Step};
 use super::reconciliation::{Action, Reconciliation};
 use super::{ReconcileFrame, ReconcileId, SiteEffect};
 use crate::identity::NodeKey;
+use crate::overlay::Role;
 use crate::reconcile::ExchangeInitiator::{Here, There};
 use crate::record::ScopeId;
 
 /// The mean time between two reconciliations with a random neighbour.
 pub(super) const INTERVAL: Duration = Duration::from_secs(45);
+
+/// The mean time to which that grows while no record is stored.
+const IDLE_INTERVAL: Duration = Duration::from_secs(240);
 
 /// The mean time between such reconciliations at a metered site.
 const METERED_INTERVAL: Duration = Duration::from_secs(600);
@@ -34,8 +38,12 @@ impl SiteMachine {
                 self.turns.want(peer, self.rng.up_to(RETRY), now);
             }
         }
-        if let Some(peer) = self.turns.due(now) {
+        while let Some(peer) = self.turns.due(now) {
             self.initiate(peer, step);
+            // One other peer a tick, since it makes the next wait.
+            if self.role(&peer) != Some(Role::Leaf) {
+                break;
+            }
         }
         if now >= self.next_periodic {
             self.initiate_periodic(step);
@@ -46,8 +54,13 @@ impl SiteMachine {
         let roster = step.roster;
         let is_metered = |site: &NodeKey| roster.place(site).is_some_and(|place| place.is_metered);
         let metered = is_metered(&self.me);
-        let interval = if metered { METERED_INTERVAL } else { INTERVAL };
-        let peers: Vec<NodeKey> = self.neighbours().collect();
+        let idle = step.now.saturating_sub(self.last_stored);
+        let interval = if metered { METERED_INTERVAL } else { idle.clamp(INTERVAL, IDLE_INTERVAL) };
+        // Leaves come by themselves, and would crowd out the other neighbours.
+        let mut peers: Vec<NodeKey> = self.overlay.peers().collect();
+        if peers.is_empty() {
+            peers.extend(self.neighbours());
+        }
         let peer = self.rng.one(&peers).copied();
         self.next_periodic = step.now + interval * 2 / 3 + self.rng.up_to(interval * 2 / 3);
         // A metered site chooses its own times.
@@ -59,7 +72,7 @@ impl SiteMachine {
     /// Starts a reconciliation with a connected peer, now or when this site has time.
     pub(super) fn initiate(&mut self, peer: NodeKey, step: &mut Step<'_>) {
         if !self.connected.contains(&peer) {
-            return;
+            return self.turns.down(&peer);
         }
         if self.backoff.delays(&peer, step.now) || !self.turns.begin(peer, step.now) {
             return self.retry(peer, step.now);
@@ -76,7 +89,7 @@ impl SiteMachine {
 
     fn retry(&mut self, peer: NodeKey, now: Duration) {
         let wait = RETRY + self.rng.up_to(RETRY);
-        if self.plan.retries_same_peer {
+        if self.plan.retries_same_peer || self.role(&peer) == Some(Role::Leaf) {
             self.turns.put_off(peer, wait, now);
         } else {
             self.next_periodic = self.next_periodic.min(now + wait);
@@ -125,6 +138,9 @@ impl SiteMachine {
                 Action::Finished { is_partial } => {
                     self.end(id, step);
                     self.broadcast.met(&id.peer);
+                    if let Some(neighbour) = self.linked.get_mut(&id.peer).filter(|_| !is_partial) {
+                        neighbour.agreed = Some(step.now);
+                    }
                     step.effects.extend((!is_partial).then_some(SiteEffect::Agreed));
                 }
                 Action::Failed(why) => {

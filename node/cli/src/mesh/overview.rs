@@ -75,7 +75,8 @@ fn ago(seconds: u64) -> String {
 
 /// A node of version 0.3 tells only what the site last reported.
 pub(super) fn lag(site: &SiteOverview) -> Option<u64> {
-    site.lag.or_else(|| site.status.as_ref().filter(|_| site.fresh).map(|status| status.lag))
+    site.lag
+        .or_else(|| site.status.as_ref().filter(|_| site.fresh && site.last_contact.is_none()).map(|status| status.lag))
 }
 
 pub(super) fn last_error(site: &SiteOverview) -> String {

@@ -45,7 +45,9 @@ pub(super) fn explained(seen: &SitePresence, is_out_of_range: bool, now: Timesta
     SiteAbsence {
         since: absence.lost.map(|ago| before(now, ago)),
         shut_down: absence.end == Some(LinkEnd::Theirs(CloseCode::STOPS)),
-        unreported: is_out_of_range && seen.seen.is_none() && !seen.is_lost,
+        unreported: is_out_of_range
+            && !seen.is_lost
+            && seen.seen.is_none_or(|it| it.reported.is_none_or(|told| told.ago > HEARSAY_COUNTS)),
         cause: (!sentences.is_empty()).then(|| sentences.join(" ")),
     }
 }
@@ -73,7 +75,8 @@ mod tests {
             seen: Some(SiteSightings { reported: hearsay, ..SiteSightings::default() }),
             status: None,
             fresh: false,
-            neighbour: false,
+            role: None,
+            agreed: None,
             link: None,
             blamed: None,
             is_lost,

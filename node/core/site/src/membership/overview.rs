@@ -77,6 +77,12 @@ fn with_downgraded(mut names: Vec<String>, sites: &[SiteOverview]) -> Vec<String
     names
 }
 
+/// An online site's lag in seconds. Its first status precedes any reconciliation, and so proves nothing.
+fn lag(seen: &SitePresence) -> Option<u64> {
+    let stated = seen.status.as_ref().filter(|status| status.seq > 1).map(|status| status.fields.lag);
+    stated.or(seen.agreed.map(|ago| ago.as_secs()))
+}
+
 /// The first of some names, and how many more there are.
 pub fn some<'n>(names: impl Iterator<Item = &'n str>) -> String {
     let names: Vec<&str> = names.collect();
@@ -250,7 +256,7 @@ impl Site {
         let lost = shown.absence.as_ref().and_then(|absence| absence.since);
         shown.last_contact = lost.or(last_seen.map(|seconds| before(now, Duration::from_secs(seconds))));
         shown.lag = match shown.state() {
-            SiteState::Online => shown.status.as_ref().filter(|_| shown.hearsay.is_none()).map(|status| status.lag),
+            SiteState::Online => seen.filter(|_| shown.hearsay.is_none()).and_then(lag),
             SiteState::Offline | SiteState::Expired => shown.last_contact.map(|at| now.since(at).as_secs()),
             SiteState::Unknown | SiteState::Removed => None,
         };

@@ -1,0 +1,97 @@
+//! The actor's probes: before a dial that would probably fail, and as the dial-back that tells a leaf from a peer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::identity::NodeKey;
+use protocol::liveness::{DIAL_TIMEOUT, PROBE_TIMEOUT};
+
+use super::actor::Actor;
+use super::{Command, Event, Network};
+use crate::endpoint::{PeerAddress, ProbeKind};
+use crate::hello::{AdmittedPeer, HelloError};
+use crate::link::{Lane, LinkTransport};
+
+/// The timeout of some probes, for lines whose round trip exceeds the usual one.
+const SLOW_TIMEOUT: Duration = Duration::from_secs(DIAL_TIMEOUT.as_secs() / 2);
+
+/// The number of failed probes after which a metered site stops probing all addresses of a peer each time.
+const THOROUGH_PROBES: usize = 3;
+
+/// The delay before a failed dial-back is repeated. The peer's status has told its addresses by then.
+const SECOND_DIAL_BACK: Duration = Duration::from_secs(8);
+
+/// The most addresses of a dial-back.
+const MAX_DIALLED_BACK: usize = 5;
+
+/// The addresses for a metered site's probe: the one that worked last, and every second time one of the others.
+fn sparing(addresses: &[PeerAddress], attempt: usize) -> Vec<PeerAddress> {
+    let turn = 1 + attempt / 2 % (addresses.len().max(2) - 1);
+    let other = addresses.get(turn).filter(|_| attempt.is_multiple_of(2));
+    addresses.first().into_iter().chain(other).copied().collect()
+}
+
+/// Dials the first address that answers a probe.
+pub(super) async fn probe_and_dial(
+    network: &dyn Network,
+    peer: NodeKey,
+    mut addresses: Vec<PeerAddress>,
+    timeout: Duration,
+) -> Result<AdmittedPeer, HelloError> {
+    if let Some(endpoint) = network.endpoint() {
+        let answered = endpoint.probe(peer, &addresses, ProbeKind::BeforeDial, timeout).await;
+        let answered = answered.ok_or(HelloError::NotReached)?;
+        // A path may pass the probe and drop QUIC's large packets.
+        addresses.retain(|other| *other != answered && matches!(other, PeerAddress::Tcp(_)));
+        addresses.insert(0, answered);
+    }
+    network.dial(peer, addresses, Lane::Control).await
+}
+
+impl Actor {
+    /// Carries out a dial of the overlay that begins with a probe.
+    pub(super) fn probe(&mut self, peer: NodeKey, serial: u64, mut addresses: Vec<PeerAddress>) {
+        let attempt = *self.probes.entry(peer).and_modify(|count| *count += 1).or_insert(1);
+        if attempt > THOROUGH_PROBES && self.roster.place(&self.me).is_some_and(|place| place.is_metered) {
+            addresses = sparing(&addresses, attempt);
+        }
+        let timeout = if attempt % 8 == 5 { SLOW_TIMEOUT } else { PROBE_TIMEOUT };
+        let (network, events) = (Arc::clone(&self.network), self.carrier.events.clone());
+        self.carrier.tasks.spawn("probe of a peer", async move {
+            let outcome = probe_and_dial(&*network, peer, addresses, timeout).await;
+            drop(events.send(Event::Dialled(peer, serial, outcome)).await);
+        });
+    }
+
+    /// Tests whether a connected peer can be dialled.
+    pub(super) fn dial_back(&mut self, peer: NodeKey, is_second: bool) {
+        let mut addresses = self.addresses(&peer);
+        let Some(conn) = self.conns.get(&peer) else { return };
+        let seen = conn.link.remote().filter(|_| conn.link.path() == LinkTransport::Quic).map(PeerAddress::Quic);
+        addresses.retain(|address| Some(*address) != seen);
+        let addresses: Vec<_> = seen.into_iter().chain(addresses).take(MAX_DIALLED_BACK).collect();
+        let (id, is_proven) = (conn.id, conn.link.is_dialled() && conn.link.path() == LinkTransport::Tcp);
+        let (network, carrier) = (Arc::clone(&self.network), self.carrier.clone());
+        self.carrier.tasks.spawn("dial-back of a neighbour", async move {
+            let timeout = if is_second { SLOW_TIMEOUT } else { PROBE_TIMEOUT };
+            let is_reached = match network.endpoint().filter(|_| !is_proven) {
+                Some(endpoint) => endpoint.probe(peer, &addresses, ProbeKind::DialBack, timeout).await.is_some(),
+                None => true,
+            };
+            drop(carrier.events.send(Event::DialledBack(id, peer, is_reached)).await);
+            if !is_reached && !is_second {
+                carrier.clock.sleep(SECOND_DIAL_BACK).await;
+                drop(carrier.events.send(Event::DialBackDue(id, peer)).await);
+            }
+        });
+    }
+
+    /// Stores the addresses of another hub while there is still somebody to ask.
+    pub(super) fn locate(&mut self, hub: NodeKey) {
+        let (links, guide, events) = (self.informants(&hub), self.carrier.guide(), self.carrier.events.clone());
+        self.carrier.tasks.spawn("search for a hub", async move {
+            let found = guide.search(links, hub).await;
+            drop(events.send(Event::Command(Command::IsAt(hub, found))).await);
+        });
+    }
+}

@@ -1,0 +1,279 @@
+//! A site's way into the mesh: the hubs that it keeps, and its search for one while it lacks them.
+//!
+//! An *uplink* is a neighbour outside this LAN that is not this site's leaf. A site with too few probes the hubs that it
+//! had or was told about, at a fixed interval and for ever, since nobody else may be able to dial it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::backoff::Did;
+use super::link::{Aim, Link, Origin, Reach, Role};
+use super::machine::{FEW_UPLINKS, Overlay, OverlayEffect};
+use super::message::LeafOffer;
+use super::slots::Kind;
+use super::{MAX_PENDING, PROBE_EVERY, TURNED_AWAY};
+use crate::identity::NodeKey;
+use crate::roster::Roster;
+
+/// The most preferred hubs.
+const MAX_PREFERRED: usize = 8;
+
+/// The most sites that are tried after those.
+const MAX_FALLBACKS: usize = 64;
+
+/// The number of failures for which every preferred hub is retried as often as the first.
+const EAGER_ATTEMPTS: u32 = 5;
+
+/// The head start of one attempt over the next, so that a site does not pay for two handshakes.
+const HEAD_START: Duration = Duration::from_secs(2);
+
+/// The sites through which this one can enter the mesh.
+#[derive(Debug, Default)]
+pub(super) struct Hubs {
+    /// Past and present uplinks, and the hubs that they named. The first is the latest uplink.
+    pub(super) preferred: Vec<NodeKey>,
+    /// Other sites with a known address, and authorities.
+    fallbacks: Vec<NodeKey>,
+    /// The sites of this LAN that announced themselves by a beacon. Bounded by the roster.
+    pub(super) nearby: BTreeSet<NodeKey>,
+    /// At a metered site, those with the same label `uplink`.
+    labelled: Vec<NodeKey>,
+    /// The hubs that refused this site as full, with the time by which it will have asked again.
+    full: BTreeMap<NodeKey, Duration>,
+    /// Whether a hub has taken this site as a permanent leaf.
+    pub(super) is_leaf: bool,
+    /// The time of the next probe of a site other than the first.
+    next_turn: Duration,
+}
+
+impl Hubs {
+    fn add_fallback(&mut self, site: NodeKey, is_first: bool) {
+        self.fallbacks.retain(|other| *other != site);
+        self.fallbacks.insert(if is_first { 0 } else { self.fallbacks.len() }, site);
+        self.fallbacks.truncate(MAX_FALLBACKS);
+    }
+
+    fn prefer(&mut self, site: NodeKey, rank: usize) {
+        self.preferred.retain(|other| *other != site);
+        self.preferred.insert(rank.min(self.preferred.len()), site);
+        self.preferred.truncate(MAX_PREFERRED);
+    }
+}
+
+impl Overlay {
+    /// Notes a new address of a site, which ends its back-off. `is_nearby`: it announced itself on this LAN, which
+    /// counts only the first time.
+    pub fn located(&mut self, site: NodeKey, is_nearby: bool, now: Duration, roster: &dyn Roster) {
+        self.start(now, roster);
+        let Some((kind, _)) = self.evaluate(&site, roster) else { return };
+        if !is_nearby {
+            self.hubs.add_fallback(site, kind == Kind::Authority);
+        } else if !self.hubs.nearby.insert(site) {
+            return;
+        } else if let Some(link) = self.links.get_mut(&site) {
+            link.is_local = true;
+        }
+        self.away.came(&site);
+    }
+
+    /// The hubs that refused this site lately because they are full, while it has no uplink.
+    pub fn full_hubs(&self) -> impl Iterator<Item = NodeKey> {
+        self.hubs.full.keys().copied()
+    }
+
+    /// Whether to dial a site that a neighbour introduces. A metered site pays for that dial, which mostly fails.
+    #[must_use]
+    pub fn follows_introduction(&self, site: &NodeKey, roster: &dyn Roster) -> bool {
+        let mut shared = roster.audiences().iter().filter(|audience| audience.members.binary_search(site).is_ok());
+        !self.plan.is_metered || shared.any(|audience| self.hub_in(audience).is_none())
+    }
+
+    pub(super) fn uplinks(&self) -> impl Iterator<Item = (&NodeKey, &Link)> + Clone {
+        self.links.iter().filter(|(_, link)| link.is_uplink())
+    }
+
+    /// Whether this site has a hub, and no equal whose link shows that it could have more. So a captured hub alone
+    /// can't keep a site from choosing neighbours.
+    pub(super) fn depends_on_hubs(&self) -> bool {
+        let is_equal = |(peer, link): (&NodeKey, &Link)| {
+            link.role() == Some(Role::Peer) && link.reach == Reach::Dialable && !self.legacy.contains(peer)
+        };
+        self.hubs.is_leaf && self.has_hub() && !self.uplinks().any(is_equal)
+    }
+
+    pub(super) fn has_hub(&self) -> bool {
+        self.links.values().any(|link| link.role() == Some(Role::Hub))
+    }
+
+    pub(super) fn is_first_hub(&self, site: &NodeKey) -> bool {
+        self.hubs.preferred.first().or(self.hubs.fallbacks.first()) == Some(site)
+    }
+
+    const fn wanted_hubs(&self) -> usize {
+        if self.plan.is_metered { 1 } else { 2 }
+    }
+
+    /// Follows a change of the roster. A metered site does not search the roster later, so it does that here.
+    pub(super) fn review_hubs(&mut self, roster: &dyn Roster) {
+        let is_admitted = |site: &NodeKey| roster.place(site).is_some();
+        self.hubs.preferred.retain(is_admitted);
+        self.hubs.fallbacks.retain(is_admitted);
+        self.hubs.nearby.retain(is_admitted);
+        self.hubs.labelled.clear();
+        let count = if self.plan.is_metered { roster.count() } else { 0 };
+        for site in (0..count).filter_map(|number| roster.nth(number)) {
+            match self.evaluate(&site, roster) {
+                Some((Kind::Lan, _)) => self.hubs.labelled.push(site),
+                Some((Kind::Authority, _)) if !self.hubs.fallbacks.contains(&site) => {
+                    self.hubs.add_fallback(site, false)
+                }
+                Some(_) | None => {}
+            }
+        }
+    }
+
+    /// Handles a neighbour's offer to be this site's hub.
+    pub(super) fn offered(&mut self, peer: NodeKey, offer: LeafOffer) {
+        let has_slot = self.tally().ordinary(&self.shares) < self.shares.most;
+        let Some(link) = self.links.get_mut(&peer) else { return };
+        let is_inbound = matches!(link.origin(), Some(Origin::Asked | Origin::AskedForAudience));
+        if link.sent_offer.is_some() {
+            // Two sites that each take the other for a leaf are equals.
+            link.slot.filter(|_| has_slot).inspect(|slot| link.set_origin(*slot));
+        } else if !is_inbound || self.plan.is_metered || link.kind == Kind::Authority {
+            // No other site can appoint itself.
+            link.set_origin(Origin::Hub);
+        }
+        (link.received_offer, link.is_offer_new) = (Some(offer), true);
+    }
+
+    /// Handles the refusal of a full hub.
+    pub(super) fn refused_as_full(
+        &mut self,
+        peer: NodeKey,
+        others: &[NodeKey],
+        now: Duration,
+        roster: &dyn Roster,
+        effects: &mut Vec<OverlayEffect>,
+    ) {
+        self.hubs.full.insert(peer, now + 2 * TURNED_AWAY);
+        self.away.failed(peer, Did::Refused, now, &mut self.draw);
+        self.learn_hubs(others, roster, effects);
+    }
+
+    fn learn_hubs(&mut self, hubs: &[NodeKey], roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
+        for hub in hubs.iter().rev() {
+            if self.evaluate(hub, roster).is_some() {
+                self.hubs.prefer(*hub, 1);
+                self.leaves.known.remove(hub);
+                self.away.came(hub);
+                effects.extend(self.role(hub).is_none().then_some(OverlayEffect::Locate(*hub)));
+            }
+        }
+    }
+
+    /// Keeps as many uplinks as this site needs.
+    pub(super) fn keep_hubs(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
+        let mut offers = Vec::new();
+        for link in self.links.values_mut().filter(|link| link.is_confirmed_hub() && link.is_offer_new) {
+            link.is_offer_new = false;
+            offers.extend(link.received_offer.clone());
+        }
+        for offer in offers {
+            if offer.is_permanent && !std::mem::replace(&mut self.hubs.is_leaf, true) {
+                // Its other neighbours may be behind the same NAT.
+                self.hubs.preferred.clear();
+            }
+            self.learn_hubs(&offer.hubs, roster, effects);
+        }
+        for peer in self.surplus() {
+            self.leave(&peer, effects);
+            self.away.failed(peer, Did::Surplus, now, &mut self.draw);
+        }
+        let counts = |(peer, link): &(&NodeKey, &Link)| {
+            let is_known = self.hubs.preferred.contains(peer) && link.reach != Reach::Undialable;
+            let is_dialable = !self.hubs.is_leaf && link.reach == Reach::Dialable;
+            !link.is_metered && (self.plan.is_metered || is_known || is_dialable || link.is_confirmed_hub())
+        };
+        let linked: Vec<NodeKey> =
+            self.uplinks().filter(counts).map(|(key, _)| *key).take(self.wanted_hubs()).collect();
+        linked.iter().for_each(|peer| self.hubs.prefer(*peer, 0));
+        self.hubs.full.retain(|_, expiry| linked.is_empty() && now < *expiry);
+        if linked.len() < self.wanted_hubs()
+            && let Some(hub) = self.next_hub(linked.is_empty(), now, roster)
+        {
+            self.approach(hub, Aim::Hub, now, roster, effects);
+        }
+    }
+
+    /// The uplinks that this site does not need.
+    fn surplus(&self) -> Vec<NodeKey> {
+        let is_limited = |link: &Link| self.plan.is_metered && link.origin() != Some(Origin::AskedForAudience);
+        let mut hubs: Vec<_> = self.uplinks().filter(|(_, link)| link.is_confirmed_hub() || is_limited(link)).collect();
+        hubs.sort_by_key(|(peer, link)| {
+            let is_proven = link.is_confirmed_hub() || link.reach == Reach::Dialable;
+            (link.is_metered, !is_proven, !self.held.contains(peer), link.kind != Kind::Authority, link.since)
+        });
+        let is_surplus = |rank: usize, link: &Link| {
+            let Some(offer) = link.received_offer.as_ref().filter(|_| !self.plan.is_metered) else {
+                return rank >= self.wanted_hubs();
+            };
+            let chosen = self.uplinks().filter(|(_, other)| other.origin() == Some(Origin::Chosen));
+            let has_slots = chosen.clone().count() >= FEW_UPLINKS
+                && (link.kind != Kind::Far || chosen.clone().any(|(_, other)| other.kind == Kind::Far));
+            // A hub that names no other may have no way into the mesh but this site.
+            !offer.hubs.is_empty() && (rank >= self.wanted_hubs() || has_slots && !offer.is_permanent)
+                || link.is_metered && self.uplinks().any(|(_, other)| !other.is_metered)
+        };
+        let surplus = hubs.into_iter().enumerate().filter(|(rank, (_, link))| is_surplus(*rank, link));
+        surplus.map(|(_, (peer, _))| *peer).filter(|peer| !self.held.contains(peer)).collect()
+    }
+
+    /// The hub to try now. The first gets a probe in every interval, and all others share a second one.
+    fn next_hub(&mut self, has_none: bool, now: Duration, roster: &dyn Roster) -> Option<NodeKey> {
+        let mut pending = self.links.values().filter(|link| link.aim() == Some(Aim::Hub));
+        if pending.any(|link| now < link.since + HEAD_START) {
+            return None;
+        }
+        let is_isolated = self.is_isolated();
+        let searches_all = is_isolated || has_none && self.plan.is_metered;
+        let fallbacks = self.hubs.fallbacks.iter().filter(|site| searches_all && !self.hubs.preferred.contains(site));
+        let is_usable = |site: &NodeKey| {
+            let is_free = |is_metered: bool| is_isolated || !is_metered && !self.is_known_leaf(site, now);
+            let place = self.evaluate(site, roster).filter(|_| self.role(site).is_none());
+            place.is_some_and(|(kind, is_metered)| !self.is_local(site, kind) && is_free(is_metered))
+        };
+        let is_due = |site: &NodeKey| self.is_unlinked(site) && self.away.may_probe(site, now);
+        let sites: Vec<NodeKey> = self.hubs.preferred.iter().chain(fallbacks).copied().filter(is_usable).collect();
+        let is_eager = |rank: usize, site: &NodeKey| {
+            let attempts = if self.hubs.preferred.contains(site) { EAGER_ATTEMPTS } else { 1 };
+            rank == 0 || self.away.failures(site) < attempts
+        };
+        if let Some((_, site)) = sites.iter().enumerate().find(|(rank, site)| is_eager(*rank, site) && is_due(site)) {
+            return Some(*site);
+        }
+        if now < self.hubs.next_turn {
+            return None;
+        }
+        let others: Vec<NodeKey> = sites.into_iter().filter(is_due).collect();
+        let turn = usize::try_from(now.as_secs() / PROBE_EVERY.as_secs()).unwrap_or(0);
+        let any =
+            roster.nth(turn % roster.count().max(1)).filter(|site| searches_all && is_usable(site) && is_due(site));
+        self.hubs.next_turn = now + PROBE_EVERY;
+        // The smaller of two draws favours the better candidates.
+        others.get(self.draw.below(others.len() + 1).min(self.draw.below(others.len() + 1))).copied().or(any)
+    }
+
+    /// Links a site that fills no slots with some sites of its LAN, which costs nothing.
+    pub(super) fn keep_lan(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
+        let linked = self.links.values().filter(|link| link.is_local && link.origin() != Some(Origin::Asked)).count();
+        if linked >= usize::from(self.plan.lan) || self.tally().open >= MAX_PENDING {
+            return;
+        }
+        let sites = self.hubs.labelled.iter().chain(&self.hubs.nearby).copied();
+        let free: Vec<NodeKey> = sites.filter(|site| self.is_unlinked(site) && self.away.may_try(site, now)).collect();
+        if let Some(site) = self.draw.one(&free).copied() {
+            self.approach(site, Aim::Slot, now, roster, effects);
+        }
+    }
+}

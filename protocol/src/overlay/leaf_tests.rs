@@ -1,0 +1,176 @@
+//! Tests of hubs and leaves, for each way in which a site can depend on a hub.
+
+use super::message::{LeafOffer, Message, Why};
+use super::test_network::*;
+use super::*;
+use crate::roster::SitePlacement;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shops {
+    BehindNats,
+    Metered,
+    /// Three behind each NAT.
+    OnLans,
+    /// Hubs can dial them, but they can't reach each other.
+    Firewalled,
+}
+
+const ALL: [Shops; 4] = [Shops::BehindNats, Shops::Metered, Shops::OnLans, Shops::Firewalled];
+
+/// Hubs and 60 shops, after a minute. All have joined through hub 0, the only authority.
+fn fleet(hubs: usize, shops: Shops) -> TestNetwork {
+    let placement = |n: usize| SitePlacement {
+        is_authority: n == 0,
+        is_metered: n >= hubs && shops == Shops::Metered,
+        uplink: (n >= hubs && shops == Shops::OnLans).then(|| (n / 3).to_string().into()),
+        ..place(if n < hubs { "centre" } else { "shops" })
+    };
+    let mut network = TestNetwork::new((0..hubs + 60).map(placement).collect(), 1);
+    if shops == Shops::Firewalled { &mut network.apart } else { &mut network.hidden }.extend(hubs..hubs + 60);
+    let inviter = network.book.keys[0];
+    for site in 1..hubs + 60 {
+        network.with(site, |overlay, now, roster| {
+            overlay.located(inviter, false, now, roster);
+            Vec::new()
+        });
+    }
+    network.run(MINUTE);
+    network
+}
+
+fn assert_connected(network: &TestNetwork, shops: Shops) {
+    assert_eq!((parts(network, &network.honest()), &network.faults[..]), (1, &[][..]), "{shops:?}");
+}
+
+#[test]
+fn shops_are_back_within_half_a_minute_of_any_outage() {
+    for shops in ALL {
+        let mut network = fleet(1, shops);
+        for minutes in [0, 1, 7, 45] {
+            assert_connected(&network, shops);
+            network.cut.insert("shops".into());
+            network.run(MINUTE * minutes + SECOND);
+            network.cut.clear();
+            network.run(30 * SECOND);
+        }
+        assert_connected(&network, shops);
+    }
+}
+
+#[test]
+fn leaves_change_to_another_hub() {
+    for shops in [Shops::BehindNats, Shops::Metered, Shops::OnLans] {
+        let mut network = fleet(4, shops);
+        for dead in 0..3 {
+            let wanted = if shops == Shops::Metered { 1 } else { 2 };
+            let uplinks: Vec<_> = (0..64)
+                .filter(|site| network.is_up(*site))
+                .map(|site| network.overlay(site).uplinks().count())
+                .collect();
+            assert!(uplinks.ends_with(&[wanted; 60]), "{shops:?} {dead}: {uplinks:?}");
+            network.fall(dead);
+            network.run(30 * SECOND);
+            assert_connected(&network, shops);
+            network.run(30 * SECOND);
+        }
+    }
+}
+
+#[test]
+fn settled_fleet_dials_nobody() {
+    for shops in [Shops::BehindNats, Shops::Metered, Shops::OnLans] {
+        let mut network = fleet(1, shops);
+        network.audience(&(0..30).collect::<Vec<_>>());
+        network.fall(60);
+        network.run(10 * MINUTE);
+        let before = (network.dials.clone(), network.probes.clone());
+        network.run(60 * MINUTE);
+        assert_eq!((network.dials, network.probes), before, "{shops:?}");
+    }
+}
+
+#[test]
+fn cut_off_metered_site_only_probes() {
+    let mut network = fleet(4, Shops::Metered);
+    network.cut.insert("shops".into());
+    network.run(5 * MINUTE);
+    let (dials, probes) = (network.dials[9], network.probes[9]);
+    network.run(30 * MINUTE);
+    assert_eq!(network.dials[9], dials);
+    assert!((90..=210).contains(&(network.probes[9] - probes)), "{}", network.probes[9] - probes);
+}
+
+#[test]
+fn leaves_reach_an_audience_that_their_hub_is_not_in() {
+    for shops in [Shops::BehindNats, Shops::Metered] {
+        let mut network = fleet(4, shops);
+        let members = [3, 10, 11, 12, 13];
+        network.audience(&members);
+        network.run(5 * MINUTE);
+        assert_eq!(parts(&network, &members), 1, "{shops:?}");
+    }
+}
+
+#[test]
+fn metered_label_takes_effect_while_the_site_runs() {
+    let mut network = TestNetwork::new(regions(2, 12), 2);
+    network.run(5 * MINUTE);
+    for is_metered in [true, false] {
+        network.book.places[7].is_metered = is_metered;
+        (0..24).for_each(|site| network.with(site, |overlay, now, roster| overlay.roster_changed(now, roster)));
+        network.run(2 * MINUTE);
+        let (lan, others): (Vec<_>, Vec<_>) = network.neighbours(7).into_iter().partition(|it| it.1.kind == Kind::Lan);
+        assert!(lan.len() == 2 && if is_metered { others.len() == 1 } else { others.len() > 3 }, "{lan:?} {others:?}");
+    }
+    assert_eq!(network.faults, []);
+}
+
+#[test]
+fn full_hub_refuses_with_the_cause() {
+    let placement = |n| SitePlacement { is_authority: n == 0, is_metered: n > 0, ..place("one") };
+    let mut network = TestNetwork::new((0..MAX_LEAVES + 3).map(placement).collect(), 3);
+    network.run(5 * SECOND);
+    let hub = network.overlay(0);
+    assert_eq!((hub.leaf_count(), hub.refused_leaves()), (MAX_LEAVES, 2));
+    let told = network.honest().into_iter().flat_map(|site| network.overlay(site).full_hubs());
+    assert_eq!(told.collect::<Vec<_>>(), [network.book.keys[0]; 2]);
+}
+
+#[test]
+fn older_sites_become_leaves_by_the_messages_that_they_know() {
+    let network = TestNetwork::new(vec![place("one"); 40], 4);
+    let (mut hub, roster) = (Overlay::new(Slots::usual(), [1; 32]), View(&network.book, 0));
+    let mut effects = Vec::new();
+    // A site that the lottery displaces asks again.
+    for key in network.book.keys[1..].iter().cycle().take(2 * 39) {
+        if hub.role(key).is_none() {
+            effects.extend(hub.connected(*key, false, SECOND, &roster));
+            effects.extend(hub.receive(*key, &Message::Ask(Why::Alone).encode(), SECOND, &roster));
+        }
+    }
+    effects.extend(hub.tick(MINUTE, &roster));
+    assert_eq!(hub.neighbours().count(), 39);
+    for effect in effects {
+        if let OverlayEffect::Send(_, bytes) = effect {
+            assert!(matches!(Message::decode(&bytes), Some(Message::Yes | Message::Shuffle(_))));
+        }
+    }
+}
+
+#[test]
+fn inbound_peer_can_not_appoint_itself_by_an_offer() {
+    let network = TestNetwork::new(vec![place("one"); 40], 5);
+    let (mut site, roster) = (Overlay::new(Slots::usual(), [1; 32]), View(&network.book, 0));
+    for (number, key) in network.book.keys.iter().enumerate().skip(1) {
+        site.connected(*key, false, SECOND, &roster);
+        site.supports_leaves(*key);
+        site.dialled_back(*key, number % 2 == 0, SECOND, &roster);
+        for message in [Message::Ask(Why::Alone), Message::Leaf(LeafOffer { is_permanent: true, hubs: Vec::new() })] {
+            site.receive(*key, &message.encode(), SECOND, &roster);
+        }
+    }
+    assert!(site.neighbours().all(|(_, link)| matches!(link.origin, Origin::Asked | Origin::Leaf)));
+    assert_eq!(site.peers().count(), 12);
+}
