@@ -1,4 +1,4 @@
-//! One blob on its way from an origin to many sites, in virtual time.
+//! One image on its way from an origin to many sites, in virtual time.
 //!
 //! Every site runs the product's [`RangeScheduler`] and [`UploadSlots`]. The network is a fluid model: each site has an
 //! upload and a download rate, which its flows share fairly, and a delay. There is no slow start and no loss.
@@ -10,7 +10,7 @@ use std::time::Duration;
 use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
-use protocol::transfer::{ARRIVAL_WAIT, RangeEnd, RangeRequest, RangeScheduler, SlotRequest, UploadSlots};
+use protocol::transfer::{ARRIVAL_WAIT, RangeEnd, RangeRequest, RangeScheduler, SMALL_BLOB, SlotRequest, UploadSlots};
 use protocol::tree::GROUP;
 
 use crate::rng::Rng;
@@ -18,6 +18,9 @@ use crate::rng::Rng;
 const STEP: Duration = Duration::from_millis(20);
 const PIECE: u64 = GROUP as u64;
 const ORIGIN: usize = 0;
+
+/// The layers that a client pulls at once.
+const CONNECTIONS: usize = 3;
 
 /// Round trips until a new link carries its first request.
 const DIAL: u32 = 2;
@@ -49,8 +52,10 @@ impl SiteFault {
 /// A swarm to run.
 #[derive(Clone, Debug)]
 pub struct Swarm {
-    /// The size of the blob in bytes.
-    pub size: u64,
+    /// The sizes of the layers in bytes, in the order of their pulls.
+    pub layers: Vec<u64>,
+    /// The receivers start one after the other within this time.
+    pub starts_within: Duration,
     /// The number of receivers.
     pub sites: usize,
     /// The origin's upload in Mbit/s.
@@ -97,16 +102,18 @@ struct Site {
     up: f64,
     delay: Duration,
     fault: Option<(Duration, SiteFault)>,
-    scheduler: RangeScheduler,
+    start: Duration,
+    /// One for each layer.
+    schedulers: Vec<RangeScheduler>,
     slots: UploadSlots,
     sent: u64,
     finished: Option<Duration>,
 }
 
-/// The ranges that one site is sending to another, in order, each with the time of its last piece.
+/// The ranges that one site is sending to another, in order, each with its layer and the time of its last piece.
 #[derive(Default)]
 struct Flow {
-    ranges: VecDeque<(RangeRequest, Duration)>,
+    ranges: VecDeque<(usize, RangeRequest, Duration)>,
     credit: f64,
 }
 
@@ -118,15 +125,14 @@ enum Message {
 }
 
 struct Run {
-    size: u64,
+    layers: Vec<(Digest, u64)>,
     dips_every: Option<u64>,
-    blob: Digest,
     now: Duration,
     sites: Vec<Site>,
     /// By source and receiver.
     flows: BTreeMap<(usize, usize), Flow>,
-    /// By the step of their arrival, each with its source and receiver.
-    messages: BTreeMap<u128, Vec<(usize, usize, Message)>>,
+    /// By the step of their arrival, each with its source, receiver and layer.
+    messages: BTreeMap<u128, Vec<(usize, usize, usize, Message)>>,
     wasted: u64,
     wrongly_avoided: u64,
 }
@@ -147,7 +153,8 @@ impl Swarm {
     pub fn equal_links() -> Self {
         let (links, max_delay) = (vec![(1, 20.0, 20.0)], Duration::from_millis(10));
         Self {
-            size: 128 << 20,
+            layers: vec![128 << 20],
+            starts_within: Duration::ZERO,
             sites: 8,
             origin_mbit: 20.0,
             links,
@@ -158,11 +165,26 @@ impl Swarm {
         }
     }
 
+    /// Layers of 50 KB to 20 MB from a thin origin to five sites on unequal links.
+    #[must_use]
+    pub fn uneven_layers() -> Self {
+        Self {
+            layers: [20_000, 5000, 2000, 1000, 300, 50].map(|kilobytes| kilobytes * 1000).into(),
+            starts_within: Duration::from_secs(3),
+            sites: 5,
+            origin_mbit: 5.0,
+            links: [8.0, 10.0, 20.0, 50.0, 100.0].map(|mbit| (1, mbit, mbit)).into(),
+            max_delay: Duration::from_millis(40),
+            ..Self::equal_links()
+        }
+    }
+
     /// 1 GiB to 1,000 sites: a few data centres, offices, and shops on asymmetric lines. A tenth of them die.
     #[must_use]
     pub fn fleet() -> Self {
         Self {
-            size: 1 << 30,
+            layers: vec![1 << 30],
+            starts_within: Duration::ZERO,
             sites: 1000,
             origin_mbit: 1000.0,
             links: vec![(2, 1000.0, 1000.0), (18, 100.0, 40.0), (50, 50.0, 10.0), (30, 20.0, 5.0)],
@@ -188,7 +210,7 @@ impl Swarm {
             .map(|site| {
                 let (_, down, up) =
                     if site == ORIGIN { (0, self.origin_mbit, self.origin_mbit) } else { *mix[rng.index(mix.len())] };
-                let (mut seed, start) = ([0; 32], if site == ORIGIN { self.size } else { 0 });
+                let (mut seed, missing) = ([0; 32], |size: u64| if site == ORIGIN { size..size } else { 0..size });
                 rng.fill(&mut seed);
                 Site {
                     down: down * 125e3,
@@ -198,14 +220,19 @@ impl Swarm {
                         .then(|| self.faults.get(rng.index(self.faults.len().max(1))))
                         .flatten()
                         .map(|it| (Duration::ZERO, *it)),
-                    scheduler: RangeScheduler::new(start..self.size, Duration::ZERO),
+                    start: self.starts_within * site as u32 / self.sites as u32,
+                    schedulers: self
+                        .layers
+                        .iter()
+                        .map(|size| RangeScheduler::new(missing(*size), Duration::ZERO))
+                        .collect(),
                     slots: UploadSlots::new(seed),
                     sent: 0,
                     finished: (site == ORIGIN).then_some(Duration::ZERO),
                 }
             })
             .collect();
-        let (size, sound) = (self.size as f64, sites.iter().filter(|site| site.fault.is_none()));
+        let (size, sound) = (self.layers.iter().sum::<u64>() as f64, sites.iter().filter(|site| site.fault.is_none()));
         let (count, uploads) = sound.clone().fold((-1.0, 0.0), |(count, sum), site| (count + 1.0, sum + site.up));
         let slowest = sound.map(|site| site.down).fold(sites[ORIGIN].up, f64::min);
         let bound = (size / slowest).max(count * size / uploads);
@@ -215,11 +242,10 @@ impl Swarm {
             .iter_mut()
             .filter_map(|site| site.fault.as_mut())
             .for_each(|fault| fault.0 = first + rng.up_to(last - first));
-        let (flows, messages, now, blob) = (BTreeMap::new(), BTreeMap::new(), Duration::ZERO, Digest::sha256(b"layer"));
+        let (flows, messages, now) = (BTreeMap::new(), BTreeMap::new(), Duration::ZERO);
         let mut run = Run {
-            size: self.size,
+            layers: self.layers.iter().zip(0..).map(|(size, layer)| (Digest::sha256(&[layer]), *size)).collect(),
             dips_every: self.dips_every,
-            blob,
             now,
             sites,
             flows,
@@ -255,19 +281,19 @@ impl Run {
         self.sites[source].delay + self.sites[receiver].delay
     }
 
-    fn send(&mut self, pair: (usize, usize), extra: Duration, message: Message) {
+    fn send(&mut self, pair: (usize, usize), layer: usize, extra: Duration, message: Message) {
         let step = (self.now + self.delay(pair) + extra).as_millis() / STEP.as_millis() + 1;
-        self.messages.entry(step).or_default().push((pair.0, pair.1, message));
+        self.messages.entry(step).or_default().push((pair.0, pair.1, layer, message));
     }
 
     fn step(&mut self) {
         self.now += STEP;
-        for (source, receiver, message) in
+        for (source, receiver, layer, message) in
             self.messages.remove(&(self.now.as_millis() / STEP.as_millis())).unwrap_or_default()
         {
-            let scheduler = &mut self.sites[receiver].scheduler;
+            let scheduler = &mut self.sites[receiver].schedulers[layer];
             match message {
-                Message::Request(request) => self.answer((source, receiver), request),
+                Message::Request(request) => self.answer((source, receiver), layer, request),
                 Message::Answer { id, available } => scheduler.answered(id, available, self.now),
                 Message::Piece { id, bytes } => {
                     self.wasted += if scheduler.received(id, bytes, self.now) { 0 } else { bytes }
@@ -279,45 +305,58 @@ impl Run {
                 }
             }
         }
-        (1..self.sites.len()).for_each(|site| self.ask(site));
+        (1..self.sites.len()).for_each(|site| self.pull(site));
         self.carry();
     }
 
-    /// Sends the requests that a receiver's scheduler wants.
-    fn ask(&mut self, receiver: usize) {
-        let (now, is_gone) = (self.now, matches!(self.fault(receiver), Some(SiteFault::Dies | SiteFault::LosesRight)));
-        let Site { scheduler, finished, .. } = &mut self.sites[receiver];
-        let progress = scheduler.prefix();
-        if is_gone || progress == self.size {
-            *finished = finished.or((!is_gone).then_some(now));
+    /// Drives the layers that a receiver is pulling.
+    fn pull(&mut self, receiver: usize) {
+        let is_gone = matches!(self.fault(receiver), Some(SiteFault::Dies | SiteFault::LosesRight));
+        let Site { schedulers, finished, start, .. } = &mut self.sites[receiver];
+        if is_gone || self.now < *start {
             return;
         }
+        let missing = (0..schedulers.len()).filter(|layer| schedulers[*layer].prefix() < self.layers[*layer].1);
+        let missing: Vec<usize> = missing.take(CONNECTIONS).collect();
+        *finished = finished.or(missing.is_empty().then_some(self.now));
+        missing.into_iter().for_each(|layer| self.ask(receiver, layer));
+    }
+
+    /// Sends the requests that a receiver's scheduler wants.
+    fn ask(&mut self, receiver: usize, layer: usize) {
+        let (now, scheduler, mut requests) = (self.now, &mut self.sites[receiver].schedulers[layer], Vec::new());
         if !scheduler.has_sources() {
+            scheduler.queued(now);
             scheduler.add_source(key(ORIGIN), now);
+            requests
+                .extend((self.layers[layer].1 <= SMALL_BLOB).then(|| scheduler.assign(key(ORIGIN), SMALL_BLOB, now)));
         }
-        let mut requests = scheduler.tick(now);
+        requests.extend(scheduler.tick(now));
         let cancelled = scheduler.take_cancelled();
         requests.extend(std::iter::from_fn(|| scheduler.request(u64::MAX, now)));
         if !cancelled.is_empty() {
             let flows = self.flows.iter_mut().filter(|((_, to), _)| *to == receiver);
-            flows.for_each(|(_, flow)| flow.ranges.retain(|(request, _)| !cancelled.contains(&request.id)));
+            flows.for_each(|(_, flow)| {
+                flow.ranges.retain(|(of, request, _)| *of != layer || !cancelled.contains(&request.id))
+            });
         }
         for request in requests {
             let pair = (number(request.source), receiver);
             let dial = if self.flows.contains_key(&pair) { Duration::ZERO } else { DIAL * 2 * self.delay(pair) };
-            self.send(pair, dial, Message::Request(request));
+            self.send(pair, layer, dial, Message::Request(request));
         }
     }
 
-    fn answer(&mut self, pair: (usize, usize), request: RangeRequest) {
-        let available = Some(self.sites[pair.0].scheduler.prefix()).filter(|it| *it < self.size).unwrap_or(u64::MAX);
+    fn answer(&mut self, pair: (usize, usize), layer: usize, request: RangeRequest) {
+        let (blob, size) = self.layers[layer];
+        let available = Some(self.sites[pair.0].schedulers[layer].prefix()).filter(|it| *it < size).unwrap_or(u64::MAX);
         let slot = SlotRequest {
             peer: key(pair.1),
-            blob: (ScopeId([0; 32]), self.blob),
-            size: self.size,
+            blob: (ScopeId([0; 32]), blob),
+            size,
             state: request.state,
             length: request.range.end - request.range.start,
-            is_last: request.range.end == self.size,
+            is_last: request.range.end == size,
             upload: self.sites[pair.1].slots.upload(),
             available,
             round_trip: 2 * self.delay(pair),
@@ -325,11 +364,12 @@ impl Run {
         let (fault, id, Site { slots, sent, .. }) = (self.fault(pair.0), request.id, &mut self.sites[pair.0]);
         let flow = self.flows.entry(pair).or_default();
         if let Some(referral) = slots.admit(&slot, self.now, || *sent).filter(|_| fault.is_none()) {
-            return self.send(pair, Duration::ZERO, Message::End(id, RangeEnd::Referred(referral, available)));
+            return self.send(pair, layer, Duration::ZERO, Message::End(id, RangeEnd::Referred(referral, available)));
         }
-        flow.ranges.insert(flow.ranges.partition_point(|(earlier, _)| earlier.id < id), (request, self.now));
+        let later = flow.ranges.iter().position(|(of, other, _)| *of == layer && other.id > id);
+        flow.ranges.insert(later.unwrap_or(flow.ranges.len()), (layer, request, self.now));
         if fault != Some(SiteFault::Dies) {
-            self.send(pair, Duration::ZERO, Message::Answer { id, available });
+            self.send(pair, layer, Duration::ZERO, Message::Answer { id, available });
         }
     }
 
@@ -361,25 +401,27 @@ impl Run {
         let (mut flows, mut ready, now) = (std::mem::take(&mut self.flows), Vec::new(), self.now);
         for (pair, flow) in flows.iter_mut().filter(|(_, flow)| !flow.ranges.is_empty()) {
             let fault = self.fault(pair.0);
-            let has = if fault.is_some() { 0 } else { self.sites[pair.0].scheduler.prefix() };
-            flow.ranges.retain(|(RangeRequest { id, range, .. }, since)| {
+            let has = |run: &Self, layer: usize| {
+                if fault.is_some() { 0 } else { run.sites[pair.0].schedulers[layer].prefix() }
+            };
+            flow.ranges.retain(|(layer, RangeRequest { id, range, .. }, since)| {
                 let (delay, end) = match fault {
                     Some(SiteFault::Dies) => (DEAD_AFTER, RangeEnd::Failed),
                     Some(SiteFault::Lies | SiteFault::LosesRight) => (Duration::ZERO, RangeEnd::Failed),
-                    _ if range.is_empty() || range.start >= has && now > *since + ARRIVAL_WAIT => {
+                    _ if range.is_empty() || range.start >= has(self, *layer) && now > *since + ARRIVAL_WAIT => {
                         (Duration::ZERO, RangeEnd::Served)
                     }
                     Some(SiteFault::Stalls) | None => return true,
                 };
-                self.send(*pair, delay, Message::End(*id, end));
+                self.send(*pair, *layer, delay, Message::End(*id, end));
                 false
             });
-            if flow.ranges.iter().any(|(request, _)| request.range.start < has) {
+            if flow.ranges.iter().any(|(layer, request, _)| request.range.start < has(self, *layer)) {
                 ready.push(*pair);
             }
         }
         for (pair, share) in ready.iter().zip(self.shares(&ready)) {
-            let (Some(flow), has) = (flows.get_mut(pair), self.sites[pair.0].scheduler.prefix()) else { continue };
+            let Some(flow) = flows.get_mut(pair) else { continue };
             let moment = ((now.as_millis() as u64 / 500) << 20 | pair.0 as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             let share = if self.dips_every.is_some_and(|every| (moment >> 40).is_multiple_of(every)) {
                 share / 2.0
@@ -387,11 +429,12 @@ impl Run {
                 share
             };
             flow.credit += share;
-            for (RangeRequest { id, range, .. }, since) in &mut flow.ranges {
+            for (layer, RangeRequest { id, range, .. }, since) in &mut flow.ranges {
+                let has = self.sites[pair.0].schedulers[*layer].prefix();
                 while range.start < range.end.min(has) && flow.credit >= PIECE as f64 {
                     let bytes = PIECE.min(range.end - range.start);
                     (range.start, flow.credit, *since) = (range.start + bytes, flow.credit - bytes as f64, now);
-                    self.send(*pair, Duration::ZERO, Message::Piece { id: *id, bytes });
+                    self.send(*pair, *layer, Duration::ZERO, Message::Piece { id: *id, bytes });
                 }
             }
             let unused = (flow.credit - PIECE as f64).max(0.0);
@@ -420,6 +463,23 @@ mod tests {
             let report = Swarm { dips_every: Some(10), ..Swarm::equal_links() }.run(seed);
             assert!(report.last <= 1.35 && report.origin_copies <= 1.2, "seed {seed}: {report}");
         }
+    }
+
+    #[test]
+    fn uneven_layers_leave_a_thin_origin_little_more_than_once() {
+        let image = Swarm::uneven_layers().layers;
+        for layers in [image.iter().rev().copied().collect(), vec![3_000_000; 8], image] {
+            for seed in 0..4 {
+                let report = Swarm { layers: layers.clone(), ..Swarm::uneven_layers() }.run(seed);
+                assert!(report.last <= 1.3 && report.origin_copies <= 1.2, "{layers:?}, seed {seed}: {report}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_unsteady_thin_origin_opens_no_second_slot() {
+        let report = Swarm { dips_every: Some(2), ..Swarm::uneven_layers() }.run(1);
+        assert!(report.origin_copies <= 1.2, "{report}");
     }
 
     #[test]

@@ -90,6 +90,24 @@ async fn two_sites_meet_on_each_lane_and_speak() {
 }
 
 #[tokio::test]
+async fn a_send_buffer_full_of_layers_still_takes_a_record() {
+    use futures::FutureExt as _;
+    let (one, two) = (Site::new(2), Site::new(3));
+    let (ours, theirs) = tokio::join!(one.dial(&two, Lane::Control), two.accept());
+    let link = ours.unwrap().link;
+    let (mut layers, mut records) = (link.open(b"layers").await.unwrap(), link.open(b"records").await.unwrap());
+    let _accepted = soon(theirs.link.accept()).await.unwrap();
+    link.prepare_bulk(true);
+    layers.0.set_priority(-1);
+    // The connection's task does not run meanwhile, so nothing leaves the buffer.
+    let fill = |to: &mut crate::link::Send| {
+        (0..8192).take_while(|_| to.send(Bytes::from_static(&[0; 1020])).now_or_never() == Some(Ok(()))).count()
+    };
+    assert!(fill(&mut layers.0) > 2048);
+    assert_eq!(fill(&mut records.0), 256);
+}
+
+#[tokio::test]
 async fn whoever_is_not_the_peer_that_was_meant_hears_nothing() {
     let (one, two) = (Site::new(2), Site::new(3));
     let wrong = secret(4).key();

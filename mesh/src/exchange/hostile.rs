@@ -280,7 +280,7 @@ async fn a_request_beyond_its_bounds_ends_the_link() {
 /// Returns how many of 40 requests start reading while reads are blocked.
 async fn read_at_once(guards: Guards) -> usize {
     let (near, far) = links(&ManualClock::new(), [Guards::default(), guards]);
-    let many: Vec<Bytes> = (0..40).map(|n| content(G + n)).collect();
+    let many: Vec<Bytes> = (1..=40).map(|n| content(G + n)).collect();
     let index = Shelf::of(&many);
     index.open.send_replace(false);
     while_served(far, &index, async {

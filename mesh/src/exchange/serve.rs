@@ -217,20 +217,23 @@ pub struct LinkBlobServer {
 struct Answers {
     link: Link,
     giver: Arc<BlobServer>,
-    /// One pool for pulls and queries, and one for replication.
-    slots: [Semaphore; 2],
+    /// The pools for layers of pulls, for those of replication, and for look-ups and small blobs.
+    slots: [Semaphore; 3],
+    /// The queue for a full send buffer, in which quinn keeps no order.
+    writers: tokio::sync::Mutex<()>,
     questions: Mutex<Bucket>,
     last_pull: Mutex<Option<Duration>>,
 }
 
 impl Answers {
-    async fn slot(&self, class: TransferClass) -> Result<tokio::sync::SemaphorePermit<'_>, Stopped> {
-        self.slots[class as usize].acquire().await.map_err(|_| Stopped::Gone)
+    /// A slot for sending a layer of this class, or with `None` one that never waits for layers.
+    async fn slot(&self, class: Option<TransferClass>) -> Result<tokio::sync::SemaphorePermit<'_>, Stopped> {
+        self.slots[class.map_or(2, |class| class as usize)].acquire().await.map_err(|_| Stopped::Gone)
     }
 
     /// Orders the answer among the others of its link: small blobs and parts that a client waits for, then pulls, then
     /// replication, each by arrival. Sites of 0.3.0 ask for ranges too long to wait behind, so theirs take turns.
-    fn prioritise(&self, to: &Send, number: u32, &SwarmTerms { class, is_part, .. }: &SwarmTerms, size: u64) {
+    fn prioritise(&self, to: &mut Send, number: u32, &SwarmTerms { class, is_part, .. }: &SwarmTerms, size: u64) {
         let (now, mut last_pull) =
             (self.link.clock().monotonic(), self.last_pull.lock().unwrap_or_else(PoisonError::into_inner));
         if size <= GROUP as u64 {
@@ -251,9 +254,16 @@ impl LinkBlobServer {
     #[must_use]
     pub fn new(link: Link, giver: Arc<BlobServer>) -> Self {
         let slots =
-            [(); 2].map(|()| Semaphore::new(if link.guards().has(Guard::Exchanges) { AT_ONCE } else { 1 << 20 }));
+            [(); 3].map(|()| Semaphore::new(if link.guards().has(Guard::Exchanges) { AT_ONCE } else { 1 << 20 }));
         let questions = Mutex::new(Bucket::new(QUESTIONS, link.clock().monotonic()));
-        let answers = Arc::new(Answers { link, giver, slots, questions, last_pull: Mutex::default() });
+        let answers = Arc::new(Answers {
+            link,
+            giver,
+            slots,
+            writers: tokio::sync::Mutex::default(),
+            questions,
+            last_pull: Mutex::default(),
+        });
         Self { answers, tasks: Ending(Tasks::default()), count: AtomicU32::default() }
     }
 
@@ -282,7 +292,7 @@ pub async fn serve(link: Link, giver: Arc<BlobServer>) -> LinkEnd {
 async fn answer(answers: &Answers, number: u32, exchange: Exchange) -> Result<(), Stopped> {
     let Answers { link, giver, questions, .. } = answers;
     if let Some(question) = said::<Question>(HAVE, &exchange.head) {
-        let _slot = answers.slot(TransferClass::Pull).await?;
+        let _slot = answers.slot(Some(TransferClass::Pull)).await?;
         return tell(link, giver, questions, question, exchange).await;
     }
     let with_terms = said::<(Want, SwarmTerms)>(RANGE, &exchange.head).map(|(want, terms)| (want, Some(terms)));
@@ -317,7 +327,7 @@ enum LocalCopy {
 async fn find(answers: &Answers, request: &PeerBlobRequest) -> Result<Result<LocalCopy, Verdict>, Stopped> {
     let (Answers { link, giver, .. }, PeerBlobRequest { scope, digest, terms, .. }) = (answers, request);
     let stored = async || {
-        let _slot = answers.slot(terms.class).await?;
+        let _slot = answers.slot(None).await?;
         Ok::<_, Stopped>(giver.known(link, scope, digest).await?)
     };
     let mut held = stored().await?;
@@ -366,7 +376,7 @@ async fn give(answers: &Answers, number: u32, request: &PeerBlobRequest, mut to:
     let verdict = found.as_ref().map_or_else(|verdict| *verdict, |(.., verdict)| *verdict);
     send(link, &mut to, canonical::encode(&verdict).into()).await?;
     if let Some((copy, size, _)) = found.ok().filter(|_| !range.is_empty()) {
-        answers.prioritise(&to, number, &request.terms, size);
+        answers.prioritise(&mut to, number, &request.terms, size);
         let mut sender = PieceSender { answers, to: &mut to, class, sent: 0 };
         match copy {
             LocalCopy::Stored(_) => sender.stored(request.digest, size, &range).await?,
@@ -386,14 +396,17 @@ struct PieceSender<'a> {
 
 impl PieceSender<'_> {
     async fn send(&mut self, frame: Bytes, len: usize) -> Result<(), Stopped> {
-        send(&self.answers.link, self.to, frame).await?;
+        let Answers { link, writers, .. } = self.answers;
+        // A range of 0.3.0 is longer than its stream's window, and would hold the others up.
+        let _turn = if self.to.is_bulk && link.version() >= SWARM_VERSION { Some(writers.lock().await) } else { None };
+        send(link, self.to, frame).await?;
         self.sent += len as u64;
         Ok(())
     }
 
     async fn stored(&mut self, digest: Digest, size: u64, range: &Range<u64>) -> Result<(), Stopped> {
         let (answers, mut piece) = (self.answers, BytesMut::new());
-        let _slot = answers.slot(self.class).await?;
+        let _slot = answers.slot((size > GROUP as u64).then_some(self.class)).await?;
         let mut bytes = Window::new(&answers.giver, digest, Part::Bytes, size);
         let mut tree = Window::new(&answers.giver, digest, Part::Tree, outboard_len(size));
         for step in SliceSteps::new(size, range) {

@@ -54,6 +54,8 @@ pub(super) struct Shared {
     pub(super) is_urgent: AtomicBool,
     /// The bytes that the peer has acknowledged.
     pub(super) delivered: AtomicU64,
+    /// The size of the send buffer once the link carries blobs, or 0.
+    pub(super) bulk_window: AtomicU64,
 }
 
 /// Makes a [`DelayWindow`] for each connection.

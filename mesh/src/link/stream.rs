@@ -8,7 +8,7 @@ use spans::Span;
 
 use super::driver::Terms;
 use super::frame::{self, Frames};
-use super::{BadFrame, CloseCode, StreamError, memory, tcp};
+use super::{BadFrame, CloseCode, StreamError, memory, quic, tcp};
 use crate::guard::Guard;
 
 /// The time a peer may read nothing from a stream with pending data before the stream is abandoned.
@@ -22,7 +22,7 @@ const PIECE: usize = 16 * 1024;
 
 /// Bytes to the peer.
 pub(super) enum ToPeer {
-    Quic(quinn::SendStream),
+    Quic(quinn::SendStream, quic::Carrier),
     Tcp(tcp::ToPeer),
     Memory(memory::ToPeer),
 }
@@ -41,11 +41,13 @@ pub struct Send {
     /// Whether sending is impossible: a frame is incomplete, or the stream has ended.
     mute: bool,
     finished: bool,
+    /// Whether it is a QUIC stream of less than the default priority.
+    pub(crate) is_bulk: bool,
 }
 
 impl Send {
     pub(super) fn new(to: ToPeer, terms: Terms) -> Self {
-        Self { to, terms, mute: false, finished: false }
+        Self { to, terms, mute: false, finished: false, is_bulk: false }
     }
 
     /// Sends a frame, waiting up to [`STALL_TIME`] while the peer reads nothing. Cancelling midway breaks the stream.
@@ -68,7 +70,7 @@ impl Send {
     }
 
     async fn put(&mut self, piece: Bytes) -> Result<(), StreamError> {
-        let Self { to, terms, .. } = self;
+        let Self { to, terms, is_bulk, .. } = self;
         terms.meter.count_sent(piece.len());
         if let Some(end) = terms.end() {
             return Err(StreamError::Ended(end));
@@ -76,15 +78,16 @@ impl Send {
         // Most writes complete at once, and then need neither a timer nor a subscription.
         tokio::select! {
             biased;
-            sent = to.send(piece) => sent.map_err(|error| terms.end().map_or(error, StreamError::Ended)),
+            sent = to.send(piece, *is_bulk) => sent.map_err(|error| terms.end().map_or(error, StreamError::Ended)),
             end = async { terms.ended().await } => Err(StreamError::Ended(end)),
             () = async { terms.clock.sleep(STALL_TIME).await }, if terms.guards.has(Guard::Stall) => Err(StreamError::Stalled),
         }
     }
 
     /// Over QUIC, buffered data of streams with a higher priority is sent first. The default is 0.
-    pub(crate) fn set_priority(&self, priority: i32) {
-        if let ToPeer::Quic(to) = &self.to {
+    pub(crate) fn set_priority(&mut self, priority: i32) {
+        if let ToPeer::Quic(to, _) = &self.to {
+            self.is_bulk = priority < 0;
             // A closed stream fails at its next send.
             let _ = to.set_priority(priority);
         }
@@ -99,7 +102,7 @@ impl Send {
         let Self { to, terms, .. } = &mut self;
         let stalled = terms.clock.sleep(STALL_TIME);
         match to {
-            ToPeer::Quic(to) => to.finish().map_err(|_| StreamError::Reset),
+            ToPeer::Quic(to, _) => to.finish().map_err(|_| StreamError::Reset),
             ToPeer::Tcp(to) => {
                 to.finish();
                 Ok(())
@@ -119,7 +122,7 @@ impl Drop for Send {
         if !self.finished {
             match &mut self.to {
                 // quinn would otherwise finish the stream as if it were complete.
-                ToPeer::Quic(to) => drop(to.reset(CloseCode::DONE.0.into())),
+                ToPeer::Quic(to, _) => drop(to.reset(CloseCode::DONE.0.into())),
                 ToPeer::Tcp(to) => to.reset(),
                 ToPeer::Memory(_) => {}
             }
@@ -128,9 +131,9 @@ impl Drop for Send {
 }
 
 impl ToPeer {
-    async fn send(&mut self, bytes: Bytes) -> Result<(), StreamError> {
+    async fn send(&mut self, bytes: Bytes, is_bulk: bool) -> Result<(), StreamError> {
         match self {
-            Self::Quic(to) => to.write_chunk(bytes).await.map_err(|_| StreamError::Reset),
+            Self::Quic(to, carrier) => carrier.write(to, bytes, is_bulk).await,
             Self::Tcp(to) => to.send(bytes).await,
             Self::Memory(to) => to.send(bytes).await,
         }

@@ -5,9 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, select_ok};
 use protocol::identity::NodeKey;
 use protocol::io::Clock;
+use protocol::overlay::Role;
 use tokio::sync::{OnceCell, oneshot};
 
 use super::reach::{Guide, Way};
@@ -20,10 +21,13 @@ use crate::tasks::Tasks;
 const MAX_LINKS: usize = 64;
 
 /// The idle time after which a cached link is dropped.
-const LINK_STAYS: Duration = Duration::from_secs(60);
+pub(super) const LINK_STAYS: Duration = Duration::from_secs(60);
 
 /// The head start of the direct dial and the introduction over a fallback.
 pub(super) const FALLBACK_AFTER: Duration = Duration::from_secs(3);
+
+/// The head start of a circuit through a common neighbour over the search for a longer route.
+const ROUTE_AFTER: Duration = Duration::from_secs(2);
 
 /// The interval of direct dials while a fallback is in use: its age, within these bounds.
 const REDIAL_FIRST: Duration = Duration::from_secs(2);
@@ -31,6 +35,8 @@ pub(super) const REDIAL_EVERY: Duration = Duration::from_secs(60);
 
 /// The outcome of a dial, for all callers that wait for it.
 pub(super) type Dialling = OnceCell<Result<Link, HelloError>>;
+
+type Attempt<'a> = BoxFuture<'a, Result<Link, HelloError>>;
 
 #[derive(Debug)]
 struct Cached {
@@ -45,16 +51,18 @@ struct Cached {
 #[derive(Debug)]
 pub(super) struct LinkCache {
     links: Mutex<BTreeMap<NodeKey, Cached>>,
+    /// The control link that last fell silent, with the bytes that it had received.
+    silent: Mutex<Option<(NodeKey, u64)>>,
     clock: Arc<dyn Clock>,
 }
 
 impl LinkCache {
     pub(super) fn start(clock: &Arc<dyn Clock>, tasks: &Tasks) -> Arc<Self> {
-        let cache = Arc::new(Self { links: Mutex::default(), clock: Arc::clone(clock) });
+        let cache = Arc::new(Self { links: Mutex::default(), silent: Mutex::default(), clock: Arc::clone(clock) });
         let swept = Arc::clone(&cache);
         tasks.spawn("unused links", async move {
             loop {
-                swept.clock.sleep(LINK_STAYS).await;
+                swept.clock.sleep(LINK_STAYS / 4).await;
                 drop(swept.lock());
             }
         });
@@ -66,6 +74,10 @@ impl LinkCache {
         let (now, mut links) = (self.clock.monotonic(), self.links.lock().unwrap_or_else(PoisonError::into_inner));
         links.retain(|_, cached| cached.link.end().is_none() && now.saturating_sub(cached.used) < LINK_STAYS);
         links
+    }
+
+    fn silent(&self) -> MutexGuard<'_, Option<(NodeKey, u64)>> {
+        self.silent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn clear(&self) {
@@ -112,8 +124,11 @@ impl MeshMember {
 
     /// Returns a cached or new link to a peer, for bulk data and the node's services.
     ///
-    /// A peer that no dial reaches within three seconds gets a fallback: its control link, or else a circuit through a
-    /// common neighbour ([`LinkTransport::Relay`]). A direct link replaces the fallback as soon as there is one.
+    /// A peer that no dial reaches within three seconds gets a fallback: its control link, or else a circuit through
+    /// other sites ([`LinkTransport::Relay`]). A direct link replaces the fallback as soon as there is one.
+    ///
+    /// A leaf of this site is never dialled. Where either site is metered, the fallback comes first and stays, because a
+    /// failed dial costs as much as an hour of silence.
     ///
     /// Concurrent callers share one dial, because a site keeps few links to a peer and closes the oldest for a new one,
     /// even during a transfer.
@@ -130,9 +145,17 @@ impl MeshMember {
         outcome
     }
 
+    /// Whether a dial of a peer would cross a metered uplink.
+    fn is_dial_metered(&self, peer: &NodeKey) -> bool {
+        let roster = self.nat.store.roster();
+        roster.place(&roster.me()).zip(roster.place(peer)).is_some_and(|(here, there)| {
+            (here.is_metered || there.is_metered) && (here.uplink.is_none() || here.uplink != there.uplink)
+        })
+    }
+
     fn known_link(&self, peer: NodeKey) -> Option<Link> {
         let (link, is_due) = self.links.get(&peer)?;
-        if is_due {
+        if is_due && !self.is_dial_metered(&peer) {
             let commands = self.commands.clone();
             self.replace_fallback(self.direct(peer, async move {
                 let (reply, answer) = oneshot::channel();
@@ -170,8 +193,20 @@ impl MeshMember {
         if let Some(link) = self.known_link(peer) {
             return Ok(link);
         }
+        let (control, is_metered) = (self.neighbours().await.remove(&peer), self.is_dial_metered(&peer));
+        if let Some((link, role)) = &control {
+            // Keep-alives are rare there, so a pull does not wait for them to find a dead link.
+            let is_worth_a_dial = link.is_dialled() && *self.links.silent() == Some((peer, link.received()));
+            if (is_metered || *role == Role::Leaf) && !is_worth_a_dial {
+                return Ok(link.clone());
+            }
+        }
         let (_, way) = self.ask(|reply| Command::Way(peer, reply)).await.ok_or(HelloError::Busy)?;
         let mut direct = self.direct(peer, std::future::ready(Some(way)));
+        if is_metered && control.is_none() {
+            let circuit = self.fallback(peer).map(|link| link.ok_or(HelloError::NotReached)).boxed();
+            return self.hedged(circuit, FALLBACK_AFTER, direct).await.inspect(|link| self.links.insert(link));
+        }
         let mut fallback = self.fallback(peer).boxed();
         let after_head_start = async {
             self.clock.sleep(FALLBACK_AFTER).await;
@@ -203,9 +238,25 @@ impl MeshMember {
     /// Returns the peer's control link, or else a circuit. A peer behind a NAT may have dialled this site, and its
     /// control link carries exchanges too.
     async fn fallback(&self, peer: NodeKey) -> Option<Link> {
-        match self.ask(|reply| Command::Way(peer, reply)).await? {
-            (Some(control), _) => Some(control),
-            (None, way) => granted(self.nat.dial_relayed(peer, way.through).await?).ok(),
+        let way = match self.ask(|reply| Command::Way(peer, reply)).await? {
+            (Some(control), _) => return Some(control),
+            (None, way) => way,
+        };
+        let linked = |met: Option<AdmittedPeer>| granted(met.ok_or(HelloError::NotReached)?);
+        let relayed = self.nat.dial_relayed(peer, way.through).map(linked).boxed();
+        self.hedged(relayed, ROUTE_AFTER, self.nat.dial_routed(peer).map(linked).boxed()).await.ok()
+    }
+
+    /// Returns the link of either attempt. The second starts once the first has failed or has used its head start.
+    async fn hedged<'a>(
+        &self,
+        mut first: Attempt<'a>,
+        head_start: Duration,
+        second: Attempt<'a>,
+    ) -> Result<Link, HelloError> {
+        tokio::select! {
+            outcome = &mut first => if outcome.is_ok() { outcome } else { second.await },
+            () = self.clock.sleep(head_start) => select_ok([first, second]).await.map(|(link, _)| link),
         }
     }
 
@@ -226,6 +277,9 @@ impl MeshMember {
 
     /// Evicts an unresponsive link from the cache, so that the next caller gets a new one. Current users may continue.
     pub fn doubt(&self, link: &Link) {
+        if link.lane() == Lane::Control {
+            *self.links.silent() = Some((link.peer(), link.received()));
+        }
         self.links.lock().retain(|_, cached| !cached.link.is(link));
     }
 }

@@ -14,7 +14,7 @@ use crate::tree::GROUP;
 
 const PIECE: u64 = GROUP as u64;
 
-/// Blobs up to this size are requested at once, and never striped or referred.
+/// Blobs up to this size are requested at once, and never striped. Only a thin source refers them.
 pub const SMALL_BLOB: u64 = 1 << 20;
 
 /// The bytes in flight from a source before its rate is known.
@@ -219,6 +219,14 @@ impl RangeScheduler {
         now.saturating_sub(self.advanced)
     }
 
+    /// Notes that the transfer has been waiting for its turn, which is no fault of its sources.
+    pub fn queued(&mut self, now: Duration) {
+        if !self.awaits_data() {
+            self.advanced = now;
+            self.sources.values_mut().for_each(|source| source.last_piece = now);
+        }
+    }
+
     /// Whether another source would be worth a dial: the present ones need over a second for the rest.
     #[must_use]
     pub fn wants_sources(&self) -> bool {
@@ -293,7 +301,7 @@ impl RangeScheduler {
         let parent = self.parent.filter(|parent| *parent != source);
         self.pending
             .insert(self.next_id, Pending { source, sent: now, parent, has_data: false, is_poll: range.is_empty() });
-        let (progress, insists) = (self.prefix(), now < self.insists_until);
+        let (progress, insists) = (self.prefix().min(range.start), now < self.insists_until);
         let state =
             ReceiverState { progress, parent, lost_parent: self.lost_parent.filter(|_| parent.is_none()), insists };
         if let Some(source) = self.sources.get_mut(&source) {
@@ -501,6 +509,15 @@ mod tests {
         scheduler.answered(poll.id, u64::MAX, now);
         scheduler.ended(poll.id, RangeEnd::Served, now);
         assert!(scheduler.request(u64::MAX, now).unwrap().state.insists);
+    }
+
+    #[test]
+    fn a_request_reports_neither_itself_as_progress_nor_a_queue_as_a_stall() {
+        let (mut scheduler, later) = (RangeScheduler::new(0..64 << 20, Duration::ZERO), 10 * STARVED);
+        scheduler.add_source(SITES[0], Duration::ZERO);
+        scheduler.queued(later);
+        scheduler.tick(later);
+        assert_eq!(scheduler.request(u64::MAX, later).unwrap().state, ReceiverState::default());
     }
 
     #[test]

@@ -4,6 +4,9 @@
 //! each blob as fill that capacity. The others are referred to receivers that have no follower yet, so equal links form
 //! one chain and a fast upload forms many. A receiver that gets less than a slot's rate is given further sources, or
 //! takes the slot of one with a much slower upload. So fast uploads move to the front.
+//!
+//! An origin whose upload is filled by one receiver of each blob sends no byte twice: it also refers requests for small
+//! blobs and for last ranges, and keeps a free slot from a receiver that is behind another.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,6 +16,7 @@ use crate::Digest;
 use crate::identity::NodeKey;
 use crate::record::ScopeId;
 use crate::rng::SeededRandom;
+use crate::tree::GROUP;
 
 /// Most slots of one blob, and the factor by which their number changes at most in one step.
 const MAX_SLOTS: usize = 64;
@@ -28,6 +32,9 @@ const PERIOD: Duration = Duration::from_millis(400);
 /// The share of the capacity from which the upload counts as full, and its upper bound while referred receivers are slow.
 const FULL: f64 = 0.8;
 const BRIMFUL: f64 = 0.97;
+
+/// The same share for an origin's single slot. A second one would halve the rate of the first, and send all bytes twice.
+const FULL_ALONE: f64 = 0.55;
 
 /// Full periods after which fewer slots are tried. The number doubles whenever slots have to be added.
 const SHRINK_AFTER: u32 = 2;
@@ -91,6 +98,8 @@ pub struct SlotRequest {
 #[derive(Debug, Default)]
 struct Receiver {
     progress: u64,
+    /// The offset up to which this sender has served it, at least.
+    granted: u64,
     seen: Duration,
     /// The time of its first request, or of the last one that was served.
     served: Duration,
@@ -121,6 +130,12 @@ impl Swarm {
     fn descends_from(&self, site: NodeKey, ancestor: NodeKey) -> bool {
         let line = std::iter::successors(Some(site), |site| self.receivers.get(site)?.parent);
         line.take(self.receivers.len() + 1).any(|site| site == ancestor)
+    }
+
+    /// Whether another receiver was served further than this one, and can pass that on.
+    fn is_ahead_of(&self, receiver: &Receiver, now: Duration) -> bool {
+        let reached = receiver.granted.max(receiver.progress);
+        self.receivers.values().any(|it| it.granted > reached && it.upload > 0 && now >= it.blocked_until)
     }
 
     /// The receiver with the fewest followers, and nearest to this sender, among those that are about as far as `peer`.
@@ -200,6 +215,10 @@ pub struct UploadSlots {
     capacity: f64,
     measured: Duration,
     period: Period,
+    /// The rate of the last periods, smoothed.
+    rate: f64,
+    /// Whether a blob was requested while it arrived here.
+    forwards: bool,
     /// Consecutive periods in which the upload was full, and in which it was not although receivers were referred.
     full_periods: u32,
     idle_periods: u32,
@@ -229,6 +248,8 @@ impl UploadSlots {
             capacity: 0.0,
             measured: Duration::ZERO,
             period: Period::default(),
+            rate: 0.0,
+            forwards: false,
             full_periods: 0,
             idle_periods: 0,
             is_descending: false,
@@ -265,10 +286,12 @@ impl UploadSlots {
         let is_tracked = self.swarms.get(&blob).is_some_and(|swarm| swarm.receivers.contains_key(&peer));
         let has_room =
             self.receivers < MAX_RECEIVERS && (self.swarms.len() < MAX_BLOBS || self.swarms.contains_key(&blob));
-        if request.size <= SMALL_BLOB || !(is_tracked || has_room) {
+        if request.size <= GROUP as u64 || !(is_tracked || has_room) {
             return None;
         }
+        self.forwards |= request.available < u64::MAX;
         self.measure(now, sent);
+        let is_thin = self.is_thin_origin();
         // Only a backlog shows the capacity: without one, a receiver is as fast as the blob arrives here.
         let has_backlog = request.available > progress + LAG;
         let limit = self.limit.unwrap_or(if has_backlog { MAX_SLOTS } else { 1 });
@@ -282,6 +305,9 @@ impl UploadSlots {
         if receiver.parent.is_some() && elapsed >= FIRST_RETRY {
             let expected = self.capacity / limit as f64 * elapsed.as_secs_f64();
             let missed = FULL - progress.saturating_sub(receiver.progress) as f64 / expected.max(1.0);
+            // Several blobs share a thin upload, so a receiver that keeps up with the slot is not slow at any rate.
+            let is_near = |site| swarm.receivers.get(site).is_some_and(|it| it.progress <= progress + LAG / 2);
+            let missed = if is_thin && swarm.slots.keys().any(is_near) { missed.min(0.0) } else { missed };
             receiver.arrears = (receiver.arrears + missed * elapsed.as_secs_f64()).clamp(0.0, 2.0 * ARREARS);
             receiver.slow_polls = if missed > 0.0 && receiver.arrears > ARREARS { receiver.slow_polls + 1 } else { 0 };
         }
@@ -295,11 +321,17 @@ impl UploadSlots {
         let has_slot = swarm.slots.remove(&peer).is_some_and(|(_, insisted)| !insisted);
         // Receivers that insist get extra slots and displace nobody.
         let taken = swarm.slots.values().filter(|(_, insisted)| !(has_slot && *insisted)).count();
-        let is_full = taken >= limit && !insists && !request.is_last;
+        let is_fed = receiver.parent.is_some() && receiver.slow_polls < SLOW_POLLS;
+        let is_repeat =
+            is_thin && (self.rate >= FULL_ALONE * self.capacity || is_fed) && swarm.is_ahead_of(&receiver, now);
+        let is_short = request.is_last || request.size <= SMALL_BLOB;
+        let is_full = (taken >= limit && !is_short || is_repeat) && !insists;
         let is_full = is_full && (has_slot || !swarm.displace(&receiver, request.length > 0));
         let referral = is_full.then(|| swarm.refer(peer, &mut receiver, now, &mut self.random)).flatten();
         if referral.is_none() && request.length > 0 {
             (receiver.parent, receiver.depth, receiver.served, receiver.slow_polls) = (None, 1, now, 0);
+            receiver.granted =
+                if request.is_last { request.size } else { receiver.granted.max(progress + request.length) };
             swarm.slots.extend((!request.is_last).then_some((peer, (now, insists && taken >= limit))));
             self.period.longest_round_trip = self.period.longest_round_trip.max(request.round_trip);
             self.period.has_backlog |= has_backlog;
@@ -311,6 +343,11 @@ impl UploadSlots {
         self.period.most_slots = self.period.most_slots.max(swarm.slots.len());
         swarm.receivers.insert(peer, receiver);
         referral
+    }
+
+    /// Whether this site saves its upload for new bytes. One that forwards does not: a large swarm needs all of its upload.
+    fn is_thin_origin(&self) -> bool {
+        self.limit == Some(1) && !self.forwards
     }
 
     fn sweep(&mut self, now: Duration) {
@@ -326,6 +363,7 @@ impl UploadSlots {
         self.receivers = self.swarms.values().map(|swarm| swarm.receivers.len()).sum();
         if self.swarms.is_empty() || now > self.measured + CAPACITY_LASTS {
             (self.limit, self.capacity, self.measured, self.backlog_periods) = (None, 0.0, now, 0);
+            self.forwards = false;
         }
     }
 
@@ -340,10 +378,12 @@ impl UploadSlots {
         }
         let sent = sent();
         let ended = std::mem::replace(&mut self.period, Period { start: now, sent_before: sent, ..Period::default() });
+        let rate = sent.saturating_sub(ended.sent_before) as f64 / elapsed.as_secs_f64();
         if elapsed > length + SLOT_LASTS {
+            self.rate = rate;
             return;
         }
-        let rate = sent.saturating_sub(ended.sent_before) as f64 / elapsed.as_secs_f64();
+        self.rate = self.rate.midpoint(rate);
         let has_levelled = rate * FULL < self.capacity;
         self.capacity = self.capacity.max(rate);
         if self.backlog_periods < BACKLOG_PERIODS {
@@ -351,7 +391,7 @@ impl UploadSlots {
         }
         // While referred receivers are slow, a fifth of a slot is worth another.
         let slots = self.limit.filter(|_| self.slow_referred.is_some_and(|at| now < at + LONGEST_RETRY)).unwrap_or(1);
-        let full = (1.0 - (1.0 - FULL) / slots as f64).min(BRIMFUL);
+        let full = if self.is_thin_origin() { FULL_ALONE } else { (1.0 - (1.0 - FULL) / slots as f64).min(BRIMFUL) };
         match self.limit {
             None if has_levelled && ended.most_slots > 1 => {
                 (self.limit, self.is_descending) = (Some(ended.most_slots.div_ceil(MAX_STEP)), true);

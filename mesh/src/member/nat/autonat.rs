@@ -14,6 +14,7 @@ use libp2p::Multiaddr;
 use libp2p::autonat::v1::{Behaviour, Config, Event, OutboundProbeError, OutboundProbeEvent, ResponseError};
 use libp2p::swarm::SwarmEvent;
 use protocol::identity::NodeKey;
+use protocol::overlay::Role;
 
 use super::transport::{Connections, FOREVER, multiaddr, no_address, outbound, peer_address, peer_id};
 use super::{Nat, NatRequest, REQUEST_TIME};
@@ -158,7 +159,11 @@ impl MeshMember {
     /// addresses are asked only if there is no other. Takes a few seconds.
     pub async fn reachability(&self) -> Reachability {
         let nat = &*self.nat;
-        let mut neighbours = nat.way(nat.me).await.map(|(_, way)| way.through).unwrap_or_default();
+        // A dial-back costs a metered site too much, so leaves are asked only if there is nobody else.
+        let (leaves, others): (Vec<_>, Vec<_>) =
+            self.neighbours().await.into_values().partition(|(_, role)| *role == Role::Leaf);
+        let asked = if others.is_empty() { leaves } else { others };
+        let mut neighbours: Vec<Link> = asked.into_iter().map(|(link, _)| link).collect();
         let is_outside = |link: &Link| link.remote().is_some_and(|at| !is_private(at.ip()));
         if neighbours.iter().any(is_outside) {
             neighbours.retain(is_outside);

@@ -1,16 +1,20 @@
-//! NAT traversal by libp2p: circuit relay, reachability tests (AutoNAT) and port mapping (UPnP).
+//! NAT traversal by libp2p: circuit relay, reachability tests (AutoNAT) and port mapping (UPnP). Sites without a
+//! common neighbour search for a `route`, and open a `chain` along it.
 //!
 //! libp2p has no socket and no handshake here: its streams are streams of control links, so only admitted sites reach it.
 //! All of it runs on demand, and an idle mesh sends nothing for it.
 
 mod autonat;
+mod chain;
 mod relay;
+mod route;
 mod stream;
 #[cfg(test)]
 mod tests;
 mod transport;
 mod upnp;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -20,7 +24,7 @@ use protocol::io::Clock;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::reach::Way;
-use super::{Command, Event, Network};
+use super::{Command, Event, Neighbours, Network};
 use crate::link::{Exchange, Link};
 use crate::ports::{RecordStore, Services};
 use crate::rate_limit::{Bucket, RateLimit};
@@ -30,13 +34,16 @@ pub use autonat::Reachability;
 pub use upnp::PortMapping;
 
 /// The maximum number of concurrent requests served for one neighbour.
-const MAX_SERVED: usize = 16;
+const MAX_SERVED: usize = 64;
 
 /// The time limit of a request, for both sides.
 const REQUEST_TIME: Duration = Duration::from_secs(8);
 
 /// The rate of dial-backs for one neighbour.
 const DIAL_BACKS: RateLimit = RateLimit { per_second: 1, burst: 32 };
+
+/// The rate of searches for a route and of new chains for one neighbour, which may be a hub of many leaves.
+const ROUTES: RateLimit = RateLimit { per_second: 32, burst: 1024 };
 
 /// The streams that a neighbour may open, by their heads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +58,10 @@ pub(super) enum NatRequest {
     Stop,
     /// A libp2p stream that asks for a dial-back.
     Autonat,
+    /// A search for a chain of relays to a site.
+    Route,
+    /// A circuit along such a chain.
+    Chain,
 }
 
 impl NatRequest {
@@ -61,11 +72,15 @@ impl NatRequest {
             Self::Hop => b"libp2p/hop/1",
             Self::Stop => b"libp2p/stop/1",
             Self::Autonat => b"libp2p/autonat/1",
+            Self::Route => b"route/1",
+            Self::Chain => b"chain/1",
         }
     }
 
     pub(super) fn of(head: &[u8]) -> Option<Self> {
-        [Self::Relay, Self::Reserve, Self::Hop, Self::Stop, Self::Autonat].into_iter().find(|one| one.head() == head)
+        [Self::Relay, Self::Reserve, Self::Hop, Self::Stop, Self::Autonat, Self::Route, Self::Chain]
+            .into_iter()
+            .find(|one| one.head() == head)
     }
 }
 
@@ -73,13 +88,16 @@ impl NatRequest {
 pub(super) struct Nat {
     me: NodeKey,
     network: Arc<dyn Network>,
-    store: Arc<dyn RecordStore>,
+    pub(super) store: Arc<dyn RecordStore>,
     /// Weak, since it holds the node, which holds the member.
     services: Weak<dyn Services>,
     clock: Arc<dyn Clock>,
     tasks: Tasks,
     events: mpsc::Sender<Event>,
     relay: relay::Relay,
+    chains: chain::Chains,
+    /// The sites to which no route was found, with the end of the back-off.
+    unrouted: Mutex<BTreeMap<NodeKey, Duration>>,
     mapping: Mutex<PortMapping>,
 }
 
@@ -102,6 +120,8 @@ impl Nat {
             tasks: tasks.clone(),
             events: events.clone(),
             relay: relay::Relay::start(me, network, store, tasks),
+            chains: chain::Chains::default(),
+            unrouted: Mutex::default(),
             mapping: Mutex::new(PortMapping::Off),
         })
     }
@@ -110,6 +130,12 @@ impl Nat {
     async fn way(&self, site: NodeKey) -> Option<(Option<Link>, Way)> {
         let (reply, answer) = oneshot::channel();
         self.events.send(Event::Command(Command::Way(site, reply))).await.ok()?;
+        answer.await.ok()
+    }
+
+    async fn neighbours(&self) -> Option<Neighbours> {
+        let (reply, answer) = oneshot::channel();
+        self.events.send(Event::Command(Command::Neighbours(reply))).await.ok()?;
         answer.await.ok()
     }
 
@@ -133,13 +159,14 @@ pub(super) struct NatServer {
     link: Link,
     served: Arc<Semaphore>,
     dial_backs: Bucket,
+    routes: Bucket,
     reserved: Arc<relay::LastReservation>,
 }
 
 impl NatServer {
     pub(super) fn new(nat: Arc<Nat>, link: Link) -> Self {
-        let dial_backs = Bucket::new(DIAL_BACKS, nat.clock.monotonic());
-        Self { nat, link, served: Arc::new(Semaphore::new(MAX_SERVED)), dial_backs, reserved: Arc::default() }
+        let [dial_backs, routes] = [DIAL_BACKS, ROUTES].map(|limit| Bucket::new(limit, nat.clock.monotonic()));
+        Self { nat, link, served: Arc::new(Semaphore::new(MAX_SERVED)), dial_backs, routes, reserved: Arc::default() }
     }
 
     pub(super) fn answer(&mut self, request: NatRequest, exchange: Exchange) {
@@ -152,6 +179,11 @@ impl NatServer {
                 let reserved = Arc::clone(&self.reserved);
                 self.spawn(async move { nat.reserve(&link, &reserved, exchange).await });
             }
+            NatRequest::Route | NatRequest::Chain if self.routes.take(nat.clock.monotonic()).is_err() => {}
+            NatRequest::Route => self.spawn(async move { nat.find_route(exchange).await }),
+            NatRequest::Chain => self.nat.tasks.spawn("chain of relays", async move {
+                nat.serve_chain(&link, exchange).await;
+            }),
             NatRequest::Autonat => {
                 if self.dial_backs.take(nat.clock.monotonic()).is_ok() {
                     self.spawn(nat.serve_autonat(link, exchange));

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::future::poll_fn;
 use std::num::NonZeroU32;
 use std::pin::Pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -26,14 +27,14 @@ use tokio::sync::oneshot;
 
 use super::transport::{Connections, FOREVER, no_address, peer_address, peer_id};
 use super::{Nat, NatRequest, REQUEST_TIME, lock};
-use crate::endpoint::PeerAddress;
+use crate::endpoint::{Circuit, PeerAddress};
 use crate::hello::AdmittedPeer;
 use crate::link::{Exchange, Link, Send};
 use crate::member::{MeshMember, Network};
 use crate::ports::RecordStore;
 use crate::tasks::Tasks;
 
-/// The maximum number of circuits through this site.
+/// The maximum number of circuits through this site. Further ones are chains, which need less memory.
 pub(super) const MAX_CIRCUITS: usize = 32;
 
 /// The maximum number of circuits through this site that begin or end at one neighbour.
@@ -44,6 +45,9 @@ const CIRCUIT_BURST: NonZeroU32 = NonZeroU32::new(64).unwrap();
 
 /// The maximum number of reservations: one for each link that an endpoint accepts.
 const MAX_RESERVATIONS: usize = 1024;
+
+/// Bytes in flight on a circuit.
+const WINDOW: u32 = 1536 * 1024;
 
 const YES: Bytes = Bytes::from_static(&[1]);
 
@@ -66,7 +70,7 @@ pub(super) struct Client {
 }
 
 /// A metered site relays nothing.
-fn may_relay(store: &dyn RecordStore) -> bool {
+pub(super) fn may_relay(store: &dyn RecordStore) -> bool {
     let roster = store.roster();
     roster.place(&roster.me()).is_some_and(|place| !place.is_metered)
 }
@@ -147,7 +151,7 @@ impl Client {
                     if let (Ok(circuit), Some(PeerAddress::Quic(relay)), Some(endpoint)) =
                         (upgrade.into_inner(), peer_address(&local_addr), network.endpoint())
                     {
-                        endpoint.accept_circuit(relay, circuit);
+                        endpoint.accept_circuit(relay, Circuit { stream: Box::new(circuit), window: WINDOW });
                     }
                 }
                 TransportEvent::AddressExpired { .. } | TransportEvent::ListenerError { .. } => {}
@@ -206,6 +210,7 @@ impl Nat {
             let Some(circuit) = self.within(REQUEST_TIME, self.relay.client.open(&relay, target)).await else {
                 continue;
             };
+            let circuit = Circuit { stream: Box::new(circuit), window: WINDOW };
             match Box::pin(endpoint.dial_circuit(target, circuit)).await {
                 Ok(met) => return Some(met),
                 Err(why) => tracing::debug!(?target, relay = ?relay.peer(), %why, "a circuit led to no link"),
@@ -248,6 +253,6 @@ impl MeshMember {
     /// Bytes that this site has sent as a relay for others since it started.
     #[must_use]
     pub fn relayed_bytes(&self) -> u64 {
-        self.nat.relay.server.written()
+        self.nat.relay.server.written() + self.nat.chains.written.load(Ordering::Relaxed)
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use crate::link::{Recv, Send, StreamError};
 
 /// The maximum size of a written frame in bytes.
-const MAX_WRITE: usize = 64 * 1024;
+pub(super) const MAX_WRITE: usize = 64 * 1024;
 
 /// The counters that the streams of one connection share.
 #[derive(Clone, Debug, Default)]

@@ -20,7 +20,7 @@ use crate::endpoint::{Arrival, Endpoint, EndpointConfig, PeerAddress};
 use crate::exchange::BlobServer;
 use crate::hello::HelloError;
 use crate::link::{CloseCode, Lane, LinkEnd, LinkTransport};
-use crate::member::links::{FALLBACK_AFTER, REDIAL_EVERY};
+use crate::member::links::{FALLBACK_AFTER, LINK_STAYS, REDIAL_EVERY};
 use crate::member::scenario_tests::Bare;
 use crate::member::{Dial, MemberParts, MeshMember};
 use crate::ports::{IntakeOutcome, PeerTerms, PortFuture, RecordInfo, SavedPeers, Services};
@@ -141,17 +141,20 @@ impl Services for Node {
     }
 }
 
-/// An endpoint whose dials reach only the hub.
+/// An endpoint whose dials reach only its hub.
 #[derive(Debug)]
 struct Hidden {
     endpoint: Endpoint,
+    hub: NodeKey,
+    blob_dials: AtomicUsize,
     /// Lets blob dials through to the other sites.
     is_open: AtomicBool,
 }
 
 impl Network for Hidden {
     fn dial(&self, peer: NodeKey, addresses: Vec<PeerAddress>, lane: Lane) -> Dial<'_> {
-        let passes = peer == key(0) || (lane == Lane::Blob && self.is_open.load(Ordering::Relaxed));
+        self.blob_dials.fetch_add((lane == Lane::Blob).into(), Ordering::Relaxed);
+        let passes = peer == self.hub || (lane == Lane::Blob && self.is_open.load(Ordering::Relaxed));
         if passes {
             return Network::dial(&self.endpoint, peer, addresses, lane);
         }
@@ -199,7 +202,7 @@ async fn eventually(holds: impl AsyncFn() -> bool) {
 }
 
 impl Site {
-    async fn start(site: usize, count: usize, hub: Option<PeerAddress>) -> Self {
+    async fn start(site: usize, count: usize, hub: Option<(NodeKey, PeerAddress)>) -> Self {
         let (number, mesh) = (site as u8 + 2, MeshOf::root(1));
         let clock = Arc::new(RealClock { start: tokio::time::Instant::now(), skipped: AtomicU64::new(0) });
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -208,7 +211,12 @@ impl Site {
         config.caps.strangers_per_address = 4 * MAX_CIRCUITS;
         let admission = Arc::new(TestAdmission::new(&mesh, number, &ManualClock::new()));
         let endpoint = Endpoint::open(config, &secret(number), admission, clock.clone(), &Fixed(number)).unwrap();
-        let network = Arc::new(Hidden { endpoint, is_open: AtomicBool::new(false) });
+        let network = Arc::new(Hidden {
+            endpoint,
+            hub: hub.map_or(key(0), |(hub, _)| hub),
+            blob_dials: AtomicUsize::new(0),
+            is_open: AtomicBool::new(false),
+        });
         let roster = Mutex::new(Arc::new(Sites(key(site), (0..count).map(|site| (key(site), false)).collect())));
         let node = Arc::new(Node {
             roster,
@@ -223,7 +231,7 @@ impl Site {
             store: node.clone(),
             services: node.clone(),
             giver: Arc::new(BlobServer::new(Arc::new(Bare), Arc::new(Bare))),
-            seeds: hub.map(|hub| (key(0), vec![hub])).into_iter().collect(),
+            seeds: hub.map(|(hub, address)| (hub, vec![address])).into_iter().collect(),
             beacon: None,
             clock: clock.clone(),
             entropy: Arc::new(Fixed(number)),
@@ -244,7 +252,7 @@ impl Site {
     }
 
     async fn hub(&self) -> Link {
-        self.member.connected(key(0)).await.unwrap()
+        self.member.connected(self.network.hub).await.unwrap()
     }
 
     fn change_roster(&self, change: impl FnOnce(&mut BTreeMap<NodeKey, bool>) -> Option<bool>) {
@@ -262,13 +270,19 @@ impl Site {
 
 /// A hub, and sites that are connected with it at the address that `by` picks.
 async fn star(count: usize, by: fn(&Site) -> PeerAddress) -> Vec<Site> {
+    tree(count, by, |_| 0).await
+}
+
+/// Sites that are each connected with the earlier one that `hub_of` names.
+async fn tree(count: usize, by: fn(&Site) -> PeerAddress, hub_of: fn(usize) -> usize) -> Vec<Site> {
     let mut sites = vec![Site::start(0, count, None).await];
     for site in 1..count {
-        sites.push(Site::start(site, count, Some(by(&sites[0]))).await);
+        sites.push(Site::start(site, count, Some((key(hub_of(site)), by(&sites[hub_of(site)])))).await);
     }
     for (number, site) in sites.iter().enumerate().skip(1) {
-        let (hub, site) = (&sites[0].member, &site.member);
-        eventually(async || hub.connected(key(number)).await.and(site.connected(key(0)).await).is_some()).await;
+        let (hub, member) = (&sites[hub_of(number)].member, &site.member);
+        eventually(async || hub.connected(key(number)).await.and(member.connected(site.network.hub).await).is_some())
+            .await;
     }
     sites
 }
@@ -321,6 +335,56 @@ async fn two_hidden_sites_exchange_bytes_through_a_circuit() {
 #[tokio::test]
 async fn a_circuit_also_runs_over_tcp_links() {
     bytes_pass_a_circuit(Site::tcp).await;
+}
+
+async fn bytes_pass_a_chain(by: fn(&Site) -> PeerAddress) {
+    let sites = tree(5, by, |site| site - 1).await;
+    for (from, to) in [(0, 4), (4, 0)] {
+        let before = sites[2].member.relayed_bytes();
+        let link = soon(sites[from].member.nat.dial_routed(key(to))).await.unwrap().link;
+        assert_eq!((link.path(), link.peer()), (LinkTransport::Relay, key(to)));
+        echo(&link, 8).await;
+        assert!(sites[2].member.relayed_bytes() - before > 2 * 8 * FRAME as u64);
+    }
+    let served: Vec<_> = sites.iter().map(|site| site.node.served.load(Ordering::Relaxed)).collect();
+    assert_eq!(served, [1, 0, 0, 0, 1]);
+    eventually(async || sites.iter().all(|site| lock(&site.member.nat.chains.open).is_empty())).await;
+}
+
+#[tokio::test]
+async fn a_chain_passes_three_relays_and_ends_with_its_link() {
+    tokio::join!(bytes_pass_a_chain(Site::quic), bytes_pass_a_chain(Site::tcp));
+}
+
+#[tokio::test]
+async fn a_chain_is_refused_if_it_is_too_long_or_passes_a_metered_site() {
+    let sites = tree(route::MAX_RELAYS + 3, Site::quic, |site| site - 1).await;
+    let (first, last) = (&sites[0], route::MAX_RELAYS + 1);
+    let relay = first.member.connected(key(1)).await.unwrap();
+    for (target, metered, expected) in [(last, None, true), (last + 1, None, false), (3, Some(2), false)] {
+        metered.into_iter().for_each(|site: usize| sites[site].change_roster(|sites| sites.insert(key(site), true)));
+        assert_eq!(soon(first.member.nat.dial_routed(key(target))).await.is_some(), expected, "search for {target}");
+        // The same for a site that knows the route.
+        let circuit = first.member.nat.open_chain(&relay, &Vec::from_iter((2..=target).map(key))).await.unwrap();
+        assert_eq!(soon(first.network.endpoint.dial_circuit(key(target), circuit)).await.is_ok(), expected, "{target}");
+    }
+}
+
+#[tokio::test]
+async fn a_metered_site_neither_dials_nor_is_dialled_for_blobs_and_its_idle_circuits_close() {
+    let sites = tree(4, Site::quic, |site| site - 1).await;
+    sites.iter().for_each(|site| site.change_roster(|sites| sites.insert(key(3), true)));
+    for (from, to, lane) in [(2, 3, Lane::Control), (3, 2, Lane::Control), (1, 3, Lane::Blob), (3, 0, Lane::Blob)] {
+        let link = soon(sites[from].member.link(key(to))).await.unwrap();
+        echo(&link, 1).await;
+        assert_eq!((link.lane(), sites[from].network.blob_dials.load(Ordering::Relaxed)), (lane, 0), "{from} to {to}");
+    }
+    for site in [1, 3] {
+        sites[site].skip(LINK_STAYS);
+        // Any use of the cache sweeps it.
+        sites[site].member.doubt(&sites[site].hub().await);
+    }
+    eventually(async || sites[3].network.blob_links().is_empty()).await;
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base::cost::Mutex;
@@ -22,6 +23,7 @@ pub(super) struct Share {
     speed: Option<u64>,
     turns: WorkSlots,
     pace: Mutex<UpstreamThrottle>,
+    received: AtomicUsize,
 }
 
 /// A slot for fetching one blob, released on drop.
@@ -32,18 +34,31 @@ impl Share {
     fn new(most: Option<u32>, speed: Option<u64>) -> Self {
         let turns = most.map_or(usize::MAX, |most| (most as usize).max(1));
         let pace = Mutex::new(UpstreamThrottle::new(speed.unwrap_or_default(), Duration::from_secs(1)));
-        Self { most, speed, turns: WorkSlots::new(WorkLimits::for_pulls(turns, turns)), pace }
+        Self {
+            most,
+            speed,
+            turns: WorkSlots::new(WorkLimits::for_pulls(turns, turns)),
+            pace,
+            received: AtomicUsize::new(0),
+        }
     }
 
-    /// Waits for a slot to fetch a blob. Tenants are queued fairly, with a timeout.
+    /// Waits for a slot to fetch a blob. Tenants are queued fairly. The wait ends when the blobs ahead get no data.
     pub(super) async fn turn(&self, clock: &dyn Clock, tenant: Tenant) -> Result<Turn, SourceError> {
         let Some(most) = self.most else { return Ok(Turn(None)) };
+        let stalled = async {
+            let mut before = None;
+            while before.replace(self.received.load(Ordering::Relaxed)) != before {
+                clock.sleep(UpstreamTimeouts::QUEUE).await;
+            }
+        };
         tokio::select! {
             biased;
-            Ok(turn) = self.turns.take(tenant) => Ok(Turn(Some(turn))),
-            () = clock.sleep(UpstreamTimeouts::QUEUE) => Err(SourceError::Unreachable(format!(
-                "the project downloads at most {most} blobs at once (max_upstream_conn), and no slot became free \
-                 within {} s",
+            turn = self.turns.take(tenant) => {
+                turn.map(|turn| Turn(Some(turn))).map_err(|full| SourceError::Unreachable(full.to_string()))
+            }
+            () = stalled => Err(SourceError::Unreachable(format!(
+                "the project downloads at most {most} blobs at once (max_upstream_conn), and those got no data for {} s",
                 UpstreamTimeouts::QUEUE.as_secs()
             ))),
         }
@@ -51,6 +66,7 @@ impl Share {
 
     /// Counts received bytes, and returns the time to wait before the next.
     pub(crate) fn take(&self, now: Duration, bytes: usize) -> Duration {
+        self.received.fetch_add(bytes, Ordering::Relaxed);
         self.pace.lock().take(now, bytes as u64)
     }
 }
@@ -105,8 +121,13 @@ mod tests {
         assert!(third.is_ok() && fourth.is_ok());
         assert_eq!(*order.lock(), ["third", "fourth"]);
         let _third = share.turn(&clock, Tenant::Operator).await.unwrap();
-        let (late, ()) =
-            tokio::join!(share.turn(&clock, Tenant::Operator), async { clock.advance(UpstreamTimeouts::QUEUE) });
+        let mut waiting = std::pin::pin!(share.turn(&clock, Tenant::Operator));
+        for bytes in [1000, 1000, 0] {
+            assert!(waiting.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop())).is_pending());
+            share.take(Duration::ZERO, bytes);
+            clock.advance(UpstreamTimeouts::QUEUE);
+        }
+        let late = waiting.await;
         assert!(matches!(late, Err(SourceError::Unreachable(why)) if why.contains("max_upstream_conn")));
         drop(shares.of(hub, &ProxySettings::default()).turn(&clock, Tenant::Operator).await.unwrap());
     }

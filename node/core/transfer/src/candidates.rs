@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use mesh::member::{CandidateGround, MeshMember};
 use protocol::identity::NodeKey;
+use protocol::overlay::Role;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 
@@ -62,20 +63,27 @@ impl Transfers {
         };
         let consider = |peer: &NodeKey, reply| trail.consider(&self.0.parts.site.name_of(peer), basis(peer), reply);
         let mut candidates: Vec<NodeKey> = known.iter().map(|(peer, _)| *peer).collect();
-        if self.0.parts.clock.monotonic() < self.0.started + STARTING {
-            candidates.extend(
-                keepers
-                    .iter()
-                    .filter(|keeper| known.iter().all(|(known, _)| known != *keeper))
-                    .collect::<BTreeSet<_>>(),
-            );
+        let mut unknown: BTreeSet<NodeKey> = keepers.iter().copied().filter(|it| !candidates.contains(it)).collect();
+        if !unknown.is_empty() && self.0.parts.clock.monotonic() >= self.0.started + STARTING {
+            let distant = self.unseen(&scope).await.distant;
+            unknown.retain(|keeper| distant.contains(keeper));
         }
+        candidates.extend(keepers.iter().filter(|keeper| unknown.remove(*keeper)));
         // Hints name a few thousand images of each site at most, and none of which a site has only the manifest.
         let hinted = if wanted.image == Some(wanted.digest) { 1 } else { HINTED };
         put_forward(&mut candidates, hinted, keepers.clone());
         if let Some(pace) = pace {
             self.put_region_first(&mut candidates, pace.preferred());
         }
+        let neighbours = member.neighbours().await;
+        let is_leaf = neighbours.values().any(|(_, role)| *role == Role::Hub);
+        let hints = known.iter().filter(|(_, ground)| *ground == CandidateGround::Hint).map(|(peer, _)| peer);
+        let likely: BTreeSet<&NodeKey> = hints.chain(&keepers).collect();
+        candidates.sort_by_cached_key(|peer| {
+            let role = neighbours.get(peer).map(|(_, role)| *role);
+            // A leaf uses the links that it has. A hub has too many leaves to ask them without a reason.
+            (is_leaf && role.is_none(), !likely.contains(peer) && (role == Some(Role::Leaf) || self.is_metered(peer)))
+        });
         for peer in keepers.iter().filter(|peer| pushers.contains(peer) && !candidates.contains(peer)) {
             consider(peer, SourceReply::Away);
         }

@@ -133,8 +133,9 @@ impl Inner {
         // Replication has many small downloads at once, and must not use up the share of a project's pulls.
         let (tell, project) = (&progress.state, wanted.project.filter(|_| pace.borrow().is_none()));
         let tenant = sources.iter().find_map(|source| source.tenant()).or(project.map(Tenant::Project));
-        let slot = self.places(&wanted.basis).take(tenant.unwrap_or(Tenant::Operator)).await;
+        let slot = self.places(wanted).take(tenant.unwrap_or(Tenant::Operator)).await;
         let _slot = slot.map_err(|full| FetchError::Unreachable(full.to_string()))?;
+        progress.sharing.get().has_slot = true;
         if let Some(blob) = self.ended(wanted).await? {
             trail.forget();
             self.hand_round(wanted).await?;

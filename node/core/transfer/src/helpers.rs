@@ -10,6 +10,7 @@ use std::time::Duration;
 use mesh::exchange::{FetchOrder, MAX_HOPS, PeerBlobAnswer, PeerBlobRequest, SWARM_VERSION, Supply};
 use protocol::Digest;
 use protocol::identity::NodeKey;
+use protocol::overlay::Role;
 use protocol::roster::Roster as _;
 use protocol::transfer::uplink_rank;
 use protocol::tree::GROUP;
@@ -109,12 +110,14 @@ impl Peers {
     }
 
     /// Fetches through one of the sites that responded but lack the blob. Authorities go first, since most sites reach
-    /// them.
+    /// them, and leaves last.
     pub(super) async fn through_site_between(&self, search: &Search<'_>, lacking: &[NodeKey]) -> Option<Found> {
         let trust = self.fetch.0.parts.store.meta().trust();
         let is_fit = |site: &NodeKey| !self.fetch.is_metered(site) && self.may_ask(site, search.wanted);
         let mut sites: Vec<NodeKey> = lacking.iter().copied().filter(is_fit).collect();
-        sites.sort_by_key(|site| !is_authority(&trust, site));
+        let neighbours = self.member.neighbours().await;
+        let is_leaf = |site: &NodeKey| matches!(neighbours.get(site), Some((_, Role::Leaf)));
+        sites.sort_by_key(|site| (is_leaf(site), !is_authority(&trust, site)));
         let deadline = self.now() + SEARCHING / 2;
         for site in sites.into_iter().take(MAX_BETWEEN).take_while(|_| self.now() < deadline) {
             if let Ordered::Found(found) = self.order(search, site, SourceGround::Between).await {

@@ -41,6 +41,7 @@ mod tests;
 mod traffic;
 mod trail;
 mod transfers;
+mod turns;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,17 +71,17 @@ pub use traffic::{TrafficCount, TrafficDirection, TrafficLink};
 pub use trail::{SourceGround, SourceReply, TransferRecord, TransferSubject};
 pub use transfers::{MAX_TRANSFERS, TransferTrail};
 
-/// The limit on concurrent downloads. It applies separately to other sites and to upstream registries, so that neither
-/// kind blocks the other. Each download takes about a MiB of memory; further ones wait.
+/// The limit on concurrent downloads. It applies separately to layers of other sites, to their small blobs and to upstream
+/// registries, so that no kind blocks another. Each download takes up to about a MiB of memory; further ones wait.
 const DOWNLOADS: WorkLimits = WorkLimits::for_pulls(128, 96);
 
-/// A reader's timeout for the first response of any site. The download continues without the reader.
+/// A reader's timeout for the first response of any site, not counting the queue. The download continues without the reader.
 const BEGINS: Duration = Duration::from_secs(30);
 
-/// The same for upstream registries, which limit concurrent requests. It is longer than any wait in their queues.
+/// The same for upstream registries, which limit concurrent requests.
 const BEGINS_OUTSIDE: Duration = Duration::from_secs(150);
 
-/// The time after which a reader of an upstream blob of known length is returned, even if no data has arrived.
+/// The time after which a reader of a queued or an upstream blob of known length is returned without any data.
 const EARLY: Duration = Duration::from_secs(4);
 
 /// The reason that a fetch failed.
@@ -151,13 +152,14 @@ struct Inner {
     parts: OpenTransfers,
     downloads: Mutex<BTreeMap<Key, Running>>,
     places: WorkSlots,
+    places_small: WorkSlots,
     places_outside: WorkSlots,
     /// Turns to parse a large manifest, by project.
     parsing: WorkSlots,
     manifests: manifests::ManifestDownloads,
     page_slots: Arc<Semaphore>,
     suspects: suspects::Suspects,
-    link_shares: search::LinkShares,
+    queues: turns::SourceQueues,
     /// The sites that are fetching a blob for this one.
     helpers: Mutex<BTreeSet<(Digest, NodeKey)>>,
     part_slots: Arc<Semaphore>,
@@ -201,12 +203,13 @@ impl Transfers {
             parts,
             downloads: Mutex::default(),
             places: WorkSlots::new(DOWNLOADS),
+            places_small: WorkSlots::new(DOWNLOADS),
             places_outside: WorkSlots::new(DOWNLOADS),
             parsing: WorkSlots::new(WorkLimits::for_pulls(2, 1)),
             manifests: manifests::ManifestDownloads::default(),
             page_slots: Arc::new(Semaphore::new(pages::AT_ONCE)),
             suspects: suspects::Suspects::default(),
-            link_shares: search::LinkShares::default(),
+            queues: turns::SourceQueues::default(),
             helpers: Mutex::default(),
             deltas: deltas::Deltas::default(),
             part_slots: Arc::new(Semaphore::new(read_ahead::AT_ONCE)),
@@ -249,17 +252,25 @@ impl Transfers {
             FetchBasis::Project(_) | FetchBasis::Repository(..) => BEGINS,
             FetchBasis::Upstream(_) => BEGINS_OUTSIDE,
         };
-        // Another site soon reports whether it has the blob, and then an error is more useful than a truncated body.
-        let size = wanted.size.filter(|_| matches!(wanted.basis, FetchBasis::Upstream(_)));
+        let (size, is_upstream) = (wanted.size, matches!(wanted.basis, FetchBasis::Upstream(_)));
         let clock = &self.0.parts.clock;
         let download = self.join(wanted, sources.clone(), watch::Sender::new(None));
-        let (early, late) = (clock.sleep(EARLY), clock.sleep(begins));
-        let reader = tokio::select! {
-            biased;
-            reader = DownloadReader::begin(download.clone()) => reader?,
-            // Clients wait much longer for the body than for the response headers.
-            () = early, if size.is_some() => DownloadReader::early(download, size.unwrap_or_default()),
-            () = late => return Err(FetchError::Unreachable(format!("no data arrived within {} s", begins.as_secs()))),
+        let mut left = begins;
+        let reader = loop {
+            tokio::select! {
+                biased;
+                reader = DownloadReader::begin(download.clone()) => break reader?,
+                () = clock.sleep(EARLY.min(left)) => {}
+            }
+            // Clients wait much longer for the body than for the response headers. But another site that is being asked
+            // soon reports whether it has the blob, and then an error is more useful than a truncated body.
+            let is_queued = !download.sharing.get().has_slot;
+            match size {
+                Some(size) if is_queued || is_upstream => break DownloadReader::early(download, size),
+                _ if is_queued => {}
+                _ if left > EARLY => left -= EARLY,
+                _ => return Err(FetchError::Unreachable(format!("no data arrived within {} s", begins.as_secs()))),
+            }
         };
         Ok(reader.with_sources(self, sources))
     }
@@ -283,8 +294,7 @@ impl Transfers {
             return Download { wanted, ..running.download.clone() };
         }
         let (tell, state) = watch::channel(download::State::Waiting);
-        let is_large_from_site = !matches!(wanted.basis, FetchBasis::Upstream(_))
-            && wanted.size.is_none_or(|size| size > protocol::tree::GROUP as u64);
+        let is_large_from_site = !matches!(wanted.basis, FetchBasis::Upstream(_)) && !wanted.is_small();
         let (paces, sharing) = (pace.subscribe(), Arc::default());
         let download = Download { state, wanted: Arc::clone(&wanted), sharing: Arc::clone(&sharing) };
         downloads.insert(
@@ -332,10 +342,11 @@ impl Transfers {
 }
 
 impl Inner {
-    const fn places(&self, basis: &FetchBasis) -> &WorkSlots {
-        match basis {
-            FetchBasis::Project(_) | FetchBasis::Repository(..) => &self.places,
+    fn places(&self, wanted: &WantedContent) -> &WorkSlots {
+        match wanted.basis {
             FetchBasis::Upstream(_) => &self.places_outside,
+            _ if wanted.is_small() => &self.places_small,
+            FetchBasis::Project(_) | FetchBasis::Repository(..) => &self.places,
         }
     }
 

@@ -9,7 +9,6 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use base::cost::Mutex;
-use base::workers::slots::WorkSlot;
 use mesh::exchange::{BlobOffer, PeerBlobRequest, PeerBlobStream, Supply, SwarmTerms};
 use mesh::link::Link;
 use mesh::member::MeshMember;
@@ -27,6 +26,7 @@ use crate::rate_limited::Throttle;
 use crate::request::PeerSource;
 use crate::source::{ContentSource, ContentStream, Proof, SourceError, SourceFuture, WantedContent};
 use crate::stripes::Stripes;
+use crate::turns::Turns;
 use crate::{FetchBasis, TrafficLink, TransferTrail, Transfers};
 
 /// The sites of a project. Cheap to clone.
@@ -102,7 +102,8 @@ pub(super) struct Found {
     pub(super) first: Option<FirstRange>,
     /// Sites that may have it too.
     pub(super) others: Vec<NodeKey>,
-    pub(super) place: Option<WorkSlot>,
+    /// The position in the queue of the site, if the search has taken one.
+    pub(super) turns: Option<Turns>,
     pub(super) helper: Option<AwaitedHelper>,
 }
 
@@ -114,7 +115,7 @@ pub(super) struct FirstRange {
 
 impl Found {
     pub(super) const fn new(source: Arc<PeerSource>, offer: BlobOffer) -> Self {
-        Self { source, offer, first: None, others: Vec::new(), place: None, helper: None }
+        Self { source, offer, first: None, others: Vec::new(), turns: None, helper: None }
     }
 }
 
@@ -176,7 +177,10 @@ impl Peers {
 
     /// The current terms for a request.
     pub(super) fn terms(&self, state: ReceiverState, is_part: bool) -> SwarmTerms {
-        let upload = if self.fetch.is_metered_here() { 0 } else { self.member.upload_rate() };
+        let is_metered = self.fetch.is_metered_here();
+        let upload = if is_metered { 0 } else { self.member.upload_rate() };
+        // A metered site dials no other receiver.
+        let state = ReceiverState { insists: state.insists || is_metered, ..state };
         SwarmTerms { supply: Supply::Stored, class: self.throttle.class(), state, upload, is_part }
     }
 

@@ -119,6 +119,8 @@ impl PeerSource {
                 self.member.doubt(link);
                 match self.dial().await {
                     _ if Some(link.received()) != received => {}
+                    // A leaf is not dialled, and gets the time that the dial would have taken.
+                    Ok(same) if same.is(link) && clock.monotonic() < heard.0 + patience + SILENCE => {}
                     Ok(same) if same.is(link) => {
                         return RequestError::Unreachable(format!("{} does not answer", self.name));
                     }

@@ -1,22 +1,16 @@
 //! The search for a site that has stored a blob: the likeliest is asked first, the next one soon after, and the first
 //! that has it wins. Content counts as absent only when every site that may hold the project has confirmed that.
-//!
-//! State: [`LinkShares`] owns the slots for each site.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::cost::Mutex;
-use base::workers::slots::{Tenant, WorkLimits, WorkSlot, WorkSlots};
-use mesh::exchange::{self, PeerBlobAnswer, PeerBlobRequest, Supply};
-use mesh::member::SitePresence;
+use mesh::exchange::{PeerBlobAnswer, PeerBlobRequest, Supply};
 use protocol::RepositoryName;
 use protocol::identity::NodeKey;
+use protocol::overlay::Role;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::transfer::SMALL_BLOB;
-use protocol::tree::GROUP;
 use site::some;
 use tokio::sync::mpsc;
 
@@ -31,50 +25,44 @@ pub(super) const HEDGE: Duration = Duration::from_millis(400);
 /// The same for a rate-limited download. Two sites that both respond would spend its budget twice.
 const PACED_HEDGE: Duration = Duration::from_secs(2);
 
-/// The same before a suspect is asked.
+/// The same before a suspect or a leaf is asked, and before a leaf asks beyond its hubs.
 pub(super) const DOUBT: Duration = Duration::from_secs(4);
 
 /// Longest wait for all of them.
 const ANSWERS: Duration = Duration::from_secs(20);
 
-/// A site serves a limited number of concurrent requests per link. One slot stays free for small content.
-const FROM_SITE: WorkLimits = WorkLimits::for_pulls(exchange::AT_ONCE - 1, exchange::AT_ONCE * 3 / 4);
-
-/// Each project's share of the downloads from one site.
-#[derive(Debug, Default)]
-pub(super) struct LinkShares(Mutex<BTreeMap<NodeKey, WorkSlots>>);
-
-impl LinkShares {
-    /// Acquires a slot. Small content needs none.
-    async fn take(&self, peer: NodeKey, project: ScopeId, size: Option<u64>) -> Result<Option<WorkSlot>, SourceError> {
-        if size.is_some_and(|size| size <= GROUP as u64) {
-            return Ok(None);
-        }
-        let places = {
-            let mut by_site = self.0.lock();
-            by_site.entry(peer).or_insert_with(|| WorkSlots::new(FROM_SITE)).clone()
-        };
-        places.take(Tenant::Project(project)).await.map(Some).map_err(|full| SourceError::Unreachable(full.to_string()))
-    }
-}
-
 /// The answer of one site.
 pub(super) type Answer = (NodeKey, Result<Found, SourceError>);
+
+/// The sites that may hold a project, and have neither a link nor a recent status here.
+#[derive(Default)]
+pub(super) struct Unseen {
+    offline: Vec<NodeKey>,
+    /// Those whose statuses never come here: they are in another region, or either site is metered.
+    pub(super) distant: Vec<NodeKey>,
+}
 
 impl Transfers {
     /// Whether a site that may hold this repository's images is known to be offline.
     pub async fn misses_a_site(&self, repository: &RepositoryName) -> bool {
         let Some(scope) = self.scope_of(repository) else { return false };
-        !self.away(&scope).await.is_empty()
+        !self.unseen(&scope).await.offline.is_empty()
     }
 
-    /// The sites that may hold a project and are offline.
-    async fn away(&self, scope: &ScopeId) -> Vec<NodeKey> {
-        let site = &self.0.parts.site;
-        let Some(member) = site.member() else { return Vec::new() };
-        let (sites, roster) = (member.picture().await.map(|it| it.sites).unwrap_or_default(), site.records().present());
-        let is_away = |seen: &&SitePresence| !seen.fresh && seen.link.is_none() && roster.may_hold(&seen.key, scope);
-        sites.iter().filter(is_away).map(|seen| seen.key).collect()
+    pub(super) async fn unseen(&self, scope: &ScopeId) -> Unseen {
+        let (site, mut unseen) = (&self.0.parts.site, Unseen::default());
+        let Some(member) = site.member() else { return unseen };
+        let Some(picture) = member.picture().await else { return unseen };
+        let roster = site.records().present();
+        for seen in picture.sites.iter().filter(|it| !it.fresh && it.link.is_none() && roster.may_hold(&it.key, scope))
+        {
+            let places = roster.place(&roster.me()).zip(roster.place(&seen.key));
+            let is_distant =
+                places.is_some_and(|(here, it)| here.region != it.region || here.is_metered || it.is_metered);
+            let is_offline = !is_distant || seen.is_lost || picture.alone.is_some();
+            if is_offline { &mut unseen.offline } else { &mut unseen.distant }.push(seen.key);
+        }
+        unseen
     }
 
     /// Asks a site for a blob. A site that has it under a different root than claimed sends it under its own: the
@@ -96,23 +84,23 @@ impl Transfers {
 
 impl Peers {
     /// Asks one site for a stored blob, for as long as anybody waits. `share` is the project whose share of the site is
-    /// used.
+    /// used. A download that has to wait for its turn asks without a range, so the search never waits for the queue.
     pub(super) fn ask_one(
         &self,
         site: NodeKey,
         share: Option<ScopeId>,
-        request: PeerBlobRequest,
+        mut request: PeerBlobRequest,
         tell: mpsc::Sender<Answer>,
     ) {
         let (fetch, source) = (self.fetch.clone(), self.source(site, Supply::Stored));
         self.fetch.0.parts.scope.spawn("request for a blob", async move {
             let asked = async {
                 source.connect().await?;
-                let slot = match share {
-                    Some(project) => fetch.0.link_shares.take(site, project, request.size).await?,
-                    None => None,
-                };
-                Ok(Found { place: slot, ..Box::pin(fetch.ask_for_offer(source, request)).await? })
+                let mut turns = share.map(|project| fetch.0.queues.join(site, project));
+                if turns.as_mut().is_some_and(|turns| !turns.is_due(fetch.0.parts.clock.monotonic())) {
+                    request.length = 0;
+                }
+                Ok(Found { turns, ..Box::pin(fetch.ask_for_offer(source, request)).await? })
             };
             tokio::select! {
                 answer = asked => drop(tell.send((site, answer)).await),
@@ -132,21 +120,33 @@ impl Peers {
         candidates.extend(former.into_iter().filter(|site| self.may_ask(site, wanted)));
         let (mut next, (tell, mut told)) = (candidates.iter().copied().peekable(), mpsc::channel(ASKED));
         let (mut waiting, mut failure, mut lacking, mut unreached) = (0_usize, None, Vec::new(), Vec::new());
-        let mut late = clock.sleep(ANSWERS);
+        let neighbours = self.member.neighbours().await;
+        let has_role = |site: &NodeKey, role| neighbours.get(site).is_some_and(|(_, known)| *known == role);
+        let is_leaf = candidates.iter().any(|site| has_role(site, Role::Hub));
+        // Rate-limited downloads are mostly idle, and a part must not wait for whole blobs: neither uses a share.
+        let share = (pace.is_none() && may_order && !wanted.is_small()).then_some(*project);
+        // The first sites of `lacking` have had their order.
+        let (mut late, mut ordered) = (clock.sleep(ANSWERS), 0);
         loop {
+            // A hub knows more holders than its leaf, and keeps a copy for its other leaves.
+            if is_leaf && may_order && ordered == 0 && next.peek().is_none_or(|site| !neighbours.contains_key(site)) {
+                ordered = lacking.len();
+                if let Some(found) = self.through_site_between(search, &lacking).await {
+                    return Ok(found);
+                }
+            }
             // Ask one more site in each round: after a negative response, or when the response is slow.
             if let Some(site) = next.next() {
                 waiting += 1;
                 trail.replied(&name(&site), SourceReply::Pending);
-                // Rate-limited downloads are mostly idle, and a part must not wait for whole blobs: neither uses a
-                // share.
-                self.ask_one(site, (pace.is_none() && may_order).then_some(*project), request.clone(), tell.clone());
+                self.ask_one(site, share, request.clone(), tell.clone());
             } else if waiting == 0 {
                 break;
             }
             // A suspect must not win the race against a sound site that is merely further away.
             let hedge = match next.peek() {
                 Some(site) if self.fetch.0.suspects.has(*site, wanted.digest, self.now()) => DOUBT,
+                Some(site) if has_role(site, Role::Leaf) || is_leaf && !neighbours.contains_key(site) => DOUBT,
                 Some(_) | None if pace.is_some() => PACED_HEDGE,
                 Some(_) | None => HEDGE,
             };
@@ -159,11 +159,15 @@ impl Peers {
                         Ok(found) => {
                             // An intermediate site keeps a copy for the next requester; a relay circuit does not.
                             if may_order && found.offer.size > SMALL_BLOB && found.source.is_relayed()
-                                && let Some(between) = self.through_site_between(search, &lacking).await
+                                && let Some(between) = self.through_site_between(search, &lacking[ordered..]).await
                             {
                                 return Ok(between);
                             }
                             let others = candidates.iter().copied().filter(|it| *it != site && !lacking.contains(it));
+                            // Further sources are not worth a request to each leaf, or a dial by one.
+                            let others = others.filter(|it| {
+                                !has_role(it, Role::Leaf) && (!is_leaf || neighbours.contains_key(it))
+                            });
                             return Ok(Found { others: others.collect(), ..found });
                         }
                         Err(SourceError::Absent(_)) => lacking.push(site),
@@ -182,10 +186,12 @@ impl Peers {
             }
         }
         // Sites that are known to be offline are not asked, and may have it.
-        let away = self.fetch.away(project).await;
+        let Unseen { offline: away, distant } = self.fetch.unseen(project).await;
+        // Another site may know a holder among the distant ones.
+        let may_be_distant = share.is_some() && distant.iter().any(|site| !candidates.contains(site));
         if may_order
-            && unreached.iter().any(|site| !away.contains(site))
-            && let Some(found) = self.through_site_between(search, &lacking).await
+            && (may_be_distant || unreached.iter().any(|site| !away.contains(site)))
+            && let Some(found) = self.through_site_between(search, &lacking[ordered..]).await
         {
             return Ok(found);
         }
@@ -208,26 +214,5 @@ impl Peers {
             Some(why) => SourceError::Unreachable(why),
             None => SourceError::Absent(format!("the mesh ({} sites asked)", candidates.len())),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn one_project_leaves_places_at_a_site_to_others() {
-        let (shares, site, busy) = (LinkShares::default(), NodeKey([1; 32]), ScopeId([1; 32]));
-        let mut running = Vec::new();
-        for _ in 0..exchange::AT_ONCE {
-            tokio::select! {
-                biased;
-                place = shares.take(site, busy, None) => running.push(place),
-                () = std::future::ready(()) => {}
-            }
-        }
-        assert_eq!(running.len(), FROM_SITE.slots_each);
-        assert!(shares.take(site, busy, Some(500)).await.is_ok());
-        assert!(shares.take(site, ScopeId([2; 32]), None).await.is_ok());
     }
 }

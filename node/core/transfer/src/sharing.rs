@@ -45,6 +45,8 @@ pub(super) struct Shared {
     pub(super) proven_from: u64,
     /// The time of the last request of a site.
     pub(super) asked: Option<Duration>,
+    /// Whether the download has left the queue.
+    pub(super) has_slot: bool,
     demand: Weak<DemandPace>,
 }
 

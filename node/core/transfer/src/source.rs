@@ -51,6 +51,13 @@ pub struct WantedContent {
     pub basis: FetchBasis,
 }
 
+impl WantedContent {
+    /// Whether it is a single piece, like most manifests and configurations. It then waits for no layer.
+    pub(crate) fn is_small(&self) -> bool {
+        self.size.is_some_and(|size| size <= protocol::tree::GROUP as u64)
+    }
+}
+
 /// The reason that a source did not deliver all of the content.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SourceError {

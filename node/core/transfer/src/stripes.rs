@@ -23,6 +23,7 @@ use crate::rate_limited::AllowedRange;
 use crate::request::{PeerSource, RequestError};
 use crate::search::Answer;
 use crate::source::{Pieces, Proof, SourceError, SourceFuture, WantedContent};
+use crate::turns::Turns;
 use crate::{FetchBasis, SourceGround, SourceReply, TrafficLink, TransferTrail};
 
 /// The interval between scheduler ticks.
@@ -62,6 +63,7 @@ struct Running {
     offer: Option<BlobOffer>,
     is_poll: bool,
     has_data: bool,
+    _turn: Option<Arc<WorkSlot>>,
     _cancel: oneshot::Sender<()>,
 }
 
@@ -103,21 +105,25 @@ pub(super) struct Stripes {
     paused: Option<SourceError>,
     last_error: Option<SourceError>,
     tick: Sleep,
-    _slot: Option<WorkSlot>,
+    /// The turns at the first source, and whether a pull needs them: a part, a small blob and a LAN do not.
+    turns: Turns,
+    takes_turns: bool,
+    is_queued: bool,
     helper: Option<AwaitedHelper>,
 }
 
 impl Stripes {
     /// A transfer up to `end`. `allowed` pays for the first range.
     pub(super) fn new(peers: &Peers, search: Search<'_>, end: u64, found: Found, allowed: AllowedRange) -> Self {
-        let (Found { source, offer, first, mut others, place, helper }, now) = (found, peers.now());
-        let (Search { wanted, request, trail, .. }, fetch) = (search, &peers.fetch);
+        let (Found { source, offer, first, mut others, turns, helper }, now) = (found, peers.now());
+        let (Search { wanted, request, trail, project }, fetch) = (search, &peers.fetch);
         let root = offer.root.filter(|_| !matches!(wanted.basis, FetchBasis::Upstream(_)));
         // Further sources must not be more expensive than the first.
         let link = fetch.link_to(&source.site);
         others.retain(|site| fetch.link_to(site) <= link && !fetch.is_metered(site) && peers.may_ask(site, wanted));
-        others.truncate(if peers.throttle.is_rate_limited() { 0 } else { RECRUITS });
+        others.truncate(if peers.throttle.is_rate_limited() || fetch.is_metered_here() { 0 } else { RECRUITS });
         let at = request.offset.min(end);
+        let takes_turns = turns.is_some() || !request.terms.is_part && !wanted.is_small() && link != TrafficLink::Lan;
         let mut stripes = Self {
             peers: peers.clone(),
             wanted: wanted.clone(),
@@ -138,7 +144,9 @@ impl Stripes {
             paused: None,
             last_error: None,
             tick: fetch.0.parts.clock.sleep(TICK),
-            _slot: place,
+            turns: turns.unwrap_or_else(|| fetch.0.queues.join(source.site, project)),
+            takes_turns,
+            is_queued: false,
             helper,
         };
         stripes.scheduler.add_source(source.site, now);
@@ -194,6 +202,7 @@ impl Stripes {
                 offer: None,
                 is_poll: length == 0,
                 has_data: false,
+                _turn: self.turns.slot().filter(|_| length > 0),
                 _cancel,
             },
         );
@@ -208,6 +217,10 @@ impl Stripes {
     /// Sends the requests that are due.
     fn schedule(&mut self) {
         let now = self.peers.now();
+        if self.is_queued {
+            self.scheduler.queued(now);
+        }
+        self.is_queued = self.takes_turns && self.peers.throttle.pace().is_none() && !self.turns.is_due(now);
         for poll in self.scheduler.tick(now) {
             self.launch(&poll, None, None);
         }
@@ -216,7 +229,9 @@ impl Stripes {
         }
         if self.peers.throttle.pace().is_none() {
             (self.allowance, self.paused) = (None, None);
-            while let Some(request) = self.scheduler.request(u64::MAX, now) {
+            while !self.is_queued
+                && let Some(request) = self.scheduler.request(u64::MAX, now)
+            {
                 self.launch(&request, None, None);
             }
         } else if let (None, None, Some(range)) = (&self.allowance, &self.paused, self.scheduler.wanted(now)) {
@@ -243,6 +258,7 @@ impl Stripes {
             Event::Piece(Piece { at, bytes }, path) if self.scheduler.received(id, bytes.len() as u64, now) => {
                 let (len, offer) = (bytes.len() as u64, running.offer);
                 running.has_data = true;
+                self.turns.advance(now);
                 running.allowed.iter_mut().for_each(|it| it.spend(&self.request.digest, self.scheduler.prefix(), len));
                 // A site that is still receiving holds the last group back until it has checked the digest.
                 let vouches = offer.is_some_and(|offer| offer.is_stored() || at + len == offer.size);
@@ -263,9 +279,10 @@ impl Stripes {
 
     fn evaluate(&mut self, running: &Running, outcome: Result<Outcome, RequestError>) -> RangeEnd {
         let (PeerSource { site, name, .. }, mut history) = (&*running.source, self.peers.history());
+        // A source that delivers other blobs has this one in its own queue.
         let is_starved = !running.has_data
             && (!running.is_poll || running.offer.is_some_and(|offer| offer.available <= self.scheduler.prefix()))
-            && self.scheduler.stalled_for(self.peers.now()) > STARVED;
+            && self.scheduler.stalled_for(self.peers.now()).min(self.turns.stalled_for(self.peers.now())) > STARVED;
         let error = match outcome {
             Ok(Outcome::Served) if is_starved && running.offer.is_some_and(|offer| !offer.is_stored()) => {
                 history.cut_off.insert(*site);
@@ -328,6 +345,7 @@ impl Stripes {
                     self.scheduler.add_source(site, self.peers.now());
                 },
                 Some((id, event)) = self.events.1.recv() => self.take(id, event),
+                () = self.turns.wait(), if self.is_queued => {}
                 () = &mut self.tick => self.tick = self.peers.fetch.0.parts.clock.sleep(TICK),
             }
         }

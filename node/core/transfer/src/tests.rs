@@ -279,6 +279,24 @@ async fn a_refusal_for_one_repository_does_not_fail_another() {
 }
 
 #[tokio::test]
+async fn a_queued_layer_gets_its_reader_and_a_small_blob_passes_it() {
+    let (place, mut ahead) = (place().await, Vec::new());
+    for _ in 0..DOWNLOADS.slots_each {
+        ahead.push(place.fetch.0.places.take(base::workers::slots::Tenant::Operator).await.unwrap());
+    }
+    let begin = async |bytes: &[u8]| {
+        let source = Scripted::new(bytes.len(), [vec![give(bytes)]]);
+        place.fetch.blob(wanted("a/x", bytes, 1), sources(&[&source])).await.unwrap()
+    };
+    let (layer, config) = (content(3 * GROUP), content(500));
+    let queued = begin(&layer).await;
+    assert!(queued.file().is_none());
+    assert_eq!(read(begin(&config).await).await.unwrap(), config);
+    drop(ahead);
+    assert_eq!(read(queued).await.unwrap(), layer);
+}
+
+#[tokio::test]
 async fn who_knows_the_length_can_follow_before_there_is_anything() {
     let place = place().await;
     let bytes = content(3 * GROUP);

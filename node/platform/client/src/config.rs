@@ -130,8 +130,7 @@ impl UpstreamTimeouts {
     /// The window over which a body's speed is measured.
     pub const WINDOW: Duration = Duration::from_secs(60);
 
-    /// The time that a blob waits while all connections are in use. On a slow link that is normal, and a rejected
-    /// client would retry and wait longer.
+    /// The time that a blob waits while all connections are in use and get no data.
     pub const QUEUE: Duration = Duration::from_secs(120);
 
     /// The timeout for a blob's response head. Some registries send nothing until they have the whole blob themselves.

@@ -1,5 +1,6 @@
 //! Fair queuing of tenants for one upstream's connections and request rate. State: the three queues.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::workers::slots::{Tenant, WorkLimits, WorkSlot, WorkSlots};
@@ -68,7 +69,16 @@ impl Inner {
             taken
         } else {
             let began = clock.monotonic();
-            let taken = within(clock, origin, Stage::Turn, limit, taking).await;
+            let taken = loop {
+                let before = self.pool.bytes.load(Ordering::Relaxed);
+                let taken = within(clock, origin, Stage::Turn, limit, &mut taking).await;
+                // A blob waits for as long as those ahead get data.
+                let advances =
+                    std::ptr::eq(line, &self.turns.large) && self.pool.bytes.load(Ordering::Relaxed) > before;
+                if taken.is_ok() || !advances {
+                    break taken;
+                }
+            };
             self.pool.record_wait(clock.monotonic().saturating_sub(began));
             taken?
         };

@@ -88,6 +88,15 @@ impl Layer {
         Self::ranked(repository, &[])
     }
 
+    /// A layer that docker can unpack.
+    pub(super) fn archive(repository: &str) -> Self {
+        let (mut header, mut tar) = (tar::Header::new_gnu(), tar::Builder::new(Vec::new()));
+        header.set_size(SIZE as u64);
+        header.set_mode(0o644);
+        tar.append_data(&mut header, "cargo", &Self::new("cargo").bytes[..]).unwrap();
+        Self::from((repository, tar.into_inner().unwrap()))
+    }
+
     /// A layer for which the sites rank in this order behind an uplink: the first fetches it for the others.
     pub(super) fn ranked(repository: &str, order: &[&Site]) -> Self {
         let key = |it: &&Site| site(&it.node, &it.name).unwrap()["node"].as_str().unwrap().parse().unwrap();

@@ -4,8 +4,10 @@
 
 mod deltas;
 mod faults;
+mod hubs;
 mod kit;
 mod outages;
+mod queue;
 mod repair;
 mod routes;
 mod uplink;

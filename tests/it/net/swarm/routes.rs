@@ -8,7 +8,7 @@ use tests::wait;
 use super::kit::*;
 use crate::net::Site;
 
-/// A circuit passes one site, so none leads from one end of this chain to the other.
+/// A circuit leads from one end of this chain to the other, but a site between keeps a copy.
 #[test]
 #[ignore = "waits for dials to fail: tests/long swarm"]
 fn a_blob_passes_along_a_chain_of_four_sites() {
@@ -25,7 +25,7 @@ fn a_blob_passes_along_a_chain_of_four_sites() {
     let port = authority(&depot, "port", third, &[]);
     let ship = Site::joined(&port, "ship", fourth, &[]);
     ship.sees(4);
-    assert!(!ship.node.cli(&["mesh", "ping", &holder.name]).succeeded(), "the holder can be reached");
+    assert_eq!(run(&ship.node, "mesh ping holder")["path"], "relay");
 
     let layer = Layer::new("library/app");
     layer.publish(&holder, &[&ship]);

@@ -197,11 +197,7 @@ fn docker_pulls_at_three_sites_at_once() {
         return;
     }
     let pier = Pier::new(60);
-    let (mut header, mut tar) = (tar::Header::new_gnu(), tar::Builder::new(Vec::new()));
-    header.set_size(SIZE as u64);
-    header.set_mode(0o644);
-    tar.append_data(&mut header, "cargo", &Layer::new("cargo").bytes[..]).unwrap();
-    let layer = Layer::from(("library/app", tar.into_inner().unwrap()));
+    let layer = Layer::archive("library/app");
     layer.publish(&pier.hub, &[]);
     pier.shops.iter().for_each(|shop| shop.has_tags("library/app", &["1"]));
     let engines = pier.shops.each_ref().map(|shop| Dockerd::start(&shop.node.registry(), None));

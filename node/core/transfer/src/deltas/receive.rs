@@ -86,14 +86,20 @@ impl Delta {
     }
 
     /// The layer's pieces. `found` keeps the download's place at the source, and gives the root if it has one.
-    pub(super) fn stream(mut self, found: Option<Found>) -> ContentStream {
+    pub(super) fn stream(mut self, mut found: Option<Found>) -> ContentStream {
         self.vouches = self.is_upstream || found.as_ref().is_some_and(|found| found.offer.is_stored());
         let (size, at, fetch) = (self.target.size, self.whole.offset, self.peers.fetch.clone());
         let root = found.as_ref().and_then(|found| found.offer.root).filter(|_| !self.is_upstream);
         let ((out, pieces), peers) = (mpsc::channel(1), self.peers.clone());
         fetch.0.parts.scope.spawn("delta of a layer", async move {
+            let run = async {
+                if let Some(turns) = found.as_mut().and_then(|found| found.turns.as_mut()) {
+                    turns.wait().await;
+                }
+                self.run(root, &out).await
+            };
             let stop = tokio::select! {
-                done = Box::pin(self.run(root, &out)) => done.err(),
+                done = Box::pin(run) => done.err(),
                 why = self.peers.throttle.halted() => Some(Stop::Interrupted(why)),
                 () = out.closed() => None,
             };

@@ -189,7 +189,14 @@ async fn so_many_connections_and_tags_do_not_wait_for_layers() {
     assert!(matches!(fourth, Err(UpstreamError::Late { stage: Stage::Turn, .. })), "{fourth:?}");
     let standing = upstream.standing();
     assert_eq!((standing.connections, standing.waits, standing.waited), (3, 1, UpstreamTimeouts::QUEUE));
-    open.clear();
+    let later = async {
+        assert!(pulled(&upstream, &latest()).await.is_ok());
+        evil.clock.advance(UpstreamTimeouts::QUEUE);
+        assert!(pulled(&upstream, &latest()).await.is_ok());
+        open.clear();
+    };
+    let (fifth, ()) = soon(async { tokio::join!(upstream.blob(&name, &digest, None, 0), later) }).await;
+    assert!(fifth.is_ok(), "the wait goes on while data arrives");
     assert!(soon(upstream.blob(&name, &digest, None, 0)).await.is_ok(), "a blob that is let go of gives its place");
 }
 
