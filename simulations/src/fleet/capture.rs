@@ -65,7 +65,7 @@ impl Captor {
         site.out.retain(|out| {
             matches!(
                 out,
-                Out::Dial(_)
+                Out::Attempt(..)
                     | Out::Close(_)
                     | Out::Send(_, Wire::Gossip(GossipTopic::Overlay | GossipTopic::Presence, _))
             )

@@ -9,6 +9,8 @@ use protocol::identity::{NodeKey, NodeSecret};
 use protocol::record::{MeshId, ScopeId};
 use protocol::roster::{Audience, Roster, SitePlacement};
 
+use super::network::Access;
+
 /// The index of a site.
 pub type SiteNumber = u32;
 
@@ -30,6 +32,7 @@ pub struct Charter {
     secrets: Vec<NodeSecret>,
     keys: Vec<NodeKey>,
     places: Vec<SitePlacement>,
+    access: Vec<Access>,
     numbers: BTreeMap<NodeKey, SiteNumber>,
     scopes: BTreeMap<ScopeId, Scope>,
     audiences: BTreeMap<u64, (Arc<BTreeSet<SiteNumber>>, Audience)>,
@@ -47,8 +50,9 @@ impl Charter {
         let keys: Vec<NodeKey> = secrets.iter().map(NodeSecret::key).collect();
         let numbers = (0..).zip(&keys).map(|(number, key)| (*key, number)).collect();
         let mesh = MeshId::of(&NodeSecret::from_seed([1; 32]).key());
+        let access = vec![Access::Open; places.len()];
         let mut charter =
-            Self { secrets, keys, places, numbers, scopes: BTreeMap::new(), audiences: BTreeMap::new(), mesh };
+            Self { secrets, keys, places, access, numbers, scopes: BTreeMap::new(), audiences: BTreeMap::new(), mesh };
         charter.open("(trust)", ScopeId::trust(&mesh), None);
         charter.open("(mesh)", ScopeId::mesh_wide(&mesh), None);
         charter
@@ -115,6 +119,24 @@ impl Charter {
     #[must_use]
     pub fn place(&self, site: SiteNumber) -> &SitePlacement {
         &self.places[site as usize]
+    }
+
+    /// Who can dial a site.
+    #[must_use]
+    pub fn access(&self, site: SiteNumber) -> Access {
+        self.access[site as usize]
+    }
+
+    /// Sets who can dial each site. By default everybody can.
+    pub fn set_access(&mut self, access: impl Fn(SiteNumber) -> Access) {
+        self.access = (0..).take(self.len()).map(access).collect();
+    }
+
+    /// The site that invited one: the first authority of its region, or else the founder.
+    #[must_use]
+    pub fn inviter(&self, site: SiteNumber) -> Option<NodeKey> {
+        let is_near = |other: &SitePlacement| other.is_authority && other.region == self.place(site).region;
+        (site > 0).then(|| self.key((0..site).find(|other| is_near(self.place(*other))).unwrap_or(0)))
     }
 
     /// Looks up a site by key.

@@ -10,7 +10,10 @@
 
 pub mod archive;
 pub mod capture;
+pub mod connections;
 pub mod genesis;
+pub mod idle;
+pub mod leaves;
 mod liars;
 pub mod network;
 pub mod scenarios;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use protocol::liveness::PROBE_BYTES;
+
 use super::genesis::{Charter, SiteNumber};
 
 /// The overhead of UDP, IP and QUIC per packet (RFC 9000, section 17.3: a short header with its connection id and
@@ -17,14 +19,31 @@ const FRAME: usize = 4;
 /// The size in bytes of an acknowledgement or a keep-alive probe.
 pub const SMALL: u64 = 28 + 33 + 6;
 
-/// The idle time after which a keep-alive probe is sent.
-pub const KEEP_OPEN: Duration = Duration::from_secs(25);
+/// The size in bytes of a probe, or of its answer.
+pub const PROBE: u64 = 28 + PROBE_BYTES as u64;
 
-/// The time without a response after which a connection is closed.
-pub const GIVEN_UP: Duration = Duration::from_secs(30);
+/// The size in bytes of a TCP SYN.
+pub const SYN: u64 = 60;
 
-/// The timeout of a dial.
-pub const DIAL: Duration = Duration::from_secs(5);
+/// The bytes each way of a request for an address or an introduction.
+pub const LOOKUP: u64 = 200;
+
+/// The bytes each way of a handshake with its hellos and MTU probes, as measured on real nodes.
+pub const HANDSHAKE: u64 = 10_000;
+
+/// The bytes of a dial of one address that does not answer, as measured on real nodes.
+pub const FAILED_DIAL: u64 = 10_500;
+
+/// Who can dial a site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Everybody.
+    Open,
+    /// Nobody, but two such sites get through when they dial each other at once.
+    Router,
+    /// Nobody: its NAT is symmetric.
+    Mobile,
+}
 
 /// Returns the wire bytes for a message of `len` bytes: `(its packets, the acknowledgements in return)`. QUIC
 /// acknowledges every second packet (RFC 9000, section 13.2.2), and a lone one too.

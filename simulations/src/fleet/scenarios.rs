@@ -1,7 +1,7 @@
 //! The fleet scenarios. Each runs as `cargo sim fleet NAME`, in two sizes.
 //!
 //! A scenario builds a fleet, exercises it, and reports [`Finding`]s: a measurement and its limit. The small size runs
-//! with the tests. The large one, with `--long`, produces the figures in `docs/reference/benchmarks.md`.
+//! with the tests. The large one, with `--long`, produces the figures in `docs/reference/link-measurements.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,6 +17,7 @@ use protocol::{Digest, Timestamp};
 use super::archive::Say;
 use super::capture::Harm;
 use super::genesis::{Charter, Safeguards, SiteNumber};
+use super::leaves;
 use super::network::Delays;
 use super::watch::Watch;
 use super::world::{Class, Fleet};
@@ -67,7 +68,7 @@ pub enum Size {
 pub type Scenario = fn(Size, Safeguards, u64) -> Vec<Finding>;
 
 /// All scenarios.
-pub const ALL: [(&str, &str, Scenario); 11] = [
+pub const ALL: [(&str, &str, Scenario); 16] = [
     ("reach", "a record reaches all sites", reach),
     ("reach-far", "a record reaches all of many far sites", reach_far),
     ("revocation", "a revocation reaches all sites under load and among captured ones", revocation),
@@ -79,6 +80,11 @@ pub const ALL: [(&str, &str, Scenario); 11] = [
     ("captured", "sites in other hands withhold, flood, babble", captured),
     ("liars", "sites in other hands claim to hold every image", super::liars::liars),
     ("hour", "an hour of a busy mesh", hour),
+    ("one-hub", "one hub serves many leaves, and restarts", leaves::one_hub),
+    ("many-hubs", "leaves spread over hubs, of which one dies", leaves::many_hubs),
+    ("outages", "leaves lose their line, and return", leaves::outages),
+    ("private-leaves", "private projects reach their leaves and no other site", leaves::private),
+    ("idle-leaves", "the monthly traffic of idle leaves", super::idle::idle_leaves),
 ];
 
 const TAG: usize = 40;
@@ -95,7 +101,7 @@ pub(super) fn finding(
     Finding { what: what.into(), figure, unit, most: most.into() }
 }
 
-fn say(scope: ScopeId) -> Say {
+pub(super) fn say(scope: ScopeId) -> Say {
     Say { scope, kind: RecordKind::TAG, size: TAG, revokes: None }
 }
 
@@ -148,7 +154,7 @@ fn write_some(fleet: &mut Fleet, scope: ScopeId, count: u32, every: Duration, rn
 }
 
 /// Counts the missing site-record pairs among sites that are up, honest and may hold the records.
-fn missing(fleet: &Fleet, records: &[u32]) -> f64 {
+pub(super) fn missing(fleet: &Fleet, records: &[u32]) -> f64 {
     let mut missing = 0_u32;
     for record in records {
         let scope = fleet.archive.get(*record).notice.scope;
@@ -297,8 +303,13 @@ fn idle(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
         of.map(|(traffic, _)| (traffic.out + traffic.come) as f64 / (3600 * hours) as f64).fold(0.0, f64::max)
     };
     let mut findings = vec![
-        finding("a site at rest in a mesh of 50, both ways", rate(false) * 8.0 / 1000.0, "kbit/s", 4.0),
-        finding("a metered one, both ways, in 30 days", rate(true) * 86_400.0 * 30.0 / 1e6, "MB", 100.0),
+        finding(
+            "a site at rest in a mesh of 50, both ways, in 30 days",
+            rate(false) * 86_400.0 * 30.0 / 1e6,
+            "MB",
+            300.0,
+        ),
+        finding("a metered one, both ways, in 30 days", rate(true) * 86_400.0 * 30.0 / 1e6, "MB", 30.0),
     ];
     for (class, bytes) in &fleet.spent {
         #[expect(clippy::cast_precision_loss, reason = "bytes of an hour")]
@@ -471,7 +482,7 @@ fn churn(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
             fleet.run(Duration::from_secs(60) / count);
         }
         all.extend(write_some(&mut fleet, scope, 5, Duration::from_secs(1), &mut rng));
-        // Neighbours notice a silent site after thirty seconds, and find another.
+        // Neighbours notice a silent site within forty seconds, and find another.
         fleet.run(Duration::from_secs(60));
         worst = worst.max(cut_off(&fleet));
     }
@@ -625,6 +636,11 @@ mod tests {
         the_captured_do_little_harm => "captured";
         claims_are_found_out => "liars";
         an_hour_passes => "hour";
+        one_hub_serves_all_leaves => "one-hub";
+        leaves_outlive_a_hub => "many-hubs";
+        leaves_return_with_their_line => "outages";
+        private_projects_reach_their_leaves => "private-leaves";
+        idle_leaves_are_cheap => "idle-leaves";
     }
 
     #[test]

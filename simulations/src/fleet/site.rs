@@ -18,6 +18,7 @@ use protocol::site::{ReconcileFrame, ReconcileId, SiteEffect, SiteInput, SiteMac
 use protocol::{Digest, Timestamp, canonical};
 
 use super::archive::{Archive, On, Shelf};
+use super::connections::Attempt;
 use super::genesis::{Charter, Safeguards, Seen, SiteNumber};
 use super::world::Wire;
 use crate::rng::Rng;
@@ -33,8 +34,8 @@ const EPOCH: Timestamp = Timestamp(1_800_000_000_000);
 pub enum Out {
     /// Sends a message.
     Send(NodeKey, Wire),
-    /// Dials a peer.
-    Dial(NodeKey),
+    /// Tries to reach a peer.
+    Attempt(NodeKey, Attempt),
     /// Closes the connection at the overlay's request.
     Close(NodeKey),
     /// Closes the connection because the peer misbehaved.
@@ -73,6 +74,10 @@ pub struct Site {
     pub captured: bool,
     /// Its connections, by peer.
     pub connected: BTreeMap<NodeKey, u64>,
+    /// The sites whose addresses it has stored.
+    pub addresses: BTreeSet<NodeKey>,
+    /// Whether the machine has yet to be told about those.
+    is_starting: bool,
     /// The machine.
     pub machine: SiteMachine,
     /// Its images, which survive a restart.
@@ -101,6 +106,8 @@ impl Site {
             up: true,
             captured: false,
             connected: BTreeMap::new(),
+            addresses: charter.inviter(number).into_iter().collect(),
+            is_starting: true,
             machine: machine(number, charter, safeguards, Vec::new(), Duration::ZERO, &mut rng),
             images: BTreeMap::new(),
             audiences: if safeguards.audiences { charter.audiences_of(number) } else { Vec::new() },
@@ -114,7 +121,7 @@ impl Site {
         }
     }
 
-    fn seen<'a>(&'a self, charter: &'a Charter) -> Seen<'a> {
+    pub(super) fn seen<'a>(&'a self, charter: &'a Charter) -> Seen<'a> {
         let Self { number, revoked, audiences, safeguards, .. } = self;
         Seen { charter, me: *number, revoked, audiences, safeguards: *safeguards }
     }
@@ -130,7 +137,7 @@ impl Site {
 
     /// Restarts the site.
     pub fn start(&mut self, charter: &Charter, now: Duration) {
-        self.up = true;
+        (self.up, self.is_starting) = (true, true);
         self.machine = machine(self.number, charter, self.safeguards, self.passive.clone(), now, &mut self.rng);
         for (scope, images) in &self.images {
             for image in images {
@@ -150,7 +157,20 @@ impl Site {
 
     /// Runs the tick that is due once a second.
     pub fn tick(&mut self, at: Context<'_>) {
-        let mut status = PresenceFields { version: "1.0.0".into(), ..PresenceFields::default() };
+        if std::mem::take(&mut self.is_starting) {
+            for peer in self.addresses.clone() {
+                self.drive(SiteInput::Located { peer, is_nearby: false }, at);
+            }
+        }
+        // Only the sizes of these values matter.
+        let mut status = PresenceFields {
+            version: "1.0.0".into(),
+            disk_used: 1 << 36,
+            disk_total: 1 << 38,
+            certificate_end: EPOCH,
+            addresses: vec!["quic:203.0.113.7:7420".into()],
+            ..PresenceFields::default()
+        };
         status.counts.records = self.shelf.len() as u64;
         let _ = self.machine.presence.publish(status, at.now, EPOCH.plus(at.now));
         self.drive(SiteInput::Tick, at);
@@ -175,7 +195,7 @@ impl Site {
     /// Handles a new connection.
     pub fn connect(&mut self, peer: NodeKey, dialled: bool, at: Context<'_>) {
         self.paused.remove(&peer);
-        self.drive(SiteInput::Connected { peer, dialled }, at);
+        self.drive(SiteInput::Connected { peer, dialled, knows_leaves: true }, at);
     }
 
     /// Handles a closed connection.
@@ -231,7 +251,10 @@ impl Site {
     fn carry_out(&mut self, effect: SiteEffect, at: Context<'_>) {
         let wire = |id: ReconcileId, frame| Wire::Meet { began: id.initiator == Here, number: id.number, frame };
         match effect {
-            SiteEffect::Dial(peer) => self.out.push(Out::Dial(peer)),
+            SiteEffect::Dial(peer) => self.out.push(Out::Attempt(peer, Attempt::Dial)),
+            SiteEffect::Probe(peer) => self.out.push(Out::Attempt(peer, Attempt::Probe)),
+            SiteEffect::DialBack(peer) => self.out.push(Out::Attempt(peer, Attempt::DialBack)),
+            SiteEffect::Locate(peer) => self.out.push(Out::Attempt(peer, Attempt::Locate)),
             SiteEffect::Close(peer) => {
                 self.paused.remove(&peer);
                 self.out.push(Out::Close(peer));

@@ -16,8 +16,9 @@ use protocol::{Digest, Timestamp};
 
 use super::archive::{Archive, Say};
 use super::capture::Captor;
+use super::connections::Connection;
 use super::genesis::{Charter, Safeguards, SiteNumber};
-use super::network::{DIAL, Delays, GIVEN_UP, KEEP_OPEN, SMALL, Traffic, Uplink, wire};
+use super::network::{Delays, Traffic, Uplink, wire};
 use super::site::{Context, Out, Site};
 use super::watch::Watch;
 use crate::rng::Rng;
@@ -104,14 +105,19 @@ pub enum Class {
     Records,
     /// Keep-alive probes.
     Open,
+    /// Probes, handshakes and dials that fail.
+    Dials,
 }
 
 #[derive(Debug)]
-enum Event {
+pub(super) enum Event {
     Tick(SiteNumber),
     Wake(SiteNumber),
     Arrive { from: SiteNumber, to: SiteNumber, connection: u64, wire: Wire },
-    Established { from: SiteNumber, to: SiteNumber },
+    Input(SiteNumber, SiteInput<'static>),
+    Dialled { from: SiteNumber, to: SiteNumber, is_reached: bool },
+    TimedOut { site: SiteNumber, peer: SiteNumber, connection: u64 },
+    Lost(SiteNumber, NodeKey),
     Closed { site: SiteNumber, peer: SiteNumber, connection: u64 },
     LaneSent { site: SiteNumber, id: ReconcileId, lane: u8, connection: u64 },
 }
@@ -141,12 +147,6 @@ impl Ord for Planned {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         (self.at, self.place).cmp(&(other.at, other.place))
     }
-}
-
-#[derive(Debug)]
-struct Connection {
-    number: u64,
-    last: Duration,
 }
 
 /// The propagation of a record.
@@ -183,20 +183,20 @@ pub struct Fleet {
     pub flights: BTreeMap<(SiteNumber, SiteNumber), (SiteNumber, u32)>,
     /// Bytes of records in flight, with their peak.
     pub in_flight: (u64, u64),
-    delays: Delays,
+    pub(super) delays: Delays,
     /// The uplink rate of a site in bytes per second.
     rate: u64,
     uplinks: Vec<Uplink>,
     wakes: Vec<Option<Duration>>,
-    connections: BTreeMap<(SiteNumber, SiteNumber), Connection>,
+    pub(super) connections: BTreeMap<(SiteNumber, SiteNumber), Connection>,
     groups: Vec<u8>,
     queue: BinaryHeap<Reverse<Planned>>,
-    next: u64,
-    now: Duration,
+    pub(super) next: u64,
+    pub(super) now: Duration,
     rng: Rng,
 }
 
-fn pair(a: SiteNumber, b: SiteNumber) -> (SiteNumber, SiteNumber) {
+pub(super) fn pair(a: SiteNumber, b: SiteNumber) -> (SiteNumber, SiteNumber) {
     (a.min(b), a.max(b))
 }
 
@@ -246,7 +246,7 @@ impl Fleet {
         self.now
     }
 
-    fn plan(&mut self, at: Duration, event: Event) {
+    pub(super) fn plan(&mut self, at: Duration, event: Event) {
         self.next += 1;
         self.queue.push(Reverse(Planned { at, place: self.next, event }));
     }
@@ -266,7 +266,7 @@ impl Fleet {
         match event {
             Event::Tick(number) => {
                 self.plan(self.now + TICK, Event::Tick(number));
-                self.keep_open(number);
+                self.keep_alive(number);
                 self.at(number, |site, at| site.tick(at));
                 if self.sites[number as usize].captured {
                     let Self { captor, sites, charter, archive, .. } = self;
@@ -277,6 +277,9 @@ impl Fleet {
             Event::Wake(number) => {
                 self.wakes[number as usize] = None;
                 self.at(number, |site, at| site.wake(at));
+            }
+            Event::Arrive { from, to, .. } if !self.reachable(from, to) => {
+                self.connections.entry(pair(from, to)).and_modify(|open| open.delayed.push(event));
             }
             Event::Arrive { from, to, connection, wire } => {
                 if wire.class() == Class::Records {
@@ -294,7 +297,14 @@ impl Fleet {
                 }
                 self.at(to, |site, at| site.hear(peer, wire, at));
             }
-            Event::Established { from, to } => self.established(from, to),
+            Event::Input(site, input) => self.at(site, |site, at| site.drive(input, at)),
+            Event::Dialled { from, to, is_reached } => self.dialled(from, to, is_reached),
+            Event::TimedOut { site, peer, connection } => {
+                if self.sites[site as usize].connected.get(&self.charter.key(peer)) == Some(&connection) {
+                    self.timed_out(site, peer);
+                }
+            }
+            Event::Lost(site, peer) => self.at(site, |site, at| site.machine.presence.lost(&peer, at.now)),
             Event::Closed { site, peer, connection } => {
                 let key = self.charter.key(peer);
                 if self.sites[site as usize].connected.get(&key) == Some(&connection) {
@@ -310,7 +320,7 @@ impl Fleet {
     }
 
     /// Runs `act` on a site, and carries out its effects.
-    fn at(&mut self, number: SiteNumber, act: impl FnOnce(&mut Site, Context<'_>)) {
+    pub(super) fn at(&mut self, number: SiteNumber, act: impl FnOnce(&mut Site, Context<'_>)) {
         let site = &mut self.sites[number as usize];
         if site.up {
             act(site, Context { charter: &self.charter, archive: &self.archive, now: self.now });
@@ -345,18 +355,7 @@ impl Fleet {
                     self.plan(left, Event::LaneSent { site: number, id, lane, connection });
                 }
             }
-            Out::Dial(peer) => {
-                let Some(to) = self.charter.number(&peer) else { return };
-                let there = self.reachable(number, to) && self.sites[to as usize].up;
-                let delay = self.delays.between(&self.charter, number, to);
-                // A handshake is a round trip, and some packets.
-                self.traffic[number as usize].out += 3000;
-                if there {
-                    self.traffic[to as usize].come += 3000;
-                }
-                let wait = if there { delay * 2 } else { DIAL };
-                self.plan(self.now + wait, Event::Established { from: number, to });
-            }
+            Out::Attempt(peer, attempt) => self.attempt(number, peer, attempt),
             Out::Close(peer) => {
                 let Some(to) = self.charter.number(&peer) else { return };
                 let Some(connection) = self.sites[number as usize].connected.remove(&peer) else { return };
@@ -384,35 +383,30 @@ impl Fleet {
         }
     }
 
-    fn reachable(&self, a: SiteNumber, b: SiteNumber) -> bool {
+    pub(super) fn reachable(&self, a: SiteNumber, b: SiteNumber) -> bool {
         self.groups[a as usize] == self.groups[b as usize]
     }
 
-    fn established(&mut self, from: SiteNumber, to: SiteNumber) {
-        let (a, b) = (self.charter.key(from), self.charter.key(to));
-        if !self.sites[from as usize].up || self.connections.contains_key(&pair(from, to)) {
-            return;
+    /// Counts the bytes that a site sends, and those of the answer. Across a partition only the sender pays.
+    pub(super) fn count(&mut self, class: Class, from: SiteNumber, to: SiteNumber, (sent, answer): (u64, u64)) {
+        self.traffic[from as usize].out += sent;
+        *self.spent.entry(class).or_default() += sent + answer;
+        if self.reachable(from, to) {
+            self.traffic[from as usize].come += answer;
+            self.traffic[to as usize].come += sent;
+            self.traffic[to as usize].out += answer;
         }
-        let refused = self.sites[to as usize].revoked.contains(&a);
-        if refused || !self.sites[to as usize].up || !self.reachable(from, to) {
-            self.at(from, |site, at| site.drive(SiteInput::DialFailed(b), at));
-            return;
-        }
-        self.next += 1;
-        let number = self.next;
-        self.connections.insert(pair(from, to), Connection { number, last: self.now });
-        self.sites[from as usize].connected.insert(b, number);
-        self.sites[to as usize].connected.insert(a, number);
-        self.at(to, |site, at| site.connect(a, false, at));
-        self.at(from, |site, at| site.connect(b, true, at));
     }
 
     /// Sends a message. Returns the time at which it leaves, and the connection.
     fn send(&mut self, from: SiteNumber, peer: NodeKey, wire_: Wire) -> Option<(Duration, u64)> {
         let to = self.charter.number(&peer)?;
         let connection = *self.sites[from as usize].connected.get(&peer)?;
+        let gets_through = self.reachable(from, to);
         let open = self.connections.get_mut(&pair(from, to)).filter(|open| open.number == connection)?;
-        open.last = self.now;
+        if gets_through {
+            open.last = self.now;
+        }
         if let Some(watch) = &mut self.watch
             && !self.sites[from as usize].captured
         {
@@ -420,11 +414,7 @@ impl Fleet {
         }
         let (bytes, acks) = wire(wire_.len());
         let class = wire_.class();
-        *self.spent.entry(class).or_default() += bytes + acks;
-        self.traffic[from as usize].out += bytes;
-        self.traffic[from as usize].come += acks;
-        self.traffic[to as usize].come += bytes;
-        self.traffic[to as usize].out += acks;
+        self.count(class, from, to, (bytes, acks));
         if class == Class::Records {
             self.in_flight.0 += wire_.len() as u64;
             self.in_flight.1 = self.in_flight.1.max(self.in_flight.0);
@@ -444,23 +434,6 @@ impl Fleet {
         let at = left + self.delays.between(&self.charter, from, to);
         self.plan(at, Event::Arrive { from, to, connection, wire: wire_ });
         Some((left, connection))
-    }
-
-    fn keep_open(&mut self, number: SiteNumber) {
-        let peers: Vec<NodeKey> = self.sites[number as usize].connected.keys().copied().collect();
-        for peer in peers {
-            let Some(to) = self.charter.number(&peer).filter(|to| *to > number) else { continue };
-            let Some(open) = self.connections.get_mut(&(number, to)) else { continue };
-            if open.last + KEEP_OPEN <= self.now {
-                open.last = self.now;
-                *self.spent.entry(Class::Open).or_default() += 2 * SMALL;
-                for site in [number, to] {
-                    let traffic = &mut self.traffic[site as usize];
-                    traffic.out += SMALL;
-                    traffic.come += SMALL;
-                }
-            }
-        }
     }
 
     // Operations for scenarios.
@@ -505,18 +478,8 @@ impl Fleet {
         for number in (0..).take(self.sites.len()) {
             self.groups[number as usize] = group(number);
         }
-        let cut: Vec<_> = self.connections.keys().filter(|(a, b)| !self.reachable(*a, *b)).copied().collect();
-        for (a, b) in cut {
-            self.lose(a, b);
-        }
-    }
-
-    /// Drops a connection. Both ends notice after the timeout.
-    fn lose(&mut self, a: SiteNumber, b: SiteNumber) {
-        if let Some(Connection { number, .. }) = self.connections.remove(&(a, b)) {
-            self.plan(self.now + GIVEN_UP, Event::Closed { site: a, peer: b, connection: number });
-            self.plan(self.now + GIVEN_UP, Event::Closed { site: b, peer: a, connection: number });
-        }
+        let delayed: Vec<Event> = self.connections.values_mut().flat_map(|open| open.delayed.drain(..)).collect();
+        delayed.into_iter().for_each(|event| self.plan(self.now, event));
     }
 
     /// Stops a site without notice to its peers.
