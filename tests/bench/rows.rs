@@ -48,6 +48,7 @@ pub(crate) enum Row {
     Proxy,
     Links,
     Deltas,
+    Leaves,
 }
 
 impl Row {
@@ -329,5 +330,13 @@ pub(crate) const ROWS: &[Entry] = &[
         measure: links::run,
         disk: |_| 4 * links::DISK as usize,
         method: "Upgrades of real packages as deltas. Needs root.",
+    },
+    Entry {
+        row: Row::Leaves,
+        name: "leaves",
+        measure: links::run,
+        disk: |_| links::DISK as usize,
+        method: "Sites that can only dial out: many at one hub, their idle traffic, and pulls over thin links. The \
+                 names of its cases begin with `idle`, `crowd`, `pulls` or `simulated`. Needs root.",
     },
 ];

@@ -60,6 +60,8 @@ pub struct Setup {
     pub skew: i64,
     /// The port of a telemetry listener, for a node that is ready before it has a certificate.
     pub telemetry: Option<u16>,
+    /// The registry's port on all addresses of its `space`, in place of a free one on the loopback.
+    pub public_port: Option<u16>,
 }
 
 impl Setup {
@@ -129,11 +131,28 @@ impl TestNode {
 
     /// Starts a node as `setup` says and waits until it is ready.
     pub fn with(setup: Setup) -> Self {
+        let mut node = Self::prepared(setup);
+        node.launch();
+        node
+    }
+
+    /// Starts nodes at the same time, and waits until all are ready.
+    pub fn together(setups: impl IntoIterator<Item = Setup>) -> Vec<Self> {
+        let mut nodes: Vec<Self> = setups.into_iter().map(Self::prepared).collect();
+        let daemons: Vec<Daemon> = nodes.iter().map(Self::spawn).collect();
+        for (node, daemon) in nodes.iter_mut().zip(daemons) {
+            assert!(node.adopt(daemon), "the node ended before it was ready; its log:\n{}", node.log());
+        }
+        nodes
+    }
+
+    fn prepared(setup: Setup) -> Self {
+        assert!(setup.public_port.is_none() || setup.space.is_some(), "a public port needs a network of its own");
         let authority = setup.tls.then(Authority::new);
         let folder = tempfile::tempdir().expect("a temporary directory");
-        let mut node = Self { daemon: None, setup, authority, port: port::free(), folder };
+        let port = setup.public_port.unwrap_or_else(port::free);
+        let node = Self { daemon: None, setup, authority, port, folder };
         node.write_config();
-        node.launch();
         node
     }
 
@@ -281,6 +300,10 @@ impl TestNode {
 
     /// Starts the node; `false` when it ended before it was ready.
     pub fn try_launch(&mut self) -> bool {
+        self.adopt(self.spawn())
+    }
+
+    fn spawn(&self) -> Daemon {
         let program = self.setup.program.clone().unwrap_or_else(binary);
         let mut environment = Vec::new();
         if !self.setup.made_up_password {
@@ -301,9 +324,13 @@ impl TestNode {
         }
         environment.extend(self.setup.environment.iter().cloned());
         let (arguments, log) = (self.portolan_arguments(), self.log_file());
-        let mut daemon = net::within(self.setup.space.as_ref(), || {
+        net::within(self.setup.space.as_ref(), || {
             Daemon::start("node", &program, &arguments, &environment, &log, Signal::Kill)
-        });
+        })
+    }
+
+    /// Waits until the process is ready; `false` when it ends first.
+    fn adopt(&mut self, mut daemon: Daemon) -> bool {
         let web = self.telemetry();
         let ready = || web.try_send("GET", "/readyz", &[], &[]).filter(|answer| answer.status == 200);
         if daemon.try_await_ready(READY, ready).is_none() {
@@ -315,7 +342,8 @@ impl TestNode {
 
     fn portolan_arguments(&self) -> Vec<String> {
         let data = self.data().display().to_string();
-        let listen = format!("127.0.0.1:{}", self.port);
+        let address = if self.setup.public_port.is_some() { "0.0.0.0" } else { "127.0.0.1" };
+        let listen = format!("{address}:{}", self.port);
         let mut arguments: Vec<String> = ["serve", "--data", &data, "--listen", &listen].map(String::from).to_vec();
         if self.config_file().exists() {
             arguments.extend(["--config".to_owned(), self.config_file().display().to_string()]);

@@ -1,4 +1,4 @@
-//! The rows `links` and `deltas`: images between real nodes over emulated links ([`tests::net`]), with bytes counted on the wire. The
+//! The rows `links`, `deltas` and `leaves`: real nodes over emulated links ([`tests::net`]), with bytes counted on the wire. The
 //! nodes are driven only by their command line and by HTTP. A part consists of cases, each in a network of its own.
 #![expect(clippy::expect_used, reason = "the kit fails by panics, and so does a case")]
 
@@ -20,6 +20,7 @@ use self::sheet::{Case, Sheet};
 mod bittorrent;
 mod cost;
 mod deltas;
+mod leaves;
 mod loss;
 mod meter;
 mod pull;
@@ -43,7 +44,7 @@ const SET_UP: Duration = Duration::from_secs(120);
 type Part = (&'static str, Row, fn(&Rig<'_>));
 
 /// The parts, in the order in which they run.
-const PARTS: [Part; 12] = [
+const PARTS: [Part; 13] = [
     ("swarm", Row::Links, swarm::run),
     ("uplink", Row::Links, uplink::run),
     ("stripes", Row::Links, stripes::run),
@@ -56,6 +57,7 @@ const PARTS: [Part; 12] = [
     ("delta-time", Row::Deltas, deltas::time),
     ("delta-fast", Row::Deltas, deltas::fast),
     ("delta-cost", Row::Deltas, deltas::cost),
+    ("leaves", Row::Leaves, leaves::run),
 ];
 
 /// The names of all parts.
@@ -84,9 +86,6 @@ impl Options {
 
 /// Measures the parts that the plan wants.
 pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
-    if !plan.wants(Row::Links) && !plan.wants(Row::Deltas) {
-        return Ok(());
-    }
     if !tests::net::present() {
         report.note("links: not available: no network namespaces can be made here".to_owned());
         return Ok(());

@@ -32,18 +32,28 @@ pub(super) struct Pull {
 #[derive(Default)]
 struct Progress {
     bytes: AtomicUsize,
+    next_blob: AtomicUsize,
     outcome: OnceLock<Result<Duration, String>>,
 }
 
 impl Pull {
     /// Starts pulling at a site: the manifest, the configuration, then the layers.
     pub(super) fn start(site: &Site, tagged: &Tagged) -> Self {
+        Self::concurrent(site, tagged, 1)
+    }
+
+    /// The same with several connections, each of which takes the next blob.
+    pub(super) fn concurrent(site: &Site, tagged: &Tagged, connections: usize) -> Self {
         let size = tagged.image.blobs.iter().rev().skip(1).map(|layer| layer.len()).sum();
         let pull = Self { begin: now(), size, progress: Arc::default() };
         let (space, addr, tagged) = (site.space.clone(), site.addr(), tagged.clone());
         let (begin, progress) = (pull.begin, Arc::clone(&pull.progress));
         let client = move || {
-            let outcome = space.inside(|| fetch(addr, &tagged, &progress.bytes));
+            let outcome = std::thread::scope(|scope| {
+                let connect = |_| scope.spawn(|| space.inside(|| fetch(addr, &tagged, &progress)));
+                let threads: Vec<_> = (0..connections).map(connect).collect();
+                threads.into_iter().try_for_each(|thread| thread.join().expect("no panic"))
+            });
             progress.outcome.get_or_init(|| outcome.map(|()| begin.elapsed()).map_err(|error| error.to_string()));
         };
         Builder::new().name("pull".into()).spawn(client).expect("a thread");
@@ -101,7 +111,7 @@ pub(super) fn slowest(pulls: &[Pull], limit: Duration) -> (f64, Option<String>) 
     (times.max().unwrap_or_default().as_secs_f64(), failure)
 }
 
-fn fetch(addr: SocketAddr, tagged: &Tagged, received: &AtomicUsize) -> io::Result<()> {
+fn fetch(addr: SocketAddr, tagged: &Tagged, progress: &Progress) -> io::Result<()> {
     let Tagged { repository, tag, image } = tagged;
     let mut connection = Connection::open(addr)?;
     let get = |connection: &mut Connection, rest: String| {
@@ -116,7 +126,8 @@ fn fetch(addr: SocketAddr, tagged: &Tagged, received: &AtomicUsize) -> io::Resul
     if connection.body(&head, LONGEST)? != image.manifest {
         return Err(io::Error::other("a wrong manifest"));
     }
-    for (at, blob) in image.blobs.iter().rev().enumerate() {
+    let next = || image.blobs.iter().rev().enumerate().nth(progress.next_blob.fetch_add(1, Ordering::Relaxed));
+    while let Some((at, blob)) = next() {
         get(&mut connection, format!("blobs/{}", blob.digest))?;
         let mut offset = 0;
         while (offset as u64) < blob.len() {
@@ -130,7 +141,7 @@ fn fetch(addr: SocketAddr, tagged: &Tagged, received: &AtomicUsize) -> io::Resul
             offset += bytes.len();
             // The first blob is the configuration.
             if at > 0 {
-                received.fetch_add(bytes.len(), Ordering::Relaxed);
+                progress.bytes.fetch_add(bytes.len(), Ordering::Relaxed);
             }
         }
     }

@@ -21,6 +21,9 @@ use crate::data::{Image, Source};
 /// The mesh port of a site that has a host to itself.
 const PORT: u16 = 7420;
 
+/// A site takes eight handshakes at once from a new address, and a newcomer may begin two.
+const CONCURRENT_STARTS: usize = 4;
+
 /// An image with its repository and tag.
 #[derive(Clone)]
 pub(super) struct Tagged {
@@ -76,19 +79,43 @@ impl<'a> Sites<'a> {
         shops
     }
 
+    /// Starts sites without any mesh setting, several at a time. Each has a name, a host and options of its invitation.
+    pub(super) fn unconfigured(&self, hub: &Site, sites: &[(String, &Host, &[&str])]) -> Vec<Site> {
+        let wave = |wave: &[(String, &Host, &[&str])]| {
+            let (setups, folders): (Vec<_>, Vec<_>) = std::thread::scope(|scope| {
+                let invited = wave.iter().map(|(name, host, options)| {
+                    scope.spawn(|| self.setup(host.space(), Some(hub.invite(name, options))))
+                });
+                invited.collect::<Vec<_>>().into_iter().map(|thread| thread.join().expect("an invitation")).unzip()
+            });
+            let started = TestNode::together(setups).into_iter().zip(folders).zip(wave);
+            started.map(|((node, data), (name, host, _))| self.site(name, host.space(), node, data)).collect::<Vec<_>>()
+        };
+        sites.chunks(CONCURRENT_STARTS).flat_map(wave).collect()
+    }
+
     /// A site at any address, which founds a mesh unless it has an invitation.
     pub(super) fn start(&self, name: &str, space: &Space, listen: SocketAddr, invitation: Option<String>) -> Site {
+        let (setup, data) = self.setup(space, invitation);
+        let config = format!("[mesh]\nlisten = \"{listen}\"\ndiscover = \"off\"\n");
+        self.site(name, space, TestNode::with(Setup { config, ..setup }), data)
+    }
+
+    fn setup(&self, space: &Space, invitation: Option<String>) -> (Setup, TempDir) {
         let data = tempfile::tempdir_in(&self.rig.ground.dir).expect("the site's directory");
         let settings = [("PORTOLAN__SCAN__TRIVY", "off"), ("PORTOLAN__STORAGE__BALLAST", "1MiB")];
         let settings = settings.into_iter().chain(invitation.as_deref().map(|token| ("PORTOLAN__MESH__JOIN", token)));
-        let node = TestNode::with(Setup {
-            config: format!("[mesh]\nlisten = \"{listen}\"\ndiscover = \"off\"\n"),
+        let setup = Setup {
             environment: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
             program: Some(self.program.to_owned()),
             data: Some(data.path().to_owned()),
             space: Some(space.clone()),
             ..Setup::default()
-        });
+        };
+        (setup, data)
+    }
+
+    fn site(&self, name: &str, space: &Space, node: TestNode, data: TempDir) -> Site {
         let log = self.rig.plan.links.logs.as_ref().map(|logs| logs.join(format!("{}.{name}.log", self.mesh)));
         Site { node, space: space.clone(), log, _data: data }
     }
@@ -136,11 +163,12 @@ impl Site {
     }
 
     /// Waits until it knows an image's tag.
-    pub(super) fn await_tag(&self, Tagged { repository, tag, .. }: &Tagged) {
-        let (web, list) = (self.node.web(), format!("/v2/{repository}/tags/list"));
-        wait::until("a tag to reach a site", SET_UP, || {
-            web.get(&list).text().contains(&format!("\"{tag}\"")).then_some(())
-        });
+    pub(super) fn await_tag(&self, tagged: &Tagged) {
+        wait::until("a tag to reach a site", SET_UP, || self.has_tag(tagged).then_some(()));
+    }
+
+    pub(super) fn has_tag(&self, Tagged { repository, tag, .. }: &Tagged) -> bool {
+        self.node.web().get(&format!("/v2/{repository}/tags/list")).text().contains(&format!("\"{tag}\""))
     }
 
     /// Creates an eager policy that replicates the matching repositories of `library` to all shops.

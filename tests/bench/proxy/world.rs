@@ -77,7 +77,7 @@ pub(super) struct Cache {
 }
 
 enum Runs {
-    Portolan(TestNode),
+    Portolan(Box<TestNode>),
     Registry { _daemon: Daemon },
 }
 
@@ -102,7 +102,7 @@ impl Cache {
         node.cli(&["project", "set", "hub", "proxy_cache_freshness=ttl=1h"]).expect_success();
         push::project(&admin, OWN, true);
         let addr = node.registry().host.parse().expect("an address");
-        Self { addr, pid: node.id(), runs: Runs::Portolan(node), _home: home }
+        Self { addr, pid: node.id(), runs: Runs::Portolan(Box::new(node)), _home: home }
     }
 
     /// docker-registry as a cache.

@@ -29,6 +29,7 @@ const NAT: &str = "table ip nat {
 pub struct Lan {
     pub(super) access: Arc<Access>,
     hosts: AtomicU8,
+    isolates_hosts: bool,
 }
 
 impl Lan {
@@ -39,7 +40,14 @@ impl Lan {
         router.rules(NAT);
         router.ip("link add lan up type bridge");
         router.ip(&format!("addr add {ROUTER}/24 dev lan"));
-        Self { access, hosts: AtomicU8::new(0) }
+        Self { access, hosts: AtomicU8::new(0), isolates_hosts: false }
+    }
+
+    /// Makes a [mobile network](super::Network::carrier) of it.
+    pub(super) fn into_carrier(self) -> Self {
+        self.access.space.rules("insert rule ip nat out oifname \"wan\" masquerade fully-random");
+        self.access.space.set("../netfilter/nf_conntrack_udp_timeout_stream", "30");
+        Self { isolates_hosts: true, ..self }
     }
 
     /// Another host on the switch.
@@ -50,6 +58,9 @@ impl Lan {
         let own = Ipv4Addr::from(u32::from(ROUTER) + u32::from(number));
         let port = port(own);
         router.ip(&format!("link add {port} up master lan type veth peer name {DEVICE} netns {}", space.path()));
+        if self.isolates_hosts {
+            router.ip(&format!("link set {port} type bridge_slave isolated on"));
+        }
         router.rules(&format!(
             "add chain ip nat {port} {{ type filter hook forward priority 1; }}; \
              add rule ip nat {port} iifname \"{DEVICE}\" ip daddr {own} counter"

@@ -36,7 +36,7 @@ use crate::tools;
 const PROGRAMS: [&str; 5] = ["ip", "nft", "tc", "unshare", "setpriv"];
 
 /// Most hosts of a network.
-const MOST_HOSTS: u8 = 64;
+const MOST_HOSTS: u8 = 250;
 
 /// The host's side of its link.
 const DEVICE: &str = "wan";
@@ -117,9 +117,13 @@ impl Network {
 
     /// A host behind a NAT that picks a new port for each destination, so that no hole can be punched.
     pub fn host_behind_symmetric_nat(&self, shape: Shape) -> Host {
-        let host = self.host_behind_nat(shape);
-        host.nat().rules("insert rule ip nat out oifname \"wan\" masquerade fully-random");
-        host
+        self.carrier(shape).host()
+    }
+
+    /// An empty mobile network: a symmetric NAT that forgets a UDP mapping after 30 idle seconds. Its hosts share one
+    /// address and one link, and can't reach each other.
+    pub fn carrier(&self, shape: Shape) -> Lan {
+        self.lan(shape).into_carrier()
     }
 
     /// An empty LAN behind a NAT, with one link for all its hosts.
@@ -218,6 +222,16 @@ impl Network {
     /// Lets it through again.
     pub fn pass_udp(&self, host: &Host) {
         self.middle.rules(&format!("delete element ip middle silent {{ {} }}", host.address()));
+    }
+
+    /// Drops everything from and to a host, except TCP connections to port 443.
+    pub fn pass_only_https(&self, host: &Host) {
+        self.drop_udp(host);
+        let (rule, address) = ("add rule ip middle forward ip", host.address());
+        for end in ["saddr", "daddr"] {
+            let verdicts = ["tcp sport 443 accept", "tcp dport 443 accept", "drop"];
+            self.middle.rules(&verdicts.map(|verdict| format!("{rule} {end} {address} {verdict}")).join("; "));
+        }
     }
 
     /// Drops all TCP from and to a host, which leaves a node only QUIC.
