@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use mesh::certificate::ExpectedPeer;
 use mesh::endpoint::{Endpoint, EndpointError, PeerAddress};
-use mesh::hello::{Admission, HandshakeResult, HelloError};
+use mesh::hello::{Admission, HELLO_TIME, HandshakeResult, HelloError};
 use mesh::join::{self, FallbackSites, JoinRefusal, MeshJoinError};
 use mesh::link::CloseCode;
 use mesh::ports::PortFuture;
@@ -287,7 +287,16 @@ async fn ask_once(
     addresses: &[PeerAddress],
     env: &Environment,
 ) -> Result<(Vec<StoredRecord>, FallbackSites), MeshStart> {
-    let link = endpoint.dial_to_join(ExpectedPeer::Node(token.inviter), addresses).await?;
+    let until = env.clock.monotonic() + HELLO_TIME;
+    let link = loop {
+        match endpoint.dial_to_join(ExpectedPeer::Node(token.inviter), addresses).await {
+            // A site takes few strangers from one address at a time, and refuses the others at once. The key spreads them.
+            Err(HelloError::NotReached) if env.clock.monotonic() < until => {
+                env.clock.sleep(Duration::from_millis(500 + 4 * u64::from(me.0[0]))).await;
+            }
+            outcome => break outcome?,
+        }
+    };
     let late = env.clock.sleep(mesh::endpoint::JOIN_TIME);
     let outcome = tokio::select! {
         outcome = join::ask(&link, token.secret, token.root, me) => outcome,

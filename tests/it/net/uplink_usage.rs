@@ -64,9 +64,8 @@ fn an_allowance_stops_replication_but_not_records_or_pulls() {
     }
     let network = Network::new(72);
     let (hub, host) = (Site::first(network.backbone_host()), network.host_behind_symmetric_nat(Shape::delayed(5)));
-    let mut ship = Site::joined(&hub, "ship", host, &["--label", "metered=true"]);
+    let mut ship = Site::joined(&hub, "ship", host, &["--label", "metered=true", "--label", "monthly-bytes=1kB"]);
     assert!(!hub.node.cli(&["mesh", "label", "ship", "monthly-bytes=lots"]).succeeded());
-    run(&hub.node, "mesh label ship monthly-bytes=1kB");
     for site in [&ship, &hub] {
         wait::until(&format!("the problem at {}", site.name), SOON, || {
             site.node.cli(&["problem", "list", "--output", "json"]).stdout().contains("allowance@ship").then_some(())
