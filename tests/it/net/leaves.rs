@@ -118,10 +118,11 @@ fn everything_works_in_both_directions(world: &World) {
     let (hub, mut leaves) = crowd(world);
     let path = if world.transport == Transport::Quic { "quic" } else { "tcp" };
     for leaf in &leaves {
-        for (at, other) in [(&hub, leaf), (leaf, &hub)] {
-            lists(at, other, |it| it["path"] == path && it["status"]["version"] == env!("CARGO_PKG_VERSION"));
-        }
+        lists(&hub, leaf, |it| it["path"] == path && it["status"]["version"] == env!("CARGO_PKG_VERSION"));
+        lists(leaf, &hub, |it| it["path"] == path && it["state"] == "online");
     }
+    // A metered site is sent no signed statuses.
+    lists(&leaves[1], &hub, |it| it["status"]["version"] == env!("CARGO_PKG_VERSION"));
     let password = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(password.path(), PASSWORD).unwrap();
     let login = format!("--user {ADMIN} --password-file {}", password.path().display());
@@ -144,7 +145,12 @@ fn everything_works_in_both_directions(world: &World) {
             wait::until(&format!("the block at {}", site.name), SOON, || (status() == 403).then_some(()));
         }
 
-        run(&from.node, &format!("mesh revoke {}", revoked.name));
+        // A revocation goes down from the hub, or up from a site that leaves.
+        if number < 2 {
+            run(&hub.node, &format!("mesh revoke {}", revoked.name));
+        } else {
+            run(&revoked.node, "mesh leave");
+        }
         all().for_each(|site| lists(site, &revoked, |it| it["standing"] == "ended" && it["path"].is_null()));
         let later = format!("library/later-{number}");
         tag_reaches(from, &later, all());

@@ -41,9 +41,9 @@ pub(super) fn run(rig: &Rig<'_>, case: &Case<'_>, count: usize, transport: Trans
     }
     let sites = found(&Sites::new(rig, case.name()), &mesh, &hosts);
     let (hub, stranded) = (&sites[0], count);
-    // The leaves learn of all hubs first.
+    // No wait for the other meshes: this one must be as old as its simulation.
+    drop(start);
     sleep(IdleMesh::LINKED);
-    start.together();
 
     let cut = now();
     mesh.sites(Role::Hub).for_each(|at| network.keep_apart(&hosts[at], &hosts[stranded]));
