@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures::future::select;
 use protocol::canonical;
 use protocol::identity::NodeKey;
+use protocol::overlay::Role;
 
 use super::relay::may_relay;
 use super::route::{MAX_MESSAGE, MAX_RELAYS, Route};
@@ -21,6 +23,12 @@ use crate::link::{Exchange, Link, Recv, Send};
 /// link to another hub.
 const MAX_CHAINS: usize = 512;
 const MAX_CHAINS_PER_LINK: usize = 96;
+
+/// The number of chains on a leaf's link from which it may open no more.
+const MAX_CHAINS_PER_LEAF: usize = 16;
+
+/// The silence that ends a chain. The link in it sends keep-alives, and gives up sooner.
+const IDLE: Duration = Duration::from_secs(150);
 
 /// Bytes in flight on a chain. Many chains share the window of a control link with its records.
 const WINDOW: u32 = 256 * 1024;
@@ -40,10 +48,12 @@ pub(super) struct Chains {
 struct ChainSlot<'a>(&'a Chains, [NodeKey; 2]);
 
 impl Chains {
-    fn take(&self, ends: [NodeKey; 2]) -> Option<ChainSlot<'_>> {
+    /// `role` is that of the first end.
+    fn take(&self, ends: [NodeKey; 2], role: Role) -> Option<ChainSlot<'_>> {
         let mut open = lock(&self.open);
-        let is_full = |site| open.get(site).is_some_and(|count| *count >= MAX_CHAINS_PER_LINK);
-        if ends[0] == ends[1] || ends.iter().any(is_full) || open.values().sum::<usize>() >= 2 * MAX_CHAINS {
+        let limits = [if role == Role::Leaf { MAX_CHAINS_PER_LEAF } else { MAX_CHAINS_PER_LINK }, MAX_CHAINS_PER_LINK];
+        let is_full = ends.iter().zip(limits).any(|(site, limit)| open.get(site).is_some_and(|count| *count >= limit));
+        if ends[0] == ends[1] || is_full || open.values().sum::<usize>() >= 2 * MAX_CHAINS {
             return None;
         }
         ends.iter().for_each(|site| *open.entry(*site).or_default() += 1);
@@ -78,7 +88,7 @@ impl Nat {
     }
 
     /// Answers [`NatRequest::Chain`], as a relay or as the target.
-    pub(super) async fn serve_chain(&self, from: &Link, exchange: Exchange) -> Option<()> {
+    pub(super) async fn serve_chain(&self, from: &Link, role: Role, exchange: Exchange) -> Option<()> {
         let Exchange { mut send, mut recv, .. } = exchange;
         let first = self.within(REQUEST_TIME, async { recv.next_within(MAX_MESSAGE).await.ok()? }).await?;
         let route: Route = canonical::decode(&first).ok()?;
@@ -90,7 +100,7 @@ impl Nat {
         if route.len() > MAX_RELAYS || !may_relay(&*self.store) {
             return None;
         }
-        let _slot = self.chains.take([from.peer(), *next])?;
+        let _slot = self.chains.take([from.peer(), *next], role)?;
         let link = self.way(*next).await?.0?;
         [from, &link].into_iter().for_each(|link| link.prepare_bulk(false));
         let (onward, back) = self.within(REQUEST_TIME, open(&link, rest)).await?;
@@ -102,7 +112,8 @@ impl Nat {
     }
 
     async fn copy(&self, mut from: Recv, mut to: Send) -> Option<()> {
-        while let Some(frame) = from.next_within(MAX_WRITE).await.ok().filter(|_| may_relay(&*self.store))? {
+        while let Some(frame) = self.within(IDLE, async { from.next_within(MAX_WRITE).await.ok() }).await? {
+            may_relay(&*self.store).then_some(())?;
             self.chains.written.fetch_add(frame.len() as u64, Ordering::Relaxed);
             to.send(frame).await.ok()?;
         }
@@ -117,12 +128,15 @@ mod tests {
     #[test]
     fn chains_are_bounded_per_link_and_in_all() {
         // The number of different neighbours on each side, and the chains that they get.
-        for (sites, expected) in
-            [([1, 100], MAX_CHAINS_PER_LINK), ([100, 1], MAX_CHAINS_PER_LINK), ([100, 100], MAX_CHAINS)]
-        {
+        for (sites, role, expected) in [
+            ([1, 100], Role::Leaf, MAX_CHAINS_PER_LEAF),
+            ([1, 100], Role::Peer, MAX_CHAINS_PER_LINK),
+            ([100, 1], Role::Leaf, MAX_CHAINS_PER_LINK),
+            ([100, 100], Role::Leaf, MAX_CHAINS),
+        ] {
             let chains = Chains::default();
             let ends = |number: usize| [0, 1].map(|side| NodeKey([(100 * side + number % sites[side]) as u8; 32]));
-            let slots: Vec<_> = (0..2 * MAX_CHAINS).filter_map(|number| chains.take(ends(number))).collect();
+            let slots: Vec<_> = (0..2 * MAX_CHAINS).filter_map(|number| chains.take(ends(number), role)).collect();
             assert_eq!(slots.len(), expected);
             drop(slots);
             assert!(lock(&chains.open).is_empty());

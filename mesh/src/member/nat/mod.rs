@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use protocol::identity::NodeKey;
 use protocol::io::Clock;
+use protocol::overlay::Role;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::reach::Way;
@@ -44,6 +45,9 @@ const DIAL_BACKS: RateLimit = RateLimit { per_second: 1, burst: 32 };
 
 /// The rate of searches for a route and of new chains for one neighbour, which may be a hub of many leaves.
 const ROUTES: RateLimit = RateLimit { per_second: 32, burst: 1024 };
+
+/// The same for a leaf, which must not use up the rate of its hub at other sites.
+const LEAF_ROUTES: RateLimit = RateLimit { per_second: 2, burst: 64 };
 
 /// The streams that a neighbour may open, by their heads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,6 +143,12 @@ impl Nat {
         answer.await.ok()
     }
 
+    /// The role of a neighbour; `None` for a leaf that has exceeded this rate.
+    async fn role_within(&self, rate: &Mutex<Bucket>, link: &Link) -> Option<Role> {
+        let role = self.neighbours().await?.get(&link.peer())?.1;
+        (role != Role::Leaf || lock(rate).take(self.clock.monotonic()).is_ok()).then_some(role)
+    }
+
     async fn within<T>(&self, time: Duration, work: impl Future<Output = Option<T>>) -> Option<T> {
         tokio::select! {
             outcome = work => outcome,
@@ -160,13 +170,23 @@ pub(super) struct NatServer {
     served: Arc<Semaphore>,
     dial_backs: Bucket,
     routes: Bucket,
+    leaf_routes: Arc<Mutex<Bucket>>,
     reserved: Arc<relay::LastReservation>,
 }
 
 impl NatServer {
     pub(super) fn new(nat: Arc<Nat>, link: Link) -> Self {
-        let [dial_backs, routes] = [DIAL_BACKS, ROUTES].map(|limit| Bucket::new(limit, nat.clock.monotonic()));
-        Self { nat, link, served: Arc::new(Semaphore::new(MAX_SERVED)), dial_backs, routes, reserved: Arc::default() }
+        let [dial_backs, routes, leaf_routes] =
+            [DIAL_BACKS, ROUTES, LEAF_ROUTES].map(|limit| Bucket::new(limit, nat.clock.monotonic()));
+        Self {
+            nat,
+            link,
+            served: Arc::new(Semaphore::new(MAX_SERVED)),
+            dial_backs,
+            routes,
+            leaf_routes: Arc::new(Mutex::new(leaf_routes)),
+            reserved: Arc::default(),
+        }
     }
 
     pub(super) fn answer(&mut self, request: NatRequest, exchange: Exchange) {
@@ -180,10 +200,21 @@ impl NatServer {
                 self.spawn(async move { nat.reserve(&link, &reserved, exchange).await });
             }
             NatRequest::Route | NatRequest::Chain if self.routes.take(nat.clock.monotonic()).is_err() => {}
-            NatRequest::Route => self.spawn(async move { nat.find_route(exchange).await }),
-            NatRequest::Chain => self.nat.tasks.spawn("chain of relays", async move {
-                nat.serve_chain(&link, exchange).await;
-            }),
+            NatRequest::Route => {
+                let rate = Arc::clone(&self.leaf_routes);
+                self.spawn(async move {
+                    nat.role_within(&rate, &link).await?;
+                    nat.find_route(exchange).await
+                });
+            }
+            NatRequest::Chain => {
+                let rate = Arc::clone(&self.leaf_routes);
+                self.nat.tasks.spawn("chain of relays", async move {
+                    if let Some(role) = nat.role_within(&rate, &link).await {
+                        nat.serve_chain(&link, role, exchange).await;
+                    }
+                });
+            }
             NatRequest::Autonat => {
                 if self.dial_backs.take(nat.clock.monotonic()).is_ok() {
                     self.spawn(nat.serve_autonat(link, exchange));

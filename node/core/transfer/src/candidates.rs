@@ -82,13 +82,19 @@ impl Transfers {
         candidates.sort_by_cached_key(|peer| {
             let role = neighbours.get(peer).map(|(_, role)| *role);
             // A leaf uses the links that it has. A hub has too many leaves to ask them without a reason.
-            (is_leaf && role.is_none(), !likely.contains(peer) && (role == Some(Role::Leaf) || self.is_metered(peer)))
+            (!likely.contains(peer) && (role == Some(Role::Leaf) || self.is_metered(peer)), is_leaf && role.is_none())
         });
         for peer in keepers.iter().filter(|peer| pushers.contains(peer) && !candidates.contains(peer)) {
             consider(peer, SourceReply::Away);
         }
         let now = self.0.parts.clock.monotonic();
         let is_suspect = |peer: &NodeKey| self.0.suspects.has(*peer, wanted.digest, now);
+        // The sites that pushed it keep their places in a long list.
+        while candidates.len() > ASKED
+            && let Some(last) = candidates.iter().rposition(|peer| !pushers.contains(peer))
+        {
+            candidates.remove(last);
+        }
         candidates.truncate(ASKED);
         candidates.sort_by_key(is_suspect);
         for peer in &candidates {

@@ -119,7 +119,7 @@ impl Peers {
             self.history().cut_off.iter().copied().filter(|it| !candidates.contains(it)).collect();
         candidates.extend(former.into_iter().filter(|site| self.may_ask(site, wanted)));
         let (mut next, (tell, mut told)) = (candidates.iter().copied().peekable(), mpsc::channel(ASKED));
-        let (mut waiting, mut failure, mut lacking, mut unreached) = (0_usize, None, Vec::new(), Vec::new());
+        let (mut waiting, mut failure, mut lacking, mut unreached) = (0_usize, None, Vec::<NodeKey>::new(), Vec::new());
         let neighbours = self.member.neighbours().await;
         let has_role = |site: &NodeKey, role| neighbours.get(site).is_some_and(|(_, known)| *known == role);
         let is_leaf = candidates.iter().any(|site| has_role(site, Role::Hub));
@@ -129,11 +129,17 @@ impl Peers {
         let (mut late, mut ordered) = (clock.sleep(ANSWERS), 0);
         loop {
             // A hub knows more holders than its leaf, and keeps a copy for its other leaves.
-            if is_leaf && may_order && ordered == 0 && next.peek().is_none_or(|site| !neighbours.contains_key(site)) {
-                ordered = lacking.len();
-                if let Some(found) = self.through_site_between(search, &lacking).await {
+            if may_order
+                && ordered == 0
+                && let Some(hub) = lacking.iter().position(|site| has_role(site, Role::Hub))
+                && let Some(beyond) = next.peek().copied().filter(|site| !neighbours.contains_key(site))
+                && !self.fetch.unseen(project).await.offline.contains(&beyond)
+            {
+                lacking.swap(0, hub);
+                if let Some(found) = self.through_site_between(search, &lacking[..1]).await {
                     return Ok(found);
                 }
+                (late, ordered) = (clock.sleep(ANSWERS), 1);
             }
             // Ask one more site in each round: after a negative response, or when the response is slow.
             if let Some(site) = next.next() {
@@ -188,7 +194,7 @@ impl Peers {
         // Sites that are known to be offline are not asked, and may have it.
         let Unseen { offline: away, distant } = self.fetch.unseen(project).await;
         // Another site may know a holder among the distant ones.
-        let may_be_distant = share.is_some() && distant.iter().any(|site| !candidates.contains(site));
+        let may_be_distant = (share.is_some() || is_leaf) && distant.iter().any(|site| !candidates.contains(site));
         if may_order
             && (may_be_distant || unreached.iter().any(|site| !away.contains(site)))
             && let Some(found) = self.through_site_between(search, &lacking[ordered..]).await

@@ -41,7 +41,7 @@ fn pull_across_hubs(case: Case) {
     if case.is_confined {
         run(
             &north.node,
-            "policy create shops --in-project team --to east --tag none --allowed-region east --allowed-region west",
+            "project policy team create shops --to east --tag none --allowed-region east --allowed-region west",
         );
     }
     run(&north.node, &format!("user login-at {ADMIN} tier=shop"));
