@@ -112,8 +112,7 @@ pub(super) struct Actor {
     born: Duration,
     pub(super) serial: u64,
     pub(super) dialling: BTreeMap<NodeKey, u64>,
-    /// The number of probes of each site since its last link.
-    pub(super) probes: BTreeMap<NodeKey, usize>,
+    pub(super) probes: BTreeMap<NodeKey, super::probes::ProbeCount>,
     pub(super) nat_timeout: NatTimeout,
     pub(super) address_book: AddressBook,
     next_remember: Duration,

@@ -156,7 +156,8 @@ impl Actor {
                 self.absences.dial_failed(peer, why, self.address_book.of(&peer), now);
                 self.receive_refusal(peer, &why);
                 if is_wanted && !self.conns.contains_key(&peer) {
-                    // A busy hub and a captive portal both end the TLS handshake, which has cost little by then.
+                    self.probes.entry(peer).or_default().false_answers += usize::from(why == HelloError::NotProven);
+                    // A busy hub also ends the TLS handshake, so that delays no other address.
                     let is_cheap = matches!(why, HelloError::NotReached | HelloError::NotProven | HelloError::Busy);
                     self.drive(if is_cheap { SiteInput::DialFailed(peer) } else { SiteInput::DialRejected(peer) }, now);
                 }

@@ -24,8 +24,22 @@ const SECOND_DIAL_BACK: Duration = Duration::from_secs(8);
 /// The most addresses of a dial-back.
 const MAX_DIALLED_BACK: usize = 5;
 
-/// The addresses for a metered site's probe: the one that worked last, and every second time one of the others.
-fn sparing(addresses: &[PeerAddress], attempt: usize) -> Vec<PeerAddress> {
+/// The probes of one site since its last link.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ProbeCount {
+    attempts: usize,
+    /// Those that another server answered, such as an ingress or a captive portal. Each cost a TLS handshake.
+    pub(super) false_answers: usize,
+}
+
+/// The addresses for a metered site's probe: the one that worked last, and every second time one of the others. After
+/// false answers, TCP is tried ever more rarely.
+fn sparing(mut addresses: Vec<PeerAddress>, count: ProbeCount) -> Vec<PeerAddress> {
+    let (attempt, tcp_every) = (count.attempts, 1 << count.false_answers.saturating_sub(THOROUGH_PROBES).min(4));
+    if attempt <= THOROUGH_PROBES || tcp_every > 1 && attempt.is_multiple_of(tcp_every) {
+        return addresses;
+    }
+    addresses.retain(|address| tcp_every == 1 || matches!(address, PeerAddress::Quic(_)));
     let turn = 1 + attempt / 2 % (addresses.len().max(2) - 1);
     let other = addresses.get(turn).filter(|_| attempt.is_multiple_of(2));
     addresses.first().into_iter().chain(other).copied().collect()
@@ -44,6 +58,9 @@ pub(super) async fn probe_and_dial(
         // A path may pass the probe and drop QUIC's large packets.
         addresses.retain(|other| *other != answered && matches!(other, PeerAddress::Tcp(_)));
         addresses.insert(0, answered);
+        let is_false = |why| why == HelloError::NotReached && matches!(answered, PeerAddress::Tcp(_));
+        let outcome = network.dial(peer, addresses, Lane::Control).await;
+        return outcome.map_err(|why| if is_false(why) { HelloError::NotProven } else { why });
     }
     network.dial(peer, addresses, Lane::Control).await
 }
@@ -51,11 +68,12 @@ pub(super) async fn probe_and_dial(
 impl Actor {
     /// Carries out a dial of the overlay that begins with a probe.
     pub(super) fn probe(&mut self, peer: NodeKey, serial: u64, mut addresses: Vec<PeerAddress>) {
-        let attempt = *self.probes.entry(peer).and_modify(|count| *count += 1).or_insert(1);
-        if attempt > THOROUGH_PROBES && self.roster.place(&self.me).is_some_and(|place| place.is_metered) {
-            addresses = sparing(&addresses, attempt);
+        let count = self.probes.entry(peer).or_default();
+        count.attempts += 1;
+        if self.roster.place(&self.me).is_some_and(|place| place.is_metered) {
+            addresses = sparing(addresses, *count);
         }
-        let timeout = if attempt % 8 == 5 { SLOW_TIMEOUT } else { PROBE_TIMEOUT };
+        let timeout = if count.attempts % 8 == 5 { SLOW_TIMEOUT } else { PROBE_TIMEOUT };
         let (network, events) = (Arc::clone(&self.network), self.carrier.events.clone());
         self.carrier.tasks.spawn("probe of a peer", async move {
             let outcome = probe_and_dial(&*network, peer, addresses, timeout).await;
@@ -93,5 +111,22 @@ impl Actor {
             let found = guide.search(links, hub).await;
             drop(events.send(Event::Command(Command::IsAt(hub, found))).await);
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metered_site_keeps_probing_udp_and_spares_tcp() {
+        let addresses: Vec<PeerAddress> =
+            ["quic:192.0.2.1:7420", "tcp:192.0.2.1:443"].map(|it| it.parse().unwrap()).into();
+        for (false_answers, expected) in [(0, [64, 32]), (20, [64, 4])] {
+            let probed: Vec<_> = (64..128)
+                .flat_map(|attempts| sparing(addresses.clone(), ProbeCount { attempts, false_answers }))
+                .collect();
+            assert_eq!([0, 1].map(|at| probed.iter().filter(|it| **it == addresses[at]).count()), expected);
+        }
     }
 }

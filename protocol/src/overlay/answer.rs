@@ -7,7 +7,8 @@ use super::link::{Aim, Origin, Reach, State, Tally};
 use super::machine::{Fault, Overlay, OverlayEffect};
 use super::message::{Message, Why};
 use super::passive::{Entry, Source};
-use super::{MAX_OTHERS, MAX_SHUFFLE};
+use super::slots::Kind;
+use super::{MAX_LEAF_UPLINKS, MAX_OTHERS, MAX_SHUFFLE};
 use crate::identity::NodeKey;
 use crate::roster::Roster;
 
@@ -43,6 +44,7 @@ impl Overlay {
             (Message::Yes, State::Neighbour(_)) => {}
             (Message::No(others), State::Asking(aim)) => {
                 self.leave(&peer, effects);
+                self.punches = self.punches.saturating_sub(u32::from(self.depends_on_hubs()));
                 // Peers behind one uplink are few, so they back off from each other only briefly.
                 let is_soon = aim == Aim::Audience || is_lan;
                 let did = if is_soon {
@@ -163,7 +165,12 @@ impl Overlay {
             return;
         }
         let Some(link) = self.links.get(&peer) else { return };
-        let is_costly = self.plan.is_metered && !link.is_local && self.uplinks().any(|(_, up)| !up.is_metered);
+        // A site that dials a metered one depends on it, unless it is an authority that comes to be its hub.
+        let is_costly =
+            self.plan.is_metered && !link.is_local && (link.kind != Kind::Authority || self.uplinks().next().is_some());
+        if why == Why::Slot && !link.is_local && self.depends_on_hubs() && self.uplinks().count() >= MAX_LEAF_UPLINKS {
+            return effects.push(OverlayEffect::Send(peer, Message::No(Vec::new()).encode()));
+        }
         let origin = if !is_early && !is_costly && !self.needs_hub(link) && self.room_for(&peer, why, now, effects) {
             Some(Origin::Asked)
         } else if self.admit_leaf(peer, why, now, effects) {

@@ -7,7 +7,7 @@ use super::link::{Aim, Origin, Tally};
 use super::machine::{Overlay, OverlayEffect};
 use super::passive::{Entry, Source};
 use super::slots::Kind;
-use super::{IMPROVE_EVERY, LOOKS_A_TICK, MAX_PENDING};
+use super::{IMPROVE_EVERY, LOOKS_A_TICK, MAX_LEAF_UPLINKS, MAX_PENDING};
 use crate::identity::NodeKey;
 use crate::roster::Roster;
 
@@ -29,7 +29,8 @@ impl Overlay {
     fn candidate(&mut self, tally: &Tally, looks: &mut usize, now: Duration, roster: &dyn Roster) -> Option<NodeKey> {
         // A leaf is told about other hubs. It reaches the remaining sites only by hole punching.
         let is_leaf = self.depends_on_hubs();
-        let may_fill = |kind: Kind| !is_leaf || kind == Kind::Lan || self.punches > 0 && kind != Kind::Authority;
+        let may_punch = is_leaf && self.punches > 0 && self.uplinks().count() + tally.open + 1 < MAX_LEAF_UPLINKS;
+        let may_fill = |kind: Kind| !is_leaf || kind == Kind::Lan || may_punch && kind != Kind::Authority;
         let wanted = Kind::ALL.map(|kind| may_fill(kind) && tally.wants(kind.index(), &self.shares));
         let wants_any = may_fill(Kind::Near) && tally.wants_any(&self.shares);
         let is_guarded = self.shares.is_guarded;
@@ -133,7 +134,11 @@ impl Overlay {
         let Some(kind) = chosen.first().copied().filter(|_| self.rate.is_ready(now)) else { return };
         for _ in 0..LOOKS_A_TICK {
             let Some(key) = roster.nth(self.draw.below(roster.count())) else { continue };
-            if self.may_try(&key, kind, now) && self.evaluate(&key, roster) == Some((kind, false)) {
+            // Also a reported leaf, so that false reports hide no site for good.
+            if self.is_unlinked(&key)
+                && self.away.may_try(&key, now)
+                && self.evaluate(&key, roster) == Some((kind, false))
+            {
                 self.approach(key, Aim::Improve, now, roster, effects);
                 return;
             }

@@ -44,6 +44,8 @@ pub(super) struct Hubs {
     pub(super) is_leaf: bool,
     /// The time of the next probe of a site other than the first.
     next_turn: Duration,
+    /// The time of the next [`Overlay::seek_missing`].
+    next_seek: Duration,
 }
 
 impl Hubs {
@@ -175,7 +177,8 @@ impl Overlay {
     /// Keeps as many uplinks as this site needs.
     pub(super) fn keep_hubs(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
         let mut offers = Vec::new();
-        for link in self.links.values_mut().filter(|link| link.is_confirmed_hub() && link.is_offer_new) {
+        for (peer, link) in self.links.iter_mut().filter(|(_, link)| link.is_confirmed_hub() && link.is_offer_new) {
+            self.hubs.add_fallback(*peer, true);
             link.is_offer_new = false;
             offers.extend(link.received_offer.clone());
         }
@@ -193,11 +196,16 @@ impl Overlay {
         let counts = |(peer, link): &(&NodeKey, &Link)| {
             let is_known = self.hubs.preferred.contains(peer) && link.reach != Reach::Undialable;
             let is_dialable = !self.hubs.is_leaf && link.reach == Reach::Dialable;
-            !link.is_metered && (self.plan.is_metered || is_known || is_dialable || link.is_confirmed_hub())
+            (!link.is_metered || link.kind == Kind::Authority)
+                && (self.plan.is_metered || is_known || is_dialable || link.is_confirmed_hub())
         };
         let linked: Vec<NodeKey> =
             self.uplinks().filter(counts).map(|(key, _)| *key).take(self.wanted_hubs()).collect();
-        linked.iter().for_each(|peer| self.hubs.prefer(*peer, 0));
+        for peer in &linked {
+            self.hubs.prefer(*peer, 0);
+            // No offer can displace it from there.
+            self.hubs.add_fallback(*peer, true);
+        }
         self.hubs.full.retain(|_, expiry| linked.is_empty() && now < *expiry);
         if linked.len() < self.wanted_hubs()
             && let Some(hub) = self.next_hub(linked.is_empty(), now, roster)
@@ -214,18 +222,23 @@ impl Overlay {
             let is_proven = link.is_confirmed_hub() || link.reach == Reach::Dialable;
             (link.is_metered, !is_proven, !self.held.contains(peer), link.kind != Kind::Authority, link.since)
         });
-        let is_surplus = |rank: usize, link: &Link| {
+        let named = |(peer, link): &(&NodeKey, &Link)| -> Vec<NodeKey> {
+            link.received_offer.iter().flat_map(|offer| &offer.hubs).chain([*peer]).copied().collect()
+        };
+        let of_kept: Vec<NodeKey> = hubs.iter().take(self.wanted_hubs()).flat_map(named).collect();
+        let is_surplus = |rank: usize, peer: &NodeKey, link: &Link| {
             let Some(offer) = link.received_offer.as_ref().filter(|_| !self.plan.is_metered) else {
                 return rank >= self.wanted_hubs();
             };
             let chosen = self.uplinks().filter(|(_, other)| other.origin() == Some(Origin::Chosen));
             let has_slots = chosen.clone().count() >= FEW_UPLINKS
                 && (link.kind != Kind::Far || chosen.clone().any(|(_, other)| other.kind == Kind::Far));
-            // A hub that names no other may have no way into the mesh but this site.
-            !offer.hubs.is_empty() && (rank >= self.wanted_hubs() || has_slots && !offer.is_permanent)
+            // A hub that has no known link with the others may have no way to them but this site.
+            rank >= self.wanted_hubs() && named(&(peer, link)).iter().any(|hub| of_kept.contains(hub))
+                || has_slots && !offer.is_permanent && !offer.hubs.is_empty()
                 || link.is_metered && self.uplinks().any(|(_, other)| !other.is_metered)
         };
-        let surplus = hubs.into_iter().enumerate().filter(|(rank, (_, link))| is_surplus(*rank, link));
+        let surplus = hubs.into_iter().enumerate().filter(|(rank, (peer, link))| is_surplus(*rank, peer, link));
         surplus.map(|(_, (peer, _))| *peer).filter(|peer| !self.held.contains(peer)).collect()
     }
 
@@ -237,13 +250,24 @@ impl Overlay {
         }
         let is_isolated = self.is_isolated();
         let searches_all = is_isolated || has_none && self.plan.is_metered;
-        let fallbacks = self.hubs.fallbacks.iter().filter(|site| searches_all && !self.hubs.preferred.contains(site));
+        let is_authority =
+            |site: &NodeKey| self.evaluate(site, roster).is_some_and(|(kind, _)| kind == Kind::Authority);
+        let is_fallback = |site: &&NodeKey| !self.hubs.preferred.contains(site) && (searches_all || is_authority(site));
+        let fallbacks = self.hubs.fallbacks.iter().filter(is_fallback);
         let is_usable = |site: &NodeKey| {
-            let is_free = |is_metered: bool| is_isolated || !is_metered && !self.is_known_leaf(site, now);
+            let is_free = |is_metered: bool| {
+                let is_leaf = self.is_known_leaf(site, now) && !self.hubs.preferred.contains(site);
+                is_isolated || has_none && is_authority(site) || !is_metered && !is_leaf
+            };
             let place = self.evaluate(site, roster).filter(|_| self.role(site).is_none());
             place.is_some_and(|(kind, is_metered)| !self.is_local(site, kind) && is_free(is_metered))
         };
-        let is_due = |site: &NodeKey| self.is_unlinked(site) && self.away.may_probe(site, now);
+        // A second hub is not urgent, and the one that was named may be out of this site's reach.
+        let is_due = |site: &NodeKey| {
+            let is_urgent = has_none || self.away.failures(site) < EAGER_ATTEMPTS;
+            self.is_unlinked(site)
+                && if is_urgent { self.away.may_probe(site, now) } else { self.away.may_try(site, now) }
+        };
         let sites: Vec<NodeKey> = self.hubs.preferred.iter().chain(fallbacks).copied().filter(is_usable).collect();
         let is_eager = |rank: usize, site: &NodeKey| {
             let attempts = if self.hubs.preferred.contains(site) { EAGER_ATTEMPTS } else { 1 };
@@ -262,6 +286,30 @@ impl Overlay {
         self.hubs.next_turn = now + PROBE_EVERY;
         // The smaller of two draws favours the better candidates.
         others.get(self.draw.below(others.len() + 1).min(self.draw.below(others.len() + 1))).copied().or(any)
+    }
+
+    /// Probes a possible hub that the rest of the mesh has lost, although this leaf has its hubs: the two may reach each
+    /// other only this way. A metered site does so only for authorities.
+    pub fn seek_missing(
+        &mut self,
+        is_missing: &dyn Fn(&NodeKey) -> bool,
+        now: Duration,
+        roster: &dyn Roster,
+    ) -> Vec<OverlayEffect> {
+        let mut effects = Vec::new();
+        if !self.hubs.is_leaf || now < self.hubs.next_seek || !self.has_hub() {
+            return effects;
+        }
+        self.hubs.next_seek = now + PROBE_EVERY;
+        let fits = |site: &&NodeKey| {
+            self.evaluate(site, roster).is_some_and(|(kind, is_metered)| {
+                !is_metered && (!self.plan.is_metered || kind == Kind::Authority) && self.may_try(site, kind, now)
+            })
+        };
+        if let Some(site) = self.hubs.fallbacks.iter().filter(|site| is_missing(site)).find(fits).copied() {
+            self.approach(site, Aim::Hub, now, roster, &mut effects);
+        }
+        effects
     }
 
     /// Links a site that fills no slots with some sites of its LAN, which costs nothing.

@@ -15,20 +15,26 @@ enum Shops {
     OnLans,
     /// Hubs can dial them, but they can't reach each other.
     Firewalled,
+    /// All sites are metered, and can dial each other.
+    PrivateApn,
 }
 
-const ALL: [Shops; 4] = [Shops::BehindNats, Shops::Metered, Shops::OnLans, Shops::Firewalled];
+const ALL: [Shops; 5] = [Shops::PrivateApn, Shops::BehindNats, Shops::Metered, Shops::OnLans, Shops::Firewalled];
 
 /// Hubs and 60 shops, after a minute. All have joined through hub 0, the only authority.
 fn fleet(hubs: usize, shops: Shops) -> TestNetwork {
     let placement = |n: usize| SitePlacement {
         is_authority: n == 0,
-        is_metered: n >= hubs && shops == Shops::Metered,
+        is_metered: n >= hubs && shops == Shops::Metered || shops == Shops::PrivateApn,
         uplink: (n >= hubs && shops == Shops::OnLans).then(|| (n / 3).to_string().into()),
         ..place(if n < hubs { "centre" } else { "shops" })
     };
     let mut network = TestNetwork::new((0..hubs + 60).map(placement).collect(), 1);
-    if shops == Shops::Firewalled { &mut network.apart } else { &mut network.hidden }.extend(hubs..hubs + 60);
+    match shops {
+        Shops::Firewalled => network.apart.extend(hubs..hubs + 60),
+        Shops::BehindNats | Shops::Metered | Shops::OnLans => network.hidden.extend(hubs..hubs + 60),
+        Shops::PrivateApn => {}
+    }
     let inviter = network.book.keys[0];
     for site in 1..hubs + 60 {
         network.with(site, |overlay, now, roster| {
@@ -80,7 +86,7 @@ fn leaves_change_to_another_hub() {
 
 #[test]
 fn settled_fleet_dials_nobody() {
-    for shops in [Shops::BehindNats, Shops::Metered, Shops::OnLans] {
+    for shops in [Shops::PrivateApn, Shops::BehindNats, Shops::Metered, Shops::OnLans] {
         let mut network = fleet(1, shops);
         network.audience(&(0..30).collect::<Vec<_>>());
         network.fall(60);
@@ -173,4 +179,18 @@ fn inbound_peer_can_not_appoint_itself_by_an_offer() {
     }
     assert!(site.neighbours().all(|(_, link)| matches!(link.origin, Origin::Asked | Origin::Leaf)));
     assert_eq!(site.peers().count(), 12);
+}
+
+#[test]
+fn leaf_that_joins_hubs_keeps_them_all_and_seeks_a_lost_one() {
+    let mut network = TestNetwork::new(vec![place("one"); 5], 6);
+    network.hidden.insert(0);
+    network.apart.extend(1..5);
+    network.run(MINUTE);
+    network.fall(4);
+    network.run(30 * MINUTE);
+    network.rise(4);
+    network.with(0, |overlay, now, roster| overlay.seek_missing(&|_| true, now, roster));
+    network.run(MINUTE);
+    assert_eq!(network.neighbours(0).len(), 4);
 }

@@ -24,8 +24,11 @@ const HUB_AGE: Duration = Duration::from_secs(8);
 /// The time after which a leaf that can be dialled is reported as one. Most find a slot elsewhere sooner.
 const SETTLED: Duration = Duration::from_secs(60);
 
-/// The time for which a site is not dialled after it was last known as a leaf.
-const LEAF_MEMORY: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The time for which a site is not dialled after it was last this site's leaf.
+pub(super) const LEAF_MEMORY: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// The same for the leaf of a neighbour, which may be lying.
+const REPORT_MEMORY: Duration = Duration::from_secs(15 * 60);
 
 /// The state about leaves that are not linked to this site. Bounded by the roster.
 #[derive(Debug, Default)]
@@ -40,6 +43,7 @@ impl Overlay {
     /// Notes that a new connection's peer understands leaves, which versions before 0.5.0 do not.
     pub fn supports_leaves(&mut self, peer: NodeKey) -> Vec<OverlayEffect> {
         self.legacy.remove(&peer);
+        self.modern.insert(peer);
         let Some(link) = self.links.get_mut(&peer) else { return Vec::new() };
         if link.is_local || link.is_metered || self.plan.is_metered {
             return Vec::new();
@@ -69,9 +73,10 @@ impl Overlay {
         effects
     }
 
-    /// Notes that a site is some hub's leaf. It dials out by itself, so this site stops dialling it.
+    /// Notes that a site is a neighbour's leaf. It dials out by itself, so this site stops dialling it.
     pub fn note_leaf(&mut self, site: NodeKey, now: Duration) {
-        self.leaves.known.insert(site, now + LEAF_MEMORY);
+        let expiry = self.leaves.known.entry(site).or_default();
+        *expiry = (now + REPORT_MEMORY).max(*expiry);
     }
 
     /// A neighbour's role.

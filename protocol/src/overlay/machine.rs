@@ -7,7 +7,7 @@ use super::admission::Admission;
 use super::backoff::{Away, DialRate, Did};
 use super::guard::{Guard, Guards};
 use super::hubs::Hubs;
-use super::leaves::Leaves;
+use super::leaves::{LEAF_MEMORY, Leaves};
 use super::link::{Aim, Link, Neighbour, Origin, Reach, Role, State, Tally};
 use super::message::{Message, Why};
 use super::passive::{Entry, Passive, RememberedPeer, Source};
@@ -96,6 +96,8 @@ pub struct Overlay {
     pub(super) hubs: Hubs,
     /// The peers that last ran a version without leaves and probes. Bounded by the roster.
     pub(super) legacy: BTreeSet<NodeKey>,
+    /// The peers that last ran a version with them.
+    pub(super) modern: BTreeSet<NodeKey>,
     /// The remaining [`PUNCHES`].
     pub(super) punches: u32,
     /// Members this site wants links with now, for its audiences.
@@ -141,6 +143,7 @@ impl Overlay {
             leaves: Leaves::default(),
             hubs: Hubs::default(),
             legacy: BTreeSet::new(),
+            modern: BTreeSet::new(),
             punches: PUNCHES,
             held: BTreeSet::new(),
             audiences_at: Duration::ZERO,
@@ -201,6 +204,7 @@ impl Overlay {
         };
         self.away.came(&peer);
         self.legacy.insert(peer);
+        self.modern.remove(&peer);
         let alone = self.is_alone(&peer, kind, is_metered);
         let mut new = Link::new(kind, is_metered, self.is_local(&peer, kind), State::Waiting, now);
         new.reach = if initiated { Reach::Dialable } else { Reach::Untested };
@@ -304,6 +308,7 @@ impl Overlay {
             self.away.forget(Did::Surplus);
         }
         self.review_hubs(roster);
+        self.modern.retain(|site| roster.place(site).is_some());
         self.legacy.retain(|site| roster.place(site).is_some());
         self.leaves.known.retain(|site, _| roster.place(site).is_some());
         let peers: Vec<NodeKey> = self.links.keys().copied().collect();
@@ -366,11 +371,11 @@ impl Overlay {
     }
 
     /// Whether this site needs a peer so much that it would be its leaf: it has no hub, and few uplinks or none to
-    /// another region. A metered or local peer is needed only by a site without any uplink.
+    /// another region. A metered or local peer is needed only by a site without an unmetered uplink.
     fn is_alone(&self, peer: &NodeKey, kind: Kind, is_metered: bool) -> bool {
         let mut others = self.uplinks().filter(|(key, _)| *key != peer).map(|(_, link)| link);
         if is_metered || self.is_local(peer, kind) {
-            return others.next().is_none();
+            return others.all(|link| link.is_metered);
         }
         let has_few = self.hubs.is_leaf || others.clone().count() < FEW_UPLINKS;
         others.clone().all(|link| link.role() != Some(Role::Hub))
@@ -423,19 +428,16 @@ impl Overlay {
             let failures = self.away.failures(&peer);
             let is_dial = match aim {
                 _ if link.is_local => true,
-                // An older hub answers no probe over UDP, and a firewall may drop it for its source port.
-                Aim::Hub => {
-                    let every = if self.legacy.contains(&peer) {
-                        1
-                    } else if self.plan.is_metered {
-                        256
-                    } else {
-                        16
-                    };
-                    !is_metered && failures.is_multiple_of(every) && (failures > 0 || self.is_first_hub(&peer))
+                Aim::Hub if !self.is_isolated() => false,
+                // An older hub answers no probe over UDP.
+                Aim::Hub if self.legacy.contains(&peer) && !self.plan.is_metered => true,
+                Aim::Hub if !self.modern.contains(&peer) && self.is_first_hub(&peer) => {
+                    failures.is_power_of_two() || failures.is_multiple_of(if self.plan.is_metered { 64 } else { 4 })
                 }
+                // In case the hub has gone back to such a version.
+                Aim::Hub => failures > 0 && failures.is_multiple_of(if self.plan.is_metered { 256 } else { 16 }),
                 Aim::Audience => !self.plan.is_metered && failures == 0 || failures.is_power_of_two(),
-                Aim::Slot | Aim::Improve if is_metered => false,
+                Aim::Slot | Aim::Improve if is_metered || self.is_known_leaf(&peer, now) => false,
                 Aim::Slot | Aim::Improve if self.is_isolated() => failures == 0 || self.legacy.contains(&peer),
                 Aim::Slot | Aim::Improve => {
                     link.took_credit = self.punches > 0;
@@ -455,7 +457,8 @@ impl Overlay {
         if link.neighbour().is_some() {
             effects.push(OverlayEffect::Down(*peer));
             if link.role() == Some(Role::Leaf) && link.reach != Reach::Dialable {
-                self.note_leaf(*peer, link.sent_offer.as_ref().map_or(link.since, |(checked, _)| *checked));
+                let last = link.sent_offer.as_ref().map_or(link.since, |(checked, _)| *checked);
+                self.leaves.known.insert(*peer, last + LEAF_MEMORY);
                 return Some(link);
             }
             let entry = Entry { kind: link.kind, is_metered: link.is_metered, source: Source::Met };

@@ -82,6 +82,9 @@ pub const MAX_LEAVES: usize = 1000;
 /// An upper bound on the neighbours of a site: its leaves, its slots and the links of its audiences.
 pub const MAX_NEIGHBOURS: usize = MAX_LEAVES + 256;
 
+/// The most neighbours of a leaf outside its LAN: its hubs, and other leaves that it reaches through their NATs.
+pub const MAX_LEAF_UPLINKS: usize = 5;
+
 /// The most other hubs that a hub names to a leaf.
 pub const MAX_OTHER_HUBS: usize = 3;
 

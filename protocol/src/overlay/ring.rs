@@ -90,7 +90,9 @@ impl Overlay {
         }
         let me = roster.me();
         let may_try = |key: &&NodeKey| match self.role(key) {
-            Some(role) => role != Role::Leaf,
+            Some(role) => {
+                role == Role::Peer || role == Role::Hub && self.links.get(*key).is_some_and(|it| !it.is_metered)
+            }
             // Leaves and metered sites dial out by themselves, so only another leaf has a reason to try them.
             None => {
                 let dials_out = || self.is_known_leaf(key, now) || roster.place(key).is_some_and(|it| it.is_metered);

@@ -31,6 +31,8 @@ struct Told {
     by: NodeKey,
     ills: Ills,
     depth: u8,
+    /// The time from which it counts no more, because its reporter is lost.
+    expiry: Option<Duration>,
 }
 
 /// An unverified report about a site from another site.
@@ -179,14 +181,26 @@ impl Known {
             let (old_ago, new_ago) = (old.at.ago(now), at.ago(now));
             // Rounding of the age must not favour a report that is further from the source.
             old.by == by
+                || old.expiry.is_some()
                 || new_ago < old_ago.saturating_sub(UNIT)
                 || (new_ago <= old_ago + UNIT && entry.depth < old.depth)
         });
         if is_better {
             let is_news = self.told.is_none_or(|old| old.ills != entry.ills || old.at.ago(now) > entry.ago() + UNIT);
-            self.told = Some(Told { at, by, ills: entry.ills, depth: entry.depth });
+            self.told = Some(Told { at, by, ills: entry.ills, depth: entry.depth, expiry: None });
             self.changed = if is_news { now } else { self.changed };
         }
+    }
+
+    /// Gives other neighbours one summary's time to replace a report by a lost site.
+    pub(super) fn reporter_lost(&mut self, reporter: NodeKey, now: Duration) {
+        if let Some(told) = self.told.as_mut().filter(|told| told.by == reporter) {
+            told.expiry.get_or_insert(now + UNIT * 3 / 2);
+        }
+    }
+
+    fn report(&self, now: Duration) -> Option<Told> {
+        self.told.filter(|told| self.is_lost() || told.expiry.is_none_or(|expiry| now < expiry))
     }
 
     /// Drops the report that the site is running.
@@ -198,13 +212,17 @@ impl Known {
         SiteSightings {
             first_hand: self.first_hand.map(|at| at.ago(now)),
             signed: self.signed.map(|at| at.ago(now)),
-            reported: self.told.map(|told| ReportedStatus { ago: told.at.ago(now), by: told.by, ills: told.ills }),
+            reported: self.report(now).map(|told| ReportedStatus {
+                ago: told.at.ago(now),
+                by: told.by,
+                ills: told.ills,
+            }),
         }
     }
 
     /// Returns the summary entry to send to `to`. A report that came from `to` is not used.
     pub(super) fn entry(&self, site: NodeKey, to: NodeKey, now: Duration) -> Option<Entry> {
-        let told = self.told.filter(|told| told.by != to && told.depth < MAX_DEPTH);
+        let told = self.report(now).filter(|told| told.by != to && told.depth < MAX_DEPTH);
         let proven = if self.is_own_leaf { Some(Duration::ZERO) } else { self.seen(now).proven() };
         let is_leaf = self.is_own_leaf || self.is_leaf && self.is_lost();
         let flagged = |ills: Ills| ills.with(Ills::LOST, self.is_lost()).with(Ills::LEAF, is_leaf);

@@ -32,8 +32,20 @@ impl Presence {
         true
     }
 
-    /// Takes the sites that neighbours have reported as their leaves since the last call.
-    pub fn take_reported_leaves(&mut self) -> BTreeSet<NodeKey> {
+    /// Whether a site that is no leaf is lost, or was never heard of.
+    #[must_use]
+    pub fn is_missing(&self, site: &NodeKey) -> bool {
+        self.known.get(site).is_none_or(|about| about.is_lost() && !about.is_leaf)
+    }
+
+    /// Takes the sites that neighbours have newly reported as their leaves; in each summary interval, all of them.
+    pub fn take_reported_leaves(&mut self, now: Duration) -> BTreeSet<NodeKey> {
+        if now >= self.next_leaf_report {
+            self.next_leaf_report = now + self.plan.summary;
+            let attached =
+                self.known.iter().filter(|(_, about)| about.hubs.iter().any(|hub| self.links.contains_key(hub)));
+            self.reported_leaves.extend(attached.map(|(site, _)| *site));
+        }
         std::mem::take(&mut self.reported_leaves)
     }
 
@@ -95,6 +107,7 @@ impl Presence {
     fn changed(&mut self, site: NodeKey, by: Option<NodeKey>, was_fresh: bool, now: Duration) {
         if self.known.get(&site).is_some_and(|about| about.is_lost() && !about.is_leaf) {
             self.join_roll_call(now);
+            self.known.values_mut().for_each(|about| about.reporter_lost(site, now));
             // Otherwise this may be old news, whose roll call is over.
             self.losses.extend(was_fresh.then_some((site, now)));
         }

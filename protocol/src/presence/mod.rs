@@ -126,6 +126,7 @@ pub struct Presence {
     returned: Duration,
     /// See [`Self::take_reported_leaves`].
     reported_leaves: BTreeSet<NodeKey>,
+    next_leaf_report: Duration,
     known: BTreeMap<NodeKey, Known>,
     links: BTreeMap<NodeKey, Link>,
     census: Census,
@@ -159,6 +160,7 @@ impl Presence {
             losses: BTreeMap::new(),
             returned: Duration::ZERO,
             reported_leaves: BTreeSet::new(),
+            next_leaf_report: Duration::ZERO,
             known: BTreeMap::new(),
             links: BTreeMap::new(),
             census: Census::default(),
@@ -213,7 +215,10 @@ impl Presence {
 
     /// Removes a neighbour, but keeps the time it was last seen.
     pub fn down(&mut self, peer: &NodeKey) {
-        self.links.remove(peer);
+        // A leaf's link mostly breaks at its own end, which says nothing about the hub's other leaves.
+        if self.links.remove(peer).is_some_and(|link| link.role == Some(Role::Hub)) {
+            self.known.values_mut().for_each(|about| about.hubs.retain(|hub| hub != peer));
+        }
         self.set_own_leaf(*peer, false);
     }
 

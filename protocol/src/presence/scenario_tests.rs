@@ -279,7 +279,7 @@ fn leaves_are_lost_with_their_hub_and_back_with_it() {
     for (regions, are_metered) in [(["north"; 2], false), (["north"; 2], true), (["north", "south"], true)] {
         let mut group = two_hubs(regions, 80, are_metered);
         let lost = |group: &Group| group.keys[2..].iter().filter(|leaf| group.sites[1].is_lost(leaf)).count();
-        assert_eq!((lost(&group), group.sites[1].take_reported_leaves().len()), (0, 80));
+        assert_eq!((lost(&group), group.sites[1].take_reported_leaves(group.now).len()), (0, 80));
         group.unlink(0, 1);
         group.sites[1].lost(&group.keys[0], group.now);
         assert_eq!(lost(&group), 80, "{regions:?}");
@@ -324,4 +324,16 @@ fn roll_call_finds_the_sites_behind_a_lost_one() {
     assert!(wait * 2 < group.sites[0].validity());
     group.run(wait);
     assert!((0..20).all(|site| group.sites[0].is_fresh(&group.keys[site], group.now) == (site < 10)));
+}
+
+#[test]
+fn reports_expire_with_their_reporter() {
+    let mut group = Group::new(&[("north", false), ("north", false), ("south", false)]);
+    (0..3).for_each(|site| group.publish(site, fields(site as u64)));
+    (1..3).for_each(|site| group.link(site - 1, site));
+    group.run(secs(900));
+    assert!(group.sites[0].seen(&group.keys[2], group.now).is_some());
+    group.lose(1);
+    group.run(secs(901));
+    assert_eq!(group.sites[0].seen(&group.keys[2], group.now), None);
 }

@@ -150,6 +150,8 @@ impl SiteMachine {
                 on_holdings(self.holdings.tick(now, roster), step);
                 self.with_overlay(step, |overlay| overlay.tick(now, roster));
                 self.share_roles(now);
+                let seeking = self.overlay.seek_missing(&|site| self.presence.is_missing(site), now, roster);
+                self.with_overlay(step, |_| seeking);
                 self.route(SiteInput::Wake, step);
                 self.tick_reconciliations(step);
             }
@@ -277,7 +279,7 @@ impl SiteMachine {
                 self.turns.add_leaf(peer);
             }
         }
-        self.presence.take_reported_leaves().into_iter().for_each(|site| self.overlay.note_leaf(site, now));
+        self.presence.take_reported_leaves(now).into_iter().for_each(|site| self.overlay.note_leaf(site, now));
     }
 
     /// Sets up the links again whose ends have changed their labels.

@@ -86,7 +86,9 @@ pub(super) fn last_error(site: &SiteOverview) -> String {
 fn pinged(ping: &SitePing) -> String {
     let times: Vec<String> =
         ping.microseconds.iter().map(|micros| format!("{}.{:03} ms", micros / 1000, micros % 1000)).collect();
-    format!("{} by {} at {}: {}\n", line(&ping.site), line(&ping.path), or_empty(ping.remote), times.join(", "))
+    let remote = or_empty(ping.remote);
+    let at = if remote.is_empty() { "" } else { " at " };
+    format!("{} by {}{at}{remote}: {}\n", line(&ping.site), line(&ping.path), times.join(", "))
 }
 
 /// The text of `mesh status`.
