@@ -219,7 +219,7 @@ async fn versions_are_the_greatest_in_common_or_there_is_no_link() {
     assert_eq!(v(1, 3).common(v(2, 5)), Some(3));
     assert_eq!(v(1, 1).common(v(2, 5)), None);
     let mesh = MeshOf::root(1);
-    let newer = Introduction { versions: v(3, 4), ..honest(&mesh) };
+    let newer = Introduction { versions: v(Versions::OURS.newest + 1, u16::MAX), ..honest(&mesh) };
     refused(Message::Hello(newer), &[Guard::Version], HelloError::Version).await;
     let upside_down = Introduction { versions: v(5, 0), ..honest(&mesh) };
     refused(Message::Hello(upside_down), &[Guard::Version], HelloError::Version).await;

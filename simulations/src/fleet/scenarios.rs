@@ -297,19 +297,16 @@ fn idle(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
     fleet.count_anew();
     fleet.run(Duration::from_secs(3600 * hours));
     #[expect(clippy::cast_precision_loss, reason = "bytes of an hour")]
-    let rate = |metered: bool| {
+    let rate = |is_wanted: fn(&SitePlacement) -> bool| {
         let all = fleet.traffic.iter().zip(&fleet.sites);
-        let of = all.filter(|(_, site)| fleet.charter.place(site.number).is_metered == metered);
+        let of = all.filter(|(_, site)| is_wanted(fleet.charter.place(site.number)));
         of.map(|(traffic, _)| (traffic.out + traffic.come) as f64 / (3600 * hours) as f64).fold(0.0, f64::max)
     };
     let mut findings = vec![
-        finding(
-            "a site at rest in a mesh of 50, both ways, in 30 days",
-            rate(false) * 86_400.0 * 30.0 / 1e6,
-            "MB",
-            300.0,
-        ),
-        finding("a metered one, both ways, in 30 days", rate(true) * 86_400.0 * 30.0 / 1e6, "MB", 30.0),
+        // All sites can be dialled, and bytes on a LAN count too. `idle-leaves` has the limits for leaves.
+        finding("a site at rest in a mesh of 50, both ways", rate(|it| !it.is_authority) * 8.0 / 1000.0, "kbit/s", 4.0),
+        finding("the only authority, which all others dial", rate(|it| it.is_authority) * 8.0 / 1000.0, "kbit/s", 10.0),
+        finding("a metered one, both ways, in 30 days", rate(|it| it.is_metered) * 86_400.0 * 30.0 / 1e6, "MB", 100.0),
     ];
     for (class, bytes) in &fleet.spent {
         #[expect(clippy::cast_precision_loss, reason = "bytes of an hour")]

@@ -16,6 +16,8 @@ fn the_previous_version_sends_and_receives_large_blobs() {
         return;
     }
     let previous = PathBuf::from(std::env::var_os("PORTOLAN_PREVIOUS").expect("PORTOLAN_PREVIOUS names a binary"));
+    let stated = std::process::Command::new(&previous).arg("--version").output().unwrap().stdout;
+    let has_deltas = !stated.starts_with(b"portolan 0.3.");
     let network = Network::new(64);
     let (hub, lan) = (Site::first(network.host(line())), network.lan(line()));
     let token = invite(&hub.node, "older", &["--authority", "--label", "uplink=pier"]);
@@ -39,11 +41,11 @@ fn the_previous_version_sends_and_receives_large_blobs() {
     layer.publish(&older, &[]);
     [&hub, &newer].into_iter().for_each(|site| layer.await_at(site));
 
-    // Upgrades move whole in both directions, although the lines are slow.
+    // With 0.3.0, upgrades move whole in both directions, although the lines are slow.
     for (name, from, to) in [("library/up", &older, &hub), ("library/down", &hub, &older)] {
         for layer in [1, 2].map(|it| version(name, it)) {
             release(&layer, from, &[to]);
-            assert!(pull(&layer, to) > SIZE, "{name}");
+            assert!(pull(&layer, to) > SIZE || has_deltas, "{name}");
         }
     }
 

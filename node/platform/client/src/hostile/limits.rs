@@ -185,7 +185,7 @@ async fn so_many_connections_and_tags_do_not_wait_for_layers() {
     }
     assert!(pulled(&upstream, &latest()).await.is_ok(), "a connection is kept for what is small");
     let later = async { evil.clock.advance(UpstreamTimeouts::QUEUE) };
-    let (fourth, ()) = soon(async { tokio::join!(upstream.blob(&name, &digest, None, 0), later) }).await;
+    let (fourth, ()) = soon(Box::pin(async { tokio::join!(upstream.blob(&name, &digest, None, 0), later) })).await;
     assert!(matches!(fourth, Err(UpstreamError::Late { stage: Stage::Turn, .. })), "{fourth:?}");
     let standing = upstream.standing();
     assert_eq!((standing.connections, standing.waits, standing.waited), (3, 1, UpstreamTimeouts::QUEUE));
