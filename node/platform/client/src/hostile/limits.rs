@@ -185,17 +185,17 @@ async fn so_many_connections_and_tags_do_not_wait_for_layers() {
     }
     assert!(pulled(&upstream, &latest()).await.is_ok(), "a connection is kept for what is small");
     let later = async { evil.clock.advance(UpstreamTimeouts::QUEUE) };
-    let (fourth, ()) = soon(Box::pin(async { tokio::join!(upstream.blob(&name, &digest, None, 0), later) })).await;
+    let (fourth, ()) = soon(async { tokio::join!(upstream.blob(&name, &digest, None, 0), later) }).await;
     assert!(matches!(fourth, Err(UpstreamError::Late { stage: Stage::Turn, .. })), "{fourth:?}");
     let standing = upstream.standing();
     assert_eq!((standing.connections, standing.waits, standing.waited), (3, 1, UpstreamTimeouts::QUEUE));
-    let later = async {
+    let later = Box::pin(async {
         assert!(pulled(&upstream, &latest()).await.is_ok());
         evil.clock.advance(UpstreamTimeouts::QUEUE);
         assert!(pulled(&upstream, &latest()).await.is_ok());
         open.clear();
-    };
-    let (fifth, ()) = soon(async { tokio::join!(upstream.blob(&name, &digest, None, 0), later) }).await;
+    });
+    let (fifth, ()) = soon(async { tokio::join!(Box::pin(upstream.blob(&name, &digest, None, 0)), later) }).await;
     assert!(fifth.is_ok(), "the wait goes on while data arrives");
     assert!(soon(upstream.blob(&name, &digest, None, 0)).await.is_ok(), "a blob that is let go of gives its place");
 }
