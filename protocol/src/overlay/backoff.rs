@@ -43,6 +43,8 @@ pub(super) struct Away {
     peers: BTreeMap<NodeKey, Entry>,
     /// The retry delay for a silent peer while this site has no neighbour, since its own uplink may have been down.
     pub(super) alone: Option<Duration>,
+    /// Whether this site has all the neighbours that it chooses itself, so that a refusal is no hardship.
+    pub(super) is_well_linked: bool,
 }
 
 impl Away {
@@ -57,7 +59,8 @@ impl Away {
         });
         let usual = first.saturating_mul(1 << (times - 1).min(8)).min(MAX_BACKOFF);
         let wait = match did {
-            // An earlier request would be rejected outright.
+            // An earlier request would be rejected outright, and each one costs both sites a handshake.
+            Did::Refused if self.is_well_linked => TURNED_AWAY * 6_u32.pow(times.min(2)) + draw.up_to(TURNED_AWAY * 6),
             Did::Refused => TURNED_AWAY + draw.up_to(TURNED_AWAY / 2),
             Did::Surplus => draw.about(DAY),
             Did::Silent | Did::Rejected | Did::RefusedAudience | Did::Fault => draw.about(usual),

@@ -114,6 +114,7 @@ fn nor_with_other_luck() {
 }
 
 #[test]
+#[ignore = "slow: tests/long slow"]
 fn where_places_go_to_who_comes_first_they_do() {
     let attack = Attack::FULL.without(&[Guard::Lots, Guard::Alone]);
     let mut network = attack.settle(10 * MINUTE);

@@ -166,6 +166,8 @@ impl Overlay {
         self.expire(now, &mut effects);
         if self.here.is_some() {
             self.away.alone = (self.is_isolated() && !self.plan.is_metered).then_some(ALONE_RETRY);
+            let chosen = self.neighbours().filter(|(_, held)| held.origin == Origin::Chosen).count();
+            self.away.is_well_linked = chosen >= self.shares.all_own();
             self.keep_leaves(now, &mut effects);
             self.keep_audiences(now, roster, &mut effects);
             self.keep_hubs(now, roster, &mut effects);

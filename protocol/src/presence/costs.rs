@@ -59,6 +59,7 @@ fn fifty_sites_stay_within_the_budget() {
 }
 
 #[test]
+#[ignore = "slow: tests/long slow"]
 fn four_hundred_sites_stay_within_the_budget() {
     check_budget(400);
 }

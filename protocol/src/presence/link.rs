@@ -54,6 +54,10 @@ pub(super) struct Link {
     goes: Goes,
     /// `None` until the overlay has settled it.
     pub(super) role: Option<Role>,
+    /// Whether the neighbour gets the region's statuses from a hub of its own.
+    pub(super) has_hub: bool,
+    /// The same about this site, as last sent to the neighbour.
+    announced_hub: bool,
     /// Whether either end is metered.
     pub(super) is_metered: bool,
     /// Statuses to relay. Each version is queued once, so it is sent once.
@@ -113,6 +117,8 @@ impl Link {
         Self {
             goes,
             role: None,
+            has_hub: false,
+            announced_hub: false,
             is_metered: here.is_metered || there.is_metered,
             leaf_news: BTreeSet::new(),
             pending: BTreeSet::new(),
@@ -153,6 +159,11 @@ impl Link {
 
     pub(super) fn takes_statuses(&self) -> bool {
         self.goes == Goes::Statuses
+    }
+
+    /// Whether the neighbour has lately requested all statuses.
+    pub(super) fn has_requested(&self, now: Duration) -> bool {
+        now < self.grants_from
     }
 
     /// Whether this site's own status is for the neighbour.
@@ -255,6 +266,7 @@ impl Presence {
     pub(super) fn serve(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) -> Option<Message> {
         let plan = self.plan;
         let link = self.links.get(&peer).filter(|link| now >= link.next())?;
+        let has_hub = link.role == Some(Role::Peer) && link.takes_statuses() && self.regional_hubs().next().is_some();
         if link.role == Some(Role::Leaf) {
             // Only a sighting later than its own loss convinces a leaf.
             for site in link.news.iter().take(link.limit).filter(|site| self.links.contains_key(site)) {
@@ -265,7 +277,10 @@ impl Presence {
         // A link counts as alive until the transport reports otherwise.
         let place = roster.place(&peer)?;
         self.known.entry(peer).or_default().spoke(now);
-        let news = link.take_news(&self.known, peer, now);
+        let mut news = link.take_news(&self.known, peer, now);
+        if news.is_empty() && std::mem::replace(&mut link.announced_hub, has_hub) != has_hub {
+            news.push(Entry { site: self.me, age: 0, ills: Ills::default().with(Ills::LEAF, has_hub), depth: 0 });
+        }
         let mut message = Message { statuses: Vec::new(), summary: Vec::new(), wants: link.wants };
         link.wants = false;
         let is_summary_due = now >= link.next_summary;
@@ -311,6 +326,12 @@ impl Presence {
         (!is_empty).then_some(message)
     }
 
+    /// The hubs that send this site the statuses of its region.
+    fn regional_hubs(&self) -> impl Iterator<Item = NodeKey> {
+        let hubs = self.links.iter().filter(|(_, link)| link.role == Some(Role::Hub) && link.takes_statuses());
+        hubs.map(|(hub, _)| *hub)
+    }
+
     /// Requests all statuses from one more neighbour while too few are known. A site without a status counts as
     /// offline.
     pub(super) fn want_when_due(&mut self, now: Duration) {
@@ -329,8 +350,10 @@ impl Presence {
         if left == 0 || now < from || has_enough() {
             return;
         }
-        let peers: Vec<NodeKey> =
-            self.links.iter().filter(|(_, link)| link.takes_statuses()).map(|(peer, _)| *peer).collect();
+        let mut peers: Vec<NodeKey> = self.regional_hubs().filter(|_| left == WANTS).collect();
+        if peers.is_empty() {
+            peers.extend(self.links.iter().filter(|(_, link)| link.takes_statuses()).map(|(peer, _)| *peer));
+        }
         if let Some(link) = self.draw.one(&peers).and_then(|peer| self.links.get_mut(peer)) {
             link.wants = true;
             self.wants = (left - 1, now + WANT_AFTER);
@@ -343,6 +366,8 @@ impl Presence {
             // The last status of a lost site would make it seem online to a neighbour that has just restarted.
             let is_told = |about: &Known| about.status().is_some() && !about.is_beyond && !about.is_lost();
             let held = self.known.iter().filter(|(site, about)| *site != peer && is_told(about));
+            // Sites that were cut off together must not confirm each other's old statuses.
+            let held = held.filter(|(site, about)| about.confirmed >= self.returned || self.links.contains_key(site));
             let held: Vec<NodeKey> = held.map(|(site, _)| *site).filter(|site| self.is_fresh(site, now)).collect();
             let Some(link) = self.links.get_mut(peer) else { return };
             link.grants_from = now + ANSWER_AFTER;

@@ -4,11 +4,12 @@
 //!
 //! - A hub names its leaves to its neighbours, which report those as lost when they lose the leaves' last hub.
 //! - After the loss of a site that is no leaf, every site signs a status: a *roll call*. Older proofs then expire early.
-//! - A site that had no neighbour has missed reports, and has its stored statuses confirmed.
+//! - A site that had no neighbour, or lost its last hub, has missed reports, and has its stored statuses confirmed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::link::WANTS;
 use super::message::Entry;
 use super::status::Ills;
 use super::{FRESH_PERIODS, MAX_STATUSES, Presence};
@@ -26,6 +27,9 @@ impl Presence {
         if role != Role::Leaf && !link.is_metered {
             let leaves = self.known.iter().filter(|(site, about)| about.is_own_leaf && **site != peer);
             link.leaf_news.extend(leaves.map(|(site, _)| *site));
+        }
+        if role == Role::Hub && self.last_hub.take().is_some() {
+            self.wants = (WANTS, Duration::ZERO);
         }
         self.known.entry(peer).or_default().is_leaf = role == Role::Leaf;
         self.set_own_leaf(peer, role == Role::Leaf);
@@ -54,6 +58,8 @@ impl Presence {
         if self.links.contains_key(site) {
             return;
         }
+        let is_last_hub =
+            self.last_hub == Some(*site) && !self.known.get(site).is_some_and(super::Known::is_lost_to_us);
         let is_linked = |other: &NodeKey| self.links.contains_key(other);
         let leaves = self
             .known
@@ -64,6 +70,11 @@ impl Presence {
             if self.known.get_mut(&site).is_some_and(|about| about.is_gone(None, now)) {
                 self.changed(site, None, was_fresh, now);
             }
+        }
+        if is_last_hub {
+            // The remaining neighbours may share the dead uplink. They get the time to notice that.
+            self.wants = (WANTS, now + CONFIRMATION / 2);
+            self.return_from_outage(now);
         }
     }
 
@@ -120,7 +131,7 @@ impl Presence {
         (self.last_loss, self.roll_call) = (now, self.roll_call.or(Some(due)));
     }
 
-    /// Handles the first neighbour after a time without any.
+    /// Starts the time in which the stored statuses must be confirmed.
     pub(super) fn return_from_outage(&mut self, now: Duration) {
         self.returned = now;
         // Its own losses were those of its uplink, which started no roll call elsewhere; but it may have missed one.

@@ -122,8 +122,10 @@ pub struct Presence {
     last_loss: Duration,
     /// Such losses that this site has witnessed, while they last.
     losses: BTreeMap<NodeKey, Duration>,
-    /// The time at which this site last got a neighbour after having none.
+    /// The time at which this site last got a neighbour after having none, or lost its last hub.
     returned: Duration,
+    /// The hub whose link ended last, while this site has no other.
+    last_hub: Option<NodeKey>,
     /// See [`Self::take_reported_leaves`].
     reported_leaves: BTreeSet<NodeKey>,
     next_leaf_report: Duration,
@@ -159,6 +161,7 @@ impl Presence {
             last_loss: Duration::ZERO,
             losses: BTreeMap::new(),
             returned: Duration::ZERO,
+            last_hub: None,
             reported_leaves: BTreeSet::new(),
             next_leaf_report: Duration::ZERO,
             known: BTreeMap::new(),
@@ -218,6 +221,8 @@ impl Presence {
         // A leaf's link mostly breaks at its own end, which says nothing about the hub's other leaves.
         if self.links.remove(peer).is_some_and(|link| link.role == Some(Role::Hub)) {
             self.known.values_mut().for_each(|about| about.hubs.retain(|hub| hub != peer));
+            let has_only_others = self.links.values().all(|link| link.role != Some(Role::Hub));
+            self.last_hub = (has_only_others && !self.links.is_empty()).then_some(*peer);
         }
         self.set_own_leaf(*peer, false);
     }

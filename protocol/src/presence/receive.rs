@@ -6,6 +6,7 @@ use super::message::{Fault, Message};
 use super::status::{Ills, PresenceStatus, ProcessLife, is_genuine};
 use super::{Presence, PresenceEffect, RIVALS_TIME, SKEW};
 use crate::identity::NodeKey;
+use crate::overlay::Role;
 use crate::roster::{Roster, SitePlacement};
 use crate::signed::SignedStatement;
 
@@ -39,6 +40,9 @@ impl Presence {
             if entry.site == self.me {
                 // The only report about itself that matters to a site. Its next status refutes it.
                 self.is_said_lost |= is_lost;
+            } else if let Some(link) = self.links.get_mut(&peer).filter(|it| entry.site == peer && it.takes_statuses())
+            {
+                link.has_hub = entry.ills.has(Ills::LEAF);
             } else if let Some(link) = self.links.get_mut(&entry.site).filter(|_| is_lost) {
                 // It is connected, so notify it of the report.
                 link.is_doubted = true;
@@ -81,9 +85,15 @@ impl Presence {
             && held.said.order() >= status.said.order()
         {
             if held.said.order() == status.said.order() {
+                let about = self.known.entry(site).or_default();
+                if std::mem::replace(&mut about.confirmed, now) < self.returned && is_of_region && !about.is_lost() {
+                    // It was left out of the responses so far.
+                    for link in self.links.values_mut().filter(|link| link.has_requested(now)) {
+                        link.pending.insert(site);
+                    }
+                }
                 // The peer already has the status that was queued for it.
                 self.links.get_mut(&peer).map(|link| link.pending.remove(&site));
-                self.known.entry(site).or_default().confirmed = now;
                 return Ok(None);
             }
             // The site is behind its own stored status: its clock was further ahead in an earlier life.
@@ -116,10 +126,12 @@ impl Presence {
         if about.relay_from.is_none_or(|from| from <= now) {
             about.relay_from = Some(about.relay_from.map_or(now, |from| now.max(from + hold)));
         }
+        // Leaves need not tell each other what their hubs know.
+        let hubs_have_it = self.links.get(&peer).is_some_and(|link| link.role == Some(Role::Hub) || link.has_hub);
         for (other, link) in &mut self.links {
             if *other == peer || *other == site {
                 link.pending.remove(&site);
-            } else if link.takes_statuses() && is_of_region {
+            } else if link.takes_statuses() && is_of_region && !(link.has_hub && hubs_have_it) {
                 link.pending.insert(site);
             }
         }

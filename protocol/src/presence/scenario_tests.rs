@@ -314,6 +314,30 @@ fn site_lost_during_an_outage_is_not_fresh_after_it() {
 }
 
 #[test]
+fn linked_leaves_exchange_statuses_only_while_one_lacks_a_hub() {
+    for (cut_off, expected) in [(&[][..], 11), (&[2], 11), (&[2, 3], 2)] {
+        let mut group = two_hubs(["north"; 2], 10, false);
+        attach(&mut group, 2, 3, [Role::Peer; 2]);
+        group.run(secs(900));
+        group.sent = Some(Vec::new());
+        for leaf in cut_off {
+            group.unlink(0, *leaf);
+            group.sites[*leaf].lost(&group.keys[0], group.now);
+            group.run(secs(10));
+        }
+        let fresh =
+            |group: &Group| group.keys[1..].iter().filter(|site| group.sites[2].is_fresh(site, group.now)).count();
+        for seconds in [90, 7200] {
+            group.run(secs(seconds));
+            assert_eq!(fresh(&group), expected, "{cut_off:?} after {seconds} s");
+        }
+        let between = group.sent.iter().flatten().filter(|(from, to, _)| (*from, *to) == (3, 2));
+        let relayed = between.flat_map(|(_, _, message)| &message.statuses).any(|it| it.said.site == group.keys[5]);
+        assert_eq!(relayed, cut_off.len() == 1, "{cut_off:?}");
+    }
+}
+
+#[test]
 fn roll_call_finds_the_sites_behind_a_lost_one() {
     let mut group = Group::new(&[("north", false); 20]);
     (0..20).for_each(|site| group.publish(site, fields(site as u64)));

@@ -122,7 +122,8 @@ impl Ills {
     pub const CERTIFICATE: Self = Self(8);
     /// Its links ended and it is unreachable. Its next signed status shows that it is back.
     pub const LOST: Self = Self(16);
-    /// It is the sender's leaf; together with [`Self::LOST`], it was some hub's leaf. Since 0.5.0.
+    /// It is the sender's leaf; together with [`Self::LOST`], it was some hub's leaf. Of the sender itself: it
+    /// has a hub in its region. Since 0.5.0.
     pub const LEAF: Self = Self(32);
 
     /// Whether all flags of `other` are set.

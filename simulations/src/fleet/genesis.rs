@@ -121,7 +121,7 @@ impl Charter {
         &self.places[site as usize]
     }
 
-    /// Who can dial a site.
+    /// The reachability of a site.
     #[must_use]
     pub fn access(&self, site: SiteNumber) -> Access {
         self.access[site as usize]

@@ -34,7 +34,7 @@ pub const HANDSHAKE: u64 = 10_000;
 /// The bytes of a dial of one address that does not answer, as measured on real nodes.
 pub const FAILED_DIAL: u64 = 10_500;
 
-/// Who can dial a site.
+/// The reachability of a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// Everybody.

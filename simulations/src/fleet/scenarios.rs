@@ -305,7 +305,7 @@ fn idle(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
     let mut findings = vec![
         // All sites can be dialled, and bytes on a LAN count too. `idle-leaves` has the limits for leaves.
         finding("a site at rest in a mesh of 50, both ways", rate(|it| !it.is_authority) * 8.0 / 1000.0, "kbit/s", 4.0),
-        finding("the only authority, which all others dial", rate(|it| it.is_authority) * 8.0 / 1000.0, "kbit/s", 10.0),
+        finding("the only authority, which all others dial", rate(|it| it.is_authority) * 8.0 / 1000.0, "kbit/s", 4.0),
         finding("a metered one, both ways, in 30 days", rate(|it| it.is_metered) * 86_400.0 * 30.0 / 1e6, "MB", 100.0),
     ];
     for (class, bytes) in &fleet.spent {
