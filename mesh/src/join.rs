@@ -164,7 +164,7 @@ fn read(sheet: EncodedRecord) -> Option<StoredRecord> {
 }
 
 /// Returns the chain if it admits this node under that root.
-pub(crate) fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Result<Vec<StoredRecord>, MeshJoinError> {
+pub fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Result<Vec<StoredRecord>, MeshJoinError> {
     if admission.root != root {
         return Err(MeshJoinError::Malformed("it belongs to another mesh"));
     }
@@ -281,6 +281,16 @@ mod tests {
 
     fn sheets(chain: &[StoredRecord]) -> Vec<EncodedRecord> {
         chain.iter().map(EncodedRecord::of).collect()
+    }
+
+    #[test]
+    fn a_site_believes_what_the_root_proves_and_nothing_else() {
+        let root = MeshOf::root(9);
+        for wrong in [root.chain(3), MeshOf::root(8).chain(2), Vec::new()] {
+            assert!(
+                believe(Admission { root: root.key(), chain: sheets(&wrong) }, root.key(), secret(2).key()).is_err()
+            );
+        }
     }
 
     #[test]

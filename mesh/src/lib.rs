@@ -9,7 +9,6 @@
 //! - [`hello`]: the first exchange of a link: admission and version negotiation.
 //! - [`endpoint`]: dials, accepts, limits and closes connections.
 //! - [`join`]: enrolment of a newcomer as a site.
-//! - [`renew`]: renewal of a site's grant.
 //! - [`member`]: a running site: the state machines of `protocol` and the tasks that carry out their effects.
 //! - [`exchange`]: blob transfer in verified pieces.
 //! - [`ports`]: the interfaces that a node must implement to run a mesh.
@@ -25,7 +24,6 @@ pub mod link;
 pub mod member;
 pub mod ports;
 mod rate_limit;
-pub mod renew;
 mod tasks;
 #[cfg(test)]
 mod test_support;

@@ -55,7 +55,7 @@ use scanning::AdapterAccess;
 use server::{AppState, BoundAddresses, Server};
 use site::certificates::Certificates;
 use site::records::SiteRecords;
-use site::services::PeerProtocols;
+use site::rpc::PeerProtocols;
 use site::{HostName, OpenSite, Site};
 use storage::Health;
 use storage::audit::{Audit, AuditError, AuditLog, AuditParts};

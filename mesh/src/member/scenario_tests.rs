@@ -688,6 +688,7 @@ async fn there(scene: &Scene, n: usize) -> BTreeSet<NodeKey> {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/long slow"]
 async fn a_lost_site_is_missed_within_a_minute_and_knows_that_it_is_cut_off() {
     for is_stopped in [true, false] {
         let mut scene = Scene::new(4, 0).await;

@@ -21,6 +21,7 @@ pub(crate) const READ_ONLY: &str = "read-only: ";
 pub(crate) const REFUSES_UPLOADS: &str = "refuses uploads: ";
 pub(crate) const REPLICATION: &str = "replication lags: ";
 pub(crate) const LAST_RUN: &str = "the last ";
+pub(crate) const WORKER: &str = "a worker keeps failing: ";
 pub(crate) const NO_BUCKET: &str = "can't use its bucket";
 
 /// The status of a node.
@@ -99,6 +100,27 @@ pub struct NodeStatus {
     /// Null from followers, and from nodes before 0.5.0.
     #[serde(default)]
     pub uplink: Option<UplinkUsage>,
+    /// The background workers. Empty from nodes before 0.5.0.
+    #[serde(default)]
+    pub workers: Vec<WorkerStatus>,
+}
+
+/// A background worker of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WorkerStatus {
+    /// Its name, which may change between versions.
+    pub name: String,
+    /// The end of its last round without an error. Null before the first, and for a worker that has no rounds.
+    #[schemars(with = "Option<u64>")]
+    pub last_success: Option<Timestamp>,
+    /// Its last error or panic.
+    pub last_error: Option<String>,
+    #[schemars(with = "Option<u64>")]
+    pub last_error_time: Option<Timestamp>,
+    /// Its panics, after each of which it was restarted.
+    pub panics: u64,
+    /// Whether it keeps failing.
+    pub failing: bool,
 }
 
 /// The HTTP proxies of a node, without their logins.
@@ -130,9 +152,12 @@ impl NodeStatus {
         faults.extend(self.catching_up.then_some(NodeFault::CatchingUp));
         faults.extend(self.contested_ids.iter().map(|ids| NodeFault::DuplicateId(ids)));
         faults.extend(self.made_twice.iter().map(|advice| NodeFault::MadeTwice(advice)));
+        // A store that takes no writes fails most workers, and is the one thing to mend.
+        let is_stored = self.read_only.is_none() && !faults.contains(&NodeFault::NoDatabase);
         let scrub = self.scrub.as_ref().map(|run| (run.ended, run.outcome.as_ref()));
         let found = scrub.and_then(|(_, outcome)| outcome.ok()).map(ScrubReport::out_of_service);
         faults.extend(self.damaged_blobs.or(found).filter(|count| *count > 0).map(NodeFault::Damage));
+        faults.extend(self.workers.iter().filter(|worker| worker.failing && is_stored).map(NodeFault::Worker));
         faults.extend(scrub.and_then(|(ended, outcome)| Some(NodeFault::ScrubFailed(ended, outcome.err()?))));
         faults
             .extend(self.gc.as_ref().and_then(|run| Some(NodeFault::GcFailed(run.ended, run.outcome.as_ref().err()?))));
@@ -154,6 +179,7 @@ impl NodeStatus {
             NodeFault::ScrubFailed(..) => Some(format!("{LAST_RUN}scrub failed")),
             NodeFault::GcFailed(..) => Some(format!("{LAST_RUN}garbage collection failed")),
             NodeFault::Replication(trouble) => Some(format!("{REPLICATION}{}", trouble.state.words())),
+            NodeFault::Worker(worker) => Some(format!("{WORKER}{}", worker.name)),
             NodeFault::NoBucket => Some(NO_BUCKET.into()),
             NodeFault::NoDatabase
             | NodeFault::NoLeader
@@ -182,6 +208,7 @@ pub enum NodeFault<'a> {
     MadeTwice(&'a str),
     /// The number of blobs that are damaged or missing.
     Damage(u64),
+    Worker(&'a WorkerStatus),
     ScrubFailed(Timestamp, &'a str),
     GcFailed(Timestamp, &'a str),
     Replication(&'a ReplicationTrouble),
@@ -203,6 +230,9 @@ impl fmt::Display for NodeFault<'_> {
             }
             Self::MadeTwice(advice) => f.write_str(advice),
             Self::Damage(count) => write!(f, "has {} damaged or missing, and not yet replaced", blobs(*count)),
+            Self::Worker(WorkerStatus { name, last_error, .. }) => {
+                write!(f, "{WORKER}{name} ({})", last_error.as_deref().unwrap_or_default())
+            }
             Self::ScrubFailed(_, error) => write!(f, "the last scrub failed: {error}"),
             Self::GcFailed(_, error) => write!(f, "the last garbage collection failed: {error}"),
             Self::Replication(ReplicationTrouble { policy, missing, state, .. }) => {

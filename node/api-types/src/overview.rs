@@ -181,6 +181,8 @@ problem_kinds! {
     Copies = "copies", "Too few copies", local: false;
     /// The last run of a job failed.
     JobFailed = "job_failed", "Failed jobs", local: true;
+    /// A background worker keeps failing.
+    Worker = "worker", "Failing workers", local: true;
     /// This node's last back-up failed.
     Backup = "backup", "Failed back-up", local: true;
     /// An LDAP directory or an OIDC provider can't be used.

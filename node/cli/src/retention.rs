@@ -5,6 +5,7 @@ use std::time::Duration;
 use api_types::Received;
 use api_types::jobs::JobSchedule;
 use api_types::retention::{RetentionExecution, RetentionPreview, RetentionTask, RetentionTotals};
+use base::backoff::Backoff;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -175,14 +176,15 @@ fn start(session: &mut Session<'_>, node: &Connection, project: &str, runs: &str
     }
     let before = latest(node, runs)?.first().map_or(0, |run| run.id);
     node.send(runs, &json!({ "dry_run": false }))?;
-    let mut pause = Duration::from_millis(50);
+    let poll = Backoff::millis(50, 1000);
+    let mut pause = poll.first;
     let run = loop {
         let started = latest(node, runs)?.into_iter().rfind(|run| run.id > before);
         match started.ok_or_else(|| Failure::new(Code::Unexpected, "the node no longer lists the run"))? {
             run if run.end_time.is_some() => break run,
             _ => node.pause(&*session.host.clock, pause),
         }
-        pause = (pause * 2).min(Duration::from_secs(1));
+        pause = poll.after(pause);
     };
     let next = format!("portolan retention log {} --project {}", run.id, line(project));
     let Some(totals) = run.totals.as_ref().filter(|_| run.status == "Success") else {

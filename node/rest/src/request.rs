@@ -187,6 +187,11 @@ impl<'a> ApiRequest<'a> {
     /// # Errors
     /// As [`ApiRequest::read`].
     pub(crate) async fn read_within<T: DeserializeOwned>(&mut self, most: usize) -> Result<T, Error> {
+        error::body(&self.read_and_recheck(most).await?)
+    }
+
+    /// The part that is compiled once for all types.
+    async fn read_and_recheck(&mut self, most: usize) -> Result<bytes::Bytes, Error> {
         let body = self.call.short_body(self.body, most).await?;
         let (gate, principal) = (self.call.authorizer(), &self.call.principal);
         let again = match &self.access {
@@ -197,12 +202,12 @@ impl<'a> ApiRequest<'a> {
                 if let Need::Project(permission) = self.matched.route.need {
                     self.access = Access::Project(project(self.call, &self.matched, permission)?);
                 }
-                return error::body(&body);
+                return Ok(body);
             }
-            Access::Open | Access::LoggedIn => return error::body(&body),
+            Access::Open | Access::LoggedIn => return Ok(body),
         };
         self.access = again.map_err(|denied| refused_by_system(self.call, denied))?;
-        error::body(&body)
+        Ok(body)
     }
 
     /// 201 with the location of the new resource.

@@ -16,7 +16,6 @@ use protocol::presence;
 use server::PeerAcceptor;
 use site::admission::SiteAdmission;
 use site::blobs::SiteBlobs;
-use site::damage::DamageChecks;
 use site::membership::leaving::has_left;
 use site::services::SiteServices;
 
@@ -184,7 +183,6 @@ impl Running {
         {
             tracing::warn!(%error, "the invitation's grants can't be stored now; other sites will send them again");
         }
-        let damage = DamageChecks::new(Arc::clone(&blobs), Arc::clone(&env.clock), config.scrub.rate.0);
         // The member reads all records, and is told of removals only once the site knows it.
         let paused = site.pause_history().await;
         let member = MeshMember::start(MemberParts {
@@ -192,7 +190,7 @@ impl Running {
             mesh: MeshId::of(&store.meta().membership().root),
             network: Arc::<Endpoint>::clone(&endpoint),
             store: Arc::clone(site.records()) as Arc<dyn mesh::ports::RecordStore>,
-            services: Arc::new(SiteServices { site: Arc::clone(site), condition, damage }),
+            services: Arc::new(SiteServices { site: Arc::clone(site), condition }),
             giver: Arc::new(BlobServer::new(Arc::clone(&blobs) as Arc<_>, blobs)),
             seeds: seeds.sites,
             beacon: beacon(config, endpoint.local_addr().unwrap_or(listen)),

@@ -115,6 +115,7 @@ impl Node {
             cluster: cluster.clone(),
             jobs: Jobs::new(Arc::clone(&store), Arc::clone(&clock), requests.clone()),
             metrics: Arc::new(storage.metrics.without_sources()),
+            supervisor: storage.supervisor.clone(),
             scope: requests.clone(),
             store,
             disk: storage.disk.clone(),
@@ -128,8 +129,7 @@ impl Node {
             entropy,
         };
         let workers = TaskScope::new();
-        let mut registrations =
-            Registrations::new(workers.clone(), Arc::clone(&env.clock), Arc::clone(&handles.metrics));
+        let mut registrations = Registrations::new(workers.clone(), Arc::clone(&handles.metrics));
         let parts = FeatureParts {
             authenticator: &authenticator,
             snapshots: storage.snapshots.clone(),

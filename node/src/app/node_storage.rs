@@ -1,5 +1,6 @@
 //! The parts of a node that last as long as its process, whatever its role.
 
+use base::workers::Supervisor;
 use cluster::Cluster;
 
 use super::*;
@@ -21,6 +22,7 @@ pub(super) struct NodeStorage {
     pub(super) cluster: Option<Cluster>,
     /// The counters of the HTTP server.
     pub(super) metrics: Metrics,
+    pub(super) supervisor: Supervisor,
     /// Connections, and the work of the store.
     pub(super) scope: TaskScope,
     /// The writer of the metadata, and all else that stops last.
@@ -62,9 +64,9 @@ impl NodeStorage {
             clock: Arc::clone(&env.clock),
             scope: scope.clone(),
         });
-        let mut local = Registrations::new(scope.clone(), Arc::clone(&env.clock), Arc::default());
+        let (mut local, supervisor) = (Registrations::new(scope.clone(), Arc::default()), Supervisor::default());
         local.worker("working copy of the bucket", &store, async |store| store.keep_working_copy().await);
-        local.workers.start();
+        local.start(&supervisor, &env.clock);
         let (config, metrics) = (Arc::new(config.clone()), Metrics::new());
         Ok(Arc::new(Self {
             config,
@@ -77,6 +79,7 @@ impl NodeStorage {
             secret,
             cluster,
             metrics,
+            supervisor,
             scope,
             engines,
             _lock,

@@ -141,9 +141,10 @@ impl<'a> Builder<'a> {
         let named = apps.clone();
         let _export = traces::export(&running.node.handles, move || Some(Arc::clone(&named.borrow().parts.site)));
         server.serve_cluster(apps.clone(), &self.storage.scope)?;
-        let mut last =
-            Registrations::new(self.storage.engines.clone(), Arc::clone(&self.storage.env.clock), Arc::default());
-        last.worker("link to the leader", &self.leader, async move |leader| leader.keep_link(apps).await);
+        let mut last = Registrations::new(self.storage.engines.clone(), Arc::default());
+        last.worker("link to the leader", &(Arc::clone(&self.leader), apps), async |(leader, apps)| {
+            leader.keep_link(apps).await
+        });
         let parts = (
             self.cluster.clone(),
             Arc::clone(&self.storage.store),
@@ -154,13 +155,12 @@ impl<'a> Builder<'a> {
             "faults for the other nodes",
             Duration::from_secs(1),
             &parts,
-            |(cluster, store, disk, leader)| {
+            async |(cluster, store, disk, leader)| {
                 cluster
                     .set_fault(admin::storage_faults(&store, &disk).into_iter().flatten().chain(leader.fault()).next());
-                std::future::ready(())
             },
         );
-        last.workers.start();
+        last.start(&self.storage.supervisor, &self.storage.env.clock);
         running.node.announce(&self.ports.bound);
         *self.untold = None;
         loop {

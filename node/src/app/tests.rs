@@ -4,6 +4,7 @@ mod away;
 mod backup;
 mod grants;
 mod joining;
+mod mechanisms;
 mod metrics;
 mod quiet;
 mod taken_port;

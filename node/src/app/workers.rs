@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use base::config::Config;
 use base::os::RealNetwork;
-use base::workers::{LostTask, TaskScope};
+use base::workers::TaskScope;
+use base::workers::report;
 use model::Model;
 use rest::forwarded_api::ForwardedApi;
 use server::nodes::LeaderClient;
 use site::accounts::{self, VerifierExchange};
-use site::{forward, logins};
+use site::blobs::SiteBlobs;
+use site::damage::DamageChecks;
+use site::forward;
 use storage::audit::Audit;
 use storage::{DiskSpace, Store};
 use tls::acme::AcmeClient;
@@ -44,12 +47,16 @@ impl Node {
     pub(super) async fn start_workers(&self) {
         // Events that a crash left unwritten reach the audit log before the node serves.
         drain_audit(self.workers.clone(), Arc::clone(self.handles.audit.log()), Drain::Always).await;
+        self.register();
+        self.registrations.lock().start(&self.handles.supervisor, &self.handles.clock);
+    }
+
+    pub(super) fn register(&self) {
         let node = &mut self.registrations.lock();
         self.register_mesh(&self.handles.config, node);
         self.register_logins(node);
         self.register_periodic(node);
         self.handles.site.set_protocols(self.protocols.get_or_init(|| Arc::new(std::mem::take(&mut node.protocols))));
-        node.workers.start();
     }
 
     /// Starts the renewal of a certificate by ACME. The listeners must be serving.
@@ -57,24 +64,22 @@ impl Node {
         if let Some(acme) = acme {
             let mut node = self.registrations.lock();
             node.worker("certificate by ACME", &acme, AcmeClient::keep_renewed);
-            node.workers.start();
+            node.start(&self.handles.supervisor, &self.handles.clock);
         }
     }
 
     /// Starts the workers of a follower, in place of the registered ones. None of them writes metadata.
     pub(super) fn start_follower(&self, leader: &Arc<LeaderClient>) {
         let Handles { store, disk, site, audit, clock, metrics, .. } = &self.handles;
-        let mut node = Registrations::new(self.workers.clone(), Arc::clone(clock), Arc::clone(metrics));
+        let mut node = Registrations::new(self.workers.clone(), Arc::clone(metrics));
         let (registry, leader) = (&self.services.registry, Arc::clone(leader));
         node.worker("roster", site.records(), async |records| records.follow().await);
-        node.worker("index of the proxy cache", registry, async move |registry| {
+        node.worker("index of the proxy cache", &(Arc::clone(registry), leader), async |(registry, leader)| {
             leader.copy_cache_index(&registry).await
         });
         node.periodic("settings", AUDIT_PERIOD, &self.services, async |services| {
             services.admin.apply_settings();
-            if let Err(error) = services.site.open_catch_up(false).await {
-                tracing::warn!(%error, "whether this site has its mesh's records can't be read");
-            }
+            report("whether this site has its mesh's records can't be read", services.site.open_catch_up(false).await);
         });
         node.periodic(
             "audit",
@@ -86,46 +91,57 @@ impl Node {
         );
         node.periodic("complete images", HOUSEKEEPING_PERIOD, registry, async |registry| registry.recheck_images());
         node.periodic("disk", HOUSEKEEPING_PERIOD, &(self.workers.clone(), disk.clone(), Arc::clone(store)), tidy_disk);
-        node.workers.start();
+        node.start(&self.handles.supervisor, clock);
     }
 
     fn register_mesh(&self, config: &Config, node: &mut Registrations) {
-        let Handles { site, transfers, .. } = &self.handles;
-        let (kept, model) = (config.mesh.manifests, Arc::clone(&self.handles.model));
+        let Handles { site, transfers, store, model, clock, .. } = &self.handles;
         node.worker("roster", site.records(), async |records| records.follow().await);
-        node.worker("manifests of other sites", transfers, async move |transfers| transfers.follow(kept).await);
+        node.worker(
+            "manifests of other sites",
+            &(transfers.clone(), config.mesh.manifests),
+            async |(transfers, kept)| transfers.follow(kept).await,
+        );
         node.worker("images told to other sites", transfers, async |transfers| transfers.announce_holdings().await);
-        node.worker("first reconciliation", site, async move |site| site.follow_catch_up(&model).await);
+        node.worker("first reconciliation", &(Arc::clone(site), Arc::clone(model)), async |(site, model)| {
+            site.follow_catch_up(&model).await
+        });
         node.worker("names of sites", site, async |site| site.follow_names(&RealNetwork).await);
         if let Ok(Some(group)) = config.mesh.peer_group() {
-            node.worker("peer group", site, async move |site| site.follow_peers(&RealNetwork, &group.others).await);
+            node.worker("peer group", &(Arc::clone(site), group.others), async |(site, others)| {
+                site.follow_peers(&RealNetwork, &others).await
+            });
         }
         node.worker("arrival of records", site, async |site| site.mark_arrivals().await);
         node.worker("grant", site, async |site| site.keep_grant().await);
         node.worker("right to HTTPS certificates", site, async |site| site.keep_certified().await);
         node.worker("time of other sites", site, async |site| site.keep_time().await);
         let api = Arc::new((ForwardedApi(Arc::clone(&self.app)), Arc::clone(site)));
-        node.protocol(forward::HEAD, &api, async |api, peer, exchange| {
-            forward::serve(&api.0, api.1.caller(peer), exchange).await
+        node.protocols.add_streaming(&forward::ADMINISTRATION, &api, async |api, peer, request, responder| {
+            forward::serve(&api.0, api.1.caller(peer), request, responder).await
         });
+        site.register(&mut node.protocols);
+        let blobs = SiteBlobs {
+            store: Arc::clone(store),
+            site: Arc::clone(site),
+            model: Arc::clone(model),
+            scope: self.requests.clone(),
+        };
+        DamageChecks::register(Arc::new(blobs), Arc::clone(clock), config.scrub.rate.0, &mut node.protocols);
     }
 
     fn register_logins(&self, node: &mut Registrations) {
         let Handles { site, model, clock, .. } = &self.handles;
         let verifiers = Arc::new(VerifierExchange::new(Arc::clone(site), Arc::clone(model), Arc::clone(clock)));
         node.worker("log-ins of other sites", &verifiers, async |verifiers| verifiers.follow().await);
-        node.protocol(accounts::HEAD, &verifiers, async |verifiers, peer, exchange| {
-            verifiers.serve(peer, exchange).await
-        });
+        node.protocols.add(&accounts::VERIFIERS, &verifiers, VerifierExchange::serve);
         let auth = self.app.authenticator();
-        node.protocol(logins::HEAD, &auth, |auth, peer, exchange| logins::serve(auth, peer, exchange));
+        auth.register(&mut node.protocols);
         node.worker("directories", &auth, async |auth| auth.follow_directories().await);
         node.worker("checks of kept passwords", &auth, async |auth| auth.run_late_checks().await);
         if self.handles.cluster.is_some() {
             node.periodic("sessions", HOUSEKEEPING_PERIOD, &auth, async |auth| {
-                if let Err(error) = auth.save_sessions().await {
-                    tracing::warn!(%error, "the browser sessions could not be stored for the next leader");
-                }
+                report("the browser sessions could not be stored for the next leader", auth.save_sessions().await);
             });
         }
     }
@@ -172,29 +188,23 @@ pub(super) async fn drain_audit(scope: TaskScope, audit: Arc<Audit>, when: Drain
         let drained = async { audit.drain().await };
         runtime.block_on(async { tokio::time::timeout(AUDIT_LIMIT, drained).await })
     };
-    match scope.run_blocking("audit", work).await {
-        Ok(Ok(Ok(entries))) => return entries,
-        Ok(Ok(Err(error))) => tracing::error!(%error, "events stay queued: they could not be written to the audit log"),
-        Ok(Err(_)) => tracing::warn!("events stay queued: writing the audit log took too long"),
-        // Already logged where it happened.
-        Err(LostTask(_)) => {}
-    }
-    0
+    let drained = match scope.run_blocking("audit", work).await {
+        Ok(Ok(drained)) => drained.map_err(|error| error.to_string()),
+        Ok(Err(late)) => Err(late.to_string()),
+        Err(lost) => Err(lost.to_string()),
+    };
+    report("events stay queued: they could not be written to the audit log", drained).unwrap_or(0)
 }
 
 async fn housekeeping((scope, disk, store, model): (TaskScope, DiskSpace, Arc<Store>, Arc<Model>)) {
     tidy_disk((scope, disk, store)).await;
-    match model.settle_ids().await {
-        Ok(0) => {}
-        Ok(settled) => tracing::warn!(settled, "duplicate ids were replaced by new ones"),
-        Err(error) => tracing::warn!(%error, "duplicate ids could not be replaced"),
+    if let Some(settled @ 1..) = report("duplicate ids could not be replaced", model.settle_ids().await) {
+        tracing::warn!(settled, "duplicate ids were replaced by new ones");
     }
 }
 
 async fn tidy_disk((scope, disk, store): (TaskScope, DiskSpace, Arc<Store>)) {
-    if let Err(error) = store.uploads().expire().await {
-        tracing::warn!(%error, "expired upload sessions could not be removed");
-    }
+    report("expired upload sessions could not be removed", store.uploads().expire().await);
     if let Ok(Err(error)) = scope.run_blocking("ballast", move || disk.restore_ballast()).await {
         tracing::debug!(%error, "the ballast file is not in place");
     }

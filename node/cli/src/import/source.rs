@@ -1,8 +1,7 @@
 //! The source of an import: a registry or an image layout. A registry is untrusted: manifests are verified against
 //! their digest here, and blobs by the receiving node.
 
-use std::time::Duration;
-
+use base::backoff::Backoff;
 use bytes::{Buf, Bytes};
 use client::{ManifestAnswer, RemoteName, UpstreamBlobStream, UpstreamClient, UpstreamError, UpstreamViolation};
 use protocol::io::Clock;
@@ -17,9 +16,8 @@ use crate::format::period;
 
 /// The number of attempts after transient errors, in addition to the upstream client's own retries.
 const TRIES: u32 = 5;
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// The longest retry delay that a user can be expected to wait for.
-const LONGEST_PAUSE: Duration = Duration::from_secs(180);
+/// Its maximum is the longest delay that a user can be expected to wait for.
+const BACKOFF: Backoff = Backoff::seconds(1, 180);
 
 /// A source of content.
 #[derive(Debug)]
@@ -69,8 +67,8 @@ impl<'a> Registry<'a> {
 
     /// Waits before a retry, or fails if there should be none.
     async fn pause(self, error: &UpstreamError, tries: u32) -> Result<(), Trouble> {
-        let pause = error.retry_after().unwrap_or(FIRST_PAUSE * (1 << (tries - 1).min(10)));
-        if !error.is_passing() || tries >= TRIES || pause > LONGEST_PAUSE {
+        let pause = error.retry_after().unwrap_or(BACKOFF.delay(tries));
+        if !error.is_passing() || tries >= TRIES || pause > BACKOFF.max {
             return Err(self.evaluate(error).await);
         }
         self.clock.sleep(pause).await;

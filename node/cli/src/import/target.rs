@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use base::backoff::Backoff;
 use bytes::Bytes;
 use client::SourceTime;
 use http::header::{CONTENT_RANGE, CONTENT_TYPE, LOCATION, RANGE, RETRY_AFTER};
@@ -18,8 +19,7 @@ use crate::failure::{Code, Failure};
 const PATIENCE: Duration = Duration::from_secs(900);
 /// The number of attempts after transient errors, the first pause, and the longest.
 const TRIES: u32 = 6;
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::seconds(1, 60);
 /// The number of tags set per request, as the request line has a length limit.
 const TAGS: usize = 20;
 /// The advice after an interrupted import.
@@ -94,7 +94,7 @@ impl Target<'_> {
             if tries == TRIES {
                 return Err(Trouble::All(failure.next(AGAIN)));
             }
-            let pause = asked.unwrap_or(FIRST_PAUSE * (1 << (tries - 1))).min(LONGEST_PAUSE);
+            let pause = asked.unwrap_or(BACKOFF.delay(tries)).min(BACKOFF.max);
             tries += 1;
             self.clock.sleep(pause).await;
         }

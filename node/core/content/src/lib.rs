@@ -76,8 +76,8 @@ impl Content {
 
     /// Adds the service's background work and peer protocols to a node.
     pub fn register(self: &Arc<Self>, node: &mut Registrations) {
-        node.protocol(site::home::HEAD, self, async |this, peer, exchange| {
-            site::home::serve(&*this, &this.site, peer, exchange).await
+        node.protocols.add(&site::home::TAGS, self, async |this, peer, request| {
+            Ok(site::home::serve(&*this, &this.site, peer, request).await)
         });
     }
 }

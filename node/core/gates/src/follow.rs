@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
+use base::workers::report;
 use content::ManifestError;
 use model::ModelSnapshot;
 use protocol::record::value::Value;
@@ -16,10 +17,8 @@ use storage::error::InternalError;
 use crate::Gates;
 use crate::facts::GuardedRepository;
 use crate::rules::needs_signatures;
+use crate::signatures::CHECKS;
 use crate::signatures::stored_name;
-
-/// Records read at once.
-const PAGE: usize = 256;
 
 /// The minimum interval between rounds, and the maximum while work is left.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -82,10 +81,9 @@ impl Gates {
         let (mut commits, mut progress) = (self.store.meta().commits(), Progress::default());
         loop {
             commits.mark_unchanged();
-            let has_failed = Box::pin(self.check_new_signatures(&mut progress)).await.inspect_err(|why| {
-                tracing::warn!(%why, "signatures could not be checked; this is tried again");
-            });
-            let has_work = has_failed.is_err() || !progress.waiting.is_empty() || progress.has_overflowed;
+            let checked = Box::pin(self.check_new_signatures(&mut progress)).await;
+            let checked = report("signatures could not be checked; this is tried again", checked);
+            let has_work = checked.is_none() || !progress.waiting.is_empty() || progress.has_overflowed;
             self.next_round(&mut commits, has_work).await;
         }
     }
@@ -96,7 +94,8 @@ impl Gates {
         loop {
             commits.mark_unchanged();
             let started = self.clock.monotonic();
-            let waits = self.model.refresh().await.is_err() || Box::pin(self.promote_held_tags(None)).await;
+            let waits = report("pending tags can't be read", self.model.refresh().await).is_none()
+                || Box::pin(self.promote_held_tags(None)).await;
             // Many waiting tags take a tenth of one core at most.
             self.clock.sleep((self.clock.monotonic().saturating_sub(started) * 9).min(RETRY)).await;
             self.next_round(&mut commits, waits).await;
@@ -137,8 +136,12 @@ impl Gates {
         let meta = self.store.meta();
         loop {
             let is_idle = progress.signers.1.is_empty();
-            let (records, place) =
-                meta.kept(progress.place, if is_idle { 0 } else { PAGE }).await.map_err(InternalError::from)?;
+            let mut feed = meta.feed(progress.place);
+            let records = if is_idle {
+                Vec::new()
+            } else {
+                feed.next_page().await.map_err(InternalError::from)?.unwrap_or_default()
+            };
             // The model must know the projects of these records.
             self.model.refresh().await.map_err(InternalError::from)?;
             let before = progress.place;
@@ -152,7 +155,7 @@ impl Gates {
                 break;
             }
             let mut images = BTreeSet::new();
-            for held in &records {
+            for (_, held) in &records {
                 match progress.signers.1.get(&held.record.scope()).and_then(|_| news_of(held)) {
                     Some(News::Attached(repository, subject)) => {
                         images.extend([(held.record.scope(), repository, subject)])
@@ -162,7 +165,7 @@ impl Gates {
                 }
             }
             self.check_images(images, progress).await;
-            progress.place = place;
+            progress.place = feed.cursor();
             base::workers::yield_now().await;
         }
         let (now, pause) = (self.clock.monotonic(), RETRY * (1 + progress.failures.min(11)));
@@ -212,9 +215,9 @@ impl Gates {
 
     async fn forget_checks(&self, scope: ScopeId, manifest: &Digest) -> Result<(), InternalError> {
         let (meta, beginning) = (self.store.meta(), stored_name(scope, manifest));
-        let rows = meta.locals(beginning.clone()).await?;
+        let rows = CHECKS.keys(meta, &beginning).await?;
         if !rows.is_empty() {
-            meta.put_locals(rows.into_iter().map(|(subject, _)| (format!("{beginning}{subject}"), None)).collect())
+            meta.put_locals(rows.into_iter().map(|subject| CHECKS.removal(format!("{beginning}{subject}"))).collect())
                 .await?;
         }
         Ok(())

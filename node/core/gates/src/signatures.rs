@@ -13,6 +13,7 @@ use protocol::{Descriptor, Digest, Manifest, Timestamp};
 use serde::{Deserialize, Serialize};
 use signatures::{Claim, Envelope, Rejection, RejectionKind, SignatureFormat, Signer, Verified, VexDismissal};
 use storage::error::InternalError;
+use storage::local_table;
 use transfer::FetchError;
 
 use crate::Gates;
@@ -103,9 +104,11 @@ impl Default for SignatureMemos {
     }
 }
 
+local_table!(pub(super) CHECKS: CheckedManifest = "signature.", POSTCARD, Discard);
+
 /// The prefix of the names under which the outcomes of a manifest are stored; the subject follows.
 pub(super) fn stored_name(scope: ScopeId, manifest: &Digest) -> String {
-    format!("signature.{scope}.{manifest}.")
+    format!("{scope}.{manifest}.")
 }
 
 /// The layers of a manifest that are envelopes, each with its format and whether it is read.
@@ -194,26 +197,24 @@ impl Gates {
             return Ok(Some(known));
         }
         let (meta, name) = (self.store.meta(), format!("{}{subject}", stored_name(rules.scope, digest)));
-        let stored = meta.local(name.clone()).await.map_err(InternalError::from)?.unwrap_or_default();
-        let (mut checked, size) = match postcard::from_bytes::<CheckedManifest>(&stored) {
-            Ok(checked) if checked.holds(rules, now) => (checked, stored.len()),
-            Ok(_) | Err(_) => {
+        let size = |checked: &CheckedManifest| (CHECKS.codec.encode)(checked).len();
+        let mut checked = match CHECKS.get(meta, &name).await.map_err(InternalError::from)? {
+            Some(checked) if checked.holds(rules, now) => checked,
+            Some(_) | None => {
                 let Some(envelopes) = self.check_envelopes(at, digest, subject).await? else { return Ok(None) };
                 let checked = CheckedManifest { signers_hash: rules.signers_hash, checked: now, envelopes, weight: 0 };
-                let bytes = postcard::to_stdvec(&checked).unwrap_or_default();
-                let size = bytes.len();
                 // No record signals that a cached signature is gone, so nothing would remove its row.
                 if at.proxy.is_none()
-                    && size <= MAX_STORED
+                    && size(&checked) <= MAX_STORED
                     && checked.envelopes.iter().any(|envelope| !envelope.checks.is_empty())
-                    && let Err(why) = meta.put_locals(vec![(name, Some(bytes))]).await
+                    && let Err(why) = CHECKS.put(meta, name, &checked).await
                 {
                     tracing::debug!(%why, "the check of a signature is kept in memory only");
                 }
-                (checked, size)
+                checked
             }
         };
-        checked.weight = 256 + 4 * size;
+        checked.weight = 256 + 4 * size(&checked);
         let checked = Arc::new(checked);
         memo.put(key, Arc::clone(&checked), checked.weight);
         Ok(Some(checked))

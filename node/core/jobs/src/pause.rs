@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use protocol::Timestamp;
 use tokio::sync::SemaphorePermit;
 
-use crate::stored::PREFIX;
+use crate::stored::{ROWS, decode};
 use crate::{JobError, JobHandle, JobKindEntry, JobRows, JobRules, Jobs};
 
 /// The name under which the schedules are paused. No kind has it.
@@ -49,7 +49,7 @@ impl Jobs {
             paused.retain(|name| !names.contains(&name.as_str()));
             paused.extend(names.into_iter().filter(|_| is_paused).map(str::to_owned));
             this.store.make_room();
-            this.store.meta().put_locals(vec![(format!("{PREFIX}{ROW}"), serde_json::to_vec(&paused).ok())]).await?;
+            this.store.meta().put_locals(vec![(ROWS.name(ROW), serde_json::to_vec(&paused).ok())]).await?;
             this.paused.send_replace(paused);
             this.version.fetch_add(1, Ordering::Release);
             Ok(())
@@ -67,7 +67,9 @@ impl Jobs {
     }
 
     pub(super) fn open_pauses(&self, rows: &JobRows) {
-        let paused: Option<BTreeSet<String>> = rows.get(ROW).and_then(|row| serde_json::from_slice(row).ok());
+        // An unreadable row pauses the schedules, since it may have held back a job that deletes.
+        let paused: Option<BTreeSet<String>> =
+            rows.get_key_value(ROW).map(|row| decode(row).unwrap_or_else(|| [SCHEDULER.into()].into()));
         self.paused.send_replace(paused.unwrap_or_default());
     }
 

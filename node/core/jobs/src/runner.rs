@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use api_types::jobs::{JobInfo, JobLog, JobParameters, JobRequest, JobState, JobTrigger};
+use base::backoff::Backoff;
 use base::workers::slots::WorkSlot;
 use protocol::Timestamp;
 use serde_json::Value;
@@ -18,9 +18,7 @@ use crate::{
     parameters_of,
 };
 
-/// The pause after the first failed attempt. It doubles with each further one.
-const FIRST_PAUSE: Duration = Duration::from_secs(30);
-const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
+const BACKOFF: Backoff = Backoff::seconds(30, 3600);
 
 /// A job that was running during this many crashes may be their cause, and is not started again.
 pub(super) const MAX_CRASHES: u32 = 5;
@@ -219,7 +217,7 @@ impl Jobs {
         let kind = self.kind(job.0.rules.name)?;
         let turn = async {
             if let Some(at) = job.info().retry_at {
-                self.clock.sleep(Timestamp(at).since(self.clock.now()).min(LONGEST_PAUSE)).await;
+                self.clock.sleep(Timestamp(at).since(self.clock.now()).min(BACKOFF.max)).await;
             }
             self.turn(kind, job).await
         };
@@ -262,7 +260,7 @@ impl Jobs {
                 self.state().of(kind).latest = Some((now, Err(error)));
                 let failures = job.read(|job| job.failures);
                 if is_temporary && failures < attempts {
-                    let pause = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(failures - 1)).min(LONGEST_PAUSE);
+                    let pause = BACKOFF.delay(failures);
                     self.postpone(job, Some(now.plus(pause).0), &format!("next attempt in {} s", pause.as_secs()));
                     return true;
                 }

@@ -9,7 +9,7 @@ use protocol::Timestamp;
 use protocol::io::Clock;
 use storage::meta::{ActorOrigin, AuditContext};
 
-use crate::stored::{PREFIX, schedule_key};
+use crate::stored::{ROWS, schedule_key};
 use crate::timing::Due;
 use crate::{
     DefaultSchedule, JobError, JobHandle, JobKind, JobKindEntry, JobTiming, Jobs, KindState, StoredSchedule,
@@ -236,7 +236,7 @@ impl Jobs {
             // An inherited schedule may still be unsaved, and must not be written over this one.
             this.save().await?;
             let _turn = this.writing.lock().await;
-            let row = (format!("{PREFIX}{}", schedule_key(kind)), set.as_ref().map(|set| set.row(kind).1));
+            let row = (ROWS.name(schedule_key(kind)), set.as_ref().map(|set| set.row(kind).1));
             this.store.make_room();
             this.store.meta().put_locals(vec![row]).await?;
             let mut state = this.state();

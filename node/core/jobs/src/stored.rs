@@ -12,12 +12,14 @@ use base::config::Config;
 use protocol::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use storage::local_table;
 use storage::meta::{AuditContext, MetaError, MetaStore};
 
 use crate::kind::JobKindEntry;
 use crate::{JobHandle, JobRules, JobTiming, Jobs, State};
 
-pub(super) const PREFIX: &str = "jobs.";
+// Runs, schedules and pauses, which are decoded by their keys.
+local_table!(pub(super) ROWS: Vec<u8> = "jobs.", RAW, Fail);
 
 /// With this many unsaved rows, removals are left to the next start of the node.
 const MAX_UNSAVED: usize = 4096;
@@ -92,10 +94,10 @@ pub(super) fn schedule_key(kind: &str) -> String {
 
 /// All rows of this module in a store.
 pub async fn stored_rows(meta: &MetaStore) -> Result<JobRows, MetaError> {
-    Ok(meta.locals(PREFIX.into()).await?.into_iter().collect())
+    Ok(ROWS.list(meta, "").await?.into_iter().collect())
 }
 
-fn decode<T: DeserializeOwned>((row, bytes): (&String, &Vec<u8>)) -> Option<T> {
+pub(super) fn decode<T: DeserializeOwned>((row, bytes): (&String, &Vec<u8>)) -> Option<T> {
     serde_json::from_slice(bytes)
         .inspect_err(|error| tracing::warn!(row, %error, "skipped an unreadable job or schedule"))
         .ok()
@@ -192,7 +194,7 @@ impl Jobs {
         let _turn = self.writing.lock().await;
         let rows = self.state().unsaved.clone();
         if !rows.is_empty() {
-            let named = rows.iter().map(|(key, bytes)| (format!("{PREFIX}{key}"), bytes.clone())).collect();
+            let named = rows.iter().map(|(key, bytes)| (ROWS.name(key), bytes.clone())).collect();
             self.store.make_room();
             self.store.meta().put_locals(named).await?;
             self.state().unsaved.retain(|key, bytes| rows.get(key) != Some(bytes));

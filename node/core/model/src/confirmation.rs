@@ -16,6 +16,7 @@ use storage::meta::GovernedKind;
 
 use crate::draft::{IdOf, ModelTransaction, Told};
 use crate::sources::{LOCAL_SOURCE, group_key};
+use crate::users::VERIFIERS;
 use crate::users::{FORBIDDEN_IN_NAMES, MAX_TEXT, is_email, verifier_name};
 use crate::{ModelError, TextRules, UserEntry, is_hidden};
 
@@ -77,7 +78,7 @@ impl ModelTransaction<'_> {
             password_mark = person.password_mark;
             if user.verifier != Some(commitment(verifier)) {
                 user.verifier = Some(commitment(verifier));
-                self.keep(verifier_name(&name, &user), Some(verifier.to_vec()));
+                self.keep(VERIFIERS.row(verifier_name(&name, &user), &verifier.to_vec()));
             }
         } else if user.verifier.is_some() && password_mark != person.password_mark {
             self.drop_verifier(&name, &mut user);
@@ -125,7 +126,7 @@ impl ModelTransaction<'_> {
 
     pub(super) fn drop_verifier(&mut self, name: &str, user: &mut User) {
         (user.verifier, user.generation) = (None, user.generation + 1);
-        self.keep(verifier_name(name, user), None);
+        self.keep(VERIFIERS.removal(verifier_name(name, user)));
     }
 
     /// Deletes the times at which a source confirmed an account.

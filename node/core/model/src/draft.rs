@@ -8,6 +8,8 @@ use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
 use protocol::{ProjectName, Timestamp};
 use serde::Serialize;
+use storage::local_table;
+use storage::meta::LocalRow;
 use storage::meta::{
     Amendment, AuditContext, EventDetail, GovernedChange, GovernedKind, Operation, Write, is_governed,
 };
@@ -28,6 +30,8 @@ pub enum IdOf {
     Item(RecordKind),
 }
 
+local_table!(pub(super) LAST_IDS: u32 = "last-id.", POSTCARD, Fail);
+
 impl IdOf {
     /// Every kind that may have ids.
     pub(super) fn all() -> impl Iterator<Item = Self> {
@@ -38,7 +42,7 @@ impl IdOf {
 
     /// The name of the local value that holds the last id this node allocated.
     pub(super) fn local(self) -> String {
-        format!("last-id.{}", self.kind())
+        self.kind().to_string()
     }
 
     /// The kind of the records that have these ids.
@@ -108,7 +112,7 @@ impl<'b> ModelTransaction<'b> {
             return None;
         }
         let mut local: Vec<_> = self.local.into_iter().collect();
-        let ids = self.given.iter().map(|(of, last)| (of.local(), postcard::to_stdvec(last).ok()));
+        let ids = self.given.iter().map(|(of, last)| LAST_IDS.row(of.local(), last));
         local.extend(ids);
         Some(Amendment { at: self.snapshot.last(), writes: self.writes, local, emit: self.tell, due, act })
     }
@@ -152,7 +156,7 @@ impl<'b> ModelTransaction<'b> {
     }
 
     /// Stores or removes a node-local value.
-    pub(super) fn keep(&mut self, name: String, value: Option<Vec<u8>>) {
+    pub(super) fn keep(&mut self, (name, value): LocalRow) {
         self.local.insert(name, value);
     }
 

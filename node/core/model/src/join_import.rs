@@ -16,20 +16,22 @@ use protocol::record::value::{ProjectLife, ProjectSettings, ProjectValue, Value}
 use protocol::record::{RecordKind, ScopeId};
 use protocol::view::Topic;
 use serde::{Deserialize, Serialize};
+use storage::local_table;
 use storage::meta::{GovernedKind, MetaError};
 
 use crate::draft::{IdOf, ModelTransaction, Told};
 use crate::entry::ProjectEntry;
 use crate::projects::{MERGE, quota_topic};
 use crate::snapshot::ModelSnapshot;
+use crate::users::VERIFIERS;
 use crate::users::{USER_ADMIN, verifier_name};
-use crate::{Model, ModelError, damaged, users};
+use crate::{Model, ModelError, users};
 
 /// Roles up to this id are built in, and the same everywhere.
 pub const BUILT_IN: u32 = 5;
 
-/// The local key of the import report. It is written in the same transaction, so it shows whether the import was done.
-const TAKEN: &str = "taken-over";
+// Written in the import's transaction, so it shows whether the import was done.
+local_table!(TAKEN: TakeoverReport = "taken-over", POSTCARD, Fail);
 /// The most lines of the report.
 const MOST: usize = 1000;
 
@@ -78,8 +80,7 @@ impl Ids {
 impl Model {
     /// Returns the result of [`ModelTransaction::take_over`]; `None` if it has not run.
     pub async fn taken_over(&self) -> Result<Option<TakeoverReport>, MetaError> {
-        let kept = self.store.meta().local(TAKEN.into()).await?;
-        kept.map(|kept| postcard::from_bytes(&kept).map_err(|_| damaged(TAKEN))).transpose()
+        TAKEN.get(self.store.meta(), "").await
     }
 }
 
@@ -120,7 +121,7 @@ impl ModelTransaction<'_> {
         left.extend(items_left(&before.snapshot, None));
         left.truncate(MOST);
         let taken = TakeoverReport { left, made };
-        self.keep(TAKEN.into(), postcard::to_stdvec(&taken).ok());
+        self.keep(TAKEN.row("", &taken));
         Ok(taken)
     }
 
@@ -161,7 +162,7 @@ impl ModelTransaction<'_> {
             }
             self.tell(&users::told(&user.name, None, Some(&is)));
             if let Some(verifier) = before.verifiers.get(&user.name).filter(|_| is.outside.is_none()) {
-                self.keep(verifier_name(&user.name, &is), Some(verifier.clone()));
+                self.keep(VERIFIERS.row(verifier_name(&user.name, &is), verifier));
             }
             self.put(self.mesh_wide(RecordKind::USER, &user.name), &Value::User(is));
             ids.users.insert(user.is.id, id);

@@ -163,8 +163,8 @@ impl Model {
         let mesh = MeshId::of(&store.meta().membership().root);
         let mut snapshot = ModelSnapshot::new(mesh).giving(block);
         for of in IdOf::all() {
-            if let Some(bytes) = store.meta().local(of.local()).await? {
-                snapshot.given_out(of, postcard::from_bytes(&bytes).map_err(|_| damaged(&of.local()))?);
+            if let Some(last) = draft::LAST_IDS.get(store.meta(), &of.local()).await? {
+                snapshot.given_out(of, last);
             }
         }
         let (turn, id_shares, changes) = Default::default();
@@ -330,7 +330,7 @@ impl Model {
         }
         let mut verifiers = BTreeMap::new();
         for user in snapshot.users() {
-            let kept = meta.local(verifier_name(&user.name, &user.is)).await?;
+            let kept = users::VERIFIERS.get(meta, &verifier_name(&user.name, &user.is)).await?;
             verifiers
                 .extend(kept.filter(|kept| user.is.is_checked_by(kept)).map(|kept| (Arc::clone(&user.name), kept)));
         }
@@ -363,7 +363,10 @@ impl Model {
         let amended = self.store.meta().amend(amend).await?;
         if amended == AmendOutcome::Done {
             for of in IdOf::all() {
-                let given = ids.iter().find(|(name, _)| *name == of.local()).and_then(|(_, value)| value.as_ref());
+                let given = ids
+                    .iter()
+                    .find(|(name, _)| *name == draft::LAST_IDS.name(of.local()))
+                    .and_then(|(_, value)| value.as_ref());
                 if let Some(last) = given.and_then(|bytes| postcard::from_bytes(bytes).ok()) {
                     self.snapshot.update(|snapshot| snapshot.given_out(of, last));
                 }
@@ -376,11 +379,7 @@ impl Model {
     /// Returns this node's verifier for a user's password. `None`: no password log-in is possible, because a new
     /// password was set elsewhere and its verifier is not here (yet).
     pub async fn verifier(&self, user: &UserEntry) -> Result<Option<Vec<u8>>, MetaError> {
-        let kept = self.store.meta().local(verifier_name(&user.name, &user.is)).await?;
+        let kept = users::VERIFIERS.get(self.store.meta(), &verifier_name(&user.name, &user.is)).await?;
         Ok(kept.filter(|kept| user.is.is_checked_by(kept)))
     }
-}
-
-fn damaged(what: &str) -> MetaError {
-    MetaError::Damaged(format!("{what} can't be read"))
 }

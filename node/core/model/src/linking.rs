@@ -7,6 +7,7 @@ use protocol::record::governed::{ExternalAccount, ExternalGroup, Group, SourceId
 use crate::dn::normal_dn;
 use crate::draft::{IdOf, ModelTransaction};
 use crate::sources::{LDAP_GROUP, LOCAL_GROUP, OIDC_GROUP, group_key};
+use crate::users::VERIFIERS;
 use crate::users::{MAX_TEXT, USER_ADMIN, verifier_name};
 use crate::{ModelError, TextRules, UserEntry};
 
@@ -77,7 +78,7 @@ impl ModelTransaction<'_> {
         }
         self.delete_access_keys(id)?;
         let user = User { verifier: Some(commitment(&verifier)), ..self.detached(old) };
-        self.keep(verifier_name(&old.name, &user), Some(verifier));
+        self.keep(VERIFIERS.row(verifier_name(&old.name, &user), &verifier));
         self.put_outside(&old.name, Some(&old.is), user);
         Ok(())
     }

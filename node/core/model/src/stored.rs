@@ -142,7 +142,7 @@ impl ModelTransaction<'_> {
 
     /// Stores or removes a secret in the same transaction.
     pub fn write_secret(&mut self, (key, sealed): SecretWrite) {
-        self.keep(key, sealed);
+        self.keep((key, sealed));
     }
 
     /// Writes the audit event for a change of an item's secret alone. `outcome` says what happened to the secret.

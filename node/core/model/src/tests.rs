@@ -15,6 +15,7 @@ use storage::meta::redb::OpenMetaStore;
 use storage::meta::{MetaStore, TopicEntry, Write, tests_author};
 use storage::uploads::testing::TestDisk;
 
+use crate::users::VERIFIERS;
 use crate::*;
 
 /// A model over an in-memory backend.
@@ -709,7 +710,7 @@ async fn a_password_is_known_where_its_person_belongs_and_none_can_be_planted() 
     let is = account("ann");
     let forget = |draft: &mut ModelTransaction<'_>| {
         let user = draft.snapshot.user("ann").unwrap();
-        draft.keep(verifier_name("ann", &user.is), None);
+        draft.keep(VERIFIERS.removal(verifier_name("ann", &user.is)));
         Ok::<_, ModelError>(())
     };
     model.change(&act, forget).await.unwrap();

@@ -6,6 +6,7 @@ use protocol::ProjectName;
 use protocol::record::RecordKind;
 use protocol::record::governed::{Entity, Group, Member, MemberKey, SourceId, User, commitment};
 use protocol::record::value::Value;
+use storage::local_table;
 use storage::meta::GovernedKind;
 
 use crate::draft::{IdOf, ModelTransaction, Told};
@@ -38,13 +39,12 @@ pub struct Profile {
     pub comment: String,
 }
 
-/// The prefix of the local keys of password verifiers.
-pub(super) const VERIFIER: &str = "verifier.";
+local_table!(pub(super) VERIFIERS: Vec<u8> = "verifier.", RAW, Fail);
 
 /// Returns the local key of a user's password verifier. It uses the creation time and name, which identify a user
 /// permanently: an id may turn out to be shared, and a deleted user's name can be reused.
 pub(super) fn verifier_name(name: &str, user: &User) -> String {
-    format!("{VERIFIER}{}.{name}", user.created.0)
+    format!("{}.{name}", user.created.0)
 }
 
 /// A user's state before and after a change, for the audit log.
@@ -165,7 +165,7 @@ impl ModelTransaction<'_> {
             ignore_pulls: false,
         };
         self.tell(&told(name, None, Some(&user)));
-        self.keep(verifier_name(name, &user), Some(verifier));
+        self.keep(VERIFIERS.row(verifier_name(name, &user), &verifier));
         self.put(self.mesh_wide(RecordKind::USER, name), &Value::User(user));
         Ok(id)
     }
@@ -297,7 +297,7 @@ impl ModelTransaction<'_> {
             user.verifier = Some(commitment(&verifier));
         })?;
         let user = self.snapshot.user_or(id)?;
-        self.keep(verifier_name(&user.name, &user.is), Some(verifier));
+        self.keep(VERIFIERS.row(verifier_name(&user.name, &user.is), &verifier));
         Ok(())
     }
 
@@ -312,7 +312,7 @@ impl ModelTransaction<'_> {
         let user = self.snapshot.user_or(id)?;
         self.tell(&told(&user.name, Some(&user.is), None));
         self.delete(self.mesh_wide(RecordKind::USER, &user.name));
-        self.keep(verifier_name(&user.name, &user.is), None);
+        self.keep(VERIFIERS.removal(verifier_name(&user.name, &user.is)));
         self.forget_login_at(&user.name);
         self.forget_confirmation(&user.name);
         self.delete_access_keys(id)?;

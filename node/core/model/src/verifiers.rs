@@ -13,7 +13,7 @@ use protocol::record::governed::{Entity, commitment};
 use serde::{Deserialize, Serialize};
 use storage::meta::MetaError;
 
-use crate::users::{VERIFIER, verifier_name};
+use crate::users::{VERIFIERS, verifier_name};
 use crate::{Model, ModelError, ModelSnapshot, SiteSelector, UserEntry};
 
 /// The identifier of an account and its password in requests between sites.
@@ -101,16 +101,16 @@ impl Model {
         if !here.is_in() {
             return Ok(Vec::new());
         }
-        let kept = self.store.meta().locals(VERIFIER.into()).await?;
-        let kept: BTreeMap<String, Vec<u8>> =
-            kept.into_iter().map(|(name, kept)| (format!("{VERIFIER}{name}"), kept)).collect();
+        let kept = BTreeMap::from_iter(VERIFIERS.list(self.store.meta(), "").await?);
         let wanted = self.read(|snapshot| snapshot.verifiers_at(here));
         if kept.keys().any(|name| !wanted.contains_key(name)) {
             let act = self.own_context("log-ins");
             let forget = self.settle(&act, |draft| {
                 // Uses the current snapshot, which includes accounts created meanwhile.
                 let wanted = draft.snapshot.verifiers_at(here);
-                kept.keys().filter(|name| !wanted.contains_key(*name)).for_each(|name| draft.keep(name.clone(), None));
+                kept.keys()
+                    .filter(|name| !wanted.contains_key(*name))
+                    .for_each(|name| draft.keep(VERIFIERS.removal(name)));
                 Ok::<_, ModelError>(())
             });
             forget.await?;
@@ -153,7 +153,7 @@ impl Model {
                 received.iter().filter(|(account, verifier)| commitment(verifier) == account.said)
             {
                 if let Some(user) = account.find(draft.snapshot) {
-                    draft.keep(verifier_name(&user.name, &user.is), Some(verifier.clone()));
+                    draft.keep(VERIFIERS.row(verifier_name(&user.name, &user.is), verifier));
                     taken += 1;
                 }
             }

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use auth::policy::{Permit, PullRight, PushRight};
+use base::backoff::Backoff;
 use content::{ArtifactError, ImageParts};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -21,6 +22,7 @@ use protocol::view::Topic;
 use protocol::{Digest, Reference, RepositoryName, Tag};
 use site::hand_over::HandOverRequest;
 use storage::error::InternalError;
+use storage::local_table;
 use storage::meta::MetaError;
 use tokio::sync::Notify;
 
@@ -36,7 +38,7 @@ const HEAD_WAITS: Duration = Duration::from_secs(5);
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// The first and the longest pause of the worker. It joins a long transfer before the push gives up.
-const WORKER_PAUSE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(60));
+const WORKER_PAUSE: Backoff = Backoff::seconds(10, 60);
 
 /// The time without an answer after which the next site is asked too.
 const HEDGE: Duration = Duration::from_secs(3);
@@ -50,8 +52,8 @@ const MAX_ASKED: usize = 32;
 /// Most sites that an error names.
 const MAX_NAMED: usize = 4;
 
-/// The prefix of the row names. `REPOSITORY@DIGEST@TAG` follows; the tag may be empty.
-const ROWS: &str = "owed-copies/";
+// The pushes that lack copies, as `REPOSITORY@DIGEST@TAG`. The tag may be empty.
+local_table!(OWED: () = "owed-copies/", POSTCARD, Fail);
 
 /// The link between pushes and the worker.
 #[derive(Debug, Default)]
@@ -109,7 +111,7 @@ struct Copying<'a> {
 }
 
 fn rows_of(repository: &RepositoryName, image: &Digest) -> String {
-    format!("{ROWS}{repository}@{image}@")
+    format!("{repository}@{image}@")
 }
 
 fn parse_row(row: &str) -> Option<(RepositoryName, Digest, Option<Tag>)> {
@@ -151,7 +153,7 @@ impl Registry {
 
     /// Whether an image was pushed to this site, and still lacks copies.
     pub async fn owes_copies(&self, permit: &Permit<PullRight>, image: &Digest) -> Result<bool, CopiesError> {
-        Ok(!self.store.meta().locals(rows_of(permit.repository(), image)).await?.is_empty())
+        Ok(!OWED.keys(self.store.meta(), &rows_of(permit.repository(), image)).await?.is_empty())
     }
 
     /// Whether an image has its copies, or gets them in a moment, so that a client may skip its push.
@@ -166,16 +168,21 @@ impl Registry {
 
     /// Finishes the copies of unacknowledged pushes, for as long as it is polled.
     pub(crate) async fn follow_owed_copies(&self) {
-        let mut pause = WORKER_PAUSE.0;
+        let mut pause = WORKER_PAUSE.first;
         loop {
-            if self.store.meta().locals(ROWS.into()).await.is_ok_and(|rows| rows.is_empty()) {
+            if OWED.keys(self.store.meta(), "").await.is_ok_and(|rows| rows.is_empty()) {
                 self.owed.added.notified().await;
-                pause = WORKER_PAUSE.0;
+                pause = WORKER_PAUSE.first;
             }
             self.owed.is_used.store(true, Ordering::Relaxed);
             self.clock.sleep(pause).await;
-            pause = (pause * 2).min(WORKER_PAUSE.1);
-            for (row, _) in self.store.meta().locals(ROWS.into()).await.unwrap_or_default() {
+            pause = WORKER_PAUSE.after(pause);
+            for row in base::workers::report(
+                "the pushes that lack copies can't be read",
+                OWED.keys(self.store.meta(), "").await,
+            )
+            .unwrap_or_default()
+            {
                 if let Err(error) = Box::pin(self.finish_owed(&row)).await {
                     tracing::warn!(%error, push = row, "a push could not be copied to other sites");
                 }
@@ -192,7 +199,7 @@ impl Registry {
                 return Ok(());
             }
         }
-        Ok(self.store.meta().put_locals(vec![(format!("{ROWS}{row}"), None)]).await?)
+        Ok(OWED.remove(self.store.meta(), row).await?)
     }
 
     /// The scope and the setting of a project that requires more than one copy.
@@ -213,7 +220,7 @@ impl Registry {
 impl Copying<'_> {
     fn rows(&self, value: Option<Vec<u8>>) -> Vec<(String, Option<Vec<u8>>)> {
         let tags = self.tags.iter().map(Tag::as_str).chain(self.tags.is_empty().then_some(""));
-        tags.map(|tag| (rows_of(self.repository, &self.image) + tag, value.clone())).collect()
+        tags.map(|tag| (OWED.name(rows_of(self.repository, &self.image) + tag), value.clone())).collect()
     }
 
     fn too_few(&self, cause: String, advice: &'static str) -> CopiesError {

@@ -9,11 +9,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh::link::Exchange;
-use mesh::member::MeshMember;
+use base::backoff::Backoff;
+use base::workers::report;
 use mesh::ports::RecordStore as _;
 use model::{Account, Model, ModelError, ModelSnapshot, SiteSelector, VerifierHolder};
-use protocol::canonical;
 use protocol::identity::NodeKey;
 use protocol::io::Clock;
 use protocol::record::ScopeId;
@@ -21,18 +20,20 @@ use protocol::roster::Roster as _;
 
 use crate::membership::Site;
 use crate::roster::SiteRoster;
+use crate::rpc::{Callers, Message, PeerProtocol, Route};
 
-/// The head of the verifier exchange.
-pub const HEAD: &[u8] = b"verifiers/1";
+/// A request has room for names of 255 bytes, with their times and hashes.
+pub const VERIFIERS: PeerProtocol<Vec<Account>, Vec<Option<Vec<u8>>>> = PeerProtocol {
+    head: "verifiers/1",
+    callers: Callers::Members,
+    request: Message::<Vec<_>>::canonical(ASKED * 320).checked(|accounts| accounts.len() <= ASKED),
+    reply: Message::canonical(ASKED * 128),
+    route: Route::Routine,
+    timeout: Duration::from_secs(10),
+};
 
 /// The most accounts in one request.
 const ASKED: usize = 256;
-
-/// The maximum size of a request: names of 255 bytes, times and hashes.
-const MAX_QUESTION: usize = ASKED * 320;
-
-/// The maximum size of a response.
-const MAX_ANSWER: usize = ASKED * 128;
 
 /// The most sites asked in one round.
 const SITES: usize = 8;
@@ -40,14 +41,11 @@ const SITES: usize = 8;
 /// Once the backoff is at its longest, metered sites are asked only in one of this many rounds.
 const METERED_EVERY: usize = 61;
 
-/// The timeout for one site.
-const ANSWER: Duration = Duration::from_secs(10);
-
 /// The debounce delay: changes come in bursts, and reach the model a moment after the store.
 const SETTLE: Duration = Duration::from_millis(100);
 
 /// The first and the longest backoff before requesting verifiers that no site had.
-const AGAIN: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
+const AGAIN: Backoff = Backoff::millis(500, 60_000);
 
 /// The longest backoff at a metered site.
 const AGAIN_METERED: Duration = Duration::from_secs(3600);
@@ -123,24 +121,19 @@ impl VerifierExchange {
     /// Fetches missing verifiers, for as long as it is polled.
     pub async fn follow(&self) {
         let mut changes = self.site.records().changes();
-        let (mut looked, mut lacking, mut again, mut round) = (None, 0, AGAIN.0, 0);
+        let (mut looked, mut lacking, mut again, mut round) = (None, 0, AGAIN.first, 0);
         loop {
             let roster = self.site.records().present();
             let last = self.model.read(ModelSnapshot::last);
             let is_same = |(was, then): &(Arc<SiteRoster>, u64)| Arc::ptr_eq(was, &roster) && *then == last;
             let is_old = looked.as_ref().is_some_and(is_same);
             if is_old && lacking > 0 && self.site.waits_for_link().await {
-                again = (again * 2).min(LOOK);
+                again = Backoff { max: LOOK, ..AGAIN }.after(again);
             } else if !is_old || lacking > 0 {
-                let longest = if self.site.is_metered_here() { AGAIN_METERED } else { AGAIN.1 };
-                again = if is_old { (again * 2).min(longest) } else { AGAIN.0 };
-                lacking = self
-                    .catch_up(&roster, round, again < AGAIN.1 || round % METERED_EVERY == 0)
-                    .await
-                    .unwrap_or_else(|error| {
-                        tracing::warn!(%error, "password verifiers could not be stored");
-                        1
-                    });
+                let longest = if self.site.is_metered_here() { AGAIN_METERED } else { AGAIN.max };
+                again = if is_old { Backoff { max: longest, ..AGAIN }.after(again) } else { AGAIN.first };
+                let left = self.catch_up(&roster, round, again < AGAIN.max || round % METERED_EVERY == 0).await;
+                lacking = report("password verifiers could not be stored", left).unwrap_or(1);
                 (looked, round) = (Some((roster, last)), round + 1);
             }
             tokio::select! {
@@ -156,7 +149,9 @@ impl VerifierExchange {
     /// Requests missing verifiers from other sites, and returns how many are still missing.
     async fn catch_up(&self, roster: &SiteRoster, round: usize, asks_metered: bool) -> Result<usize, ModelError> {
         let mut lacking = self.model.lacking(&At(roster, roster.me())).await?;
-        let Some(member) = self.site.member().filter(|_| !lacking.is_empty()) else { return Ok(0) };
+        if lacking.is_empty() || self.site.member().is_none() {
+            return Ok(0);
+        }
         let mut peers =
             self.site.neighbours(|site| asks_metered || roster.administers(site) || !self.site.is_metered(site)).await;
         let first = (round * SITES) % peers.len().max(1);
@@ -166,12 +161,10 @@ impl VerifierExchange {
             let known = self.model.known_at(&At(roster, peer), &lacking);
             let known: Vec<Account> = known.into_iter().collect();
             for asked in known.chunks(ASKED) {
-                let answer = tokio::select! {
-                    answer = ask(member, peer, asked) => answer,
-                    () = self.clock.sleep(ANSWER) => Err(io::ErrorKind::TimedOut.into()),
-                };
-                let received = match answer {
-                    Ok(received) => received,
+                let received: Vec<_> = match self.site.call(&VERIFIERS, peer, &asked.to_vec()).await {
+                    Ok(reply) => {
+                        asked.iter().zip(reply).filter_map(|(account, it)| Some((account.clone(), it?))).collect()
+                    }
                     Err(error) => {
                         tracing::debug!(?peer, %error, "a site did not say how passwords are checked");
                         break;
@@ -194,35 +187,11 @@ impl VerifierExchange {
         Ok(lacking.len())
     }
 
-    /// Sends a peer the verifiers of users who may log in there.
-    ///
-    /// # Errors
-    /// A failure of the link or the store.
-    pub async fn serve(&self, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
-        let Exchange { mut send, mut recv, .. } = exchange;
-        recv.allow(2 * MAX_QUESTION as u64);
-        let question = recv.next_within(MAX_QUESTION).await.map_err(io::Error::other)?;
-        let question = question.and_then(|bytes| canonical::decode::<Vec<Account>>(&bytes).ok());
-        let asked = question.filter(|asked| asked.len() <= ASKED).ok_or(io::ErrorKind::InvalidData)?;
-        let answer = self.answer(peer, &asked).await?;
-        send.send(canonical::encode(&answer).into()).await.map_err(io::Error::other)?;
-        send.finish().await.map_err(io::Error::other)
-    }
-
-    async fn answer(&self, peer: NodeKey, asked: &[Account]) -> io::Result<Vec<Option<Vec<u8>>>> {
-        let allowed = self.model.known_at(&At(&self.site.records().present(), peer), asked);
-        let verifiers = self.model.verifiers(asked).await.map_err(io::Error::other)?;
+    /// Returns the verifiers of those users who may log in at a peer.
+    pub async fn serve(self: Arc<Self>, peer: NodeKey, asked: Vec<Account>) -> io::Result<Vec<Option<Vec<u8>>>> {
+        let allowed = self.model.known_at(&At(&self.site.records().present(), peer), &asked);
+        let verifiers = self.model.verifiers(&asked).await.map_err(io::Error::other)?;
         let given = asked.iter().zip(verifiers);
         Ok(given.map(|(account, verifier)| verifier.filter(|_| allowed.contains(account))).collect())
     }
-}
-
-async fn ask(member: &MeshMember, peer: NodeKey, asked: &[Account]) -> io::Result<Vec<(Account, Vec<u8>)>> {
-    let (mut send, mut recv) = crate::request_link(member, peer).await?.open(HEAD).await.map_err(io::Error::other)?;
-    recv.allow(2 * MAX_ANSWER as u64);
-    send.send(canonical::encode(&asked.to_vec()).into()).await.map_err(io::Error::other)?;
-    send.finish().await.map_err(io::Error::other)?;
-    let answer = recv.next_within(MAX_ANSWER).await.map_err(io::Error::other)?.ok_or(io::ErrorKind::UnexpectedEof)?;
-    let answer: Vec<Option<Vec<u8>>> = canonical::decode(&answer).map_err(io::Error::other)?;
-    Ok(asked.iter().cloned().zip(answer).filter_map(|(account, verifier)| Some((account, verifier?))).collect())
 }

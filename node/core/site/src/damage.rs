@@ -2,28 +2,29 @@
 //!
 //! One frame and no answer. A site of 0.3.0 drops the stream. State: [`DamageChecks`], in memory.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh::link::{Exchange, Link};
 use mesh::ports::BlobRights as _;
+use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::io::Clock;
 use protocol::record::ScopeId;
-use protocol::{Digest, canonical};
 use storage::recheck::Rechecks;
 use tokio::sync::Semaphore;
 
 use crate::blobs::SiteBlobs;
+use crate::rpc::{Callers, Message, PeerProtocol, PeerProtocols, Route};
 
-/// The head of the exchange.
-pub const HEAD: &[u8] = b"damaged/1";
-
-const MAX_REPORT: usize = 256;
-
-/// The longest wait for the frame.
-const RECEIVE: Duration = Duration::from_secs(10);
+/// The protocol.
+pub const DAMAGED: PeerProtocol<(ScopeId, Digest), ()> = PeerProtocol {
+    head: "damaged/1",
+    callers: Callers::Members,
+    request: Message::canonical(256),
+    reply: Message::NONE,
+    route: Route::Separate,
+    timeout: Duration::from_secs(20),
+};
 
 /// A blob is read at most once in this time, whatever peers report.
 const AGAIN: Duration = Duration::from_secs(600);
@@ -31,51 +32,34 @@ const AGAIN: Duration = Duration::from_secs(600);
 /// Most reports that wait.
 const MAX_WAITING: usize = 256;
 
-/// Reports to the peer of a link that its copy of a blob may be damaged.
-pub async fn report(link: Link, scope: ScopeId, digest: Digest) {
-    let sent = async {
-        let (mut send, _recv) = link.open(HEAD).await?;
-        send.send(canonical::encode(&(scope, digest)).into()).await?;
-        send.finish().await
-    };
-    if let Err(error) = sent.await {
-        tracing::debug!(%digest, %error, "a damaged blob could not be reported to its source");
-    }
-}
-
 /// Checks the blobs that peers report.
 #[derive(Debug)]
 pub struct DamageChecks {
     blobs: Arc<SiteBlobs>,
-    clock: Arc<dyn Clock>,
     waiting: Semaphore,
     checks: Arc<Rechecks>,
 }
 
 impl DamageChecks {
-    /// `rate` is in bytes a second.
-    #[must_use]
-    pub fn new(blobs: Arc<SiteBlobs>, clock: Arc<dyn Clock>, rate: u64) -> Arc<Self> {
-        let checks = Rechecks::new(Arc::clone(&blobs.store), Arc::clone(&clock), blobs.scope.clone(), rate, AGAIN);
-        Arc::new(Self { blobs, clock, waiting: Semaphore::new(MAX_WAITING), checks })
+    /// Adds the handler. `rate` is in bytes a second.
+    pub fn register(blobs: Arc<SiteBlobs>, clock: Arc<dyn Clock>, rate: u64, protocols: &mut PeerProtocols) {
+        let checks = Rechecks::new(Arc::clone(&blobs.store), clock, blobs.scope.clone(), rate, AGAIN);
+        let this = Arc::new(Self { blobs, waiting: Semaphore::new(MAX_WAITING), checks });
+        protocols.add_streaming(&DAMAGED, &this, async |this, peer, report, _| {
+            this.receive(peer, report);
+            Ok(())
+        });
     }
 
     /// Receives a report. The stream ends at once, so the peer learns nothing from it.
-    pub(super) async fn serve(self: &Arc<Self>, peer: NodeKey, Exchange { mut recv, .. }: Exchange) -> io::Result<()> {
-        recv.allow(2 * MAX_REPORT as u64);
-        let frame = tokio::select! {
-            frame = recv.next_within(MAX_REPORT) => frame.map_err(io::Error::other)?,
-            () = self.clock.sleep(RECEIVE) => None,
-        };
-        let report = frame.and_then(|bytes| canonical::decode::<(ScopeId, Digest)>(&bytes).ok());
-        let ((scope, digest), this) = (report.ok_or(io::ErrorKind::InvalidData)?, Arc::clone(self));
+    fn receive(self: &Arc<Self>, peer: NodeKey, (scope, digest): (ScopeId, Digest)) {
+        let this = Arc::clone(self);
         self.blobs.scope.spawn("check of a reported blob", async move {
             let Ok(_slot) = this.waiting.try_acquire() else { return };
             if this.blobs.may_give(&peer, &scope, &digest).await.unwrap_or(false) {
                 this.check(peer, digest).await;
             }
         });
-        Ok(())
     }
 
     async fn check(&self, peer: NodeKey, digest: Digest) {

@@ -10,31 +10,30 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
-use mesh::link::{Exchange, Recv, Send};
 use protocol::canonical;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 use serde::{Deserialize, Serialize};
 
 use crate::membership::{Site, newest};
+use crate::rpc::{Call, CallError, Callers, Message, PeerProtocol, Responder, Route};
 
-/// The head of the exchange.
-pub const HEAD: &[u8] = b"administration/1";
-
-/// The maximum size of a request: the HTTP body limit, plus its metadata.
-const MAX_REQUEST: usize = 96 * 1024;
+/// A request has room for an HTTP body and its metadata. The response is status and headers, then the pieces of the
+/// body. The timeout is for the confirmation; the caller sets another for the response.
+pub const ADMINISTRATION: PeerProtocol<ForwardedRequest, Vec<u8>> = PeerProtocol {
+    head: "administration/1",
+    callers: Callers::Members,
+    request: Message::canonical(96 * 1024).after_ready(),
+    reply: Message::raw(PIECE).streamed((MAX_ANSWER + PIECE) as u64),
+    route: Route::Separate,
+    timeout: Duration::from_secs(5),
+};
 
 /// The maximum size of a response.
 pub const MAX_ANSWER: usize = 8 << 20;
 
-/// The maximum size of a response's status and headers.
-const MAX_BEGINNING: usize = 32 * 1024;
-
 /// The chunk size of a response.
 const PIECE: usize = 128 * 1024;
-
-/// The timeout for a site to confirm that it will serve a request.
-const READY: Duration = Duration::from_secs(5);
 
 /// Authorities tried for one request.
 const TRIED: usize = 4;
@@ -108,10 +107,10 @@ pub struct Caller {
 }
 
 /// The future of a forwarded request's response.
-pub type ForwardFuture<'a> = Pin<Box<dyn Future<Output = ForwardedResponse> + std::marker::Send + 'a>>;
+pub type ForwardFuture<'a> = Pin<Box<dyn Future<Output = ForwardedResponse> + Send + 'a>>;
 
 /// The handler of requests that other sites forward.
-pub trait Administration: fmt::Debug + std::marker::Send + Sync + 'static {
+pub trait Administration: fmt::Debug + Send + Sync + 'static {
     /// Handles a request. Never fails: errors are responses too.
     fn answer(&self, caller: Caller, asked: ForwardedRequest) -> ForwardFuture<'_>;
 }
@@ -203,35 +202,20 @@ impl Site {
         asked: &ForwardedRequest,
         within: Duration,
     ) -> Result<ForwardedResponse, ForwardError> {
-        let member = self.member().ok_or(ForwardError::Alone)?;
-        let request = Bytes::from(canonical::encode(asked));
-        if request.len() > MAX_REQUEST {
+        self.member().ok_or(ForwardError::Alone)?;
+        if !ADMINISTRATION.request.fits(asked) {
             return Err(ForwardError::TooLong);
         }
-        let clock = self.clock();
         for node in nodes.iter().take(TRIED) {
-            let begun = async {
-                let (send, mut recv) = member.open(*node, HEAD).await?;
-                recv.allow((MAX_ANSWER + MAX_BEGINNING) as u64 * 2);
-                let ready = recv.next_within(1).await.map_err(io::Error::other)?;
-                ready.map(|_| (send, recv)).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
-            };
-            let begun: io::Result<(Send, Recv)> = tokio::select! {
-                begun = begun => begun,
-                () = clock.sleep(READY) => Err(io::ErrorKind::TimedOut.into()),
-            };
-            let (send, recv) = match begun {
-                Ok(streams) => streams,
+            let mut call = match self.open_call(&ADMINISTRATION, *node).await {
+                Ok(call) => call,
                 Err(error) => {
                     tracing::info!(?node, %error, request = asked.request, "a site did not accept a forwarded request");
                     continue;
                 }
             };
-            let answered = tokio::select! {
-                answered = exchange(send, recv, request) => answered,
-                () = clock.sleep(within) => Err(io::ErrorKind::TimedOut.into()),
-            };
-            return answered.map_err(|error| {
+            call.set_timeout(within);
+            return exchange(call, asked).await.map_err(|error| {
                 tracing::warn!(?node, %error, request = asked.request,
                     "a site accepted a forwarded request but did not answer");
                 ForwardError::Lost(self.caller(*node).site)
@@ -241,18 +225,15 @@ impl Site {
     }
 }
 
-async fn exchange(mut send: Send, mut recv: Recv, request: Bytes) -> io::Result<ForwardedResponse> {
-    send.send(request).await.map_err(io::Error::other)?;
-    send.finish().await.map_err(io::Error::other)?;
-    let beginning = recv.next_within(MAX_BEGINNING).await.map_err(io::Error::other)?;
-    let beginning = beginning.ok_or(io::ErrorKind::UnexpectedEof)?;
-    let (status, headers) = canonical::decode(&beginning).map_err(io::Error::other)?;
+async fn exchange(
+    mut call: Call<ForwardedRequest, Vec<u8>>,
+    request: &ForwardedRequest,
+) -> Result<ForwardedResponse, CallError> {
+    call.send(request, true).await?;
+    let (status, headers) = canonical::decode(&call.reply().await?).map_err(|_| CallError::Malformed)?;
     let mut body = Vec::new();
-    while let Some(piece) = recv.next_within(PIECE).await.map_err(io::Error::other)? {
-        if body.len() + piece.len() > MAX_ANSWER {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-        body.extend_from_slice(&piece);
+    while let Some(piece) = call.next_reply().await? {
+        body.extend(piece);
     }
     Ok(ForwardedResponse { status, headers, body: body.into() })
 }
@@ -261,19 +242,16 @@ async fn exchange(mut send: Send, mut recv: Recv, request: Bytes) -> io::Result<
 ///
 /// # Errors
 /// A failure of the link.
-pub async fn serve(administration: &dyn Administration, caller: Caller, exchange: Exchange) -> io::Result<()> {
-    let Exchange { mut send, mut recv, .. } = exchange;
-    recv.allow(2 * MAX_REQUEST as u64);
-    send.send(Bytes::from_static(&[1])).await.map_err(io::Error::other)?;
-    let request = recv.next_within(MAX_REQUEST).await.map_err(io::Error::other)?;
-    let asked = request
-        .and_then(|request| canonical::decode::<ForwardedRequest>(&request).ok())
-        .ok_or(io::ErrorKind::InvalidData)?;
-    let ForwardedResponse { status, headers, mut body } = administration.answer(caller, asked).await;
-    send.send(canonical::encode(&(status, headers)).into()).await.map_err(io::Error::other)?;
-    while !body.is_empty() {
-        let piece = body.split_to(body.len().min(PIECE));
-        send.send(piece).await.map_err(io::Error::other)?;
+pub async fn serve(
+    administration: &dyn Administration,
+    caller: Caller,
+    request: ForwardedRequest,
+    mut responder: Responder<Vec<u8>>,
+) -> io::Result<()> {
+    let ForwardedResponse { status, headers, body } = administration.answer(caller, request).await;
+    responder.send(&canonical::encode(&(status, headers))).await?;
+    for piece in body.chunks(PIECE) {
+        responder.send(&piece.to_vec()).await?;
     }
-    send.finish().await.map_err(io::Error::other)
+    responder.finish(Vec::new()).await
 }

@@ -9,33 +9,32 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use mesh::link::Exchange;
+use base::timeout::within;
 use protocol::identity::NodeKey;
 use protocol::record::{RecordId, ScopeId};
 use protocol::roster::Roster as _;
-use protocol::{Digest, RepositoryName, canonical};
+use protocol::{Digest, RepositoryName};
 use serde::{Deserialize, Serialize};
 
 use crate::keep::CopyKeeper;
 use crate::membership::Site;
+use crate::rpc::{Callers, Message, PeerProtocol, Responder, Route};
 
-/// The head of the exchange.
-pub const HEAD: &[u8] = b"hand-over/1";
-
-/// The longest request, in bytes: it has room for a record of each manifest of the largest image.
-const MAX_REQUEST: usize = 256 * 1024;
-
-/// The longest reply, in bytes.
-const MAX_FRAME: usize = 4096;
+/// A request has room for a record of each manifest of the largest image. Each reply starts the timeout again.
+pub const HAND_OVER: PeerProtocol<HandOverRequest, Reply> = PeerProtocol {
+    head: "hand-over/1",
+    callers: Callers::Members,
+    request: Message::canonical(256 * 1024),
+    reply: Message::canonical(4096).streamed(16 << 20),
+    route: Route::Separate,
+    timeout: Duration::from_secs(15),
+};
 
 /// Most characters of a reason.
 const MAX_REASON: usize = 500;
 
 /// The interval between progress reports.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
-
-/// The longest time that a site may be silent.
-const ANSWER: Duration = Duration::from_secs(15);
 
 /// The longest time that a site may report the same number of bytes.
 const STALLED: Duration = Duration::from_secs(300);
@@ -62,10 +61,14 @@ pub type HandOverOutcome = Result<(), String>;
 /// A hand-over that is under way at the receiver.
 pub type HandOverFuture<'a> = Pin<Box<dyn Future<Output = HandOverOutcome> + Send + 'a>>;
 
+/// A frame of the response.
 #[derive(Debug, Serialize, Deserialize)]
-enum Reply {
+pub enum Reply {
+    /// The bytes fetched so far.
     Received(u64),
+    /// The site has the image.
     Whole,
+    /// The site does not have it, for this reason.
     Failed(String),
 }
 
@@ -78,29 +81,13 @@ impl Site {
         received: &AtomicU64,
     ) -> Option<HandOverOutcome> {
         let (member, clock) = (self.member()?, self.clock());
-        let opened = async {
-            let (mut send, recv) = member.open(peer, HEAD).await.ok()?;
-            send.send(canonical::encode(request).into()).await.ok()?;
-            send.finish().await.ok()?;
-            Some(recv)
-        };
-        let mut recv = tokio::select! {
-            recv = opened => recv?,
-            () = clock.sleep(ANSWER) => return None,
-        };
+        let mut call = self.call_stream(&HAND_OVER, peer, request).await.ok()?;
         let mut moved = clock.monotonic();
         loop {
-            recv.allow(2 * MAX_FRAME as u64);
-            let reply = async {
-                let frame = recv.next_within(MAX_FRAME).await.ok()??;
-                // Marks the link as in use, so that it is kept during a long transfer.
-                drop(member.link(peer).await);
-                canonical::decode::<Reply>(&frame).ok()
-            };
-            let reply = tokio::select! {
-                reply = reply => reply?,
-                () = clock.sleep(ANSWER) => return None,
-            };
+            call.set_timeout(HAND_OVER.timeout);
+            let reply = call.reply().await.ok()?;
+            // Marks the link as in use, so that it is kept during a long transfer.
+            drop(within(&**clock, HAND_OVER.timeout, Box::pin(member.link(peer))).await);
             match reply {
                 Reply::Whole => return Some(Ok(())),
                 Reply::Failed(reason) => return Some(Err(reason.chars().take(MAX_REASON).collect())),
@@ -115,15 +102,13 @@ impl Site {
 }
 
 /// Answers a peer. The work ends when the peer hangs up.
-pub async fn serve(keeper: &dyn CopyKeeper, site: &Site, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
-    let Exchange { mut send, mut recv, .. } = exchange;
-    recv.allow(2 * MAX_REQUEST as u64);
-    let frame = tokio::select! {
-        frame = recv.next_within(MAX_REQUEST) => frame.map_err(io::Error::other)?,
-        () = site.clock().sleep(ANSWER) => None,
-    };
-    let request = frame.and_then(|bytes| canonical::decode::<HandOverRequest>(&bytes).ok());
-    let request = request.ok_or(io::ErrorKind::InvalidData)?;
+pub async fn serve(
+    keeper: &dyn CopyKeeper,
+    site: &Site,
+    peer: NodeKey,
+    request: HandOverRequest,
+    mut responder: Responder<Reply>,
+) -> io::Result<()> {
     let roster = site.records().present();
     let is_metered = roster.place(&roster.me()).is_some_and(|place| place.is_metered);
     let mesh = *site.records().trust().mesh();
@@ -147,14 +132,12 @@ pub async fn serve(keeper: &dyn CopyKeeper, site: &Site, peer: NodeKey, exchange
                 outcome = &mut taking => break outcome,
                 () = site.clock().sleep(REPORT_EVERY) => {}
             }
-            let reply = Reply::Received(received.load(Ordering::Relaxed));
-            send.send(canonical::encode(&reply).into()).await.map_err(io::Error::other)?;
+            responder.send(&Reply::Received(received.load(Ordering::Relaxed))).await?;
         }
     };
     let reply = match outcome {
         Ok(()) => Reply::Whole,
         Err(reason) => Reply::Failed(reason.chars().take(MAX_REASON).collect()),
     };
-    send.send(canonical::encode(&reply).into()).await.map_err(io::Error::other)?;
-    send.finish().await.map_err(io::Error::other)
+    responder.finish(vec![reply]).await
 }

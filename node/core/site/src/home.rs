@@ -3,28 +3,29 @@
 //! The image is stored whole where it was pushed, and its record replicates as usual. So the request is small, and the
 //! home fetches the bytes like any others.
 
+use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
-use std::{fmt, io};
 
-use mesh::link::Exchange;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
-use protocol::{Digest, ProjectName, RepositoryName, Tag, canonical};
+use protocol::{Digest, ProjectName, RepositoryName, Tag};
 use serde::{Deserialize, Serialize};
 
 use crate::forward::ForwardError;
 use crate::membership::Site;
+use crate::rpc::{Callers, Message, PeerProtocol, Route};
 
-/// The head of the exchange.
-pub const HEAD: &[u8] = b"tags/1";
-
-/// The maximum size of a message: a hundred tags.
-const MAX_WORD: usize = 32 * 1024;
-
-/// The timeout for the home, which may have to fetch the bytes first.
-const ANSWER: Duration = Duration::from_secs(120);
+/// A request has room for a hundred tags. The home may have to fetch the bytes before it replies.
+pub const TAGS: PeerProtocol<HomeTagRequest, HomeReply> = PeerProtocol {
+    head: "tags/1",
+    callers: Callers::Members,
+    request: Message::canonical(32 * 1024),
+    reply: Message::canonical(32 * 1024),
+    route: Route::Separate,
+    timeout: Duration::from_secs(120),
+};
 
 /// A request to point tags at a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,21 +103,9 @@ impl Site {
         if !self.records().present().would_hold(&node, project, &tagging.repository.project()) {
             return Ok(HomeReply::Refused("it was not invited for this project; change tag_home".into()));
         }
-        let member = self.member().ok_or(ForwardError::Alone)?;
-        let asked = async {
-            let (mut send, mut recv) = member.open(node, HEAD).await?;
-            recv.allow(2 * MAX_WORD as u64);
-            send.send(canonical::encode(tagging).into()).await.map_err(io::Error::other)?;
-            send.finish().await.map_err(io::Error::other)?;
-            let word = recv.next_within(MAX_WORD).await.map_err(io::Error::other)?;
-            canonical::decode(&word.ok_or(io::ErrorKind::UnexpectedEof)?).map_err(io::Error::other)
-        };
-        let answer: io::Result<HomeReply> = tokio::select! {
-            answer = asked => answer,
-            () = self.clock().sleep(ANSWER) => Err(io::ErrorKind::TimedOut.into()),
-        };
+        self.member().ok_or(ForwardError::Alone)?;
         // The request is idempotent, so it does not matter whether it arrived.
-        answer.map_err(|error| {
+        self.call(&TAGS, node, tagging).await.map_err(|error| {
             tracing::info!(home, %error, request = tagging.request, "a project's home site did not answer");
             away()
         })
@@ -125,28 +114,18 @@ impl Site {
 
 /// Commits tags for a peer. Allowed if the peer's grant may tag in this project; such a peer is trusted to name the
 /// user.
-///
-/// # Errors
-/// A failure of the link.
-pub async fn serve(home: &dyn Home, site: &Site, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
-    let Exchange { mut send, mut recv, .. } = exchange;
-    recv.allow(2 * MAX_WORD as u64);
-    let word = recv.next_within(MAX_WORD).await.map_err(io::Error::other)?;
-    let mut tagging =
-        word.and_then(|word| canonical::decode::<HomeTagRequest>(&word).ok()).ok_or(io::ErrorKind::InvalidData)?;
+pub async fn serve(home: &dyn Home, site: &Site, peer: NodeKey, mut tagging: HomeTagRequest) -> HomeReply {
     let (name, meant) = (tagging.repository.project(), tagging.take_project());
     let may = home
         .scope(&name)
         .filter(|scope| meant.is_none_or(|meant| meant == scope.to_string()))
         .filter(|scope| site.records().present().may_tag(&peer, scope, &name));
-    let verdict = match may {
+    match may {
         Some(project) => home.tag(peer, project, tagging).await,
         None => HomeReply::Refused(
             "the name now belongs to a different project, or the forwarding site may not tag in this project".into(),
         ),
-    };
-    send.send(canonical::encode(&verdict).into()).await.map_err(io::Error::other)?;
-    send.finish().await.map_err(io::Error::other)
+    }
 }
 
 #[cfg(test)]

@@ -8,18 +8,25 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use std::{fmt, io};
 
-use mesh::link::Exchange;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
-use protocol::{Digest, RepositoryName, canonical};
+use protocol::{Digest, RepositoryName};
 use serde::{Deserialize, Serialize};
 
 use crate::hand_over::{HandOverFuture, HandOverRequest};
 use crate::membership::Site;
+use crate::rpc::{CallError, Callers, Message, PeerProtocol, Route};
 
-/// The head of the exchange.
-pub const HEAD: &[u8] = b"keep/1";
+/// The protocol.
+pub const KEEP: PeerProtocol<KeepRequest, Vec<bool>> = PeerProtocol {
+    head: "keep/1",
+    callers: Callers::Members,
+    request: Message::canonical(256 * 1024).checked(KeepRequest::is_bounded),
+    reply: Message::canonical(2 * MAX_KEPT_MANIFESTS),
+    route: Route::Separate,
+    timeout: Duration::from_secs(10),
+};
 
 /// The duration of a promise.
 pub const PROMISED_FOR: Duration = Duration::from_secs(600);
@@ -29,12 +36,6 @@ pub const MAX_KEPT_MANIFESTS: usize = 64;
 
 /// The most blobs in one request.
 pub const MAX_KEPT_BLOBS: usize = 2048;
-
-/// The maximum size of a request in bytes.
-const MAX_QUESTION: usize = 512 * 1024;
-
-/// The timeout of an exchange, including connecting to the site.
-const ANSWER: Duration = Duration::from_secs(10);
 
 /// The content that a site is asked to keep.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,41 +68,18 @@ pub trait CopyKeeper: fmt::Debug + Send + Sync + 'static {
 }
 
 impl Site {
-    /// Asks a site for promises. Returns for each manifest whether it gave one; nothing if it does not answer.
-    pub async fn ask_to_keep(&self, peer: NodeKey, request: &KeepRequest) -> Vec<bool> {
-        let Some(member) = self.member() else { return Vec::new() };
-        let asked = async {
-            let (mut send, mut recv) = member.open(peer, HEAD).await?;
-            recv.allow(1024);
-            send.send(canonical::encode(request).into()).await.map_err(io::Error::other)?;
-            send.finish().await.map_err(io::Error::other)?;
-            let answer = recv.next_within(2 * MAX_KEPT_MANIFESTS).await.map_err(io::Error::other)?;
-            canonical::decode(&answer.ok_or(io::ErrorKind::UnexpectedEof)?).map_err(io::Error::other)
-        };
-        let answer: io::Result<Vec<bool>> = tokio::select! {
-            answer = asked => answer,
-            () = self.clock().sleep(ANSWER) => Err(io::ErrorKind::TimedOut.into()),
-        };
-        let answer = answer.inspect_err(|error| tracing::debug!(?peer, %error, "a site gave no promise to keep"));
-        answer.ok().filter(|given| given.len() == request.manifests.len()).unwrap_or_default()
+    /// Asks a site for promises. Returns for each manifest whether it gave one.
+    pub async fn ask_to_keep(&self, peer: NodeKey, request: &KeepRequest) -> Result<Vec<bool>, CallError> {
+        let given = self.call(&KEEP, peer, request).await?;
+        if given.len() == request.manifests.len() { Ok(given) } else { Err(CallError::Malformed) }
     }
 }
 
 /// Serves a peer. A peer that may not hold the project gets the same response as for absent content.
-pub async fn serve(keeper: &dyn CopyKeeper, site: &Site, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
-    let Exchange { mut send, mut recv, .. } = exchange;
-    recv.allow(2 * MAX_QUESTION as u64);
-    let question = tokio::select! {
-        question = recv.next_within(MAX_QUESTION) => question.map_err(io::Error::other)?,
-        () = site.clock().sleep(ANSWER) => None,
-    };
-    let request = question.and_then(|bytes| canonical::decode::<KeepRequest>(&bytes).ok());
-    let request = request.filter(KeepRequest::is_bounded).ok_or(io::ErrorKind::InvalidData)?;
-    let given = if site.records().present().may_hold(&peer, &request.scope) && !site.is_leaving() {
-        keeper.promise(peer, request).await?
+pub async fn serve(keeper: &dyn CopyKeeper, site: &Site, peer: NodeKey, request: KeepRequest) -> io::Result<Vec<bool>> {
+    if site.records().present().may_hold(&peer, &request.scope) && !site.is_leaving() {
+        keeper.promise(peer, request).await
     } else {
-        vec![false; request.manifests.len()]
-    };
-    send.send(canonical::encode(&given).into()).await.map_err(io::Error::other)?;
-    send.finish().await.map_err(io::Error::other)
+        Ok(vec![false; request.manifests.len()])
+    }
 }

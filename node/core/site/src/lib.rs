@@ -14,6 +14,7 @@
 //! - [`keep`]: promises to keep what another site prunes;
 //! - [`hand_over`]: having another site fetch a push, or the last copies of a departing site;
 //! - [`root`]: requests that the root key must sign;
+//! - [`rpc`]: typed requests between sites;
 //! - [`services`]: what this node does for peers beyond records.
 
 pub mod accounts;
@@ -35,10 +36,10 @@ pub mod logins;
 pub mod membership;
 mod metrics;
 pub mod records;
-mod request_link;
 pub mod residency;
 pub mod root;
 pub mod roster;
+pub mod rpc;
 mod saved_peers;
 pub mod services;
 
@@ -53,4 +54,3 @@ pub use membership::renewal::Labels;
 pub use membership::revocation::{LIKELY_SECONDS, SiteEndReason, VerdictSigner};
 pub use membership::root_statements::RootAct;
 pub use membership::{MeshError, OpenSite, Site, SiteToInvite, is_word};
-pub use request_link::request_link;

@@ -1,62 +1,25 @@
-//! The exchange in which a site has an authority check a log-in with an identity source. `auth::outside` knows what the
-//! bytes mean.
+//! Requests in which a site has an authority check a log-in with an identity source.
 
 use std::fmt::Debug;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::workers::TaskScope;
 use base::workers::slots::WorkSlot;
-use mesh::link::Exchange;
-use mesh::ports::PortFuture;
 use protocol::identity::NodeKey;
 use protocol::io::Clock;
 
 use crate::membership::Site;
-
-/// The head of the exchange.
-pub const HEAD: &[u8] = b"log-in/1";
-/// The head of the exchange for a step of a log-in at a provider. `registry::oidc` defines its payload.
-pub const PROVIDER_HEAD: &[u8] = b"provider-log-in/1";
+use crate::rpc::{CallError, CallFuture};
 
 /// The maximum size of a request or response.
-const MAX_MESSAGE: usize = 40 * 1024;
-
-/// Checks log-ins for other sites.
-pub trait LoginChecks: Debug + Send + Sync + 'static {
-    /// Handles one request.
-    fn check_for(self: Arc<Self>, peer: NodeKey, question: Vec<u8>) -> PortFuture<'static, Vec<u8>>;
-}
+pub const MAX_MESSAGE: usize = 40 * 1024;
 
 impl Site {
     /// The other authorities, the connected ones first.
     pub async fn other_authorities(&self) -> Vec<NodeKey> {
         let roster = self.records().present();
         self.neighbours(|node| roster.administers(node)).await
-    }
-
-    /// Sends a request to an authority in the exchange with this head. The authority continues if the client
-    /// disconnects, so the client's slot stays taken until the response or the turn's timeout.
-    ///
-    /// # Errors
-    /// A failure of the link. A site of version 0.2 closes the exchange.
-    pub async fn ask_about_login(
-        &self,
-        (authority, head): (NodeKey, &'static [u8]),
-        question: Vec<u8>,
-        turn: &LoginTurn,
-    ) -> io::Result<Vec<u8>> {
-        let member = Arc::clone(self.member().ok_or(io::ErrorKind::NotConnected)?);
-        let exchange = async move {
-            let (mut send, mut recv) = member.open(authority, head).await?;
-            recv.allow(2 * MAX_MESSAGE as u64);
-            send.send(question.into()).await.map_err(io::Error::other)?;
-            send.finish().await.map_err(io::Error::other)?;
-            let answer = recv.next_within(MAX_MESSAGE).await.map_err(io::Error::other)?;
-            Ok(answer.ok_or(io::ErrorKind::UnexpectedEof)?.to_vec())
-        };
-        turn.outlasting(&**self.clock(), exchange).await
     }
 }
 
@@ -72,32 +35,23 @@ pub struct LoginTurn {
 }
 
 impl LoginTurn {
-    /// Runs an exchange that holds the slot, even if this future is dropped.
-    async fn outlasting(
+    /// Runs a call to an authority. That continues if the client disconnects, so the slot stays taken until the
+    /// response or the timeout, even if this future is dropped.
+    pub async fn run<R: Send + 'static>(
         &self,
         clock: &dyn Clock,
-        exchange: impl Future<Output = io::Result<Vec<u8>>> + Send + 'static,
-    ) -> io::Result<Vec<u8>> {
+        call: CallFuture<'static, R>,
+    ) -> Result<R, CallError> {
         let (place, late) = (Arc::clone(&self.place), clock.sleep(self.patience));
         let asking = async move {
             let _slot = place;
             tokio::select! {
-                answer = exchange => answer,
-                () = late => Err(io::ErrorKind::TimedOut.into()),
+                reply = call => reply,
+                () = late => Err(CallError::TimedOut),
             }
         };
-        self.tasks.run("ask about a log-in", asking).await.map_err(io::Error::other)?
+        self.tasks.run("ask about a log-in", asking).await.unwrap_or(Err(CallError::NotAsked))
     }
-}
-
-/// Answers one exchange of a peer.
-pub async fn serve(checks: Arc<dyn LoginChecks>, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
-    let Exchange { mut send, mut recv, .. } = exchange;
-    recv.allow(2 * MAX_MESSAGE as u64);
-    let question = recv.next_within(MAX_MESSAGE).await.map_err(io::Error::other)?;
-    let answer = checks.check_for(peer, question.ok_or(io::ErrorKind::UnexpectedEof)?.to_vec()).await?;
-    send.send(answer.into()).await.map_err(io::Error::other)?;
-    send.finish().await.map_err(io::Error::other)
 }
 
 #[cfg(test)]
@@ -118,16 +72,16 @@ mod tests {
             (tokio::sync::oneshot::channel(), tokio::sync::oneshot::channel());
         let exchange = async move {
             asked.send(()).unwrap();
-            answered.await.map_err(io::Error::other)
+            answered.await.map_err(|_| CallError::Dropped)
         };
         let (clock, _tasks) = (RealClock::new(), turn.tasks.clone());
         tokio::select! {
-            _ = turn.outlasting(&clock, exchange) => unreachable!("nobody has answered"),
+            _ = turn.run(&clock, Box::pin(exchange)) => unreachable!("nobody has answered"),
             _ = is_asked => {}
         }
         drop(turn);
         assert!(places.take(Tenant::User(1)).await.is_err());
-        answer.send(Vec::new()).unwrap();
+        answer.send(()).unwrap();
         until("the place is free", || places.load().0 == 0).await;
     }
 }

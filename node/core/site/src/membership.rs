@@ -59,7 +59,7 @@ use tokio::sync::Notify;
 use crate::attempt_limit::Tries;
 use crate::certificates::Certificates;
 use crate::records::SiteRecords;
-use crate::services::PeerProtocols;
+use crate::rpc::PeerProtocols;
 use inviting::MAX_INVITATIONS;
 
 pub use inviting::{SiteToInvite, is_word};
@@ -234,6 +234,18 @@ impl Site {
         })
     }
 
+    /// Adds the protocols of membership.
+    pub fn register(self: &Arc<Self>, protocols: &mut PeerProtocols) {
+        protocols.add(&renewal::RENEW, self, Self::renew_peer);
+        protocols.add_streaming(&ping::PING, self, |_, _, frame, responder| ping::echo(frame, responder));
+        protocols.add(&positions::POSITIONS, self, |site, _, ()| site.report_positions());
+        protocols.add(&positions::WRITTEN, self, Self::report_written);
+        protocols.add(&links::LINKS, self, async |site, _, ()| Ok(site.report_links().await));
+        protocols.add(&certify::CERTIFY, self, async |site, peer, key| Ok(site.certify_peer(peer, &key)));
+        protocols.add(&time::TIME, self, async |site, _, ()| Ok(site.own_time()));
+        protocols.add(&leaving::LEAVE, self, Self::take_leave);
+    }
+
     /// Sets the handlers for peers. Called once, before the node joins the mesh.
     pub fn set_protocols(&self, exchanges: &Arc<PeerProtocols>) {
         drop(self.exchanges.set(Arc::downgrade(exchanges)));
@@ -294,7 +306,8 @@ impl Site {
         let _ = self.https.set(source);
     }
 
-    pub(super) const fn clock(&self) -> &Arc<dyn Clock> {
+    /// The site's clock.
+    pub const fn clock(&self) -> &Arc<dyn Clock> {
         &self.clock
     }
 

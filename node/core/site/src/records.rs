@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::cost::Mutex;
+use base::workers::report;
 use mesh::ports::{IntakeOutcome, PortFuture, RecordInfo, RecordStore, SavedPeers};
 use model::Model;
 use protocol::ProjectName;
@@ -79,9 +80,7 @@ impl SiteRecords {
                 }
             }
             // A site's revocation or a resolved conflict changes accounts without any record about them.
-            if let Err(error) = self.model.refresh().await {
-                tracing::warn!(%error, "account changes can't be read");
-            }
+            report("account changes can't be read", self.model.refresh().await);
             self.renew(false).await;
             self.changes.send_modify(|changes| *changes += 1);
         }

@@ -1,6 +1,5 @@
 //! This node's services for peers beyond records, and its status reports. It holds no state, and queries the site.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Error;
 use std::sync::Arc;
@@ -13,18 +12,10 @@ use protocol::record::ScopeId;
 use protocol::transfer::TransferClass;
 use protocol::{Digest, presence};
 
-use crate::damage;
-use crate::damage::DamageChecks;
-use crate::membership::{Site, certify, leaving, links, ping, positions, time};
+use crate::membership::Site;
 
 /// The callback for this node's status, polled each second.
 pub type Condition = Arc<dyn Fn() -> presence::PresenceFields + Send + Sync>;
-
-/// The head of the exchange about the progress of replication policies.
-pub const PLACEMENT_HEAD: &[u8] = b"placement/1";
-
-/// The head of the exchange in which a site reports when the images of a project were last pulled there.
-pub const PULLS_HEAD: &[u8] = b"pulls/1";
 
 /// This site's downloads, as a source for other sites.
 pub trait SharedDownloads: fmt::Debug + Send + Sync + 'static {
@@ -41,31 +32,6 @@ pub struct SiteServices {
     pub site: Arc<Site>,
     /// The callback for its status.
     pub condition: Condition,
-    /// Checks the blobs of which peers received a bad piece.
-    pub damage: Arc<DamageChecks>,
-}
-
-type Handler = Box<dyn Fn(NodeKey, Exchange) -> PortFuture<'static, ()> + Send + Sync>;
-
-/// The protocols that the services above the site offer to peers with a valid grant.
-#[derive(Default)]
-pub struct PeerProtocols {
-    handlers: BTreeMap<&'static [u8], Handler>,
-    /// The downloads that peers follow or order.
-    pub downloads: Option<Arc<dyn SharedDownloads>>,
-}
-
-impl PeerProtocols {
-    /// Sets the handler for the exchanges with this head.
-    pub fn add(&mut self, head: &'static [u8], handler: Handler) {
-        self.handlers.insert(head, handler);
-    }
-}
-
-impl fmt::Debug for PeerProtocols {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.handlers.keys().map(|head| head.escape_ascii().to_string())).finish()
-    }
 }
 
 impl fmt::Debug for SiteServices {
@@ -74,32 +40,10 @@ impl fmt::Debug for SiteServices {
     }
 }
 
-/// Dispatches exchanges by their heads; each has its own file. A site whose grant has lapsed can only renew it.
 impl Services for SiteServices {
     fn serve(&self, peer: NodeKey, terms: PeerTerms, exchange: Exchange) -> PortFuture<'_, ()> {
-        let protocols = self.site.exchanges().filter(|_| terms == PeerTerms::Full);
-        if let Some(handler) = protocols.as_ref().and_then(|protocols| protocols.handlers.get(&*exchange.head)) {
-            return handler(peer, exchange);
-        }
-        Box::pin(async move {
-            match (&*exchange.head, terms) {
-                (mesh::renew::HEAD, _) => self.site.renew_peer(peer, exchange).await.map_err(Error::other),
-                (ping::HEAD, PeerTerms::Full) => ping::answer(exchange).await.map_err(Error::other),
-                (positions::HEAD, PeerTerms::Full) => self.site.report_positions(peer, exchange).await,
-                (positions::WRITTEN_HEAD, PeerTerms::Full) => self.site.report_written(peer, exchange).await,
-                (damage::HEAD, PeerTerms::Full) => self.damage.serve(peer, exchange).await,
-                (links::HEAD, PeerTerms::Full) => self.site.report_links(exchange).await.map_err(Error::other),
-                (certify::HEAD, PeerTerms::Full) => self.site.certify_peer(peer, exchange).await.map_err(Error::other),
-                (time::HEAD, PeerTerms::Full) => self.site.report_time(exchange).await.map_err(Error::other),
-                (leaving::HEAD, PeerTerms::Full) => self.site.take_leave(peer, exchange).await.map_err(Error::other),
-                // Dropping the stream signals that the service is not offered here. A newer peer may request unknown
-                // ones.
-                (head, _) => {
-                    tracing::debug!(?peer, head = %head.escape_ascii(), "a peer asks for a service it can't have here");
-                    Ok(())
-                }
-            }
-        })
+        let protocols = self.site.exchanges().unwrap_or_default();
+        Box::pin(async move { protocols.serve(&self.site, peer, terms, exchange).await })
     }
 
     fn welcome(&self, link: Link) -> PortFuture<'_, ()> {

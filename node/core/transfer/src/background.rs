@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::config::KeptManifests;
+use base::workers::report;
 use base::workers::yield_now;
 use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, ScopeId};
@@ -39,9 +40,7 @@ impl Transfers {
                     KeptManifests::All => true,
                     KeptManifests::Used => false,
                 };
-                if let Err(error) = self.start_due(all, &slots).await {
-                    tracing::warn!(%error, "the list of missing manifests can't be read");
-                }
+                report("the list of missing manifests can't be read", self.start_due(all, &slots).await);
             }
             tokio::select! {
                 changed = commits.changed() => if changed.is_err() {

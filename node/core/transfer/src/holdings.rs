@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base::workers::report;
 use base::workers::yield_now;
 use mesh::member::MeshMember;
 use protocol::holdings::{HoldingState, MAX_ITEMS};
@@ -81,8 +82,7 @@ impl Transfers {
                     self.report_all(member, &mut announced).await
                 };
                 is_current = outcome.is_ok();
-                if let Err(error) = outcome {
-                    tracing::warn!(%error, "the list of local images can't be read");
+                if report("the list of local images can't be read", outcome).is_none() {
                     self.0.parts.clock.sleep(RETRY).await;
                 }
             }

@@ -63,7 +63,7 @@ use storage::store::StoreError;
 use storage::uploads::StagingError;
 use tokio::sync::{Semaphore, watch};
 
-pub use deltas::{CarriedRecipe, RECIPE_HEAD};
+pub use deltas::CarriedRecipe;
 pub use follower::DownloadReader;
 pub use rate_limited::DownloadPace;
 pub use source::{ContentSource, ContentStream, FetchBasis, Pieces, Proof, SourceError, SourceFuture, WantedContent};

@@ -8,6 +8,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use api_types::inspect::TransferKind;
+use base::backoff::Backoff;
 use base::cost::Mutex;
 use base::workers::slots::{Tenant, WorkLimits, WorkSlots};
 use bytes::{Bytes, BytesMut};
@@ -24,9 +25,7 @@ use crate::{BEGINS, FetchBasis, FetchError, TransferSubject, TransferTrail, Tran
 /// Downloads for pulls at the same time. Lists and the background have slots of their own.
 const AT_ONCE: usize = 64;
 
-/// Wait after the first failure; doubled with each, up to [`LONGEST`].
-const FIRST: Duration = Duration::from_secs(5);
-const LONGEST: Duration = Duration::from_secs(600);
+const BACKOFF: Backoff = Backoff::seconds(5, 600);
 
 /// Most small blobs that follow a manifest. Its download keeps a slot meanwhile, and it may name thousands.
 const MAX_SMALL_BLOBS: usize = 32;
@@ -74,7 +73,7 @@ impl State {
             if self.failed.len() >= MAX_FAILURES {
                 self.failed.pop_first();
             }
-            self.failed.insert(item, (failures + 1, now + FIRST.saturating_mul(1 << failures.min(10)).min(LONGEST)));
+            self.failed.insert(item, (failures + 1, now + BACKOFF.delay(failures + 1)));
         }
     }
 }

@@ -23,9 +23,6 @@ const SILENCE: Duration = Duration::from_secs(3);
 /// The interval between checks of a link.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// The timeout for reporting a damaged blob.
-const REPORT: Duration = Duration::from_secs(20);
-
 /// The failure of a request.
 #[derive(Clone, Debug)]
 pub(super) enum RequestError {
@@ -190,13 +187,8 @@ impl PeerSource {
             tracing::warn!(site = self.name, %digest, %fault, "a site sent invalid data, and is asked last for a while");
         }
         if is_new && is_bad_copy {
-            let (report, late) = (damage::report(link.clone(), request.scope, digest), inner.parts.clock.sleep(REPORT));
-            inner.parts.scope.spawn("report of a damaged blob", async move {
-                tokio::select! {
-                    () = report => {}
-                    () = late => {}
-                }
-            });
+            let report = inner.parts.site.call_stream(&damage::DAMAGED, link, &(request.scope, digest));
+            inner.parts.scope.spawn("report of a damaged blob", async move { drop(report.await) });
         }
         is_new
     }

@@ -28,7 +28,7 @@ use cache::ProxyCache;
 use model::Model;
 use protocol::io::{Clock, Entropy};
 use resources::Resources;
-use site::{Site, logins};
+use site::Site;
 use storage::Store;
 use wiring::{Handles, Registrations};
 
@@ -88,13 +88,13 @@ impl Accounts {
     /// Adds the service's background work and peer protocols to a node.
     pub fn register(self: &Arc<Self>, node: &mut Registrations) {
         node.metrics(self);
-        node.protocol(logins::PROVIDER_HEAD, self, |this, peer, exchange| logins::serve(this, peer, exchange));
-        let refresh = (Arc::clone(self), node.workers.scope().clone());
+        self.register_relay(&mut node.protocols);
+        let refresh = (Arc::clone(self), node.scope.clone());
         node.periodic("people of providers", PROVIDERS_PERIOD, &refresh, async |(this, scope)| {
             Box::pin(this.refresh_provider_users(&scope)).await;
         });
-        let unknown_keys = self.authenticator.unknown_issuer_keys();
-        node.worker("keys of issuers", self, async move |this| {
+        let unknown_keys = Arc::new(self.authenticator.unknown_issuer_keys());
+        node.worker("keys of issuers", &(Arc::clone(self), unknown_keys), async |(this, unknown_keys)| {
             loop {
                 this.clock.sleep(PROVIDERS_PERIOD).await;
                 Box::pin(this.fetch_issuer_keys(&unknown_keys)).await;

@@ -15,12 +15,16 @@ use serde_json::json;
 use storage::audit::{AuditEvent, AuditResource};
 use storage::backup::{BackupError, BackupIo, BackupSource, BackupStore, Location};
 use storage::error::InternalError;
+use storage::local_table;
 use storage::meta::{MetaError, Operation};
 use tokio::runtime::Handle;
 
 use crate::Admin;
 
-const ROW: &str = "last-backups";
+local_table!(LAST: LastBackups = "last-backups", JSON, Assume(LastBackups {
+    succeeded: None,
+    failed: Some((Timestamp(0), "its stored outcome can't be read".into())),
+}));
 
 /// Most characters of an error.
 const MAX_ERROR: usize = 500;
@@ -34,8 +38,7 @@ pub(crate) struct LastBackups {
 
 impl Admin {
     pub(crate) async fn last_backups(&self) -> Result<LastBackups, MetaError> {
-        let row = self.store.meta().local(ROW.into()).await?;
-        Ok(row.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default())
+        Ok(LAST.get(self.store.meta(), "").await?.unwrap_or_default())
     }
 
     /// Records that a back-up has just ended.
@@ -57,7 +60,7 @@ impl Admin {
             Some(error) => LastBackups { failed: Some((now, error)), ..self.last_backups().await? },
             None => LastBackups { succeeded: Some(now), failed: None },
         };
-        self.store.meta().put_locals(vec![(ROW.into(), serde_json::to_vec(&last).ok())]).await?;
+        LAST.put(self.store.meta(), "", &last).await?;
         Ok(last)
     }
 

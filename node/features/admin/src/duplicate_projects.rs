@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use auth::policy::{AdminPermit, recheck_admin_permit};
 use base::cost::Mutex;
+use base::workers::report;
 use model::{BUILT_IN, MERGE, Model, ModelError, ModelSnapshot, ProjectChange, ProjectEntry};
 use protocol::identity::NodeSecret;
 use protocol::io::Clock;
@@ -77,12 +78,9 @@ impl DuplicateProjects {
             let (last, trust) = (self.model.read(ModelSnapshot::last), self.store.meta().trust());
             let is_same = seen.as_ref().is_some_and(|(seen, by)| *seen == last && Arc::ptr_eq(by, &trust));
             if !is_same && self.site.member().is_some() && !self.site.is_leaving() {
-                match self.look().await {
-                    Ok(()) => seen = Some((last, trust)),
-                    Err(error) => {
-                        tracing::warn!(%error, "projects with the same name could not be merged; retrying soon")
-                    }
-                }
+                let merged =
+                    report("projects with the same name could not be merged; retrying soon", self.look().await);
+                seen = merged.map(|()| (last, trust));
             }
             self.clock.sleep(LOOK).await;
         }

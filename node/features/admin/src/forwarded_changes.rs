@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::membership::{AffectedItem, RemovalPreview};
+use base::workers::report;
 use base::workers::yield_now;
 use protocol::delete_hold::ForwardingSite;
 use protocol::identity::NodeKey;
@@ -22,9 +23,6 @@ use crate::Admin;
 
 /// The actor of the records that undo a change.
 const UNDO_ACTOR: &str = "portolan via:revocation";
-
-/// Records read at once.
-const PAGE: usize = 256;
 
 /// Most earlier versions of a tag or manifest that are searched for the one before the theft.
 const MOST_VERSIONS: usize = 100_000;
@@ -84,8 +82,12 @@ impl Admin {
     pub async fn follow_compromised_sites(&self) {
         let (mut commits, mut progress) = (self.store.meta().commits(), UndoProgress::default());
         loop {
-            if let Err(error) = self.undo_forwarded(&mut progress).await {
-                tracing::warn!(%error, "changes requested by a stolen site could not be undone; retrying soon");
+            if report(
+                "changes requested by a stolen site could not be undone; retrying soon",
+                self.undo_forwarded(&mut progress).await,
+            )
+            .is_none()
+            {
                 progress.trust = None;
                 self.clock.sleep(RETRY).await;
                 continue;
@@ -175,21 +177,15 @@ impl Admin {
         compromised: &CompromisedSites,
         from: u64,
     ) -> Result<(BTreeSet<Topic>, u64), MetaError> {
-        let (mut topics, mut after) = (BTreeSet::new(), from);
-        loop {
-            let (page, last) = self.store.meta().kept(after, PAGE).await?;
-            if last == after {
-                return Ok((topics, last));
+        let mut topics = BTreeSet::new();
+        let mut visit = |_, stored: &StoredRecord| {
+            // A new reversal must not cause another one.
+            if compromised.requested(stored) || (from == 0 && is_undo(stored)) {
+                topics.extend(Topic::of(&stored.record));
             }
-            for stored in &page {
-                // A new reversal must not cause another one.
-                if compromised.requested(stored) || (from == 0 && is_undo(stored)) {
-                    topics.extend(Topic::of(&stored.record));
-                }
-            }
-            after = last;
-            yield_now().await;
-        }
+        };
+        let last = self.store.meta().feed(from).drain(&mut visit).await?;
+        Ok((topics, last))
     }
 
     /// The marked heads of a topic that differ from the last honest version.

@@ -33,6 +33,7 @@ use accounts::Accounts;
 use artifacts::Artifacts;
 use audit::AuditTrail;
 use base::telemetry::Metrics;
+use base::workers::Supervisor;
 use base::workers::TaskScope;
 use cache::ProxyCache;
 use content::Content;
@@ -106,6 +107,7 @@ pub struct Admin {
     lifecycle: Arc<Lifecycle>,
     webhooks: Arc<Webhooks>,
     metrics: Arc<Metrics>,
+    supervisor: Supervisor,
     has_harbor_metrics: bool,
     cluster: Option<cluster::Cluster>,
     history_window: Duration,
@@ -154,6 +156,7 @@ impl Admin {
             delete_hold: node.config.gc.delete_hold.0,
             problem_salt: blake3::derive_key("portolan problem ids 1", &parts.secret.seed()),
             metrics: Arc::clone(&node.metrics),
+            supervisor: node.supervisor.clone(),
             clock: Arc::clone(&node.clock),
             scope: node.scope.clone(),
             snapshots: parts.snapshots,

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use api_types::node::WorkerStatus;
 use api_types::node::{DiskStatus, LastRun, NodeStatus as Status};
 use auth::policy::AdminPermit;
+use base::workers::WorkerHealth;
 use lifecycle::{GcJob, ScrubJob};
 use storage::audit::Audit;
 use storage::disk_space;
@@ -15,6 +17,11 @@ use crate::Admin;
 fn disk_status(room: disk_space::DiskUsage) -> DiskStatus {
     let disk_space::DiskUsage { total, available, refusing_uploads, ballast } = room;
     DiskStatus { total, available, refusing_uploads, ballast, coming: None }
+}
+
+fn worker_status(WorkerHealth { name, last_success, last_error, panics, is_failing }: WorkerHealth) -> WorkerStatus {
+    let (last_error_time, last_error) = last_error.unzip();
+    WorkerStatus { name: name.into(), last_success, last_error, last_error_time, panics, failing: is_failing }
 }
 
 impl Admin {
@@ -67,6 +74,7 @@ impl Admin {
             bucket: self.bucket_status().await?,
             history: None,
             uplink: self.site.uplink_usage(),
+            workers: self.supervisor.health().into_iter().map(worker_status).collect(),
         })
     }
 

@@ -33,6 +33,7 @@ pub fn healthy() -> Status {
         silent_proxy: None,
         outbound_proxy: None,
         catching_up: false,
+        workers: Vec::new(),
         in_use: None,
         outage: Default::default(),
         cluster: None,

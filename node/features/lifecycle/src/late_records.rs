@@ -6,15 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base::workers::yield_now;
 use protocol::record::RecordKind;
+use protocol::record::StoredRecord;
 use protocol::{RepositoryName, Timestamp};
 use storage::meta::MetaError;
 
 use crate::Lifecycle;
-
-/// Records read at once.
-const PAGE: usize = 256;
 
 /// A record that took less than this to arrive is never late. Arrivals are known only roughly.
 const ON_TIME: Duration = Duration::from_secs(24 * 60 * 60);
@@ -52,27 +49,21 @@ impl Lifecycle {
         if !self.holds_deletes() {
             return Ok(());
         }
-        loop {
-            let (records, place) = meta.kept(late.place, PAGE).await?;
-            late.place = place;
-            for record in records.iter().map(|stored| &stored.record) {
-                let date = record.time().moment();
-                let body = record.body().filter(|_| record.author() != meta.author() && date <= late.moment);
-                let repository = body.and_then(|body| match body.kind {
-                    RecordKind::MANIFEST => Some(body.key.as_manifest()?.0),
-                    RecordKind::TAG => Some(body.key.as_tag()?.0),
-                    _ => None,
-                });
-                if let Some(repository) = repository {
-                    let (earliest, latest) = late.dates.entry(repository).or_insert((date, date));
-                    (*earliest, *latest) = (date.min(*earliest), date.max(*latest));
-                }
+        let mut visit = |_, StoredRecord { record, .. }: &StoredRecord| {
+            let date = record.time().moment();
+            let body = record.body().filter(|_| record.author() != meta.author() && date <= late.moment);
+            let repository = body.and_then(|body| match body.kind {
+                RecordKind::MANIFEST => Some(body.key.as_manifest()?.0),
+                RecordKind::TAG => Some(body.key.as_tag()?.0),
+                _ => None,
+            });
+            if let Some(repository) = repository {
+                let (earliest, latest) = late.dates.entry(repository).or_insert((date, date));
+                (*earliest, *latest) = (date.min(*earliest), date.max(*latest));
             }
-            if records.len() < PAGE {
-                return Ok(());
-            }
-            yield_now().await;
-        }
+        };
+        late.place = meta.feed(late.place).drain(&mut visit).await?;
+        Ok(())
     }
 
     /// Whether this node's mesh has had a second site.

@@ -35,7 +35,6 @@ use protocol::io::Clock;
 use registry::{Core, Registry};
 use resources::Resources;
 use site::Site;
-use site::services::PULLS_HEAD;
 use storage::Store;
 use storage::snapshots::Snapshots;
 use tokio::sync::Semaphore;
@@ -128,6 +127,6 @@ impl Lifecycle {
         node.job::<snapshot::SnapshotJob>(self);
         node.job::<AuditPurgeJob>(self);
         node.worker("history", self, async |this| this.site.end_history(this.history_window, &this.scope).await);
-        node.protocol(PULLS_HEAD, self, async |this, peer, exchange| this.answer_with_pulls(peer, exchange).await);
+        self.register_pulls(&mut node.protocols);
     }
 }

@@ -6,22 +6,25 @@ use std::time::Duration;
 
 use api_types::images::{ImageHolder, ImageHolders};
 use auth::policy::{AdminPermit, Permission, ProjectPermit};
+use base::timeout::within;
 use base::workers::slots::WorkSlot;
 use content::{ANY_PLATFORM, ArtifactError, PlacementView, PlatformParts, proven};
 use mesh::exchange::{MAX_ASKED, have};
-use mesh::member::MeshMember;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::{Digest, Reference, RepositoryName};
+use site::rpc::{CallError, CallFuture, FanOut, Route};
 use site::some;
 use storage::error::InternalError;
-use tokio::sync::mpsc;
 
 use crate::Placement;
 
 /// The timeout for one site, including the time to reach it.
-pub const ANSWER: Duration = Duration::from_secs(8);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The limits of a survey of the parts at other sites.
+pub(crate) const SURVEY: FanOut = FanOut { concurrency: 256, round: Duration::from_secs(10) };
 
 /// The parts of an image. Only a caller who may read the image can obtain one.
 #[derive(Clone, Debug)]
@@ -180,7 +183,6 @@ impl Placement {
     /// Asks every site that may hold an image whether it does. `turn` is held until all have responded, even if the
     /// caller disconnects.
     pub async fn holders(&self, image: &ReadableImage, turn: WorkSlot) -> Result<ImageHolders, ArtifactError> {
-        let turn = Arc::new(turn);
         let ReadableImage { scope, name, digest, parts, here, forbidden } = image.clone();
         let view = self.content.placement_view().await;
         let evaluated =
@@ -197,25 +199,15 @@ impl Placement {
             .flat_map(|picture| picture.sites)
             .filter_map(|site| Some((site.key, site.seen?.latest()?.0.as_secs())))
             .collect();
-        let (answers, mut answered) = mpsc::channel(peers.len().max(1));
-        if let Some(member) = self.site.member() {
-            for peer in peers {
-                let (member, parts, answers) = (Arc::clone(member), Arc::clone(&parts), answers.clone());
-                let (late, turn) = (self.clock.sleep(ANSWER), Arc::clone(&turn));
-                self.scope.spawn("who holds an image", async move {
-                    let has = tokio::select! {
-                        has = has_parts(&member, peer, scope, &parts.all) => has,
-                        () = late => None,
-                    };
-                    drop(turn);
-                    let _ = answers.send((peer, has)).await;
-                });
-            }
-        }
-        drop(answers);
+        let (this, asked) = (self.clone(), Arc::clone(&parts));
+        let survey = self.scope.run("holders of an image", async move {
+            let _turn = turn;
+            SURVEY.call_many(&*this.clock, peers, |peer| this.parts_at(peer, scope, &asked.all)).await
+        });
         // A site that does not answer may have any part.
         let mut anywhere = here.to_vec();
-        while let Some((peer, has)) = answered.recv().await {
+        for (peer, has) in survey.await.map_err(InternalError::from)? {
+            let has = has.ok();
             for (at, is_held) in anywhere.iter_mut().enumerate() {
                 *is_held |= has.as_ref().is_none_or(|had| had.get(at) == Some(&true));
             }
@@ -240,6 +232,18 @@ impl Placement {
         let (complete, silent) = (named(&|state| state == "whole"), named(&|state| state == "away"));
         let incomplete = named(&|state| matches!(state, "partly" | "lacks"));
         Ok(ImageHolders { digest: Some(digest), complete, incomplete, silent, sites })
+    }
+
+    /// Returns for each part whether a site has it.
+    pub fn parts_at<'a>(&'a self, peer: NodeKey, scope: ScopeId, parts: &'a [Digest]) -> CallFuture<'a, Vec<bool>> {
+        let call = Box::pin(async move {
+            let (link, mut had) = (self.site.link_to(peer.into(), Route::Routine).await?, Vec::new());
+            for few in parts.chunks(MAX_ASKED) {
+                had.extend(have(&link, &scope, few).await.map_err(|_| CallError::Dropped)?);
+            }
+            Ok(had)
+        });
+        Box::pin(async move { within(&*self.clock, TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
     }
 
     /// The platforms to which a site's policies limit a repository; none means all.
@@ -270,16 +274,6 @@ fn holder(site: String, has: Option<Parts>, seen: Option<u64>) -> ImageHolder {
         Some((state, reason)) => ImageHolder { site, state: state.into(), seen: None, reason },
         None => ImageHolder { site, state: "away".into(), seen, reason: Some("the site can't be reached".into()) },
     }
-}
-
-/// Returns for each part whether a site has it; `None` if the site does not respond.
-pub async fn has_parts(member: &MeshMember, peer: NodeKey, scope: ScopeId, parts: &[Digest]) -> Option<Vec<bool>> {
-    let link = site::request_link(member, peer).await.ok()?;
-    let mut had = Vec::with_capacity(parts.len());
-    for few in parts.chunks(MAX_ASKED) {
-        had.extend(have(&link, &scope, few).await.ok()?);
-    }
-    Some(had)
 }
 
 #[cfg(test)]

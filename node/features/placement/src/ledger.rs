@@ -1,19 +1,19 @@
 //! A deduplicated table of image parts and the sites that hold them. It lives for one request.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
 
 use api_types::placement::HeldState;
+use base::timeout::within;
 use base::workers::slot_pools::without_slot;
 use content::{ArtifactError, ImagePart, SMALL_BLOB};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
+use site::rpc::CallError;
 use storage::error::InternalError;
-use tokio::sync::mpsc;
 
 use crate::Placement;
-use crate::holders::{ANSWER, has_parts};
+use crate::holders::{SURVEY, TIMEOUT};
 
 /// Most peers queried for one request, and most digests in all queries together.
 pub(super) const MAX_SITES_ASKED: usize = 256;
@@ -151,7 +151,7 @@ impl PartLedger {
         question: impl Fn(&NodeKey) -> Vec<PartId>,
     ) -> Result<BTreeMap<NodeKey, HeldParts>, InternalError> {
         let (me, mut held) = (placement.store.meta().author(), BTreeMap::new());
-        let (answers, mut answered) = mpsc::channel(MAX_SITES_ASKED);
+        let mut requests = BTreeMap::new();
         if let Some(member) = placement.site.member() {
             let seen = member.picture().await.map(|picture| picture.sites).unwrap_or_default();
             let lost: BTreeSet<_> =
@@ -161,27 +161,9 @@ impl PartLedger {
                 let ids = question(&site);
                 let Some(left) = room.checked_sub(ids.len()) else { break };
                 room = left;
-                let (member, answers, asked) = (Arc::clone(member), answers.clone(), self.by_scope(&ids));
-                let late = placement.clock.sleep(ANSWER);
-                placement.scope.spawn("ask a site for its parts", async move {
-                    let answer = async {
-                        let mut held = HeldParts::new();
-                        for (scope, (ids, digests)) in asked {
-                            held.extend(those_held(ids, has_parts(&member, site, scope, &digests).await?));
-                        }
-                        Some(held)
-                    };
-                    let held = tokio::select! {
-                        held = answer => held,
-                        () = late => None,
-                    };
-                    if let Some(held) = held {
-                        let _ = answers.send((site, held)).await;
-                    }
-                });
+                requests.insert(site, self.by_scope(&ids));
             }
         }
-        drop(answers);
         if sites.contains(&me) {
             let mut here = HeldParts::new();
             for (scope, (ids, digests)) in self.by_scope(&question(&me)) {
@@ -189,13 +171,20 @@ impl PartLedger {
             }
             held.insert(me, here);
         }
+        let survey = SURVEY.call_many(&*placement.clock, requests.keys().copied().collect(), |site| {
+            let request = requests.remove(&site).unwrap_or_default();
+            let call = async move {
+                let mut held = HeldParts::new();
+                for (scope, (ids, digests)) in request {
+                    held.extend(those_held(ids, placement.parts_at(site, scope, &digests).await?));
+                }
+                Ok(held)
+            };
+            Box::pin(async move { within(&*placement.clock, TIMEOUT, call).await.unwrap_or(Err(CallError::TimedOut)) })
+        });
         // If too many lists are waiting already, the other sites count as away.
-        let _ = without_slot(async {
-            while let Some((site, parts)) = answered.recv().await {
-                held.insert(site, parts);
-            }
-        })
-        .await;
+        let responses = without_slot(survey).await.unwrap_or_default();
+        held.extend(responses.into_iter().filter_map(|(site, parts)| Some((site, parts.ok()?))));
         Ok(held)
     }
 }

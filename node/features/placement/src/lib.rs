@@ -48,7 +48,6 @@ use projects::Projects;
 use protocol::io::Clock;
 use registry::{Core, Registry};
 use resources::Resources;
-use site::services::PLACEMENT_HEAD;
 use site::{Site, hand_over, keep};
 use storage::{DiskSpace, Store};
 use tokio::sync::watch;
@@ -58,7 +57,7 @@ use wiring::{Handles, Registrations};
 pub use bundle::BundleError;
 pub use bundle::format::BundleRefusal;
 pub use bundle::reader::BundleCheck;
-pub use holders::{ANSWER, Lack, Parts, has_parts};
+pub use holders::{Lack, Parts};
 pub use in_use::KeptVersion;
 pub use matrix::MatrixQuery;
 pub use policy_kind::{PolicyChange, PolicyKind};
@@ -141,16 +140,13 @@ impl Placement {
         node.job::<prune::PruneJob>(self);
         node.job::<rebuild::RebuildJob>(self);
         node.job::<copies::hand_over::HandOverJob>(self);
-        node.protocol(PLACEMENT_HEAD, self, async |this, peer, exchange| this.answer_site(peer, exchange).await);
-        node.protocol(keep::HEAD, self, async |this, peer, exchange| {
-            keep::serve(&*this, &this.site, peer, exchange).await
+        self.register_reports(&mut node.protocols);
+        node.protocols
+            .add(&keep::KEEP, self, async |this, peer, request| keep::serve(&*this, &this.site, peer, request).await);
+        node.protocols.add_streaming(&hand_over::HAND_OVER, self, async |this, peer, request, responder| {
+            hand_over::serve(&*this, &this.site, peer, request, responder).await
         });
-        node.protocol(hand_over::HEAD, self, async |this, peer, exchange| {
-            hand_over::serve(&*this, &this.site, peer, exchange).await
-        });
-        node.protocol(transfer::RECIPE_HEAD, self, async |this, peer, exchange| {
-            this.transfers.serve_recipe(peer, exchange).await
-        });
+        self.transfers.register(&mut node.protocols);
         node.periodic("recipes", Duration::from_secs(60), &self.transfers, Transfers::expire_deltas);
         node.protocols.downloads = Some(Arc::<Self>::clone(self));
         node.worker("replication policies", self, async |this| this.follow_placement().await);

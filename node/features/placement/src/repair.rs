@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base::backoff::Backoff;
+use base::workers::report;
 use protocol::Digest;
 
 use crate::Placement;
 
-/// The pause after a failed repair. It doubles with each further one.
-const FIRST_PAUSE: Duration = Duration::from_secs(2);
-
-const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+const BACKOFF: Backoff = Backoff::seconds(2, 600);
 
 /// Repositories of a blob through which a repair is tried.
 const REPOSITORIES: usize = 8;
@@ -23,12 +22,13 @@ impl Placement {
         let mut signal = self.store.damage_signal();
         loop {
             signal.mark_unchanged();
-            let (damaged, now) = (self.store.damaged_blobs().await.unwrap_or_default(), self.clock.monotonic());
-            due = damaged.into_iter().map(|it| (it, due.get(&it).copied().unwrap_or((now, FIRST_PAUSE)))).collect();
+            let damaged = report("the list of damaged blobs can't be read", self.store.damaged_blobs().await);
+            let (damaged, now) = (damaged.unwrap_or_default(), self.clock.monotonic());
+            due = damaged.into_iter().map(|it| (it, due.get(&it).copied().unwrap_or((now, BACKOFF.first)))).collect();
             let ready: Vec<_> = due.extract_if(.., |_, (at, _)| *at <= now).collect();
             for (digest, (_, pause)) in ready {
                 if !Box::pin(self.repair_blob(&digest)).await {
-                    due.insert(digest, (self.clock.monotonic() + pause, (pause * 2).min(LONGEST_PAUSE)));
+                    due.insert(digest, (self.clock.monotonic() + pause, BACKOFF.after(pause)));
                 }
             }
             let wait = due.values().map(|(at, _)| at.saturating_sub(self.clock.monotonic())).min();

@@ -15,7 +15,7 @@ use storage::uploads::{NewUpload, StagingError};
 
 use crate::concurrency::Locked;
 use crate::error::TransferError;
-use crate::ledger::{StoredUpload, UPLOADS, row};
+use crate::ledger::{StoredUpload, UPLOADS};
 use crate::transfer::{Attempt, Transfer};
 
 /// Bytes read from the disk at once. A blob up to this size is uploaded in one request.
@@ -97,7 +97,7 @@ impl Attempt<'_> {
         let (note, mut holder) = (upload_note(of, digest), None);
         // It may have been begun for another repository. Then it is finished there, and mounted.
         if size > PIECE
-            && let Some(stored) = of.run.replication.external_value::<StoredUpload>(note).await?
+            && let Some(stored) = UPLOADS.get(of.run.replication.store.meta(), &note).await?
             && let Ok(there) = stored.repository.parse::<RemoteName>()
             && let Some(upload) = self.client.resume_upload(&there, &stored.address).await?
             && upload.offset <= size
@@ -143,13 +143,13 @@ impl Attempt<'_> {
                 let (next, how) =
                     if chunk == CHUNK { (SMALL_CHUNK, "in chunks of 4 MiB") } else { (u64::MAX, "without chunks") };
                 *of.run.chunk.lock() = next;
-                replication.store.meta().put_locals(vec![(note, None)]).await?;
+                UPLOADS.remove(replication.store.meta(), note).await?;
                 return Err(TransferError::Passing(format!("{why}; trying again {how}")));
             }
             Err(error) => Err(error),
         };
         if !outcome.as_ref().is_err_and(TransferError::is_passing) {
-            replication.store.meta().put_locals(vec![(note, None)]).await?;
+            UPLOADS.remove(replication.store.meta(), note).await?;
         }
         match outcome {
             // The upload is lost, or its token has expired on the way. The next try begins a new one.
@@ -177,7 +177,7 @@ impl Attempt<'_> {
                     address: noted.clone(),
                     at: run.replication.clock.now(),
                 };
-                run.replication.store.meta().put_locals(vec![row(note.to_owned(), &stored)]).await?;
+                UPLOADS.put(run.replication.store.meta(), note, &stored).await?;
             }
             let length = (size - upload.offset).min(most);
             if length == 0 {
@@ -301,7 +301,7 @@ impl Attempt<'_> {
 }
 
 fn upload_note(of: &Transfer<'_>, digest: &Digest) -> String {
-    format!("{UPLOADS}{}.{digest}", origin_key(of))
+    format!("{}.{digest}", origin_key(of))
 }
 
 /// Identifies the other registry by its address, so that no unfinished transfer resumes at a different one.

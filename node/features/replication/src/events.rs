@@ -13,9 +13,6 @@ use storage::meta::MetaError;
 use crate::Replication;
 use crate::ledger::Change;
 
-/// Records read at once.
-pub(super) const PAGE: usize = 256;
-
 /// The number of newest records searched for a rule's own.
 const MAX_SEARCHED: u64 = 200_000;
 
@@ -130,23 +127,10 @@ impl Replication {
     /// Returns the sequence number from which a rule follows the records: just before its own newest one, so that it
     /// misses no push made after it was saved.
     pub(super) async fn place_of_rule(&self, id: u32) -> Result<u64, MetaError> {
-        let meta = self.store.meta();
-        let (mut low, mut last) = (0, u64::MAX);
-        while low < last {
-            let middle = low + (last - low) / 2;
-            if meta.kept(middle, 1).await?.0.is_empty() { last = middle } else { low = middle + 1 }
-        }
-        let (key, mut from) = (RecordKey::named(&id.to_string()), last);
+        let key = RecordKey::named(&id.to_string());
         let is_own = |held: &StoredRecord| {
             held.record.body().is_some_and(|body| body.kind == RecordKind::REPLICATION_RULE && body.key == key)
         };
-        while from > last.saturating_sub(MAX_SEARCHED) {
-            from = from.saturating_sub(PAGE as u64);
-            if let Some(index) = meta.kept(from, PAGE).await?.0.iter().rposition(is_own) {
-                return Ok(meta.kept(from, index + 1).await?.1);
-            }
-            base::workers::yield_now().await;
-        }
-        Ok(last)
+        self.store.meta().recent_cursor(MAX_SEARCHED, &is_own).await
     }
 }

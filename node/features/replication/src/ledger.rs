@@ -5,17 +5,19 @@ use std::collections::BTreeMap;
 use api_types::replication::ReplicationStatus;
 use jobs::JobKind;
 use protocol::Timestamp;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use storage::local_table;
+use storage::meta::LocalRow;
 use storage::meta::MetaError;
 
 use crate::Replication;
 use crate::job::ReplicationJob;
 
-const TALLIES: &str = "outside.tally.";
+// An execution without a tally is planned again.
+local_table!(TALLIES: Tally = "outside.tally.", JSON, Discard);
+local_table!(TASKS: StoredTask = "outside.task.", JSON, Fail);
 
-/// The name prefix of unfinished uploads to other registries.
-pub(super) const UPLOADS: &str = "outside.upload.";
+local_table!(pub(super) UPLOADS: StoredUpload = "outside.upload.", JSON, Discard);
 const UPLOAD_KEPT: std::time::Duration = std::time::Duration::from_secs(7 * 24 * 3600);
 
 /// The most tasks of one execution, and of all ended executions together. Older executions keep only their counts.
@@ -24,8 +26,6 @@ pub(super) const MAX_TASKS: usize = 100_000;
 /// The number of newest lines that a log keeps, and the most characters of each.
 const LOG_LINES: usize = 200;
 const LINE_LENGTH: usize = 600;
-
-pub(super) type Row = (String, Option<Vec<u8>>);
 
 /// A tag that was set or deleted here, or a manifest that was deleted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -65,8 +65,8 @@ impl StoredTask {
         self.log.push((at, text.chars().take(LINE_LENGTH).map(|c| if c.is_control() { ' ' } else { c }).collect()));
     }
 
-    pub(super) fn row(&self, execution: u64) -> Row {
-        row(task_name(execution, self.id), self)
+    pub(super) fn row(&self, execution: u64) -> LocalRow {
+        TASKS.row(task_name(execution, self.id), self)
     }
 }
 
@@ -86,8 +86,8 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    pub(super) fn row(&self, execution: u64) -> Row {
-        row(format!("{TALLIES}{execution}"), self)
+    pub(super) fn row(&self, execution: u64) -> LocalRow {
+        TALLIES.row(execution, self)
     }
 }
 
@@ -99,52 +99,31 @@ pub(super) struct StoredUpload {
     pub(super) at: Timestamp,
 }
 
-pub(super) fn row(name: String, value: &impl Serialize) -> Row {
-    (name, serde_json::to_vec(value).ok())
-}
-
-fn tasks_prefix(execution: u64) -> String {
-    format!("outside.task.{execution}.")
-}
-
 fn task_name(execution: u64, id: u64) -> String {
-    format!("{}{id:07}", tasks_prefix(execution))
+    format!("{execution}.{id:07}")
 }
 
 impl Replication {
-    pub(super) async fn external_value<T: DeserializeOwned>(&self, name: String) -> Result<Option<T>, MetaError> {
-        Ok(self.store.meta().local(name).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
-    }
-
-    /// The values whose names are a prefix and a number.
-    pub(super) async fn external_values<T: DeserializeOwned>(
-        &self,
-        prefix: &str,
-    ) -> Result<BTreeMap<u64, T>, MetaError> {
-        let rows = self.store.meta().locals(prefix.to_owned()).await?;
-        let read = |(name, bytes): (String, Vec<u8>)| Some((name.parse().ok()?, serde_json::from_slice(&bytes).ok()?));
-        Ok(rows.into_iter().filter_map(read).collect())
-    }
-
     pub(super) async fn tallies(&self) -> Result<BTreeMap<u64, Tally>, MetaError> {
-        self.external_values(TALLIES).await
+        let rows = TALLIES.list(self.store.meta(), "").await?;
+        Ok(rows.into_iter().filter_map(|(number, tally)| Some((number.parse().ok()?, tally))).collect())
     }
 
     pub(super) async fn tally(&self, execution: u64) -> Result<Tally, MetaError> {
-        Ok(self.external_value(format!("{TALLIES}{execution}")).await?.unwrap_or_default())
+        Ok(TALLIES.get(self.store.meta(), &execution.to_string()).await?.unwrap_or_default())
     }
 
     pub(super) async fn stored_tasks(&self, execution: u64) -> Result<Vec<StoredTask>, MetaError> {
-        Ok(self.external_values(&tasks_prefix(execution)).await?.into_values().collect())
+        Ok(TASKS.list(self.store.meta(), &format!("{execution}.")).await?.into_iter().map(|(_, task)| task).collect())
     }
 
     pub(super) async fn stored_task(&self, execution: u64, id: u64) -> Result<Option<StoredTask>, MetaError> {
-        self.external_value(task_name(execution, id)).await
+        TASKS.get(self.store.meta(), &task_name(execution, id)).await
     }
 
     /// Removes the data of forgotten jobs, the tasks beyond [`MAX_TASKS`], and the entries of abandoned uploads.
     pub(super) async fn prune_ledger(&self) -> Result<(), MetaError> {
-        let (mut rows, mut kept) = (Vec::<Row>::new(), 0);
+        let (mut rows, mut kept) = (Vec::<LocalRow>::new(), 0);
         for (execution, mut tally) in self.tallies().await?.into_iter().rev() {
             let job = self.jobs.get(&ReplicationJob::RULES.id(execution)).ok();
             kept += tally.total;
@@ -152,15 +131,15 @@ impl Replication {
             if job.as_ref().is_some_and(|job| !job.state.has_ended() || !is_surplus) {
                 continue;
             }
-            rows.extend((1..=tally.total).map(|id| (task_name(execution, id), None)));
+            rows.extend((1..=tally.total).map(|id| TASKS.removal(task_name(execution, id))));
             tally.are_tasks_dropped = true;
             let (name, value) = tally.row(execution);
             rows.push((name, value.filter(|_| job.is_some())));
         }
-        for (name, bytes) in self.store.meta().locals(UPLOADS.to_owned()).await? {
-            let upload = serde_json::from_slice::<StoredUpload>(&bytes).ok();
+        for name in UPLOADS.keys(self.store.meta(), "").await? {
+            let upload = UPLOADS.get(self.store.meta(), &name).await?;
             if upload.is_none_or(|upload| self.clock.now().since(upload.at) > UPLOAD_KEPT) {
-                rows.push((format!("{UPLOADS}{name}"), None));
+                rows.push(UPLOADS.removal(name));
             }
         }
         if rows.is_empty() { Ok(()) } else { self.store.meta().put_locals(rows).await }

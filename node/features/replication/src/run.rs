@@ -7,6 +7,7 @@ use std::time::Duration;
 use api_types::replication::ReplicationStatus;
 use api_types::webhooks::RegistryEventType;
 use audit::SiteEvent;
+use base::backoff::Backoff;
 use base::cost::Mutex;
 use base::workers::slots::Tenant;
 use client::{UpstreamClient, UpstreamThrottle};
@@ -31,7 +32,7 @@ pub(super) const BLOBS_AT_ONCE: usize = 6;
 
 /// The most attempts at one step. The pauses double from one second.
 const TRIES: u32 = 7;
-const LONGEST_PAUSE: Duration = Duration::from_secs(16);
+const BACKOFF: Backoff = Backoff::seconds(1, 16);
 
 pub(super) struct Run<'a> {
     pub(super) replication: &'a Replication,
@@ -200,7 +201,7 @@ impl<'a> Run<'a> {
             }
             return Err(error);
         }
-        let usual = Duration::from_secs(1 << (*tries - 1)).min(LONGEST_PAUSE);
+        let usual = BACKOFF.delay(*tries);
         self.is_waiting.store(true, Ordering::Relaxed);
         self.show_waiting(format!("waiting: {error}")).await?;
         self.replication

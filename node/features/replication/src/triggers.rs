@@ -7,21 +7,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::jobs::JobState;
+use base::workers::report;
 use jobs::{JobKind, JobTiming};
 use model::StoredItem;
 use model::replication_selection::RuleSelection;
 use protocol::Timestamp;
 use protocol::record::governed::{ReplicationRule, RuleTrigger};
 use serde::{Deserialize, Serialize};
+use storage::local_table;
 use storage::meta::{ActorOrigin, AuditContext, MetaError};
 
 use crate::Replication;
-use crate::events::{News, PAGE, Watcher};
+use crate::events::{News, Watcher};
 use crate::executions::ExecutionError;
 use crate::job::ReplicationJob;
-use crate::ledger::{Change, row};
+use crate::ledger::Change;
 
-const STATES: &str = "outside.trigger.";
+// A rule without its row follows the records again from its own.
+local_table!(STATES: TriggerState = "outside.trigger.", JSON, Discard);
 
 /// Changes after which an execution starts, and pages of records that one rule reads in one round.
 const BATCH: usize = 1000;
@@ -70,20 +73,21 @@ impl Replication {
     pub(crate) async fn start_due_replication(&self) {
         let mut rules = self.model.read(|snapshot| ReplicationRule::all(snapshot, None));
         rules.retain(|rule| !rule.disabled && rule.trigger != RuleTrigger::Manual && rule.site == self.site.name());
-        if let Err(why) = Box::pin(self.follow_rules(&rules)).await {
-            tracing::warn!(%why, "replication rules could not be followed; this is tried again");
-        }
+        report(
+            "replication rules could not be followed; this is tried again",
+            Box::pin(self.follow_rules(&rules)).await,
+        );
     }
 
     async fn follow_rules(&self, rules: &[ReplicationRule]) -> Result<(), MetaError> {
         let mut states = self.state.triggers.lock().await;
         if states.is_none() {
-            *states = Some(self.external_values(STATES).await?);
+            let rows = STATES.list(self.store.meta(), "").await?;
+            *states = Some(rows.into_iter().filter_map(|(id, state)| Some((id.parse().ok()?, state))).collect());
         }
         let states = states.get_or_insert_default();
         let ids: BTreeSet<u64> = rules.iter().map(|rule| rule.id.into()).collect();
-        let gone: Vec<_> =
-            states.keys().filter(|id| !ids.contains(id)).map(|id| (format!("{STATES}{id}"), None)).collect();
+        let gone: Vec<_> = states.keys().filter(|id| !ids.contains(id)).map(|id| STATES.removal(id)).collect();
         if !gone.is_empty() {
             self.store.meta().put_locals(gone).await?;
             states.retain(|id, _| ids.contains(id));
@@ -110,7 +114,7 @@ impl Replication {
     }
 
     async fn save_trigger(&self, rule: u32, state: &mut TriggerState, next: TriggerState) -> Result<(), MetaError> {
-        self.store.meta().put_locals(vec![row(format!("{STATES}{rule}"), &next)]).await?;
+        STATES.put(self.store.meta(), rule, &next).await?;
         *state = next;
         Ok(())
     }
@@ -171,13 +175,10 @@ impl Replication {
         Ok(())
     }
 
-    async fn read_news(&self, rule: &ReplicationRule, mut place: u64) -> Result<(News, u64), ExecutionError> {
-        let (mut news, mut watcher) = (News::default(), None);
+    async fn read_news(&self, rule: &ReplicationRule, place: u64) -> Result<(News, u64), ExecutionError> {
+        let (mut news, mut watcher, mut feed) = (News::default(), None, self.store.meta().feed(place));
         for _ in 0..PAGES {
-            let (records, last) = self.store.meta().kept(place, PAGE).await?;
-            if records.is_empty() {
-                break;
-            }
+            let Some(records) = feed.next_page().await? else { break };
             // The model must know the labels and projects of these records.
             self.model.refresh().await?;
             if watcher.is_none() {
@@ -188,17 +189,15 @@ impl Replication {
                 watcher = Some(Watcher { replication: self, rule, selection, upstream });
             }
             if let Some(watcher) = &watcher {
-                for held in &records {
+                for (_, held) in &records {
                     watcher.read(held, &mut news).await?;
                 }
             }
-            place = last;
             if news.changes.len() >= BATCH {
                 break;
             }
-            base::workers::yield_now().await;
         }
-        Ok((news, place))
+        Ok((news, feed.cursor()))
     }
 
     /// Records the work that an ended execution left undone. One that an administrator stopped is not repeated.
@@ -233,6 +232,6 @@ impl Replication {
 
     /// The changes that the present execution of an event-based rule copies.
     pub(super) async fn batch_of(&self, rule: u32) -> Result<Vec<Change>, MetaError> {
-        Ok(self.external_value::<TriggerState>(format!("{STATES}{rule}")).await?.unwrap_or_default().batch)
+        Ok(STATES.get(self.store.meta(), &rule.to_string()).await?.unwrap_or_default().batch)
     }
 }

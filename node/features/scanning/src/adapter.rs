@@ -7,6 +7,7 @@ use std::time::Duration;
 use api_types::scanners::ScannerAdapterMetadata;
 use artifacts::SBOM_TYPES;
 use auth::ScannerPasses;
+use base::backoff::Backoff;
 use base::cost::Mutex;
 use bytes::Bytes;
 use protocol::record::governed::ScannerAdapter;
@@ -31,7 +32,7 @@ const AUTHORIZATION_TYPE: &str = "harbor.scanner-adapter/registry-authorization-
 pub(super) const DATABASE_TIME: &str = "harbor.scanner-adapter/vulnerability-database-updated-at";
 
 /// The first and the longest pause between two requests for a report, unless the adapter names one.
-const POLL: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
+const POLL: Backoff = Backoff::millis(250, 5000);
 
 /// The URLs and credentials with which adapters reach this node.
 #[derive(Clone, Debug)]
@@ -269,7 +270,7 @@ impl AdapterScan<'_> {
         let mut request = self.request.clone();
         request["enabled_capabilities"] = json!([capability]);
         let id = self.client.submit(&request).await?;
-        let mut usual = POLL.0;
+        let mut usual = POLL.first;
         loop {
             match self.client.report(&id, media_type, query).await? {
                 ReportState::Ready(body) => {
@@ -278,7 +279,7 @@ impl AdapterScan<'_> {
                 }
                 ReportState::Running(asked) => self.scanning.clock.sleep(asked.unwrap_or(usual)).await,
             }
-            usual = (usual * 2).min(POLL.1);
+            usual = POLL.after(usual);
         }
     }
 }

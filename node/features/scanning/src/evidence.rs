@@ -12,6 +12,7 @@ use scanners::{MAX_DOCUMENT, REPORT_MEDIA_TYPE, ScanReport};
 use serde_json::{Value, json};
 use signatures::{BUNDLE_MEDIA_TYPE, StatementKey, VULN_PREDICATE};
 use storage::error::InternalError;
+use storage::local_table;
 use storage::meta::{MetaError, Page, PublishManifest, Referrer, StoredManifest};
 
 use crate::content::manifest_topic;
@@ -27,8 +28,8 @@ pub(super) const PACKAGES: &str = "dev.portolan.packages";
 /// The most referrers of an image that are searched.
 const MAX_REFERRERS: usize = 1000;
 
-/// The name under which the seed of the key for statements is sealed and stored.
-const KEY_SEED: &str = "verdict-key";
+// The sealed seed of the key that signs statements.
+local_table!(KEY_SEED: Vec<u8> = "verdict-key", RAW, Fail);
 
 /// The kind of a scan's referrer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,14 +174,14 @@ impl Scanning {
     pub(super) async fn statement_key(&self) -> Result<StatementKey, InternalError> {
         let (meta, _keying) = (self.store.meta(), self.state.keying.lock().await);
         let no_key = || MetaError::Engine("the key for statements can't be made".into());
-        let kept = meta.local(KEY_SEED.into()).await?.and_then(|sealed| meta.sealer().open(KEY_SEED, &sealed));
+        let kept = KEY_SEED.get(meta, "").await?.and_then(|sealed| meta.sealer().open(KEY_SEED.prefix, &sealed));
         let mut seed = [0; 32];
         if let Some(kept) = kept.and_then(|kept| kept.try_into().ok()) {
             seed = kept;
         } else {
             self.entropy.fill(&mut seed);
-            let sealed = meta.sealer().seal(&*self.entropy, KEY_SEED, &seed).ok_or_else(no_key)?;
-            meta.put_locals(vec![(KEY_SEED.into(), Some(sealed))]).await?;
+            let sealed = meta.sealer().seal(&*self.entropy, KEY_SEED.prefix, &seed).ok_or_else(no_key)?;
+            KEY_SEED.put(meta, "", &sealed).await?;
         }
         Ok(StatementKey::from_seed(&seed).map_err(|_| no_key())?)
     }

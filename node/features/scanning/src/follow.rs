@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::live::ChangeTopic;
+use base::backoff::Backoff;
+use base::workers::report;
 use base::workers::yield_now;
 use model::ModelSnapshot;
 use protocol::identity::NodeKey;
@@ -35,10 +37,7 @@ const SWEEP_AGAIN: Duration = Duration::from_secs(60);
 const CACHE_SWEEP: Duration = Duration::from_secs(30);
 
 /// The first and the longest pause after a `rematch` that left work undone.
-const REMATCH_PAUSES: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(3600));
-
-/// Records read at once.
-const PAGE: usize = 256;
+const REMATCH_PAUSES: Backoff = Backoff::seconds(60, 3600);
 
 /// The projects for which this site scans automatically.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -86,8 +85,9 @@ impl Scanning {
         let (mut seen, mut commits) = (Follower::default(), self.store.meta().commits());
         loop {
             commits.mark_unchanged();
-            if let Err(cause) = Box::pin(self.look_for_scans(&mut seen)).await {
-                tracing::warn!(%cause, "the images that need a scan could not be found");
+            if report("the images that need a scan could not be found", Box::pin(self.look_for_scans(&mut seen)).await)
+                .is_none()
+            {
                 self.clock.sleep(REVIEW).await;
                 continue;
             }
@@ -168,20 +168,18 @@ impl Scanning {
     }
 
     async fn follow_records(&self, seen: &mut Follower) -> Result<(), ScanFailure> {
-        let mut place = match seen.place {
+        let place = match seen.place {
             Some(place) => place,
             // The sweeps cover earlier records.
             None => self.store.meta().last_cursor().await.map_err(failure)?,
         };
         let databases =
             DATABASES.map(|kind| self.database_setting(kind).map(|(name, tag)| (self.gates.recorded_name(&name), tag)));
+        let mut feed = self.store.meta().feed(place);
         loop {
-            seen.place = Some(place);
-            let (page, last) = self.store.meta().kept(place, PAGE).await.map_err(failure)?;
-            if page.is_empty() {
-                return Ok(());
-            }
-            for held in &page {
+            seen.place = Some(feed.cursor());
+            let Some(page) = feed.next_page().await.map_err(failure)? else { return Ok(()) };
+            for (_, held) in &page {
                 let tags =
                     held.record.body().filter(|body| matches!(body.kind, RecordKind::TAG | RecordKind::UPSTREAM_TAG));
                 if tags.and_then(|body| body.key.as_tag()).is_some_and(|tag| databases.contains(&Some(tag))) {
@@ -193,8 +191,6 @@ impl Scanning {
                     tracing::warn!(%cause, "a change was not considered for scans; the next sweep will");
                 }
             }
-            place = last;
-            yield_now().await;
         }
     }
 
@@ -251,7 +247,7 @@ impl Scanning {
             seen.rematch.0 = now + seen.rematch.1;
         } else if is_new || (is_undone && seen.rematch.0 <= now) {
             jobs.start_needed(&RematchJob {}).await;
-            let pause = (seen.rematch.1 * 2).clamp(REMATCH_PAUSES.0, REMATCH_PAUSES.1);
+            let pause = REMATCH_PAUSES.after(seen.rematch.1);
             (seen.databases, seen.behind, seen.rematch) = (Some(wanted), behind, (now + pause, pause));
         }
     }

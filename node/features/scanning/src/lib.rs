@@ -114,17 +114,14 @@ impl Scanning {
     }
 
     /// Adds the service's background work and peer protocols to a node.
-    pub fn register(
-        self: &Arc<Self>,
-        node: &mut Registrations,
-        mut unscanned: mpsc::Receiver<(RepositoryName, Digest)>,
-    ) {
+    pub fn register(self: &Arc<Self>, node: &mut Registrations, unscanned: mpsc::Receiver<(RepositoryName, Digest)>) {
         node.metrics(self);
         node.job::<rematch::RematchJob>(self);
         node.job::<scan_all::ScanAllJob>(self);
         node.worker("scans", self, async |this| this.follow_scans().await);
-        node.worker("scan requests", self, async move |this| {
-            while let Some((repository, digest)) = unscanned.recv().await {
+        let requests = (Arc::clone(self), Arc::new(tokio::sync::Mutex::new(unscanned)));
+        node.worker("scan requests", &requests, async |(this, unscanned)| {
+            while let Some((repository, digest)) = unscanned.lock().await.recv().await {
                 this.request_scan(&repository, &digest);
             }
         });

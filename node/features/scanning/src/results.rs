@@ -11,6 +11,7 @@ use protocol::record::governed::ScanVerdict;
 use protocol::record::value::Value;
 use protocol::{Digest, Manifest, RepositoryName, Timestamp};
 use scanners::{REPORT_MEDIA_TYPE, ScanReport, packages_digest, vuln_predicate};
+use storage::local_table;
 use storage::meta::{MetaError, StoredManifest};
 
 use crate::engine::{SbomDocument, ScanFailure, ScanLog, ScanOutput};
@@ -46,12 +47,10 @@ impl ScanTarget {
     pub(super) fn sbom_name(&self) -> Digest {
         Digest::sha256(&[&self.scope.0, self.to_string().as_bytes()].concat())
     }
-
-    /// The name of the local row with the time of its last requested scan.
-    fn time_name(&self) -> String {
-        format!("scanned.{}", self.sbom_name())
-    }
 }
+
+// The time of the last scan that confirmed an image's verdict.
+local_table!(CONFIRMED: Timestamp = "scanned.", TIME, Assume(Timestamp(0)));
 
 impl Scanning {
     /// The time of an image's latest scan that this site knows of. A scan with unchanged findings writes no verdict.
@@ -61,9 +60,10 @@ impl Scanning {
         verdict: Option<&SiteVerdict>,
     ) -> Result<Option<Timestamp>, MetaError> {
         let Some(one) = verdict else { return Ok(None) };
-        let row = self.store.meta().local(self.scan_target(scope, repository, digest).time_name()).await?;
-        let confirmed = row.and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_be_bytes);
-        Ok(Some(one.verdict.scanned.max(Timestamp(confirmed))))
+        let confirmed = CONFIRMED
+            .get(self.store.meta(), &self.scan_target(scope, repository, digest).sbom_name().to_string())
+            .await?;
+        Ok(Some(one.verdict.scanned.max(confirmed.unwrap_or_default())))
     }
 
     /// Stores the time of a requested scan that leaves the verdict as it is.
@@ -71,8 +71,7 @@ impl Scanning {
         if !result.is_requested {
             return Ok(());
         }
-        let row = (result.image.time_name(), Some(self.clock.now().0.to_be_bytes().to_vec()));
-        self.store.meta().put_locals(vec![row]).await.map_err(failure)
+        CONFIRMED.put(self.store.meta(), result.image.sbom_name(), &self.clock.now()).await.map_err(failure)
     }
 
     /// Stores a result, even if the caller is dropped meanwhile. Returns whether the verdict now in force matches it.
@@ -269,8 +268,8 @@ impl Scanning {
             self.scan_changed(image);
         }
         let (_writing, me) = (self.state.writing.lock().await, self.store.meta().author());
-        if self.store.meta().local(image.time_name()).await.map_err(failure)?.is_some() {
-            self.store.meta().put_locals(vec![(image.time_name(), None)]).await.map_err(failure)?;
+        if CONFIRMED.get(self.store.meta(), &image.sbom_name().to_string()).await.map_err(failure)?.is_some() {
+            CONFIRMED.remove(self.store.meta(), image.sbom_name()).await.map_err(failure)?;
         }
         let verdicts = self.gates.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
         // A verdict may arrive before the record of its image, so only a delete counts. Each site cleans up after

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api_types::jobs::JobLogLine;
 use api_types::scanning::ScanPhase;
+use base::backoff::Backoff;
 use protocol::Timestamp;
 use protocol::record::ScopeId;
 use tokio::sync::Notify;
@@ -26,9 +27,7 @@ const ENDED: usize = 1000;
 const LOG_LINES: usize = 60;
 const LINE_BYTES: usize = 400;
 
-/// The pause after the first failure. It grows fourfold with each failure, up to the longest.
-const FIRST_PAUSE: Duration = Duration::from_secs(10);
-const LONGEST_PAUSE: Duration = Duration::from_secs(6 * 3600);
+const BACKOFF: Backoff = Backoff { factor: 4, ..Backoff::seconds(10, 6 * 3600) };
 
 /// The most attempts of a requested scan. Other scans are retried for as long as the verdict is missing.
 const ATTEMPTS: u32 = 3;
@@ -225,7 +224,7 @@ impl WorkQueue {
             Ok(false) => drop(self.entries.remove(&scan.image)),
             Ok(true) => (entry.state.phase, entry.state.error) = (ScanPhase::Success, None),
             Err(ScanFailure(cause)) => {
-                let pause = FIRST_PAUSE.saturating_mul(4_u32.saturating_pow(entry.failures)).min(LONGEST_PAUSE);
+                let pause = BACKOFF.delay(entry.failures.saturating_add(1));
                 entry.failures += 1;
                 let pause = (!entry.order.is_requested || entry.failures < ATTEMPTS).then_some(pause);
                 entry.due = pause.map(|pause| now.1 + pause);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api_types::webhooks::RegistryEventType;
 use audit::SiteEvent;
+use base::timeout::within;
 use gates::{ContentClass, why_unscannable};
 use protocol::Reference;
 use scanners::{CYCLONEDX_MEDIA_TYPE, DatabaseKind, TrivyError};
@@ -211,10 +212,7 @@ impl Scanning {
         time: Duration,
         work: impl Future<Output = Result<T, ScanFailure>>,
     ) -> Result<T, ScanFailure> {
-        tokio::select! {
-            outcome = work => outcome,
-            () = self.clock.sleep(time) => Err(failure(TrivyError::TooSlow(time))),
-        }
+        within(&*self.clock, time, work).await.ok_or_else(|| failure(TrivyError::TooSlow(time)))?
     }
 
     /// Queues the platforms of an index that another site has pulled through a proxy cache. That site does not report

@@ -6,19 +6,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::workers::report;
 use model::{ModelSnapshot, StoredItem};
 use protocol::Timestamp;
 use protocol::io::Clock;
+use protocol::record::StoredRecord;
 use protocol::record::governed::Webhook;
 use protocol::record::{RecordKey, RecordKind, ScopeId};
+use storage::local_table;
 use storage::meta::MetaError;
 
-use crate::queue::{HEADS, QueueHead, QueuedEvent, WebhookQueue, max_pending};
+use crate::queue::{DELIVERIES, FINISHED, HEADS, QueueHead, QueuedEvent, WebhookQueue, max_pending};
 use crate::reader::{EventBatch, EventCursor, FoundEvent};
-use crate::{ALLOWED_NETWORKS, EACH_SITE, Webhooks, row};
+use crate::{ALLOWED_NETWORKS, EACH_SITE, Webhooks};
 
-/// The name of the stored cursor. It exists only while this site has a queue.
-pub(super) const CURSOR: &str = "webhook-cursor";
+// It exists only while this site has a queue. If it is unreadable, events are sent again.
+local_table!(pub(super) CURSOR: EventCursor = "webhook-cursor", JSON, Assume(EventCursor { records: 0, audit: 0 }));
 
 /// The pause between two rounds with webhooks, without any, and after a failure.
 const BUSY: Duration = Duration::from_millis(200);
@@ -72,16 +75,17 @@ impl Webhooks {
     pub async fn follow_webhooks_by(&self, clock: Arc<dyn Clock>) {
         let (basis, hooks, allowed_networks, cursor, saved) = Default::default();
         let mut collector = Collector { webhooks: self, clock, basis, hooks, allowed_networks, cursor, saved };
-        while let Err(error) = collector.load().await {
-            tracing::warn!(%error, "the queues of webhooks can't be read; this is tried again");
+        while report("the queues of webhooks can't be read; this is tried again", collector.load().await).is_none() {
             self.clock.sleep(FAILED).await;
         }
         loop {
-            match Box::pin(collector.round()).await {
-                Ok(true) => base::workers::yield_now().await,
-                Ok(false) => self.clock.sleep(if collector.cursor.is_some() { BUSY } else { IDLE }).await,
-                Err(error) => {
-                    tracing::warn!(%error, "events could not be queued for webhooks; this is tried again");
+            match report(
+                "events could not be queued for webhooks; this is tried again",
+                Box::pin(collector.round()).await,
+            ) {
+                Some(true) => base::workers::yield_now().await,
+                Some(false) => self.clock.sleep(if collector.cursor.is_some() { BUSY } else { IDLE }).await,
+                None => {
                     self.clock.sleep(FAILED).await;
                 }
             }
@@ -123,19 +127,11 @@ impl Webhooks {
 
     /// Returns the sequence number of a webhook's latest record if that is recent, and else of the last record.
     async fn place_of_webhook(&self, (scope, id): (ScopeId, u32)) -> Result<u64, MetaError> {
-        const STEP: u64 = 128;
-        let (last, key) = (self.store.meta().last_cursor().await?, RecordKey::named(&id.to_string()));
-        for back in (1..=LOOK_BACK.min(last).div_ceil(STEP)).map(|step| step * STEP) {
-            let records = self.records_after(last.saturating_sub(back), STEP as usize).await?;
-            let found = records.iter().rev().find(|(_, held)| {
-                let is_it = held.record.body().is_some_and(|it| it.kind == RecordKind::WEBHOOK && it.key == key);
-                is_it && held.record.scope() == scope
-            });
-            if let Some((place, _)) = found {
-                return Ok(*place);
-            }
-        }
-        Ok(last)
+        let key = RecordKey::named(&id.to_string());
+        let is_own = |StoredRecord { record, .. }: &StoredRecord| {
+            record.scope() == scope && record.body().is_some_and(|it| it.kind == RecordKind::WEBHOOK && it.key == key)
+        };
+        self.store.meta().recent_cursor(LOOK_BACK, &is_own).await
     }
 }
 
@@ -143,16 +139,19 @@ impl Collector<'_> {
     /// Restores the queues that existed when the node stopped.
     async fn load(&mut self) -> Result<(), MetaError> {
         let (webhooks, mut queues) = (self.webhooks, Vec::new());
-        self.saved.0 = webhooks.event_state(CURSOR).await?;
+        self.saved.0 = CURSOR.get(webhooks.store.meta(), "").await?;
         // A restored back-up may have a shorter audit log than the cursor knows.
         let last = webhooks.audit.log().last();
         self.cursor = self.saved.0.map(|cursor| EventCursor { audit: cursor.audit.min(last), ..cursor });
-        for (_, bytes) in webhooks.store.meta().locals(HEADS.into()).await? {
-            let Ok(head) = serde_json::from_slice(&bytes) else { continue };
+        for (_, head) in HEADS.list(webhooks.store.meta(), "").await? {
             let queue = WebhookQueue::new(head);
-            queue.finished.store(webhooks.event_state(&queue.finished_key()).await?.unwrap_or(0), Ordering::Release);
+            queue
+                .finished
+                .store(FINISHED.get(webhooks.store.meta(), &queue.name).await?.unwrap_or(0), Ordering::Release);
             queues.push(queue);
         }
+        // The senders outlive a panic of this worker.
+        queues.retain(|queue| !webhooks.state.queues.lock().contains_key(&(queue.head().scope, queue.head().id)));
         queues.into_iter().for_each(|queue| self.start(queue));
         Ok(())
     }
@@ -176,8 +175,8 @@ impl Collector<'_> {
         let now = self.webhooks.clock.monotonic();
         let is_due = Some(batch.cursor) != self.saved.0 && now.saturating_sub(self.saved.1) >= SAVE_EVERY;
         if !heads.is_empty() || is_due {
-            rows.extend(heads.iter().map(|(queue, head)| row(queue.head_key(), head)));
-            rows.push(row(CURSOR, &batch.cursor));
+            rows.extend(heads.iter().map(|(queue, head)| HEADS.row(&queue.name, head)));
+            rows.push(CURSOR.row("", &batch.cursor));
             self.webhooks.store.meta().put_locals(rows).await?;
             self.saved = (Some(batch.cursor), now);
             heads.into_iter().for_each(|(queue, head)| queue.set_head(head));
@@ -187,7 +186,10 @@ impl Collector<'_> {
     }
 
     /// The new heads of the queues that these events change, and the rows of the new deliveries.
-    fn distribute(&self, events: &[&FoundEvent]) -> (Vec<(Arc<WebhookQueue>, QueueHead)>, Vec<crate::LocalRow>) {
+    fn distribute(
+        &self,
+        events: &[&FoundEvent],
+    ) -> (Vec<(Arc<WebhookQueue>, QueueHead)>, Vec<storage::meta::LocalRow>) {
         let (mut heads, mut rows) = (BTreeMap::new(), Vec::new());
         if events.is_empty() || !self.webhooks.model.read(are_enabled) {
             return (Vec::new(), rows);
@@ -214,7 +216,7 @@ impl Collector<'_> {
                 let (attempts, refusals, log, next_attempt, delivered) = Default::default();
                 let (event, queued) = (found.event.clone(), self.clock.now());
                 let delivery = QueuedEvent { event, queued, attempts, refusals, log, next_attempt, delivered };
-                rows.push(row(queue.delivery_key(head.last), &delivery));
+                rows.push(DELIVERIES.row(queue.delivery_key(head.last), &delivery));
             }
         }
         (heads.into_values().collect(), rows)
@@ -251,7 +253,7 @@ impl Collector<'_> {
         all.retain(|_, hook| webhooks.sends(hook));
         self.open_queues(&all).await?;
         if self.cursor.is_some() && webhooks.state.queues.lock().is_empty() {
-            webhooks.store.meta().put_locals(vec![(CURSOR.into(), None)]).await?;
+            CURSOR.remove(webhooks.store.meta(), "").await?;
             (self.cursor, self.saved.0) = (None, None);
         }
         (self.basis, self.hooks, self.allowed_networks) = (basis, all, allowed_networks);
@@ -270,8 +272,8 @@ impl Collector<'_> {
         let Some(records) = queues.iter().map(|queue| queue.head().since.0).min() else { return Ok(()) };
         let audit = webhooks.audit.log().last().saturating_sub(LOOK_BACK);
         let cursor = self.cursor.unwrap_or(EventCursor { records, audit });
-        let heads = queues.iter().map(|queue| row(queue.head_key(), &queue.head()));
-        webhooks.store.meta().put_locals(heads.chain([row(CURSOR, &cursor)]).collect()).await?;
+        let heads = queues.iter().map(|queue| HEADS.row(&queue.name, &queue.head()));
+        webhooks.store.meta().put_locals(heads.chain([CURSOR.row("", &cursor)]).collect()).await?;
         (self.cursor, self.saved.0) = (Some(cursor), Some(cursor));
         queues.into_iter().for_each(|queue| self.start(queue));
         Ok(())

@@ -13,6 +13,7 @@ use protocol::record::governed::Webhook;
 use storage::meta::MetaError;
 
 use crate::collect::are_enabled;
+use crate::queue::DELIVERIES;
 use crate::queue::{LOG_LENGTH, QueuedEvent, WebhookQueue};
 use crate::{ALLOWED_NETWORKS, Webhooks, networks, payload};
 
@@ -113,7 +114,7 @@ impl Webhooks {
         if let Some(queue) = &queue {
             // The delivery that is being tried, or else the last one.
             for number in [queue.finished() + 1, queue.finished()] {
-                let delivery = self.event_state::<QueuedEvent>(&queue.delivery_key(number)).await?;
+                let delivery = DELIVERIES.get(self.store.meta(), &queue.delivery_key(number)).await?;
                 if let Some(mut delivery) = delivery.filter(|delivery| delivery.attempts > 0) {
                     failure = delivery.log.pop().filter(|_| delivery.delivered != Some(true));
                     break;
@@ -177,7 +178,12 @@ impl Webhooks {
         let (finished, mut all) = (queue.finished(), Vec::new());
         let shown = finished.saturating_sub(LOG_LENGTH) + 1..=queue.head().last.min(finished + LOG_LENGTH);
         for number in only.map_or(shown, |number| number..=number).rev() {
-            all.extend(self.event_state(&queue.delivery_key(number)).await?.map(|it| WebhookDelivery::of(number, it)));
+            all.extend(
+                DELIVERIES
+                    .get(self.store.meta(), &queue.delivery_key(number))
+                    .await?
+                    .map(|it| WebhookDelivery::of(number, it)),
+            );
             base::workers::yield_now().await;
         }
         if !self.model.read(|snapshot| auth::policy::rights::is_administrator(snapshot, permit.holder())) {

@@ -132,22 +132,9 @@ impl Default for EventsState {
 impl Webhooks {
     /// The position of the audit log up to which all durable readers have read; `None` if there is no reader.
     pub async fn audit_read_up_to(&self) -> Result<Option<u64>, MetaError> {
-        let collected = self.event_state::<reader::EventCursor>(collect::CURSOR).await?.map(|cursor| cursor.audit);
-        Ok(collected.into_iter().chain(self.event_state::<u64>(syslog::CURSOR).await?).min())
+        let collected = collect::CURSOR.get(self.store.meta(), "").await?.map(|cursor| cursor.audit);
+        Ok(collected.into_iter().chain(syslog::CURSOR.get(self.store.meta(), "").await?).min())
     }
-
-    /// Reads a local value stored as JSON.
-    async fn event_state<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<Option<T>, MetaError> {
-        Ok(self.store.meta().local(name.to_owned()).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
-    }
-}
-
-/// The name of a local value, and its new content.
-type LocalRow = (String, Option<Vec<u8>>);
-
-/// The write that stores a local value in JSON.
-fn row(name: impl Into<String>, value: &impl serde::Serialize) -> LocalRow {
-    (name.into(), serde_json::to_vec(value).ok())
 }
 
 /// Parses comma-separated addresses and networks.

@@ -5,7 +5,7 @@ use protocol::Timestamp;
 use storage::meta::MetaError;
 
 use crate::Webhooks;
-use crate::queue::QueuedEvent;
+use crate::queue::DELIVERIES;
 
 /// The undelivered events of an enabled webhook.
 #[derive(Clone, Debug, Default)]
@@ -30,7 +30,7 @@ impl Webhooks {
         let queues: Vec<_> = self.state.queues.lock().values().filter(|queue| queue.pending() > 0).cloned().collect();
         let mut backlogs = Vec::new();
         for queue in queues {
-            let oldest = self.event_state::<QueuedEvent>(&queue.delivery_key(queue.finished() + 1)).await?;
+            let oldest = DELIVERIES.get(self.store.meta(), &queue.delivery_key(queue.finished() + 1)).await?;
             let project = self.model.read(|snapshot| Some(snapshot.project_of(&queue.head().scope)?.name.to_string()));
             if let (Some(hook), Some(project), Some(mut oldest)) = (self.active_webhook(&queue), project, oldest) {
                 let (since, error) = (oldest.queued, oldest.log.pop().map(|(_, message)| message));

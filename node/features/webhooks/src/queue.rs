@@ -11,6 +11,7 @@ use protocol::Timestamp;
 use protocol::record::ScopeId;
 use protocol::record::governed::Webhook;
 use serde::{Deserialize, Serialize};
+use storage::local_table;
 use storage::meta::MetaError;
 use tokio::sync::{Notify, watch};
 
@@ -25,8 +26,10 @@ pub(super) const fn max_pending(at_site: u64) -> u64 {
 /// The finished deliveries that stay in the log.
 pub(super) const LOG_LENGTH: u64 = 200;
 
-/// The name prefix of queue heads.
-pub(super) const HEADS: &str = "webhook-queue.";
+// A webhook without a head gets a new queue. Without the number of finished events, the kept ones are sent again.
+local_table!(pub(super) HEADS: QueueHead = "webhook-queue.", JSON, Discard);
+local_table!(pub(super) FINISHED: u64 = "webhook-finished.", JSON, Assume(0));
+local_table!(pub(super) DELIVERIES: QueuedEvent = "webhook-delivery.", JSON, Discard);
 
 /// Deliveries that are removed in one transaction.
 const ERASED_AT_ONCE: u64 = 2000;
@@ -61,7 +64,7 @@ pub(super) struct QueuedEvent {
 
 #[derive(Debug)]
 pub(super) struct WebhookQueue {
-    name: String,
+    pub(super) name: String,
     head: Mutex<QueueHead>,
     /// The number of the last finished delivery.
     pub(super) finished: AtomicU64,
@@ -106,16 +109,8 @@ impl WebhookQueue {
         self.head().created == hook.created
     }
 
-    pub(super) fn head_key(&self) -> String {
-        format!("{HEADS}{}", self.name)
-    }
-
-    pub(super) fn finished_key(&self) -> String {
-        format!("webhook-finished.{}", self.name)
-    }
-
     pub(super) fn delivery_key(&self, number: u64) -> String {
-        format!("webhook-delivery.{}.{number:012}", self.name)
+        format!("{}.{number:012}", self.name)
     }
 }
 
@@ -128,9 +123,9 @@ impl Webhooks {
         let mut next = queue.finished().saturating_sub(LOG_LENGTH);
         while next <= last {
             let numbers = next..=last.min(next + ERASED_AT_ONCE - 1);
-            meta.put_locals(numbers.map(|number| (queue.delivery_key(number), None)).collect()).await?;
+            meta.put_locals(numbers.map(|number| DELIVERIES.removal(queue.delivery_key(number))).collect()).await?;
             next += ERASED_AT_ONCE;
         }
-        meta.put_locals(vec![(queue.finished_key(), None), (queue.head_key(), None)]).await
+        meta.put_locals(vec![FINISHED.removal(&queue.name), HEADS.removal(&queue.name)]).await
     }
 }

@@ -6,7 +6,7 @@ use api_types::webhooks::{RegistryEvent, RegistryEventPage, RegistryEventType};
 use auth::policy::{Permission, Resource, Verb, Visibility};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use protocol::record::{HybridTime, ScopeId, StoredRecord};
+use protocol::record::{HybridTime, ScopeId};
 use serde::{Deserialize, Serialize};
 use storage::meta::MetaError;
 
@@ -145,22 +145,6 @@ impl Webhooks {
         Some(EventCursor { records: u64::from_be_bytes(records), audit: u64::from_be_bytes(audit) })
     }
 
-    /// Returns the records after a sequence number, each with its own.
-    pub(super) async fn records_after(&self, after: u64, limit: usize) -> Result<Vec<(u64, StoredRecord)>, MetaError> {
-        let meta = self.store.meta();
-        let (records, last) = meta.kept(after, limit).await?;
-        if last - after == records.len() as u64 {
-            return Ok((after + 1..).zip(records).collect());
-        }
-        // The sequence has gaps.
-        let (mut placed, mut place) = (Vec::new(), after);
-        for held in records {
-            place = meta.kept(place, 1).await?.1;
-            placed.push((place, held));
-        }
-        Ok(placed)
-    }
-
     /// One page of each source, merged by time. Each source keeps its own order.
     pub(super) async fn read_events(&self, from: EventCursor) -> Result<EventBatch, MetaError> {
         // Read the audit log first, so that the records include the push of every pull in it.
@@ -192,7 +176,7 @@ impl Webhooks {
 
     async fn record_page(&self, after: u64) -> Result<SourcePage, MetaError> {
         // One more, which may be the tag of the last manifest.
-        let records = self.records_after(after, PAGE + 1).await?;
+        let records = self.store.meta().records_after(after, PAGE + 1).await?;
         let mut page = SourcePage { end: after, more: records.len() > PAGE, ..SourcePage::default() };
         if !records.is_empty() {
             self.model.refresh().await?;

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api_types::webhooks::RegistryEvent;
+use base::backoff::Backoff;
 use base::workers::slots::WorkSlot;
 use client::{AddressBlock, ReceiverUrl, UpstreamError, UpstreamViolation, WebhookClient};
 use http::StatusCode;
@@ -17,11 +18,11 @@ use protocol::record::governed::Webhook;
 use storage::meta::MetaError;
 
 use crate::collect::are_enabled;
+use crate::queue::{DELIVERIES, FINISHED};
 use crate::queue::{LOG_LENGTH, QueuedEvent, WebhookQueue};
-use crate::{ALLOWED_NETWORKS, Webhooks, networks, payload, row};
+use crate::{ALLOWED_NETWORKS, Webhooks, networks, payload};
 
-/// The pause after a failure doubles from the first of these to the second.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+const BACKOFF: Backoff = Backoff::seconds(1, 300);
 
 /// The longest pause that a receiver can ask for.
 const LONGEST_ASKED: Duration = Duration::from_secs(3600);
@@ -105,7 +106,7 @@ impl QueuedEvent {
             message.push_str("; given up after 7 days");
             self.delivered = Some(false);
         } else {
-            let pause = PAUSES.0.saturating_mul(2_u32.saturating_pow(self.attempts - 1)).min(PAUSES.1);
+            let pause = BACKOFF.delay(self.attempts);
             self.next_attempt = Some(now.plus(pause.max(attempt.asked_pause)));
         }
         if self.log.len() >= LOGGED_ATTEMPTS {
@@ -158,7 +159,7 @@ impl Webhooks {
             return Ok(());
         }
         let number = queue.finished() + 1;
-        let Some(mut delivery) = self.event_state::<QueuedEvent>(&queue.delivery_key(number)).await? else {
+        let Some(mut delivery) = DELIVERIES.get(self.store.meta(), &queue.delivery_key(number)).await? else {
             tracing::error!(number, "a queued event of a webhook is missing and is skipped");
             queue.finished.store(number, Ordering::Release);
             return Ok(());
@@ -178,10 +179,10 @@ impl Webhooks {
             tracing::warn!(project, webhook, why, "a webhook's event was not delivered");
         }
         delivery.record(attempt, clock.now());
-        let mut rows = vec![row(queue.delivery_key(number), &delivery)];
+        let mut rows = vec![DELIVERIES.row(queue.delivery_key(number), &delivery)];
         if delivery.delivered.is_some() {
-            rows.push(row(queue.finished_key(), &number));
-            rows.extend(number.checked_sub(LOG_LENGTH).map(|old| (queue.delivery_key(old), None)));
+            rows.push(FINISHED.row(&queue.name, &number));
+            rows.extend(number.checked_sub(LOG_LENGTH).map(|old| DELIVERIES.removal(queue.delivery_key(old))));
         }
         // With a full disk the receiver must not get the same event again and again.
         while let Err(error) = self.store.meta().put_locals(rows.clone()).await {

@@ -4,13 +4,15 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use base::backoff::Backoff;
 use client::{LogConnection, RemoteOrigin, UpstreamError};
 use storage::audit::{AuditEntry, AuditOutcome};
+use storage::local_table;
 
-use crate::{Webhooks, row};
+use crate::Webhooks;
 
-/// The name of the stored position. It exists only while a server is set.
-pub(super) const CURSOR: &str = "syslog-cursor";
+// The last forwarded entry, while a server is set. If it is unreadable, the log is sent again.
+local_table!(pub(super) CURSOR: u64 = "syslog-cursor", JSON, Assume(0));
 
 const SETTING: &str = "audit_log_forward_endpoint";
 
@@ -21,8 +23,7 @@ const PAGES: usize = 16;
 /// Entries count as received once TCP has acknowledged them, and the connection has stayed open for this long after them.
 const CONFIRMED_AFTER: Duration = Duration::from_secs(1);
 
-/// The pause after a failure doubles from the first of these to the second.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+const BACKOFF: Backoff = Backoff::seconds(1, 30);
 
 /// The default size limit of rsyslog, minus the header. A longer entry is sent without its `before` and `after`.
 const MAX_MESSAGE: usize = 7600;
@@ -102,8 +103,8 @@ impl Webhooks {
     /// Forwards the audit log while a server is set, for as long as the node runs.
     pub async fn forward_audit(&self) {
         let (audit, meta) = (self.audit.log(), self.store.meta());
-        let mut stored = self.event_state::<u64>(CURSOR).await.ok().flatten();
-        let (mut confirmed, mut pause) = (stored.unwrap_or(u64::MAX).min(audit.last()), PAUSES.0);
+        let mut stored = CURSOR.get(meta, "").await.unwrap_or(Some(0));
+        let (mut confirmed, mut pause) = (stored.unwrap_or(u64::MAX).min(audit.last()), BACKOFF.first);
         let mut connection = None;
         loop {
             // Read before the setting, so the entry about the setting is the first that is forwarded.
@@ -111,22 +112,22 @@ impl Webhooks {
             let endpoint = self.syslog_endpoint();
             let wanted = endpoint.as_ref().map(|_| confirmed);
             if wanted != stored {
-                let write = wanted.map_or_else(|| (CURSOR.to_owned(), None), |position| row(CURSOR, &position));
+                let write = wanted.map_or_else(|| CURSOR.removal(""), |position| CURSOR.row("", &position));
                 stored = if meta.put_locals(vec![write]).await.is_ok() { wanted } else { stored };
             }
             let Some(endpoint) = endpoint else {
-                (confirmed, connection, pause) = (last, None, PAUSES.0);
-                self.clock.sleep(PAUSES.0).await;
+                (confirmed, connection, pause) = (last, None, BACKOFF.first);
+                self.clock.sleep(BACKOFF.first).await;
                 continue;
             };
             match Box::pin(self.forward_after(confirmed, endpoint, &mut connection)).await {
-                Ok(sent) => (confirmed, pause) = (sent, PAUSES.0),
+                Ok(sent) => (confirmed, pause) = (sent, BACKOFF.first),
                 Err(error) => {
                     let cause = std::error::Error::source(&error).map(ToString::to_string);
                     let waiting = audit.last().saturating_sub(confirmed);
                     tracing::warn!(%error, cause, waiting, "the audit log can't be forwarded; this is tried again");
                     self.clock.sleep(pause).await;
-                    pause = (pause * 2).min(PAUSES.1);
+                    pause = BACKOFF.after(pause);
                 }
             }
         }

@@ -1,11 +1,14 @@
 //! The foundation of the node: configuration, the real clock, disk and network, logs, metrics and tasks.
 
+pub mod backoff;
+pub mod codec;
 pub mod config;
 pub mod cost;
 pub mod egress;
 pub mod os;
 pub mod redact;
 pub mod telemetry;
+pub mod timeout;
 pub mod workers;
 
 pub use os::FastMap;

@@ -1,6 +1,4 @@
-//! Carries the library's requests over the node's outbound connections, and keeps those open for the next request.
-//!
-//! A connection has no task of its own: the request that uses it drives it, and closes it by being dropped.
+//! Carries the library's requests over the node's HTTP client, with timeouts that progress extends.
 
 use std::error::Error;
 use std::fmt;
@@ -11,26 +9,22 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use base::cost::Mutex;
-use base::egress::{OutboundProxy, ProxyServer};
+use base::egress::OutboundProxy;
 use base::os::outbound::{Destination, HttpClient, TrustedRoots};
 use bytes::Bytes;
-use futures::future::{BoxFuture, Fuse};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use http::header::{CONTENT_LENGTH, HOST, USER_AGENT};
 use http::{HeaderValue, Method, Response, StatusCode, Uri};
 use http_body::{Body, Frame};
 use http_body_util::BodyExt;
-use http_body_util::combinators::BoxBody;
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use object_store::ClientOptions;
 use object_store::client::{
     self, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::error::chain;
 use crate::health::{Health, RequestKind};
@@ -47,10 +41,6 @@ const ASSEMBLY: Duration = Duration::from_secs(300);
 const BUFFERED: u64 = 1 << 20;
 const SLOWEST: u64 = 32 << 10;
 
-/// The number of idle connections that are kept, and for how long.
-const MAX_IDLE: usize = 64;
-const IDLE: Duration = Duration::from_secs(15);
-
 /// The longest answer that is not an object.
 const MAX_ANSWER: usize = 16 << 20;
 
@@ -58,48 +48,16 @@ const AGENT: &str = concat!("portolan/", env!("CARGO_PKG_VERSION"));
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// A pool of HTTP/1.1 connections. Clones share it.
+/// Clones share their connections.
 #[derive(Clone)]
 pub(crate) struct Transport {
-    dialer: Arc<HttpClient>,
-    idle: Arc<Mutex<Vec<(Instant, Connection)>>>,
+    client: Arc<HttpClient>,
     health: Arc<Health>,
 }
 
 impl Transport {
     pub(crate) fn new(roots: TrustedRoots, proxy: Option<OutboundProxy>, health: Arc<Health>) -> Self {
-        Self {
-            dialer: Arc::new(HttpClient::new(roots).through(proxy).private_directly()),
-            idle: Arc::default(),
-            health,
-        }
-    }
-
-    fn take_idle(&self, to: &Destination) -> Option<Connection> {
-        let mut idle = self.idle.lock();
-        idle.retain(|(since, _)| since.elapsed() < IDLE);
-        let newest = idle.iter().rposition(|(_, connection)| connection.to == *to)?;
-        Some(idle.remove(newest).1)
-    }
-
-    fn keep_idle(&self, connection: Connection) {
-        let mut idle = self.idle.lock();
-        if idle.len() < MAX_IDLE {
-            idle.push((Instant::now(), connection));
-        }
-    }
-
-    async fn connection(&self, to: Destination) -> Result<Connection, Failure> {
-        while let Some(mut idle) = self.take_idle(&to) {
-            // One poll notices that the server has closed it.
-            if (&mut idle.driver).now_or_never().is_none() && idle.sender.is_ready() {
-                return Ok(idle);
-            }
-        }
-        let (stream, proxy) = self.dialer.dial(&to, CONNECT).await?;
-        let (sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
-        let driver: BoxFuture<'static, hyper::Result<()>> = Box::pin(driver);
-        Ok(Connection { to, proxy: proxy.cloned(), sender, driver: driver.fuse() })
+        Self { client: Arc::new(HttpClient::new(roots).through(proxy).private_directly()), health }
     }
 
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
@@ -108,11 +66,9 @@ impl Transport {
         let patience =
             if request.method() == Method::POST && has_parameter(&request, "uploadId") { ASSEMBLY } else { STALL };
         let draining = Duration::from_secs(len.min(BUFFERED) / SLOWEST);
-        let to = destination(request.uri()).ok_or("this is no HTTP address")?;
-        let mut connection = self.connection(to).await?;
-        let (head, body) = connection.send(request, patience + draining).await?.into_parts();
+        let (head, body) = self.send(request, patience + draining).await?.into_parts();
         self.health.count(|status| status.bytes_sent += len);
-        let mut download = Download { transport: self.clone(), connection: Some(connection), body, patience };
+        let mut download = Download { health: Arc::clone(&self.health), body, patience };
         if kind == RequestKind::Get && head.status.is_success() {
             return Ok(Response::from_parts(head, download.streamed()));
         }
@@ -155,19 +111,9 @@ impl fmt::Debug for Transport {
     }
 }
 
-type Driver = Fuse<BoxFuture<'static, hyper::Result<()>>>;
-
-struct Connection {
-    to: Destination,
-    /// The proxy at its other end, which forwards plain HTTP.
-    proxy: Option<ProxyServer>,
-    sender: http1::SendRequest<BoxBody<Bytes, HttpError>>,
-    driver: Driver,
-}
-
-impl Connection {
+impl Transport {
     /// Sends a request and waits for the head of the answer.
-    async fn send(&mut self, mut request: HttpRequest, patience: Duration) -> Result<Response<Incoming>, Failure> {
+    async fn send(&self, mut request: HttpRequest, patience: Duration) -> Result<Response<Incoming>, Failure> {
         let (url, len) = (request.uri().clone(), request.body().content_length());
         *request.uri_mut() = url.path_and_query().cloned().map(Uri::from).unwrap_or_default();
         let host = HeaderValue::from_str(url.authority().map_or("", |authority| authority.as_str()))?;
@@ -176,17 +122,15 @@ impl Connection {
         if [Method::PUT, Method::POST].contains(request.method()) {
             request.headers_mut().insert(CONTENT_LENGTH, len.into());
         }
-        if let Some(proxy) = &self.proxy {
-            proxy.forward(&mut request);
-        }
+        let to = destination(&url).ok_or("this is no HTTP address")?;
         let progress = Arc::new(Notify::new());
         let sent = Arc::clone(&progress);
         let report = move |frame: Frame<Bytes>| {
             sent.notify_one();
             frame
         };
-        let answer = self.sender.send_request(request.map(|body| BoxBody::new(body.map_frame(report))));
-        let mut answer = pin!(drive(&mut self.driver, answer));
+        let request = request.map(|body| body.map_frame(report).map_err(std::io::Error::other).boxed_unsync());
+        let mut answer = pin!(self.client.send(&to, request, CONNECT));
         loop {
             tokio::select! {
                 biased;
@@ -199,22 +143,17 @@ impl Connection {
 
 /// The body of an answer. Its connection returns to the pool with the last byte.
 struct Download {
-    transport: Transport,
-    connection: Option<Connection>,
+    health: Arc<Health>,
     body: Incoming,
     patience: Duration,
 }
 
 impl Download {
     async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
-        let Some(connection) = &mut self.connection else { return Ok(None) };
-        let frame = timeout(self.patience, drive(&mut connection.driver, self.body.frame())).await;
+        let frame = timeout(self.patience, self.body.frame()).await;
         let frame = frame.map_err(|_| stalled(self.patience))?.transpose()?;
-        if let Some(connection) = self.connection.take_if(|_| frame.is_none() || self.body.is_end_stream()) {
-            self.transport.keep_idle(connection);
-        }
         let piece = frame.map(|frame| frame.into_data().unwrap_or_default());
-        self.transport.health.count(|status| status.bytes_received += piece.as_ref().map_or(0, Bytes::len) as u64);
+        self.health.count(|status| status.bytes_received += piece.as_ref().map_or(0, Bytes::len) as u64);
         Ok(piece)
     }
 
@@ -236,16 +175,6 @@ impl Body for SyncBody {
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
         self.0.lock().poll_next_unpin(cx)
-    }
-}
-
-/// Waits for `work` while its connection reads and writes. If the connection ends, `work` reports why.
-async fn drive<T>(driver: &mut Driver, work: impl Future<Output = T>) -> T {
-    let mut work = pin!(work);
-    tokio::select! {
-        biased;
-        _ = driver => work.await,
-        done = &mut work => done,
     }
 }
 

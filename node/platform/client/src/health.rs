@@ -3,6 +3,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use base::backoff::Backoff;
 use base::workers::slots::Tenant;
 use http::HeaderMap;
 use http::header::RETRY_AFTER;
@@ -10,10 +11,8 @@ use protocol::Timestamp;
 
 /// The consecutive failures that open the circuit.
 const FAILURES: u32 = 5;
-/// The first pause of an open circuit. It doubles with each further failure.
-const FIRST_REST: Duration = Duration::from_secs(5);
-/// The longest pause.
-const LONGEST_REST: Duration = Duration::from_secs(120);
+/// The pauses of an open circuit.
+const REST: Backoff = Backoff::seconds(5, 120);
 /// The longest backoff that an upstream can request.
 const LONGEST_LIMIT: Duration = Duration::from_secs(900);
 
@@ -78,7 +77,7 @@ impl Health {
                 return Err(Closed::Resting(until.saturating_sub(now)));
             }
             // If the probe never completes, the next one goes after the initial pause.
-            self.resting = Some(now + FIRST_REST);
+            self.resting = Some(now + REST.first);
         }
         Ok(())
     }
@@ -95,7 +94,7 @@ impl Health {
         self.only = tenant.filter(|_| self.failures == 0 || self.only == tenant);
         self.failures = self.failures.saturating_add(1);
         if self.failures >= FAILURES {
-            let rest = FIRST_REST.saturating_mul(1 << self.rests.min(8)).min(LONGEST_REST);
+            let rest = REST.delay(self.rests.saturating_add(1));
             self.rests = self.rests.saturating_add(1);
             self.resting = Some(now + rest);
         }
@@ -151,7 +150,7 @@ mod tests {
             assert_eq!(health.ask(now, Tenant::Operator), Ok(()), "one goes first");
             assert_eq!(
                 health.ask(now, Tenant::Operator),
-                Err(Closed::Resting(FIRST_REST)),
+                Err(Closed::Resting(REST.first)),
                 "and the others wait for it"
             );
         }

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::backoff::Backoff;
 use base::workers::slots::Tenant;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, LOCATION, WWW_AUTHENTICATE};
@@ -20,8 +21,7 @@ use crate::tokens::Tokens;
 
 /// Most redirects that are followed: a registry, its storage, and the storage's region.
 const MAX_HOPS: usize = 5;
-/// The pause before the second try; each further one is twice as long.
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
+const BACKOFF: Backoff = Backoff::millis(200, 200_000);
 /// The token scope for requests without a repository: the catalog.
 const REGISTRY: &str = "registry:catalog:*";
 
@@ -132,9 +132,7 @@ impl Inner {
         }
         let mut noise = [0];
         self.io.entropy.fill(&mut noise);
-        let usual = FIRST_PAUSE.saturating_mul(1 << (tries - 1).min(10));
-        // Jitter of 0.5 to 1.5 times, so that many nodes do not retry at once.
-        let usual = usual / 2 + usual * u32::from(noise[0]) / 256;
+        let usual = BACKOFF.jittered(tries, noise[0]);
         let asked = error.retry_after().unwrap_or_default();
         if !self.guards.has(Guard::Wait) {
             return Some(usual.max(asked));

@@ -15,9 +15,6 @@ pub(super) async fn within<T>(
     limit: Duration,
     work: impl Future<Output = T>,
 ) -> Result<T, UpstreamError> {
-    tokio::select! {
-        biased;
-        done = work => Ok(done),
-        () = clock.sleep(limit) => Err(UpstreamError::Late { host: who.host().into(), stage, limit }),
-    }
+    let done = base::timeout::within(clock, limit, work).await;
+    done.ok_or_else(|| UpstreamError::Late { host: who.host().into(), stage, limit })
 }

@@ -59,8 +59,7 @@ fn known(now: Timestamp) -> Arc<RootCertStore> {
     if let Some((_, roots)) = last.as_ref().filter(|(read, _)| read.0.abs_diff(now.0) < 60_000) {
         return Arc::clone(roots);
     }
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    let roots = base::os::trusted_certificates::system_roots();
     Arc::clone(&last.insert((now, Arc::new(roots))).1)
 }
 

@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::cost::Mutex;
+use base::timeout::within;
 use storage::meta::MetaStore;
 use storage::meta::redb::{LogPosition, ReplicaState};
 use tokio::sync::{Notify, oneshot};
 
-use crate::connection::{Connection, within};
+use crate::connection::Connection;
 use crate::{ClusterError, Node, RETRY, lease};
 
 /// The longest wait for the database's answer, and then for the entries.

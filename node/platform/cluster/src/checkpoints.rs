@@ -6,12 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::timeout::within;
 use storage::meta::redb::{LogPosition, MetadataCopy};
 use storage::meta::{MetaError, MetaStore};
 use tokio::runtime::Handle;
 use tokio_postgres::types::Type;
 
-use crate::connection::{LONG, within};
+use crate::connection::LONG;
 use crate::lease::LogRow;
 use crate::{ClusterError, Node};
 

@@ -7,6 +7,7 @@ use std::error::Error as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::timeout::within;
 use base::workers::TaskScope;
 use protocol::io::Clock;
 use tokio::sync::oneshot;
@@ -150,15 +151,6 @@ impl Connection {
         self.database.timed(LONG, session.client.batch_execute(include_str!("schema.sql"))).await?;
         self.session = Some(session);
         Ok(())
-    }
-}
-
-/// Runs `work` for at most `limit`.
-pub(crate) async fn within<T>(clock: &dyn Clock, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
-    tokio::select! {
-        biased;
-        done = work => Some(done),
-        () = clock.sleep(limit) => None,
     }
 }
 

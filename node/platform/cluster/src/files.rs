@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use protocol::io::{Access, FileSystem};
+use storage::local_table;
 use storage::meta::MetaStore;
 use storage::secrets::SecretWrite;
 use tokio::runtime::Handle;
@@ -25,9 +26,8 @@ struct Difference {
     stored: Option<Vec<u8>>,
 }
 
-fn key(name: &str) -> String {
-    format!("site-file.{name}")
-}
+// Each is sealed to the name of its row.
+local_table!(FILES: Vec<u8> = "site-file.", RAW, Fail);
 
 pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> io::Result<Option<Vec<u8>>> {
     if fs.file_len(path)?.is_none() {
@@ -55,8 +55,8 @@ impl Node {
     fn differences(&self, meta: &MetaStore) -> Result<Vec<Difference>, ClusterError> {
         let mut all = Vec::new();
         for name in SHARED {
-            let sealed = Handle::current().block_on(meta.local(key(name)))?;
-            let stored = sealed.and_then(|sealed| self.sealer.open(&key(name), &sealed));
+            let sealed = Handle::current().block_on(FILES.get(meta, name))?;
+            let stored = sealed.and_then(|sealed| self.sealer.open(&FILES.name(name), &sealed));
             let on_disk = read(&*self.files.fs, &self.files.data.join(name))?;
             if on_disk != stored {
                 all.push(Difference { name, on_disk, stored });
@@ -69,7 +69,7 @@ impl Node {
     pub(crate) fn changed_files(&self, meta: &MetaStore) -> Result<Vec<SecretWrite>, ClusterError> {
         let mut writes = Vec::new();
         for Difference { name, on_disk, .. } in self.differences(meta)? {
-            writes.push((key(name), on_disk.map(|bytes| self.seal(&key(name), &bytes)).transpose()?));
+            writes.push((FILES.name(name), on_disk.map(|bytes| self.seal(&FILES.name(name), &bytes)).transpose()?));
         }
         Ok(writes)
     }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use base::timeout::within;
 use storage::meta::redb::LogPosition;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use crate::connection::{Connection, SHORT, within};
+use crate::connection::{Connection, SHORT};
 use crate::{ClusterError, LEASE, Leader, Node, RETRY, TICK};
 
 /// The condition that the lease is free. One that ends in over a minute was taken before the clock was set back.

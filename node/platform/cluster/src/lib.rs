@@ -27,6 +27,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::cost::Mutex;
+use base::timeout::within;
 use base::workers::TaskScope;
 use protocol::identity::NodeSecret;
 use protocol::io::Clock;
@@ -38,7 +39,7 @@ use storage::sealed::Sealer;
 use tokio::sync::{Notify, watch};
 
 use self::barrier::Barrier;
-use self::connection::{Database, SHORT, within};
+use self::connection::{Database, SHORT};
 use self::replication::Replication;
 use self::settings::DatabaseSettings;
 use self::status::Observed;

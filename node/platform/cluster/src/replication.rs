@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::timeout::within;
 use storage::meta::redb::LogPosition;
 use storage::meta::{MetaError, MetaStore};
 
-use crate::connection::{Connection, within};
+use crate::connection::Connection;
 use crate::entries::{Appender, NextEntries};
 use crate::lease::LogRow;
 use crate::{Ambition, ClusterError, LEASE, Node, RETRY, Role, TICK, position};

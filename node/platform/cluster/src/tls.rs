@@ -23,7 +23,7 @@ pub(crate) enum Verification {
 
 pub(crate) fn client_config(settings: &DatabaseSettings, fs: &dyn FileSystem) -> Result<ClientConfig, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let mut roots = RootCertStore::empty();
+    let roots = RootCertStore::empty();
     let issuer = match (settings.verification, &settings.roots) {
         (Verification::None, _) => None,
         (_, Some(path)) => {
@@ -31,8 +31,7 @@ pub(crate) fn client_config(settings: &DatabaseSettings, fs: &dyn FileSystem) ->
             Some(verifier.map_err(|why| format!("sslrootcert {path}: {why}"))?)
         }
         (_, None) => {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            Some(believing(roots, Vec::new(), Arc::clone(&provider))?)
+            Some(believing(base::os::trusted_certificates::system_roots(), Vec::new(), Arc::clone(&provider))?)
         }
     };
     let checks_name = settings.verification == Verification::IssuerAndName;

@@ -226,6 +226,7 @@ impl Edge {
         config.projects.create = ProjectCreation::Push;
         let audit = AuditTrail::new(audit(&store, &dir, &scope), Arc::clone(&model), Arc::clone(&time), &*entropy);
         let handles = Handles {
+            supervisor: base::workers::Supervisor::default(),
             role: wiring::Role::Leader,
             cluster: None,
             config: Arc::new(config.clone()),
@@ -250,7 +251,7 @@ impl Edge {
             audit,
             entropy,
         };
-        let mut registrations = Registrations::new(scope.clone(), Arc::clone(&clock), Arc::clone(&handles.metrics));
+        let mut registrations = Registrations::new(scope.clone(), Arc::clone(&handles.metrics));
         let authenticator = Arc::new(authenticator);
         let secret = protocol::identity::NodeSecret::from_seed([1; 32]);
         let parts = FeatureParts { authenticator: &authenticator, snapshots, migration: None, secret };

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::config::Config;
+use base::os::outbound::OutboundError;
 use base::workers::TaskScope;
 use bytes::Bytes;
 use cluster::{Cluster, Role};
@@ -18,7 +19,7 @@ use registry::{FollowerReport, Registry};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::link::{Link, LinkSettings};
+use super::link::{Link, LinkSettings, io_error};
 use super::routing::{is_pull_of_client, is_repeatable};
 use super::{CACHE_INDEX, ClientOrigin, NodeTls, ORIGIN, REPORT, STANDING, Standing};
 use crate::body::{Body, Receiving};
@@ -247,23 +248,22 @@ impl LeaderClient {
         let short = if is_short { Some(body.collect_short(MAX_FORM, "a request").await?) } else { None };
         let until = Instant::now() + patience;
         while let Some(link) = self.await_link(until, is_pull_of_client(call)).await {
-            if let Ok(connection) = link.connection().await {
-                let answer = match &short {
-                    Some(bytes) => link.send(connection, request_of(call)?.map(|()| bytes.clone())).await,
-                    None => link.stream(connection, request_of(call)?, body).await?,
-                };
-                match answer {
-                    Ok(mut response) if response.status() != StatusCode::MISDIRECTED_REQUEST => {
-                        remove_hop_headers(response.headers_mut());
-                        return Ok(Some(response.map(Body::forwarded)));
-                    }
-                    Ok(_) if is_short => {}
-                    Err(_) if is_short && is_repeatable(call) => {}
-                    Ok(_) => return Err(Error::unavailable(1, "the site's leader has changed: try again")),
-                    Err(error) => {
-                        let message = "the site's leader did not answer, and may have made this change: try again";
-                        return Err(Error::unavailable(1, message).cause(error));
-                    }
+            let answer = match &short {
+                Some(bytes) => link.send(request_of(call)?.map(|()| bytes.clone())).await,
+                None => link.stream(request_of(call)?, body).await?,
+            };
+            match answer {
+                Ok(mut response) if response.status() != StatusCode::MISDIRECTED_REQUEST => {
+                    remove_hop_headers(response.headers_mut());
+                    return Ok(Some(response.map(Body::forwarded)));
+                }
+                Err(OutboundError::Connect(_)) => {}
+                Ok(_) if is_short => {}
+                Err(_) if is_short && is_repeatable(call) => {}
+                Ok(_) => return Err(Error::unavailable(1, "the site's leader has changed: try again")),
+                Err(error) => {
+                    let message = "the site's leader did not answer, and may have made this change: try again";
+                    return Err(Error::unavailable(1, message).cause(error));
                 }
             }
             if Instant::now() >= until {
@@ -295,7 +295,7 @@ impl LeaderClient {
 
 async fn send_report(link: &Arc<Link>, report: &FollowerReport) -> io::Result<Standing> {
     let request = Request::post(REPORT).body(Bytes::from(serde_json::to_vec(report)?)).map_err(io::Error::other)?;
-    let response = timeout(SILENCE, async { link.send(link.connection().await?, request).await }).await??;
+    let response = timeout(SILENCE, link.send(request)).await?.map_err(io_error)?;
     let standing = response
         .headers()
         .get(STANDING)
@@ -306,7 +306,7 @@ async fn send_report(link: &Arc<Link>, report: &FollowerReport) -> io::Result<St
 async fn fetch_cache_index(link: &Arc<Link>, registry: &Registry, version: &mut Option<HeaderValue>) -> io::Result<()> {
     let mut request = Request::get(CACHE_INDEX).body(Bytes::new()).map_err(io::Error::other)?;
     request.headers_mut().extend(version.clone().map(|version| (IF_NONE_MATCH, version)));
-    let (mut head, body) = link.send(link.connection().await?, request).await?.into_parts();
+    let (mut head, body) = link.send(request).await.map_err(io_error)?.into_parts();
     if head.status == StatusCode::OK {
         let bytes = body.collect().await.map_err(io::Error::other)?.to_bytes();
         registry.cache_index().import(bytes.into()).await?;

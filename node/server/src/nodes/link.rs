@@ -1,24 +1,20 @@
 //! The connections from a follower to one leader. Each carries one request at a time, so a slow client delays no other.
 
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use base::cost::Mutex;
+use base::egress::Duplex;
+use base::os::http_pool::{HttpPool, PoolSettings, streamed_body, whole_body};
+use base::os::outbound::OutboundError;
 use base::workers::TaskScope;
 use bytes::Bytes;
 use http::Request;
-use http_body::{Body, Frame, SizeHint};
-use http_body_util::{Either, Full};
-use hyper::body::Incoming;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
+use http_body_util::BodyExt as _;
+use http_body_util::combinators::BoxBody;
 use rustls::ClientConfig;
 use tokio::net::TcpStream;
-use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::Instant;
+use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 
 use crate::body::Receiving;
@@ -26,9 +22,6 @@ use crate::error::Error;
 
 /// The timeout for opening a connection.
 const CONNECT: Duration = Duration::from_secs(5);
-
-/// The most idle connections that are kept.
-const MAX_IDLE: usize = 128;
 
 /// The settings of all links.
 #[derive(Clone, Debug)]
@@ -45,164 +38,87 @@ pub(super) struct LinkSettings {
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) address: String,
-    settings: LinkSettings,
-    idle: Mutex<Vec<(Connection, Instant)>>,
-    /// Closes all connections: at once when it is set, and after the drain time when its sender is dropped.
-    cut: watch::Receiver<bool>,
+    pool: HttpPool,
 }
 
-/// A connection, which closes when it is dropped.
-#[derive(Debug)]
-pub(super) struct Connection {
-    sender: SendRequest<Either<Full<Bytes>, Upload>>,
-    _open: oneshot::Sender<()>,
-}
+/// The body of the leader's response.
+pub(crate) type ForwardedBody = BoxBody<Bytes, hyper::Error>;
 
-/// The leader's response.
-pub(super) type LeaderResponse = http::Response<ForwardedBody>;
+type LeaderResponse = Result<http::Response<ForwardedBody>, OutboundError>;
 
 impl Link {
-    /// Creates an empty pool, and the switch that cuts it.
-    pub(super) fn new(address: String, settings: LinkSettings) -> (Arc<Self>, watch::Sender<bool>) {
-        let (switch, cut) = watch::channel(false);
-        (Arc::new(Self { address, settings, idle: Mutex::default(), cut }), switch)
-    }
-
-    /// Returns an idle connection, or a new one.
-    pub(super) async fn connection(&self) -> io::Result<Connection> {
-        let find = async {
-            while let Some(mut connection) = self.take_idle() {
-                if connection.sender.ready().await.is_ok() {
-                    return Ok(connection);
-                }
-            }
-            Box::pin(self.connect()).await
-        };
-        tokio::time::timeout(CONNECT, find).await?
-    }
-
-    fn take_idle(&self) -> Option<Connection> {
-        let mut idle = self.idle.lock();
-        let expired = idle.partition_point(|(_, since)| since.elapsed() >= self.settings.reuse);
-        idle.drain(..expired);
-        idle.pop().map(|(connection, _)| connection)
-    }
-
-    async fn connect(&self) -> io::Result<Connection> {
-        let socket = TcpStream::connect(&self.address).await?;
-        socket.set_nodelay(true)?;
-        let name = socket.peer_addr()?.ip().into();
-        let stream = TlsConnector::from(Arc::clone(&self.settings.tls)).connect(name, socket).await?;
-        let (sender, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        let ((open, dropped), mut cut, drain) = (oneshot::channel(), self.cut.clone(), self.settings.drain);
-        let is_cut = async move {
-            if cut.wait_for(|is_cut| *is_cut).await.is_err() {
-                tokio::time::sleep(drain).await;
-            }
-        };
-        self.settings.scope.spawn_untraced("connection to the leader", async move {
-            tokio::select! {
-                _ = driver => {}
-                _ = dropped => {}
-                () = is_cut => {}
-            }
+    /// Creates an empty pool, and a switch that closes all connections: at once when it is set, and after the drain
+    /// time when it is dropped.
+    pub(super) fn new(
+        address: String,
+        LinkSettings { tls, scope, reuse, drain }: LinkSettings,
+    ) -> (Arc<Self>, watch::Sender<bool>) {
+        let ((switch, cut), to) = (watch::channel(false), address.clone());
+        let pool = HttpPool::new(PoolSettings {
+            dial: Arc::new(move || {
+                let dial = tokio::time::timeout(CONNECT, connect(to.clone(), Arc::clone(&tls)));
+                Box::pin(async { dial.await.unwrap_or_else(|late| Err(late.into())).map_err(OutboundError::Connect) })
+            }),
+            spawn: Arc::new(move |task| {
+                let mut cut = cut.clone();
+                let is_cut = async move {
+                    if cut.wait_for(|is_cut| *is_cut).await.is_err() {
+                        tokio::time::sleep(drain).await;
+                    }
+                };
+                scope.spawn_untraced("connection to the leader", async move {
+                    tokio::select! {
+                        () = task => {}
+                        () = is_cut => {}
+                    }
+                });
+            }),
+            idle: reuse,
+            is_proxy: false,
         });
-        Ok(Connection { sender, _open: open })
+        (Arc::new(Self { address, pool }), switch)
     }
 
     /// Sends a request whose body is in memory.
-    pub(super) async fn send(
-        self: &Arc<Self>,
-        mut over: Connection,
-        request: Request<Bytes>,
-    ) -> io::Result<LeaderResponse> {
-        let response = over.sender.send_request(request.map(|body| Either::Left(Full::new(body)))).await;
-        self.received(response, over, true)
+    pub(super) async fn send(&self, request: Request<Bytes>) -> LeaderResponse {
+        Ok(self.pool.send(request.map(whole_body)).await?.map(BoxBody::new))
     }
 
-    /// Sends a request while its body arrives. The outer error is the client's.
-    pub(super) async fn stream(
-        self: &Arc<Self>,
-        mut over: Connection,
-        request: Request<()>,
-        body: &mut Receiving,
-    ) -> Result<io::Result<LeaderResponse>, Error> {
-        let (chunks, upload) = mpsc::channel(2);
-        let mut response = Box::pin(over.sender.send_request(request.map(|()| Either::Right(Upload(upload)))));
+    /// Sends a request while its body arrives, which stays unread without a connection. The outer error is the client's.
+    pub(super) async fn stream(&self, request: Request<()>, body: &mut Receiving) -> Result<LeaderResponse, Error> {
+        let (chunks, upload) = streamed_body();
+        let mut response = self.pool.send(request.map(|()| upload));
         let pump = async {
-            while let Some(chunk) = body.next().await? {
-                if chunks.send(Some(chunk)).await.is_err() {
-                    return Ok::<_, Error>(false);
-                }
+            let mut goes_on = chunks.reserve().await.is_ok();
+            while goes_on {
+                let chunk = body.next().await?;
+                let is_last = chunk.is_none();
+                goes_on = chunks.send(chunk).await.is_ok() && !is_last;
             }
-            // A body of known length has ended without this.
-            let _ = chunks.send(None).await;
-            Ok(true)
+            Ok::<_, Error>(())
         };
-        let (is_sent, response) = tokio::select! {
+        let response = tokio::select! {
             biased;
-            is_sent = pump => (is_sent?, response.await),
-            early = &mut response => (false, early),
+            sent = pump => sent.map(|()| response)?.await,
+            early = &mut response => early,
         };
-        Ok(self.received(response, over, is_sent))
-    }
-
-    fn received(
-        self: &Arc<Self>,
-        response: hyper::Result<http::Response<Incoming>>,
-        connection: Connection,
-        is_sent: bool,
-    ) -> io::Result<LeaderResponse> {
-        let (link, connection) = (Arc::clone(self), Some(connection));
-        let response = response.map_err(io::Error::other)?;
-        Ok(response.map(|body| ForwardedBody { body, link, connection, is_sent, has_ended: false }))
+        // Breaking off the upload would also cut an early response short.
+        let keep_open = move |error| {
+            let _open = &chunks;
+            error
+        };
+        Ok(response.map(|response| response.map(|body| body.map_err(keep_open).boxed())))
     }
 }
 
-/// The chunks of a request body, and then `None`. A body that broke off never ends, so that it can't pass for a whole one.
-#[derive(Debug)]
-struct Upload(mpsc::Receiver<Option<Bytes>>);
-
-impl Body for Upload {
-    type Data = Bytes;
-    type Error = io::Error;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        ready!(self.0.poll_recv(cx)).map_or(Poll::Pending, |chunk| Poll::Ready(chunk.map(Frame::data).map(Ok)))
-    }
+async fn connect(address: String, tls: Arc<ClientConfig>) -> io::Result<Box<dyn Duplex>> {
+    let socket = TcpStream::connect(&address).await?;
+    socket.set_nodelay(true)?;
+    let name = socket.peer_addr()?.ip().into();
+    Ok(Box::new(TlsConnector::from(tls).connect(name, socket).await?))
 }
 
-/// The body of the leader's response. Its connection returns to the pool after a complete exchange.
-#[derive(Debug)]
-pub(crate) struct ForwardedBody {
-    body: Incoming,
-    link: Arc<Link>,
-    connection: Option<Connection>,
-    /// Whether the whole request was sent.
-    is_sent: bool,
-    has_ended: bool,
-}
-
-impl Body for ForwardedBody {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        self.has_ended = frame.is_none();
-        Poll::Ready(frame)
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
-impl Drop for ForwardedBody {
-    fn drop(&mut self) {
-        let mut idle = self.link.idle.lock();
-        if self.is_sent && (self.has_ended || self.body.is_end_stream()) && idle.len() < MAX_IDLE {
-            idle.extend(self.connection.take().map(|connection| (connection, Instant::now())));
-        }
-    }
+/// Keeps the kind of a failed dial.
+pub(super) fn io_error(error: OutboundError) -> io::Error {
+    if let OutboundError::Connect(cause) = error { cause } else { io::Error::other(error) }
 }

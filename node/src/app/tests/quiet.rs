@@ -148,6 +148,7 @@ async fn mesh_becomes_quiet(count: usize) {
 }
 
 #[tokio::test]
+#[ignore = "slow: tests/long slow"]
 async fn sites_of_a_mesh_write_nothing_in_a_quiet_hour() {
     mesh_becomes_quiet(3).await;
 }

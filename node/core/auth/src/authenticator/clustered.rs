@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use model::USER_ADMIN;
 use protocol::identity::NodeSecret;
+use storage::local_table;
 use storage::meta::MetaError;
 use storage::sealed::Sealer;
 
@@ -16,8 +17,7 @@ use crate::session::Sessions;
 use crate::token::Key;
 use crate::{ClientCredentials, scanner_pass};
 
-/// The prefix of the names of stored sessions.
-const SESSIONS: &str = "auth.session.";
+local_table!(SESSIONS: Vec<u8> = "auth.session.", RAW, Fail);
 
 /// The guesses at one account that a follower checks. The leader checks further ones, so its limits hold for the site.
 const FOLLOWER_GUESSES: u32 = 5;
@@ -54,7 +54,7 @@ impl Authenticator {
     pub async fn load_sessions(&self) -> Result<(), MetaError> {
         let Some(stored) = &self.stored_sessions else { return Ok(()) };
         let mut stored = stored.lock().await;
-        *stored = self.parts.store.meta().locals(SESSIONS.into()).await?.into_iter().collect();
+        *stored = SESSIONS.list(self.parts.store.meta(), "").await?.into_iter().collect();
         self.sessions.load(stored.values(), self.session_time());
         Ok(())
     }
@@ -67,7 +67,7 @@ impl Authenticator {
         let names = stored.keys().filter(|name| !open.contains_key(*name)).chain(open.keys());
         let changed: Vec<String> = names.filter(|name| stored.get(*name) != open.get(*name)).cloned().collect();
         if !changed.is_empty() {
-            let rows = changed.iter().map(|name| (format!("{SESSIONS}{name}"), open.get(name).cloned())).collect();
+            let rows = changed.iter().map(|name| (SESSIONS.name(name), open.get(name).cloned())).collect();
             // A write that fails or is dropped may still be committed, so the next call repeats it.
             stored.extend(changed.into_iter().map(|name| (name, Vec::new())));
             self.parts.store.meta().put_locals(rows).await?;

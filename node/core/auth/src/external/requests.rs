@@ -1,19 +1,18 @@
 //! Log-in requests that send evidence to an authority, and its responses.
 
-use std::io;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::workers::slots::WorkSlot;
-use mesh::ports::PortFuture;
 use model::UserEntry;
 use protocol::canonical;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 use serde::{Deserialize, Serialize};
 use site::accounts::At;
-use site::logins::{HEAD, LoginChecks, LoginTurn};
+use site::logins::{LoginTurn, MAX_MESSAGE};
+use site::rpc::{Callers, Message, PeerProtocol, PeerProtocols, Route};
 
 use super::contact::tenant_of;
 use super::{DIRECTORY_LIMIT, Evidence, LoginFailure};
@@ -128,10 +127,7 @@ impl Authenticator {
     ) -> Result<Confirmed, LoginFailure> {
         let site = &self.reach()?.site;
         for authority in site.other_authorities().await.into_iter().take(AUTHORITIES) {
-            let answer = site.ask_about_login((authority, HEAD), canonical::encode(evidence), turn).await;
-            let answer =
-                answer.ok().and_then(|bytes| canonical::decode::<Result<Confirmed, LoginFailure>>(&bytes).ok());
-            match answer {
+            match turn.run(&**site.clock(), site.call(&LOG_IN, authority, evidence)).await.ok() {
                 Some(Err(away @ LoginFailure::Unavailable(_))) => failure = failure.or(Some(away)),
                 Some(outcome) => return outcome,
                 None => {}
@@ -209,11 +205,21 @@ impl Authenticator {
     }
 }
 
-impl LoginChecks for Authenticator {
-    fn check_for(self: Arc<Self>, peer: NodeKey, question: Vec<u8>) -> PortFuture<'static, Vec<u8>> {
-        Box::pin(async move {
-            let evidence: Evidence = canonical::decode(&question).map_err(io::Error::other)?;
-            let mut answer = self.check_for_site(peer, &evidence).await;
+/// A [`LoginTurn`] sets a shorter timeout.
+const LOG_IN: PeerProtocol<Evidence, Result<Confirmed, LoginFailure>> = PeerProtocol {
+    head: "log-in/1",
+    callers: Callers::Members,
+    request: Message::canonical(MAX_MESSAGE),
+    reply: Message::canonical(MAX_MESSAGE),
+    route: Route::Separate,
+    timeout: Duration::from_secs(300),
+};
+
+impl Authenticator {
+    /// Adds the handler that checks log-ins for other sites.
+    pub fn register(self: &Arc<Self>, protocols: &mut PeerProtocols) {
+        protocols.add(&LOG_IN, self, async |this, peer, evidence| {
+            let mut answer = this.check_for_site(peer, &evidence).await;
             if let (
                 Evidence::Password { login, .. },
                 Err(LoginFailure::Refused(why) | LoginFailure::Unavailable(why)),
@@ -223,7 +229,7 @@ impl LoginChecks for Authenticator {
                 tracing::info!(?peer, login = ?login, why, "a log-in for another site failed");
                 *why = "an authority did not confirm the log-in: its log has the reason".into();
             }
-            Ok(canonical::encode(&answer))
-        })
+            Ok(answer)
+        });
     }
 }

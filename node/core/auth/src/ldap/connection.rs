@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::os::Network;
+use base::timeout::within;
 use base::workers::TaskScope;
 use ldap3::{
     Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchOptions, SearchResult, StdStream,
@@ -71,12 +72,9 @@ impl LdapAccess {
         server: &LdapServer,
         step: impl Future<Output = Result<T, LdapError>>,
     ) -> Result<T, LdapFailure> {
-        tokio::select! {
-            outcome = step => outcome.map_err(|error| LdapFailure(format!("{server}: {}", explained(&error)))),
-            () = self.transport.clock.sleep(self.patience) => {
-                Err(LdapFailure(format!("{server} did not answer within {} s", self.patience.as_secs_f32())))
-            }
-        }
+        let late = || LdapFailure(format!("{server} did not answer within {} s", self.patience.as_secs_f32()));
+        let outcome = within(&*self.transport.clock, self.patience, step).await.ok_or_else(late)?;
+        outcome.map_err(|error| LdapFailure(format!("{server}: {}", explained(&error))))
     }
 
     /// Connects to the first server that is ready. Each gets a head start, so that a healthy one is the only one tried.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::images::IncompleteImage;
+use base::backoff::Backoff;
 use cache::{CacheError, ProxiedRepository};
 use content::{ArtifactError, ImageParts, ManifestError};
 use futures::future::BoxFuture;
@@ -16,12 +17,14 @@ use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
+use storage::local_table;
 use storage::meta::MetaError;
 
 use super::watch::BlobRequest;
 use crate::Registry;
 
-const PREFIX: &str = "incomplete-image ";
+// The next pull of such an image queues it again.
+local_table!(INCOMPLETE: Completion = "incomplete-image ", JSON, Discard);
 
 /// Most entries of one project, and of all.
 const MAX_EACH: usize = 512;
@@ -33,9 +36,7 @@ const AT_ONCE: usize = 4;
 /// The time after a client's last request before the site checks for parts that it skipped.
 const QUIET: Duration = Duration::from_millis(500);
 
-/// The pause after a failure doubles from the first to the longest.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::seconds(1, 60);
 
 /// An image is given up after this time, which includes the start of a new month's budget.
 const GIVE_UP: Duration = Duration::from_secs(35 * 24 * 3600);
@@ -70,7 +71,7 @@ impl Completion {
     }
 
     fn stored_name(&self) -> String {
-        format!("{PREFIX}{} {}@{}", self.scope, self.repository, self.digest)
+        format!("{} {}@{}", self.scope, self.repository, self.digest)
     }
 }
 
@@ -140,7 +141,7 @@ impl CompletionQueue {
             Attempt::Done | Attempt::Unused => return self.0.remove(key).is_some_and(|entry| entry.is_stored),
             Attempt::Busy => entry.due = now + QUIET,
             Attempt::Failed(obstacle) => {
-                entry.due = now + FIRST_PAUSE.saturating_mul(1 << entry.failures.min(10)).min(LONGEST_PAUSE);
+                entry.due = now + BACKOFF.delay(entry.failures.saturating_add(1));
                 (entry.failures, entry.obstacle) = (entry.failures.saturating_add(1), Some(obstacle));
             }
         }
@@ -176,13 +177,13 @@ impl Registry {
         let Some(entry) = self.outage.queue.lock().0.remove(&key).filter(|entry| entry.is_stored) else {
             return Ok(());
         };
-        self.store.meta().put_locals(vec![(entry.image.stored_name(), None)]).await.map(drop)
+        INCOMPLETE.remove(self.store.meta(), entry.image.stored_name()).await
     }
 
     pub(super) async fn load_completions(&self) -> Result<(), MetaError> {
-        let stored = self.store.meta().locals(PREFIX.into()).await?;
+        let stored = INCOMPLETE.list(self.store.meta(), "").await?;
         let mut queue = self.outage.queue.lock();
-        for image in stored.iter().filter_map(|(_, value)| serde_json::from_slice(value).ok()) {
+        for (_, image) in stored {
             queue.add(image, Duration::ZERO, true);
         }
         Ok(())
@@ -215,7 +216,7 @@ impl Registry {
         let attempt = attempt.await.unwrap_or_else(|lost| Err(lost.to_string())).unwrap_or_else(Attempt::Failed);
         let is_done = matches!(attempt, Attempt::Done);
         let was_stored = self.outage.queue.lock().settle(&image.key(), attempt, self.clock.monotonic());
-        if was_stored && let Err(error) = self.store.meta().put_locals(vec![(image.stored_name(), None)]).await {
+        if was_stored && let Err(error) = INCOMPLETE.remove(self.store.meta(), image.stored_name()).await {
             tracing::debug!(%error, "a completed image is checked once more after a restart");
         }
         if is_done {
@@ -238,8 +239,7 @@ impl Registry {
         }
         let is_new = |entry: &mut Entry| !std::mem::replace(&mut entry.is_stored, true);
         if self.outage.queue.lock().0.get_mut(&image.key()).is_some_and(is_new) {
-            let row = (image.stored_name(), serde_json::to_vec(image).ok());
-            self.store.meta().put_locals(vec![row]).await.map_err(InternalError::from)?;
+            INCOMPLETE.put(self.store.meta(), image.stored_name(), image).await.map_err(InternalError::from)?;
         }
         let Some(cache) = self.cache.proxied(name) else {
             let fetched = fetcher(name.clone(), *digest, platforms.clone()).await;
@@ -327,6 +327,6 @@ mod tests {
         let running: Vec<_> = std::iter::from_fn(|| queue.take(now)).collect();
         assert_eq!(running.iter().map(|image| image.scope.0[0]).collect::<Vec<_>>(), [1, 2]);
         queue.settle(&running[1].key(), Attempt::Failed("offline".into()), now);
-        assert!(queue.take(now).is_none() && queue.take(FIRST_PAUSE).is_some());
+        assert!(queue.take(now).is_none() && queue.take(BACKOFF.first).is_some());
     }
 }

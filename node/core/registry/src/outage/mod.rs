@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use api_types::images::{OutageStatus, StaleTag};
 use base::cost::Mutex;
+use base::workers::report;
 use cache::SingleFlight;
 use protocol::io::Entropy;
 use protocol::{Digest, RepositoryName, Tag};
@@ -64,9 +65,10 @@ impl OutageState {
 impl Registry {
     /// Completes pulled images and reviews fallbacks, for as long as the node runs.
     pub async fn keep_images_whole(&self, fetcher: completion::ImageFetcher) {
-        if let Err(error) = self.load_completions().await.and(self.forget_old_platforms().await) {
-            tracing::warn!(%error, "the list of incomplete images can't be read");
-        }
+        report(
+            "the list of incomplete images can't be read",
+            self.load_completions().await.and(self.forget_old_platforms().await),
+        );
         let mut next_review = self.clock.monotonic() + REVIEW;
         loop {
             let has_entries = self.start_due_completions(&fetcher);

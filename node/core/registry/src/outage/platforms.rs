@@ -8,11 +8,13 @@ use std::time::Duration;
 use content::{ArtifactError, MAX_PLATFORMS};
 use protocol::{Digest, RepositoryName, Timestamp};
 use storage::error::InternalError;
+use storage::local_table;
 use storage::meta::MetaError;
 
 use crate::Registry;
 
-const PREFIX: &str = "pulled-platform ";
+// The last pull of each platform of a repository.
+local_table!(PULLED: Timestamp = "pulled-platform ", TIME, Discard);
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -24,10 +26,6 @@ const FORGOTTEN: Duration = DAY.saturating_mul(400);
 
 /// Indexes of a manifest that are searched for its platform.
 const MAX_PARENTS: usize = 4;
-
-fn read_time(value: &[u8]) -> Timestamp {
-    Timestamp(value.try_into().map_or(0, u64::from_be_bytes))
-}
 
 impl Registry {
     /// The platforms that clients pull here, and those that policies or the cache's settings name. None: not known.
@@ -82,8 +80,9 @@ impl Registry {
         }
         pulled.retain(|(known, _)| known != platform);
         pulled.sort_by_key(|(_, at)| std::cmp::Reverse(*at));
-        let surplus = pulled.into_iter().skip(MAX_PLATFORMS - 1).map(|(old, _)| (format!("{prefix}{old}"), None));
-        let values = surplus.chain([(format!("{prefix}{platform}"), Some(now.0.to_be_bytes().to_vec()))]).collect();
+        let surplus =
+            pulled.into_iter().skip(MAX_PLATFORMS - 1).map(|(old, _)| PULLED.removal(format!("{prefix}{old}")));
+        let values = surplus.chain([PULLED.row(format!("{prefix}{platform}"), &now)]).collect();
         let store = std::sync::Arc::clone(&self.store);
         self.scope.spawn("platform of a pull", async move {
             if let Err(error) = store.meta().put_locals(values).await {
@@ -95,18 +94,18 @@ impl Registry {
 
     pub(super) async fn forget_old_platforms(&self) -> Result<(), MetaError> {
         let (meta, now) = (self.store.meta(), self.clock.now());
-        let old = meta.locals(PREFIX.into()).await?.into_iter().filter(|(_, at)| now.since(read_time(at)) > FORGOTTEN);
-        let old: Vec<_> = old.map(|(rest, _)| (format!("{PREFIX}{rest}"), None)).collect();
+        let old = PULLED.list(meta, "").await?.into_iter().filter(|(_, at)| now.since(*at) > FORGOTTEN);
+        let old: Vec<_> = old.map(|(rest, _)| PULLED.removal(rest)).collect();
         if old.is_empty() { Ok(()) } else { meta.put_locals(old).await }
     }
 
     async fn pulled_platforms(&self, name: &RepositoryName) -> Result<Vec<(String, Timestamp)>, MetaError> {
         let Some(prefix) = self.platform_prefix(name) else { return Ok(Vec::new()) };
-        Ok(self.store.meta().locals(prefix).await?.into_iter().map(|(it, at)| (it, read_time(&at))).collect())
+        PULLED.list(self.store.meta(), &prefix).await
     }
 
     fn platform_prefix(&self, name: &RepositoryName) -> Option<String> {
         let scope = self.model.read(|snapshot| Some(snapshot.project(&name.project())?.scope))?;
-        Some(format!("{PREFIX}{scope} {} ", self.canonical_name(name)))
+        Some(format!("{scope} {} ", self.canonical_name(name)))
     }
 }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use base::workers::report;
 use protocol::Timestamp;
 use storage::meta::MetaError;
 
@@ -48,11 +49,6 @@ impl Seen {
             None
         }
     }
-
-    /// Whether one of the two bounds lies within this range, so that its records do not all have the same result.
-    pub(super) const fn divides(self, first: u64, last: u64) -> bool {
-        (first < self.before && self.before < last) || (first < self.after && self.after < last)
-    }
 }
 
 /// The sequence number up to which all records had arrived by a moment.
@@ -92,9 +88,7 @@ impl Site {
     pub async fn mark_arrivals(&self) {
         let mut quiet = None;
         loop {
-            if let Err(error) = self.mark_arrival(&mut quiet).await {
-                tracing::warn!(%error, "the arrival times of records could not be saved");
-            }
+            report("the arrival times of records could not be saved", self.mark_arrival(&mut quiet).await);
             self.clock.sleep(EVERY).await;
         }
     }
@@ -160,7 +154,6 @@ mod tests {
         }
         let seen = Seen::from(&marks, Timestamp(25));
         assert_eq!([100, 101, 300, 301].map(|place| seen.had_arrived(place)), [Some(true), None, None, Some(false)]);
-        assert!(seen.divides(50, 101) && seen.divides(200, 400) && !seen.divides(100, 300) && !seen.divides(0, 100));
         assert_eq!(Seen::from(&marks, Timestamp(30)).had_arrived(999), None, "since the last mark");
         assert_eq!(Seen::from(&marks, Timestamp(9)).had_arrived(100), None, "before the first");
         // For a long time nothing came.

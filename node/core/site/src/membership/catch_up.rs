@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::backoff::Backoff;
 use model::Model;
 use protocol::roster::Roster as _;
 use storage::meta::MetaError;
@@ -17,8 +18,8 @@ use crate::accounts::At;
 
 const SETTING: &str = "mesh.catching_up";
 
-/// The interval between checks. It doubles up to the second value.
-const CHECK: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
+/// The interval between checks.
+const CHECK: Backoff = Backoff::millis(10, 200);
 
 /// The longest wait for password verifiers, which follow the records. Some may be at sites that are offline.
 const VERIFIERS: Duration = Duration::from_secs(3);
@@ -39,7 +40,7 @@ impl Site {
         let (Some(member), end) = (self.member(), self.clock.monotonic() + REQUEST_WAITS) else { return false };
         let is_linked = member.picture().await.is_some_and(|it| it.sites.iter().any(|site| site.link.is_some()));
         while is_linked && self.is_catching_up() && self.clock.monotonic() < end {
-            self.clock.sleep(CHECK.1 / 4).await;
+            self.clock.sleep(CHECK.max / 4).await;
         }
         !self.is_catching_up()
     }
@@ -67,10 +68,10 @@ impl Site {
 
     /// Ends the catch-up after the first reconciliation with a site that already has the mesh's records.
     pub async fn follow_catch_up(&self, model: &Arc<Model>) {
-        let (mut pause, mut counts_from, mut deadline) = (CHECK.0, Duration::ZERO, None);
+        let (mut pause, mut counts_from, mut deadline) = (CHECK.first, Duration::ZERO, None);
         while self.is_catching_up() {
             self.clock.sleep(pause).await;
-            pause = (pause * 2).min(CHECK.1);
+            pause = CHECK.after(pause);
             let Some(member) = self.member() else { continue };
             let (Some(picture), now) = (member.picture().await, self.clock.monotonic()) else { continue };
             if picture.agreed.is_none_or(|ago| now.saturating_sub(ago) < counts_from) || model.refresh().await.is_err()

@@ -3,33 +3,31 @@
 
 use std::time::Duration;
 
-use mesh::link::{Exchange, StreamError};
-use protocol::canonical;
+use base::backoff::Backoff;
 use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, RecordId, ScopeId};
 use protocol::trust::{Grant, Handshake, MeshTrust};
 use rcgen::PublicKeyData as _;
 
 use super::Site;
-use crate::ca::{Authority, Certified, NotCertified, SITE_DAYS, names_of, new_key};
+use crate::ca::{Authority, Certified, SITE_DAYS, names_of, new_key};
+use crate::rpc::{Callers, Message, PeerProtocol, Route};
 
-/// The head of the exchange.
-pub const HEAD: &[u8] = b"certify/1";
-
-/// The maximum size of the request: a public key.
-const MAX_ASKED: usize = 128;
-
-/// The maximum size of the response.
-const MAX_ANSWER: usize = 32 * 1024;
-
-/// The timeout for an authority's response.
-const ANSWER: Duration = Duration::from_secs(30);
+/// The request is a public key.
+pub(super) const CERTIFY: PeerProtocol<Vec<u8>, Option<Certified>> = PeerProtocol {
+    head: "certify/1",
+    callers: Callers::Members,
+    request: Message::raw(128),
+    reply: Message::canonical(32 * 1024),
+    route: Route::Routine,
+    timeout: Duration::from_secs(30),
+};
 
 /// The interval between checks for renewal.
 const LOOK: Duration = Duration::from_secs(60 * 60);
 
 /// The first and the longest retry interval while the site has no certificate.
-const AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+const AGAIN: Backoff = Backoff::seconds(1, 300);
 
 /// Days left when it is renewed.
 const EARLY_DAYS: u64 = SITE_DAYS / 2;
@@ -45,15 +43,15 @@ fn allowed(trust: &MeshTrust, grant: &RecordId, said: &Grant) -> Vec<String> {
 impl Site {
     /// Keeps this site's CA certificate current, for as long as it is polled.
     pub async fn keep_certified(&self) {
-        let mut patience = AGAIN.0;
+        let mut patience = AGAIN.first;
         loop {
             let trust = self.records.trust();
             let wait = if self.see_to_certified().await {
-                patience = AGAIN.0;
+                patience = AGAIN.first;
                 LOOK
             } else {
                 let wait = patience;
-                patience = (patience * 2).min(AGAIN.1);
+                patience = AGAIN.after(patience);
                 wait
             };
             tokio::select! {
@@ -83,11 +81,7 @@ impl Site {
             return false;
         }
         for authority in self.authorities(&trust, &own, |_| true) {
-            let asked = tokio::select! {
-                asked = self.ask_to_certify(authority) => asked,
-                () = self.clock.sleep(ANSWER) => Err("it did not answer in time".into()),
-            };
-            match asked {
+            match self.ask_to_certify(authority).await {
                 Ok(()) => return true,
                 Err(why) => tracing::debug!(?authority, %why, "an authority gave no right to HTTPS certificates"),
             }
@@ -96,35 +90,21 @@ impl Site {
     }
 
     async fn ask_to_certify(&self, authority: NodeKey) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        let member = self.member.get().ok_or("this node is not connected to a mesh")?;
         let key = new_key()?;
-        let (mut send, mut recv) = crate::request_link(member, authority).await?.open(HEAD).await?;
-        recv.allow(2 * MAX_ANSWER as u64);
-        send.send(key.der_bytes().to_vec().into()).await?;
-        send.finish().await?;
-        let answer = recv.next_within(MAX_ANSWER).await?.ok_or(NotCertified::Malformed)?;
-        let certified: Option<Certified> = canonical::decode(&answer)?;
+        let certified = self.call(&CERTIFY, authority, &key.der_bytes().to_vec()).await?;
         self.certificates
             .keep(Authority::take_up(key, certified.ok_or("the authority can't issue certificates yet")?)?)?;
         Ok(())
     }
 
     /// Serves a site's request for a CA certificate.
-    ///
-    /// # Errors
-    /// A failure of the link.
-    pub(crate) async fn certify_peer(&self, peer: NodeKey, exchange: Exchange) -> Result<(), StreamError> {
-        let Exchange { mut send, mut recv, .. } = exchange;
-        recv.allow(2 * MAX_ASKED as u64);
-        let key = recv.next_within(MAX_ASKED).await?.unwrap_or_default();
+    pub(super) fn certify_peer(&self, peer: NodeKey, key: &[u8]) -> Option<Certified> {
         let trust = self.records.trust();
-        let certified = match trust.handshake(&peer, self.clock.now(), false) {
+        match trust.handshake(&peer, self.clock.now(), false) {
             Handshake::Full(grant) if self.may_issue() => trust
                 .grant(&grant)
-                .and_then(|said| self.certificates.certify(&key, &said.site, allowed(&trust, &grant, said))),
+                .and_then(|said| self.certificates.certify(key, &said.site, allowed(&trust, &grant, said))),
             Handshake::Full(_) | Handshake::RenewOnly | Handshake::Refused => None,
-        };
-        send.send(canonical::encode(&certified).into()).await?;
-        send.finish().await
+        }
     }
 }

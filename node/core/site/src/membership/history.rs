@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base::cost::Mutex;
 use base::workers::TaskScope;
+use base::workers::report;
 use protocol::Timestamp;
 use protocol::cut::{CUTS_PER_WINDOW, CutAges, WINDOW};
 use protocol::identity::NodeKey;
@@ -101,9 +102,9 @@ impl Site {
     /// Ends the history that is older than `window`, for as long as it is polled.
     pub async fn end_history(&self, window: Duration, scope: &TaskScope) {
         let saved = loop {
-            match self.history_clock().await {
-                Ok(clock) => break clock,
-                Err(error) => self.retry_later(&error).await,
+            match report("the clock of the history can't be read", self.history_clock().await) {
+                Some(clock) => break clock,
+                None => self.clock.sleep(RETRY).await,
             }
         };
         let started = (saved.running, self.clock.monotonic());
@@ -114,11 +115,6 @@ impl Site {
     /// Keeps records from being set aside or restored, until the guard is dropped.
     pub async fn pause_history(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.moving_records.lock().await
-    }
-
-    async fn retry_later(&self, error: &MetaError) {
-        tracing::warn!(%error, "old history can't be removed now; the node will try again");
-        self.clock.sleep(RETRY).await;
     }
 
     /// An unreadable clock starts again, which makes all records young.
@@ -177,8 +173,8 @@ impl HistoryWorker<'_> {
         let mut saved_through = None;
         loop {
             self.site.clock.sleep(self.interval(EVERY)).await;
-            if let Err(error) = self.tick(&mut saved_through).await {
-                self.site.retry_later(&error).await;
+            if report("the clock of the history can't be stored", self.tick(&mut saved_through).await).is_none() {
+                self.site.clock.sleep(RETRY).await;
             }
         }
     }
@@ -242,11 +238,11 @@ impl HistoryWorker<'_> {
             if old == done || old.through == 0 || running < planned + self.interval(Duration::MAX) {
                 continue;
             }
-            match Box::pin(self.cut_all()).await {
-                Ok(0) => (self.clock.lock().planned, done) = (running, old),
+            match report("old history can't be cut now; the node will try again", Box::pin(self.cut_all()).await) {
+                Some(0) => (self.clock.lock().planned, done) = (running, old),
                 // A backlog may take several rounds.
-                Ok(_) => self.clock.lock().planned = running,
-                Err(error) => self.site.retry_later(&error).await,
+                Some(_) => self.clock.lock().planned = running,
+                None => self.site.clock.sleep(RETRY).await,
             }
         }
     }
@@ -294,16 +290,16 @@ impl HistoryWorker<'_> {
         loop {
             commits.mark_unchanged();
             let began = clock.monotonic();
-            match self.step().await {
+            match report("old history can't be removed now; the node will try again", self.step().await) {
                 // Pushes have the writer to themselves in between.
-                Ok(true) => clock.sleep(clock.monotonic().saturating_sub(began) / 4).await,
-                Ok(false) => {
+                Some(true) => clock.sleep(clock.monotonic().saturating_sub(began) / 4).await,
+                Some(false) => {
                     if commits.changed().await.is_err() {
                         return;
                     }
                     clock.sleep(self.interval(Duration::from_secs(1))).await;
                 }
-                Err(error) => self.site.retry_later(&error).await,
+                None => self.site.clock.sleep(RETRY).await,
             }
         }
     }

@@ -6,12 +6,14 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use base::timeout::within;
 use mesh::hello::HelloError;
-use mesh::link::{CloseCode, Exchange, LinkEnd, Recv, Send, StreamError};
+use mesh::link::{CloseCode, LinkEnd, StreamError};
 use protocol::broadcast::EncodedRecord;
 use protocol::canonical;
 use protocol::identity::NodeKey;
@@ -24,15 +26,19 @@ use serde_json::json;
 use storage::meta::{AuditContext, MetaError, MetaStore};
 
 use super::{MeshError, Operation, Site, newest, told};
+use crate::rpc::{CallError, Callers, Message, PeerProtocol, Route};
 
-/// The head of the exchange.
-pub const HEAD: &[u8] = b"leave/1";
+pub(super) const LEAVE: PeerProtocol<Vec<u8>, Answer> = PeerProtocol {
+    head: "leave/1",
+    callers: Callers::Members,
+    request: Message::raw(64 * 1024),
+    reply: Message::canonical(16),
+    route: Route::Separate,
+    timeout: Duration::from_secs(15),
+};
 
 /// The setting that holds the grant under which this site left, if it has.
 const LEFT: &str = "mesh.left";
-
-/// The maximum size of the request.
-const MAX_ASK: usize = 64 * 1024;
 
 /// The timeout for leaving.
 const WITHIN: Duration = Duration::from_secs(60);
@@ -48,7 +54,7 @@ const SHUT: usize = 2;
 const SETTLES: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Answer {
+pub(super) enum Answer {
     Out,
     NotYet,
     NotHere,
@@ -149,9 +155,16 @@ impl Site {
                     match member.link(*authority).await {
                         Ok(link) => {
                             received = true;
-                            let (send, recv) = link.open(HEAD).await.ok()?;
+                            let mut call = self.open_call(&LEAVE, &link).await.ok()?;
                             heard_out.insert(*authority);
-                            ask(send, recv, question).await
+                            call.send(question, true).await.ok()?;
+                            match call.reply().await {
+                                // A removed site is cut off, which may happen before the response arrives.
+                                Err(CallError::Broken(StreamError::Ended(LinkEnd::Theirs(CloseCode::DROPPED)))) => {
+                                    Some(Answer::Out)
+                                }
+                                reply => reply.ok(),
+                            }
                         }
                         // A removed site is cut off, and the response may be lost with the link.
                         Err(HelloError::RefusedByPeer(CloseCode::NOT_ADMITTED)) if heard_out.contains(authority) => {
@@ -172,10 +185,7 @@ impl Site {
                         Err(_) => None,
                     }
                 };
-                let answer = tokio::select! {
-                    answer = asked => answer,
-                    () = self.clock.sleep(WITHIN / 4) => None,
-                };
+                let answer = within(&*self.clock, LEAVE.timeout, Box::pin(asked)).await.flatten();
                 // The revocation itself may have arrived first.
                 let is_out = || meta.trust().sound_grants(&me).next().is_none();
                 if answer == Some(Answer::Out) || is_out() {
@@ -220,20 +230,9 @@ impl Site {
     }
 
     /// Removes a site that announces its departure.
-    ///
-    /// # Errors
-    /// A failure of the link.
-    pub(crate) async fn take_leave(&self, peer: NodeKey, exchange: Exchange) -> Result<(), MeshError> {
-        let broken = |error: StreamError| MeshError::Unreached(error.to_string());
-        let Exchange { mut send, mut recv, .. } = exchange;
-        recv.allow(2 * MAX_ASK as u64);
-        let frame = recv.next_within(MAX_ASK).await.map_err(broken)?.unwrap_or_default();
-        let answer = match read(&frame, &peer) {
-            Some((held, farewell)) => self.farewell(peer, held, farewell).await?,
-            None => Answer::NotHere,
-        };
-        send.send(canonical::encode(&answer).into()).await.map_err(broken)?;
-        send.finish().await.map_err(broken)
+    pub(super) async fn take_leave(self: Arc<Self>, peer: NodeKey, request: Vec<u8>) -> io::Result<Answer> {
+        let Some((held, farewell)) = read(&request, &peer) else { return Ok(Answer::NotHere) };
+        self.farewell(peer, held, farewell).await.map_err(io::Error::other)
     }
 
     async fn farewell(&self, peer: NodeKey, held: StoredRecord, farewell: Departure) -> Result<Answer, MeshError> {
@@ -301,18 +300,6 @@ impl FarewellTally {
 /// Whether this node has left its mesh. It may have received no other notice of that.
 pub async fn has_left(meta: &MetaStore) -> Result<bool, MetaError> {
     Ok(meta.setting(LEFT).await?.is_some_and(|grant| grant == meta.membership().grant.0))
-}
-
-async fn ask(mut send: Send, mut recv: Recv, question: &[u8]) -> Option<Answer> {
-    recv.allow(1024);
-    send.send(question.to_vec().into()).await.ok()?;
-    send.finish().await.ok()?;
-    match recv.next_within(16).await {
-        Ok(answer) => canonical::decode(&answer?).ok(),
-        // A removed site is cut off, which may happen before the response arrives.
-        Err(StreamError::Ended(LinkEnd::Theirs(CloseCode::DROPPED))) => Some(Answer::Out),
-        Err(_) => None,
-    }
 }
 
 /// Parses a departure record that the node itself has signed.

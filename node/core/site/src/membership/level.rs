@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::workers::report;
 use protocol::record::{RecordKind, ValueLayout as _};
 
 use super::leaving::has_left;
@@ -18,10 +19,12 @@ impl Site {
         let mut has_stated = false;
         loop {
             let (trust, grant) = (self.records.trust(), self.store.meta().membership().grant);
-            match self.state_level(&mut has_stated).await {
-                Ok(()) => self.rights_changed(&trust, grant).await,
-                Err(error) => {
-                    tracing::warn!(%error, "this site can't record the level it reads; it will try again");
+            match report(
+                "this site can't record the level it reads; it will try again",
+                self.state_level(&mut has_stated).await,
+            ) {
+                Some(()) => self.rights_changed(&trust, grant).await,
+                None => {
                     self.clock.sleep(RETRY).await;
                 }
             }

@@ -11,15 +11,22 @@ use api_types::overview::{MeshLink, MeshLinks};
 use api_types::sites::{MeshOverview, SiteOverview};
 use base::cost::Mutex;
 use base::workers::TaskScope;
-use mesh::link::{Exchange, StreamError};
+use futures::FutureExt as _;
 use protocol::identity::NodeKey;
 use tokio::sync::watch;
 
 use super::Site;
+use crate::rpc::{Callers, FanOut, Message, PeerProtocol, Route};
 use report::{LinkReport, MAX_REPORT, merged};
 
-/// The head of the exchange.
-pub const HEAD: &[u8] = b"links/1";
+pub(super) const LINKS: PeerProtocol<(), Vec<u8>> = PeerProtocol {
+    head: "links/1",
+    callers: Callers::Members,
+    request: Message::NONE,
+    reply: Message::raw(MAX_REPORT),
+    route: Route::Spare,
+    timeout: Duration::from_secs(4),
+};
 
 /// The shortest polling interval for a connected site.
 const CONNECTED: Duration = Duration::from_secs(5);
@@ -33,14 +40,8 @@ const METERED: Duration = Duration::from_secs(600);
 /// A report is dropped when a new one has been due for this long.
 const OVERDUE: Duration = Duration::from_secs(120);
 
-/// Sites that are asked at once.
-const AT_ONCE: usize = 16;
-
-/// The timeout for one site, including the dial.
-const ANSWER: Duration = Duration::from_secs(4);
-
-/// The time after which a round polls no further site. The next caller starts another.
-const ROUND: Duration = Duration::from_secs(5);
+/// The next caller starts another round, for the sites that are left.
+const ROUND: FanOut = FanOut { concurrency: 16, round: Duration::from_secs(5) };
 
 /// The time that a caller waits for the round.
 const WAIT: Duration = Duration::from_millis(1500);
@@ -52,24 +53,11 @@ struct Asked {
     report: Option<LinkReport>,
 }
 
-/// One pass over the sites that are due. It ends when its last task drops it.
-#[derive(Debug)]
-struct Round {
-    due: Mutex<VecDeque<NodeKey>>,
-    until: Duration,
-    running: watch::Sender<()>,
-}
-
-impl Round {
-    fn next(&self, now: Duration) -> Option<NodeKey> {
-        self.due.lock().pop_front().filter(|_| now < self.until)
-    }
-}
-
 #[derive(Debug, Default)]
 struct State {
     asked: BTreeMap<NodeKey, Asked>,
-    round: Weak<Round>,
+    /// Dropped at the end of the running round.
+    round: Weak<watch::Sender<()>>,
 }
 
 /// The cached link reports of other sites.
@@ -166,45 +154,27 @@ impl Site {
         let (now, mut state) = (self.clock.monotonic(), self.link_reports.state());
         let due = state.due(intervals, now);
         if let Some(round) = state.round.upgrade() {
-            return round.running.subscribe();
+            return round.subscribe();
         }
-        let tasks = due.len().min(AT_ONCE);
-        let round = Arc::new(Round { due: Mutex::new(due), until: now + ROUND, running: watch::Sender::new(()) });
+        let (this, round) = (Arc::clone(self), Arc::new(watch::Sender::new(())));
         state.round = Arc::downgrade(&round);
-        drop(state);
-        for _ in 0..tasks {
-            scope.spawn("links of other sites", Arc::clone(self).work_on(Arc::clone(&round)));
-        }
-        round.running.subscribe()
+        let ended = round.subscribe();
+        scope.spawn("links of other sites", async move {
+            ROUND.call_many(&*this.clock, due.into(), |site| Box::pin(this.poll_links(site).map(Ok))).await;
+            drop(round);
+        });
+        ended
     }
 
-    async fn work_on(self: Arc<Self>, round: Arc<Round>) {
-        while let Some(site) = round.next(self.clock.monotonic()) {
-            let report = tokio::select! {
-                report = self.ask_for_links(site) => report,
-                () = self.clock.sleep(ANSWER) => None,
-            };
-            self.link_reports.state().asked.insert(site, Asked { at: self.clock.monotonic(), report });
-        }
+    /// Stores a site's report at once, since callers do not wait for the end of the round.
+    async fn poll_links(&self, site: NodeKey) {
+        let reply = self.call(&LINKS, site, &()).await.ok();
+        let report = reply.and_then(|reply| LinkReport::parse(&reply, self.clock.now()));
+        self.link_reports.state().asked.insert(site, Asked { at: self.clock.monotonic(), report });
     }
 
-    /// Requests a site's report; `None` if it is unreachable or does not support the exchange.
-    async fn ask_for_links(&self, site: NodeKey) -> Option<LinkReport> {
-        let link = self.member()?.link_for_question(site).await.ok()?;
-        let (send, mut recv) = link.open(HEAD).await.ok()?;
-        send.finish().await.ok()?;
-        recv.allow(2 * MAX_REPORT as u64);
-        LinkReport::parse(&recv.next_within(MAX_REPORT).await.ok()??, self.clock.now())
-    }
-
-    /// Sends this site's link report to a peer.
-    ///
-    /// # Errors
-    /// A failure of the link.
-    pub(crate) async fn report_links(&self, exchange: Exchange) -> Result<(), StreamError> {
-        let mut send = exchange.send;
-        send.send(self.own_report().await.encode().into()).await?;
-        send.finish().await
+    pub(super) async fn report_links(&self) -> Vec<u8> {
+        self.own_report().await.encode()
     }
 }
 

@@ -1,20 +1,26 @@
 //! The round-trip time to a site, measured by an echo over an existing or new connection.
 
+use std::io;
 use std::time::Duration;
 
 use api_types::sites::SitePing;
-use mesh::link::{Exchange, LinkTransport, StreamError};
+use base::timeout::within;
+use mesh::link::LinkTransport;
 
 use super::{MeshError, Site};
+use crate::rpc::{CallError, Callers, Message, PeerProtocol, Responder, Route};
 
-/// The head of the exchange.
-pub const HEAD: &[u8] = b"ping/1";
+pub(super) const PING: PeerProtocol<Vec<u8>, Vec<u8>> = PeerProtocol {
+    head: "ping/1",
+    callers: Callers::Members,
+    request: Message::raw(MAX_SAID),
+    reply: Message::raw(MAX_SAID),
+    route: Route::Separate,
+    timeout: Duration::from_secs(15),
+};
 
 /// The number of probes.
 const TIMES: u8 = 3;
-
-/// The overall timeout.
-const WITHIN: Duration = Duration::from_secs(15);
 
 /// The most bytes echoed.
 const MAX_SAID: usize = 64;
@@ -32,42 +38,33 @@ pub(super) const fn word(path: LinkTransport) -> &'static str {
 impl Site {
     /// Pings a site.
     pub async fn ping(&self, site: &str) -> Result<SitePing, MeshError> {
-        let member = self.running()?;
+        self.running()?;
         let node = self.node_of(&self.records.trust(), site)?;
         let asked = async {
-            let link = member.link(node).await.map_err(|why| why.to_string())?;
-            let (mut send, mut recv) = link.open(HEAD).await.map_err(|why| why.to_string())?;
-            recv.allow(4 * MAX_SAID as u64);
+            let link = self.link_to(node.into(), PING.route).await?;
+            let mut call = self.open_call(&PING, &link).await?;
             let mut microseconds = Vec::new();
             for number in 0..TIMES {
                 let start = self.clock.monotonic();
-                send.send(vec![number].into()).await.map_err(|why| why.to_string())?;
-                let said = recv.next_within(MAX_SAID).await.map_err(|why| why.to_string())?;
-                if said.as_deref() != Some(&[number]) {
-                    return Err("the reply does not match the ping".to_owned());
+                call.send(&vec![number], false).await?;
+                if call.reply().await? != [number] {
+                    return Err(CallError::Malformed);
                 }
                 let took = self.clock.monotonic().saturating_sub(start);
                 microseconds.push(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
             }
             Ok(SitePing { site: site.into(), path: word(link.path()).into(), remote: link.remote(), microseconds })
         };
-        let outcome = tokio::select! {
-            outcome = asked => outcome,
-            () = self.clock.sleep(WITHIN) => Err("it did not answer in time".into()),
-        };
+        let outcome = within(&*self.clock, PING.timeout, asked).await.unwrap_or(Err(CallError::TimedOut));
         outcome.map_err(|why| MeshError::Unreached(format!("{site:?} was not reached: {why}")))
     }
 }
 
 /// Echoes a peer's frames.
-///
-/// # Errors
-/// A failure of the link.
-pub(crate) async fn answer(exchange: Exchange) -> Result<(), StreamError> {
-    let Exchange { mut send, mut recv, .. } = exchange;
-    recv.allow(4 * MAX_SAID as u64);
-    while let Some(frame) = recv.next_within(MAX_SAID).await? {
-        send.send(frame).await?;
+pub(super) async fn echo(first: Vec<u8>, mut responder: Responder<Vec<u8>>) -> io::Result<()> {
+    responder.send(&first).await?;
+    while let Some(frame) = responder.exchange.recv.next_within(MAX_SAID).await.map_err(io::Error::other)? {
+        responder.send(&frame.into()).await?;
     }
-    send.finish().await
+    responder.finish(Vec::new()).await
 }

@@ -5,26 +5,35 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
-use mesh::link::Exchange;
-use protocol::canonical;
 use protocol::identity::NodeKey;
 use protocol::record::{Incarnation, Position, ScopeId};
 use protocol::roster::Roster as _;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use super::{MeshError, Site};
+use crate::rpc::{Callers, Message, PeerProtocol, Route};
 
-/// The head of the exchange.
-pub const HEAD: &[u8] = b"positions/1";
+pub(super) const POSITIONS: PeerProtocol<(), Vec<Position>> = PeerProtocol {
+    head: "positions/1",
+    callers: Callers::Authorities,
+    request: Message::NONE,
+    reply: Message::canonical(MAX_MESSAGE),
+    route: Route::Separate,
+    timeout: WITHIN,
+};
 
-/// The head of the exchange about the records that cuts have left.
-pub const WRITTEN_HEAD: &[u8] = b"written/1";
+pub(super) const WRITTEN: PeerProtocol<Vec<Position>, Sums> = PeerProtocol {
+    head: "written/1",
+    callers: Callers::Authorities,
+    request: Message::canonical(MAX_MESSAGE),
+    reply: Message::canonical(MAX_MESSAGE),
+    route: Route::Separate,
+    timeout: WITHIN,
+};
 
-/// The longest answer, in bytes.
-const MAX_ANSWER: usize = 1024 * 1024;
+const MAX_MESSAGE: usize = 256 * 1024;
 
 /// The longest wait for the answer, and then for the records.
 const WITHIN: Duration = Duration::from_secs(15);
@@ -59,7 +68,7 @@ impl Site {
         if self.ping(&node.to_string()).await.is_err() {
             return Ok(false);
         }
-        let last: Option<Vec<Position>> = self.ask_about_records(node, HEAD, None).await;
+        let last = self.call(&POSITIONS, node, &()).await.ok();
         let end = self.clock.monotonic() + WITHIN;
         loop {
             let is_here = match &last {
@@ -71,28 +80,6 @@ impl Site {
             }
             self.clock.sleep(AGAIN).await;
         }
-    }
-
-    async fn ask_about_records<T: Serialize + DeserializeOwned>(
-        &self,
-        node: NodeKey,
-        head: &'static [u8],
-        last: Option<&[Position]>,
-    ) -> Option<T> {
-        let asked = async {
-            let (mut send, mut recv) = self.member()?.open(node, head).await.ok()?;
-            recv.allow(2 * MAX_ANSWER as u64);
-            if let Some(last) = last {
-                send.send(canonical::encode(&last).into()).await.ok()?;
-            }
-            send.finish().await.ok()?;
-            recv.next_within(MAX_ANSWER).await.ok()?
-        };
-        let answer = tokio::select! {
-            answer = asked => answer?,
-            () = self.clock.sleep(WITHIN) => return None,
-        };
-        canonical::decode(&answer).ok()
     }
 
     async fn predates_exchange(&self, node: NodeKey) -> bool {
@@ -111,7 +98,7 @@ impl Site {
             return Ok(false);
         }
         // In a project that the site no longer reads, it neither gets cuts nor sends records.
-        let theirs: Option<Sums> = self.ask_about_records(node, WRITTEN_HEAD, Some(last)).await;
+        let theirs = self.call(&WRITTEN, node, &last.to_vec()).await.ok();
         let roster = self.records.present();
         let agrees =
             |(scope, sum): (&ScopeId, &u128)| here.sums.get(scope) == Some(sum) || !roster.may_hold(&node, scope);
@@ -134,31 +121,16 @@ impl Site {
     }
 
     /// Answers an authority that finds gaps among this site's positions.
-    pub(crate) async fn report_written(&self, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
-        let (Exchange { mut send, mut recv, .. }, me) = (exchange, self.store.meta().author());
-        if !self.is_authority_over(&peer, &me) {
-            return Err(io::ErrorKind::PermissionDenied.into());
-        }
-        recv.allow(2 * MAX_ANSWER as u64);
-        let question = recv.next_within(MAX_ANSWER).await.map_err(io::Error::other)?.unwrap_or_default();
-        let last: Vec<Position> = canonical::decode(&question).map_err(|_| io::ErrorKind::InvalidData)?;
-        let sums = self.written_up_to(me, &last).await.map_err(io::Error::other)?.sums;
+    pub(super) async fn report_written(self: Arc<Self>, peer: NodeKey, last: Vec<Position>) -> io::Result<Sums> {
+        let sums = self.written_up_to(self.store.meta().author(), &last).await.map_err(io::Error::other)?.sums;
         let roster = self.records.present();
         if !sums.keys().all(|scope| roster.may_hold(&peer, scope)) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
-        send.send(canonical::encode(&sums).into()).await.map_err(io::Error::other)?;
-        send.finish().await.map_err(io::Error::other)
+        Ok(sums)
     }
 
-    /// Answers an authority.
-    pub(crate) async fn report_positions(&self, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
-        let (Exchange { mut send, recv: _open, .. }, me) = (exchange, self.store.meta().author());
-        if !self.is_authority_over(&peer, &me) {
-            return Err(io::ErrorKind::PermissionDenied.into());
-        }
-        let last = self.places_of(me).await.map_err(io::Error::other)?;
-        send.send(canonical::encode(&last).into()).await.map_err(io::Error::other)?;
-        send.finish().await.map_err(io::Error::other)
+    pub(super) async fn report_positions(self: Arc<Self>) -> io::Result<Vec<Position>> {
+        self.places_of(self.store.meta().author()).await.map_err(io::Error::other)
     }
 }

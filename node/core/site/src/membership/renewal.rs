@@ -6,12 +6,13 @@
 //! adopted too.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh::join::Admission;
-use mesh::link::{Exchange, Link};
-use mesh::renew::{self, RenewalError};
+use base::workers::report;
+use mesh::join::{Admission, MAX_ANSWER, believe};
+use mesh::link::Link;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, Incarnation, RecordId, RecordKind, ScopeId};
@@ -20,6 +21,17 @@ use storage::meta::{MeshMembership, MetaError};
 
 use super::ids::free_ids;
 use super::{MeshError, Operation, Site};
+use crate::rpc::{Callers, Message, PeerProtocol, Route};
+
+/// The request is the id of the caller's grant. It verifies the chain of the reply as a newcomer does.
+pub(super) const RENEW: PeerProtocol<[u8; 32], Option<Admission>> = PeerProtocol {
+    head: "renew/1",
+    callers: Callers::AlsoLapsed,
+    request: Message::canonical(32),
+    reply: Message::canonical(MAX_ANSWER),
+    route: Route::Separate,
+    timeout: ANSWER,
+};
 
 /// A site's labels, by name.
 pub type Labels = BTreeMap<String, String>;
@@ -63,13 +75,10 @@ impl Site {
     async fn keep_renewing(&self) {
         loop {
             let (trust, grant) = (self.records.trust(), self.store.meta().membership().grant);
-            let wait = match self.see_to_grant().await {
-                Ok(OwnGrant::Lapsed) => AGAIN,
-                Ok(OwnGrant::Lasts | OwnGrant::Renewed | OwnGrant::Due | OwnGrant::Ended) => LOOK,
-                Err(error) => {
-                    tracing::error!(%error, "this site's grant can't be checked or renewed");
-                    LOOK
-                }
+            let wait = match report("this site's grant can't be checked or renewed", self.see_to_grant().await) {
+                Some(OwnGrant::Lapsed) => AGAIN,
+                Some(OwnGrant::Lasts | OwnGrant::Renewed | OwnGrant::Due | OwnGrant::Ended) => LOOK,
+                None => LOOK,
             };
             tokio::select! {
                 () = self.clock.sleep(wait) => {}
@@ -157,11 +166,12 @@ impl Site {
     /// Requests a grant from the peer of a link, and adopts it.
     async fn renew_over(&self, link: &Link) -> Result<(), MeshError> {
         let (meta, root) = (self.store.meta(), *self.records.trust().root());
-        let asked = tokio::select! {
-            asked = renew::ask(link, root, meta.author(), meta.membership().grant) => asked.map_err(|why| MeshError::Unreached(why.to_string())),
-            () = self.clock.sleep(ANSWER) => Err(MeshError::Unreached("it did not answer in time".into())),
+        let chain = match self.call(&RENEW, link, &meta.membership().grant.0).await {
+            Ok(Some(admission)) => believe(admission, root, meta.author()).map_err(|why| why.to_string()),
+            Ok(None) => Err("the other site refuses to renew this site's grant".into()),
+            Err(why) => Err(why.to_string()),
         };
-        meta.ingest(asked?, self.store.due()).await?;
+        meta.ingest(chain.map_err(MeshError::Unreached)?, self.store.due()).await?;
         if self.take_up_best().await? {
             tracing::info!(authority = ?link.peer(), "the grant of this site was renewed");
             Ok(())
@@ -237,16 +247,11 @@ impl Site {
     }
 
     /// Serves a site's request for its next grant.
-    ///
-    /// # Errors
-    /// A failure of the link.
-    pub(crate) async fn renew_peer(&self, peer: NodeKey, mut exchange: Exchange) -> Result<(), RenewalError> {
-        let present = renew::hear(&mut exchange).await?;
-        let admission = self.renewed(peer, &present).await.unwrap_or_else(|error| {
+    pub(super) async fn renew_peer(self: Arc<Self>, peer: NodeKey, present: [u8; 32]) -> io::Result<Option<Admission>> {
+        Ok(self.renewed(peer, &RecordId(present)).await.unwrap_or_else(|error| {
             tracing::warn!(?peer, %error, "a site's grant could not be renewed");
             None
-        });
-        Ok(renew::answer(exchange, admission).await?)
+        }))
     }
 
     /// Renews the grant of a site that can't ask for it, if it is due and this site may.

@@ -199,21 +199,8 @@ impl Site {
         seen: Seen,
         mut look: impl FnMut(&StoredRecord, Option<bool>) + Send,
     ) -> Result<(), MeshError> {
-        let (mut place, mut page) = (0, PAGE);
-        loop {
-            let (some, last) = self.store.meta().kept(place, page).await?;
-            if last == place {
-                return Ok(());
-            }
-            if page > 1 && seen.divides(place, last) {
-                page = page.div_ceil(8);
-                continue;
-            }
-            let had_arrived = seen.had_arrived(last);
-            some.iter().for_each(|held| look(held, had_arrived));
-            base::workers::yield_now().await;
-            (place, page) = (last, PAGE);
-        }
+        self.store.meta().feed(0).drain(&mut |cursor, held| look(held, seen.had_arrived(cursor))).await?;
+        Ok(())
     }
 
     /// Drafts a revocation from all local records, also those that are set aside.

@@ -7,27 +7,28 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use mesh::link::{Exchange, Link, StreamError};
+use base::backoff::Backoff;
+use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::io::Clock as _;
 use protocol::peer_time::{TimeClaim, agreed};
 use protocol::roster::Roster as _;
-use protocol::{Timestamp, canonical};
 use storage::meta::redate::redate;
 
 use super::Site;
+use crate::rpc::{Callers, Message, PeerProtocol, Route};
 
-/// The head of the exchange.
-pub const HEAD: &[u8] = b"time/1";
-
-/// Most bytes of an answer.
-const MAX_SAID: usize = 16;
+pub(super) const TIME: PeerProtocol<(), Option<Timestamp>> = PeerProtocol {
+    head: "time/1",
+    callers: Callers::Members,
+    request: Message::NONE,
+    reply: Message::canonical(16),
+    route: Route::Routine,
+    timeout: Duration::from_secs(3),
+};
 
 /// Most sites asked, authorities first.
 const ASKED: usize = 7;
-
-/// The timeout for one site.
-const WITHIN: Duration = Duration::from_secs(3);
 
 /// A clock that is off by less is right.
 pub(super) const SLACK: Duration = Duration::from_secs(5);
@@ -40,6 +41,7 @@ const LATER: Duration = Duration::from_secs(60);
 
 /// The same when it is right, and the longest wait while too few answer.
 const SELDOM: Duration = Duration::from_secs(30 * 60);
+const BACKOFF: Backoff = Backoff { first: SOON, max: SELDOM, factor: 2 };
 
 /// The state of this machine's clock according to its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,11 +85,11 @@ impl Site {
                 }
                 OwnClock::Unknown => {
                     let wait = patience;
-                    patience = (patience * 2).min(SELDOM);
+                    patience = BACKOFF.after(patience);
                     wait
                 }
                 OwnClock::Off if self.is_metered_here() => {
-                    patience = (patience * 2).clamp(LATER, SELDOM);
+                    patience = BACKOFF.after(patience).max(LATER);
                     patience
                 }
                 OwnClock::Off => LATER,
@@ -168,10 +170,7 @@ impl Site {
         let mut received = Vec::new();
         for (authority, site) in sites.into_iter().take(ASKED) {
             let Some(link) = member.connected(site).await else { continue };
-            let said = tokio::select! {
-                said = ask(&link) => said,
-                () = self.clock.sleep(WITHIN) => None,
-            };
+            let said = self.call(&TIME, &link, &()).await.ok().flatten();
             received.extend(said.map(|moment| (moment, self.clock.monotonic(), authority)));
         }
         let now = self.clock.monotonic();
@@ -182,15 +181,9 @@ impl Site {
         Some(received.into_iter().map(as_of_now).collect())
     }
 
-    /// Sends a peer this machine's time, unless its clock is behind.
-    ///
-    /// # Errors
-    /// A failure of the link.
-    pub(crate) async fn report_time(&self, exchange: Exchange) -> Result<(), StreamError> {
-        let moment = Some(self.time.system()).filter(|_| self.time.behind().is_zero());
-        let mut send = exchange.send;
-        send.send(canonical::encode(&moment).into()).await?;
-        send.finish().await
+    /// This machine's time, unless its clock is behind.
+    pub(super) fn own_time(&self) -> Option<Timestamp> {
+        Some(self.time.system()).filter(|_| self.time.behind().is_zero())
     }
 }
 
@@ -198,15 +191,6 @@ impl Site {
 fn confirm(said: &[TimeClaim], system: Timestamp, behind: Duration) -> bool {
     let matches = |claim: &TimeClaim| claim.moment.since(system).max(system.since(claim.moment)) <= SLACK;
     !said.is_empty() && said.iter().all(matches) && behind <= SLACK
-}
-
-/// Requests a peer's time; `None` if it gives none or does not support the exchange.
-async fn ask(link: &Link) -> Option<Timestamp> {
-    let (send, mut recv) = link.open(HEAD).await.ok()?;
-    send.finish().await.ok()?;
-    recv.allow(4 * MAX_SAID as u64);
-    let said = recv.next_within(MAX_SAID).await.ok()??;
-    canonical::decode::<Option<Timestamp>>(&said).ok()?
 }
 
 #[cfg(test)]

@@ -23,7 +23,6 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 pub use carried::CarriedRecipe;
-pub use wire::RECIPE_HEAD;
 
 /// The state of all deltas of this node.
 #[derive(Debug)]

@@ -17,7 +17,7 @@ use super::bases::Base;
 use super::choice::{longest_recipe, patience};
 use super::codec::RebuiltPiece;
 use super::recipes::{Recipe, Stage, Target};
-use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE_HEAD, Reply, Request};
+use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE, Reply, Request};
 use crate::peers::{Found, Peers, Search};
 use crate::rate_limited::AllowedRange;
 use crate::request::{PeerSource, RequestError};
@@ -192,7 +192,7 @@ impl Delta {
         let (scope, rate, class) = (self.whole.scope, self.rate, self.peers.throttle.class());
         let bases = bases.iter().map(|base| base.tag).collect();
         let request = Request { scope, repository, layer, size, bases, rate, class, offset, length };
-        let (mut send, mut recv) = link.open(RECIPE_HEAD).await?;
+        let (mut send, mut recv) = link.open(RECIPE.head.as_bytes()).await?;
         send.send(canonical::encode(&request).into()).await?;
         send.finish().await?;
         Ok((self.next_reply(&mut recv).await?.ok_or(PeerBlobError::Truncated)?.0, recv))

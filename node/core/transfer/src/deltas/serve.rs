@@ -4,36 +4,38 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh::exchange::{ANSWER_TIME, PeerBlobRequest, SwarmTerms};
-use mesh::link::{Exchange, Send};
+use mesh::exchange::{PeerBlobRequest, SwarmTerms};
 use protocol::canonical;
 use protocol::identity::NodeKey;
 use protocol::transfer::ARRIVAL_WAIT;
 use site::blobs::read_part;
+use site::rpc::{PeerProtocols, Responder};
 
-use super::bases::{Base, BaseTag, MAX_BASES};
+use super::bases::{Base, BaseTag};
 use super::choice::{is_worth_asking, is_worth_making};
 use super::recipes::{Recipe, Stage, Target};
-use super::wire::{ANSWER_LASTS, MAX_DATA, MAX_REQUEST, Reply, Request};
+use super::wire::{ANSWER_LASTS, MAX_DATA, RECIPE, Reply, Request};
 use crate::{TrafficDirection, Transfers};
 
 /// The pause before a receiver is told to wait, which paces its requests.
 const PENDING_PAUSE: Duration = Duration::from_millis(200);
 
-async fn reply(to: &mut Send, reply: Reply, data: &[u8]) -> io::Result<()> {
-    to.send([&canonical::encode(&reply)[..], data].concat().into()).await.map_err(io::Error::other)
+async fn reply(to: &mut Responder<Vec<u8>>, reply: Reply, data: &[u8]) -> io::Result<()> {
+    to.send(&[&canonical::encode(&reply)[..], data].concat()).await
 }
 
 impl Transfers {
-    /// Answers a peer's request for a recipe.
-    pub async fn serve_recipe(&self, peer: NodeKey, exchange: Exchange) -> io::Result<()> {
-        let Exchange { mut send, mut recv, .. } = exchange;
-        let frame = tokio::select! {
-            frame = recv.next_within(MAX_REQUEST) => frame.map_err(io::Error::other)?,
-            () = self.0.parts.clock.sleep(ANSWER_TIME) => None,
-        };
-        let request = frame.and_then(|frame| canonical::decode::<Request>(&frame).ok());
-        let request = request.filter(|it| it.bases.len() <= MAX_BASES).ok_or(io::ErrorKind::InvalidData)?;
+    /// Adds the handler of requests for recipes.
+    pub fn register(&self, protocols: &mut PeerProtocols) {
+        protocols.add_streaming(&RECIPE, &Arc::new(self.clone()), Self::serve_recipe);
+    }
+
+    async fn serve_recipe(
+        self: Arc<Self>,
+        peer: NodeKey,
+        request: Request,
+        mut send: Responder<Vec<u8>>,
+    ) -> io::Result<()> {
         match Box::pin(self.recipe_for(&peer, &request)).await? {
             Ok((base, recipe)) => {
                 reply(&mut send, Reply::Offer(base, recipe.root), &[]).await?;
@@ -41,7 +43,7 @@ impl Transfers {
             }
             Err(answer) => reply(&mut send, answer, &[]).await?,
         }
-        send.finish().await.map_err(io::Error::other)
+        send.finish(Vec::new()).await
     }
 
     /// The recipe for a request, or else the reply. The peer must be entitled to the repository, and both layers must be
@@ -94,7 +96,13 @@ impl Transfers {
     }
 
     /// Ends early when the recipe does not grow, so that the peer can tell a slow encoder from a dead link.
-    async fn send_range(&self, peer: &NodeKey, request: &Request, recipe: &Recipe, to: &mut Send) -> io::Result<()> {
+    async fn send_range(
+        &self,
+        peer: &NodeKey,
+        request: &Request,
+        recipe: &Recipe,
+        to: &mut Responder<Vec<u8>>,
+    ) -> io::Result<()> {
         let (parts, kind) = (&self.0.parts, (TrafficDirection::Sent, self.link_to(peer), request.class));
         let (mut at, end) = (request.offset, request.offset.saturating_add(request.length));
         let (name, deadline) = (parts.site.name_of(peer), parts.clock.monotonic() + ANSWER_LASTS);

@@ -6,14 +6,21 @@ use protocol::record::ScopeId;
 use protocol::transfer::TransferClass;
 use protocol::{ContentRoot, Digest, RepositoryName};
 use serde::{Deserialize, Serialize};
+use site::rpc::{Callers, Message, PeerProtocol, Route};
 
-use super::bases::BaseTag;
+use super::bases::{BaseTag, MAX_BASES};
 
-/// The head of the exchange. A new format of recipes needs a new one.
-pub const RECIPE_HEAD: &[u8] = b"recipe/1";
+/// A new format of recipes needs a new head. The receiver reads the stream itself, paced like a blob.
+pub(super) const RECIPE: PeerProtocol<Request, Vec<u8>> = PeerProtocol {
+    head: "recipe/1",
+    callers: Callers::Members,
+    request: Message::<Request>::canonical(1024).checked(|request| request.bases.len() <= MAX_BASES),
+    reply: Message::raw(2 * MAX_DATA),
+    route: Route::Separate,
+    timeout: ANSWER_LASTS,
+};
 
-/// Most bytes of a request, and of the recipe in one reply.
-pub(super) const MAX_REQUEST: usize = 1024;
+/// Most bytes of the recipe in one reply.
 pub(super) const MAX_DATA: usize = 32 << 10;
 
 /// The time after which a sender ends an answer. The receiver asks again.

@@ -1,15 +1,14 @@
 //! Forwards a log-in step to an authority that has the provider's client secret.
 
-use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::workers::slots::Tenant;
-use mesh::ports::PortFuture;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
-use site::logins::{LoginChecks, LoginTurn, PROVIDER_HEAD};
+use site::logins::{LoginTurn, MAX_MESSAGE};
+use site::rpc::{Callers, Message, PeerProtocol, PeerProtocols, Route};
 
 use super::OidcError;
 use super::steps::{LoginStep, StepOutcome};
@@ -22,6 +21,15 @@ const PATIENCE: Duration = Duration::from_secs(15);
 
 type Outcome = Result<StepOutcome, OidcError>;
 
+const PROVIDER_LOG_IN: PeerProtocol<(u32, LoginStep), Outcome> = PeerProtocol {
+    head: "provider-log-in/1",
+    callers: Callers::Members,
+    request: Message::json(MAX_MESSAGE),
+    reply: Message::json(MAX_MESSAGE),
+    route: Route::Separate,
+    timeout: PATIENCE,
+};
+
 impl Accounts {
     /// Carries out a step here if this site can, else at another authority.
     pub(super) async fn login_step(&self, provider: u32, step: &LoginStep, tenant: Tenant) -> Outcome {
@@ -33,7 +41,8 @@ impl Accounts {
             outcome => return outcome,
         };
         for authority in self.site.other_authorities().await.into_iter().take(AUTHORITIES) {
-            match Box::pin(self.step_at(authority, provider, step, &turn)).await {
+            let call = self.site.call(&PROVIDER_LOG_IN, authority, &(provider, step.clone()));
+            match turn.run(&*self.clock, call).await {
                 Ok(Err(error @ OidcError::NoSecret(_))) => lacking = Some(error),
                 Ok(outcome) => return outcome,
                 Err(error) => tracing::info!(?authority, %error, "an authority did not take a step of a log-in"),
@@ -50,29 +59,14 @@ impl Accounts {
         self.provider_client(found).await?.step(step, asker).await
     }
 
-    async fn step_at(
-        &self,
-        authority: NodeKey,
-        provider: u32,
-        step: &LoginStep,
-        turn: &LoginTurn,
-    ) -> io::Result<Outcome> {
-        let question = serde_json::to_vec(&(provider, step))?;
-        Ok(serde_json::from_slice(&self.site.ask_about_login((authority, PROVIDER_HEAD), question, turn).await?)?)
-    }
-}
-
-impl LoginChecks for Accounts {
-    fn check_for(self: Arc<Self>, peer: NodeKey, question: Vec<u8>) -> PortFuture<'static, Vec<u8>> {
-        Box::pin(async move {
-            let (provider, step): (u32, LoginStep) = serde_json::from_slice(&question)?;
+    pub(crate) fn register_relay(self: &Arc<Self>, protocols: &mut PeerProtocols) {
+        protocols.add(&PROVIDER_LOG_IN, self, async |this, peer, (provider, step)| {
             // A site is limited like one client address.
             let tenant = Tenant::Address(IpAddr::from(peer.0.first_chunk::<16>().copied().unwrap_or_default()));
-            let outcome = match self.oidc.steps.take(tenant).await {
-                Ok(_slot) => Box::pin(self.step_here(provider, &step, peer)).await,
+            Ok(match this.oidc.steps.take(tenant).await {
+                Ok(_slot) => Box::pin(this.step_here(provider, &step, peer)).await,
                 Err(full) => Err(OidcError::Unavailable(full.to_string())),
-            };
-            Ok(serde_json::to_vec(&outcome)?)
-        })
+            })
+        });
     }
 }

@@ -26,8 +26,7 @@ use crate::overview::acknowledgements;
 /// The minimum time between two polls.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The records read at once, and the pages read in one poll. The next poll resumes from there.
-const PAGE: usize = 256;
+/// The most pages of records in one look.
 const PAGES: usize = 16;
 
 #[derive(Debug, Default)]
@@ -75,26 +74,23 @@ impl Admin {
             return Ok(());
         }
         seen.at = now;
+        let mut feed = meta.feed(seen.place);
         for _ in 0..PAGES {
-            let (held, place) = meta.kept(seen.place, PAGE).await?;
-            if held.is_empty() {
-                break;
-            }
+            let Some(held) = feed.next_page().await? else { break };
             // A listener reloads at once, and must find the change in the model.
             self.model.refresh().await?;
             let trust = ScopeId::trust(meta.trust().mesh());
             let mut hints: BTreeSet<_> = self
                 .model
-                .read(|snapshot| held.iter().filter_map(|held| hint_of(&held.record, snapshot, trust)).collect());
-            for held in &held {
+                .read(|snapshot| held.iter().filter_map(|(_, held)| hint_of(&held.record, snapshot, trust)).collect());
+            for (_, held) in &held {
                 if self.touches_conflict(&held.record).await? {
                     hints.insert(Hint::Administrators(ChangeTopic::Mesh));
                     break;
                 }
             }
             self.audit.hint(hints);
-            seen.place = place;
-            base::workers::yield_now().await;
+            seen.place = feed.cursor();
         }
         Ok(())
     }

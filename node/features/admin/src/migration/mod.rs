@@ -17,6 +17,7 @@ use std::time::Duration;
 use api_types::sites::{MigrationStatus, ProjectMigration};
 use auth::policy::AdminPermit;
 use base::cost::Mutex;
+use base::workers;
 use base::workers::TaskScope;
 use model::{Model, ModelBeforeJoin, ModelError, ProjectEntry, TakeoverReport};
 use protocol::ProjectName;
@@ -113,14 +114,8 @@ impl Migration {
 
     /// Migrates until everything is done, for as long as it is polled.
     pub async fn follow(self: Arc<Self>) {
-        loop {
-            match self.take_turn().await {
-                Ok(true) => return,
-                Ok(false) => {}
-                Err(error) => {
-                    tracing::warn!(%error, "the migration of this node's earlier data failed; retrying soon")
-                }
-            }
+        let failure = "the migration of this node's earlier data failed; retrying soon";
+        while workers::report(failure, self.take_turn().await) != Some(true) {
             self.parts.clock.sleep(LOOK).await;
         }
     }

@@ -76,6 +76,15 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
                 .because([format!("{site} {fault}")])
                 .command("portolan job list scrub")
         }
+        NodeFault::Worker(worker) => {
+            let summary = format!("The worker \"{}\" at {site} keeps failing.", worker.name);
+            let advice =
+                "The node keeps retrying it. Remove the cause; report a panic as a bug, with a support bundle.";
+            Problem::new(Kind::Worker, Error, summary, advice)
+                .keyed(&worker.name)
+                .because(&worker.last_error)
+                .command("portolan status")
+        }
         NodeFault::ScrubFailed(ended, error) => failed("scrub", ended, error).command("portolan job list scrub"),
         NodeFault::GcFailed(ended, error) => failed("garbage collection", ended, error).command("portolan job list gc"),
         NodeFault::Replication(trouble) => {

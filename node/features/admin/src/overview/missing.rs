@@ -6,7 +6,7 @@ use std::time::Duration;
 use api_types::overview::{MissingImage, MissingImages, MissingState};
 use api_types::sites::SiteOverview;
 use auth::policy::{AdminPermit, ProjectPermit};
-use placement::{ANSWER, Lack, Parts, has_parts};
+use placement::{Lack, Parts};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
@@ -112,16 +112,13 @@ impl Admin {
         for image in images {
             by_scope.entry(image.scope).or_default().extend(&image.parts.all);
         }
-        let (mut held, mut late) = (Held::new(), self.clock.sleep(ANSWER));
+        let mut held = Held::new();
         for (scope, parts) in by_scope {
             let parts = Vec::from_iter(parts);
-            let had = match self.site.member() {
-                _ if site.here => Some(self.site.has(&scope, &parts).await?),
-                Some(member) => tokio::select! {
-                    had = has_parts(member, node, scope, &parts) => had,
-                    () = &mut late => None,
-                },
-                None => None,
+            let had = if site.here {
+                Some(self.site.has(&scope, &parts).await?)
+            } else {
+                self.placement.parts_at(node, scope, &parts).await.ok()
             };
             let Some(had) = had else { return Ok(None) };
             held.extend(parts.into_iter().zip(had).filter_map(|(part, had)| had.then_some((scope, part))));

@@ -7,14 +7,16 @@ use std::time::Duration;
 use api_types::overview::{MeshProblem, ProblemKind};
 use api_types::sites::SiteState;
 use api_types::webhooks::RegistryEventType::{self, ProblemOpened, ProblemResolved};
+use base::workers::report;
 use model::{ModelError, ModelTransaction};
+use storage::local_table;
 
 use super::FoundProblems;
 use super::acknowledgements::{AcknowledgeError, Acknowledgements, PREFIX};
 use super::problem::parse_id;
 use crate::Admin;
 
-const ROW: &str = "announced-problems";
+local_table!(ANNOUNCED: BTreeMap<String, MeshProblem> = "announced-problems", JSON, Discard);
 
 const PERIOD: Duration = Duration::from_secs(5);
 
@@ -95,22 +97,19 @@ impl Watch {
 impl Admin {
     /// Watches the problems for as long as it is polled.
     pub(crate) async fn watch_problems(&self) {
-        let row = self.store.meta().local(ROW.into()).await.ok().flatten();
-        let announced = row.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default();
+        let announced = ANNOUNCED.get(self.store.meta(), "").await.ok().flatten().unwrap_or_default();
         let mut watch = Watch { announced, ..Watch::default() };
         let mut stored = watch.announced.clone();
         loop {
             self.clock.sleep(PERIOD).await;
             // Stored a round late, when the events are in the audit log: a crash repeats an event rather than lose it.
-            if stored != watch.announced {
-                let row = (ROW.to_owned(), serde_json::to_vec(&watch.announced).ok());
-                if self.store.meta().put_locals(vec![row]).await.is_ok() {
-                    stored.clone_from(&watch.announced);
-                }
+            if stored != watch.announced && ANNOUNCED.put(self.store.meta(), "", &watch.announced).await.is_ok() {
+                stored.clone_from(&watch.announced);
             }
-            if let Err(error) = Box::pin(self.look_at_problems(&mut watch)).await {
-                tracing::warn!(%error, "problems could not be followed; this is tried again");
-            }
+            report(
+                "problems could not be followed; this is tried again",
+                Box::pin(self.look_at_problems(&mut watch)).await,
+            );
         }
     }
 

@@ -7,6 +7,7 @@ use auth::policy::{Visibility, VisibleModel};
 use model::{ModelError, TextRules, UserEntry};
 use resources::invalid;
 use storage::error::InternalError;
+use storage::local_table;
 
 use super::terms::SearchTerms;
 use crate::Artifacts;
@@ -15,8 +16,7 @@ use crate::Artifacts;
 const MAX_SAVED: usize = 100;
 const MAX_NAME: usize = 100;
 
-/// The prefix of all row names.
-const ROWS: &str = "searches.";
+local_table!(SEARCHES: Vec<u8> = "searches.", RAW, Fail);
 
 /// The owner's part of a row name. Two sites may have given one id to two users.
 fn owner_key(user: &UserEntry) -> String {
@@ -28,21 +28,21 @@ impl Artifacts {
     fn saved_search_prefix(&self, visibility: &Visibility) -> Option<String> {
         self.model.read(|snapshot| {
             let user = VisibleModel::new(snapshot, *visibility).own_account()?;
-            Some(format!("{ROWS}{}", owner_key(user)))
+            Some(owner_key(user))
         })
     }
 
     /// Removes the searches of deleted accounts.
     pub async fn drop_ownerless_searches(&self) -> Result<(), InternalError> {
         // The rows are read first, so the owner of each is in the model unless they were deleted.
-        let rows = self.store.meta().locals(ROWS.into()).await?;
+        let rows = SEARCHES.keys(self.store.meta(), "").await?;
         if rows.is_empty() {
             return Ok(());
         }
         let owners: BTreeSet<_> = self.model.read(|snapshot| snapshot.users().map(owner_key).collect());
         let has_owner = |row: &str| row.match_indices('/').any(|(end, _)| owners.contains(&row[..=end]));
-        let ownerless = rows.iter().filter(|(row, _)| !has_owner(row));
-        let removals: Vec<_> = ownerless.map(|(row, _)| (format!("{ROWS}{row}"), None)).collect();
+        let ownerless = rows.iter().filter(|row| !has_owner(row));
+        let removals: Vec<_> = ownerless.map(|row| SEARCHES.removal(row)).collect();
         if !removals.is_empty() {
             self.store.meta().put_locals(removals).await?;
         }
@@ -52,7 +52,7 @@ impl Artifacts {
     /// The caller's saved searches, by name.
     pub async fn saved_searches(&self, visibility: &Visibility) -> Result<Vec<SavedSearch>, ModelError> {
         let Some(prefix) = self.saved_search_prefix(visibility) else { return Ok(Vec::new()) };
-        let rows = self.store.meta().locals(prefix).await?;
+        let rows = SEARCHES.list(self.store.meta(), &prefix).await?;
         Ok(rows
             .into_iter()
             .map(|(name, q)| SavedSearch { name, q: String::from_utf8_lossy(&q).into_owned() })
@@ -78,6 +78,10 @@ impl Artifacts {
         }
         let prefix =
             self.saved_search_prefix(visibility).ok_or_else(|| invalid("only people can save searches, not robots"))?;
-        Ok(self.store.meta().put_locals(vec![(format!("{prefix}{name}"), q.map(String::into_bytes))]).await?)
+        Ok(self
+            .store
+            .meta()
+            .put_locals(vec![(SEARCHES.name(format!("{prefix}{name}")), q.map(String::into_bytes))])
+            .await?)
     }
 }

@@ -12,6 +12,7 @@ use model::{ModelError, ProjectEntry};
 use protocol::{RepositoryName, Timestamp};
 use serde_json::json;
 use storage::audit::{AuditEvent, AuditResource};
+use storage::local_table;
 use storage::meta::{MetaError, Operation};
 
 use super::job::RetentionJob;
@@ -24,15 +25,13 @@ const KEPT_REPORTS: usize = 10;
 /// The most bytes of the logs of one run: about 15,000 images.
 const MAX_LOGS: usize = 2 << 20;
 
-/// Followed by the number of a run; the value is the number of its tasks.
-const INDEX: &str = "retention.run.";
-
-fn tasks_name(run: u64) -> String {
-    format!("retention.tasks.{run}")
-}
+// The report of each run: its number of tasks, the tasks, and the log of each.
+local_table!(INDEX: u64 = "retention.run.", JSON, Assume(0));
+local_table!(TASKS: Vec<RetentionTask> = "retention.tasks.", JSON, Fail);
+local_table!(LOGS: Vec<u8> = "retention.log.", RAW, Fail);
 
 fn log_name(run: u64, task: u64) -> String {
-    format!("retention.log.{run}.{task}")
+    format!("{run}.{task}")
 }
 
 /// The tasks and logs of a run in progress.
@@ -136,19 +135,18 @@ impl Lifecycle {
     pub(super) async fn keep_report(&self, project: &ProjectEntry, report: RunReport) -> Result<(), MetaError> {
         let (meta, run, mut rows) = (self.store.meta(), report.run, Vec::new());
         let older: Vec<_> = self.retention_jobs(project).iter().skip(KEPT_REPORTS).map(|job| job.number).collect();
-        for (number, count) in meta.locals(INDEX.to_owned()).await? {
-            let (Ok(number), Ok(count)) = (number.parse::<u64>(), serde_json::from_slice::<u64>(&count)) else {
+        for (number, count) in INDEX.list(meta, "").await? {
+            let Ok(number) = number.parse::<u64>() else {
                 continue;
             };
             if number == run || older.contains(&number) || self.jobs.get(&RetentionJob::RULES.id(number)).is_err() {
-                let logs = (1..=count).map(|task| log_name(number, task));
-                rows.extend(logs.chain([tasks_name(number), format!("{INDEX}{number}")]).map(|name| (name, None)));
+                let logs = (1..=count).map(|task| LOGS.removal(log_name(number, task)));
+                rows.extend(logs.chain([TASKS.removal(number), INDEX.removal(number)]));
             }
         }
-        let tasks: Vec<_> = report.tasks.iter().map(|(task, _)| task).collect();
-        rows.push((format!("{INDEX}{run}"), serde_json::to_vec(&tasks.len()).ok()));
-        rows.push((tasks_name(run), serde_json::to_vec(&tasks).ok()));
-        rows.extend(report.tasks.into_iter().map(|(task, log)| (log_name(run, task.id), Some(log.into_bytes()))));
+        let tasks: Vec<_> = report.tasks.iter().map(|(task, _)| task.clone()).collect();
+        rows.extend([INDEX.row(run, &(tasks.len() as u64)), TASKS.row(run, &tasks)]);
+        rows.extend(report.tasks.into_iter().map(|(task, log)| LOGS.row(log_name(run, task.id), &log.into_bytes())));
         self.store.make_room();
         meta.put_locals(rows).await
     }
@@ -220,8 +218,7 @@ impl Lifecycle {
         run: u64,
     ) -> Result<Vec<RetentionTask>, RetentionError> {
         self.retention_job(permitted(permit, Resource::TagRetention, Verb::List)?, run)?;
-        let stored = self.store.meta().local(tasks_name(run)).await?;
-        Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())
+        Ok(TASKS.get(self.store.meta(), &run.to_string()).await?.unwrap_or_default())
     }
 
     /// The log of a task: a line for each image.
@@ -230,6 +227,6 @@ impl Lifecycle {
     /// `ModelError::Absent`, also for a run of another project.
     pub async fn retention_log(&self, permit: &ProjectPermit, run: u64, task: u64) -> Result<Vec<u8>, RetentionError> {
         self.retention_job(permitted(permit, Resource::TagRetention, Verb::Read)?, run)?;
-        Ok(self.store.meta().local(log_name(run, task)).await?.ok_or(ModelError::Absent("task"))?)
+        Ok(LOGS.get(self.store.meta(), &log_name(run, task)).await?.ok_or(ModelError::Absent("task"))?)
     }
 }

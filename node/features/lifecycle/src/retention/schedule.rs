@@ -12,6 +12,7 @@ use protocol::record::RecordKind;
 use protocol::record::value::TagMode;
 use protocol::roster::Roster as _;
 use site::roster::SiteRoster;
+use storage::local_table;
 use storage::meta::MetaError;
 
 use super::job::RetentionJob;
@@ -28,6 +29,9 @@ pub(super) fn sites_done_without(project: &ProjectEntry) -> BTreeSet<String> {
     let listed = project.settings.metadata.get(RETENTION_WITHOUT_SITES).into_iter().flat_map(|text| text.split(','));
     listed.map(|site| site.trim().to_owned()).filter(|site| !site.is_empty()).collect()
 }
+
+// Each project's schedule, and the time up to which it was followed.
+local_table!(FOLLOWED: (String, Timestamp) = "retention.followed.", JSON, Discard);
 
 impl Lifecycle {
     /// Returns the reason why this site can't delete the images of a project; `None` if it can.
@@ -65,15 +69,13 @@ impl Lifecycle {
         for project in projects {
             let cron = cron_in(&project);
             let Some(due) = JobTiming::cron(&cron).ok().and_then(|timing| timing.cron_up_to(now)) else { continue };
-            let name = format!("retention.followed.{}", project.scope);
-            let stored = meta.local(name.clone()).await?;
-            let stored = stored.and_then(|bytes| serde_json::from_slice::<(String, Timestamp)>(&bytes).ok());
+            let stored = FOLLOWED.get(meta, &project.scope.to_string()).await?;
             // A time in the future was read from a wrong clock.
             let followed = stored.filter(|(known, at)| *known == cron && *at <= now).map(|(_, at)| at);
             if followed.is_some_and(|at| due <= at) {
                 continue;
             }
-            meta.put_locals(vec![(name, serde_json::to_vec(&(cron, now)).ok())]).await?;
+            FOLLOWED.put(meta, project.scope, &(cron, now)).await?;
             // A due time from before the schedule or a rule was set is skipped: more rules may be about to follow.
             let rules = self.model.read(|snapshot| rules_of(snapshot, &project));
             let is_due =

@@ -3,15 +3,15 @@
 //! A site reports ages and not times, so a wrong clock there does not make a recent pull look old. Only complete
 //! responses count.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::cost::Mutex;
+use base::timeout;
 use base::workers::slot_pools::without_slot;
 use base::workers::yield_now;
-use mesh::link::Exchange;
 use model::ProjectEntry;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
@@ -19,27 +19,32 @@ use protocol::retention::LastPulls;
 use protocol::roster::Roster as _;
 use protocol::{Digest, ProjectName, RepositoryName, Timestamp, canonical};
 use serde::{Deserialize, Serialize};
-use site::services::PULLS_HEAD;
+use site::rpc::{CallError, Callers, FanOut, Message, PeerProtocol, PeerProtocols, Responder, Route};
 use storage::Store;
 use storage::error::InternalError;
 use storage::meta::{ArtifactOrder, ListingRange, MetaError, RepositoryOrder};
-use tokio::sync::mpsc;
 
 use super::rules_of;
 use super::schedule::sites_done_without;
 use crate::Lifecycle;
 
-/// Sites queried concurrently.
-const AT_ONCE: usize = 32;
+/// A response has room for over a million images.
+const PULLS: PeerProtocol<Question, Frame> = PeerProtocol {
+    head: "pulls/1",
+    callers: Callers::Members,
+    request: Message::canonical(512),
+    reply: Message::canonical(64 * 1024).streamed(64 << 20),
+    route: Route::Separate,
+    timeout: Duration::from_secs(120),
+};
 
-/// Timeouts for connecting to a site, and for its whole response.
+const ROUND: FanOut = FanOut { concurrency: 32, round: Duration::MAX };
+
+/// The timeout for connecting to a site.
 const CONNECT: Duration = Duration::from_secs(10);
-const ANSWER: Duration = Duration::from_secs(120);
 
-/// The most pulls in one frame, the most bytes of a frame, and the most bytes of a response: over a million images.
+/// The most pulls in one frame.
 const IN_FRAME: usize = 512;
-const MAX_FRAME: usize = 64 * 1024;
-const MAX_ANSWER: u64 = 64 << 20;
 
 const EVERYTHING: ListingRange = ListingRange { offset: 0, limit: usize::MAX };
 
@@ -147,12 +152,16 @@ impl Lifecycle {
         let away = shown.iter().filter(|site| !site.may_answer()).filter_map(|site| site.node.parse().ok());
         let away: BTreeSet<NodeKey> = away.collect();
         let asked = silent.keys().filter(|site| !away.contains(site)).copied().collect();
-        let mut answers = self.ask_for_pulls(asked, question);
-        let (mut pulls, rules) = (SitePulls::default(), self.retention_fingerprint(project));
-        // A dry run releases its list slot meanwhile. If too many are waiting, the remaining sites count as
-        // unresponsive.
-        while let Ok(Some((site, answer, theirs))) = without_slot(answers.recv()).await {
-            pulls.add(answer, self.clock.now());
+        let (merged, rules) = (Mutex::new(SitePulls::default()), self.retention_fingerprint(project));
+        let round = ROUND.call_many(&*self.clock, asked, |site| Box::pin(self.add_pulls_of(site, question, &merged)));
+        // A dry run releases its list slot meanwhile. If too many are waiting, the sites count as unresponsive.
+        let responses = tokio::select! {
+            responses = without_slot(round) => responses.unwrap_or_default(),
+            () = self.scope.stopping() => BTreeMap::new(),
+        };
+        let mut pulls = std::mem::take(&mut *merged.lock());
+        for (site, response) in responses {
+            let Ok(theirs) = response else { continue };
             pulls.disagreeing.extend(silent.remove(&site).filter(|_| theirs != rules && roster.administers(&site)));
         }
         pulls.add(self.pulls_here(project, question.within).await?, self.clock.now());
@@ -164,67 +173,37 @@ impl Lifecycle {
         Ok(pulls)
     }
 
-    /// Queries the sites, and yields complete responses as they arrive.
-    fn ask_for_pulls(
+    /// Merges a site's complete response, and returns the fingerprint of its rules.
+    async fn add_pulls_of(
         &self,
-        sites: VecDeque<NodeKey>,
+        site: NodeKey,
         question: Question,
-    ) -> mpsc::Receiver<(NodeKey, Vec<Ages>, [u8; 32])> {
-        let (tell, told) = mpsc::channel(1);
-        let (tasks, sites) = (sites.len().min(AT_ONCE), Arc::new(Mutex::new(sites)));
-        for _ in 0..tasks {
-            let (this, sites, tell) = (self.clone(), Arc::clone(&sites), tell.clone());
-            self.scope.spawn("ask sites for their pulls", async move {
-                let next = || sites.lock().pop_front();
-                while let Some(site) = next() {
-                    let answer = tokio::select! {
-                        answer = Box::pin(this.ask_site_for_pulls(site, question)) => answer,
-                        () = this.clock.sleep(ANSWER) => Err(io::ErrorKind::TimedOut.into()),
-                        () = this.scope.stopping() => return,
-                        () = tell.closed() => return,
-                    };
-                    match answer {
-                        Ok((pulls, rules)) => drop(tell.send((site, pulls, rules)).await),
-                        Err(error) => tracing::debug!(?site, %error, "a site did not tell its pulls"),
-                    }
-                }
-            });
-        }
-        told
-    }
-
-    async fn ask_site_for_pulls(&self, site: NodeKey, question: Question) -> io::Result<(Vec<Ages>, [u8; 32])> {
-        let member = self.site.member().ok_or(io::ErrorKind::NotConnected)?;
-        let (mut send, mut recv) = tokio::select! {
-            opened = member.open(site, PULLS_HEAD) => opened?,
-            () = self.clock.sleep(CONNECT) => return Err(io::ErrorKind::TimedOut.into()),
-        };
-        recv.allow(MAX_ANSWER);
-        send.send(canonical::encode(&question).into()).await.map_err(io::Error::other)?;
-        send.finish().await.map_err(io::Error::other)?;
-        let mut pulls = Vec::new();
+        merged: &Mutex<SitePulls>,
+    ) -> Result<[u8; 32], CallError> {
+        let call = timeout::within(&*self.clock, CONNECT, self.site.call_stream(&PULLS, site, &question)).await;
+        let (mut call, mut pulls) = (call.ok_or(CallError::TimedOut)??, Vec::new());
         loop {
-            let frame = recv.next_within(MAX_FRAME).await.map_err(io::Error::other)?;
-            match canonical::decode(&frame.ok_or(io::ErrorKind::UnexpectedEof)?).map_err(io::Error::other)? {
+            match call.reply().await? {
                 Frame::Pulls(ages) => pulls.push(ages),
-                Frame::End(rules) => return Ok((pulls, rules)),
+                Frame::End(rules) => {
+                    merged.lock().add(pulls, self.clock.now());
+                    return Ok(rules);
+                }
             }
         }
     }
 
+    pub(crate) fn register_pulls(self: &Arc<Self>, protocols: &mut PeerProtocols) {
+        protocols.add_streaming(&PULLS, self, Self::answer_with_pulls);
+    }
+
     /// A project that the peer may not hold is treated like an unknown one: the stream ends without a response.
-    pub(crate) async fn answer_with_pulls(
-        &self,
+    async fn answer_with_pulls(
+        self: Arc<Self>,
         peer: NodeKey,
-        Exchange { mut send, mut recv, .. }: Exchange,
+        Question { project, within }: Question,
+        responder: Responder<Frame>,
     ) -> io::Result<()> {
-        recv.allow(1024);
-        let frame = tokio::select! {
-            frame = recv.next_within(512) => frame.map_err(io::Error::other)?,
-            () = self.clock.sleep(CONNECT) => None,
-        };
-        let question = frame.and_then(|frame| canonical::decode::<Question>(&frame).ok());
-        let Question { project, within } = question.ok_or(io::ErrorKind::InvalidData)?;
         let project = self.model.read(|snapshot| snapshot.project_of(&project).cloned());
         let Some(project) = project.filter(|it| self.site.records().present().may_hold(&peer, &it.scope)) else {
             return Ok(());
@@ -233,9 +212,7 @@ impl Lifecycle {
             let _turn = self.pull_reports.acquire().await.map_err(io::Error::other)?;
             self.pulls_here(&project, within).await.map_err(io::Error::other)?
         };
-        for frame in pulls.into_iter().map(Frame::Pulls).chain([Frame::End(self.retention_fingerprint(&project))]) {
-            send.send(canonical::encode(&frame).into()).await.map_err(io::Error::other)?;
-        }
-        send.finish().await.map_err(io::Error::other)
+        let end = Frame::End(self.retention_fingerprint(&project));
+        responder.finish(pulls.into_iter().map(Frame::Pulls).chain([end]).collect()).await
     }
 }

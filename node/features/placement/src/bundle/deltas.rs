@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use protocol::identity::NodeKey;
 use protocol::{Digest, RepositoryName};
 use storage::blobs::OpenBlob;
+use storage::local_table;
 use transfer::CarriedRecipe;
 
 use super::export::Order;
@@ -15,15 +15,16 @@ use super::import::Received;
 use super::{BundleError, open_staged};
 use crate::Placement;
 
-/// The name of the local value that exists while a site reads bundles with deltas.
-fn reads_deltas(site: &NodeKey) -> String {
-    format!("bundle-deltas.{site}")
-}
+// The sites that read bundles with deltas.
+local_table!(READS_DELTAS: bool = "bundle-deltas.", POSTCARD, Discard);
 
 impl Placement {
     /// Records whether the exporter of a bundle reads deltas.
     pub(super) async fn record_format(&self, statement: &Statement) -> Result<(), BundleError> {
-        let value = (reads_deltas(&statement.exporter.key), (statement.reads >= FORMAT).then(|| vec![1]));
+        let value = match statement.exporter.key {
+            site if statement.reads >= FORMAT => READS_DELTAS.row(site, &true),
+            site => READS_DELTAS.removal(site),
+        };
         Ok(self.store.meta().put_locals(vec![value]).await?)
     }
 
@@ -35,7 +36,7 @@ impl Placement {
     ) -> Result<(Vec<DeltaPart>, BTreeMap<Digest, OpenBlob>), BundleError> {
         let (mut parts, mut recipes) = (Vec::new(), BTreeMap::new());
         let Some(receiver) = &order.receiver else { return Ok((parts, recipes)) };
-        let reads = self.store.meta().local(reads_deltas(&receiver.key)).await?.is_some();
+        let reads = READS_DELTAS.get(self.store.meta(), &receiver.key.to_string()).await?.is_some();
         for (digest, (name, held)) in std::mem::take(&mut content.bases) {
             if !reads || held.is_empty() || parts.len() == MAX_DELTAS || content.manifests.contains_key(&digest) {
                 continue;

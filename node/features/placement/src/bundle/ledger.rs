@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use protocol::identity::NodeKey;
 use serde::{Deserialize, Serialize};
+use storage::local_table;
 use storage::meta::{MetaError, MetaStore};
 
 use super::format::Statement;
@@ -39,18 +40,17 @@ pub(super) struct Ledger {
     pub(super) imported: VecDeque<u64>,
 }
 
-fn name(site: &NodeKey) -> String {
-    format!("bundle-ledger.{site}")
-}
+// Without its row, a site gets everything again.
+local_table!(LEDGERS: Ledger = "bundle-ledger.", POSTCARD, Discard);
 
 impl Ledger {
     /// Loads a site's ledger. An unreadable one counts as empty, which only makes the next bundle larger.
     pub(super) async fn load(meta: &MetaStore, site: &NodeKey) -> Result<Self, MetaError> {
-        Ok(meta.local(name(site)).await?.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
+        Ok(LEDGERS.get(meta, &site.to_string()).await?.unwrap_or_default())
     }
 
     pub(super) async fn save(&self, meta: &MetaStore, site: &NodeKey) -> Result<(), MetaError> {
-        meta.put_locals(vec![(name(site), Some(protocol::canonical::encode(self)))]).await
+        LEDGERS.put(meta, site, self).await
     }
 
     /// Assumes that the site has nothing.

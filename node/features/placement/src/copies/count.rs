@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::copies::CopyCounts;
+use base::workers::report;
 use content::ArtifactError;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
@@ -52,8 +53,7 @@ impl Placement {
                 continue;
             }
             let counts = Box::pin(self.count_copies(&inputs.offline)).await;
-            let counts =
-                counts.inspect_err(|error| tracing::warn!(%error, "the copies of images can't be counted")).ok();
+            let counts = report("the copies of images can't be counted", counts);
             let rest = counts.as_ref().map_or(REFRESH, |counts| {
                 REST_PER_IMAGE.saturating_mul(u32::try_from(total(counts).min(MAX_IMAGES)).unwrap_or(u32::MAX))
             });

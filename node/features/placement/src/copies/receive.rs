@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use base::backoff::Backoff;
 use content::ImageParts;
 use protocol::Digest;
 use protocol::identity::NodeKey;
@@ -16,7 +17,7 @@ use crate::Placement;
 
 /// The time allowed for the records of a just-pushed image to arrive, and the first and longest interval between checks.
 const RECORDS_ARRIVE: Duration = Duration::from_secs(10);
-const LOOK: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
+const LOOK: Backoff = Backoff::millis(2, 200);
 
 /// Fetches at full speed, from the source first. Unlike a pull, it yields the link to waiting clients.
 #[derive(Debug)]
@@ -56,10 +57,10 @@ impl Placement {
         let _turn = self.copies.receiving.acquire().await.map_err(|closed| closed.to_string())?;
         let mut parts = self.requested_parts(&request).await?;
         if let Some(source) = request.source {
-            let (end, mut pause) = (self.clock.monotonic() + RECORDS_ARRIVE, LOOK.0);
+            let (end, mut pause) = (self.clock.monotonic() + RECORDS_ARRIVE, LOOK.first);
             while parts.parts.is_empty() && self.clock.monotonic() < end {
                 self.clock.sleep(pause).await;
-                pause = (pause * 2).min(LOOK.1);
+                pause = LOOK.after(pause);
                 parts = self.requested_parts(&request).await?;
             }
             let (pace, mut tried) = (Arc::new(HandOverPace { source, received }), BTreeSet::new());

@@ -11,10 +11,10 @@ use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName};
 use site::keep::KeepRequest;
 use site::roster::SiteRoster;
-use tokio::sync::mpsc;
+use site::rpc::CallError;
 
 use crate::Placement;
-use crate::holders::{ANSWER, has_parts};
+use crate::holders::SURVEY;
 use crate::walk::ImageBatch;
 
 /// Sites that are asked at the same time.
@@ -145,28 +145,20 @@ impl<'a> CopySurvey<'a> {
         mut questions: Vec<(NodeKey, Vec<Digest>)>,
     ) -> Vec<(NodeKey, Vec<Digest>)> {
         questions.retain(|(_, parts)| !parts.is_empty());
-        let (answers, mut answered) = mpsc::channel(questions.len().max(1));
-        for (peer, parts) in questions {
-            self.offline.insert(peer);
-            let (placement, answers) = (self.placement.clone(), answers.clone());
+        let (placement, departing, mut questions) = (self.placement, self.departing, BTreeMap::from_iter(questions));
+        let survey = SURVEY.call_many(&*placement.clock, questions.keys().copied().collect(), |peer| {
             // A departure relies on the answers, so it always asks.
-            let reuses =
-                self.departing.is_none() && (placement.site.is_metered(&peer) || placement.site.is_metered_here());
-            self.placement.scope.spawn("copies at a site", async move {
-                let held = tokio::select! {
-                    held = Box::pin(parts_at(&placement, peer, scope, parts, reuses)) => held,
-                    () = placement.scope.stopping() => None,
-                };
-                if let Some(held) = held {
-                    let _ = answers.send((peer, held)).await;
-                }
-            });
-        }
-        drop(answers);
+            let reuses = departing.is_none() && (placement.site.is_metered(&peer) || placement.site.is_metered_here());
+            Box::pin(parts_at(placement, peer, scope, questions.remove(&peer).unwrap_or_default(), reuses))
+        });
         let mut all = Vec::new();
-        while let Some((peer, held)) = answered.recv().await {
-            self.offline.remove(&peer);
-            all.push((peer, held));
+        for (peer, response) in survey.await {
+            if let Ok(held) = response {
+                self.offline.remove(&peer);
+                all.push((peer, held));
+            } else {
+                self.offline.insert(peer);
+            }
         }
         all
     }
@@ -180,7 +172,7 @@ impl<'a> CopySurvey<'a> {
         }
         let manifests = batch.images.iter().take(1).map(|image| (image.digest, Vec::new())).collect();
         let request = KeepRequest { scope: batch.scope, repository: batch.repository.clone(), manifests };
-        match self.placement.site.ask_to_keep(peer, &request).await.first() {
+        match self.placement.site.ask_to_keep(peer, &request).await.unwrap_or_default().first() {
             Some(is_given) => self.staying.extend(is_given.then_some(peer)),
             None => self.offline.extend([peer]),
         }
@@ -188,25 +180,22 @@ impl<'a> CopySurvey<'a> {
     }
 }
 
-/// Returns those of the parts that a site has; `None` if it does not respond.
+/// Returns those of the parts that a site has.
 async fn parts_at(
     placement: &Placement,
     peer: NodeKey,
     scope: ScopeId,
     parts: Vec<Digest>,
     reuses: bool,
-) -> Option<Vec<Digest>> {
-    let (member, earlier) = (placement.site.member()?, &placement.copies.metered_answers);
+) -> Result<Vec<Digest>, CallError> {
+    let earlier = &placement.copies.metered_answers;
     let [mut held, parts] = if reuses { earlier.lock().split(peer, scope, &parts) } else { [Vec::new(), parts] };
     for some in parts.chunks(MAX_ASKED) {
-        let had = tokio::select! {
-            had = has_parts(member, peer, scope, some) => had?,
-            () = placement.clock.sleep(ANSWER) => return None,
-        };
+        let had = placement.parts_at(peer, scope, some).await?;
         if reuses {
             earlier.lock().record(peer, scope, some, &had, placement.clock.monotonic());
         }
         held.extend(some.iter().zip(had).filter(|(_, had)| *had).map(|(part, _)| *part));
     }
-    Some(held)
+    Ok(held)
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api_types::replication_status::ReplicationState;
+use base::backoff::Backoff;
 use cache::ProxiedRepository;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -17,9 +18,7 @@ use crate::Placement;
 /// Images that are fetched at once.
 const AT_ONCE: usize = 4;
 
-/// The pause after an attempt doubles from the first to the longest.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(120);
+const BACKOFF: Backoff = Backoff::seconds(1, 120);
 
 #[derive(Debug, Default)]
 struct Attempts {
@@ -59,7 +58,7 @@ impl FetchQueue {
     fn settle(&mut self, target: &Target, outcome: Result<(), String>, now: Duration) -> bool {
         let Some(last) = self.0.get_mut(target) else { return false };
         let is_news = outcome.is_ok() || last.outcome.as_ref() != Some(&outcome);
-        let due = now + FIRST_PAUSE.saturating_mul(1 << last.count.min(10)).min(LONGEST_PAUSE);
+        let due = now + BACKOFF.delay(last.count.saturating_add(1));
         *last = Attempts { count: last.count.saturating_add(1), due, is_running: false, outcome: Some(outcome) };
         is_news
     }
@@ -68,6 +67,8 @@ impl FetchQueue {
 impl Placement {
     /// Works off the queue, for as long as the node runs.
     pub(super) async fn fetch_images_in_use(&self) {
+        // A panic has dropped the attempts of the previous run.
+        self.in_use.fetches.lock().0.values_mut().for_each(|attempts| attempts.is_running = false);
         let next = || self.in_use.fetches.lock().take(self.clock.monotonic());
         let mut running = FuturesUnordered::new();
         loop {
@@ -80,7 +81,7 @@ impl Placement {
             tokio::select! {
                 Some(()) = running.next() => {}
                 () = self.in_use.fetch.notified() => {}
-                () = self.clock.sleep(FIRST_PAUSE), if is_waiting => {}
+                () = self.clock.sleep(BACKOFF.first), if is_waiting => {}
             }
         }
     }

@@ -21,6 +21,7 @@ use std::time::Duration;
 use api_types::live::ChangeTopic;
 use base::config::Config;
 use base::cost::Mutex;
+use base::workers::report;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -79,7 +80,7 @@ impl InUse {
 impl Placement {
     pub(crate) fn register_in_use(self: &Arc<Self>, node: &mut Registrations) {
         self.cache.await_images_in_use();
-        node.protocol(sites::HEAD, self, async |this, peer, exchange| this.answer_about_use(peer, exchange).await);
+        self.register_usage(&mut node.protocols);
         node.worker("images in use", self, async |this| this.follow_sets().await);
         node.worker("downloads of images in use", self, async |this| this.fetch_images_in_use().await);
         node.worker("figures of images in use", self, async |this| this.send_figures().await);
@@ -96,9 +97,7 @@ impl Placement {
         let mut model = self.model.changes();
         loop {
             let began = self.clock.monotonic();
-            if let Err(error) = self.review_images_in_use().await {
-                tracing::warn!(%error, "the images in use can't be read, so no cache is evicted");
-            }
+            report("the images in use can't be read, so no cache is evicted", self.review_images_in_use().await);
             self.clock.sleep(PAUSE.max(self.clock.monotonic().saturating_sub(began) * 4).min(REVIEW)).await;
             tokio::select! {
                 Ok(()) = model.changed() => {}

@@ -12,13 +12,14 @@ use model::ModelError;
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 use storage::audit::{AuditEvent, AuditResource};
+use storage::local_table;
 use storage::meta::{MetaError, Operation};
 
 use super::review::ReviewedSet;
 use super::{KeptVersion, Sets};
 use crate::Placement;
 
-const PREFIX: &str = "image-set ";
+local_table!(SETS: StoredSet = "image-set ", JSON, Fail);
 
 /// The most sets of a site, and the most entries in all of them.
 const MAX_SETS: usize = 256;
@@ -150,7 +151,7 @@ impl Placement {
     ) -> Result<ImageSet, ModelError> {
         let mut report = checked(name, report).map_err(ModelError::Invalid)?;
         report.hosts.extend(host.map(str::to_owned));
-        self.loaded_sets().await?;
+        self.load_to_replace(name).await?;
         let _turn = self.in_use.turn.lock().await;
         let (mut sets, robot, now) = (self.in_use.sets(), robot_of(permit), self.clock.now());
         let old = sets.remove(name);
@@ -196,14 +197,24 @@ impl Placement {
         name: &str,
         request: &Arc<str>,
     ) -> Result<(), ModelError> {
-        self.loaded_sets().await?;
+        self.load_to_replace(name).await?;
         let _turn = self.in_use.turn.lock().await;
         let mut sets = self.in_use.sets();
         sets.remove(name).filter(|set| set.stored.is_open_to(permit)).ok_or(ModelError::Absent("set"))?;
-        self.store.meta().put_locals(vec![(format!("{PREFIX}{name}"), None)]).await?;
+        SETS.remove(self.store.meta(), name).await?;
         self.log_set(permit, Operation::Delete, name, request);
         self.publish_sets(sets);
         Ok(())
+    }
+
+    /// An unreadable set stops all eviction, until it is reported again or deleted.
+    async fn load_to_replace(&self, name: &str) -> Result<(), MetaError> {
+        if self.loaded_sets().await.is_err()
+            && matches!(SETS.get(self.store.meta(), name).await, Err(MetaError::Damaged(_)))
+        {
+            SETS.remove(self.store.meta(), name).await?;
+        }
+        self.loaded_sets().await.map(drop)
     }
 
     /// Checks all sets against the disk now.
@@ -237,14 +248,9 @@ impl Placement {
 
     async fn read_sets(&self) -> Result<Sets, MetaError> {
         let mut sets = Sets::new();
-        for (name, value) in self.store.meta().locals(PREFIX.into()).await? {
-            match serde_json::from_slice::<StoredSet>(&value) {
-                Ok(set) => {
-                    let set = Box::pin(self.review(StoredSet { saved: Some(set.reported), ..set })).await;
-                    sets.insert(name, Arc::new(set));
-                }
-                Err(error) => tracing::warn!(%name, %error, "a set of images in use can't be read: report it again"),
-            }
+        for (name, set) in SETS.list(self.store.meta(), "").await? {
+            let set = Box::pin(self.review(StoredSet { saved: Some(set.reported), ..set })).await;
+            sets.insert(name, Arc::new(set));
         }
         Ok(sets)
     }
@@ -275,8 +281,7 @@ impl Placement {
 
     async fn save_set(&self, name: &str, set: &mut StoredSet) -> Result<(), MetaError> {
         if set.saved.is_none() {
-            let row = (format!("{PREFIX}{name}"), serde_json::to_vec(&*set).ok());
-            self.store.meta().put_locals(vec![row]).await?;
+            SETS.put(self.store.meta(), name, set).await?;
             set.saved = Some(set.reported);
         }
         Ok(())

@@ -5,31 +5,41 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use api_types::in_use::{ImageUsage, InUseFigures, SiteInUse};
 use api_types::live::ChangeTopic;
 use api_types::sites::{SiteOverview, SiteState};
 use auth::policy::{AdminPermit, ProjectPermit};
+use base::workers::report;
 use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
-use mesh::link::Exchange;
 use model::ProjectEntry;
-use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::placement::PlacedSite;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
+use protocol::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use site::rpc::{CallError, Callers, FanOut, Message, PeerProtocol, PeerProtocols, Responder, Route};
+use storage::local_table;
 use storage::meta::MetaError;
 
 use crate::Placement;
 
-pub(super) const HEAD: &[u8] = b"in-use/1";
+const IN_USE: PeerProtocol<Request, Frame> = PeerProtocol {
+    head: "in-use/1",
+    callers: Callers::Members,
+    request: Message::json(64 * 1024),
+    reply: Message::json(64 * 1024).streamed(8 << 20),
+    route: Route::Routine,
+    timeout: Duration::from_secs(6),
+};
 
-const PREFIX: &str = "site-in-use ";
-const HAS_SENT: &str = "sent-in-use";
+// A site whose figures are unreadable still has sets, and counts as stale.
+local_table!(FIGURES: SiteInUse = "site-in-use ", JSON, Assume(SiteInUse { figures: InUseFigures::default(), as_of: Timestamp(0) }));
+local_table!(HAS_SENT: bool = "sent-in-use", POSTCARD, Assume(true));
 
 /// Figures are sent at most this often, and repeated at this interval. They are stale after three intervals.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -39,15 +49,10 @@ const REPEAT: Duration = Duration::from_secs(600);
 const REPEAT_METERED: Duration = Duration::from_secs(12 * 3600);
 const RETRY_METERED: Duration = Duration::from_secs(2 * 3600);
 
-/// Sites asked concurrently, the timeout for one, and the time after which no further one is asked.
-const AT_ONCE: usize = 32;
-const ANSWER: Duration = Duration::from_secs(6);
-const ROUND: Duration = Duration::from_secs(15);
+const ROUND: FanOut = FanOut { concurrency: 32, round: Duration::from_secs(15) };
 
-/// The most digests and bytes of a frame, the most bytes of an answer, and the most digests of all answers.
+/// The most digests of a frame, and of all answers.
 const IN_FRAME: usize = 400;
-const MAX_FRAME: usize = 64 * 1024;
-const MAX_ANSWER: u64 = 8 << 20;
 const MAX_DIGESTS: usize = 500_000;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -152,8 +157,7 @@ impl Placement {
     }
 
     async fn received_figures(&self) -> Result<BTreeMap<String, SiteInUse>, MetaError> {
-        let rows = self.store.meta().locals(PREFIX.into()).await?;
-        Ok(rows.into_iter().filter_map(|(node, row)| Some((node, serde_json::from_slice(&row).ok()?))).collect())
+        Ok(FIGURES.list(self.store.meta(), "").await?.into_iter().collect())
     }
 
     /// Keeps the authorities informed, for as long as the node runs. A site that never had sets sends nothing.
@@ -164,9 +168,7 @@ impl Placement {
                 () = self.in_use.send.notified() => {}
                 () = self.clock.sleep(REPEAT) => {}
             }
-            if let Err(error) = Box::pin(self.send_due_figures(&mut sent)).await {
-                tracing::debug!(%error, "the figures of images in use were not sent");
-            }
+            report("the figures of images in use were not sent", Box::pin(self.send_due_figures(&mut sent)).await);
             self.clock.sleep(PAUSE).await;
         }
     }
@@ -178,11 +180,11 @@ impl Placement {
     ) -> Result<(), MetaError> {
         self.loaded_sets().await?;
         let (meta, figures, now) = (self.store.meta(), self.in_use_figures(), self.clock.monotonic());
-        if meta.local(HAS_SENT.into()).await?.is_none() {
+        if HAS_SENT.get(meta, "").await?.is_none() {
             if figures.is_none() {
                 return Ok(());
             }
-            meta.put_locals(vec![(HAS_SENT.into(), Some(vec![1]))]).await?;
+            HAS_SENT.put(meta, "", &true).await?;
         }
         let roster = self.site.records().present();
         let mut due = roster.keys().to_vec();
@@ -199,7 +201,7 @@ impl Placement {
         };
         let answers = Box::pin(self.ask_about_use(due.clone(), &request)).await;
         if figures.is_none() && answers.len() == due.len() {
-            meta.put_locals(vec![(HAS_SENT.into(), None)]).await?;
+            HAS_SENT.remove(meta, "").await?;
         }
         for site in due {
             let pause = if answers.contains_key(&site) { repeat } else { retry };
@@ -214,47 +216,33 @@ impl Placement {
         let reachable: BTreeSet<String> =
             shown.into_iter().filter(|site| !site.here && site.may_answer()).map(|site| site.node).collect();
         sites.retain(|site| reachable.contains(&site.to_string()));
-        let (mut answers, mut running, mut digests) = (BTreeMap::new(), FuturesUnordered::new(), 0);
-        let until = self.clock.monotonic() + ROUND;
-        loop {
-            while running.len() < AT_ONCE
-                && digests < MAX_DIGESTS
-                && self.clock.monotonic() < until
-                && let Some(site) = sites.pop()
-            {
-                running.push(self.ask_one_about_use(site, request));
-            }
-            match running.next().await {
-                Some(Some((site, answer))) => {
-                    digests += answer.digests.len() + answer.reporters.len();
-                    answers.insert(site, answer);
-                }
-                Some(None) => {}
-                None => return answers,
-            }
-        }
+        let total = AtomicUsize::new(0);
+        let responses =
+            ROUND.call_many(&*self.clock, sites, |site| Box::pin(self.ask_one_about_use(site, request, &total))).await;
+        responses.into_iter().filter_map(|(site, response)| Some((site, response.ok()?))).collect()
     }
 
-    async fn ask_one_about_use(&self, site: NodeKey, request: &Request) -> Option<(NodeKey, Answer)> {
-        let exchange = async {
-            let member = self.site.member()?;
-            let (mut send, mut recv) = site::request_link(member, site).await.ok()?.open(HEAD).await.ok()?;
-            recv.allow(MAX_ANSWER);
-            send.send(json!(request).to_string().into()).await.ok()?;
-            send.finish().await.ok()?;
-            let (mut digests, mut reporters) = (BTreeSet::new(), BTreeSet::new());
-            loop {
-                let frame = recv.next_within(MAX_FRAME).await.ok()??;
-                match serde_json::from_slice::<Frame>(&frame).ok()? {
-                    Frame::Digests(more) => digests.extend(more),
-                    Frame::Reporters(more) => reporters.extend(more),
-                    Frame::End(reports) => return Some((site, Answer { digests, reporters, reports })),
+    /// `total` counts the digests of all answers.
+    async fn ask_one_about_use(
+        &self,
+        site: NodeKey,
+        request: &Request,
+        total: &AtomicUsize,
+    ) -> Result<Answer, CallError> {
+        if total.load(Ordering::Relaxed) >= MAX_DIGESTS {
+            return Err(CallError::NotAsked);
+        }
+        let mut call = self.site.call_stream(&IN_USE, site, request).await?;
+        let (mut digests, mut reporters) = (BTreeSet::new(), BTreeSet::new());
+        loop {
+            match call.reply().await? {
+                Frame::Digests(more) => digests.extend(more),
+                Frame::Reporters(more) => reporters.extend(more),
+                Frame::End(reports) => {
+                    total.fetch_add(digests.len() + reporters.len(), Ordering::Relaxed);
+                    return Ok(Answer { digests, reporters, reports });
                 }
             }
-        };
-        tokio::select! {
-            answer = Box::pin(exchange) => answer,
-            () = self.clock.sleep(ANSWER) => None,
         }
     }
 
@@ -289,22 +277,19 @@ impl Placement {
         Ok(Answer { digests, reporters, reports: if sets.is_empty() { Reports::Absent } else { reports } })
     }
 
-    pub(super) async fn answer_about_use(
-        &self,
+    pub(super) fn register_usage(self: &Arc<Self>, protocols: &mut PeerProtocols) {
+        protocols.add_streaming(&IN_USE, self, Self::answer_about_use);
+    }
+
+    async fn answer_about_use(
+        self: Arc<Self>,
         peer: NodeKey,
-        Exchange { mut send, mut recv, .. }: Exchange,
+        request: Request,
+        responder: Responder<Frame>,
     ) -> io::Result<()> {
-        recv.allow(2 * MAX_FRAME as u64);
-        let frame = tokio::select! {
-            frame = recv.next_within(MAX_FRAME) => frame.map_err(io::Error::other)?,
-            () = self.clock.sleep(ANSWER) => None,
-        };
-        let request = frame.and_then(|frame| serde_json::from_slice::<Request>(&frame).ok());
-        let request = request.ok_or(io::ErrorKind::InvalidData)?;
         if let Request::Figures(figures) = &request {
-            let row =
-                figures.and_then(|figures| serde_json::to_vec(&SiteInUse { figures, as_of: self.clock.now() }).ok());
-            let row = (format!("{PREFIX}{peer}"), row);
+            let as_of = self.clock.now();
+            let row = figures.map_or(FIGURES.removal(peer), |figures| FIGURES.row(peer, &SiteInUse { figures, as_of }));
             self.store.meta().put_locals(vec![row]).await.map_err(io::Error::other)?;
             self.audit.announce(ChangeTopic::Mesh);
         }
@@ -316,9 +301,6 @@ impl Placement {
             Vec::from_iter(digests).chunks(IN_FRAME).map(|it| Frame::Digests(it.to_vec())).collect();
         frames.extend(Vec::from_iter(reporters).chunks(IN_FRAME).map(|it| Frame::Reporters(it.to_vec())));
         frames.push(Frame::End(reports));
-        for frame in frames {
-            send.send(json!(frame).to_string().into()).await.map_err(io::Error::other)?;
-        }
-        send.finish().await.map_err(io::Error::other)
+        responder.finish(frames).await
     }
 }

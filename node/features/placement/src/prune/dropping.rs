@@ -117,7 +117,9 @@ impl Placement {
                 break;
             }
             let request = KeepRequest { scope: unwanted.scope, repository: unwanted.repository.clone(), manifests };
-            for (sites, is_given) in sites.into_iter().zip(self.site.ask_to_keep(peer, &request).await) {
+            for (sites, is_given) in
+                sites.into_iter().zip(self.site.ask_to_keep(peer, &request).await.unwrap_or_default())
+            {
                 sites.extend(is_given.then(|| self.site.name_of(&peer)));
             }
         }

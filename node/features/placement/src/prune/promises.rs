@@ -16,13 +16,13 @@ use protocol::identity::NodeKey;
 use site::hand_over::{HandOverFuture, HandOverRequest};
 use site::keep::{CopyKeeper, KeepFuture, KeepRequest, PROMISED_FOR};
 use storage::error::InternalError;
+use storage::local_table;
 use storage::meta::MetaError;
 use tokio::sync::MutexGuard;
 
 use crate::Placement;
 
-/// The prefix of the row names. The peer's key and the digest follow.
-const ROWS: &str = "keep/";
+local_table!(PROMISES: () = "keep/", POSTCARD, Fail);
 
 /// Most blobs that are promised to one peer, and to all.
 const MAX_FOR_PEER: usize = 8192;
@@ -41,7 +41,7 @@ pub(super) struct KeepLedger {
 pub(super) type DroppingBlobs = Arc<BTreeSet<Digest>>;
 
 fn row(peer: &str, blob: &Digest) -> String {
-    format!("{ROWS}{peer}/{blob}")
+    format!("{peer}/{blob}")
 }
 
 impl KeepLedger {
@@ -87,7 +87,7 @@ impl Placement {
         let mut ledger = self.pruning.ledger.lock().await;
         let (meta, now) = (self.store.meta(), self.clock.monotonic());
         if !ledger.is_loaded {
-            for (name, _) in meta.locals(ROWS.into()).await? {
+            for name in PROMISES.keys(meta, "").await? {
                 if let Some((peer, Ok(blob))) = name.split_once('/').map(|(peer, blob)| (peer, blob.parse())) {
                     ledger.add(peer, &[blob], now);
                 }
@@ -97,7 +97,7 @@ impl Placement {
         let ended = ledger.expire(now);
         if !ended.is_empty() {
             self.store.make_room();
-            meta.put_locals(ended.into_iter().map(|name| (name, None)).collect()).await?;
+            meta.put_locals(ended.into_iter().map(|name| PROMISES.removal(name)).collect()).await?;
         }
         Ok(ledger)
     }
@@ -118,7 +118,7 @@ impl Placement {
             let is_given = ledger.admits(&peer, blobs) && self.holds_pinned(&request, manifest, blobs).await?;
             if is_given {
                 ledger.add(&peer, blobs, self.clock.monotonic());
-                rows.extend(blobs.iter().map(|blob| (row(&peer, blob), Some(Vec::new()))));
+                rows.extend(blobs.iter().map(|blob| PROMISES.row(row(&peer, blob), &())));
             }
             given.push(is_given);
         }

@@ -14,11 +14,12 @@ use site::SiteFilter;
 
 use super::Release;
 use super::evidence::{Answer, Evidence};
+use crate::Placement;
+use crate::holders::TIMEOUT;
 use crate::ledger::{MAX_SITES_ASKED, PartId, PartLedger};
 use crate::site_list::natural;
 use crate::sync::collect::SiteVersions;
 use crate::sync::last_known::LastReports;
-use crate::{ANSWER, Placement};
 
 /// Most sites that are asked although they have reported the image as stored.
 const RECHECKED: usize = 64;
@@ -199,7 +200,7 @@ impl<'a> Survey<'a> {
             }
         }
         asked.extend(stored.into_iter().take(RECHECKED));
-        let until = self.placement.clock.monotonic() + 2 * ANSWER;
+        let until = self.placement.clock.monotonic() + 2 * TIMEOUT;
         for batch in asked.chunks(MAX_SITES_ASKED) {
             if self.placement.clock.monotonic() >= until {
                 break;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::replication_status::ReplicationState as State;
+use base::backoff::Backoff;
 use cache::{CacheError, ProxiedRepository};
 use content::{ArtifactError, ImageParts, ManifestError};
 use futures::future::join_all;
@@ -54,7 +55,7 @@ pub(super) struct TagCheck {
 impl TagCheck {
     fn is_due(&self, proxied: &ProxiedRepository, tag: &Tag, now: Duration) -> bool {
         let pause = match proxied.settings.freshness {
-            _ if self.failures > 0 => TICK.saturating_mul(1 << self.failures.min(10)).min(CHECK),
+            _ if self.failures > 0 => Backoff { first: TICK * 2, max: CHECK, factor: 2 }.delay(self.failures),
             _ if proxied.settings.immutable.iter().any(|pattern| matches(pattern, tag.as_str())) => return false,
             Freshness::Ttl(ttl) => ttl,
             Freshness::UpstreamFirst => CHECK,

@@ -9,9 +9,6 @@ use storage::meta::MetaError;
 
 use crate::Placement;
 
-/// Records read at once.
-const PAGE: usize = 256;
-
 /// The most changed manifests tracked individually per repository, and the most records waiting for their value.
 const MAX_TRACKED: usize = 1024;
 
@@ -95,15 +92,8 @@ impl Placement {
                 changes.record(held);
             }
         }
-        loop {
-            let (records, place) = meta.kept(changes.place, PAGE).await?;
-            records.iter().for_each(|held| changes.record(held));
-            changes.place = place;
-            if records.is_empty() {
-                return Ok(());
-            }
-            base::workers::yield_now().await;
-        }
+        changes.place = meta.feed(changes.place).drain(&mut |_, held| changes.record(held)).await?;
+        Ok(())
     }
 
     /// Adds the manifests that the changed ones belong to: their indexes and their subjects, and so on upwards.

@@ -10,6 +10,7 @@ use api_types::sites::SiteOverview;
 use base::workers::slot_pools::without_slot;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
+use storage::local_table;
 
 use super::sites::Asked;
 use crate::Placement;
@@ -29,7 +30,7 @@ const ASK_AGAIN_WATCHED: Duration = Duration::from_secs(5);
 const SAME_VERSION: Duration = Duration::from_secs(3600);
 const OTHER_VERSION: Duration = Duration::from_secs(60);
 
-const VERSIONS_ROW: &str = "placement.versions";
+local_table!(VERSIONS: BTreeMap<String, String> = "placement.versions", JSON, Discard);
 
 /// The version of this site.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -96,8 +97,7 @@ impl Placement {
     }
 
     pub(crate) async fn site_versions(&self) -> SiteVersions {
-        let row = self.store.meta().local(VERSIONS_ROW.to_owned()).await.ok().flatten();
-        SiteVersions(row.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default())
+        SiteVersions(VERSIONS.get(self.store.meta(), "").await.ok().flatten().unwrap_or_default())
     }
 
     /// Stores the versions of all sites. Those without a recent status are asked; `asked` has the times.
@@ -124,7 +124,7 @@ impl Placement {
             versions.extend(version.map(|version| (site.to_string(), version)));
         }
         if versions != before.0 {
-            let row = (VERSIONS_ROW.to_owned(), serde_json::to_vec(&versions).ok());
+            let row = VERSIONS.row("", &versions);
             if let Err(error) = self.store.meta().put_locals(vec![row]).await {
                 return tracing::debug!(%error, "the versions of other sites could not be stored");
             }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::workers::report;
 use content::PlacementView;
 use protocol::identity::NodeKey;
 use protocol::{RepositoryName, Timestamp};
@@ -76,11 +77,13 @@ impl Placement {
             commits.mark_unchanged();
             let ticket = self.sync.asked.load(Ordering::Acquire);
             let is_asked = ticket > *self.sync.answered.borrow();
-            match Box::pin(self.round(&mut follower, is_asked)).await {
-                Ok(true) => drop(self.sync.answered.send_replace(ticket)),
-                Ok(false) => {}
-                Err(error) => {
-                    tracing::warn!(%error, "replication policies could not be evaluated; this is tried again");
+            match report(
+                "replication policies could not be evaluated; this is tried again",
+                Box::pin(self.round(&mut follower, is_asked)).await,
+            ) {
+                Some(true) => drop(self.sync.answered.send_replace(ticket)),
+                Some(false) => {}
+                None => {
                     self.clock.sleep(MISSING_PASS).await;
                 }
             }

@@ -17,6 +17,7 @@ use protocol::record::governed::PlacementPolicy;
 use protocol::roster::Roster as _;
 use protocol::{Digest, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
+use storage::local_table;
 
 use super::PolicyKey;
 use super::sites::Report;
@@ -233,17 +234,14 @@ fn scope_of(view: &PlacementView, project: ScopeId, rule: &PlacementRule) -> Opt
     view.rules().in_scope(Some(project)).any(|own| std::ptr::eq(own, rule)).then_some(project)
 }
 
-fn row_name(site: &NodeKey) -> String {
-    format!("placement.reported.{site}")
-}
+local_table!(REPORTS: Vec<(PolicyKey, LastReport)> = "placement.reported.", JSON, Discard);
 
 impl Placement {
     /// A row that can't be read counts as no report.
     pub(crate) async fn last_reports(&self, sites: Vec<NodeKey>) -> LastReports {
         let mut reports = LastReports::default();
         for site in sites {
-            let row = self.store.meta().local(row_name(&site)).await.ok().flatten();
-            let row = row.and_then(|row| serde_json::from_slice::<Vec<(PolicyKey, LastReport)>>(&row).ok());
+            let row = REPORTS.get(self.store.meta(), &site.to_string()).await.ok().flatten();
             reports.sites.extend(row.map(|row| (site, row.into_iter().collect())));
             tokio::task::coop::consume_budget().await;
         }
@@ -278,8 +276,9 @@ impl Placement {
         let alive: BTreeSet<PolicyKey> = view.rules().all().map(|(scope, rule)| (scope, rule.policy().id)).collect();
         let mut rows = Vec::new();
         for (site, all) in reports.sites.iter().filter(|(site, _)| reports.changed.contains(*site)) {
-            let kept: Vec<_> = all.iter().filter(|(key, _)| alive.contains(*key)).collect();
-            rows.push((row_name(site), serde_json::to_vec(&kept).ok()));
+            let kept: Vec<_> =
+                all.iter().filter(|(key, _)| alive.contains(*key)).map(|(key, it)| (*key, it.clone())).collect();
+            rows.push(REPORTS.row(site, &kept));
         }
         if let Err(error) = self.store.meta().put_locals(rows).await {
             tracing::debug!(%error, "the reports of other sites could not be stored");

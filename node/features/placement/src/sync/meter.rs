@@ -14,6 +14,7 @@ use protocol::record::governed::PlacementPolicy;
 use serde::{Deserialize, Serialize};
 use site::Site;
 use storage::Store;
+use storage::local_table;
 use storage::meta::MetaError;
 
 use super::PolicyKey;
@@ -98,8 +99,10 @@ pub(super) struct PolicyMeter {
     site: Option<Arc<Site>>,
 }
 
+local_table!(USED: Ledger = "placement.used.", JSON, Fail);
+
 fn stored_name((scope, id): PolicyKey) -> String {
-    format!("placement.used.{}.{id}", scope.map_or_else(|| "mesh".to_owned(), |scope| scope.to_string()))
+    format!("{}.{id}", scope.map_or_else(|| "mesh".to_owned(), |scope| scope.to_string()))
 }
 
 impl Readings {
@@ -152,8 +155,17 @@ impl PolicyMeter {
         policy: &PlacementPolicy,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, MetaError> {
-        let stored = store.meta().local(stored_name(key)).await?;
-        Ok(Self::new(key, policy, stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()), clock))
+        let stored = match USED.get(store.meta(), &stored_name(key)).await {
+            // The budget counts as spent until the month ends, or until it is raised.
+            Err(MetaError::Damaged(_)) => {
+                let month = Windows::parse(policy).map_or(0, |windows| windows.month(clock.now()));
+                let spent = Ledger { created: policy.created, month, bytes: policy.monthly_bytes, ..Ledger::default() };
+                USED.put(store.meta(), stored_name(key), &spent).await?;
+                Some(spent)
+            }
+            stored => stored?,
+        };
+        Ok(Self::new(key, policy, stored, clock))
     }
 
     pub(super) fn policy(&self) -> Arc<PlacementPolicy> {
@@ -260,8 +272,7 @@ impl PolicyMeter {
             readings.stored = readings.stored.min(bytes);
             Ledger { bytes, ..readings.ledger }
         };
-        let row = serde_json::to_vec(&ledger).map_err(|error| MetaError::Engine(error.to_string()))?;
-        store.meta().put_locals(vec![(self.name.clone(), Some(row))]).await?;
+        USED.put(store.meta(), &self.name, &ledger).await?;
         let mut readings = self.readings.lock();
         if readings.ledger.month == ledger.month {
             readings.stored = ledger.bytes;

@@ -32,6 +32,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base::cost::Mutex;
+use base::workers::report;
 use protocol::record::ScopeId;
 use protocol::{Digest, RepositoryName};
 use storage::error::InternalError;
@@ -112,9 +113,7 @@ impl Placement {
 
     /// Stores the pull counts. Call it periodically, and before the store closes.
     pub async fn save_pull_counts(&self) {
-        if let Err(error) = self.record_pulls().await {
-            tracing::warn!(%error, "pull counts could not be stored yet");
-        }
+        report("pull counts could not be stored yet", self.record_pulls().await);
     }
 
     /// Stores the pull counts, and schedules a new comparison of the pulled repositories. On return this holds for all

@@ -10,9 +10,7 @@ use std::time::Duration;
 
 use api_types::replication_status::{PolicyAtSite, PolicyStatus, ReplicationState as State, ReplicationStatus};
 use auth::policy::AdminPermit;
-use base::cost::Mutex;
 use base::workers::slots::WorkSlot;
-use mesh::link::{Exchange, StreamError};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::placement::{PlacedSite, PlacementRule};
@@ -20,10 +18,9 @@ use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use site::services::PLACEMENT_HEAD;
+use site::rpc::{CallError, Callers, FanOut, Message, PeerProtocol, PeerProtocols, Responder, Route};
 use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::Operation;
-use tokio::sync::mpsc;
 
 use super::collect::VERSION;
 use super::last_known::{LastReport, StoredImages};
@@ -32,19 +29,19 @@ use super::work_queue::{PolicyWork, WorkQueue};
 use super::{NO_POLICY, PolicyKey};
 use crate::Placement;
 
-/// Sites polled concurrently.
-const AT_ONCE: usize = 32;
+const PLACEMENT: PeerProtocol<Question, Report> = PeerProtocol {
+    head: "placement/1",
+    callers: Callers::Members,
+    request: Message::json(240 * 1024).checked(Question::is_bounded),
+    reply: Message::json(16 * 1024).streamed(17 << 20),
+    route: Route::Routine,
+    timeout: Duration::from_secs(6),
+};
 
-/// The timeout for one site, including the time to reach it.
-const ANSWER: Duration = Duration::from_secs(6);
+const ROUND: FanOut = FanOut { concurrency: 32, round: Duration::from_secs(10) };
 
-/// After this time no further site is polled.
-const ROUND: Duration = Duration::from_secs(10);
-
-/// The most policies in one request, and the most bytes of a request and of one policy's report.
+/// The most policies in one request.
 const MAX_POLICIES: usize = 1024;
-const MAX_QUESTION: usize = 240 * 1024;
-const MAX_REPORT: usize = 16 * 1024;
 
 /// The number and interval of checks for a policy that a site should start but has not received yet.
 const LOOKS: usize = 15;
@@ -70,6 +67,13 @@ struct Question {
     policies: Vec<(PolicyKey, Timestamp)>,
     /// If set, starts the policies for the images pushed up to this time.
     start: Option<Timestamp>,
+}
+
+impl Question {
+    fn is_bounded(&self) -> bool {
+        let keys: BTreeSet<_> = self.policies.iter().map(|(key, _)| key).collect();
+        keys.len() == self.policies.len() && keys.len() <= MAX_POLICIES
+    }
 }
 
 /// One frame of a response. There is one per requested policy, in the same order.
@@ -295,46 +299,32 @@ impl Placement {
         questions: VecDeque<(NodeKey, Question)>,
         turn: Option<WorkSlot>,
     ) -> Vec<(NodeKey, Answer)> {
-        let (tell, mut told) = mpsc::channel(AT_ONCE);
-        let (tasks, until) = (questions.len().min(AT_ONCE), self.clock.monotonic() + ROUND);
-        let shared = Arc::new((Mutex::new(questions), turn));
-        for _ in 0..tasks {
-            let (this, shared, tell) = (self.clone(), Arc::clone(&shared), tell.clone());
-            self.scope.spawn("status of replication", async move {
-                let next = || shared.0.lock().pop_front().filter(|_| this.clock.monotonic() < until);
-                while let Some((site, question)) = next() {
-                    let answer = tokio::select! {
-                        answer = Box::pin(this.ask_site(site, &question)) => answer,
-                        () = this.clock.sleep(ANSWER) => Err(State::Silent),
-                    };
-                    if tell.send((site, answer)).await.is_err() {
-                        return;
-                    }
-                }
-            });
-        }
-        drop(tell);
-        let mut answers = Vec::new();
-        while let Some(answer) = told.recv().await {
-            answers.push(answer);
-        }
-        answers
+        let this = self.clone();
+        let round = self.scope.run("status of replication", async move {
+            let (_turn, sites) = (turn, questions.iter().map(|(site, _)| *site).collect());
+            let mut questions = BTreeMap::from_iter(questions);
+            ROUND
+                .call_many(&*this.clock, sites, |site| {
+                    Box::pin(this.ask_site(site, questions.remove(&site).unwrap_or_default()))
+                })
+                .await
+        });
+        let answer = |(site, response)| match response {
+            Ok(reports) => Some((site, Ok(reports))),
+            Err(CallError::NotAsked) if self.site.member().is_some() => None,
+            Err(CallError::Dropped) => Some((site, Err(State::OldVersion))),
+            Err(_) => Some((site, Err(State::Silent))),
+        };
+        round.await.unwrap_or_default().into_iter().filter_map(answer).collect()
     }
 
-    async fn ask_site(&self, site: NodeKey, question: &Question) -> Answer {
-        // A site drops a stream whose header it does not know.
-        let broken = |error| if error == StreamError::Reset { State::OldVersion } else { State::Silent };
-        let (member, mut reports) = (self.site.member().ok_or(State::Silent)?, BTreeMap::new());
+    async fn ask_site(&self, site: NodeKey, question: Question) -> Result<BTreeMap<PolicyKey, Report>, CallError> {
+        let mut reports = BTreeMap::new();
         for policies in question.policies.chunks(MAX_POLICIES) {
-            let link = site::request_link(member, site).await.map_err(|_| State::Silent)?;
-            let (mut send, mut recv) = link.open(PLACEMENT_HEAD).await.map_err(|_| State::Silent)?;
-            recv.allow((policies.len() * (MAX_REPORT + 16)) as u64);
-            let text = json!(Question { policies: policies.to_vec(), start: question.start }).to_string();
-            send.send(text.into()).await.map_err(broken)?;
-            send.finish().await.map_err(broken)?;
+            let request = Question { policies: policies.to_vec(), start: question.start };
+            let mut call = self.site.call_stream(&PLACEMENT, site, &request).await?;
             for (key, _) in policies {
-                let frame = recv.next_within(MAX_REPORT).await.map_err(broken)?.ok_or(State::OldVersion)?;
-                let mut report: Report = serde_json::from_slice(&frame).map_err(|_| State::Silent)?;
+                let mut report = call.reply().await?;
                 report.figures.lagging.truncate(MAX_LAGGING);
                 report.figures.held = report.figures.held.min(report.figures.wanted);
                 reports.insert(*key, report);
@@ -380,22 +370,16 @@ impl Placement {
         question.policies.iter().map(report).collect()
     }
 
-    pub(crate) async fn answer_site(
-        &self,
+    pub(crate) fn register_reports(self: &Arc<Self>, protocols: &mut PeerProtocols) {
+        protocols.add_streaming(&PLACEMENT, self, Self::answer_site);
+    }
+
+    async fn answer_site(
+        self: Arc<Self>,
         peer: NodeKey,
-        Exchange { mut send, mut recv, .. }: Exchange,
+        question: Question,
+        responder: Responder<Report>,
     ) -> io::Result<()> {
-        recv.allow(2 * MAX_QUESTION as u64);
-        let frame = tokio::select! {
-            frame = recv.next_within(MAX_QUESTION) => frame.map_err(io::Error::other)?,
-            () = self.clock.sleep(ANSWER) => None,
-        };
-        let question = frame.and_then(|frame| serde_json::from_slice::<Question>(&frame).ok());
-        let is_sound = |it: &Question| {
-            let keys: BTreeSet<_> = it.policies.iter().map(|(key, _)| key).collect();
-            keys.len() == it.policies.len() && keys.len() <= MAX_POLICIES
-        };
-        let question = question.filter(is_sound).ok_or(io::ErrorKind::InvalidData)?;
         let roster = self.site.records().present();
         let is_shown = |scope: &ScopeId| roster.may_hold(&peer, scope);
         if roster.administers(&peer) {
@@ -404,9 +388,6 @@ impl Placement {
         }
         let is_caught_up = self.catch_up().await;
         let reports = self.reports(&question, is_caught_up, &is_shown);
-        for report in reports {
-            send.send(json!(report).to_string().into()).await.map_err(io::Error::other)?;
-        }
-        send.finish().await.map_err(io::Error::other)
+        responder.finish(reports).await
     }
 }

@@ -6,10 +6,11 @@ use protocol::Timestamp;
 use protocol::record::governed::PlacementPolicy;
 use serde::{Deserialize, Serialize};
 use storage::error::InternalError;
+use storage::local_table;
 
 use crate::Placement;
 
-const ROW: &str = "preheat.starts";
+local_table!(STARTS: Vec<PreheatStart> = "preheat.starts", JSON, Discard);
 
 /// The most starts that are kept, of all policies together.
 const KEPT: usize = 500;
@@ -27,8 +28,7 @@ pub struct PreheatStart {
 
 impl Placement {
     async fn stored_starts(&self) -> Result<Vec<PreheatStart>, InternalError> {
-        let stored = self.store.meta().local(ROW.to_owned()).await?;
-        Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())
+        Ok(STARTS.get(self.store.meta(), "").await?.unwrap_or_default())
     }
 
     /// The starts of a policy, the newest first.
@@ -52,7 +52,7 @@ impl Placement {
         let id = all.first().map_or(0, |last| last.id).max(policy.id).saturating_add(1);
         all.insert(0, PreheatStart { id, at: self.clock.now(), policy: (policy.id, policy.created) });
         all.truncate(KEPT);
-        self.store.meta().put_locals(vec![(ROW.to_owned(), serde_json::to_vec(&all).ok())]).await?;
+        STARTS.put(self.store.meta(), "", &all).await?;
         Ok(id)
     }
 }

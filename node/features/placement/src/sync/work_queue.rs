@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::replication_status::ReplicationState as State;
+use base::backoff::Backoff;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::record::governed::{PlacementMode, PlacementPolicy};
@@ -26,9 +27,7 @@ const MAX_IN_FLIGHT: u64 = 16 << 20;
 /// Most images at once, for all policies.
 const MAX_RUNNING: usize = 48;
 
-/// The pause after an image's first failure. It doubles with each further one.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(120);
+const BACKOFF: Backoff = Backoff::seconds(1, 120);
 
 /// The interval between checks of a full disk.
 const DISK_PAUSE: Duration = Duration::from_secs(10);
@@ -360,11 +359,11 @@ impl WorkQueue {
             }
             // A later comparison may have seen a signature that this attempt did not.
             Outcome::Whole => (None, Duration::ZERO),
-            Outcome::Paused => (None, FIRST_PAUSE),
+            Outcome::Paused => (None, BACKOFF.first),
             Outcome::DiskFull => (Some(State::DiskFull), DISK_PAUSE),
             Outcome::Failed(state, error) => {
                 (attempts.failures, attempts.error) = (attempts.failures.saturating_add(1), Some((at, error)));
-                (Some(state), FIRST_PAUSE.saturating_mul(1 << (attempts.failures - 1).min(10)).min(LONGEST_PAUSE))
+                (Some(state), BACKOFF.delay(attempts.failures))
             }
         };
         attempts.next = now + pause;
@@ -416,16 +415,16 @@ mod tests {
         assert_eq!(claims.iter().map(|claim| claim.tag.clone().unwrap()).collect::<Vec<_>>(), ["5", "4", "3"]);
         work_queue.settle(&HIGH, &claims[0], Outcome::Failed(State::NoSource, "away".into()), now, Timestamp(0));
         assert!(!work_queue.is_outranked(&work_queue.policies[&LOW]));
-        assert_eq!(work_queue.claim(&HIGH, true, LONGEST_PAUSE).unwrap().tag.unwrap(), "1");
+        assert_eq!(work_queue.claim(&HIGH, true, BACKOFF.max).unwrap().tag.unwrap(), "1");
         work_queue.settle(&HIGH, &claims[1], Outcome::Whole, now, Timestamp(0));
         assert!(work_queue.claim(&HIGH, true, now).is_none(), "the pause after a failure");
-        assert!(work_queue.claim(&HIGH, true, FIRST_PAUSE).unwrap().is_retry);
+        assert!(work_queue.claim(&HIGH, true, BACKOFF.first).unwrap().is_retry);
     }
 
     #[test]
     fn the_index_follows_every_sequence_of_changes() {
         fn attempt(work_queue: &mut WorkQueue, outcome: Outcome) {
-            if let Some(claim) = work_queue.claim(&HIGH, true, FIRST_PAUSE) {
+            if let Some(claim) = work_queue.claim(&HIGH, true, BACKOFF.first) {
                 work_queue.settle(&HIGH, &claim, outcome, Duration::ZERO, Timestamp(0));
             }
         }
@@ -450,7 +449,7 @@ mod tests {
                 let missing = || work.shares.values().flat_map(|share| share.missing.values());
                 assert_eq!(work.index, work.shares.iter().flat_map(|(name, share)| share.queue_keys(name)).collect());
                 assert_eq!(work.left(), missing().count());
-                for now in [Duration::ZERO, FIRST_PAUSE, DISK_PAUSE] {
+                for now in [Duration::ZERO, BACKOFF.first, DISK_PAUSE] {
                     let ready = missing().filter(|image| image.attempts.next <= now);
                     assert_eq!(work.ready(0, true, now).count(), ready.count(), "{sequence:o}");
                 }

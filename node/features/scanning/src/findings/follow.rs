@@ -107,15 +107,13 @@ impl Scanning {
         if follower.place == 0 {
             follower.start(meta).await?;
         }
-        loop {
-            let (held, place) = meta.kept(follower.place, PAGE).await?;
-            held.iter().for_each(|held| follower.record(&held.record));
-            follower.place = place;
-            if held.is_empty() {
-                break;
-            }
-            yield_now().await;
-        }
+        // Saved with each record, because a client that hangs up ends this.
+        let feed = meta.feed(follower.place);
+        feed.drain(&mut |cursor, held| {
+            follower.record(&held.record);
+            follower.place = cursor;
+        })
+        .await?;
         let trust = meta.trust();
         if !follower.trust.as_ref().is_some_and(|known| Arc::ptr_eq(known, &trust)) {
             follower.doubt_all();

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http::header::{CACHE_CONTROL, HOST, PROXY_AUTHORIZATION};
 use http::{HeaderValue, Request, StatusCode, Uri};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio_rustls::TlsConnector;
@@ -156,8 +156,7 @@ impl ProxyServer {
     async fn handshake(&self, socket: impl Duplex + 'static) -> io::Result<Box<dyn Duplex>> {
         static CONFIG: OnceLock<Result<Arc<ClientConfig>, rustls::Error>> = OnceLock::new();
         let config = CONFIG.get_or_init(|| {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            let roots = crate::os::trusted_certificates::system_roots();
             let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
             Ok(Arc::new(
                 builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth(),

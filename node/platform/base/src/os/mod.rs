@@ -11,6 +11,7 @@ mod disk;
 mod entropy;
 #[cfg(any(test, feature = "testing"))]
 pub mod faulty;
+pub mod http_pool;
 mod machine;
 mod memory;
 mod network;

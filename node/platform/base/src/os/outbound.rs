@@ -1,40 +1,44 @@
-//! The I/O trait for outbound HTTP.
-//!
-//! Each request uses its own connection, because the callers (the command line, occasionally) need no pool. The connect
-//! time, the total time and the response size are all bounded. The only state is the trusted roots.
+//! The HTTP client for servers that the operator chose: over TCP, TLS, a proxy or a local socket, with pooled
+//! connections. The connect time, the total time and the response size are all bounded.
 
-use std::convert::Infallible;
 use std::fmt::Debug;
 use std::future::Future;
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::HOST;
 use http::{HeaderValue, Request, Response};
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
-use hyper::body::{Body, Frame};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper::body::Incoming;
 use metering::{CountedStream, Meter};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
-use super::trusted_certificates::believing;
+use super::http_pool::{HttpPool, PoolSettings, RequestBody, streamed_body, whole_body};
+use super::trusted_certificates::{believing, system_roots};
 use super::{Network, RealNetwork, connect_to_host};
+use crate::cost::Mutex;
 use crate::egress::{Duplex, EgressTarget, OutboundProxy, ProxyServer};
+use crate::workers::{TaskScope, yield_now};
 
 /// The wait for the addresses that decide between the proxy and a direct connection.
 const LOOKUP: Duration = Duration::from_secs(5);
+
+/// The longest pause after which a connection is reused.
+const IDLE: Duration = Duration::from_secs(15);
+
+/// The time after which a destination gets a new pool, and so a new choice between proxy and direct connections.
+const POOL_LIFETIME: Duration = Duration::from_secs(300);
 
 /// The destination of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +102,12 @@ pub enum OutboundError {
     Broken(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
+impl OutboundError {
+    pub(super) fn broken(error: impl std::error::Error + Send + Sync + 'static) -> Self {
+        Self::Broken(Box::new(error))
+    }
+}
+
 /// A pending response.
 pub type Answered<'a> = Pin<Box<dyn Future<Output = Result<Response<Bytes>, OutboundError>> + Send + 'a>>;
 
@@ -122,26 +132,16 @@ pub trait OutboundHttp: Debug + Send + Sync + 'static {
         bounds: OutboundLimits,
     ) -> Answered<'a> {
         Box::pin(async move {
-            let (head, body) = request.into_parts();
-            let body = ChannelBody(body).collect().await.unwrap_or_default().to_bytes();
-            let mut answer = self.request(to, Request::from_parts(head, body), bounds).await?;
+            let ((head, mut chunks), mut body) = (request.into_parts(), Vec::new());
+            while let Some(chunk) = chunks.recv().await {
+                body.extend(chunk);
+            }
+            let mut answer = self.request(to, Request::from_parts(head, body.into()), bounds).await?;
             if let Some(pieces) = pieces.filter(|_| answer.status().is_success()) {
                 drop(pieces.send(std::mem::take(answer.body_mut())).await);
             }
             Ok(answer)
         })
-    }
-}
-
-/// The body of a request, piece by piece.
-struct ChannelBody(mpsc::Receiver<Bytes>);
-
-impl Body for ChannelBody {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        self.0.poll_recv(cx).map(|piece| piece.map(|bytes| Ok(Frame::data(bytes))))
     }
 }
 
@@ -162,13 +162,24 @@ pub struct HttpClient {
     private_is_direct: bool,
     /// Built on first use.
     tls: OnceLock<Arc<ClientConfig>>,
+    pools: Mutex<Vec<Arc<DestinationPool>>>,
+}
+
+#[derive(Debug)]
+struct DestinationPool {
+    /// The destination, and the connect timeout.
+    key: (Destination, Duration),
+    /// The proxy that forwards plain HTTP.
+    forwarder: Option<ProxyServer>,
+    connections: HttpPool,
+    created: Instant,
 }
 
 impl HttpClient {
     /// Creates a client that trusts `trust`.
     #[must_use]
     pub const fn new(trust: TrustedRoots) -> Self {
-        Self { trust, proxy: None, private_is_direct: false, tls: OnceLock::new() }
+        Self { trust, proxy: None, private_is_direct: false, tls: OnceLock::new(), pools: Mutex::new(Vec::new()) }
     }
 
     /// Sends requests through the proxy, apart from its exceptions.
@@ -202,11 +213,10 @@ impl HttpClient {
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|error| invalid(error.to_string()))?;
-        let mut roots = RootCertStore::empty();
         let nobody = || invalid("there are no trusted CA certificates".into());
         let builder = match &self.trust {
             TrustedRoots::System => {
-                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+                let roots = system_roots();
                 if roots.is_empty() {
                     return Err(nobody());
                 }
@@ -218,7 +228,7 @@ impl HttpClient {
                 if given.is_empty() {
                     return Err(nobody());
                 }
-                let believed = believing(roots, given, provider).map_err(invalid)?;
+                let believed = believing(RootCertStore::empty(), given, provider).map_err(invalid)?;
                 builder.dangerous().with_custom_certificate_verifier(believed)
             }
         };
@@ -226,87 +236,77 @@ impl HttpClient {
         Ok(TlsConnector::from(Arc::clone(self.tls.get_or_init(|| Arc::new(config)))))
     }
 
-    async fn connect(&self, to: &Destination, proxy: Option<&ProxyServer>) -> Result<Box<dyn Duplex>, OutboundError> {
-        match to {
-            Destination::Socket(path) => {
-                let path = super::SocketPath::of(path).map_err(OutboundError::Connect)?;
-                let stream = UnixStream::connect(path.path()).await.map_err(OutboundError::Connect)?;
-                Ok(Box::new(stream))
-            }
-            Destination::Plain { host, port } => {
-                reach(EgressTarget { secure: false, host, port: *port }, proxy).await.map_err(OutboundError::Connect)
-            }
-            Destination::Tls { host, port } => {
-                let name = ServerName::try_from(host.clone())
-                    .map_err(|error| OutboundError::Tls(io::Error::new(io::ErrorKind::InvalidInput, error)))?;
-                let tls = self.tls()?;
-                let stream = reach(EgressTarget { secure: true, host, port: *port }, proxy).await;
-                let secured = tls.connect(name, stream.map_err(OutboundError::Connect)?).await;
-                Ok(Box::new(secured.map_err(OutboundError::Tls)?))
-            }
+    async fn pool(&self, to: &Destination, timeout: Duration) -> Result<Arc<DestinationPool>, OutboundError> {
+        let key = (to.clone(), timeout);
+        self.pools.lock().retain(|pool| pool.created.elapsed() < POOL_LIFETIME);
+        if let Some(pool) = self.pools.lock().iter().find(|pool| pool.key == key) {
+            return Ok(Arc::clone(pool));
         }
+        let tls = matches!(to, Destination::Tls { .. }).then(|| self.tls()).transpose()?;
+        let proxy = self.proxy_for(to).await.cloned();
+        let (forwarder, to, scope) = (proxy.clone().filter(|_| tls.is_none()), to.clone(), TaskScope::new());
+        let connections = HttpPool::new(PoolSettings {
+            dial: Arc::new(move || Box::pin(dial(to.clone(), proxy.clone(), tls.clone(), timeout))),
+            spawn: Arc::new(move |task| scope.spawn_untraced("HTTP connection", task)),
+            idle: IDLE,
+            is_proxy: forwarder.is_some(),
+        });
+        let pool = Arc::new(DestinationPool { key, forwarder, connections, created: Instant::now() });
+        self.pools.lock().push(Arc::clone(&pool));
+        Ok(pool)
     }
 
-    /// Opens a connection. If it ends at a proxy, that is returned too, and requests need [`ProxyServer::forward`].
-    ///
-    /// # Errors
-    /// [`OutboundError`].
-    pub async fn dial(
+    /// Sends a request whose URI is a path, and waits for the head of the response. Only connecting has a timeout.
+    pub async fn send(
         &self,
         to: &Destination,
-        timeout: Duration,
-    ) -> Result<(Box<dyn Duplex>, Option<&ProxyServer>), OutboundError> {
-        let proxy = self.proxy_for(to).await;
-        let late = |_| proxy.map_or(OutboundError::Late(timeout), |proxy| OutboundError::Connect(proxy.late()));
-        let stream = tokio::time::timeout(timeout, self.connect(to, proxy)).await.map_err(late)??;
-        Ok((stream, proxy.filter(|_| matches!(to, Destination::Plain { .. }))))
+        mut request: Request<RequestBody>,
+        connect: Duration,
+    ) -> Result<Response<Incoming>, OutboundError> {
+        let pool = self.pool(to, connect).await?;
+        request.headers_mut().entry(HOST).or_insert_with(|| host_header(to));
+        pool.forwarder.iter().for_each(|proxy| proxy.forward(&mut request));
+        let response = pool.connections.send(request).await;
+        if self.proxy.is_some() && !response.as_ref().is_ok_and(|response| !response.status().is_server_error()) {
+            // The choice of the proxy may rest on a lookup that failed.
+            self.pools.lock().retain(|other| other.key != pool.key);
+        }
+        if let (Some(proxy), Ok(response)) = (&pool.forwarder, &response) {
+            proxy.check_login(response.status()).map_err(OutboundError::Connect)?;
+        }
+        response
     }
 
-    async fn exchange(
-        &self,
-        to: &Destination,
-        mut request: Request<impl Body<Data = Bytes, Error = Infallible> + 'static>,
+    fn exchange<'a>(
+        &'a self,
+        to: &'a Destination,
+        request: Request<RequestBody>,
         pieces: Option<mpsc::Sender<Bytes>>,
         bounds: OutboundLimits,
-    ) -> Result<Response<Bytes>, OutboundError> {
-        let (stream, forwarder) = self.dial(to, bounds.connect).await?;
-        if !request.headers().contains_key(HOST) {
-            request.headers_mut().insert(HOST, host_header(to));
-        }
-        if let Some(proxy) = forwarder {
-            proxy.forward(&mut request);
-        }
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
-        let mut connection = pin!(connection);
-        let mut answer = pin!(async {
-            let response = sender.send_request(request).await.map_err(broken)?;
-            if let Some(proxy) = forwarder {
-                proxy.check_login(response.status()).map_err(OutboundError::Connect)?;
+    ) -> Answered<'a> {
+        let exchange = Box::pin(async move {
+            // A command's runtime rests between requests, so idle connections have not yet noticed a close.
+            yield_now().await;
+            let response = self.send(to, request, bounds.connect).await?;
+            let Some(pieces) = pieces.filter(|_| response.status().is_success()) else {
+                return whole(response, bounds.body).await;
+            };
+            let (head, mut body) = response.into_parts();
+            while let Some(frame) = body.frame().await {
+                let piece = frame.map_err(OutboundError::broken)?.into_data().unwrap_or_default();
+                pieces.send(piece).await.map_err(OutboundError::broken)?;
             }
-            if let Some(pieces) = pieces.filter(|_| response.status().is_success()) {
-                let (head, mut body) = response.into_parts();
-                while let Some(frame) = body.frame().await {
-                    let piece = frame.map_err(broken)?.into_data().unwrap_or_default();
-                    pieces.send(piece).await.map_err(|closed| OutboundError::Broken(Box::new(closed)))?;
-                }
-                return Ok(Response::from_parts(head, Bytes::new()));
-            }
-            whole(response, bounds.body).await
+            Ok(Response::from_parts(head, Bytes::new()))
         });
-        // The connection has no task of its own: it is driven while the response is awaited, and ends with it.
-        tokio::select! {
-            answer = &mut answer => answer,
-            _ = &mut connection => answer.await,
-        }
+        Box::pin(async move {
+            tokio::time::timeout(bounds.total, exchange).await.unwrap_or(Err(OutboundError::Late(bounds.total)))
+        })
     }
 }
 
 impl OutboundHttp for HttpClient {
     fn request<'a>(&'a self, to: &'a Destination, request: Request<Bytes>, bounds: OutboundLimits) -> Answered<'a> {
-        Box::pin(async move {
-            let exchange = Box::pin(self.exchange(to, request.map(Full::new), None, bounds));
-            tokio::time::timeout(bounds.total, exchange).await.unwrap_or(Err(OutboundError::Late(bounds.total)))
-        })
+        self.exchange(to, request.map(whole_body), None, bounds)
     }
 
     fn stream<'a>(
@@ -316,11 +316,44 @@ impl OutboundHttp for HttpClient {
         pieces: Option<mpsc::Sender<Bytes>>,
         bounds: OutboundLimits,
     ) -> Answered<'a> {
+        let ((head, mut source), (chunks, body)) = (request.into_parts(), streamed_body());
+        let mut exchange = self.exchange(to, Request::from_parts(head, body), pieces, bounds);
+        // The source ends with this future, whatever becomes of the connection.
+        let pump = async move { while chunks.send(source.recv().await).await.is_ok() {} };
         Box::pin(async move {
-            let exchange = Box::pin(self.exchange(to, request.map(ChannelBody), pieces, bounds));
-            tokio::time::timeout(bounds.total, exchange).await.unwrap_or(Err(OutboundError::Late(bounds.total)))
+            tokio::select! {
+                response = &mut exchange => response,
+                () = pump => exchange.await,
+            }
         })
     }
+}
+
+async fn dial(
+    to: Destination,
+    proxy: Option<ProxyServer>,
+    tls: Option<TlsConnector>,
+    timeout: Duration,
+) -> Result<Box<dyn Duplex>, OutboundError> {
+    let connect = Box::pin(async {
+        let target = match &to {
+            Destination::Socket(path) => {
+                let path = super::SocketPath::of(path).map_err(OutboundError::Connect)?;
+                let stream = UnixStream::connect(path.path()).await.map_err(OutboundError::Connect)?;
+                return Ok(Box::new(stream) as Box<dyn Duplex>);
+            }
+            Destination::Plain { host, port } | Destination::Tls { host, port } => {
+                EgressTarget { secure: tls.is_some(), host, port: *port }
+            }
+        };
+        let stream = reach(target, proxy.as_ref()).await.map_err(OutboundError::Connect)?;
+        let Some(tls) = tls else { return Ok(stream) };
+        let name = ServerName::try_from(target.host.to_owned())
+            .map_err(|error| OutboundError::Tls(io::Error::other(error)))?;
+        Ok(Box::new(tls.connect(name, stream).await.map_err(OutboundError::Tls)?))
+    });
+    let late = |_| proxy.as_ref().map_or(OutboundError::Late(timeout), |proxy| OutboundError::Connect(proxy.late()));
+    tokio::time::timeout(timeout, connect).await.map_err(late)?
 }
 
 async fn reach(to: EgressTarget<'_>, proxy: Option<&ProxyServer>) -> io::Result<Box<dyn Duplex>> {
@@ -334,16 +367,12 @@ async fn connect_tcp(to: EgressTarget<'_>, meter: fn(IpAddr) -> Meter) -> io::Re
     Ok(CountedStream::new(stream, meter))
 }
 
-async fn whole(response: Response<hyper::body::Incoming>, limit: usize) -> Result<Response<Bytes>, OutboundError> {
+async fn whole(response: Response<Incoming>, limit: usize) -> Result<Response<Bytes>, OutboundError> {
     let (head, body) = response.into_parts();
     let body = Limited::new(body, limit).collect().await.map_err(|error| {
         if error.is::<LengthLimitError>() { OutboundError::TooLarge(limit) } else { OutboundError::Broken(error) }
     })?;
     Ok(Response::from_parts(head, body.to_bytes()))
-}
-
-fn broken(error: hyper::Error) -> OutboundError {
-    OutboundError::Broken(Box::new(error))
 }
 
 fn host_header(to: &Destination) -> HeaderValue {
@@ -405,6 +434,29 @@ mod tests {
         assert!(matches!(exchange("", short).await.0, Err(OutboundError::Late(_))));
         let cut = "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nok";
         assert!(matches!(exchange(cut, BOUNDS).await.0, Err(OutboundError::Broken(_))));
+    }
+
+    #[tokio::test]
+    async fn requests_share_a_connection_until_the_server_closes_it() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let to = Destination::Plain { host: "127.0.0.1".into(), port: listener.local_addr().unwrap().port() };
+        let client = HttpClient::new(TrustedRoots::System);
+        for _ in 0..2 {
+            let server = async {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                for _ in 0..3 {
+                    assert_ne!(stream.read(&mut [0; 4096]).await.unwrap(), 0);
+                    stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await.unwrap();
+                }
+                stream
+            };
+            let requests = async {
+                for _ in 0..3 {
+                    client.request(&to, Request::post("/").body(Bytes::new()).unwrap(), BOUNDS).await.unwrap();
+                }
+            };
+            drop(tokio::join!(server, requests));
+        }
     }
 
     #[tokio::test]

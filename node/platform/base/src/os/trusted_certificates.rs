@@ -18,6 +18,14 @@ struct ConfiguredRoots {
     given: Vec<CertificateDer<'static>>,
 }
 
+/// Reads the CAs that the operating system trusts.
+#[must_use]
+pub fn system_roots() -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots
+}
+
 /// Returns a verifier that trusts `roots` and `given` as CAs, and servers that present one of `given`.
 ///
 /// # Errors

@@ -6,6 +6,7 @@
 
 pub mod slot_pools;
 pub mod slots;
+mod supervisor;
 
 use std::any::Any;
 use std::future::{Future, poll_fn};
@@ -19,6 +20,8 @@ use std::time::Duration;
 use spans::TraceContext;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+pub use supervisor::{Supervisor, Work, Worker, WorkerHealth, report};
 
 /// The owner of tasks. Cheap to clone; all clones are the same scope.
 #[derive(Clone, Debug, Default)]
@@ -61,12 +64,22 @@ impl TaskScope {
         self.panics.load(Ordering::Relaxed)
     }
 
-    fn panicked(&self, name: &'static str, what: &(dyn Any + Send)) -> LostTask {
+    fn panicked(&self, name: &'static str, what: &(dyn Any + Send)) -> String {
         self.panics.fetch_add(1, Ordering::Relaxed);
         let text = what.downcast_ref::<&str>().copied();
         let text = text.or_else(|| what.downcast_ref::<String>().map(String::as_str)).unwrap_or("no text");
         tracing::error!(task = name, panic = text, "a task panicked");
-        LostTask(name)
+        text.to_owned()
+    }
+
+    /// Returns the text of a panic. The task is not polled again, so its half-finished work is visible only through
+    /// shared state.
+    async fn catch_panic<F: Future + Unpin>(&self, name: &'static str, mut task: F) -> Result<F::Output, String> {
+        poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| Pin::new(&mut task).poll(cx))) {
+            Ok(polled) => polled.map(Ok),
+            Err(what) => Poll::Ready(Err(self.panicked(name, &*what))),
+        })
+        .await
     }
 
     /// Spawns a detached task outside the caller's trace, for work that goes on long after a request.
@@ -82,15 +95,8 @@ impl TaskScope {
 
     #[expect(clippy::disallowed_methods, reason = "the one place that spawns")]
     fn start(&self, name: &'static str, task: Pin<Box<dyn Future<Output = Answer> + Send>>) -> Started {
-        let (mut task, scope) = (TraceContext::current().around(task), self.clone());
-        let guarded = async move {
-            // A panicked task is not polled again, so its half-finished work is visible only through shared state.
-            poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| Pin::new(&mut task).poll(cx))) {
-                Ok(polled) => polled.map(Ok),
-                Err(what) => Poll::Ready(Err(scope.panicked(name, &*what))),
-            })
-            .await
-        };
+        let (task, scope) = (TraceContext::current().around(task), self.clone());
+        let guarded = async move { scope.catch_panic(name, task).await.or(Err(LostTask(name))) };
         tokio::spawn(self.tasks.track_future(guarded))
     }
 
@@ -124,7 +130,7 @@ impl TaskScope {
         let (token, scope) = (self.tasks.token(), self.clone());
         let guarded = move || {
             let _tracked = token;
-            catch_unwind(AssertUnwindSafe(work)).map_err(|what| scope.panicked(name, &*what))
+            catch_unwind(AssertUnwindSafe(work)).map_err(|what| scope.panicked(name, &*what)).or(Err(LostTask(name)))
         };
         tokio::task::spawn_blocking(guarded)
     }

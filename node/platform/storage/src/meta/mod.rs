@@ -19,9 +19,11 @@ pub mod closed;
 mod contract;
 pub mod entry;
 mod event;
+mod feed;
 pub mod holds;
 mod intent;
 mod listing;
+pub mod local_table;
 pub mod prune;
 pub mod redate;
 pub mod redb;
@@ -47,6 +49,7 @@ pub use api_types::node::{ContentCounts as Counts, LeasedGarbage as Waiting};
 pub use author::{Author, MeshMembership};
 pub use entry::{AmendOutcome, Amendment, TopicEntry, Write, is_governed};
 pub use event::{Event, EventDetail, GovernedChange, GovernedKind, Operation};
+pub use feed::RecordFeed;
 pub use intent::{
     AdoptManifest, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedManifest, DeletedTag,
     ExpireImages, ExpiredImage, Ingested, LinkBlob, MountBlob, Needed, PublishManifest, PublishOutcome, UnlinkedBlob,
@@ -56,6 +59,7 @@ pub use listing::{
     MAX_ID, ManifestPulls, ProjectTotals, RepositoryFilter, RepositoryKey, RepositoryOrder, RepositoryView, TagKey,
     TagView, TaggedArtifact, delete_in_steps,
 };
+pub use local_table::LocalRow;
 pub use protocol::view::Topic;
 pub use remote::{ImageChanges, ManifestLocation, RecordedBlob};
 

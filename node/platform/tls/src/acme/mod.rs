@@ -25,7 +25,7 @@ use storage::identity::{IdentityError, IdentityFiles};
 
 use crate::{CertificateSource, Problem, Status, Validity};
 use failure::Failure;
-use schedule::Backoff;
+use schedule::LastDelays;
 use stored::Stored;
 use transport::Transport;
 
@@ -98,7 +98,7 @@ impl AcmeClient {
 
     /// Gets a certificate whenever one is due, until the future is dropped. The listeners must be serving.
     pub async fn keep_renewed(self: Arc<Self>) {
-        let mut backoff = Backoff::default();
+        let mut backoff = LastDelays::default();
         if let Some(Problem { cause, fix }) = self.status().problem {
             tracing::warn!(cause, fix, wait_seconds = self.wait().as_secs(), "the next ACME order has to wait");
         }
@@ -116,7 +116,7 @@ impl AcmeClient {
         }
     }
 
-    async fn attempt(&self, backoff: &mut Backoff) {
+    async fn attempt(&self, backoff: &mut LastDelays) {
         let (names, directory) = (self.settings.subject.names.join(","), &self.settings.subject.directory);
         tracing::info!(names, directory, "asking for an HTTPS certificate by ACME");
         let transport = Transport::new(Arc::clone(&self.settings.client), Arc::clone(&self.clock));
@@ -127,7 +127,7 @@ impl AcmeClient {
         self.challenges.clear();
         match outcome {
             Ok(validity) => {
-                *backoff = Backoff::default();
+                *backoff = LastDelays::default();
                 let valid_hours = validity.lifetime().as_secs() / 3600;
                 tracing::info!(names, valid_hours, "this node has a new HTTPS certificate, by ACME");
             }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use base::backoff::Backoff;
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -10,9 +11,9 @@ use crate::Validity;
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// The first and the longest wait after a transient failure, such as a CA that is not reached.
-const TRANSIENT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(600));
+const TRANSIENT: Backoff = Backoff::seconds(2, 600);
 /// The same after a refusal, which a CA may count against its rate limits.
-const REFUSED: (Duration, Duration) = (Duration::from_secs(300), Duration::from_secs(6 * 3600));
+const REFUSED: Backoff = Backoff::seconds(300, 6 * 3600);
 /// The most unsuccessful orders in an hour.
 const ORDERS: usize = 4;
 
@@ -27,17 +28,17 @@ pub(super) fn renewal(validity: Validity, obtained: Timestamp, now: Timestamp) -
 
 /// The last wait after each kind of failure.
 #[derive(Default)]
-pub(super) struct Backoff {
+pub(super) struct LastDelays {
     transient: Duration,
     refused: Duration,
 }
 
-impl Backoff {
+impl LastDelays {
     /// The wait after one more failure.
     pub(super) fn after(&mut self, is_transient: bool) -> Duration {
-        let (last, (first, longest)) =
+        let (last, backoff) =
             if is_transient { (&mut self.transient, TRANSIENT) } else { (&mut self.refused, REFUSED) };
-        *last = (*last * 2).clamp(first, longest);
+        *last = backoff.after(*last);
         *last
     }
 }
@@ -85,7 +86,7 @@ mod tests {
 
     #[test]
     fn waits_double_up_to_a_bound_for_each_kind_of_failure() {
-        let mut backoff = Backoff::default();
+        let mut backoff = LastDelays::default();
         for (is_transient, expected) in [(true, [2, 4, 600]), (false, [300, 600, 21_600])] {
             let waits: Vec<u64> = (0..100).map(|_| backoff.after(is_transient).as_secs()).collect();
             assert_eq!([waits[0], waits[1], waits[99]], expected);

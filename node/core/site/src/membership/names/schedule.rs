@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use base::backoff::Backoff;
+
 /// The first back-off of a name.
 const FIRST: Duration = Duration::from_secs(5);
 
@@ -40,7 +42,7 @@ impl LookupSchedule {
         let count = u32::try_from(self.hosts.len()).unwrap_or(u32::MAX);
         let longest = if is_metered { STEADY_METERED } else { STEADY }.saturating_mul(count);
         if let Some((due, pause)) = self.hosts.get_mut(host) {
-            (*due, *pause) = (now + *pause, (*pause * 2).min(longest));
+            (*due, *pause) = (now + *pause, Backoff { first: FIRST, max: longest, factor: 2 }.after(*pause));
         }
     }
 

@@ -7,10 +7,11 @@ use std::time::Duration;
 use api_types::sites::{MeshOverview, SiteOverview};
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
+use storage::local_table;
 
 use crate::Site;
 
-const ROW: &str = "mesh.contacts";
+local_table!(CONTACTS: Contacts = "mesh.contacts", JSON, Discard);
 
 /// Times are derived from ages, so they jitter. A change below this is not stored.
 const TOLERANCE: Duration = Duration::from_secs(10);
@@ -52,8 +53,7 @@ impl Contacts {
 
 impl Site {
     pub(super) async fn saved_contacts(&self) -> Contacts {
-        let row = self.store.meta().local(ROW.to_owned()).await.ok().flatten();
-        row.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default()
+        CONTACTS.get(self.store.meta(), "").await.ok().flatten().unwrap_or_default()
     }
 
     /// Stores and logs which sites went offline or came back since the last call.
@@ -63,8 +63,7 @@ impl Site {
         if after == before {
             return;
         }
-        if let Err(error) = self.store.meta().put_locals(vec![(ROW.to_owned(), serde_json::to_vec(&after).ok())]).await
-        {
+        if let Err(error) = CONTACTS.put(self.store.meta(), "", &after).await {
             return tracing::debug!(%error, "the last contacts with other sites could not be stored");
         }
         for site in &mesh.sites {

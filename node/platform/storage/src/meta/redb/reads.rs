@@ -276,16 +276,14 @@ impl View {
         Ok(Listing { items, more: ids.more })
     }
 
-    pub(super) fn arrived(&self, after: u64, limit: usize) -> Result<(Vec<StoredRecord>, u64), Failure> {
+    pub(super) fn arrived(&self, after: u64, limit: usize) -> Result<Vec<(u64, StoredRecord)>, Failure> {
         let (numbers, records) = (self.numbers()?, self.records()?);
         let library = Library { numbers: &numbers, records: &records };
         let page = self.arrivals()?.page(&[], Some(&after.to_be_bytes()), limit, |seq, number| {
             let read = |bytes| records::read_number(bytes).ok_or("the number can't be read");
             Ok(Some((read(seq)?, read(number)?)))
         })?;
-        let last = page.items.last().map_or(after, |(seq, _)| *seq);
-        let held = page.items.iter().map(|(_, number)| library.promised(*number)).collect::<Result<_, _>>()?;
-        Ok((held, last))
+        page.items.iter().map(|(cursor, number)| Ok((*cursor, library.promised(*number)?))).collect()
     }
 
     pub(super) fn held_records(&self, ids: &[RecordId]) -> Result<Vec<StoredRecord>, Failure> {

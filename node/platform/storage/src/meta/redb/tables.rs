@@ -45,17 +45,30 @@ macro_rules! tables {
         /// All tables, for snapshots.
         pub(super) const ALL: &[Definition] = &[$(TableDefinition::new($name)),+];
 
+        impl<T> Tables<T> {
+            /// In a loop: an early return for each field makes code that grows with the square of their number.
+            fn open(open: &dyn Fn(Definition) -> Result<T, redb::TableError>) -> Result<Self, Failure> {
+                let mut outcome = Ok(());
+                let all = [$($name),+].map(|name| {
+                    Some(Rows::new(open(TableDefinition::new(name)).map_err(|error| outcome = Err(error)).ok()?, name))
+                });
+                outcome?;
+                let [$($field),+] = all.map(|table| table.unwrap_or_else(|| unreachable!("none has failed")));
+                Ok(Self { $($field),+ })
+            }
+        }
+
         impl Tables<Reading> {
             /// Opens all tables for reading.
             pub(super) fn read(transaction: &ReadTransaction) -> Result<Self, Failure> {
-                Ok(Self { $($field: Rows::new(transaction.open_table(TableDefinition::new($name))?, $name),)+ })
+                Self::open(&|table| transaction.open_table(table))
             }
         }
 
         impl<'t> Tables<Writable<'t>> {
             /// Opens all tables for writing, creating missing ones.
             pub(super) fn write(transaction: &'t WriteTransaction) -> Result<Self, Failure> {
-                let mut all = Self { $($field: Rows::new(transaction.open_table(TableDefinition::new($name))?, $name),)+ };
+                let mut all = Self::open(&|table| transaction.open_table(table))?;
                 $($(all.$field.changed_keys = Some((PullTable::$kept, ChangedKeys::default()));)?)+
                 $(all.$field.recent = Some(RefCell::default());)+
                 Ok(all)

@@ -15,7 +15,7 @@ impl MetaStore {
     }
 
     /// Reads a local value that an [`crate::meta::Amendment`] stored for this node only.
-    pub fn local(&self, name: String) -> MetaFuture<'_, Option<Vec<u8>>> {
+    pub(crate) fn local(&self, name: String) -> MetaFuture<'_, Option<Vec<u8>>> {
         self.read(|view| view.local(&name))
     }
 
@@ -29,7 +29,7 @@ impl MetaStore {
     }
 
     /// Lists the local values whose names start with `beginning`, as the rest of the name and the value.
-    pub fn locals(&self, beginning: String) -> MetaFuture<'_, Vec<(String, Vec<u8>)>> {
+    pub(crate) fn locals(&self, beginning: String) -> MetaFuture<'_, Vec<(String, Vec<u8>)>> {
         self.read(|view| view.locals(&beginning))
     }
 

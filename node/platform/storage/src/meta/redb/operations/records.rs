@@ -139,11 +139,16 @@ impl MetaStore {
         self.shared.commits.subscribe()
     }
 
-    /// Lists up to `limit` records in arrival order after the cursor `after` (0 for the start). Also returns the cursor
-    /// of the last one, or `after` if there are none. Each record is listed once, even if its value arrives later.
-    /// Cuts come without their values.
-    pub fn kept(&self, after: u64, limit: usize) -> MetaFuture<'_, (Vec<StoredRecord>, u64)> {
+    /// Lists up to `limit` records in arrival order after the cursor `after` (0 for the start), each with its cursor.
+    /// Each record is listed once, even if its value arrives later. Cuts come without their values.
+    pub fn records_after(&self, after: u64, limit: usize) -> MetaFuture<'_, Vec<(u64, StoredRecord)>> {
         self.read(|view| view.arrived(after, limit))
+    }
+
+    /// The same with only the last cursor, which is `after` if there are no records.
+    pub async fn kept(&self, after: u64, limit: usize) -> Result<(Vec<StoredRecord>, u64), MetaError> {
+        let (cursors, records): (Vec<_>, _) = self.records_after(after, limit).await?.into_iter().unzip();
+        Ok((records, cursors.last().copied().unwrap_or(after)))
     }
 
     /// Returns records by id, in the given order. Skips those that are not stored.
